@@ -30,7 +30,11 @@ struct kv_buffers {
 
 /* The most input that is executed together, unless round trips between the nodes are long. */
 #define KV_WINDOW_BYTES_MIN ((size_t)64 << 10)
-#define KV_WINDOW_BYTES_MAX ((size_t)8 << 20)
+/* TCP keeps two thirds of its send buffer in flight, and buffers are powers of two. This size
+ * nearly fills a whole number of round trips, where 8 MiB would leave the last one half empty. */
+#define KV_WINDOW_BYTES_MAX ((size_t)10 << 20)
+/* Less input is no part of a stream. */
+#define KV_STREAM_BYTES_MIN (KV_WINDOW_BYTES_MIN / 4)
 
 struct kv_conn_input {
     uint8_t *data;

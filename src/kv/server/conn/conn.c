@@ -28,8 +28,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define IDLE_NS SECOND_NS
-/* Less input is no part of a stream. */
-#define STREAM_BYTES_MIN (KV_WINDOW_BYTES_MIN / 4)
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 
 int
@@ -383,7 +381,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok && conn->server->pubsub.monitors && !(command->flags & KV_FLAG_ADMIN))
         kv_monitor_feed(conn);
-    if (arity_ok)
+    if (arity_ok && (command->kind == KV_LOCAL || command->script))
         command = kv_conn_script(conn, command);
     if (arity_ok && must_ask_nodes(conn->server, command)) {
         int status = kv_turn_end(conn, turn);
@@ -549,7 +547,7 @@ static __attribute__((noinline)) int
 handle_received(struct kv_conn *conn)
 {
     size_t begin = conn->input.begin;
-    bool streams = conn->input.end - begin >= STREAM_BYTES_MIN;
+    bool streams = conn->input.end - begin >= KV_STREAM_BYTES_MIN;
     uint64_t begun_ns = conn->active_ns;
     if (streams && conn->input.window_shift > 0)
         conn_input_read_ahead(conn, false);

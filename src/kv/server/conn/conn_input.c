@@ -31,6 +31,10 @@
  * size hardly shows doubles twice. */
 #define GROW_BELOW 4u
 #define SHRINK_ABOVE 6u
+/* A wide window waits for the rest of its input for a round trip divided by this. */
+#define FILL_DIVISOR 8u
+/* The wide windows are halves, quarters and so on of the widest, down to 160 KiB. */
+#define WINDOW_SHIFT_MAX 7u
 
 static size_t
 smaller(size_t a, size_t b)
@@ -41,7 +45,9 @@ smaller(size_t a, size_t b)
 static size_t
 window_bytes(const struct kv_conn_input *input)
 {
-    return KV_WINDOW_BYTES_MIN << input->window_shift;
+    if (input->window_shift == 0)
+        return KV_WINDOW_BYTES_MIN;
+    return KV_WINDOW_BYTES_MAX >> (WINDOW_SHIFT_MAX - input->window_shift);
 }
 
 /* ---- reading ahead ---- */
@@ -151,6 +157,8 @@ grow(struct kv_conn *conn)
     size_t wanted = input->capacity == IDLE_BYTES ? BUSY_BYTES_MIN : 2 * input->capacity;
     if (wanted == 0)
         wanted = IDLE_BYTES;
+    if (input->capacity < window_bytes(input))
+        wanted = smaller(wanted, window_bytes(input));
     uint64_t total = server->buffers.query_bytes + wanted - input->capacity;
     if (wanted > KV_CONN_GRANTED_BYTES && total > kv_server_query_bytes_max(server))
         return -SKEIN_ENOMEM;
@@ -166,6 +174,15 @@ grow(struct kv_conn *conn)
     return 0;
 }
 
+/* A wide window that ends within a command is worth waiting for: its client is still writing, and
+ * the rest would cost another round trip. */
+static bool
+awaits_rest(const struct kv_conn_input *input, size_t received_bytes)
+{
+    return input->window_shift > 0 && received_bytes >= KV_STREAM_BYTES_MIN &&
+           input->data[input->end - 1] != '\n';
+}
+
 ssize_t
 conn_input_receive(struct kv_conn *conn, uint64_t deadline_ns)
 {
@@ -178,6 +195,8 @@ conn_input_receive(struct kv_conn *conn, uint64_t deadline_ns)
     /* An unfinished command that is larger than the window doubles with each call. */
     size_t wanted = conn->unauthenticated.until_ns ? BUSY_BYTES_MIN : window_bytes(input);
     size_t count = 0;
+    uint64_t rest_deadline_ns = 0;
+    bool waits = false;
     ssize_t n;
     wanted = wanted > input->end ? wanted : input->end;
     /* A read that fills the buffer may have left a part of the pipeline behind. */
@@ -186,14 +205,17 @@ conn_input_receive(struct kv_conn *conn, uint64_t deadline_ns)
             break;
         uint8_t *to = input->data + input->end;
         size_t room_bytes = smaller(input->capacity - input->end, wanted - count);
-        n = input->ahead.count
-                ? take_ahead(conn, to, room_bytes)
-                : skein_stream_read(conn->stream, to, room_bytes, count ? 0 : deadline_ns);
+        n = input->ahead.count ? take_ahead(conn, to, room_bytes)
+                               : skein_stream_read(conn->stream, to, room_bytes, deadline_ns);
         if (n <= 0)
             break;
         input->end += (size_t)n;
         count += (size_t)n;
-    } while (input->end == input->capacity && input->end < wanted);
+        waits = awaits_rest(input, count);
+        if (waits && rest_deadline_ns == 0)
+            rest_deadline_ns = skein_deadline_in(input->round_trip_ns / FILL_DIVISOR);
+        deadline_ns = waits ? rest_deadline_ns : 0;
+    } while ((waits || input->end == input->capacity) && input->end < wanted);
     if (count == 0)
         return n;
     input->is_wide = input->window_shift > 0 && count > KV_WINDOW_BYTES_MIN;
@@ -212,12 +234,14 @@ conn_input_adapt(struct kv_conn *conn, size_t bytes, uint64_t took_ns)
     bool is_full = input->window_shift == 0 || bytes >= window_bytes(input) / 4;
     bool is_crowded = server->buffers.query_bytes >
                       smaller(ALL_WINDOWS_BYTES, kv_server_query_bytes_max(server) / 4);
+    /* Partitions divide a window, so their log entries stay small even on a short link. */
+    bool is_divided = server->layout->count > 1 && input->window_shift == 0;
     if (input->window_shift == 0)
         input->round_trip_ns = took_ns;
     if (is_crowded || took_ns > SHRINK_ABOVE * input->round_trip_ns || took_ns > timeout_ns / 4) {
         input->window_shift -= input->window_shift > 0;
     } else if (is_full && window_bytes(input) < KV_WINDOW_BYTES_MAX &&
-               input->round_trip_ns >= LONG_ROUND_TRIP_NS &&
+               (input->round_trip_ns >= LONG_ROUND_TRIP_NS || is_divided) &&
                took_ns < GROW_BELOW * input->round_trip_ns && took_ns < timeout_ns / 8 &&
                kv_server_has(server, KV_FEATURE_SHARED_BATCHES)) {
         sometimes("pipeline.window_grows");

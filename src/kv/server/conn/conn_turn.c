@@ -79,7 +79,7 @@ open_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_turn_kind kind)
     conn->server->turn.is_open = true;
     turn->edition = kv_server_edition(conn->server);
     turn->kind = kind;
-    turn->has_script = turn->has_multi = false;
+    turn->has_script = turn->has_multi = turn->has_costly_multi = false;
     turn->late_batches = turn->brief_count = turn->fast_read_count = turn->unordered_count = 0;
     turn->entries = turn->first_entries;
     turn->capacity = BASE_COUNT_OF(turn->first_entries);
@@ -174,13 +174,18 @@ joins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct 
            kv_turn_may_transact(conn, turn) && !may_need_silent(conn, unit, part);
 }
 
+static void
+count_cut(struct kv_turn_history *history)
+{
+    history->cut_count += history->cut_count < BULK_CUTS_MIN;
+}
+
 /* The order has ended a turn before @unit, or it needs a transaction anyway. */
 static bool
-begins_bulk(struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
+begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
             const struct kv_part *part)
 {
-    struct kv_turn_history *history = &conn->turns;
-    history->cut_count += history->cut_count < BULK_CUTS_MIN;
+    const struct kv_turn_history *history = &conn->turns;
     return turn->sharing == KV_SHARE_ALL &&
            (history->cut_count == BULK_CUTS_MIN || buggify("pipeline.is_bulk")) &&
            (unit->command ? unit->command->kind == KV_WRITE : conn->multi.write) &&
@@ -200,15 +205,40 @@ kv_turn_end_window(struct kv_turn_history *history)
 /* Messages keep their order only within a partition, so each must use the one that it would use
  * without the bulk turn. */
 static void
-direct_messages(struct kv_conn *conn, const struct unit *unit, struct wire_writer *batch)
+direct_messages(struct wire_writer *batch, struct kv_slots slots)
 {
     static const uint8_t name = KV_INTERNAL_SHARED;
     uint8_t slot[2];
-    if (unit->command && !unit->command->script && !unit->command->publishes)
-        return;
-    struct kv_slots slots = slots_of(conn, unit);
     wire_store(slot, kv_slots_is_empty(slots) ? 0 : slots.first, sizeof(slot));
     kv_batch_add(batch, (const struct kv_arg[]){{&name, 1}, {slot, sizeof(slot)}}, 2);
+}
+
+/* The few entries before a bulk turn become part of it, which saves them a commit of their own. */
+static bool
+extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
+{
+    struct kv_server *server = conn->server;
+    struct kv_open_batch *batch = server->turn.batches;
+    if (turn->kind != KV_TURN_PARALLEL || turn->batch_count > 1 || turn->count > BULK_ENTRIES_MIN ||
+        turn->has_costly_multi || batch->data.count + unit->bytes > KV_WINDOW_BYTES_MIN ||
+        !has_room(conn, turn, unit, 1) ||
+        txn_is_silent(&server->txn.coordinator, server->layout->parts[batch->part].id) ||
+        !begins_bulk(conn, turn, unit, part_of(conn, unit)))
+        return false;
+    for (uint32_t i = 0; i < turn->count; i++)
+        if (turn->entries[i].multi_count == 0 &&
+            !kv_turn_suits_bulk(&kv_data_commands[turn->entries[i].row]))
+            return false;
+    sometimes("pipeline.rest_runs_as_transaction");
+    struct wire_writer earlier = batch->data;
+    batch->data = (struct wire_writer){0};
+    kv_batch_begin(&batch->data, &server->options.limits);
+    direct_messages(&batch->data, batch->slots);
+    kv_batch_append(&batch->data, bytes_borrow(earlier.data, earlier.count));
+    wire_writer_deinit(&earlier);
+    turn->kind = KV_TURN_BULK;
+    turn->bytes_max = KV_CONN_BATCH_BYTES;
+    return true;
 }
 
 /* ---- placing ---- */
@@ -227,6 +257,17 @@ place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *uni
     return joins_bulk(conn, turn, unit, part) && has_room(conn, turn, unit, 1) ? 1 : TURN_IS_CUT;
 }
 
+/* A message follows all earlier commands if the only late ones are in its own partition. */
+static bool
+may_be_late_message(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
+                    size_t index)
+{
+    uint32_t own = conn->server->turn.batch_of_part[KV_PHASE_LATE][index];
+    return unit->command && unit->command->publishes && !turn->has_script && !turn->has_multi &&
+           !conn->watch && !conn->server->options.orders_pipelines &&
+           turn->late_batches == (own ? UINT64_C(1) << (own - 1) : 0);
+}
+
 static int
 place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
                    const struct kv_part *part)
@@ -234,13 +275,15 @@ place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct unit
     struct kv_turn_batches *open = &conn->server->turn;
     size_t index = (size_t)(part - conn->server->layout->parts);
     enum kv_phase phase = KV_PHASE_EARLY;
-    if (turn->has_script || turn->has_multi || follows_all(conn, unit)) {
-        if (turn->batch_count > (open->batch_of_part[phase][index] != 0))
+    bool is_late = open->batch_of_part[KV_PHASE_LATE][index] != 0;
+    bool has_other_batches = turn->batch_count > (open->batch_of_part[phase][index] != 0);
+    if (has_other_batches && (turn->has_script || turn->has_multi || follows_all(conn, unit))) {
+        if (!may_be_late_message(conn, turn, unit, index))
             return TURN_IS_CUT;
+        is_late = true;
     }
     if (unit->command) {
-        phase = kv_turn_order_place(&open->order, part->id,
-                                    open->batch_of_part[KV_PHASE_LATE][index], unit->command);
+        phase = kv_turn_order_place(&open->order, part->id, is_late, unit->command);
         if (phase == KV_PHASE_NEXT_TURN)
             return TURN_IS_CUT;
     }
@@ -273,13 +316,21 @@ place(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
     int verdict = turn->count > 0 ? place_in_open_turn(conn, turn, unit) : TURN_IS_FULL;
     if (verdict > 0)
         return verdict;
+    if (verdict == TURN_IS_CUT) {
+        count_cut(&conn->turns);
+        if (extend_to_bulk(conn, turn, unit))
+            return 1;
+    }
     int rc = kv_turn_end(conn, turn);
     if (rc < 0)
         return rc;
     /* The layout changes only while this fiber is suspended, so from here on it stays. */
     const struct kv_part *part = part_of(conn, unit);
     bool spans = !part && joins_spanning(conn, turn, unit, part);
-    if ((verdict == TURN_IS_CUT || (!part && !spans)) && begins_bulk(conn, turn, unit, part)) {
+    bool is_alone = !part && !spans;
+    if (is_alone && verdict != TURN_IS_CUT)
+        count_cut(&conn->turns);
+    if ((verdict == TURN_IS_CUT || is_alone) && begins_bulk(conn, turn, unit, part)) {
         sometimes("pipeline.rest_runs_as_transaction");
         open_turn(conn, turn, KV_TURN_BULK);
     } else if (spans) {
@@ -317,8 +368,9 @@ add_entry(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
     turn->entries[turn->count++] = entry;
     if (conn->tracker && entry.writes && !batch->writes)
         kv_tracking_mark(conn, &batch->data);
-    if (turn->kind == KV_TURN_BULK)
-        direct_messages(conn, unit, &batch->data);
+    if (turn->kind == KV_TURN_BULK &&
+        (!unit->command || unit->command->script || unit->command->publishes))
+        direct_messages(&batch->data, slots_of(conn, unit));
     batch->writes |= entry.writes;
     return batch;
 }
@@ -370,5 +422,6 @@ kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn)
     turn->commands_left -= multi->count;
     turn->has_script |= multi->has_script;
     turn->has_multi = true;
+    turn->has_costly_multi |= multi->is_costly;
     return 0;
 }

@@ -119,11 +119,14 @@ take_batches(struct ending *ending)
     ending->is_guarded = batches[0].is_guarded;
     open->order = (struct kv_turn_order){0};
     open->is_open = false;
-    struct bytes_buf *buf = conn_buffer_command(conn, bytes);
+    struct bytes whole = {0}; /* a lone large batch is not copied */
+    if (count == 1 && bytes >= SPARE_LARGE_BYTES)
+        whole = spare_take(&batches->data);
+    struct bytes_buf *buf = whole.buf ? whole.buf : conn_buffer_command(conn, bytes);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_writer *data = &batches[i].data;
-        struct bytes command = {0};
-        if (buf)
+        struct bytes command = whole;
+        if (buf && !whole.buf)
             command = (struct bytes){.buf = buf,
                                      .data = memcpy(buf->data + at, data->data, data->count),
                                      .count = data->count};

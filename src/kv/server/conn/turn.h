@@ -76,7 +76,7 @@ struct kv_turn {
     enum kv_turn_kind kind;
     uint32_t commands_left;
     size_t bytes_max; /* of one batch */
-    bool has_script, has_multi;
+    bool has_script, has_multi, has_costly_multi;
     bool is_wide;          /* its limits are those of a window that has grown */
     uint64_t late_batches; /* bit: this batch is of KV_PHASE_LATE */
     uint32_t brief_count;  /* kv_command_replies_briefly */

@@ -11,9 +11,11 @@
  * 1. A command that can wake a blocked client runs after every earlier write of another kind, so
  *    that a job never arrives before its data.
  * 2. The commands for one partition keep their order.
+ * 3. A message runs after every earlier command. It takes the late phase if other partitions have
+ *    only early batches (conn_turn.c).
  *
  * A bulk load that fills one queue thus takes two commits for a turn, not one for each push. With
- * queues in several partitions, the two rules end a turn every few commands. The rest of a long
+ * queues in several partitions, these rules end a turn every few commands. The rest of a long
  * pipeline then runs as one transaction, which is atomic and so satisfies both (conn_turn.c).
  */
 
