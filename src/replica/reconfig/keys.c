@@ -192,8 +192,8 @@ record_keys(struct host *host, struct roster *target)
     return count > 0;
 }
 
-static bool
-rotate_keys(struct host *host, struct roster *target)
+bool
+keys_rotate(struct host *host, struct roster *target)
 {
     bool changed = false;
     for (uint32_t i = 0; i < target->count; i++) {
@@ -244,7 +244,7 @@ begin_due_change(struct host *host)
     if (!all_have_disks(first, &target))
         return;
     const char *what;
-    if (rotate_keys(host, &target))
+    if (keys_rotate(host, &target))
         what = "recording a rotated key";
     else if (record_keys(host, &target))
         what = "recording the members' keys";

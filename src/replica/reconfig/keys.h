@@ -23,6 +23,9 @@ void keys_deinit(struct host *host);
 void keys_complete(struct host *host, struct roster *peers);
 /* keys_tick - on the leader, begin a change that is due. */
 void keys_tick(struct host *host, uint64_t now_ns);
+/* keys_rotate - put into @roster the new keys that its nodes have proved. False if there is none.
+ */
+bool keys_rotate(struct host *host, struct roster *roster);
 /* keys_on_refused - the link's on_key_refused; @owner is the host. */
 void keys_on_refused(void *owner, uint32_t node);
 /* keys_may_change - this node leads and no other membership change has run lately. */

@@ -30,6 +30,7 @@
 #include "obs/log.h"
 #include "raft/confchange.h"
 #include "replica/reconfig/guard.h"
+#include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
 #include "replica/state/replica.h"
@@ -471,6 +472,30 @@ change_voters(struct replica *replica, uint64_t now_ns)
     return propose(replica, changes, count, &roster);
 }
 
+/* Partitions accept a rotated key only once it is recorded, so that cannot wait for the end of a
+ * change, which may take minutes. The target follows, or it would put the old key back. */
+static int
+record_rotations(struct replica *replica)
+{
+    struct member_change *change = &replica->change;
+    struct host *host = replica->host;
+    if (replica->group != 0 || host->options.is_partition || !host->keys.own ||
+        change->status.state != REPLICA_CHANGE_RUNNING || raft_config_joint(&replica->config))
+        return STAGE_WAITING;
+    const struct roster *listed = members_roster(replica);
+    struct roster roster = *listed;
+    if (!keys_rotate(host, &roster) || roster_equal(&roster, &change->target))
+        return STAGE_WAITING;
+    for (uint32_t i = 0; i < change->target.count; i++) {
+        struct replica_peer *wanted = roster_at(&change->target, i);
+        const struct replica_peer *old = roster_find(listed, wanted->node);
+        if (old && skein_public_key_equal(&old->key, &wanted->key))
+            wanted->key = roster_find(&roster, wanted->node)->key;
+    }
+    const struct raft_change update = {RAFT_CHANGE_UPDATE, host->raft_id};
+    return propose(replica, &update, 1, &roster);
+}
+
 static int
 step(struct replica *replica, uint64_t now_ns)
 {
@@ -489,7 +514,7 @@ step(struct replica *replica, uint64_t now_ns)
         rc = wait_for_learners(replica);
     if (rc == STAGE_COMPLETE)
         rc = change_voters(replica, now_ns);
-    return rc;
+    return rc == STAGE_WAITING ? record_rotations(replica) : rc;
 }
 
 void
