@@ -79,6 +79,20 @@ look(struct cluster *cluster, const struct goal *goal)
     return view;
 }
 
+/* A witness shows the members, but passes no order on: those listed before it are tried. */
+static json_t *
+order(struct cluster *cluster, uint32_t at, json_t *args, struct manage_result *out_result)
+{
+    const char *operation = cluster->operation->name;
+    json_t *answer = cluster_ask(cluster, at, operation, args, out_result, 0);
+    if (answer || cluster->options.nodes.path == NODES_RESP)
+        return answer;
+    while (!answer && at > 0 &&
+           (out_result->status < 0 || strcmp(out_result->code, "witness") == 0))
+        answer = cluster_ask(cluster, --at, operation, args, out_result, 0);
+    return answer;
+}
+
 /* Returns how many nodes have begun, or -SKEIN_EREFUSED when one said why not. */
 static int
 begin(struct cluster *cluster, const struct goal *goal, const struct view *view)
@@ -87,8 +101,7 @@ begin(struct cluster *cluster, const struct goal *goal, const struct view *view)
     int begun = 0;
     for (uint32_t i = 0; i < view->leading_count && begun >= 0; i++) {
         struct manage_result result;
-        json_t *answer =
-            cluster_ask(cluster, view->leading[i], cluster->operation->name, args, &result, 0);
+        json_t *answer = order(cluster, view->leading[i], args, &result);
         begun += answer != NULL;
         json_decref(answer);
         if (result.status >= 400 && result.status < 500) {

@@ -292,6 +292,8 @@ def witnessed():
     with Cluster(SKEIN, 3, *PATIENT, node_flags={3: ["--witness"]}) as cluster:
         until(lambda: cluster.api(3, "GET", "cluster")["members"][2]["role"] == "witness", "it shows")
         assert cluster.http(3, "GET", "/api/v1/keys/k").json["error"] == "witness"
+        for heir in 1, 2:
+            cluster.run("cluster", "transfer", heir, "--wait", "--connect", f"{cluster.url(1)},{cluster.url(3)}")
         token = cluster.api(1, "POST", "access/tokens", {"name": "ops", "role": "admin"})["token"]
         cluster.run("api", "--connect", f"{cluster.url(3)},{cluster.url(2)}", "--token", token,
                     "--timeout-ms", 60000, "set-anonymous", "role=none")
