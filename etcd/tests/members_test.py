@@ -45,6 +45,25 @@ class Nodes(Cluster):
         assert self.processes.pop(node).wait(120) == 0
 
 
+def give_up_removal(nodes):
+    """The leader dies while it waits for node 2, whose drain is held up by half a request."""
+    nodes.ctl("transfer", 1, "--wait")
+    with socket.create_connection(("127.0.0.1", nodes.base + 2)) as slow:
+        slow.sendall(b"POST /v3/kv/put HTTP/1.1\r\nHost: etcd\r\nContent-Length: 99\r\n\r\n{")
+        with subprocess.Popen([SKEIN, "cluster", "remove", "2", "--connect", nodes.url(1)], env=ENVIRONMENT) as removal:
+            until(lambda: "draining clients" in nodes.log(2), "node 2 has its notice")
+            removal.kill()
+            nodes.stop(1)
+    nodes.start(1)
+    until(lambda: "serving clients again" in nodes.log(2), "node 2 stays")
+    until(lambda: is_listening(nodes.base + 2), "node 2 takes clients")
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 def change(nodes):
     nodes.expect("one endpoint given", 1, 2, 3)
     nodes.ctl("stepdown")
@@ -84,14 +103,8 @@ def change(nodes):
     nodes.run("snapshot", "save", nodes.dir / "backup", "--connect", nodes.url(1))
     nodes.ctl("set", "quota-bytes", "1G")
     nodes.expect("verify, a backup and a setting", 1, 2, 5, 6)
-    nodes.ctl("transfer", 1)
-    nodes.ctl("remove", 2)
-    until(lambda: "draining clients" in nodes.log(2), "node 2 has its notice")
-    nodes.stop(1)  # the change is lost with its leader
-    nodes.start(1)
-    until(lambda: "serving clients again" in nodes.log(2), "node 2 stays")
+    give_up_removal(nodes)
     nodes.expect("a removal is given up", 1, 2, 5, 6, may_fail=True)
-    socket.create_connection(("127.0.0.1", nodes.base + 2)).close()
     nodes.stop(6)
     nodes.expect("a crash", 1, 2, 5, 6, may_fail=True)
     nodes.ctl("remove", 6, "--wait")
