@@ -183,6 +183,48 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
     return ok ? 0 : -SKEIN_EREFUSED;
 }
 
+static bool
+may_vote_anywhere(const struct partition_map *map, uint32_t node)
+{
+    for (uint32_t i = 0; i < map->count; i++) {
+        const struct partition_holder *holder = partition_holder(partition_at(map, i), node);
+        if (holder && partition_holder_may_vote(holder))
+            return true;
+    }
+    return false;
+}
+
+/* A removed node keeps its votes in the map until they have moved. If it is added again, it is up
+ * long before its empty replicas have them back, and controller_objects would count on them. So a
+ * removal has to be a request of its own, which check_replicas judges. */
+static int
+check_returning(const struct partition_map *map, const struct replica_change *change,
+                char out_why[512])
+{
+    uint32_t returning = 0, leaving = 0;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct partition_node *node = &map->nodes[i];
+        uint32_t number = node->peer.node;
+        bool is_added = change->kind == REPLICA_SET
+                            ? !is_leaving(change, number)
+                            : change->kind == REPLICA_REPLACE && change->peer_count == 2 &&
+                                  change->peers[1].node == number;
+        if (!may_vote_anywhere(map, number))
+            continue;
+        if ((node->flags & PARTITION_NODE_GONE) && is_added)
+            returning = number;
+        else if ((node->flags & PARTITION_NODE_ROOT) && is_leaving(change, number))
+            leaving = number;
+    }
+    if (!returning || !leaving)
+        return 0;
+    snprintf(out_why, 512,
+             "partitions still count on the replicas that node %u had before its removal; add it "
+             "first, and then remove node %u",
+             returning, leaving);
+    return -SKEIN_EREFUSED;
+}
+
 static int
 check_demotion(const struct partition_map *map, const struct replica_change *change,
                char out_why[512])
@@ -226,7 +268,8 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
         return check_demotion(map, change, out_why);
     bool removes = change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE ||
                    change->kind == REPLICA_SET;
-    return map && removes && !change->force && replica_leads(shard->host->options.root)
-               ? check_replicas(shard, change, out_why)
-               : 0;
+    if (!map || !removes || change->force || !replica_leads(shard->host->options.root))
+        return 0;
+    int rc = check_returning(map, change, out_why);
+    return rc < 0 ? rc : check_replicas(shard, change, out_why);
 }

@@ -84,6 +84,28 @@ is_undialled_newcomer(const struct replica *replica, const struct replica_peer *
            reach_dialling(replica->host, wanted->node) == REACH_UNDIALLED;
 }
 
+/* A majority may have carried a voter in that was added with a wrong address. It keeps up because
+ * it dials the others, so no change may come to depend on it. One that takes no vote away goes on,
+ * because a node whose key is being rotated cannot be dialled either. */
+static bool
+is_misplaced_voter(const struct replica *replica, const struct guard_target *target,
+                   const struct replica_peer *wanted)
+{
+    struct replica_peer own;
+    if (target->has_found_nodes || target->roster->count == 1 ||
+        reach_dialling(replica->host, wanted->node) != REACH_UNDIALLED ||
+        !reach_own_place(replica->host, wanted->node, &own) || is_at(&own, wanted))
+        return false;
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        const struct replica_peer *stays =
+            roster_find(target->roster, replica_raft_node(id_at(&replica->config, i)));
+        if ((replica->config.roles[i] & RAFT_VOTER) &&
+            (!stays || target->roles[stays - target->roster->peers] != RAFT_VOTER))
+            return true;
+    }
+    return false;
+}
+
 static enum doubt
 doubt_of(const struct count *count, uint64_t id, enum raft_member half)
 {
@@ -98,7 +120,8 @@ doubt_of(const struct count *count, uint64_t id, enum raft_member half)
         return DOUBT_NONE;
     if (lacks_key(replica, listed))
         return DOUBT_KEY;
-    if (lacks_address(replica, target, listed) || is_undialled_newcomer(replica, listed))
+    if (lacks_address(replica, target, listed) || is_undialled_newcomer(replica, listed) ||
+        (half == RAFT_VOTER && is_misplaced_voter(replica, target, listed)))
         return DOUBT_ADDRESS;
     /* A reservation never keeps its own node from being replaced. It was granted on the strength
      * of the outgoing voters, so it says nothing new about them. */
@@ -348,7 +371,8 @@ guard_objects_to_target(const struct replica *replica, const struct guard_target
         uint64_t id = replica->config.ids[at];
         enum doubt doubt = doubt_of(&count, id, RAFT_VOTER);
         /* A learner may be dialled at any moment, and the change can wait for that. */
-        if (doubt == DOUBT_ADDRESS && !lacks_address(replica, target, wanted))
+        if (doubt == DOUBT_ADDRESS && !lacks_address(replica, target, wanted) &&
+            !(replica->config.roles[at] & RAFT_VOTER))
             doubt = DOUBT_NONE;
         add_voter(&count, wanted->node, witness_is(id), doubt);
     }
