@@ -70,7 +70,9 @@ kv_remote_sample(struct kv_remote *remote, struct kv_remote_object *object, stru
     for (size_t at = 0; at < page.count && (at = page_read(page_view(page), at, &entry));)
         count++;
     object->sampled_count += count;
-    object->sampled_bytes += page.count;
+    /* A few very large entries say nothing about the others, so none counts as more than a page. */
+    uint64_t bytes_max = count * TREE_PAGE_BYTES;
+    object->sampled_bytes += page.count < bytes_max ? page.count : bytes_max;
     forecast->unread_count -= count < forecast->unread_count ? count : forecast->unread_count;
     if (forecast->timed_since_ns)
         forecast->timed_count += count;
