@@ -76,6 +76,8 @@ enum sim_task {
     SIM_TASK_RECOVER_PARTITION,
     SIM_TASK_SLIP, /* a turn of a careless operator */
     SIM_TASK_RESERVED_STOP,
+    SIM_TASK_UNDO, /* a backup of an earlier moment */
+    SIM_TASK_UNDO_REFUSED,
     SIM_TASK_COUNT
 };
 const char *sim_task_name(enum sim_task task);
@@ -91,6 +93,7 @@ struct sim_plan {
     bool members;             /* an operator changes them (members.c) */
     bool partitions;          /* an operator partitions the cluster, and splits and moves */
     bool upkeep;              /* the operator also backs up, empties disks and recovers */
+    bool history;             /* the nodes keep it, and the operator restores earlier moments */
     bool careless;            /* further operators make mistakes (operator/careless.h) */
     bool witness;             /* the last founder is one */
     bool discovery;           /* the founders find each other by gossip (node_discovery.c) */
@@ -141,6 +144,12 @@ static inline bool
 sim_plan_has_operator(const struct sim_plan *plan)
 {
     return plan->partitions || plan->upkeep || plan->careless;
+}
+
+static inline bool
+sim_plan_has_tight_history(const struct sim_plan *plan)
+{
+    return plan->seed % 5 == 0;
 }
 
 /* How many machines can be members. */
@@ -271,7 +280,8 @@ struct sim_cluster {
     struct sim_staged staged;
     uint32_t aimed_node;
     bool faults_on;
-    uint64_t healed_ns; /* how long the liveness phase has lasted */
+    int64_t clock_ahead_ns, clock_behind_ns; /* the most that a wall clock has been wrong */
+    uint64_t healed_ns;                      /* how long the liveness phase has lasted */
     uint64_t fault_counts[SIM_FAULTS_MAX];
     uint32_t fault_steps;
 

@@ -177,6 +177,17 @@ sim_faults_transfer(struct sim_node *leader, uint32_t group)
     return begun;
 }
 
+static void
+set_clock(struct sim_node *node, int64_t offset_ns)
+{
+    struct sim_cluster *cluster = node->cluster;
+    node->host->wall_offset_ns = offset_ns;
+    if (offset_ns > cluster->clock_ahead_ns)
+        cluster->clock_ahead_ns = offset_ns;
+    if (-offset_ns > cluster->clock_behind_ns)
+        cluster->clock_behind_ns = -offset_ns;
+}
+
 /* Two nodes lead for a moment that is shorter than a request's timeout. They also disagree on the
  * time, so even an answer about unchanged keys shows which of them gave it. */
 static bool
@@ -196,8 +207,8 @@ leave_leader_behind(struct sim_node *leader, uint32_t group)
         if (host->wall_offset_ns > latest_ns)
             latest_ns = host->wall_offset_ns;
     }
-    cluster->nodes[successor - 1].host->wall_offset_ns =
-        latest_ns + (int64_t)sim_draw(world, 100 * MS, SIM_SECOND);
+    set_clock(&cluster->nodes[successor - 1],
+              latest_ns + (int64_t)sim_draw(world, 100 * MS, SIM_SECOND));
     return true;
 }
 
@@ -274,8 +285,7 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
         link_trouble(cluster);
         return true;
     case SIM_FAULT_CLOCK:
-        node->host->wall_offset_ns =
-            (int64_t)sim_draw(world, 0, 20 * SIM_SECOND) - (int64_t)(10 * SIM_SECOND);
+        set_clock(node, (int64_t)sim_draw(world, 0, 20 * SIM_SECOND) - (int64_t)(10 * SIM_SECOND));
         sim_host_drift(node->host, (int64_t)sim_draw(world, 0, 1000) - 500);
         return true;
     case SIM_FAULT_DISK_ERRORS:

@@ -85,6 +85,11 @@ fill_partitions(const struct sim_node *node, struct node_partition_options *part
     partitions->is_data_node = sim_node_is_data_node(node);
     partitions->zone = zones[node->host->number % BASE_COUNT_OF(zones)];
     partitions->limits = (struct partition_limits){plan->split_bytes, plan->split_bytes ? 20 : 0};
+    if (plan->history) {
+        static const uint64_t windows_ms[] = {3600000, 20000, 4000};
+        partitions->history.window_ms = windows_ms[plan->seed % 3];
+        partitions->history.budget_bytes = sim_plan_has_tight_history(plan) ? 1u << 20 : 256u << 20;
+    }
     if (plan->partitions && plan->partitions_by_flag)
         partitions->policy =
             (struct skein_partition_policy){.partition_count = plan->partition_count,
@@ -244,7 +249,8 @@ take_digests(void *arg)
 static bool
 is_managed(const struct sim_plan *plan)
 {
-    return plan->api || (sim_plan_has_operator(plan) && plan->link_tcp && plan->seed % 3 == 0);
+    return plan->api || plan->history ||
+           (sim_plan_has_operator(plan) && plan->link_tcp && plan->seed % 3 == 0);
 }
 
 static int

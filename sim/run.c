@@ -492,6 +492,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
         bool on;
     } features[] = {{"partitions", plan->partitions},
                     {"upkeep", plan->upkeep},
+                    {"history", plan->history},
                     {"careless", plan->careless},
                     {"members", plan->members || plan->replaces},
                     {"witness", plan->witness},

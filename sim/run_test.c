@@ -518,6 +518,16 @@ foreign_libraries_keep_a_run_deterministic(void **state)
 }
 
 static void
+earlier_moments_are_restored(void **state)
+{
+    for (uint64_t seed = 1, count = 0; count < 10; seed++) {
+        assert_in_range(seed, 1, 20);
+        count += RUN_BRIEFLY(seed % 2 ? "history=on,partitions=on" : "history=on", seed)
+                     .tasks[SIM_TASK_UNDO];
+    }
+}
+
+static void
 a_healed_cluster_passes_its_inspection(void **state)
 {
     assert_true(RUN_BRIEFLY("api=on,leaks=on,upkeep=on", 1).compared_count > 0);
@@ -680,6 +690,7 @@ main(void)
         cmocka_unit_test(a_waiting_backup_blocks_no_snapshot),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),
+        cmocka_unit_test(earlier_moments_are_restored),
         cmocka_unit_test(a_run_is_drawn),
         cmocka_unit_test(every_line_is_drawn),
         cmocka_unit_test(faults_are_named),

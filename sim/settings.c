@@ -71,6 +71,9 @@ static const struct row rows[] = {
      "an operator partitions the cluster, and splits, moves, drains and scales"},
     {"upkeep", KIND_SWITCH, IN_PLAN(upkeep), 0, 1, 1,
      "an operator backs up, restores, empties disks, gives wrong flags and recovers"},
+    {"history", KIND_SWITCH, IN_PLAN(history), 0, 1, 1,
+     "the nodes keep history, and the operator restores earlier moments; upkeep and tcp go with "
+     "it"},
     {"members", KIND_SWITCH, IN_PLAN(members), 0, 1, 1, "an operator changes the members"},
     {"careless", KIND_SWITCH, IN_PLAN(careless), 0, 1, 1,
      "two more operators make mistakes and stop nodes; members goes with it; ends upkeep, "
@@ -281,6 +284,8 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
     }
     if (plan->calm)
         make_calm(plan);
+    plan->history &= !plan->careless;
+    plan->upkeep |= plan->history;
     /* The tasks of upkeep.c destroy disks, and are safe only while nobody else is at work. */
     if (plan->careless) {
         plan->members = true;
@@ -288,7 +293,7 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     }
     /* Partitions and gossip share the real link's port, and only connections have versions. */
-    bool needs_tcp = plan->partitions || plan->discovery || plan->careless;
+    bool needs_tcp = plan->partitions || plan->discovery || plan->careless || plan->history;
     plan->discovery &= sim_discovery_is_built();
     if (plan->discovery) {
         plan->replaces = plan->members && !plan->partitions;

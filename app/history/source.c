@@ -88,7 +88,7 @@ history_print_reach(const json_t *described)
                moment_format_time((uint64_t)from_ms, text));
     else if (is_kept)
         printf("history: none yet; partition %" PRId64
-               " has no checkpoint to start from (if that lasts, raise --history-bytes)",
+               " has no checkpoint to start from (if that lasts, raise --history-disk-bytes)",
                admin_integer(described, "partition"));
     else
         printf("history: none, because --history-ms is 0");

@@ -325,6 +325,24 @@ class Operations(Case):
         restored = self.restore(script("fetch", "--at", f"@{moment:.3f}", "--program", "skein-etcd"))
         self.assertEqual(keys(restored.Range(**ALL).kvs), b"first second")
 
+    def test_undo(self):
+        cluster, port = self.cluster(1), free_port()
+        cluster.commands[0] += [f"--http={port}"]
+        a, = cluster.start()
+
+        def skein(*words):
+            return subprocess.run([SKEIN, *words, f"--connect=http://127.0.0.1:{port}"], capture_output=True,
+                                  text=True, timeout=120, check=False)
+        revision = a.Put(key=b"k", value=b"kept").header.revision
+        a.DeleteRange(**ALL)
+        deletion = json.loads(skein("history", "list", "--json").stdout)["writes"][-1]
+        save = ["snapshot", "save", cluster.path / "past", "--at", f"before {deletion['id']}"]
+        self.assertIn("--program", skein(*save).stderr)
+        done = skein(*save, "--program", PROGRAM)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        pair, = self.restore((cluster.path / "past").read_bytes()).Range(**ALL).kvs
+        self.assertEqual((pair.value, pair.mod_revision), (b"kept", revision))
+
     def test_import_backup_and_restore(self):
         a, = self.cluster(1).start()
         pairs = [{"key": b"a", "value": b"1", "create_revision": 5, "mod_revision": 70, "version": 3, "lease": 9},

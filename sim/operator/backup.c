@@ -118,6 +118,23 @@ read_restored(struct sim_operator *admin, uint32_t group_count, const struct sim
     return rc;
 }
 
+void
+operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
+                    const struct sim_bank before[SIM_BANKS_MAX],
+                    uint64_t out_values[ORACLE_LEDGER_KEYS])
+{
+    uint32_t group_count;
+    char why[512] = "";
+    int rc = restore(file, &group_count, why);
+    wire_writer_deinit(file);
+    if (rc == 0)
+        rc = read_restored(admin, group_count, before, out_values, why);
+    if (rc < 0)
+        sim_violation(admin->cluster, SIM_SAFETY, "a backup cannot be restored: %s (%s)", why,
+                      skein_error_name(rc));
+    (void)!skein_file_remove_tree(RESTORED_DIR);
+}
+
 static void
 back_up(struct sim_operator *admin)
 {
@@ -133,22 +150,15 @@ back_up(struct sim_operator *admin)
         kv_client_close(client);
     const struct oracle_ledger after = admin->ledger;
     uint64_t values[ORACLE_LEDGER_KEYS] = {0};
-    uint32_t group_count;
-    char why[512] = "";
     operator_note(admin, saved ? "a backup is saved" : "a backup has failed");
-    int rc = saved ? restore(&file, &group_count, why) : 0;
-    wire_writer_deinit(&file);
-    if (!saved)
+    if (!saved) {
+        wire_writer_deinit(&file);
         return;
-    if (rc == 0)
-        rc = read_restored(admin, group_count, banks, values, why);
-    if (rc < 0)
-        sim_violation(admin->cluster, SIM_SAFETY, "a backup cannot be restored: %s (%s)", why,
-                      skein_error_name(rc));
+    }
+    operator_try_backup(admin, &file, banks, values);
     oracle_ledger_backup(admin->cluster, &before, &after, values);
     if (is_one_instant)
         oracle_ledger_instant(admin->cluster, &admin->increments, values);
-    (void)!skein_file_remove_tree(RESTORED_DIR);
     admin->counts[SIM_TASK_BACKUP]++;
 }
 
@@ -170,6 +180,10 @@ operator_backup_main(void *arg)
         operator_nap(200 * SIM_MS);
         if (skein_random() % (is_changing(cluster) ? one_in : 4 * one_in) == 0)
             back_up(admin);
+        else if (cluster->plan.history && skein_random() % 2 == 0)
+            operator_undo(admin);
     }
+    if (cluster->plan.history)
+        operator_undo_after_faults(admin);
     admin->fiber_count--;
 }

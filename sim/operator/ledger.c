@@ -138,6 +138,7 @@ work(struct sim_operator *admin)
         bool served = dice == 0   ? read_all(admin, client)
                       : dice == 1 ? list_keys(admin, client)
                                   : pipeline(admin, client);
+        operator_journal_add(admin);
         if (!served || skein_random() % 10 == 0) {
             kv_client_close(client);
             client = NULL;
@@ -152,6 +153,7 @@ operator_ledger_main(void *arg)
 {
     struct sim_operator *admin = arg;
     work(admin);
+    mem_free(admin->journal);
     while (!admin->has_read_ledger) {
         operator_nap(50 * SIM_MS);
         struct kv_client *client = operator_connect(admin, 0);

@@ -21,9 +21,10 @@ const char *
 sim_task_name(enum sim_task task)
 {
     static const char *const names[SIM_TASK_COUNT] = {
-        "split",  "move",         "drain",       "scale",      "attach",       "detach",
-        "backup", "empty-disk",   "wrong-flags", "lone-start", "recover-root", "recover-partition",
-        "slip",   "reserved-stop"};
+        "split",       "move",          "drain",        "scale",
+        "attach",      "detach",        "backup",       "empty-disk",
+        "wrong-flags", "lone-start",    "recover-root", "recover-partition",
+        "slip",        "reserved-stop", "undo",         "undo-refused"};
     return names[task];
 }
 

@@ -18,16 +18,26 @@
  *   backup.c    saves a backup, restores it on its own machine, and reads the ledger there
  *   ledger.c    increments and reads counters, so that a lost write shows at once
  *
- * careless.h has further operators, who make mistakes.
+ * undo.c makes backups of earlier moments, for the fiber of backup.c. careless.h has further
+ * operators, who make mistakes.
  *
  * members.c, keys.c and upgrade.c, one folder up, change members, rotate keys and upgrade.
  */
+
+/* What was known at one time. */
+struct operator_page {
+    uint64_t time_ms;
+    struct oracle_ledger ledger;
+    struct sim_bank banks[SIM_BANKS_MAX];
+};
 
 struct sim_operator {
     struct sim_cluster *cluster;
     struct sim_host *host;
     struct oracle_ledger ledger;
     struct oracle_increments increments;
+    struct operator_page *journal; /* on its machine's heap */
+    size_t journal_count, journal_capacity;
     uint64_t counts[SIM_TASK_COUNT];
     bool stopping;
     uint32_t fiber_count; /* that have not ended, without the ledger's */
@@ -71,6 +81,20 @@ void operator_ledger_main(void *arg);
 void operator_careless_main(void *arg);
 void operator_careless_check_main(void *arg);
 void operator_careless_probe_main(void *arg);
+
+/* backup.c */
+/* operator_try_backup - restore @file, which it frees, audit its banks, and read its ledger. */
+void operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
+                         const struct sim_bank before[SIM_BANKS_MAX],
+                         uint64_t out_values[ORACLE_LEDGER_KEYS]);
+
+/* undo.c */
+/* operator_journal_add - note the present, to compare a backup of it later. */
+void operator_journal_add(struct sim_operator *admin);
+/* operator_undo - restore a random earlier moment, if the history has it. */
+void operator_undo(struct sim_operator *admin);
+/* operator_undo_after_faults - now the history must soon reach the present. */
+void operator_undo_after_faults(struct sim_operator *admin);
 
 /* ledger.c */
 /* operator_read_ledger - all counters at once. False if there is no answer. */

@@ -292,7 +292,7 @@ static const struct skein_option common_rows[] = {
      "data stays on the disk for about one and a half times as long. 0 keeps no history.",
      skein_option_number, FIELD(partitions.history.window_ms), 0, UINT64_C(366) * 86400000,
      .live = true, .yields = true},
-    {"history-bytes", "BYTES", "0",
+    {"history-disk-bytes", "BYTES", "0",
      "The most disk space for that history, including its checkpoints. 0 means a quarter of what "
      "would be free without it. History always gives way when the disk runs short.",
      skein_option_bytes, FIELD(partitions.history.budget_bytes), 0, UINT64_C(1) << 50, .live = true,

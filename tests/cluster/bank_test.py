@@ -166,4 +166,5 @@ def main(skein, kills, moves, *flags):
               f"{bank.counts['a read']} reads and {bank.counts['a backup']} backups")
 
 
-main(*sys.argv[1:])
+if __name__ == "__main__":
+    main(*sys.argv[1:])

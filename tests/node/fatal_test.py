@@ -130,6 +130,10 @@ def partitions():
         assert cluster.lengths() == [2] * len(QUEUES) and cluster.death_count == 6
         until(lambda: not cluster.problems("fatal_entry"), "no replica is halted")
         assert cluster.manage("cluster", "retry-entry", check=False).returncode == 1
+        # A replay that met the entry would abort too.
+        until(lambda: cluster.manage("snapshot", "save", cluster.dir / "past", "--at", "latest", "--program", JOBS,
+                                     check=False).returncode == 0, "the history is replayed")
+        assert b"bug-abort" not in (cluster.dir / "past").read_bytes()
 
 
 def killed():

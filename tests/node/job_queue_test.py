@@ -12,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "admin"))
@@ -105,9 +106,16 @@ def life():
 
         old.api(1, "POST", "access/tokens", {"name": "kept", "role": "observer"})
         old.manage(2, "snapshot", "save", old.dir / "backup")
+        moment = time.time() + 0.002
+        until(lambda: time.time() > moment + 0.002, "the moment has passed")
         old.add(1, "too-late")
-        backup = (old.dir / "backup").read_bytes()
+        old.manage(2, "snapshot", "save", old.dir / "past", "--at", f"@{moment:.3f}", "--program", JOBS)
+        backups = [(old.dir / name).read_bytes() for name in ("backup", "past")]
+    for backup in backups:
+        check_restored(backup)
 
+
+def check_restored(backup):
     with Queue(0) as new:
         (new.dir / "backup").write_bytes(backup)
         new.run("snapshot", "restore", new.dir / "backup", "--data", new.dir / "1")

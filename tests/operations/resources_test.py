@@ -111,6 +111,21 @@ def full_disk(nodes, store, value_bytes):
         system("umount --lazy data-1")
 
 
+def history_gives_way(nodes):
+    os.mkdir("data-1")
+    system("mount -t tmpfs -o size=48m volume data-1")
+    try:
+        nodes.start(1, *SMALL_LOG, "--history-disk-bytes", "1G")
+        nodes.serving(1)
+        for _ in range(600):
+            assert set(nodes.pipeline(1, [f"SET same {'v' * 10000}"] * 10)) == {"+OK"}
+        assert os.listdir("data-1/history")
+        fill(nodes, 1, "-NOSPACE", 10000, 10)
+        until("the history is gone", lambda: not os.listdir("data-1/history"))
+    finally:
+        system("umount --lazy data-1")
+
+
 def full_disk_in_memory(nodes):
     full_disk(nodes, "memory", 10000)
 
@@ -191,6 +206,7 @@ run(
     one_short_voter_stops_growth,
     the_smallest_voter_bounds_a_write,
     the_limit_follows_the_rlimit,
+    history_gives_way,
     full_disk_in_memory,
     full_disk_with_lmdb,
     full_disk_with_small_values_in_lmdb,

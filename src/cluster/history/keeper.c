@@ -138,7 +138,7 @@ storing_main(void *arg)
     }
     mem_free(storing->jobs);
     mem_free(storing);
-    keeper->is_storing = false;
+    keeper->is_storing = keeper->is_storing_first = false;
     skein_wake_all(&keeper->stored);
     if (keeper->wants_look)
         skein_wake_one(&keeper->wake);
@@ -180,6 +180,8 @@ order_bases(struct history_keeper *keeper, const struct history_files *files)
     keeper->is_storing =
         storing->count > 0 &&
         skein_spawn(&keeper->scope, "history-base", storing_main, storing, SKEIN_STACK_LARGE) == 0;
+    for (size_t i = 0; keeper->is_storing && i < storing->count; i++)
+        keeper->is_storing_first |= !storing->jobs[i].order.has_base;
     if (keeper->is_storing)
         return;
     mem_free(storing->jobs);

@@ -31,6 +31,7 @@ struct history_keeper {
 
     /* The fiber that stores bases. */
     bool is_storing, has_missed_bases;
+    bool is_storing_first; /* one of those bases is the first of its chain */
     struct skein_waitq stored;
     uint32_t *borrowed; /* the partitions whose bases a tool has asked for */
     size_t borrowed_count, borrowed_capacity;

@@ -17,6 +17,7 @@
 
 #define BARRIER_NS (1500 * HISTORY_MS_NS)
 #define FLUSH_NS (1500 * HISTORY_MS_NS)
+#define BASES_NS (500 * HISTORY_MS_NS)
 #define CALL_NS (5000 * HISTORY_MS_NS)
 #define LIST_NS (1500 * HISTORY_MS_NS)
 #define ERASE_NS (30000 * HISTORY_MS_NS)
@@ -108,6 +109,17 @@ describe_cluster(const struct history_keeper *keeper, struct history_survey *sur
         survey->partitions[i] = map ? partition_at(map, i)->id : i;
 }
 
+/* A chain that has just begun, as in a new cluster or after a split, is about to get its base. */
+static void
+await_bases(struct history_keeper *keeper)
+{
+    uint64_t deadline_ns = skein_deadline_in(BASES_NS);
+    if (keeper->folder.has_new_run || keeper->has_missed_bases)
+        keeper_await_look(keeper);
+    while (keeper->is_storing_first && skein_wait(&keeper->stored, deadline_ns) == 0)
+        continue;
+}
+
 static int
 list(struct history_keeper *keeper, enum history_action action, struct wire_writer *reply)
 {
@@ -115,6 +127,8 @@ list(struct history_keeper *keeper, enum history_action action, struct wire_writ
     struct history_node node = {keeper->replica->node, .now_ms = skein_wall_ns() / HISTORY_MS_NS,
                                 .window_ms = keeper->options.window_ms};
     visit_all(keeper, action, &survey);
+    if (action == HISTORY_LIST_MARKED)
+        await_bases(keeper);
     int rc = history_files_list(keeper->folder.dir, node.node, &survey.files);
     if (rc == 0 && !keeper->host)
         rc = -SKEIN_ECLOSED;

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Backups of an earlier moment, as `skein snapshot save --at` makes them. The model is a journal of
+ * the ledger and the banks. A write has the time of its leader's clock, so the backup must have
+ * what was acknowledged before the moment by the fastest clock, and nothing that was sent after it
+ * by the slowest.
+ */
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/history/fetch.h"
+#include "kv/backup/past.h"
+#include "sim/operator/operator.h"
+#include "sim/transactions/transactions.h"
+#include "skein/file.h"
+
+#define REPLY_NS (8 * SIM_SECOND)
+#define HEALED_NS (20 * SIM_SECOND)
+#define PIECE_PATH "/piece"
+#define PAST_PATH "/past"
+#define FILE_BYTES_MAX ((size_t)256 << 20)
+
+struct resp_source {
+    struct history_source base;
+    struct kv_client *client;
+    bool is_broken;
+};
+
+void
+operator_journal_add(struct sim_operator *admin)
+{
+    if (!admin->cluster->plan.history)
+        return;
+    mem_grow(&admin->journal, &admin->journal_capacity, admin->journal_count,
+             sizeof *admin->journal);
+    struct operator_page *page = &admin->journal[admin->journal_count++];
+    *page = (struct operator_page){skein_wall_ns() / SIM_MS, admin->ledger};
+    memcpy(page->banks, admin->cluster->banks, sizeof page->banks);
+}
+
+static int
+ask(struct history_source *base, const struct history_request *request, struct wire_writer *out,
+    char out_why[512])
+{
+    struct resp_source *source = BASE_CONTAINER_OF(base, struct resp_source, base);
+    struct kv_reply reply = {0};
+    char line[512] = "SKEIN API read-history";
+    if (request->action == HISTORY_READ)
+        snprintf(line + strlen(line), sizeof line - strlen(line),
+                 " node=%u file=%s offset=%" PRIu64 " index=%" PRIu64, request->node, request->file,
+                 request->offset, request->number);
+    snprintf(out_why, 512, "the node does not answer");
+    if (!source->is_broken)
+        operator_send(source->client, line);
+    source->is_broken = source->is_broken ||
+                        kv_client_receive(source->client, &reply, skein_deadline_in(REPLY_NS)) < 0;
+    if (source->is_broken)
+        return -SKEIN_ETIMEDOUT;
+    int rc = reply.type == KV_REPLY_BULK ? 0 : -SKEIN_EREFUSED;
+    if (rc == 0)
+        wire_put_raw(out, reply.text.data, reply.text.count);
+    else if (reply.text.count > 0)
+        snprintf(out_why, 512, "%.*s", (int)reply.text.count, (const char *)reply.text.data);
+    kv_reply_deinit(&reply);
+    return rc < 0 && strstr(out_why, "is gone") ? -SKEIN_ENOTFOUND : rc;
+}
+
+/* The faults may keep the history from reaching a moment. Once it is fetched, nothing else fails.
+ */
+static bool
+save(struct sim_operator *admin, struct moment *moment, struct wire_writer *file, char why[512])
+{
+    struct resp_source source = {{ask}, operator_connect(admin, 0)};
+    const struct replay_job job = {&kv_past_machine, PIECE_PATH, *moment, "/replay", PAST_PATH};
+    struct history_fetched fetched;
+    struct replay_report report;
+    void *data;
+    size_t bytes;
+    if (!source.client)
+        return false;
+    int rc = history_fetch_moment(&source.base, &job.moment, PIECE_PATH, &fetched, why);
+    kv_client_close(source.client);
+    if (rc < 0)
+        return false;
+    rc = replay_backup(&job, &report, why);
+    if (rc == 0 && (rc = skein_file_load(PAST_PATH, FILE_BYTES_MAX, &data, &bytes)) == 0) {
+        moment->time_ms = report.time_ms;
+        wire_put_raw(file, data, bytes);
+        mem_free(data);
+    }
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+        sim_violation(admin->cluster, SIM_SAFETY, "the history cannot be replayed: %s (%s)", why,
+                      skein_error_name(rc));
+    return rc == 0;
+}
+
+/* The last page before @time_ms, or an empty one. */
+static struct operator_page
+page_before(const struct sim_operator *admin, uint64_t time_ms)
+{
+    for (size_t i = admin->journal_count; i-- > 0;)
+        if (admin->journal[i].time_ms < time_ms)
+            return admin->journal[i];
+    return (struct operator_page){0};
+}
+
+static struct oracle_ledger
+ledger_after(const struct sim_operator *admin, uint64_t time_ms)
+{
+    for (size_t i = 0; i < admin->journal_count; i++)
+        if (admin->journal[i].time_ms > time_ms)
+            return admin->journal[i].ledger;
+    return admin->ledger;
+}
+
+static bool
+has_right_clocks(const struct sim_cluster *cluster)
+{
+    return cluster->clock_ahead_ns == 0 && cluster->clock_behind_ns == 0;
+}
+
+static bool
+undo(struct sim_operator *admin, struct moment moment, char why[512])
+{
+    struct sim_cluster *cluster = admin->cluster;
+    uint64_t values[ORACLE_LEDGER_KEYS] = {0};
+    struct wire_writer file = {0};
+    snprintf(why, 512, "no connection");
+    bool is_saved = save(admin, &moment, &file, why);
+    sim_trace_text(&cluster->world.trace, 0, "operator", "undo to %" PRIu64 ": %.150s",
+                   moment.time_ms, is_saved ? "saved" : why);
+    admin->counts[is_saved ? SIM_TASK_UNDO : SIM_TASK_UNDO_REFUSED]++;
+    if (!is_saved)
+        return false;
+    const struct operator_page before =
+        page_before(admin, moment.time_ms - (uint64_t)cluster->clock_ahead_ns / SIM_MS - 1);
+    const struct oracle_ledger after =
+        ledger_after(admin, moment.time_ms + (uint64_t)cluster->clock_behind_ns / SIM_MS + 1);
+    operator_try_backup(admin, &file, before.banks, values);
+    oracle_ledger_backup(cluster, &before.ledger, &after, values);
+    if (has_right_clocks(cluster))
+        oracle_ledger_instant(cluster, &admin->increments, values);
+    return true;
+}
+
+void
+operator_undo(struct sim_operator *admin)
+{
+    static const uint64_t ages_ms[] = {100, 1000, 5000, 30000};
+    uint64_t now_ms = skein_wall_ns() / SIM_MS;
+    uint64_t age_ms = ages_ms[skein_random() % BASE_COUNT_OF(ages_ms)];
+    char why[512];
+    if (admin->journal_count == 0)
+        return;
+    if (age_ms > now_ms - admin->journal[0].time_ms)
+        age_ms = now_ms - admin->journal[0].time_ms;
+    (void)undo(admin, (struct moment){MOMENT_TIME, now_ms - skein_random() % (age_ms + 1)}, why);
+}
+
+void
+operator_undo_after_faults(struct sim_operator *admin)
+{
+    uint64_t deadline_ns = skein_deadline_in(HEALED_NS);
+    char why[512];
+    while (!undo(admin, (struct moment){MOMENT_LATEST}, why)) {
+        /* A wrong clock leaves log times in the future, and a tight budget may hold no base. */
+        if (!has_right_clocks(admin->cluster) || sim_plan_has_tight_history(&admin->cluster->plan))
+            return;
+        if (skein_now_ns() > deadline_ns) {
+            sim_violation(admin->cluster, SIM_LIVENESS, "the present cannot be restored: %s", why);
+            return;
+        }
+        operator_nap(SIM_SECOND);
+    }
+    operator_undo(admin);
+    operator_undo(admin);
+}
