@@ -26,7 +26,7 @@
 #define BLOCK_BYTES ((uint64_t)512 << 10)
 #define BLOCK_ENTRY_COUNT 256u
 /* More would make the log's own syncs wait for long. */
-#define UNSYNCED_BYTES_MAX ((uint64_t)8 << 20)
+#define UNSYNCED_BYTES_MAX ((uint64_t)512 << 10)
 /* What an entry is taken to cost beside its bytes, since it may keep a larger buffer alive. */
 #define ENTRY_OVERHEAD_BYTES 256u
 
