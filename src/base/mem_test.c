@@ -240,8 +240,10 @@ large_buffers_take_only_what_is_spare(void **state)
     assert_int_equal(taken.count, count);
     assert_null(out.data);
     bytes_unref(&taken);
-    spare_reserve_anyway(&out, 2 * count);
-    assert_true(out.capacity >= 2 * count);
+    /* What cannot be refused does not double either. */
+    wire_put_space(&out, 2 * count);
+    wire_put_space(&out, out.capacity - out.count + 1);
+    assert_true(out.capacity < 3 * count);
     size_t unjudged_bytes = 0;
     assert_true(spare_spend(&unjudged_bytes, SPARE_LARGE_BYTES - 1));
     assert_false(spare_spend(&unjudged_bytes, count + 1));

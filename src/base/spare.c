@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/spare.h"
 
-/* For the headers and trailers that callers do not count. */
-#define SLACK_BYTES ((size_t)64 << 10)
-
 static spare_judge_fn *_Atomic judge;
 
 void
@@ -31,17 +28,10 @@ spare_allows_stacks(size_t bytes)
     return ask(bytes, SPARE_FOR_STACKS);
 }
 
-/* The quarter keeps many small appends linear. */
-static size_t
-capacity_for(const struct wire_writer *out, size_t count)
-{
-    return out->count + count + out->count / 4 + SLACK_BYTES;
-}
-
 bool
 spare_grow(struct wire_writer *out, size_t count)
 {
-    size_t capacity = capacity_for(out, count);
+    size_t capacity = wire_capacity_for(out, count);
     skein_assert(capacity > out->capacity);
     if (!ask(capacity - out->capacity, SPARE_FOR_BUFFER))
         return false;
@@ -49,13 +39,6 @@ spare_grow(struct wire_writer *out, size_t count)
     if (data)
         *out = (struct wire_writer){data, out->count, capacity};
     return data != NULL;
-}
-
-void
-spare_grow_anyway(struct wire_writer *out, size_t count)
-{
-    out->capacity = capacity_for(out, count);
-    out->data = mem_realloc(out->data, out->capacity);
 }
 
 static void

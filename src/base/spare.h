@@ -14,7 +14,7 @@
  * in any shortage.
  */
 
-#define SPARE_LARGE_BYTES ((size_t)2 << 20)
+#define SPARE_LARGE_BYTES WIRE_LARGE_BYTES
 
 /* Stacks may take more than buffers, because deleting data needs fibers too. */
 enum spare_use { SPARE_FOR_BUFFER, SPARE_FOR_STACKS };
@@ -29,9 +29,8 @@ bool spare_allows(size_t bytes) SKEIN_MUST_CHECK;
 /* spare_allows_stacks - the same for a mapping of fibers' stacks. */
 bool spare_allows_stacks(size_t bytes) SKEIN_MUST_CHECK;
 
-/* The slow parts of the functions below. */
+/* The slow part of spare_reserve. */
 bool spare_grow(struct wire_writer *out, size_t count);
-void spare_grow_anyway(struct wire_writer *out, size_t count);
 
 static inline bool
 spare_must_grow(const struct wire_writer *out, size_t count)
@@ -39,21 +38,12 @@ spare_must_grow(const struct wire_writer *out, size_t count)
     return out->count + count >= SPARE_LARGE_BYTES && out->count + count > out->capacity;
 }
 
-/* spare_reserve - prepare @out for @count more bytes, and a few beside them. A large buffer gets
- * about what it needs, instead of doubling. False: there is no memory to spare; @out is unchanged.
- */
+/* spare_reserve - prepare @out for @count more bytes, and a few beside them. False: there is no
+ * memory to spare; @out is unchanged. */
 static inline SKEIN_MUST_CHECK bool
 spare_reserve(struct wire_writer *out, size_t count)
 {
     return !spare_must_grow(out, count) || spare_grow(out, count);
-}
-
-/* spare_reserve_anyway - the same for bytes that cannot be refused. */
-static inline void
-spare_reserve_anyway(struct wire_writer *out, size_t count)
-{
-    if (spare_must_grow(out, count))
-        spare_grow_anyway(out, count);
 }
 
 /* spare_spend - for work that allocates in many steps, of which the next takes about @bytes. The

@@ -111,17 +111,19 @@ struct wire_writer {
     size_t capacity;
 };
 
+/* From this size on, a buffer grows by a quarter instead of doubling. */
+#define WIRE_LARGE_BYTES ((size_t)2 << 20)
+
+/* wire_capacity_for, wire_grow - of a writer that has no room for @count more bytes. */
+size_t wire_capacity_for(const struct wire_writer *w, size_t count);
+void wire_grow(struct wire_writer *w, size_t count);
+
 /* wire_put_space - @count uninitialised bytes at the end, to be filled by the caller now. */
 static inline uint8_t *
 wire_put_space(struct wire_writer *w, size_t count)
 {
-    if (w->capacity - w->count < count) {
-        size_t wanted = w->capacity ? w->capacity * 2 : 256;
-        while (wanted - w->count < count)
-            wanted *= 2;
-        w->data = mem_realloc(w->data, wanted);
-        w->capacity = wanted;
-    }
+    if (w->capacity - w->count < count)
+        wire_grow(w, count);
     uint8_t *p = w->data + w->count;
     w->count += count;
     return p;

@@ -136,7 +136,6 @@ append(struct kv_part_replica *part_replica, const struct kv_feed_record *record
         chunk->last = (struct kv_feed_position){fence_generation(part_replica->replica), index};
         put_entry(&chunk->records, chunk->last);
     }
-    spare_reserve_anyway(&chunk->records, record->text.count);
     put_record(&chunk->records, record);
     shard->feed_bytes += chunk->records.capacity;
     enum kv_feed_class class = class_of(record->kind);

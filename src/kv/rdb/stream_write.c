@@ -73,9 +73,8 @@ static bool
 reserve_entry(struct rdb_writer *writer, struct rdb_listpack *node, struct stream_entry entry)
 {
     size_t bytes = 2 * entry.names.count + entry.data.count;
-    if (!writer->is_bounded)
-        spare_reserve_anyway(&node->out, bytes);
-    else if (entry.data.count > writer->flush_bytes || !spare_reserve(&node->out, bytes))
+    if (writer->is_bounded &&
+        (entry.data.count > writer->flush_bytes || !spare_reserve(&node->out, bytes)))
         writer->stopped = true;
     return !writer->stopped;
 }

@@ -49,7 +49,6 @@ rdb_put_string(struct rdb_writer *writer, struct kv_arg text)
         writer->stopped = true;
         return;
     }
-    spare_reserve_anyway(&writer->out, text.count);
     rdb_put_length(writer, text.count);
     wire_put_raw(&writer->out, text.data, text.count);
 }

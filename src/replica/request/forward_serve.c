@@ -8,7 +8,6 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
-#include "base/spare.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/forward.h"
 #include "replica/request/request.h"
@@ -35,8 +34,6 @@ put_reply(struct host *host, struct peer *peer, uint64_t session, uint64_t token
     bool fits = peer->replies.count + reply->reply.count <= ENVELOPE_FORWARD_BYTES_MAX;
     if (peer->replies.count > 0 && (!fits || peer->replies_session != session))
         flush_peer(host, peer);
-    spare_reserve_anyway(&peer->replies,
-                         reply->reply.count); /* request_finish has asked for room */
     if (peer->replies.count == 0)
         envelope_begin_items(&peer->replies, ENVELOPE_FORWARD_REPLY, session, token);
     peer->replies_session = session;

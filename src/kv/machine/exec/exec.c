@@ -86,10 +86,8 @@ static __attribute__((noinline)) bool
 grow_reply(struct kv_exec *exec, size_t count)
 {
     if (exec->command->kind != KV_READ || exec->command->internal ||
-        (!exec->scripting && !exec->keys->work_bytes_max)) {
-        spare_grow_anyway(exec->out, count);
+        (!exec->scripting && !exec->keys->work_bytes_max))
         return true;
-    }
     exec->too_large = !spare_grow(exec->out, count);
     exec->lacks_room |= exec->too_large;
     return !exec->too_large;
