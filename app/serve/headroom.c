@@ -27,7 +27,7 @@ enum { MAPPED, RESIDENT, SHARED, TEXT, LIBRARY, DATA, FIELD_COUNT };
 static int statm_fd = -1;
 static uint64_t page_bytes, cgroup_bytes_max, data_bytes_max, mapped_bytes_max;
 static uint64_t reserve_bytes;
-static _Atomic uint64_t free_heap_bytes, next_count_ns;
+static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns;
 
 static uint64_t
 smaller(uint64_t a, uint64_t b)
@@ -44,27 +44,32 @@ less(uint64_t a, uint64_t b)
 #ifdef __GLIBC__
 /* A thread asks for its first stack before it is a shard. */
 static uint64_t
-clock_ns(void)
+clock_ns(clockid_t clock)
 {
     struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(clock, &now);
     return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 }
 #endif
 
 /* The kernel counts malloc's free blocks as used. Only half of them count as free here, because
- * they may be too scattered for a large value. */
+ * they may be too scattered for a large value. A count that is out of date promises memory that is
+ * gone, so only processor time delays the next, and what was given back since is taken off. */
 static uint64_t
-reusable_bytes(void)
+reusable_bytes(uint64_t data_bytes)
 {
 #ifdef __GLIBC__
-    uint64_t begun_ns = clock_ns();
-    if (begun_ns >= atomic_load(&next_count_ns)) {
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+    if (now_ns >= atomic_load(&next_count_ns)) {
+        uint64_t begun_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
         atomic_store(&free_heap_bytes, mallinfo2().fordblks);
-        atomic_store(&next_count_ns, begun_ns + COUNT_TIME_SHARE * (clock_ns() - begun_ns));
+        atomic_store(&counted_data_bytes, data_bytes);
+        uint64_t took_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns;
+        atomic_store(&next_count_ns, now_ns + COUNT_TIME_SHARE * took_ns);
     }
 #endif
-    return atomic_load(&free_heap_bytes) / 2;
+    uint64_t returned_bytes = less(atomic_load(&counted_data_bytes), data_bytes);
+    return less(atomic_load(&free_heap_bytes), returned_bytes) / 2;
 }
 
 static uint64_t
@@ -86,7 +91,7 @@ measure_headroom(void)
     for (size_t i = 0; i < FIELD_COUNT; i++)
         used[i] = strtoull(at, &at, 10) * page_bytes;
     uint64_t bytes = headroom_with(used, 0);
-    return bytes > 4 * used[DATA] ? bytes : headroom_with(used, reusable_bytes());
+    return bytes > 4 * used[DATA] ? bytes : headroom_with(used, reusable_bytes(used[DATA]));
 }
 
 /* The headroom counts free blocks of the heap, of which none may be large enough. */
