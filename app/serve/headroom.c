@@ -107,6 +107,9 @@ can_allocate(size_t bytes)
 static bool
 can_spare(size_t bytes, enum spare_use use)
 {
+    /* The parent has admitted the entry for at most a third of the room (kv_room_for_growth). */
+    if (use == SPARE_FOR_COPY)
+        return measure_headroom() >= reserve_bytes / 2 * 3;
     if (use == SPARE_FOR_STACKS)
         return measure_headroom() >= bytes + reserve_bytes / 8;
     return measure_headroom() >= bytes + reserve_bytes / 2 && can_allocate(bytes);

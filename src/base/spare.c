@@ -29,6 +29,12 @@ spare_allows_stacks(size_t bytes)
 }
 
 bool
+spare_allows_copy(void)
+{
+    return ask(0, SPARE_FOR_COPY);
+}
+
+bool
 spare_grow(struct wire_writer *out, size_t count)
 {
     size_t capacity = wire_capacity_for(out, count);

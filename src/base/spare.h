@@ -16,8 +16,9 @@
 
 #define SPARE_LARGE_BYTES WIRE_LARGE_BYTES
 
-/* Stacks may take more than buffers, because deleting data needs fibers too. */
-enum spare_use { SPARE_FOR_BUFFER, SPARE_FOR_STACKS };
+/* Stacks may take more than buffers, because deleting data needs fibers too. A split's copy must
+ * leave more, because nobody has measured what its next entry needs. */
+enum spare_use { SPARE_FOR_BUFFER, SPARE_FOR_STACKS, SPARE_FOR_COPY };
 
 /* Whether the process can give up so many more bytes. It is called on any shard. */
 typedef bool spare_judge_fn(size_t bytes, enum spare_use use);
@@ -28,6 +29,8 @@ void spare_set_judge(spare_judge_fn *can_spare);
 bool spare_allows(size_t bytes) SKEIN_MUST_CHECK;
 /* spare_allows_stacks - the same for a mapping of fibers' stacks. */
 bool spare_allows_stacks(size_t bytes) SKEIN_MUST_CHECK;
+/* spare_allows_copy - whether a disposable copy of a partition may grow by another entry. */
+bool spare_allows_copy(void) SKEIN_MUST_CHECK;
 
 /* The slow part of spare_reserve. */
 bool spare_grow(struct wire_writer *out, size_t count);

@@ -73,6 +73,9 @@ void fence_detach_tap(struct replica *replica, struct fence_tap *tap);
 
 /* fence_await - @replica is the copy in a split, and refuses writes below @generation. */
 void fence_await(struct replica *replica, uint32_t generation);
+/* fence_set_disposable - whether @replica is the copy in a split that is not committed. Such a copy
+ * applies an entry only while spare_allows_copy. */
+void fence_set_disposable(struct replica *replica, bool is_disposable);
 /* fence_is_missing - whether the log is known to hold no fence of @generation or a later one. */
 bool fence_is_missing(const struct replica *replica, uint32_t generation);
 

@@ -374,6 +374,9 @@ void move_members(struct part_replica *part_replica, struct partition *known);
 /* ---- split.c ---- */
 /* split_follow_map - begin the pending split, if this is its source replica. */
 void split_follow_map(struct part_replica *part_replica);
+/* split_tend_copy - if this open replica is the pending split's child and its node is low on
+ * memory, abort the split. It may suspend. */
+void split_tend_copy(struct part_replica *part_replica);
 /* split_serve_replay - append a batch of the parent's entries to the child's log. */
 int split_serve_replay(struct replica *replica, struct bytes request, struct wire_writer *reply,
                        uint64_t deadline_ns);

@@ -163,8 +163,10 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
                  : replica_open(&replica, &options, out_why);
     skein_shield(false);
     part_replica->replica = rc == 0 ? replica : NULL;
-    if (part_replica->replica)
+    if (part_replica->replica) {
         fence_await(replica, least_generation);
+        fence_set_disposable(replica, is_copy);
+    }
     if (part_replica->replica && txn_recovery_start(partition_coordinator(part_replica->shard),
                                                     replica, &part_replica->users) < 0)
         partition_fail(part_replica->shard->host, -SKEIN_ENOMEM,
@@ -420,6 +422,7 @@ run(struct part_replica *part_replica, char out_why[512])
             split_follow_map(part_replica);
             if (part_replica_lead(part_replica))
                 continue;
+            split_tend_copy(part_replica);
         }
         const struct partition *partition = part_replica_partition(part_replica, shard->map);
         bool busy = partition && (partition->moving || partition->pruning ||

@@ -316,8 +316,8 @@ edit_commit(struct partition_map *map, void *arg)
 static int
 edit_abort(struct partition_map *map, void *arg)
 {
-    const struct split *split = arg;
-    if (!is_pending(map, split->child.id))
+    const uint32_t *child = arg;
+    if (!is_pending(map, *child))
         return 0;
     partition_map_abort_split(map);
     return 1;
@@ -469,7 +469,7 @@ abort_split(struct split *split)
             shard->node, split->parent->id, split->child.id, steps[split->state].name,
             obs_quote(quoted, sizeof quoted, split->why, strlen(split->why)));
     while (is_pending(shard->map, split->child.id) &&
-           partition_update(shard, edit_abort, split, skein_deadline_in(STEP_NS)) < 0 &&
+           partition_update(shard, edit_abort, &split->child.id, skein_deadline_in(STEP_NS)) < 0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
     /* In CLAIMING the directory is that of an earlier process, and may have the fence. */
@@ -506,6 +506,24 @@ split_main(void *arg)
     mem_free(split->dir);
     mem_free(split->tail);
     mem_free(split);
+}
+
+/* The child replays entries that were admitted for the parent alone, and perhaps when there was
+ * more room. It would end the node, whereas the parent loses nothing by an abort. */
+void
+split_tend_copy(struct part_replica *part_replica)
+{
+    struct partition_shard *shard = part_replica->shard;
+    bool is_copy = is_pending(shard->map, part_replica->id);
+    fence_set_disposable(part_replica->replica, is_copy);
+    if (!is_copy || spare_allows_copy())
+        return;
+    if (partition_update(shard, edit_abort, &part_replica->id, skein_deadline_in(STEP_NS)) >= 0 &&
+        !partition_map_find(shard->map, part_replica->id))
+        obs_log(OBS_WARN, "partition", "split aborted",
+                "node=%u child=%u why=\"the copy leaves too little memory\" "
+                "fix=\"delete keys, or raise the limit\"",
+                shard->node, part_replica->id);
 }
 
 void

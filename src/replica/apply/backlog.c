@@ -3,6 +3,7 @@
  * wait for it, because it also sends and answers heartbeats. So it applies for at most a tick, and
  * the remaining committed entries wait here in order. Raft bounds their number. */
 #include "base/mem.h"
+#include "base/spare.h"
 #include "raft/raft.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
@@ -21,6 +22,8 @@ is_full(const struct replica *replica)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     if (replica->quarantine.cause != QUARANTINE_NONE || replica->digest.awaits_capture)
+        return true;
+    if (replica->fence.is_disposable && !spare_allows_copy())
         return true;
     return ops->is_full && ops->is_full(replica->machine);
 }

@@ -115,6 +115,12 @@ fence_await(struct replica *replica, uint32_t generation)
     replica->fence.least_generation = generation;
 }
 
+void
+fence_set_disposable(struct replica *replica, bool is_disposable)
+{
+    replica->fence.is_disposable = is_disposable;
+}
+
 bool
 fence_is_missing(const struct replica *replica, uint32_t generation)
 {

@@ -100,6 +100,7 @@ struct fence {
     bool holds_writes;                      /* until more is applied */
     /* Below this generation the group is the copy in a split, and takes no writes of its own. */
     uint32_t least_generation;
+    bool is_disposable; /* see fence_set_disposable */
     struct fence_tap *tap;
     struct fence_guard *guard;
     struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
