@@ -16,6 +16,7 @@ import time
 
 sys.dont_write_bytecode = True
 from bank_test import ACCOUNTS, KEYS, NODES, Bank, begin_move  # noqa: E402
+from offsite import Place, object_store  # noqa: E402
 from resp_client import Client  # noqa: E402
 from store import ENVIRONMENT, Store, strings_in, until  # noqa: E402
 
@@ -57,39 +58,61 @@ def state(store, backup):
         return {key: client("GET", key) for key in client.scan()}
 
 
+def run_bank(store):
+    """Returns the moment before FLUSHALL, and the balances that the nodes' history has for it."""
+    until(lambda: reach(store)["from_ms"], "the history begins")
+    moments = []
+    with Bank(store) as bank:
+        for count in (7, 8):
+            bank.await_progress()
+            store.ctl("split", random.choice(store.settled()["partitions"])["id"], "--no-wait")
+            for change in (lambda: None, lambda: begin_move(store)):
+                change()
+                least = list(bank.acknowledged)
+                moments.append((least, now(), list(bank.possible)))
+            store.stop(victim := random.choice(NODES))
+            bank.await_progress()
+            store.start(victim)
+            store.await_ready(victim)
+            store.settled(condition=lambda map_, count=count: len(map_["partitions"]) >= count)
+        bank.await_progress()
+    with Client(store, 1) as client:
+        until(lambda: bank.audit(client), "the last audit is answered")
+        balances = dict(zip(KEYS, client("MGET", *KEYS)))
+        assert client("FLUSHALL") == "OK"
+    store.stop(4)
+    flush, *_ = listed(store, "--deletions")
+    assert strings_in(save(store, f"before {flush['id']}")) == balances
+    bank.check("the undo", list(balances.values()), bank.acknowledged)
+    assert strings_in(save(store, now())) == {}
+    for least, moment, most in moments:
+        keys = strings_in(save(store, moment))
+        bank.check("an earlier moment", [keys.get(key) for key in KEYS], least)
+        assert all(int(keys[key]) <= limit + 1 for key, limit in zip(KEYS[len(ACCOUNTS):], most))
+    print(f"{sum(bank.acknowledged)} transfers are restored")
+    return f"before {flush['id']}", balances
+
+
 def case_bank():
+    if not shutil.which("rclone") or not shutil.which("age"):
+        sys.exit(77)
     with Store(SKEIN, len(NODES), "--partitions", "6", "--replicas", "3", "--shards", "1", keyed=False) as store:
         store.settled(condition=lambda map_: len(map_["partitions"]) >= 6)
-        until(lambda: reach(store)["from_ms"], "the history begins")
-        moments = []
-        with Bank(store) as bank:
-            for count in (7, 8):
-                bank.await_progress()
-                store.ctl("split", random.choice(store.settled()["partitions"])["id"], "--no-wait")
-                for change in (lambda: None, lambda: begin_move(store)):
-                    change()
-                    least = list(bank.acknowledged)
-                    moments.append((least, now(), list(bank.possible)))
-                store.stop(victim := random.choice(NODES))
-                bank.await_progress()
-                store.start(victim)
-                store.await_ready(victim)
-                store.settled(condition=lambda map_, count=count: len(map_["partitions"]) >= count)
-            bank.await_progress()
-        with Client(store, 1) as client:
-            until(lambda: bank.audit(client), "the last audit is answered")
-            balances = dict(zip(KEYS, client("MGET", *KEYS)))
-            assert client("FLUSHALL") == "OK"
-        store.stop(4)
-        flush, *_ = listed(store, "--deletions")
-        assert strings_in(save(store, f"before {flush['id']}")) == balances
-        bank.check("the undo", list(balances.values()), bank.acknowledged)
-        assert strings_in(save(store, now())) == {}
-        for least, moment, most in moments:
-            keys = strings_in(save(store, moment))
-            bank.check("an earlier moment", [keys.get(key) for key in KEYS], least)
-            assert all(int(keys[key]) <= limit + 1 for key, limit in zip(KEYS[len(ACCOUNTS):], most))
-        print(f"{sum(bank.acknowledged)} transfers are restored")
+        with object_store(store) as (remote, _):
+            place = Place(store, **remote, SKEIN_CONNECT=store.connect(NODES), BACKUP_MAX_LOSS_SECONDS="5")
+            with place.shipping():
+                moment, balances = run_bank(store)
+                place.await_time(now())
+            assert b"gap" not in place.run("times")
+            for node in NODES:
+                if node in store.processes:
+                    store.stop(node)
+                shutil.rmtree(store.dir / str(node))
+            (store.dir / "shipped").write_bytes(place.run("fetch", "--at", moment))
+        with Store(SKEIN, 0, "--shards", "1", keyed=False) as new:
+            new.run("snapshot", "restore", store.dir / "shipped", "--data", new.dir / "1")
+            new.start(1)
+            assert new.pipeline(1, [f"GET {key}" for key in balances]) == list(balances.values())
 
 
 def wrong_writes(*flags):
