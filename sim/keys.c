@@ -29,6 +29,7 @@ make_key(struct sim_node *node)
     uint8_t seed[SKEIN_KEY_SEED_BYTES] = {0};
     wire_store(seed, ++node->cluster->keys.made_count, 4);
     memcpy(node->key.bytes, seed, sizeof node->key.bytes);
+    node->secret.public_key = node->key;
     if (!has_real_keys(&node->cluster->plan))
         return;
     int rc = skein_key_from_seed(&node->secret, seed);
@@ -249,7 +250,7 @@ sim_keys_on_emptied(struct sim_node *node, bool awaited)
     if (!again)
         node->ticket_bytes = 0;
     node->rotates = false;
-    node->previous_key = (struct skein_public_key){{0}};
+    node->previous_key = node->previous_secret.public_key = (struct skein_public_key){{0}};
     if (!awaited) /* otherwise a change that names its key is in flight */
         make_key(node);
     return again;

@@ -119,8 +119,10 @@ send_change(struct sim_operator *admin, const struct replica_change *change)
         append_peer(list, &change->peers[i]);
         note_named(admin, &change->peers[i]);
     }
+    const struct replica *root = root_leader(admin);
+    const struct roster before = root ? *members_roster(root) : (struct roster){0};
     operator_ask(admin, reply, "SKEIN %s%s", verbs[change->kind], list);
-    careless_check_change(admin, change, reply);
+    careless_check_change(admin, change, &before, reply);
 }
 
 static void

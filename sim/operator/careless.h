@@ -38,9 +38,10 @@ struct careless {
 
 /* These run on the operator's machine. */
 
-/* careless_check_change - follow the change of members that @reply has announced. Suspends. */
+/* careless_check_change - follow the change of members that @reply has announced. @before has
+ * the members from before the request. Suspends. */
 void careless_check_change(struct sim_operator *admin, const struct replica_change *change,
-                           const char *reply);
+                           const struct roster *before, const char *reply);
 /* careless_check_order - the cluster has accepted an order while its map had @epoch. If it has
  * taken at most one step since, @is_so must hold of the new map. */
 void careless_check_order(struct sim_operator *admin, uint32_t epoch, const char *order,

@@ -70,9 +70,28 @@ find_change(const struct sim_cluster *cluster, uint64_t id)
     return NULL;
 }
 
+/* A request that names a member's present key does not forbid its rotation, which the leader
+ * records even while the change runs. The key that the named one has endorsed then stands for it.
+ */
+static void
+follow_rotation(const struct sim_cluster *cluster, const struct replica *replica,
+                const struct roster *before, struct replica_peer *named)
+{
+    const struct replica_peer *old = roster_find(before, named->node);
+    const struct replica_peer *listed = roster_find(members_roster(replica), named->node);
+    if (!old || !listed || named->node > cluster->plan.node_count ||
+        !replica_key_is_set(&named->key))
+        return;
+    const struct sim_node *node = &cluster->nodes[named->node - 1];
+    if (skein_public_key_equal(&named->key, &old->key) &&
+        skein_public_key_equal(&named->key, &node->previous_secret.public_key) &&
+        skein_public_key_equal(&listed->key, &node->key))
+        named->key = node->key;
+}
+
 void
 careless_check_change(struct sim_operator *admin, const struct replica_change *change,
-                      const char *reply)
+                      const struct roster *before, const char *reply)
 {
     uint64_t until_ns = skein_deadline_in(FOLLOW_NS);
     const struct replica *replica;
@@ -85,8 +104,11 @@ careless_check_change(struct sim_operator *admin, const struct replica_change *c
     if (!replica || replica->change.status.state != REPLICA_CHANGE_DONE)
         return;
     admin->cluster->member_changes++;
+    struct replica_change meant = *change;
+    for (uint32_t i = 0; i < meant.peer_count; i++)
+        follow_rotation(admin->cluster, replica, before, &meant.peers[i]);
     for (uint32_t i = 0; i < change->peer_count; i++)
-        if (!is_done_for(replica, change, i))
+        if (!is_done_for(replica, &meant, i))
             sim_violation(admin->cluster, SIM_SAFETY,
                           "a change of members of kind %d is called done, but not for node %u",
                           (int)change->kind, change->peers[i].node);
