@@ -122,6 +122,12 @@ fetch_and_replay(const struct history_save *save, const char *dir, char out_why[
     int rc = save->history
                  ? 0
                  : history_fetch_moment(&source.base, &save->moment, piece, &fetched, out_why);
+    if (rc == 0 && fetched.ahead_ms > 0 && save->moment.kind == MOMENT_TIME)
+        fprintf(stderr,
+                "skein snapshot: warning: the times of the writes are %" PRIu64
+                " s ahead of the node's clock, so this state may be that much older than you "
+                "expect; take a time or an ID from skein history list\n",
+                fetched.ahead_ms / 1000);
     if (rc == 0)
         rc = save->program ? run_program(save, history, dir, out_why)
                            : replay_store(save, history, dir, out_why);

@@ -57,4 +57,23 @@ def a_restore_resets_log_time(nodes):
     assert nodes.ask(1, "get", "kept") == "yes"
 
 
-run(a_jump_is_not_followed, the_majority_bounds_a_leader, a_restore_resets_log_time)
+def the_history_follows_log_time(nodes):
+    OFFSET.write_text("86400")
+    nodes.start(1, env=WRONG)
+    nodes.serving(1)
+    until("there is a base", lambda: list(pathlib.Path("data-1/history").glob("*base")))
+    nodes.stop(1)
+    nodes.start(1)
+    nodes.serving(1)
+    assert nodes.ask(1, "set", "kept", "first") == "OK"
+    os.mkdir("pieces")
+    skein("history", "export", "pieces/1", "--connect", nodes.address(1))
+    assert nodes.ask(1, "set", "kept", "second") == "OK"
+    skein("history", "export", "pieces/2", "--after", "pieces", "--connect", nodes.address(1))
+    skein("snapshot", "save", "backup", "--history", "pieces", "--at", "latest")
+    assert b"second" in pathlib.Path("backup").read_bytes()
+    assert "s ahead of the node's clock" in skein("snapshot", "save", "past", "--at", f"@{time.time():.3f}",
+                                                  "--connect", nodes.address(1), status=1)
+
+
+run(a_jump_is_not_followed, the_majority_bounds_a_leader, a_restore_resets_log_time, the_history_follows_log_time)

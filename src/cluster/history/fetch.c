@@ -174,6 +174,8 @@ history_fetch_moment(struct history_source *source, const struct moment *moment,
     cursor.until_ms = marked_until_ms(&fetcher.survey);
     if (!history_survey_reach(&fetcher.survey, &out_fetched->from_ms, &partition))
         out_fetched->from_ms = 0;
+    if (fetcher_log_time_ms(&fetcher) > fetcher.survey.nodes[0].now_ms + HISTORY_SKEW_MS)
+        out_fetched->ahead_ms = fetcher_log_time_ms(&fetcher) - fetcher.survey.nodes[0].now_ms;
     uint64_t time_ms = moment->kind == MOMENT_LATEST ? cursor.until_ms : moment->time_ms;
     fetcher_begin(&fetcher, path);
     for (struct history_files files = {0}; next_chain(&fetcher, &files);)

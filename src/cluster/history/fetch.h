@@ -27,6 +27,7 @@ int history_fetch_entries(struct history_source *source, uint64_t from_ms, uint6
 /* What the nodes have said when a piece was fetched for a moment. */
 struct history_fetched {
     uint64_t from_ms;  /* from when on they can restore; 0 if they cannot */
+    uint64_t ahead_ms; /* of log time, if that exceeds HISTORY_SKEW_MS; otherwise 0 */
     char trouble[256]; /* the first node or file that could not be read; may be empty */
 };
 

@@ -347,6 +347,18 @@ fetcher_last_marked(const struct fetcher *fetcher, const struct history_chain *c
 }
 
 uint64_t
+fetcher_log_time_ms(const struct fetcher *fetcher)
+{
+    uint64_t time_ms = 0;
+    for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
+        const struct history_mark *mark = &fetcher->survey.marks[i];
+        if (mark->chain.partition == 0 && mark->time_ms && (!time_ms || mark->time_ms < time_ms))
+            time_ms = mark->time_ms;
+    }
+    return time_ms;
+}
+
+uint64_t
 fetcher_put_mark(struct fetcher *fetcher, const struct history_chain *chain, uint64_t next_index)
 {
     struct history_block block = {HISTORY_MARK, *chain};

@@ -8,6 +8,8 @@
 
 #include <stdlib.h>
 
+#define FUTURE_MS 60000u
+
 /* The place of a file in the order in which files give way. */
 struct victim {
     struct history_file *file;
@@ -230,7 +232,10 @@ retention_wants_base(const struct retention *retention, const struct history_fil
                          all_bytes > retention->limit_bytes / 2));
         out_order->has_base = true;
         out_order->newest_index = base->name.index;
-        out_order->wants_fresh = is_older(retention, base->name.kept_ms, retention->window_ms / 2);
+        /* One that was stored while the clock was far ahead would not age until that time. */
+        out_order->wants_fresh =
+            is_older(retention, base->name.kept_ms, retention->window_ms / 2) ||
+            base->name.kept_ms > retention->now_ms + FUTURE_MS;
         if (bytes == 0 || retention->held_since_ms || !(is_long || out_order->wants_fresh))
             return false;
     }
