@@ -185,6 +185,25 @@ def case_limits():
         assert state(store, save(store, now()))["later"] == "1"
 
 
+def case_long_hold():
+    """The end of a hold of three hours leaves the last hour."""
+    with Store(SKEIN, 1, "--shards", "1", keyed=False) as store:
+        until(lambda: reach(store)["from_ms"], "the history begins")
+        skein(store, "history", "hold")
+        store.pipeline(1, ["SET key held"])
+        save(store, moment := now())
+        store.stop(1, signal.SIGTERM)
+        for log in (store.dir / "1/history").glob("*.log"):
+            os.utime(log, (time.time() - 3 * 3600,) * 2)
+        store.start(1)
+        store.await_ready(1)
+        until(lambda: reach(store)["nodes"][0]["budget_bytes"], "the node has looked at its history")
+        skein(store, "history", "release")
+        assert store.pipeline(1, ["CONFIG SET history-disk-bytes 16777216"]) == ["+OK"]
+        until(lambda: reach(store)["nodes"][0]["budget_bytes"] == 16 << 20, "it has looked again")
+        assert b"held" in save(store, moment).read_bytes()
+
+
 def case_times():
     def parse(text, zone="UTC"):
         done = subprocess.run([SKEIN, "history", "time", text], capture_output=True, text=True, check=False,

@@ -224,6 +224,7 @@ plan(struct history_keeper *keeper, const struct history_files *files)
     uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / HISTORY_MS_NS;
     uint64_t room_bytes = all_bytes > floor_bytes(keeper) ? all_bytes - floor_bytes(keeper) : 0;
     uint64_t budget = keeper->options.budget_bytes ? keeper->options.budget_bytes : all_bytes / 4;
+    uint64_t last_held_ms = keeper->held_since_ms ? now_ms : keeper->retention.last_held_ms;
     if (now_ms >= keeper->held_until_ms)
         keeper->held_since_ms = keeper->held_until_ms = 0;
     keeper->retention = (struct retention){.now_ms = now_ms,
@@ -231,6 +232,7 @@ plan(struct history_keeper *keeper, const struct history_files *files)
                                            .limit_bytes = budget < room_bytes ? budget : room_bytes,
                                            .room_bytes = room_bytes,
                                            .held_since_ms = keeper->held_since_ms,
+                                           .last_held_ms = last_held_ms,
                                            .keeps_lent = keeper->is_storing ||
                                                          skein_now_ns() < keeper->lent_until_ns,
                                            .is_hosted = is_hosted};

@@ -12,6 +12,7 @@ struct retention {
     uint64_t limit_bytes;   /* for all but the lent bases */
     uint64_t room_bytes;    /* for all */
     uint64_t held_since_ms; /* 0: not held. Otherwise only room_bytes counts. */
+    uint64_t last_held_ms;  /* when a hold was last in force; may be 0 */
     bool keeps_lent;
     /* Whether the node is to have a replica of that partition. */
     bool (*is_hosted)(const struct retention *retention, uint32_t partition);
