@@ -31,6 +31,8 @@ struct careless {
         uint64_t touched_ns; /* when it last was down or claimed */
     } nodes[REPLICA_NODES_MAX];
     uint64_t served_ns; /* when a read of every partition last began that then succeeded */
+    /* Since then, how long a node that a Raft group needs was stopped to rotate its key. */
+    uint64_t excused_ns;
     /* The newest map at the last look. */
     uint32_t voter_mask, replica_count;
     uint64_t policy_ns; /* when replica_count last changed */

@@ -190,25 +190,41 @@ check_voters(struct sim_operator *admin, uint32_t group, const struct raft_confi
                       stopped, group, left_count, voter_count, copy_count);
 }
 
-static void
+/* Keys are rotated without asking can-stop (sim/keys.c), also where two voters or one are all. */
+static bool
+needs_rotating_node(const struct sim_cluster *cluster, const struct raft_config *config)
+{
+    for (uint32_t i = 0; i < config->count && raft_config_count(config, RAFT_VOTER) < 3; i++)
+        if ((config->roles[i] & RAFT_VOTER) &&
+            cluster->nodes[replica_raft_node(config->ids[i]) - 1].rotates)
+            return true;
+    return false;
+}
+
+/* **Returns** whether the group stands still for a rotation. */
+static bool
 check_group(struct sim_operator *admin, uint32_t group, const struct oracle_group *known)
 {
     check_voters(admin, group, &known->members, RAFT_VOTER);
     check_voters(admin, group, &known->members, RAFT_OUTGOING);
+    return needs_rotating_node(admin->cluster, &known->members);
 }
 
-static void
+/* **Returns** as check_group, for any group. */
+static bool
 check_stops(struct sim_operator *admin)
 {
+    bool is_excused = false;
     const struct sim_oracle *oracle = admin->cluster->oracle;
     const struct partition_map *map = sim_newest_map(admin->cluster);
     for (uint32_t group = 0; group < admin->cluster->plan.group_count; group++)
-        check_group(admin, group, &oracle->groups[group]);
+        is_excused |= check_group(admin, group, &oracle->groups[group]);
     for (uint32_t i = 0; map && i < map->count; i++) {
         uint32_t id = map->partitions[i].id;
         if (id >= map->home_count && id < oracle->part_replica_count && oracle->part_replicas[id])
-            check_group(admin, id, oracle->part_replicas[id]);
+            is_excused |= check_group(admin, id, oracle->part_replicas[id]);
     }
+    return is_excused;
 }
 
 /* A linearizable read of the ledger needs a majority in each partition that has one of its keys. */
@@ -222,11 +238,14 @@ operator_careless_probe_main(void *arg)
     while (cluster->plan.faults_none && !admin->stopping) {
         uint64_t begun_ns = cluster->world.now_ns;
         struct kv_client *client = operator_connect(admin, 0);
-        if (client && operator_read_ledger(client, values))
+        if (client && operator_read_ledger(client, values)) {
             admin->careless->served_ns = begun_ns;
+            admin->careless->excused_ns = 0;
+        }
         if (client)
             kv_client_close(client);
-        if (cluster->world.now_ns > admin->careless->served_ns + OUTAGE_NS_MAX)
+        if (cluster->world.now_ns >
+            admin->careless->served_ns + admin->careless->excused_ns + OUTAGE_NS_MAX)
             sim_violation(cluster, SIM_LIVENESS,
                           "without any fault, the operators have stopped the cluster for %u s",
                           (unsigned)(OUTAGE_NS_MAX / SIM_SECOND));
@@ -305,11 +324,14 @@ operator_careless_check_main(void *arg)
     struct sim_operator *admin = arg;
     while (!admin->stopping) {
         note_nodes(admin);
-        check_stops(admin);
+        uint64_t looked_ns = admin->cluster->world.now_ns;
+        bool is_excused = check_stops(admin);
         /* A node that is cut off or paused counts as down, and may be removed. */
         if (admin->cluster->plan.faults_none)
             check_copies(admin);
         operator_nap(2 * LOOK_NS);
+        if (is_excused)
+            admin->careless->excused_ns += admin->cluster->world.now_ns - looked_ns;
     }
     admin->fiber_count--;
 }
