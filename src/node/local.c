@@ -181,6 +181,7 @@ int
 skein_node_watch_tls(struct skein_node *node, struct skein_tls *tls)
 {
     OBJECT_CHECK(node);
+    OBJECT_CHECK_OR_NULL(tls);
     OWNER_CHECK(node->shard);
     return tls ? node_credentials_use_tls(&node->credentials, tls) : 0;
 }

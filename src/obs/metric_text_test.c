@@ -88,6 +88,27 @@ write_as(struct skein_metrics *metrics, enum skein_metric_format format, uint64_
     return text;
 }
 
+static void
+an_alias_repeats_its_series(void **state)
+{
+    struct pump pump = {.strokes = 7};
+    struct skein_label label = {"site", "a"};
+    struct skein_metrics *metrics = skein_metrics_open(NULL);
+    assert_int_equal(skein_metrics_add(metrics, &pump, rows, 1, &label, 1), 0);
+    assert_int_equal(skein_metrics_alias(metrics, rows[0].name, "beats"), -SKEIN_EINVALID);
+    assert_int_equal(skein_metrics_alias(metrics, rows[0].name, "a b_total"), -SKEIN_EINVALID);
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(skein_metrics_alias(metrics, rows[0].name, "beats_total"), 0);
+    struct text text = write_as(metrics, SKEIN_FORMAT_PROMETHEUS, 0);
+    const char *alias = strstr(text.data, "\nbeats_total{site=\"a\"} 7\n");
+    assert_non_null(alias);
+    assert_null(strstr(alias + 1, "\nbeats_total"));
+    assert_non_null(strstr(text.data, "\npump_strokes_total{site=\"a\"} 7\n"));
+    free(text.data);
+    skein_metrics_remove(metrics, &pump);
+    skein_metrics_close(metrics);
+}
+
 /* ---- golden ---- */
 
 static void
@@ -433,6 +454,7 @@ main(void)
         cmocka_unit_test(each_format_says_what_was_counted),
         cmocka_unit_test(distributions_have_buckets_and_quantiles),
         cmocka_unit_test(a_bucket_has_its_edge),
+        cmocka_unit_test(an_alias_repeats_its_series),
         cmocka_unit_test(influx_tags_come_back),
         cmocka_unit_test(random_labels_and_values_come_back),
         cmocka_unit_test(values_come_back_as_they_were),

@@ -461,6 +461,52 @@ write_long(void *node)
     return is_whole;
 }
 
+static bool has_drained;
+
+static int
+drain(void *arg, bool is_leaving)
+{
+    const struct site *site = arg;
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    pause_ms(500);
+    CHECK(&check, is_leaving && site->number == 3);
+    CHECK(&check, skein_members_list(skein_node_replica(site->node), members) == 3);
+    has_drained = true;
+    return 0;
+}
+
+/* Each node learns the least room of the others. Then node 1 removes node 3, which drains first. */
+static void
+share_room_and_leave(struct site *site)
+{
+    struct skein_node_status status = {0};
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    uint64_t id;
+    must_open(site, THREE);
+    struct skein_replica *replica = skein_node_replica(site->node);
+    CHECK(&check, skein_node_on_leave(site->node, drain, site) == 0);
+    CHECK(&check, skein_node_watch_tls(site->node, NULL) == 0);
+    while (skein_node_exchange_room(site->node, UINT64_C(1000) * site->number) !=
+           (site->number == 1 ? 2000 : 1000))
+        pause_ms(100);
+    for (; status.leader_node != 1; pause_ms(200)) {
+        skein_node_status(site->node, &status);
+        if (status.leads && site->number != 1)
+            (void)!skein_members_transfer(replica, 1, site->why);
+    }
+    skein_node_refresh_metrics(site->node);
+    CHECK(&check, !skein_node_is_witness(site->node, 2));
+    if (site->number != 1)
+        finish();
+    while (done_count < 2 ||
+           skein_members_change(replica, SKEIN_MEMBERS_REMOVE, "3", false, &id, site->why) < 0)
+        pause_ms(100);
+    while (skein_members_list(replica, members) == 3)
+        pause_ms(10);
+    CHECK(&check, has_drained);
+    finish();
+}
+
 /* Node 3 ends up leading, and node 1 does the rest as a follower. */
 static void
 follow(struct site *site)
@@ -588,6 +634,12 @@ test_follower(void **state)
 }
 
 static void
+test_room_and_departure(void **state)
+{
+    simulate(share_room_and_leave, 3, 1, 0);
+}
+
+static void
 test_partitions(void **state)
 {
     simulate(live_in_partitions, 1, 1, 0);
@@ -607,9 +659,11 @@ test_faults(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_conformance_suite),
-        cmocka_unit_test(test_restart_restore_and_failure), cmocka_unit_test(test_follower),
-        cmocka_unit_test(test_partitions), cmocka_unit_test(test_faults)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_conformance_suite),
+                                       cmocka_unit_test(test_restart_restore_and_failure),
+                                       cmocka_unit_test(test_follower),
+                                       cmocka_unit_test(test_room_and_departure),
+                                       cmocka_unit_test(test_partitions),
+                                       cmocka_unit_test(test_faults)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -381,7 +381,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok && conn->server->pubsub.monitors && !(command->flags & KV_FLAG_ADMIN))
         kv_monitor_feed(conn);
-    if (arity_ok && (command->kind == KV_LOCAL || command->script))
+    if (arity_ok && (command->kind == KV_LOCAL || command->script || command->caches_script))
         command = kv_conn_script(conn, command);
     if (arity_ok && must_ask_nodes(conn->server, command)) {
         int status = kv_turn_end(conn, turn);

@@ -149,6 +149,14 @@ add_absent_member(struct skein_partitions *node)
         replica_change_begin(partition_api_shard(node)->host->options.root, &change, &id, why);
 }
 
+static void
+check_change_waits(struct skein_partitions *node)
+{
+    struct replica_change_status status;
+    replica_change_status(partition_api_shard(node)->host->options.root, &status);
+    t.result = status.state == REPLICA_CHANGE_RUNNING ? 0 : -SKEIN_EINVALID;
+}
+
 static int64_t
 await_connection(void *number)
 {
@@ -171,5 +179,5 @@ PARTITION_SCENARIO(rotate_while_a_change_waits, {3, .manual = true}, SKEIN_PARTI
     sleep_ms(200);
     partition_on_all(await_connection, &rotated);
     increment_all();
-    EXPECT(!is_listed_with_its_key(rotated));
+    EXPECT(run_on(leader, check_change_waits) == 0);
 }
