@@ -16,7 +16,7 @@ ONE_SHARD = ("--shards", "1")
 def restore(server: Server) -> Run:
     """Fetches and replays all of the history."""
     session, began = server.session, time.monotonic()
-    command = [session.program("skein"), "snapshot", "save", session.folder / "past", "--at", "latest",
+    command = [str(session.program("skein")), "snapshot", "save", str(session.folder / "past"), "--at", "latest",
                "--connect", f"127.0.0.1:{server.group.base + server.node()}"]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as tool:
         errors = tool.stderr.read() if tool.stderr else b""

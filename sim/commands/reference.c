@@ -6,6 +6,7 @@
 #include "base/crc32c.h"
 #include "db/redis/reply.h"
 #include "kv/command/command.h"
+#include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "sim/transactions/transactions.h"
 
@@ -383,6 +384,14 @@ on_query(struct kv_machine_tap *base, struct keyspace *keys, uint64_t history,
     return expected;
 }
 
+/* A read may fail by its own node's memory (docs/design/0036-shortage.md). */
+static bool
+is_refused_for_memory(const struct node_tap *tap, struct bytes reply)
+{
+    return tap->host->memory_error_per_mille > 0 &&
+           memmem(reply.data, reply.count, KV_REPLY_NO_ROOM, strlen(KV_REPLY_NO_ROOM));
+}
+
 static void
 on_answer(struct kv_machine_tap *base, struct keyspace *keys, uint64_t expected,
           const struct replica_command *command, struct bytes reply)
@@ -392,7 +401,8 @@ on_answer(struct kv_machine_tap *base, struct keyspace *keys, uint64_t expected,
         return;
     struct mem_arena *arena = leave_node(tap);
     tap->reference->stats.reads += expected != 0;
-    if (expected && expected != fold_bytes(0, reply.data, reply.count))
+    if (expected && expected != fold_bytes(0, reply.data, reply.count) &&
+        !is_refused_for_memory(tap, reply))
         report(tap, "reply to a read", command->data);
     note_replies(tap->reference, command->data, reply);
     return_to_node(tap, arena);
