@@ -748,10 +748,10 @@ cmd_snapshot(int argc, char **argv)
     }
     if (!load_flags_fit(&options))
         return FLAGS_EXIT_USAGE;
-    if (options.at ? options.action != save || options.stale
-                   : options.past.history || options.past.program) {
-        fprintf(stderr, "skein snapshot: --at is for save without --stale, and --history and "
-                        "--program need it\n");
+    /* --program may stand in the environment of all commands, as it does in the chart. */
+    if (options.at ? options.action != save || options.stale : options.past.history != NULL) {
+        fprintf(stderr,
+                "skein snapshot: --at is for save without --stale, and --history needs it\n");
         return FLAGS_EXIT_USAGE;
     }
     return options.action == save ? run_save(&options) : run_reader(&options);
