@@ -133,9 +133,9 @@ static void
 test_short_names(void **state)
 {
     (void)state;
-    for (uint8_t first = 'a'; first <= 'z'; first++) {
-        for (uint8_t second = 'a'; second <= 'z'; second++) {
-            const struct kv_arg name = {(const uint8_t[]){first, second, 't'}, 3};
+    for (int first = 'a'; first <= 'z'; first++) {
+        for (int second = 'a'; second <= 'z'; second++) {
+            const struct kv_arg name = {(const uint8_t[]){(uint8_t)first, (uint8_t)second, 't'}, 3};
             bool is_get_or_set = (first == 'g' || first == 's') && second == 'e';
             assert_int_equal(kv_data_command_find(name) != NULL, is_get_or_set);
         }
