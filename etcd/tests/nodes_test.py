@@ -334,8 +334,10 @@ class Operations(Case):
             return subprocess.run([SKEIN, *words, f"--connect=http://127.0.0.1:{port}"], capture_output=True,
                                   text=True, timeout=120, check=False)
         revision = a.Put(key=b"k", value=b"kept").header.revision
+        # The node also writes by itself, such as its URL, so the deletion need not come last.
+        earlier_count = len(json.loads(skein("history", "list", "--json").stdout)["writes"])
         a.DeleteRange(**ALL)
-        deletion = json.loads(skein("history", "list", "--json").stdout)["writes"][-1]
+        deletion = json.loads(skein("history", "list", "--json").stdout)["writes"][earlier_count]
         save = ["snapshot", "save", cluster.path / "past", "--at", f"before {deletion['id']}"]
         self.assertIn("--program", skein(*save).stderr)
         done = skein(*save, "--program", PROGRAM)
