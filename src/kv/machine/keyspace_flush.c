@@ -78,7 +78,9 @@ static struct kv_arg
 take_kept(struct wire_reader *in)
 {
     size_t count = wire_get_u32(in);
-    return (struct kv_arg){wire_get_raw(in, count), count};
+    const struct kv_arg kept = {wire_get_raw(in, count), count};
+    skein_assert(kept.data || count == 0); /* keep_meta() wrote it */
+    return kept;
 }
 
 void
