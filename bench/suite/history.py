@@ -7,9 +7,11 @@ import time
 
 from . import servers
 from .servers import KEYS, SET, Server, shape
-from .session import Failed, Run, Session, median, number, ratios, spread
+from .session import Failed, Run, Session, estimate, mean, median, number, ratios, spread
 
 WRITE_COUNT = 1_000_000  # times the form's scale
+RANDOM_SET = tuple(word.replace("{body}", "{random-body}") for word in SET)
+VALUES = {"equal values": SET, "random values": RANDOM_SET}
 ONE_SHARD = ("--shards", "1")
 
 
@@ -33,7 +35,7 @@ def replays(session: Session) -> None:
     with servers.skein(session, 3, (*ONE_SHARD, "--history-disk-bytes", "1000G")) as server:
         for total in (count, 10 * count) if session.form.is_real else (1, 2):
             while written < total:
-                run = server.load(*SET, *shape(50, 16), seconds=session.form.seconds / (8 if total == count else 2))
+                run = server.load(*RANDOM_SET, *shape(50, 16), seconds=session.form.seconds / (8 if total == count else 2))
                 written, write_seconds = written + run["per_sec"] * run["end_s"], write_seconds + run["end_s"]
             runs = session.turns(["restore"], lambda _: restore(server))["restore"]
             speeds = [write_seconds / run["seconds"] for run in runs]
@@ -51,14 +53,16 @@ def replays(session: Session) -> None:
 
 def history(session: Session) -> None:
     """Three nodes take SETs of 256 bytes on 100,000 keys from 50 clients with 16 outstanding commands
-    each, with the default [history](store/undo.md) and with `--history-ms 0`. In the second table
-    `skein snapshot save --at latest` fetches such writes, replays them, and writes the backup."""
-    rows = session.table("command", "with history, per second", "without", "ratio", "CPU per command, ratio")
+    each, with the default [history](store/undo.md) and with `--history-ms 0`. The history is compressed,
+    so equal values are its best case and random ones its worst. In the second table
+    `skein snapshot save --at latest` fetches writes of random values, replays them, and writes the backup."""
+    rows = session.table("SET 50x16", "with history, per second", "without", "ratio", "CPU per command, ratio")
     with (servers.skein(session, 3) as kept, servers.skein(session, 3, (*ONE_SHARD, "--history-ms", "0")) as bare):
         setups = {"kept": kept.warm(), "bare": bare.warm()}
-        runs = session.turns(list(setups), lambda name: setups[name].load(*SET, *shape(50, 16)))
-    rates = ratios(runs["kept"], runs["bare"])
-    rows.append(["SET 50x16", median(runs["kept"]), median(runs["bare"]), spread(rates),
-                 spread(ratios(runs["kept"], runs["bare"], "cpu_us"))])
-    session.target("SET 50x16 with the local history, to without", rates, 0.8, 1)
+        for what, words in VALUES.items():
+            runs = session.precise_turns(list(setups), lambda name: setups[name].load(*words, *shape(50, 16)))
+            rates = ratios(runs["kept"], runs["bare"])
+            rows.append([what, mean(runs["kept"]), mean(runs["bare"]), estimate(rates),
+                         estimate(ratios(runs["kept"], runs["bare"], "cpu_us"))])
+            session.target(f"SET 50x16 with the local history, to without: {what}", rates, 0.8, 1)
     replays(session)

@@ -23,11 +23,14 @@ void
 prng_fill(struct prng *prng, void *data, size_t count)
 {
     uint8_t *p = data;
-    while (count) {
-        uint64_t word = prng_next(prng);
-        size_t n = count < 8 ? count : 8;
-        memcpy(p, &word, n);
-        p += n;
-        count -= n;
+    struct prng own = *prng; /* the compiler must assume that @data overlaps @prng */
+    for (; count >= 8; p += 8, count -= 8) {
+        uint64_t word = prng_next(&own);
+        memcpy(p, &word, 8);
     }
+    if (count) {
+        uint64_t word = prng_next(&own);
+        memcpy(p, &word, count);
+    }
+    *prng = own;
 }

@@ -1,4 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
+lz4 = dependency('liblz4', required: get_option('compression'))
+libskein_deps += lz4
 replica_lib = static_library('skein_replica',
   'membership/cluster_id.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
   'membership/identity.c', 'membership/peers.c', 'membership/quorum.c', 'membership/roster.c', 'membership/witness.c',
@@ -11,7 +13,7 @@ replica_lib = static_library('skein_replica',
   'session/sessions_record.c', 'session/sessions_stream.c',
   'state/host.c', 'state/log_clock.c', 'state/quarantine.c', 'state/replica.c', 'state/signal.c', 'state/throttle.c',
   'state/trusted_time.c',
-  'history/format.c', 'history/recorder.c', 'snapshot/history_base.c', 'driver/offline.c',
+  'history/format.c', 'history/packing.c', 'history/recorder.c', 'snapshot/history_base.c', 'driver/offline.c',
   'send/beat.c', 'send/busy.c', 'send/commit_notice.c',
   'send/outbox.c', 'send/pause.c', 'send/deferred_append.c',
   'txn/coordinator.c', 'txn/txn_snapshot.c', 'txn/participant.c', 'txn/parts.c', 'txn/liveness.c',
@@ -39,12 +41,12 @@ replica_lib = static_library('skein_replica',
   'driver/ready.c', 'driver/replica.c', 'driver/round.c', 'driver/stall.c', 'driver/status.c',
   'api/adapter.c', 'api/api.c', 'api/api_files.c', 'api/api_members.c', 'api/api_remote.c',
   'api/table_machine.c',
-  include_directories: inc)
+  c_args: lz4.found() ? ['-DHAVE_LZ4'] : [], include_directories: inc, dependencies: lz4)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
-  dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base])
+  dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

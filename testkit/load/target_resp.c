@@ -13,6 +13,7 @@
 #include "skein/file.h"
 #include "testkit/load/load.h"
 
+#define RANDOM_BODY "{random-body}"
 #define KEY_DIGIT_COUNT 12
 #define OK_BYTES 5u
 #define KEY_COUNT_MAX UINT64_C(1000000000000)
@@ -26,6 +27,7 @@ struct resp_target {
     struct skein_dns *dns;
     struct wire_writer login, batch;
     size_t *key_offsets, key_offset_count, key_offset_capacity; /* into the batch */
+    size_t *random_offsets, random_offset_count, random_offset_capacity, random_bytes;
     uint64_t key_count;
     unsigned digit_count; /* at the end of a key; those before are always 0 */
     struct prng prng;
@@ -60,7 +62,8 @@ put_word(struct resp_target *target, const struct skein_load_request *request, c
     struct wire_writer *out = &target->batch;
     put_header(out, '$',
                strlen(word) + count_of(word, "{key}") * (KEY_DIGIT_COUNT - strlen("{key}")) +
-                   count_of(word, "{body}") * (request->body_bytes - strlen("{body}")));
+                   count_of(word, "{body}") * (request->body_bytes - strlen("{body}")) +
+                   count_of(word, RANDOM_BODY) * (request->body_bytes - strlen(RANDOM_BODY)));
     while (*word && out->count <= BATCH_BYTES_MAX) {
         if (strncmp(word, "{key}", strlen("{key}")) == 0) {
             mem_grow(&target->key_offsets, &target->key_offset_capacity, target->key_offset_count,
@@ -71,6 +74,13 @@ put_word(struct resp_target *target, const struct skein_load_request *request, c
         } else if (strncmp(word, "{body}", strlen("{body}")) == 0) {
             wire_put_raw(out, request->body, request->body_bytes);
             word += strlen("{body}");
+        } else if (strncmp(word, RANDOM_BODY, strlen(RANDOM_BODY)) == 0) {
+            mem_grow(&target->random_offsets, &target->random_offset_capacity,
+                     target->random_offset_count, sizeof(size_t));
+            target->random_offsets[target->random_offset_count++] = out->count;
+            target->random_bytes = request->body_bytes;
+            wire_put_raw(out, request->body, request->body_bytes);
+            word += strlen(RANDOM_BODY);
         } else {
             wire_put_u8(out, (uint8_t)*word++);
         }
@@ -86,7 +96,7 @@ encode_batch(struct resp_target *target, const struct skein_load_request *reques
     const char *const *words = request->word_count ? request->words : ping;
     size_t word_count = request->word_count ? request->word_count : 1, body_count = 0;
     for (size_t i = 0; i < word_count; i++)
-        body_count += count_of(words[i], "{body}");
+        body_count += count_of(words[i], "{body}") + count_of(words[i], RANDOM_BODY);
     if (request->body_bytes > 0 && body_count == 0)
         return FAIL_WITH(-SKEIN_EINVALID, out_why,
                          "the body is not used; give a command such as SET key:{key} {body}");
@@ -193,6 +203,8 @@ resp_call(void *connection, uint64_t deadline_ns, char out_why[WHY_BYTES])
     for (size_t left = target->key_offset_count; left > 0; left--)
         decimal_put_padded(c->batch + *offset++ + KEY_DIGIT_COUNT - digit_count,
                            prng_below(&prng, key_count), digit_count);
+    for (size_t i = 0; i < target->random_offset_count; i++)
+        prng_fill(&prng, c->batch + target->random_offsets[i], target->random_bytes);
     target->prng = prng;
     int rc = skein_socket_send(c->handle, c->batch, target->batch.count, deadline_ns);
     return rc < 0 ? rc : receive(c, target->base.batch_count, deadline_ns, out_why);
@@ -241,6 +253,7 @@ resp_close(struct skein_load_target *base)
     wire_writer_deinit(&target->login);
     wire_writer_deinit(&target->batch);
     mem_free(target->key_offsets);
+    mem_free(target->random_offsets);
     mem_free(target);
 }
 

@@ -66,7 +66,8 @@ struct skein_load_target {
 struct skein_load_request {
     const char *url;
     /* RESP: the command, PING by default. In its words, {key} becomes a random number of 12 digits
-     * below key_count (100,000), and {body} becomes the body. */
+     * below key_count (100,000), and {body} becomes the body. {random-body} becomes as many
+     * random bytes, new ones for each command. */
     const char *const *words;
     size_t word_count;
     uint64_t key_count;

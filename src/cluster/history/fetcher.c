@@ -245,15 +245,14 @@ is_done(const struct fetcher *fetcher, const struct stretch *stretch)
 
 static void
 take_block(struct fetcher *fetcher, struct stretch *stretch, const struct history_block *block,
-           const uint8_t *raw)
+           const uint8_t *raw, struct bytes body)
 {
-    struct bytes body = bytes_borrow(raw + HISTORY_HEAD_BYTES, block->body_bytes);
     if (block->index + block->count <= stretch->next_index)
         return;
     if (fetcher->visit)
         fetcher->failure = fetcher->visit(fetcher->visit_arg, block, body);
     else
-        append(fetcher, raw, HISTORY_HEAD_BYTES + body.count);
+        append(fetcher, raw, HISTORY_HEAD_BYTES + block->body_bytes);
     fetcher->has_entries = true;
     fetcher->has_data = fetcher->has_data || has_data(block, body);
     stretch->next_index = block->index + block->count;
@@ -276,9 +275,11 @@ take_blocks(struct fetcher *fetcher, struct stretch *stretch, struct wire_writer
             return false;
         if (block.body_bytes > data->count - at - HISTORY_HEAD_BYTES)
             break;
-        if (!history_body_is_intact(&block, raw + HISTORY_HEAD_BYTES))
+        struct bytes body, stored = bytes_borrow(raw + HISTORY_HEAD_BYTES, block.body_bytes);
+        if (history_open_body(&block, stored, &body) < 0)
             return false;
-        take_block(fetcher, stretch, &block, raw);
+        take_block(fetcher, stretch, &block, raw, body);
+        bytes_unref(&body);
         at += HISTORY_HEAD_BYTES + block.body_bytes;
     }
     data->count -= at;

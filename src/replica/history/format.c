@@ -7,6 +7,7 @@
 
 #include "base/crc32c.h"
 #include "base/hex.h"
+#include "replica/history/packing.h"
 #include "skein/file.h"
 
 #define MAGIC "SKHI"
@@ -55,7 +56,8 @@ history_block_encode(uint8_t head[HISTORY_HEAD_BYTES], const struct history_bloc
 {
     memcpy(head + 4, MAGIC, sizeof MAGIC - 1);
     wire_store(head + 8, VERSION, 2);
-    wire_store(head + 10, block->kind, 2);
+    head[10] = (uint8_t)block->kind;
+    head[11] = block->is_packed;
     wire_store(head + 12, block->chain.partition, 4);
     memcpy(head + 16, block->chain.lineage, HISTORY_LINEAGE_BYTES);
     wire_store(head + 32, block->index, 8);
@@ -73,8 +75,9 @@ history_block_decode(const uint8_t head[HISTORY_HEAD_BYTES], struct history_bloc
     if (memcmp(head + 4, MAGIC, sizeof MAGIC - 1) != 0 ||
         wire_load(head, 4) != crc32c(0, head + 4, HISTORY_HEAD_BYTES - 4))
         return -SKEIN_ECORRUPT;
-    uint64_t kind = wire_load(head + 10, 2);
-    if (wire_load(head + 8, 2) != VERSION || kind < HISTORY_ENTRIES || kind > HISTORY_PIECE_END)
+    uint8_t kind = head[10];
+    if (wire_load(head + 8, 2) != VERSION || kind < HISTORY_ENTRIES || kind > HISTORY_PIECE_END ||
+        head[11] > (kind == HISTORY_ENTRIES))
         return -SKEIN_EFORMAT;
     struct history_block block = {.kind = (enum history_kind)kind,
                                   .chain.partition = (uint32_t)wire_load(head + 12, 4),
@@ -83,7 +86,8 @@ history_block_decode(const uint8_t head[HISTORY_HEAD_BYTES], struct history_bloc
                                   .since_ms = wire_load(head + 48, 8),
                                   .body_bytes = wire_load(head + 56, 8),
                                   .count = (uint32_t)wire_load(head + 64, 4),
-                                  .body_crc = (uint32_t)wire_load(head + 68, 4)};
+                                  .body_crc = (uint32_t)wire_load(head + 68, 4),
+                                  .is_packed = head[11]};
     memcpy(block.chain.lineage, head + 16, HISTORY_LINEAGE_BYTES);
     if (block.body_bytes > (kind == HISTORY_BASE ? INT64_MAX / 2 : BODY_BYTES_MAX) ||
         block.index > INT64_MAX || (kind == HISTORY_BASE && block.count > block.body_bytes) ||
@@ -101,17 +105,32 @@ history_next_entry(struct wire_reader *body)
     return bytes_borrow(data, data ? count : 0);
 }
 
-bool
-history_body_is_intact(const struct history_block *block, const uint8_t *body)
+static bool
+has_entries(struct bytes body, uint32_t count)
 {
-    if (crc32c(0, body, block->body_bytes) != block->body_crc)
-        return false;
-    if (block->kind != HISTORY_ENTRIES)
-        return true;
-    struct wire_reader in = wire_reader_of(body, block->body_bytes);
-    for (uint32_t i = 0; i < block->count && !in.failed; i++)
+    struct wire_reader in = wire_reader_of(body.data, body.count);
+    for (uint32_t i = 0; i < count && !in.failed; i++)
         (void)history_next_entry(&in);
     return wire_done(&in);
+}
+
+int
+history_open_body(const struct history_block *block, struct bytes stored, struct bytes *out_body)
+{
+    skein_assert(stored.count == block->body_bytes);
+    *out_body = (struct bytes){0};
+    if (crc32c(0, stored.data, stored.count) != block->body_crc)
+        return -SKEIN_ECORRUPT;
+    int rc = 0;
+    if (block->is_packed)
+        rc = packing_unpack(stored, out_body);
+    else
+        *out_body = bytes_ref(stored);
+    if (rc == 0 && block->kind == HISTORY_ENTRIES && !has_entries(*out_body, block->count)) {
+        bytes_unref(out_body);
+        rc = -SKEIN_ECORRUPT;
+    }
+    return rc;
 }
 
 static int
@@ -142,12 +161,11 @@ history_read_body(int handle, uint64_t offset, const struct history_block *block
     struct bytes_buf *buf = bytes_try_new(block->body_bytes + 1);
     if (!buf)
         return -SKEIN_ENOMEM;
-    *out_body = bytes_of(buf, block->body_bytes);
+    struct bytes stored = bytes_of(buf, block->body_bytes);
     int rc = read_exactly(handle, buf->data, block->body_bytes, offset + HISTORY_HEAD_BYTES);
-    if (rc == 0 && !history_body_is_intact(block, buf->data))
-        rc = -SKEIN_ECORRUPT;
-    if (rc < 0)
-        bytes_unref(out_body);
+    if (rc == 0)
+        rc = history_open_body(block, stored, out_body);
+    bytes_unref(&stored);
     return rc;
 }
 

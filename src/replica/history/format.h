@@ -37,6 +37,7 @@ struct history_block {
     uint64_t index, time_ms, since_ms;
     uint64_t body_bytes;
     uint32_t count, body_crc;
+    bool is_packed; /* packing.h */
 };
 
 /* history_chain_compare - the order of the files' names. */
@@ -51,9 +52,11 @@ void history_block_encode(uint8_t head[HISTORY_HEAD_BYTES], const struct history
  * it. */
 int history_block_decode(const uint8_t head[HISTORY_HEAD_BYTES],
                          struct history_block *out_block) SKEIN_MUST_CHECK;
-/* history_body_is_intact - for any kind but a base, whose checkpoint has its own checksums. */
-bool history_body_is_intact(const struct history_block *block, const uint8_t *body);
-/* history_next_entry - from an intact body of entries. It is empty unless it has commands or an
+/* history_open_body - check and unpack what is @stored, for any kind but a base, whose checkpoint
+ * has its own checksums. **Returns** as packing_unpack. **Ownership**: bytes_unref. */
+int history_open_body(const struct history_block *block, struct bytes stored,
+                      struct bytes *out_body) SKEIN_MUST_CHECK;
+/* history_next_entry - from an opened body of entries. It is empty unless it has commands or an
  * edition (replica/wire/entry.h). */
 struct bytes history_next_entry(struct wire_reader *body);
 
@@ -61,7 +64,7 @@ struct bytes history_next_entry(struct wire_reader *body);
  * -errno. */
 int history_read_head(int handle, uint64_t offset,
                       struct history_block *out_block) SKEIN_MUST_CHECK;
-/* history_read_body - of the block at @offset. **Ownership**: bytes_unref. */
+/* history_read_body - of the block at @offset, opened. **Ownership**: bytes_unref. */
 int history_read_body(int handle, uint64_t offset, const struct history_block *block,
                       struct bytes *out_body) SKEIN_MUST_CHECK;
 

@@ -15,6 +15,7 @@
 #include "base/crc32c.h"
 #include "obs/log.h"
 #include "replica/history/folder.h"
+#include "replica/history/packing.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 #include "skein/file.h"
@@ -27,6 +28,8 @@
 #define BLOCK_ENTRY_COUNT 256u
 /* More would make the log's own syncs wait for long. */
 #define UNSYNCED_BYTES_MAX ((uint64_t)512 << 10)
+/* After a block that has not shrunk, so many are not compressed. */
+#define UNCOMPRESSED_BLOCK_COUNT 31u
 /* What an entry is taken to cost beside its bytes, since it may keep a larger buffer alive. */
 #define ENTRY_OVERHEAD_BYTES 256u
 
@@ -185,6 +188,49 @@ needs_file(const struct writing *writing, uint64_t index)
             (skein_now_ns() - recorder->file_begun_ns) / MS_NS >= folder->file_ms_max);
 }
 
+/* Whole pages bypass the page cache, where they would cost time and displace what is read. */
+static int
+append_packed(struct writing *writing, struct history_block *block, const struct packed *packed)
+{
+    const struct recorder *recorder = &writing->replica->recorder;
+    block->is_packed = true;
+    block->body_bytes = packed->bytes - HISTORY_HEAD_BYTES;
+    block->body_crc = crc32c(0, packed->data + HISTORY_HEAD_BYTES, block->body_bytes);
+    history_block_encode(packed->data, block);
+    int direct = -1;
+    if (recorder->file_bytes % PACKING_PAGE_BYTES == 0 && packed->bytes % PACKING_PAGE_BYTES == 0)
+        direct = skein_file_open(recorder->path, SKEIN_FILE_RDWR | SKEIN_FILE_DIRECT, 0);
+    int rc = skein_file_pwrite(direct >= 0 ? direct : writing->handle, packed->data, packed->bytes,
+                               recorder->file_bytes, 0);
+    if (direct >= 0)
+        skein_close(direct);
+    return rc;
+}
+
+/* The plain body is in the parts after the first. */
+static int
+append(struct writing *writing, struct history_block *block, int part_count)
+{
+    struct recorder *recorder = &writing->replica->recorder;
+    struct iovec *parts = writing->parts;
+    struct packed packed;
+    bool compresses = recorder->uncompressed_count == 0;
+    if (!compresses)
+        recorder->uncompressed_count--;
+    if (packing_pack(parts + 1, part_count - 1, recorder->file_bytes, compresses, &packed)) {
+        if (compresses && !packed.is_compressed)
+            recorder->uncompressed_count = UNCOMPRESSED_BLOCK_COUNT;
+        int rc = append_packed(writing, block, &packed);
+        mem_free(packed.memory);
+        return rc;
+    }
+    for (int i = 1; i < part_count; i++)
+        block->body_crc = crc32c(block->body_crc, parts[i].iov_base, parts[i].iov_len);
+    history_block_encode(writing->head, block);
+    parts[0] = (struct iovec){writing->head, sizeof writing->head};
+    return skein_file_pwritev(writing->handle, parts, part_count, recorder->file_bytes, 0);
+}
+
 /* Writes the first of @entries, and as many as follow it and fit. **Returns** how many. */
 static int
 write_block(struct writing *writing, const struct recorded_entry *entries, size_t count)
@@ -201,26 +247,21 @@ write_block(struct writing *writing, const struct recorded_entry *entries, size_
         uint8_t *length = writing->lengths[block.count++];
         wire_store(length, data.count, 4);
         writing->parts[part_count++] = (struct iovec){length, 4};
-        block.body_crc = crc32c(block.body_crc, length, 4);
         block.body_bytes += 4 + data.count;
         if (data.count == 0)
             continue;
         writing->parts[part_count++] = (struct iovec){(void *)data.data, data.count};
-        block.body_crc = crc32c(block.body_crc, data.data, data.count);
         if (entry_time_ms(data) > block.time_ms)
             block.time_ms = entry_time_ms(data);
         if (block.since_ms == 0)
             block.since_ms = block.time_ms;
     }
-    history_block_encode(writing->head, &block);
-    writing->parts[0] = (struct iovec){writing->head, sizeof writing->head};
     int rc = 0;
     if (needs_file(writing, block.index))
         rc = begin_file(writing, block.index,
                         block.since_ms ? block.since_ms : writing->replica->log_time_ms);
     if (rc == 0)
-        rc = skein_file_pwritev(writing->handle, writing->parts, part_count, recorder->file_bytes,
-                                0);
+        rc = append(writing, &block, part_count);
     if (rc < 0)
         return rc;
     recorder->next_index += block.count;

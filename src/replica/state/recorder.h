@@ -25,7 +25,8 @@ struct recorder {
     uint64_t run;        /* the index before its first entry */
     char *path;          /* of the file that is being appended to; may be NULL */
     uint64_t file_bytes, synced_bytes, file_begun_ns;
-    int failure; /* of the last write */
+    uint32_t uncompressed_count; /* blocks until compression is tried again */
+    int failure;                 /* of the last write */
 };
 
 #endif
