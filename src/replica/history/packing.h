@@ -17,7 +17,7 @@
 #define PACKING_PAGE_BYTES 4096u
 /* A smaller body gains too little. A larger one would take too much memory and time at once. */
 #define PACKING_BYTES_MIN ((size_t)4 << 10)
-#define PACKING_BYTES_MAX ((size_t)2 << 20)
+#define PACKING_BYTES_MAX ((size_t)16 << 20)
 
 struct packed {
     void *memory;  /* mem_free */
