@@ -19,8 +19,9 @@ await_edition(const struct kv_server *server, uint32_t edition, uint64_t deadlin
 static bool
 refuse_below(struct kv_conn *conn, uint8_t edition)
 {
-    uint64_t deadline_ns = skein_deadline_in(conn->server->options.command_timeout_ns);
-    if (edition <= 1 || await_edition(conn->server, edition, deadline_ns))
+    const struct kv_server *server = conn->server;
+    if (edition <= 1 || kv_server_edition(server) >= edition ||
+        await_edition(server, edition, skein_deadline_in(server->options.command_timeout_ns)))
         return false;
     kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
     return true;

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Values as strings of bytes and as numbers. */
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
+#include "base/decimal.h"
 #include "base/mem.h"
 #include "kv/machine/exec.h"
 
@@ -78,7 +77,7 @@ add(struct kv_exec *exec, struct kv_arg key, int64_t by)
 {
     struct keyspace_entry old = {0};
     int64_t value = 0;
-    char text[24];
+    char text[1 + DECIMAL_BYTES_MAX] = "-";
     if (!kv_exec_get_string(exec, key, &old))
         return;
     bool found = old.type != KV_NONE;
@@ -92,8 +91,9 @@ add(struct kv_exec *exec, struct kv_arg key, int64_t by)
         kv_exec_error(exec, "ERR increment or decrement would overflow");
         return;
     }
-    int count = snprintf(text, sizeof(text), "%" PRId64, value);
-    struct kv_arg digits = {(const uint8_t *)text, (size_t)count};
+    size_t count = value < 0;
+    count += decimal_put(text + count, value < 0 ? -(uint64_t)value : (uint64_t)value);
+    struct kv_arg digits = {(const uint8_t *)text, count};
     if (!kv_exec_sizes_ok(exec, key, digits.count))
         return;
     kv_keyspace_put(exec->keys, key, digits, (struct kv_arg){0}, expiry_ms);

@@ -55,7 +55,10 @@ command_of(const struct kv_turn_entry *entry)
 {
     if (entry->multi_count == 0)
         return &kv_data_commands[entry->row];
-    return kv_command_find((struct kv_arg){(const uint8_t *)"exec", 4});
+    static __thread const struct kv_command *exec; /* each transaction's reply needs it */
+    if (!exec)
+        exec = kv_command_find((struct kv_arg){(const uint8_t *)"exec", 4});
+    return exec;
 }
 
 /* ---- taking ---- */
