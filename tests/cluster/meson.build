@@ -151,7 +151,7 @@ if jansson.found() and have_quic
   test('history/bank', find_program('undo_test.py'), args: [skein_exe, 'bank'],
     suite: ['program', 'long'], timeout: 600)
   test('history/undo', find_program('undo_test.py'),
-    args: [skein_exe, 'times', 'sample', 'wrong_writes', 'limits', 'long_hold'], suite: 'program',
+    args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold'], suite: 'program',
     timeout: 600)
   test('partition/bank_soak', find_program('bank_test.py'), args: [skein_exe, '50', '20'],
     suite: ['program', 'soak'], timeout: 3600)

@@ -223,6 +223,22 @@ def case_times():
     assert abs(parse("10 minutes ago") / 1000 + 600 - time.time()) < 60
 
 
+def case_packed():
+    """Values of all sizes come back, whether they are compressed, padded to a page, or neither."""
+    draw = random.Random(1)
+    values = {f"k{n}": draw.randbytes(size).hex() if n % 5 else "abcd" * size
+              for n, size in enumerate([3, 3000, 40_000, 300_000] * 12)}
+    with Store(SKEIN, 1, "--shards", "1", keyed=False) as store:
+        with Client(store, 1) as client:
+            for key, value in values.items():
+                assert client("SET", key, value) == "OK"
+        assert state(store, save(store, "latest")) == values
+        sample = SAMPLE.with_name("history-1-compressed.piece")
+        assert sample.stat().st_size < 1000
+        store.run("snapshot", "save", store.dir / "past", "--history", sample, "--at", "latest")
+        assert state(store, store.dir / "past") == {"a": "abc" * 3000}
+
+
 def case_sample():
     """The piece has two partitions, and two MSETs across them."""
     with Store(SKEIN, 0, keyed=False) as store:

@@ -83,6 +83,8 @@ def bench_resp(folder):
         cli = ["redis-cli", "-p", str(port), "--no-auth-warning", "-a", "p@ss+"]
         assert int(subprocess.check_output([*cli, "STRLEN", "k" + 12 * "0"])) == 20 * 102402
         bench(url, "GET", "k" + 12 * "0", "--pipeline", 2)
+        bench(url, "SADD", "noise", "{random-body}", "--size", 9, "--pipeline", 4)
+        assert int(subprocess.check_output([*cli, "SCARD", "noise"])) == 20
 
 
 def case_bench(folder):
