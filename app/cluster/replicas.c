@@ -101,19 +101,30 @@ reserves(const struct cluster *cluster)
     return cluster->options.reserve || strcmp(cluster->action, "reserve-stop") == 0;
 }
 
+/* The arguments of restart include some that a node would refuse. */
+static json_t *
+ask_plainly(struct cluster *cluster, uint32_t at, struct manage_result *out_result)
+{
+    json_t *args = json_pack("{s:O}", "node", json_object_get(cluster->args, "node"));
+    json_t *answer = cluster_ask(cluster, at, "can-stop", args, out_result, ASK_NS);
+    json_decref(args);
+    return answer;
+}
+
 /* A node that cannot reserve is asked the plain question, as it would itself do for its peers. */
 static json_t *
 ask_node(struct cluster *cluster, uint32_t at, struct manage_result *out_result)
 {
     if (!reserves(cluster))
-        return cluster_ask(cluster, at, "can-stop", cluster->args, out_result, ASK_NS);
-    json_t *args = json_pack("{s:O,s:I}", "node", json_object_get(cluster->args, "node"),
-                             "valid_seconds", (json_int_t)cluster->options.reserve_s);
+        return ask_plainly(cluster, at, out_result);
+    json_t *args = json_pack("{s:O,s:I,s:O*}", "node", json_object_get(cluster->args, "node"),
+                             "valid_seconds", (json_int_t)cluster->options.reserve_s, "exclusive",
+                             json_object_get(cluster->args, "exclusive"));
     json_t *answer = cluster_ask(cluster, at, "reserve-stop", args, out_result, CLUSTER_ORDER_NS);
     json_decref(args);
     if (answer || !manage_lacks_operation(out_result))
         return answer;
-    answer = cluster_ask(cluster, at, "can-stop", cluster->args, out_result, ASK_NS);
+    answer = ask_plainly(cluster, at, out_result);
     if (admin_is_true(answer, "can_stop"))
         json_object_set_new(answer, "reason",
                             json_string("the node that was asked runs an older version"));

@@ -3,8 +3,8 @@
  * skein cluster restart: a rolling restart with the operator's own command.
  *
  * For each node: reserve its stop, run the command, and wait until it is back.
- * - The command runs only under a reservation that this run has made. Another operator's would end
- *   with their restart, and ours would then stop the node while they go on to the next.
+ * - The command runs only under the node's sole reservation, which this run has made. Another
+ *   operator's restart would end both, and ours would stop the node while they go on to the next.
  * - The command's exit status is no evidence. The node must have a new process, and be caught up.
  * - Nothing is remembered between runs. A node that a failed run has left down goes first, because
  *   no other may stop until it is back.
@@ -24,6 +24,8 @@
 #define SECOND_NS (1000 * CLUSTER_MS_NS)
 #define PAUSE_NS (200 * CLUSTER_MS_NS)
 #define LOOK_NS (5 * SECOND_NS)
+/* Another run sees that its node is back only while nobody has reserved that node again. */
+#define YIELD_NS (2 * SECOND_NS)
 /* A command that has failed may yet take effect, as a reboot does that cuts off ssh. */
 #define LINGER_NS (5 * SECOND_NS)
 /* The last report of a node that has just stopped would pass for that of a new process below this.
@@ -36,6 +38,7 @@ struct restart {
     uint32_t informant; /* in --connect */
     json_t *done;       /* the numbers of the nodes that have been restarted */
     bool is_interrupted;
+    uint64_t yield_until_ns;
     /* The node whose turn it is. */
     int64_t node;
     bool is_reserved;
@@ -221,7 +224,9 @@ try_to_reserve(struct restart *restart, size_t *out_remaining_count)
         return 0;
     if (!has_current_files(restart))
         return -SKEIN_EREFUSED;
-    if (has_problem(restart->view, "reserved", restart->node)) {
+    if (has_problem(restart->view, "reserved", restart->node))
+        restart->yield_until_ns = skein_deadline_in(YIELD_NS);
+    if (skein_now_ns() < restart->yield_until_ns) {
         fail(restart, "node %" PRId64 " is reserved for a stop already", restart->node);
         return -SKEIN_EAGAIN;
     }
@@ -428,6 +433,7 @@ cluster_restart(struct cluster *cluster)
     struct restart restart = {cluster, .done = json_array()};
     size_t remaining_count = 0;
     cluster->options.reserve = true;
+    json_object_set_new(cluster->args, "exclusive", json_true());
     bool ok = knows_wanted(&restart);
     while (ok && (ok = reserve_next(&restart, &remaining_count)) && remaining_count > 0)
         ok = restart_node(&restart, remaining_count);

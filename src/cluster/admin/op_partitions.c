@@ -120,8 +120,8 @@ admin_reserve_stop(struct admin_call *call)
     uint32_t node = (uint32_t)admin_integer(call->args, "node");
     int64_t valid_s = admin_integer_or(call->args, "valid_seconds", PARTITION_RESERVE_S_DEFAULT);
     bool is_reserved;
-    int rc = partition_reserve_stop(call->subject.partitions, node, (uint32_t)valid_s, &is_reserved,
-                                    why);
+    int rc = partition_reserve_stop(call->subject.partitions, node, (uint32_t)valid_s,
+                                    admin_is_true(call->args, "exclusive"), &is_reserved, why);
     if (rc == 0 || rc == -SKEIN_EREFUSED)
         admin_reply(call, json_pack("{s:i,s:b,s:b,s:o}", "node", (int)node, "can_stop", rc == 0,
                                     "reserved", is_reserved, "reason", text_or_null(why)));

@@ -149,10 +149,10 @@ int partition_can_stop(struct partition_shard *shard, uint32_t node,
                        char out_why[512]) SKEIN_MUST_CHECK;
 /* partition_reserve_stop - the same on a member. After a yes, every guard counts @node as lost
  * until it has restarted and caught up, or for @valid_s seconds. Beside older nodes it only asks,
- * and
- * @out_why then says why nothing is reserved. */
+ * and @out_why then says why nothing is reserved. @is_exclusive refuses a node that is reserved. */
 int partition_reserve_stop(struct partition_shard *shard, uint32_t node, uint32_t valid_s,
-                           bool *out_is_reserved, char out_why[512]) SKEIN_MUST_CHECK;
+                           bool is_exclusive, bool *out_is_reserved,
+                           char out_why[512]) SKEIN_MUST_CHECK;
 /* partition_release_stop - on a member, end the reservations of @node. **Returns** 0; with
  * @out_why, -SKEIN_ENOTFOUND if it has none; as control_update. */
 int partition_release_stop(struct partition_shard *shard, uint32_t node,

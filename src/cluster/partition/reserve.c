@@ -191,7 +191,7 @@ find_older(struct partition_shard *shard, struct reservation *wanted)
 
 int
 partition_reserve_stop(struct partition_shard *shard, uint32_t node, uint32_t valid_s,
-                       bool *out_is_reserved, char out_why[512])
+                       bool is_exclusive, bool *out_is_reserved, char out_why[512])
 {
     struct reservation wanted = {.node = node, .valid_s = valid_s, .id = skein_random()};
     struct replica_context context;
@@ -201,6 +201,10 @@ partition_reserve_stop(struct partition_shard *shard, uint32_t node, uint32_t va
         if ((rc = judge(shard, node, &context, out_why)) < 0)
             return rc;
         skein_assert(shard->host->options.root); /* a data node forwards the call */
+        if (is_exclusive && reservations_hold(&context.reservations, node)) {
+            snprintf(out_why, 512, "node %u is reserved for a stop already", node);
+            return -SKEIN_EREFUSED;
+        }
         uint32_t older = find_older(shard, &wanted);
         if (older) {
             snprintf(out_why, 512, "node %u runs an older version, or has not been heard", older);
