@@ -2,6 +2,7 @@
 #include "app/folder/authority.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <gnutls/crypto.h>
 #include <string.h>
 #include <time.h>
@@ -300,10 +301,37 @@ write_key(const struct folder *folder, gnutls_x509_privkey_t key, const char *na
 }
 
 bool
-authority_write(const struct authority *authority, unsigned count, const char *name)
+authority_write(const struct authority *authority)
 {
-    skein_assert(count <= authority->count);
-    return write_certificates(authority->folder, authority->chain, count, name);
+    return write_certificates(authority->folder, authority->chain, authority->count,
+                              FOLDER_AUTHORITY);
+}
+
+bool
+authority_add_issuer(const struct authority *authority, const char *name)
+{
+    struct folder_text path = folder_path(authority->folder, name);
+    gnutls_x509_crt_t *old = NULL;
+    unsigned old_count = 0, count = 0;
+    struct input input;
+    int rc = input_open(&input, path.text);
+    bool ok = rc == 0 || rc == -ENOENT ||
+              folder_say(authority->folder, "%s: %s", path.text, skein_error_text(rc));
+    if (rc == 0 && gnutls_x509_crt_list_import2(&old, &old_count, &input.data, input.format, 0) < 0)
+        ok = refuse_input(authority->folder, &input, "a certificate");
+    gnutls_x509_crt_t *list = mem_alloc((old_count + 1) * sizeof(gnutls_x509_crt_t));
+    list[count++] = authority->chain[0];
+    for (unsigned i = 0; i < old_count; i++)
+        if (!has_key(old[i], authority->key) &&
+            gnutls_x509_crt_get_expiration_time(old[i]) > now_s())
+            list[count++] = old[i];
+    ok = ok && write_certificates(authority->folder, list, count, name);
+    for (unsigned i = 0; i < old_count; i++)
+        gnutls_x509_crt_deinit(old[i]);
+    gnutls_free(old);
+    mem_free(list);
+    input_close(&input);
+    return ok;
 }
 
 /* ---- issuing ---- */
@@ -369,7 +397,7 @@ authority_create(struct authority *out_authority, const struct folder *folder)
     rc = rc ? rc : parse_again(&out_authority->chain[0]);
     return succeeds(folder, rc, FOLDER_AUTHORITY) &&
            write_key(folder, out_authority->key, FOLDER_AUTHORITY_KEY) &&
-           authority_write(out_authority, 1, FOLDER_AUTHORITY);
+           authority_write(out_authority);
 }
 
 static void
@@ -407,6 +435,8 @@ cover_hosts(gnutls_x509_crt_t certificate, const struct folder *folder,
     int rc = 0;
     for (char *rest = names.text, *name; (name = strsep(&rest, ", "));)
         list_host(&hosts, name);
+    if (lines_contain(&hosts, "127.0.0.1"))
+        list_host(&hosts, "localhost");
     if (replaced) {
         list_hosts_of(&hosts, replaced);
         gnutls_x509_crt_deinit(replaced);

@@ -34,8 +34,11 @@ bool authority_load(struct authority *out_authority, const struct folder *folder
                     const char *certificate_path, const char *key_path, const char *password_path);
 void authority_deinit(struct authority *authority);
 
-/* authority_write - write the first @count certificates of the chain as the folder's @name. */
-bool authority_write(const struct authority *authority, unsigned count, const char *name);
+/* authority_write - write the chain as FOLDER_AUTHORITY. */
+bool authority_write(const struct authority *authority);
+/* authority_add_issuer - put the issuing certificate into the folder's list of authorities @name.
+ * Its earlier certificates go, and so do expired ones. */
+bool authority_add_issuer(const struct authority *authority, const char *name);
 /* authority_issue - write a new key and its certificate. */
 bool authority_issue(const struct authority *authority, const struct authority_request *request);
 

@@ -218,8 +218,13 @@ folder_parse_entry(const char *text, struct folder_machine *out_machine)
     }
     const char *colon = strrchr(host, ':');
     out_machine->peer_port = colon ? parse_number(colon + 1, '\0') : 0;
-    return out_machine->peer_port &&
-           folder_parse_host(host, (size_t)(colon - host), out_machine->host);
+    if (!out_machine->peer_port ||
+        !folder_parse_host(host, (size_t)(colon - host), out_machine->host))
+        return false;
+    /* The cluster lists it so, and the certificate must be for the name that the cluster lists. */
+    if (strcmp(out_machine->host, "localhost") == 0)
+        snprintf(out_machine->host, sizeof(out_machine->host), "127.0.0.1");
+    return true;
 }
 
 const struct folder_machine *

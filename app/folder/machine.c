@@ -38,7 +38,11 @@ machine_issue(const struct setup *setup, const struct folder_machine *machine)
     struct folder_text key = folder_secret(&setup->folder, machine->node, "tls.key");
     const struct authority_request request = {machine->host, false, setup->options.days,
                                               certificate.text, key.text};
-    return authority_issue(&setup->authority, &request);
+    struct folder_text trusted = folder_secret(&setup->folder, machine->node, FOLDER_AUTHORITY);
+    /* Clients are trusted by the issuer alone: a company's root vouches for many others too. */
+    return authority_issue(&setup->authority, &request) &&
+           (setup->folder.kind == FOLDER_STORE ||
+            authority_add_issuer(&setup->authority, trusted.text));
 }
 
 bool
@@ -410,14 +414,10 @@ write_secrets(const struct setup *setup, const struct folder_machines *models,
     int rc = skein_file_mkdir(dir.text, 0700);
     if (rc < 0)
         return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));
-    /* Clients are trusted by the issuer alone: a company's root vouches for many others too. */
     return machine_write_key(folder, node) &&
            folder_public_key(folder, node, "node.key", machine->key) &&
            machine_issue(setup, machine) && inherit_users(folder, models, node) &&
-           machine_write_passwords(folder, node) &&
-           (folder->kind == FOLDER_STORE ||
-            authority_write(&setup->authority, 1,
-                            folder_secret(folder, node, FOLDER_AUTHORITY).text));
+           machine_write_passwords(folder, node);
 }
 
 bool

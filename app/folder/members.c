@@ -191,7 +191,7 @@ adopt_authority(struct setup *setup)
         strlen(path) < sizeof(setup->folder.ca_key) && !strpbrk(path, "'\n\r"))
         snprintf(setup->folder.ca_key, sizeof(setup->folder.ca_key), "%s", path);
     free(path);
-    return authority_write(&setup->authority, setup->authority.count, FOLDER_AUTHORITY);
+    return authority_write(&setup->authority);
 }
 
 static bool

@@ -20,11 +20,55 @@
 #define BACKUP_CREDENTIAL "/run/credentials/skein-snapshot.service/secret_"
 
 static void
-print_restart(const struct folder *folder)
+print_rolling_restart(const struct folder *folder)
 {
+    const char *target = "root@$HOST:/etc/skein/";
+    folder_for_each (machine, folder->machines)
+        if (machine->host[0] == '[') /* rsync would end an IPv6 address at its first colon */
+            target = "\"root@[$HOST]:/etc/skein/\"";
     setup_print_next(folder, "To hand the files to the nodes");
-    printf("  skein cluster restart 'rsync -rc $FILES root@$HOST:/etc/skein/ &&\n"
-           "      ssh root@$HOST systemctl restart $UNIT'\n");
+    printf("  skein cluster restart 'rsync -rc $FILES %s &&\n"
+           "      ssh root@$HOST systemctl restart $UNIT'\n",
+           target);
+}
+
+static void
+print_plain_restart(const struct folder *folder, const char *why)
+{
+    printf("A rolling restart %s.\n", why);
+    setup_print_next(folder,
+                     "To hand the files to the nodes one by one, which may pause the cluster");
+    folder_for_each (machine, folder->machines)
+        if (machine_has_files(folder, machine->node))
+            printf("  rsync -rc %s root@%s:/etc/skein/ && ssh root@%s systemctl restart %s\n",
+                   folder_file(folder, machine->node, "*").text, machine->host,
+                   folder_bare_host(machine->host).text, folder_unit(folder, machine->node).text);
+}
+
+static void
+print_restart(const struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    bool is_rolling = false;
+    if (setup->members.count == 0 && !setup->options.offline)
+        print_plain_restart(folder, "needs the cluster to answer, with valid certificates");
+    else if (folder->machines.count < 3)
+        print_plain_restart(folder, "needs three machines");
+    else
+        is_rolling = true;
+    if (is_rolling)
+        print_rolling_restart(folder);
+    /* Only $FILES of a rolling restart includes these, and only on a node's machine. */
+    if (folder->backup_host[0] &&
+        !(is_rolling && folder_find_host(&folder->machines, folder->backup_host)))
+        printf("  rsync -rc snapshot.* root@%s:/etc/skein/\n", folder->backup_host);
+}
+
+static bool
+write_backup_authority(const struct folder *folder)
+{
+    return !folder_has(folder, FOLDER_BACKUP_SECRETS) ||
+           folder_copy(folder, FOLDER_AUTHORITY, FOLDER_BACKUP_SECRETS "/" FOLDER_AUTHORITY);
 }
 
 /* The machines that the arguments name, or else all that have files here. */
@@ -122,9 +166,9 @@ setup_renew(struct setup *setup)
         printf("The certificate of %s is valid until %s.\n", machine->host,
                authority_expiry(folder, folder_secret(folder, machine->node, "tls.pem").text).text);
     }
-    if (setup->argument_count == 0 && !renew_clients(setup))
+    if ((setup->argument_count == 0 && !renew_clients(setup)) || !write_backup_authority(folder))
         return false;
-    print_restart(folder);
+    print_restart(setup);
     return true;
 }
 
@@ -173,7 +217,7 @@ setup_keys(struct setup *setup)
         printf("%s has a new key, and keeps the old one until the cluster lists the new.\n",
                machine->host);
     }
-    print_restart(folder);
+    print_restart(setup);
     return true;
 }
 
@@ -229,7 +273,7 @@ setup_passwords(struct setup *setup)
         printf("The machines' files have only the new passwords now.\n");
     else
         printf("The machines' files have both the old and the new passwords now.\n");
-    print_restart(folder);
+    print_restart(setup);
     if (!setup->options.finish)
         printf("Then move your applications to the new ones, and run: skein setup passwords "
                "--finish\n");
@@ -297,8 +341,7 @@ setup_backups(struct setup *setup)
     int rc = skein_file_make_path(dir.text, 0700);
     if (rc < 0)
         return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));
-    if (!write_backup_password(folder) ||
-        !folder_copy(folder, FOLDER_AUTHORITY, FOLDER_BACKUP_SECRETS "/" FOLDER_AUTHORITY) ||
+    if (!write_backup_password(folder) || !write_backup_authority(folder) ||
         (folder_has(folder, RCLONE_CONFIG) &&
          !folder_copy(folder, RCLONE_CONFIG, FOLDER_BACKUP_SECRETS "/" RCLONE_CONFIG)) ||
         !write_backup_env(folder, place, recipient.text) || !folder_save(folder))

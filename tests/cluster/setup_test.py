@@ -3,10 +3,11 @@
 """Goal: skein setup refuses bad input and loses no secret, its folder follows the cluster, and a
 rolling restart stops at the first failure and can be repeated.
 
-    setup_test.py SKEIN files|cluster
+    setup_test.py SKEIN files|cluster|upgrade
 
 guide_test.py runs the ordinary course of events. Here the machines are loopback addresses.
 """
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -143,6 +144,27 @@ def other_authority():
     assert read("skein-admin/etcd-1.secrets/ca.pem") == read("issuer.pem")
     assert not os.path.exists("skein-admin/ca.key")
 
+    # The nodes trust a renewed authority instead of the old one, and another beside it.
+    openssl("req -x509 -key issuer.key -subj /CN=issuer -CA root.pem -CAkey root.key -days 25 -out renewed.pem")
+    for certificate, key, trusted in ("renewed", "issuer", ["renewed"]), ("root", "root", ["root", "renewed"]):
+        pathlib.Path("skein-admin/ca.pem").write_text(read(f"{certificate}.pem") + read("root.pem"))
+        skein("setup", "renew", "--offline", "--ca-key", f"../{key}.key", cwd="skein-admin")
+        assert read("skein-admin/etcd-1.secrets/ca.pem") == "".join(read(f"{name}.pem") for name in trusted)
+
+
+def printed_commands():
+    assert '"root@[$HOST]:/etc/skein/"' in skein("setup", "renew", "--offline", cwd="own")
+    # A rolling restart would fail on one machine, or once the certificates have expired.
+    skein("setup", "new", "localhost", "--context", "one", "--client-port", free_port())
+    assert "@127.0.0.1:" in read("one/peers")
+    for check in "-verify_hostname localhost", "-verify_ip 127.0.0.1":
+        openssl(f"verify -CAfile one/ca.pem {check} one/1.secrets/tls.pem")
+    pathlib.Path("one/backup.key").write_text("# public key: age1x\n")
+    skein("setup", "backups", "vault", "/backups", "--offline", cwd="one")
+    for words, cause in (["passwords", "--offline"], "three machines"), (["renew"], "valid certificates"):
+        output = skein("setup", *words, cwd="one")
+        assert cause in output and "systemctl restart skein@1" in output and "snapshot.* root@vault:" in output, output
+
 
 def service():
     skein("setup", "new", "db1", "--program", "/opt/my-jobs", "--set", "cert=secret:tls.pem", "--context", "jobs")
@@ -157,6 +179,7 @@ def test_files():
     bad_input()
     own_authority()
     other_authority()
+    printed_commands()
     service()
 
 
@@ -165,8 +188,8 @@ def test_files():
 RESTART = "sh ../node.sh admin $NODE"
 
 
-def start(node):
-    subprocess.run(["sh", "node.sh", "admin", str(node)], env={**ENVIRONMENT, "SKEIN": SKEIN}, check=True)
+def start(node, program=SKEIN):
+    subprocess.run(["sh", "node.sh", "admin", str(node)], env={**ENVIRONMENT, "SKEIN": program}, check=True)
 
 
 def restart(command, *more, status=0):
@@ -195,6 +218,10 @@ def failures():
     assert "release-stop" in output and not order, output
     skein("cluster", "release-stop", 2, cwd="admin")
 
+    # Of two operators who begin at once, only one at a time gets the node.
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        list(pool.map(lambda _: restart(f"mkdir ../busy && sleep 1 && rmdir ../busy && {RESTART}", 2), range(2)))
+
     # An interrupted run ends its command, and leaves no reservation.
     run = subprocess.Popen([SKEIN, "cluster", "restart", "kill $(cat ../$NODE.pid); touch ../begun; exec sleep 200", "3"],
                            cwd="admin", env=ENVIRONMENT)
@@ -220,16 +247,29 @@ def outdated_copy():
     assert read("copy/peers").startswith(read("admin/peers"))
 
 
-def test_cluster():
+def found(program):
+    """Returns the ports for clients, peers and management."""
     pathlib.Path("node.sh").write_text(NODE)
     ports = [free_port() for _ in range(3)]
     skein("setup", "new", "127.0.0.1", "127.0.0.2", "127.0.0.3", "--context", "admin", "--client-port", ports[0],
           "--peer-port", ports[1], "--http-port", ports[2])
     assert "--offline" in skein("setup", "add", "127.0.0.4", cwd="admin", status=1)
-    skein("cluster", "init", "--data", "data1")
+    subprocess.run([program, "cluster", "init", "--data", "data1"], env=ENVIRONMENT, check=True)
     for node in (1, 2, 3):
-        start(node)
+        start(node, program)
     until("all have joined", lambda: "tolerated: 1" in skein("status", cwd="admin", status=None))
+    return ports
+
+
+def test_upgrade():
+    """The management port, which is all that a service has, refuses arguments that it does not know."""
+    http_port = found(os.environ["RELEASED_SKEIN"])[2]
+    output, order = restart(RESTART, "--connect", ",".join(f"https://127.0.0.{node}:{http_port}" for node in (1, 2, 3)))
+    assert "nothing is reserved" in output and sorted(order) == [1, 2, 3], output
+
+
+def test_cluster():
+    ports = found(SKEIN)
     skein("set", "greeting", "hello", SKEIN_CONTEXT="admin")
     # The folder's password goes only to the folder's machines.
     assert "hello" in skein("get", "greeting", "--connect", f"127.0.0.2:{ports[0]}", cwd="admin")
