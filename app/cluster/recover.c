@@ -239,8 +239,13 @@ has_foreign_checkpoint(const char *data_dir)
 /* A recovery applies the log, which takes the state machine's code. @machine is NULL for the store.
  */
 static void
-print_command(FILE *to, const char *lead, const char *data_dir, const char *machine)
+print_command(FILE *to, const char *lead, const char *path, const char *machine)
 {
+    const char *quote = "";
+    if (strpbrk(path, " \t\"'\\$`;&|<>()*?["))
+        quote = strchr(path, '\'') ? "\"" : "'";
+    char data_dir[4200];
+    snprintf(data_dir, sizeof data_dir, "%s%.4096s%s", quote, path, quote);
     size_t prefix_bytes = strlen(NODE_MACHINE_PREFIX);
     if (!machine)
         fprintf(to, "%s: skein cluster recover --data %s --accept-loss\n", lead, data_dir);

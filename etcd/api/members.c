@@ -86,8 +86,8 @@ find_url(struct etcd_server *server, struct etcd_store *store, const struct skei
         (store && etcd_member_url(store, status.cluster_id, member->node, out_url)))
         return;
     /* Nothing is published until all members run a version that does so. A learner that has not
-     * published since then is still catching up. */
-    if (member->votes || status.edition < ETCD_EDITION_PUBLISH)
+     * published since then is still catching up. A node that awaits admission knows no edition. */
+    if (member->votes || (server->is_ready && status.edition < ETCD_EDITION_PUBLISH))
         make_url(server, member->node, out_url);
 }
 

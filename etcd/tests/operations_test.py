@@ -3,6 +3,7 @@
 """Goal: an operator gets a true member list, metrics and warnings from skein-etcd, can close its
 management port, and can recover it with the suggested command.   operations_test.py SKEIN-ETCD SKEIN [CASE...]"""
 import re
+import shlex
 import ssl
 import subprocess
 import sys
@@ -67,6 +68,13 @@ class Operations(Case):
         cluster.processes[0] = subprocess.Popen(cluster.commands[0])
         self.assertEqual(until(lambda: urls(a)), expected)
 
+    def test_a_node_that_awaits_admission_offers_no_url(self):
+        cluster = self.cluster(1, "--join")
+        cluster.commands[0][2] += f",2=127.0.0.1:{free_port()}"
+        cluster.processes[0] = subprocess.Popen(cluster.commands[0])
+        members = cluster.clients[0].MemberList(wait=True).members
+        self.assertEqual([[*member.clientURLs] for member in members], [[], []])
+
     def test_recovery_needs_no_flags_and_forgets_the_old_members(self):
         cluster = self.cluster(2)
         a, b = cluster.start()
@@ -75,8 +83,9 @@ class Operations(Case):
         self.assertEqual(run(SKEIN, "api", "take-snapshot", f"--connect={self.http[1]}").returncode, 0)
         for n in 0, 1:
             cluster.kill(n)
-        advice = run(SKEIN, "cluster", "recover", f"--data={cluster.path}/1").stdout
-        words = re.search(r"skein-etcd (recover .*)", advice)[1].split()
+        (cluster.path / "my data").symlink_to("1")
+        advice = run(SKEIN, "cluster", "recover", f"--data={cluster.path}/my data").stdout
+        words = shlex.split(re.search(r"skein-etcd (recover .*)", advice)[1])
         self.assertIn("recovered", run(PROGRAM, *words).stdout)
         cluster.processes[1] = subprocess.Popen(cluster.commands[1])
         self.assertEqual(until(lambda: b.Range(key=b"k")).count, 1)
