@@ -10,13 +10,14 @@ RUNS   ?= 200
 SEED   ?=
 BENCH  ?=
 MUTANTS ?= 100
-SOAK_SEEDS ?= 10000
+SOAK_SECONDS ?= 14400
+HUNT   ?=
 # Only the command line sets these, so that a variable in the environment cannot skip tests.
 DIR    :=
 TEST   :=
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
+.PHONY: help run build test check sim hunt soak bench fuzz fmt docs manual install uninstall deb dist clean
 .PHONY: release diagrams lint pins instructions coverage mutants installable configure-tests
 
 help:  ## this list
@@ -59,15 +60,18 @@ instructions: configure-tests  ## record the instructions per operation that the
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
+hunt: build  ## fresh seeds of both programs on all cores, for 300 s (HUNT="--seconds 1800"; see tools/hunt)
+	@tools/hunt --build $(BUILD) $(HUNT)
+
 coverage: deps-build deps-test  ## the lines and branches that RUNS=200 simulations reach, by folder
 	@tools/coverage --runs $(RUNS)
 
 mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which random simulation misses
 	@tools/mutants --count $(MUTANTS) --runs $(RUNS)
 
-soak: configure-tests deps-fuzz deps-soak  ## the long forms: 10,000 seeds of 3 and of 5 nodes, every gate; hours
+soak: configure-tests deps-fuzz deps-soak  ## the long forms: a hunt of SOAK_SECONDS=14400, and every gate; hours
 	@ninja -C $(BUILD) $(NINJA_QUIET)
-	@BUILD=$(BUILD) tools/soak $(SOAK_SEEDS)
+	@BUILD=$(BUILD) tools/soak $(SOAK_SECONDS)
 
 bench: deps-bench build  ## measure beside the peers and write docs/performance.md (BENCH="--form full", or sections)
 	@bench/run --build $(BUILD) $(BENCH)

@@ -146,6 +146,7 @@ static const struct page pages[] = {
                {"Benchmarks", "size outstanding warmup"})}},
     {"sim",
      "  $ skein sim --seeds 100\n"
+     "  $ skein sim --hunt 300\n"
      "  $ skein sim --seed 7 --html run.html\n",
      {COMMON({"seeds", "run this many seeds"}, {"seed", "replay one seed"},
              {"everything", "let each seed combine all features"},

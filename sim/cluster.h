@@ -44,6 +44,8 @@
 #define SIM_CALM_OPS 20
 /* What the nodes are told of their clocks: two that are as wrong as SIM_FAULT_CLOCK makes them. */
 #define SIM_DRIFT_PPM 1010u
+/* In a dense run, pauses, clogs and outages are so many times shorter. */
+#define SIM_DENSE_DIVISOR 8u
 
 enum sim_verdict {
     SIM_PASSED = 0,
@@ -109,16 +111,20 @@ struct sim_plan {
     uint32_t group_count;          /* of each node; 1 to SIM_GROUPS_MAX */
     bool leases;                   /* which make a failover wait */
     bool ranks;                    /* nodes differ in election rank */
-    uint64_t balance_load;  /* leaders of groups move for so many requests a second; 0: never */
-    uint32_t quiesce_ticks; /* a group that was idle for so long sleeps; 0: none does */
-    bool link_tcp;          /* the real link over simulated sockets */
-    bool upgrade;           /* it begins with nodes of the former build (upgrade.c) */
-    bool keys;              /* members have keys, rotate them and join with tickets (keys.c) */
-    bool transactions;      /* the clients work on many keys (sim/transactions/transactions.h) */
-    bool commands;          /* further clients send every command (sim/commands/commands.h) */
-    bool api;               /* and call the management API, which the nodes then serve */
-    bool leaks;             /* an orderly end must free everything, and the run ends with one */
-    bool calm;              /* nothing goes wrong, so nothing may fail or wait (oracle_calm.c) */
+    uint64_t balance_load;     /* leaders of groups move for so many requests a second; 0: never */
+    uint32_t quiesce_ticks;    /* a group that was idle for so long sleeps; 0: none does */
+    bool link_tcp;             /* the real link over simulated sockets */
+    bool upgrade;              /* it begins with nodes of the former build (upgrade.c) */
+    bool keys;                 /* members have keys, rotate them and join with tickets (keys.c) */
+    bool transactions;         /* the clients work on many keys (sim/transactions/transactions.h) */
+    bool commands;             /* further clients send every command (sim/commands/commands.h) */
+    bool api;                  /* and call the management API, which the nodes then serve */
+    bool leaks;                /* an orderly end must free everything, and the run ends with one */
+    bool calm;                 /* nothing goes wrong, so nothing may fail or wait (oracle_calm.c) */
+    bool dense;                /* a short run with busy clients and many brief faults (dense.c) */
+    uint32_t loaded_per_mille; /* of the paths for high load are always on */
+    uint32_t strike_per_mille; /* of the marks are targets of faults */
+    uint64_t layout_gap_ns_max; /* between two of the operator's changes to the map */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;
@@ -279,6 +285,8 @@ struct sim_cluster {
     struct sim_event fault_event, aimed_event, sample_event;
     struct sim_staged staged;
     uint32_t aimed_node;
+    struct sim_event strike_event, brief_event;
+    struct sim_node *struck_node;
     bool faults_on;
     int64_t clock_ahead_ns, clock_behind_ns; /* the most that a wall clock has been wrong */
     uint64_t healed_ns;                      /* how long the liveness phase has lasted */
@@ -313,6 +321,16 @@ struct sim_cluster {
 /* sim_violation - note the first one, and end the run. */
 void sim_violation(struct sim_cluster *cluster, enum sim_verdict verdict, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* ---- dense.c ---- */
+/* sim_dense_draw - make @plan a dense one. @plan->partitions and @plan->members are final. */
+void sim_dense_draw(struct sim_plan *plan);
+/* sim_dense_start - the brief faults of a dense run. */
+void sim_dense_start(struct sim_cluster *cluster);
+/* sim_dense_turn - the kind of a client's next turn (workload.c), for which it has drawn @dice. */
+uint64_t sim_dense_turn(const struct sim_cluster *cluster, uint64_t dice);
+/* sim_dense_calm_down - the faults have ended. */
+void sim_dense_calm_down(struct sim_plan *plan);
 
 /* ---- digests.c ---- */
 /* sim_digests_start_verifier - **Returns** as admin_start_verifier. */
@@ -473,6 +491,10 @@ bool sim_faults_transfer(struct sim_node *leader, uint32_t group);
 /* sim_faults_isolate - block the traffic to node @number, from it, or both. */
 void sim_faults_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound);
 void sim_faults_start(struct sim_cluster *cluster);
+/* sim_faults_strike - @node has just reached a mark, and is about to get a fault. */
+void sim_faults_strike(struct sim_node *node);
+/* sim_faults_span_ns - how long a fault lasts: up to @ns_max, and less in a dense run. */
+uint64_t sim_faults_span_ns(struct sim_cluster *cluster, uint64_t ns_min, uint64_t ns_max);
 /* sim_faults_stop - from now on nothing new breaks; what is broken stays so. */
 void sim_faults_stop(struct sim_cluster *cluster);
 /* sim_faults_heal_majority - a drawn majority works, among itself and with the clients; returns it

@@ -8,6 +8,7 @@
 #include "replica/wire/envelope.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
+#include "sim/sites.h"
 #include "skein/error.h"
 
 #define MS SIM_MS
@@ -50,6 +51,13 @@ sim_faults_parse(const char *list, uint32_t *out_off)
     }
     *out_off = ~on & ((1u << (SIM_FAULT_COUNT + 1)) - 1);
     return 0;
+}
+
+uint64_t
+sim_faults_span_ns(struct sim_cluster *cluster, uint64_t ns_min, uint64_t ns_max)
+{
+    uint64_t divisor = cluster->plan.dense ? SIM_DENSE_DIVISOR : 1;
+    return sim_draw(&cluster->world, ns_min / divisor, ns_max / divisor);
 }
 
 static struct sim_node *
@@ -113,10 +121,10 @@ link_trouble(struct sim_cluster *cluster)
     cluster->links.loss_per_mille = always->loss + (uint32_t)sim_draw(world, 0, loss_max);
     cluster->links.repeat_per_mille = always->repeat + (uint32_t)sim_draw(world, 0, 100);
     cluster->links.delay_per_mille = always->late + (uint32_t)sim_draw(world, 0, 300);
-    cluster->links.delay_ns_max = sim_draw(world, 1 * MS, 2 * SIM_SECOND);
+    cluster->links.delay_ns_max = sim_faults_span_ns(cluster, 1 * MS, 2 * SIM_SECOND);
     struct sim_net_options *net = sim_net_options(world->net);
     net->tail_per_mille = (uint32_t)sim_draw(world, 0, 50);
-    net->tail_ns_max = sim_draw(world, 1 * MS, 500 * MS);
+    net->tail_ns_max = sim_faults_span_ns(cluster, 1 * MS, 500 * MS);
 }
 
 static void
@@ -217,7 +225,7 @@ static bool
 clog_paths(struct sim_cluster *cluster, uint32_t number)
 {
     struct sim_world *world = &cluster->world;
-    uint64_t until_ns = world->now_ns + sim_draw(world, 10 * MS, 3 * SIM_SECOND);
+    uint64_t until_ns = world->now_ns + sim_faults_span_ns(cluster, 10 * MS, 3 * SIM_SECOND);
     bool both = sim_chance(world, 500);
     for (uint32_t other = 1; other <= cluster->plan.node_count; other++) {
         if (other == number || !sim_chance(world, 600))
@@ -246,11 +254,10 @@ reset_connections(struct sim_cluster *cluster, uint32_t leader)
 }
 
 static bool
-begin(struct sim_cluster *cluster, enum sim_fault fault)
+begin(struct sim_node *node, uint32_t group, enum sim_fault fault)
 {
+    struct sim_cluster *cluster = node->cluster;
     struct sim_world *world = &cluster->world;
-    struct sim_node *node = draw_node(cluster);
-    uint32_t group = draw_group(cluster);
     struct sim_node *leader = sim_leader_of(cluster, group);
     uint32_t number = node->host->number;
     switch (fault) {
@@ -265,7 +272,7 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
         return true;
     case SIM_FAULT_PAUSE:
         node = leader && sim_chance(world, 600) ? leader : node;
-        sim_host_pause(node->host, sim_draw(world, 10 * MS, 4 * SIM_SECOND));
+        sim_host_pause(node->host, sim_faults_span_ns(cluster, 10 * MS, 4 * SIM_SECOND));
         return true;
     case SIM_FAULT_SPLIT:
         return split(cluster);
@@ -329,6 +336,48 @@ draw_fault(struct sim_cluster *cluster)
 }
 
 static void
+inject(struct sim_node *node, uint32_t group, enum sim_fault fault)
+{
+    struct sim_cluster *cluster = node->cluster;
+    bool done = begin(node, group, fault);
+    if (done) {
+        cluster->fault_counts[fault]++;
+        sim_sites_on_fault(names[fault]);
+    }
+    sim_trace_text(&cluster->world.trace, 0, "fault", "%s%s", names[fault],
+                   done ? "" : " (not now)");
+}
+
+/* If the node leads groups, the fault is for one of those. */
+static void
+on_strike(struct sim_event *event)
+{
+    struct sim_cluster *cluster = event->owner;
+    struct sim_node *node = cluster->struck_node;
+    struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
+    if (!sim_node_up(node) || node->host->dying || sim_faults_staged_running(cluster))
+        return;
+    uint32_t group = draw_group(cluster), led_count = 0;
+    for (uint32_t i = 0, count = sim_node_replicas(node, replicas); i < count; i++)
+        if (replica_leads(replicas[i].replica) && sim_draw(&cluster->world, 0, led_count++) == 0)
+            group = replicas[i].group;
+    inject(node, group, draw_fault(cluster));
+}
+
+void
+sim_faults_strike(struct sim_node *node)
+{
+    struct sim_cluster *cluster = node->cluster;
+    const struct sim_plan *plan = &cluster->plan;
+    skein_assert(cluster->faults_on);
+    if (plan->faults_none || !plan->strike_per_mille ||
+        cluster->world.now_ns < plan->faults_from_ns)
+        return;
+    cluster->struck_node = node;
+    sim_mark_strike_at(&cluster->world, &cluster->strike_event);
+}
+
+static void
 on_step(struct sim_event *event)
 {
     struct sim_cluster *cluster = event->owner;
@@ -351,15 +400,13 @@ on_step(struct sim_event *event)
     if (steps_max && cluster->fault_steps++ >= steps_max) {
         cluster->plan.aimed_per_mille = cluster->plan.aimed_write_per_mille = 0;
         cluster->plan.midway_per_mille = cluster->plan.stale_tail_per_mille = 0;
-        cluster->plan.buggify_per_mille = 0;
+        cluster->plan.buggify_per_mille = cluster->plan.strike_per_mille = 0;
         cluster->plan.aimed_errors = false;
         return;
     }
     enum sim_fault fault = draw_fault(cluster);
-    bool done = begin(cluster, fault);
-    if (done)
-        cluster->fault_counts[fault]++;
-    sim_trace_text(&world->trace, 0, "fault", "%s%s", names[fault], done ? "" : " (not now)");
+    struct sim_node *node = draw_node(cluster);
+    inject(node, draw_group(cluster), fault);
     sim_event_at(world, event,
                  world->now_ns + sim_draw(world, 20 * MS, cluster->plan.fault_gap_ns_max));
 }
@@ -373,6 +420,7 @@ on_aimed(struct sim_event *event)
     if (!cluster->faults_on || !sim_node_up(node))
         return;
     sim_trace_text(&cluster->world.trace, node->host->number, "fault", "aimed crash");
+    sim_sites_on_fault("aimed");
     sim_node_crash(node, true, sim_draw(&cluster->world, 1 * MS, 60 * MS));
 }
 
@@ -447,6 +495,7 @@ sim_faults_start(struct sim_cluster *cluster)
 {
     cluster->fault_event = (struct sim_event){.fire = on_step, .owner = cluster};
     cluster->aimed_event = (struct sim_event){.fire = on_aimed, .owner = cluster};
+    cluster->strike_event = (struct sim_event){.fire = on_strike, .owner = cluster};
     cluster->links.on_sent = on_sent;
     cluster->links.owner = cluster;
     cluster->links.keeps_replies = cluster->plan.weights[SIM_FAULT_LATE_REPLIES] > 0;
@@ -456,6 +505,7 @@ sim_faults_start(struct sim_cluster *cluster)
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         sim_faults_disk_calm(&cluster->nodes[i]);
     sim_faults_start_midway(cluster);
+    sim_dense_start(cluster);
     if (!cluster->plan.faults_none)
         sim_event_at(&cluster->world, &cluster->fault_event, cluster->plan.faults_from_ns);
 }
@@ -467,6 +517,8 @@ sim_faults_stop(struct sim_cluster *cluster)
     cluster->plan.always = (struct sim_rates){0};
     sim_event_cancel(&cluster->world, &cluster->fault_event);
     sim_event_cancel(&cluster->world, &cluster->aimed_event);
+    sim_event_cancel(&cluster->world, &cluster->strike_event);
+    sim_event_cancel(&cluster->world, &cluster->brief_event);
     sim_event_cancel(&cluster->world, &cluster->midway_event);
     sim_event_cancel(&cluster->world, &cluster->staged.event);
 }

@@ -86,7 +86,7 @@ sim_faults_restart_ns(struct sim_cluster *cluster)
 {
     return sim_chance(&cluster->world, 600)
                ? sim_draw(&cluster->world, 1 * SIM_MS, 100 * SIM_MS)
-               : sim_draw(&cluster->world, 100 * SIM_MS, 5 * SIM_SECOND);
+               : sim_faults_span_ns(cluster, 100 * SIM_MS, 5 * SIM_SECOND);
 }
 
 void

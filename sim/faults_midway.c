@@ -7,6 +7,7 @@
 #include "cluster/partition/map.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
+#include "sim/sites.h"
 
 #define POLL_NS (10 * SIM_MS)
 
@@ -63,10 +64,11 @@ depose(struct sim_node *leader, uint32_t group)
     uint32_t number = leader->host->number;
     uint64_t way = sim_draw(world, 0, 2);
     sim_trace_text(&world->trace, number, "fault", "deposed midway in group %u", group);
+    sim_sites_on_fault("midway");
     if (way == 0) {
         (void)sim_faults_transfer(leader, group);
     } else if (way == 1) {
-        sim_node_crash(leader, true, sim_draw(world, SIM_MS, SIM_SECOND));
+        sim_node_crash(leader, true, sim_faults_span_ns(cluster, SIM_MS, SIM_SECOND));
     } else {
         /* For longer than an election takes, and then all that it has said arrives. */
         uint64_t until_ns =

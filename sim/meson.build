@@ -4,14 +4,14 @@ subdir('linear')
 
 sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
-  'world/net_datagram.c', 'world/net_options.c', 'world/marks.c',
+  'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
 
 # What users get: their own programs on simulated machines (skein/sim.h).
-sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_marks.c', 'user/user_settings.c',
+sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_main.c', 'user/user_marks.c', 'user/user_settings.c',
   include_directories: inc)
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])
 libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
@@ -38,6 +38,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
   output: 'inspection_text.c', command: [find_program('../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
   capture: true)]
 sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
+  'dense.c', 'hunt/kinds.c',
   'faults_midway.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',
@@ -65,6 +66,8 @@ if build_tests
     c_args: (have_tls ? ['-DHAVE_TLS'] : []) + (have_msg ? ['-DHAVE_MSG'] : []),
     dependencies: [sim_user, testkit, db, gnutls, cmocka]),
     suite: 'unit', protocol: 'exitcode')
+  test('sim/hunt', executable('sim_hunt_test', 'hunt/hunt_test.c', dependencies: [sim_user, cmocka]),
+    suite: 'unit', protocol: 'exitcode', timeout: 180)
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')
   foreach t : ['commands/generate', 'oracle/oracle', 'oracle/oracle_fire', 'settings']

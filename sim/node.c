@@ -425,7 +425,7 @@ process_ended(struct sim_node *node, int code)
         node->host->state = SIM_HOST_BROKEN;
         return;
     }
-    start_later(node, sim_draw(&cluster->world, 100 * SIM_MS, 2 * SIM_SECOND));
+    start_later(node, sim_faults_span_ns(cluster, 100 * SIM_MS, 2 * SIM_SECOND));
 }
 
 static void

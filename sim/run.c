@@ -196,6 +196,47 @@ leave_time_for_operator(struct sim_plan *plan)
         plan->catchup_log_bytes = 64 << 10;
 }
 
+/* Settings come last, so that they prevail over all that depends on them. */
+static void
+apply_options(struct sim_plan *plan, const struct sim_run_options *options)
+{
+    struct sim_plan set = *plan;
+    sim_settings_apply(&options->settings, &set);
+    if (set.careless) {
+        draw_careless(plan);
+        set = *plan;
+        sim_settings_apply(&options->settings, &set);
+    }
+    plan->partitions = set.partitions;
+    plan->transactions = sim_plan_has_operator(&set);
+    if (sim_plan_has_operator(&set))
+        leave_time_for_operator(plan);
+    if (set.dense) {
+        plan->members = set.members;
+        sim_dense_draw(plan);
+        plan->safety_ns = options->seconds ? options->seconds * SIM_SECOND : plan->safety_ns;
+        plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;
+    }
+    sim_settings_apply(&options->settings, plan);
+    count_nodes(plan, options);
+    if (options->client_count)
+        plan->client_count = options->client_count;
+    plan->fault_steps_max = options->fault_steps_max;
+    plan->faults_none = true;
+    for (int fault = 0; fault < SIM_FAULT_COUNT; fault++) {
+        if (options->faults_off >> fault & 1)
+            plan->weights[fault] = 0;
+        plan->faults_none = plan->faults_none && plan->weights[fault] == 0;
+    }
+    if (options->faults_off >> SIM_FAULT_COUNT & 1) {
+        plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
+        plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
+        plan->strike_per_mille = 0;
+    } else {
+        plan->aimed_errors = plan->weights[SIM_FAULT_DISK_ERRORS] > 0;
+    }
+}
+
 static void
 draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct prng *random)
 {
@@ -224,6 +265,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->think_ns_max = prng_range(random, 20, 200) * SIM_MS;
     plan->faults_from_ns = SIM_TIME_START + prng_range(random, 0, 2000) * SIM_MS;
     plan->fault_gap_ns_max = prng_range(random, 300, 2500) * SIM_MS;
+    plan->layout_gap_ns_max = 2 * SIM_SECOND;
     plan->safety_ns = seconds * SIM_SECOND;
     plan->liveness_ns = (seconds > PHASE_SECONDS ? seconds : PHASE_SECONDS) * SIM_SECOND;
     static const uint64_t catchups[] = {0, 2 << 10, 64 << 10, 64 << 20};
@@ -245,34 +287,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->upgrade = draw_upgrade(plan);
     plan->balance_load = draw_balance(plan);
     draw_features(plan, options);
-    struct sim_plan set = *plan;
-    sim_settings_apply(&options->settings, &set);
-    if (set.careless) {
-        draw_careless(plan);
-        set = *plan;
-        sim_settings_apply(&options->settings, &set);
-    }
-    plan->partitions = set.partitions;
-    plan->transactions = sim_plan_has_operator(&set);
-    if (sim_plan_has_operator(&set))
-        leave_time_for_operator(plan);
-    sim_settings_apply(&options->settings, plan);
-    count_nodes(plan, options);
-    if (options->client_count)
-        plan->client_count = options->client_count;
-    plan->fault_steps_max = options->fault_steps_max;
-    plan->faults_none = true;
-    for (int fault = 0; fault < SIM_FAULT_COUNT; fault++) {
-        if (options->faults_off >> fault & 1)
-            plan->weights[fault] = 0;
-        plan->faults_none = plan->faults_none && plan->weights[fault] == 0;
-    }
-    if (options->faults_off >> SIM_FAULT_COUNT & 1) {
-        plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
-        plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
-    } else {
-        plan->aimed_errors = plan->weights[SIM_FAULT_DISK_ERRORS] > 0;
-    }
+    apply_options(plan, options);
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
@@ -288,6 +303,8 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
     if (plan->partitions && plan->group_count > 3) /* each becomes a partition */
         plan->group_count = 3;
+    if (plan->dense)
+        plan->group_count = plan->partitions || plan->group_count == 1 ? 1 : 2;
     bool quiesce = prng_chance(&random, 1, 4);
     uint32_t ticks = (uint32_t)prng_range(&random, 2, 12);
     if (options->group_count)
@@ -295,6 +312,9 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
     plan->quiesce_ticks = quiesce || options->quiesce ? ticks : 0;
     plan->ranks = prng_chance(&random, 1, 4);
     plan->leases = prng_chance(&random, 1, 2);
+    struct sim_plan set = *plan;
+    sim_settings_apply(&options->settings, &set);
+    plan->leases = set.leases;
 }
 
 static void
@@ -413,7 +433,7 @@ run_calm(struct sim_cluster *cluster)
 static void
 run_liveness(struct sim_cluster *cluster)
 {
-    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0;
+    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
     /* The majority is unknown while the members change, and a bootstrap needs all founders. */
@@ -596,9 +616,10 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     struct sim_cluster cluster;
     *out_result = (struct sim_run_result){0};
     open_cluster(&cluster, options);
-    sim_sites_start(&cluster, &out_result->marks);
+    sim_sites_start(&cluster, &out_result->marks, &out_result->contention);
     sim_faults_start(&cluster);
     run_until(&cluster, SIM_TIME_START + cluster.plan.safety_ns);
+    sim_dense_calm_down(&cluster.plan);
     if (cluster.verdict == SIM_PASSED && (cluster.admin || cluster.plan.calm))
         run_calm(&cluster);
     else if (cluster.verdict == SIM_PASSED)

@@ -21,8 +21,9 @@
 
 struct sim_run_options {
     uint64_t seed;
-    uint32_t node_count;      /* 0: by seed, 3 or 5 */
-    uint64_t seconds;         /* with faults; 0: 30. The liveness phase may be as long, or 30 */
+    uint32_t node_count; /* 0: by seed, 3 or 5 */
+    uint64_t
+        seconds; /* with faults; 0: 30, or 4 if dense. The liveness phase may be as long, or 30 */
     uint32_t client_count;    /* 0: by seed */
     uint32_t faults_off;      /* a bit for each enum sim_fault that does not happen, and one behind
                                  them for trouble aimed at messages */
@@ -44,6 +45,7 @@ struct sim_run_result {
     enum sim_verdict verdict;
     char reason[768];
     struct sim_mark_set marks; /* by their numbers in sim_sites_table */
+    struct sim_contention contention;
     uint64_t checked_ops, failed_ops, unknown_ops;
     uint64_t once_ops, once_attempts; /* writes in sessions that were done, and how often sent */
     uint64_t reads[4];                /* answered ones, by enum replica_level */

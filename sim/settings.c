@@ -49,6 +49,14 @@ static const struct row rows[] = {
      "appends to a follower with a stale tail that are lost"},
     {"buggify", KIND_RATE, IN_PLAN(buggify_per_mille), 0, 1000, 1000,
      "areas of the code whose fault points are armed"},
+    {"strike", KIND_RATE, IN_PLAN(strike_per_mille), 0, 1000, 100,
+     "marks at which faults strike the node that has reached them"},
+    {"loaded", KIND_RATE, IN_PLAN(loaded_per_mille), 0, 1000, 1000,
+     "paths for high load that are always on"},
+    {"dense", KIND_SWITCH, IN_PLAN(dense), 0, 1, 1,
+     "a short run on three nodes, with busy clients and many brief faults"},
+    {"layout-gap-ms", KIND_NUMBER, IN_PLAN(layout_gap_ns_max), 20, 60000, SIM_MS,
+     "between two of the operator's changes to the map, at most"},
     {"fault-gap-ms", KIND_NUMBER, IN_PLAN(fault_gap_ns_max), 20, 60000, SIM_MS,
      "between two faults, at most"},
     {"latency-min-us", KIND_NUMBER, IN_PLAN(latency_ns_min), 1, 1000000, 1000,
@@ -261,7 +269,8 @@ make_calm(struct sim_plan *plan)
     plan->always = (struct sim_rates){0};
     plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
     plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
-    plan->careless = false;
+    plan->strike_per_mille = plan->loaded_per_mille = 0;
+    plan->careless = plan->dense = false;
     plan->members = plan->keys = plan->upgrade = plan->commands = plan->api = false;
     memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     plan->balance_load = 0;

@@ -387,7 +387,7 @@ work(struct sim_client *client)
             return;
         if (!client->connection)
             continue;
-        uint64_t dice = skein_random() % 16;
+        uint64_t dice = sim_dense_turn(cluster, skein_random() % 16);
         bool plain = skein_now_ns() < client->plain_until_ns;
         if (dice < 2 && !plain)
             workload_bank_turn(client);

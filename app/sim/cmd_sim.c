@@ -10,6 +10,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/serve/serve.h"
+#include "app/sim/cmd_sim.h"
 #include "base/escape.h"
 #include "base/mutation.h"
 #include "sim/draw.h"
@@ -18,14 +19,6 @@
 #include "sim/shrink.h"
 #include "sim/sweep.h"
 #include "skein/error.h"
-
-struct sim_flags {
-    uint64_t seed, seeds, start, nodes, groups, seconds, clients, fault_steps, jobs;
-    const char *trace, *history, *html, *faults, *set, *plan, *mutation, *scenario;
-    bool json, log, first, shuffle, shrink, members, partitions, everything, quiesce,
-        list_scenarios;
-    enum kv_store store;
-};
 
 static const struct flags_row rows[] = {
     {.name = "seed",
@@ -49,6 +42,26 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct sim_flags, start),
      .min = 1,
      .max = UINT64_MAX / 4},
+    {.name = "hunt",
+     .value = "SECONDS",
+     .help = "Run fresh seeds of all kinds for so long, and favour the settings that reach new "
+             "pairs of marks and faults.",
+     .parse = flags_parse_number,
+     FLAGS_FIELD(struct sim_flags, hunt),
+     .min = 1,
+     .max = 10000000},
+    {.name = "cpu-seconds",
+     .value = "N",
+     .help = "Hunt until the seeds have used so much processor time.",
+     .parse = flags_parse_number,
+     FLAGS_FIELD(struct sim_flags, cpu_seconds),
+     .min = 1,
+     .max = 10000000},
+    {.name = "kinds",
+     .value = "LIST",
+     .help = "Hunt only with these kinds of runs, as the report of a hunt names them.",
+     .parse = flags_parse_text,
+     FLAGS_FIELD(struct sim_flags, kinds)},
     {.name = "nodes",
      .value = "N",
      .fallback = "0",
@@ -77,9 +90,8 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct sim_flags, store)},
     {.name = "seconds",
      .value = "N",
-     .fallback = "30",
-     .help = "Simulated seconds with faults. A healthy majority then serves until the clients have "
-             "recovered.",
+     .help = "Simulated seconds with faults (default 30). A healthy majority then serves until the "
+             "clients have recovered.",
      .parse = flags_parse_number,
      FLAGS_FIELD(struct sim_flags, seconds),
      .min = 1,
@@ -191,7 +203,7 @@ static const struct flags_row rows[] = {
 
 static const struct flags_command sim_command = {
     .name = "sim",
-    .usage = "[--seed N | --seeds N] [OPTION...]",
+    .usage = "[--seed N | --seeds N | --hunt SECONDS] [OPTION...]",
     .summary = "simulate clusters deterministically from seeds",
     .details = "Each seed runs the real node code and its clients in virtual time, with crashes,\n"
                "pauses, partitions and faulty disks. Then a majority is healed and must serve,\n"
@@ -235,7 +247,7 @@ print_command(const struct sim_flags *flags, const struct sim_run_options *run, 
         printf(" --nodes %" PRIu32, run->node_count);
     if (run->group_count)
         printf(" --groups %" PRIu32, run->group_count);
-    if (run->seconds != 30)
+    if (run->seconds)
         printf(" --seconds %" PRIu64, run->seconds);
     if (run->client_count)
         printf(" --clients %" PRIu32, run->client_count);
@@ -298,7 +310,8 @@ print_json(const struct sim_flags *flags, const struct sim_run_options *run, uin
            result->slept, result->midway_elections, result->stale_tails, result->features);
     for (enum sim_task task = 0; task < SIM_TASK_COUNT; task++)
         printf("%s\"%s\":%" PRIu64, task ? "," : "", sim_task_name(task), result->tasks[task]);
-    printf("},\"marks\":[");
+    printf("},\"contended\":%" PRIu64 ",\"contended_in_faults\":%" PRIu64 ",\"marks\":[",
+           result->contention.contended_count, result->contention.faulted_count);
     print_json_marks(&result->marks);
     printf("],\"replay\":\"");
     print_command(flags, run, seed);
@@ -645,6 +658,51 @@ list_scenarios(void)
     return 0;
 }
 
+static bool
+take_options(const struct sim_flags *flags, struct sim_run_options *run)
+{
+    *run = (struct sim_run_options){.node_count = (uint32_t)flags->nodes,
+                                    .seconds = flags->seconds,
+                                    .shuffle = flags->shuffle,
+                                    .members = flags->members,
+                                    .partitions = flags->partitions,
+                                    .everything = flags->everything,
+                                    .group_count = (uint32_t)flags->groups,
+                                    .quiesce = flags->quiesce,
+                                    .client_count = (uint32_t)flags->clients,
+                                    .fault_steps_max = (uint32_t)flags->fault_steps};
+    if (flags->scenario && sim_scenario_apply(flags->scenario, run) < 0) {
+        fprintf(stderr,
+                "skein sim: --scenario %.64s: no such scenario; see: skein sim --list-scenarios\n",
+                flags->scenario);
+        return false;
+    }
+    if (flags->faults && sim_faults_parse(flags->faults, &run->faults_off) < 0) {
+        fprintf(stderr, "skein sim: --faults %.128s: no such fault; see: skein sim --help\n",
+                flags->faults);
+        return false;
+    }
+    return take_settings(flags, &run->settings);
+}
+
+int
+cmd_sim_trial(const void *owner, int argc, char **argv, char out_why[SIM_HUNT_WHY_BYTES])
+{
+    struct sim_flags flags = {0};
+    struct sim_run_options run;
+    struct sim_run_result result;
+    char **arguments;
+    int count;
+    if (flags_parse(&sim_command, argc, argv, &flags, &arguments, &count) != FLAGS_RUN ||
+        !take_options(&flags, &run))
+        return FLAGS_EXIT_USAGE;
+    run.seed = flags.seed;
+    sim_run(&run, &result);
+    snprintf(out_why, SIM_HUNT_WHY_BYTES, "%s: %.740s", verdict_name(result.verdict),
+             result.reason);
+    return (int)result.verdict;
+}
+
 int
 cmd_sim(int argc, char **argv)
 {
@@ -657,6 +715,9 @@ cmd_sim(int argc, char **argv)
         return flags_exit(outcome);
     if (flags.list_scenarios)
         return list_scenarios();
+    if (flags.hunt || flags.cpu_seconds || flags.kinds)
+        return flags.mutation && !select_mutation(flags.mutation) ? FLAGS_EXIT_USAGE
+                                                                  : cmd_sim_hunt(&flags);
     if ((flags.trace || flags.history || flags.html || flags.log || flags.shrink) && !flags.seed) {
         fprintf(stderr, "skein sim: --%s needs --seed: it is about one run\n",
                 flags.trace     ? "trace"
@@ -676,28 +737,8 @@ cmd_sim(int argc, char **argv)
     flags.start = flags.start ? flags.start : 1;
     if (flags.mutation && !select_mutation(flags.mutation))
         return FLAGS_EXIT_USAGE;
-    struct sim_run_options run = {.node_count = (uint32_t)flags.nodes,
-                                  .seconds = flags.seconds,
-                                  .shuffle = flags.shuffle,
-                                  .members = flags.members,
-                                  .partitions = flags.partitions,
-                                  .everything = flags.everything,
-                                  .group_count = (uint32_t)flags.groups,
-                                  .quiesce = flags.quiesce,
-                                  .client_count = (uint32_t)flags.clients,
-                                  .fault_steps_max = (uint32_t)flags.fault_steps};
-    if (flags.scenario && sim_scenario_apply(flags.scenario, &run) < 0) {
-        fprintf(stderr,
-                "skein sim: --scenario %.64s: no such scenario; see: skein sim --list-scenarios\n",
-                flags.scenario);
-        return FLAGS_EXIT_USAGE;
-    }
-    if (flags.faults && sim_faults_parse(flags.faults, &run.faults_off) < 0) {
-        fprintf(stderr, "skein sim: --faults %.128s: no such fault; see: skein sim --help\n",
-                flags.faults);
-        return FLAGS_EXIT_USAGE;
-    }
-    if (!take_settings(&flags, &run.settings))
+    struct sim_run_options run;
+    if (!take_options(&flags, &run))
         return FLAGS_EXIT_USAGE;
     if (flags.shrink)
         return shrink_one(&flags, &run);

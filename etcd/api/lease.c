@@ -4,6 +4,7 @@
 
 #include "etcd/api/inbox.h"
 #include "etcd/proto/lease.pb-c.h"
+#include "skein/sim.h"
 
 #define RENEW_ATTEMPTS_MAX 3
 #define TERM_CHECK_NS (100 * ETCD_MS)
@@ -89,6 +90,8 @@ renew(struct etcd_call *call, const Skeinetcd__Renew *batch)
     enum etcd_error error = ETCD_TIMED_OUT;
     /* A renewal may be repeated, which saves the client a new stream after an election. */
     for (size_t i = 0; i < RENEW_ATTEMPTS_MAX && error == ETCD_TIMED_OUT; i++) {
+        if (i > 0)
+            SKEIN_SOMETIMES("lease.renewal_repeated");
         skein_bytes_unref(&reply.bytes);
         if (!(error = etcd_call_check(call)))
             error = renew_in_this_term(call, batch, &reply);

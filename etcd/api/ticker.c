@@ -8,6 +8,7 @@
 #include "etcd/api/server.h"
 #include "etcd/state/history.h"
 #include "etcd/state/lease.h"
+#include "skein/sim.h"
 
 #define POLL_NS (100 * ETCD_MS)
 #define CLOCK_STEP_MS_MIN 200
@@ -114,8 +115,11 @@ step(struct ticker *ticker, bool leads)
     ticker->change_count = change_count;
     if (!is_needed || etcd_server_write_own(server, ETCD_COMMAND_TICK, &tick.base))
         return false;
+    if (tick.floor > 0)
+        SKEIN_SOMETIMES("history.floor_raised");
     /* The next step counts from the proposal, or the clock would lose the time of each commit. */
     if (tick.elapsed_ms > 0) {
+        SKEIN_SOMETIMES("lease.clock_advanced");
         ticker->clock_ms += tick.elapsed_ms;
         ticker->counted_ns = now_ns - (now_ns - ticker->counted_ns) % ETCD_MS;
     }

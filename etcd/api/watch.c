@@ -11,6 +11,7 @@
 #include "etcd/api/inbox.h"
 #include "etcd/proto/watch.pb-c.h"
 #include "skein/group.h"
+#include "skein/sim.h"
 
 #define NO_WATCH_ID (-1)
 #define CATCH_UP_NS (200 * ETCD_MS)
@@ -263,8 +264,12 @@ serve(struct stream *stream, struct watch *watch, int64_t ceiling)
         ceiling = meta->revision;
     int64_t last = interest->last_revision < ceiling ? interest->last_revision : ceiling;
     if (watch->next <= last) {
-        if (watch->next < meta->floor || watch->next <= meta->origin)
+        if (watch->next < meta->floor || watch->next <= meta->origin) {
+            SKEIN_SOMETIMES("watch.overtaken_by_compaction");
             return end_watch(stream, watch, oldest_start(meta), "");
+        }
+        if (watch->next < last)
+            SKEIN_SOMETIMES("watch.catches_up");
         unsigned flags = watch->flags;
         if (watch->next == meta->floor || watch->next == watch->compacted)
             flags |= ETCD_FIRST_IS_COMPACTED;
@@ -290,6 +295,9 @@ serve_round(struct stream *stream, int64_t ceiling)
     enum etcd_error error = ETCD_OK;
     for (size_t count = stream->ready_count; count > 0 && !error; count--) {
         error = serve(stream, TAILQ_FIRST(&stream->ready), ceiling);
+        /* A slow client holds its stream up in the same way. */
+        if (SKEIN_BUGGIFY("watch.send_is_slow"))
+            (void)!skein_sleep(skein_deadline_in(skein_random() % (100 * ETCD_MS)));
         if (skein_should_yield())
             skein_yield();
     }
@@ -314,9 +322,11 @@ answer_progress(struct stream *stream)
     if (error)
         return error;
     int64_t revision = store->meta.revision;
-    while (!has_sent_all(stream, revision))
+    while (!has_sent_all(stream, revision)) {
+        SKEIN_SOMETIMES("watch.progress_waits_for_events");
         if ((error = serve_round(stream, revision)) || (error = etcd_call_check(stream->call)))
             return error;
+    }
     /* A client resumes from the reported revision, which would take a later watch back in time. */
     for (size_t i = 0; i < stream->watch_count; i++)
         if (watches_of(stream)[i]->start > revision)
@@ -334,6 +344,7 @@ notify_idle_watches(struct stream *stream)
         int64_t revision = stream->server->meta->revision;
         if (watch->wants_progress && !watch->had_events && watch->subscriber.sleeps &&
             watch->start <= revision) {
+            SKEIN_SOMETIMES("watch.idle_progress");
             begin_response(stream, watch->id, revision);
             error = etcd_call_send(stream->call, 0);
         }

@@ -14,7 +14,7 @@ main(int argc, char **argv)
     if (strcmp(first, "dev") == 0)
         return etcd_dev_main(argc - 2, argv + 2);
     if (strcmp(first, "sim") == 0)
-        return etcd_sim_main(argc - 2, argv + 2);
+        return etcd_sim_main(argc - 1, argv + 1);
     if (strcmp(first, "import") == 0)
         return etcd_import_main(argc - 2, argv + 2);
     if (strcmp(first, "--version") == 0 || strcmp(first, "version") == 0) {

@@ -13,7 +13,7 @@ struct skein_sim_options etcd_sim_options(uint64_t seed);
 int etcd_sim_run(const struct skein_sim_options *options, struct record *record,
                  struct skein_sim_result *out_result);
 
-/* etcd_sim_main - the command `skein-etcd sim`. Returns the exit status. */
+/* etcd_sim_main - the command `skein-etcd sim`, from the word "sim" on. Returns the exit status. */
 int etcd_sim_main(int argc, char **argv);
 
 #endif

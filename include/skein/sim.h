@@ -233,6 +233,40 @@ bool skein_sim_visit(const char *name, bool is_fault_point) __attribute__((weak)
  */
 uint32_t skein_sim_report(FILE *file, const char *names, const char *names_end);
 
+/* ---- a command line, and the hunt ---- */
+
+struct skein_sim_program {
+    const char *command; /* as it is typed, for messages and replays; NULL means argv[0] */
+    struct skein_sim_options options;
+    /* May vary the options by their seed, before --set changes them. It may be NULL. */
+    void (*prepare)(struct skein_sim_options *options);
+    /* Calls skein_sim_run and returns as that does. It may then check more, and change the verdict
+     * and its reason. NULL means skein_sim_run itself. */
+    int (*run)(const struct skein_sim_options *options, struct skein_sim_result *out_result);
+    const char *names, *names_end; /* as for skein_sim_report */
+};
+
+#ifdef __ELF__
+#define SKEIN_SIM_PROGRAM_INIT                                                         \
+    {                                                                                  \
+        NULL, SKEIN_SIM_OPTIONS_INIT, NULL, NULL, skein_sim_names, skein_sim_names_end \
+    }
+#endif
+
+/*
+ * skein_sim_main - run seeds as the command line asks, each in a child process. Call it from main,
+ * with main's arguments, in a process without threads or other children. --help lists the flags.
+ *
+ * With --hunt SECONDS it runs fresh seeds on all processors. It varies the gaps between faults and
+ * the weights of those in options.faults, aims faults at marks, and spends more seeds on the
+ * settings under which new pairs of marks and faults occur close together. Skein's own marks count
+ * too. It prints each failure with the command that replays it, and at last the marks that no seed
+ * has reached.
+ * **Returns** the exit status: 0 if all seeds have passed, 1 if one has failed, 64 for a mistake in
+ * the flags or the options, and 71 if no process could be started.
+ */
+int skein_sim_main(const struct skein_sim_program *program, int argc, char **argv);
+
 #ifdef __cplusplus
 }
 #endif

@@ -141,7 +141,7 @@ operator_layout_main(void *arg)
 {
     struct sim_operator *admin = arg;
     while (admin->cluster->plan.partitions && !admin->stopping) {
-        operator_nap(2 * SIM_SECOND);
+        operator_rest(admin, admin->cluster->plan.layout_gap_ns_max);
         if (!admin->stopping)
             take_turn(admin);
     }

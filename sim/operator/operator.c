@@ -35,6 +35,17 @@ operator_nap(uint64_t ns_max)
 }
 
 void
+operator_rest(const struct sim_operator *admin, uint64_t ns_max)
+{
+    uint64_t end_ns = skein_deadline_in(1 + skein_random() % ns_max);
+    while (skein_now_ns() < end_ns && !(admin->cluster->plan.dense && admin->stopping)) {
+        uint64_t look_ns = admin->cluster->plan.dense ? skein_deadline_in(100 * SIM_MS) : end_ns;
+        if (skein_sleep(look_ns < end_ns ? look_ns : end_ns) < 0)
+            return;
+    }
+}
+
+void
 operator_note(struct sim_operator *admin, const char *what)
 {
     sim_trace_text(&admin->cluster->world.trace, 0, "operator", "%.160s", what);

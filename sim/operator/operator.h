@@ -58,6 +58,8 @@ struct sim_operator {
 
 /* operator_nap - sleep for up to @ns_max. */
 void operator_nap(uint64_t ns_max);
+/* operator_rest - a long nap, which does not delay the end of a dense run. */
+void operator_rest(const struct sim_operator *admin, uint64_t ns_max);
 /* operator_act - call @act outside every machine, where it may crash and start nodes. */
 void operator_act(struct sim_operator *admin, void (*act)(void *arg), void *arg);
 /* operator_connect - to @node, or with 0 to any node that should serve. NULL if that fails. */

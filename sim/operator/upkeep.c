@@ -244,7 +244,7 @@ operator_upkeep_main(void *arg)
                  {SIM_TASK_RECOVER_PARTITION, "recover a partition", operator_recover_partitions}};
     struct sim_operator *admin = arg;
     struct sim_cluster *cluster = admin->cluster;
-    for (operator_nap(8 * SIM_SECOND); cluster->faults_on; operator_nap(3 * POLL_NS)) {
+    for (operator_rest(admin, 8 * SIM_SECOND); cluster->faults_on; operator_nap(3 * POLL_NS)) {
         size_t i = cluster->plan.upkeep ? skein_random() % BASE_COUNT_OF(tasks) : 0;
         if (!takes(cluster, tasks[i].task))
             continue;
@@ -253,7 +253,7 @@ operator_upkeep_main(void *arg)
         admin->task = NULL;
         admin->counts[tasks[i].task] += done;
         if (done)
-            operator_nap(4 * SIM_SECOND);
+            operator_rest(admin, 4 * SIM_SECOND);
     }
     if (cluster->plan.upkeep && takes(cluster, SIM_TASK_LONE_START)) {
         admin->task = "keep an emptied node from founding a cluster";

@@ -11,6 +11,7 @@
 
 #define BURST_COUNT_MAX 3
 #define FLUSH_TURN_COUNT 12
+#define FOCUS_NS (500 * SIM_MS)
 
 static uint32_t
 key_space_count(const struct sim_plan *plan)
@@ -192,6 +193,11 @@ transactions_turn(struct sim_client *client)
         appends_turn, appends_turn, appends_turn, appends_turn, appends_turn,   wide_turn,
         wide_turn,    wide_turn,    tokens_turn,  tokens_turn,  deadlines_turn, jobs_turn};
     void (*turn)(struct workload_call *) = turns[transactions_below(BASE_COUNT_OF(turns))];
+    /* In a dense run all clients mostly use one workload for a while, and so the same few keys. */
+    const struct sim_cluster *cluster = client->cluster;
+    if (cluster->plan.dense && transactions_below(8) > 0)
+        turn = turns[(cluster->plan.seed + cluster->world.now_ns / FOCUS_NS * 5) %
+                     BASE_COUNT_OF(turns)];
     for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX); left > 0 && !call.broken; left--)
         turn(&call);
     workload_call_deinit(&call);

@@ -29,6 +29,7 @@ struct skein_sim {
     struct user_node nodes[SKEIN_SIM_NODES_MAX];
     struct sim_host *workload;
     struct sim_event fault_event, calm_event;
+    struct user_node *target; /* of the next fault; NULL: any */
     bool calm, done, failed;
     struct skein_log_sink *sink; /* the calling thread's; may be NULL */
     void *signal_stack;
@@ -51,8 +52,16 @@ void user_diagnostics_close(struct skein_sim *sim);
 /* user_marks.c: around a run. */
 void user_marks_start(struct skein_sim *sim);
 void user_marks_stop(void);
+/* user_marks_watch_library - for the rest of this process, which has one thread, Skein's own marks
+ * count in a hunt. With @aims, faults are also aimed at marks, and Skein's fault points fire. */
+void user_marks_watch_library(bool aims);
+
+/* user_fault_name - by the bit of enum skein_sim_fault. */
+const char *user_fault_name(uint32_t kind);
 
 void user_faults_start(struct skein_sim *sim);
+/* user_faults_strike - the next fault comes at once, and is for @node. */
+void user_faults_strike(struct user_node *node);
 /* user_faults_end - all is mended. */
 void user_faults_end(struct skein_sim *sim);
 

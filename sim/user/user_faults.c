@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/hunt/coverage.h"
 #include "sim/world/disk.h"
+#include "sim/world/marks.h"
 #include "sim/world/net.h"
 #include "sim/user/user.h"
 
@@ -114,6 +116,9 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
 {
     struct sim_world *world = &sim->world;
     struct user_node *node = draw_node(sim), *other = draw_node(sim);
+    if (sim->target)
+        node = sim->target;
+    sim->target = NULL;
     switch (fault) {
     case SKEIN_SIM_CRASH:
         user_node_crash(node, false, 0);
@@ -189,7 +194,8 @@ on_fault(struct sim_event *event)
     for (uint32_t i = 0; i < sim->options.node_count; i++)
         if (sim_chance(world, 500))
             calm_machine(&sim->nodes[i]);
-    uint32_t fault = 1u << draw_kind(sim);
+    uint32_t kind = draw_kind(sim), fault = 1u << kind;
+    sim_coverage_fault(user_fault_name(kind), world->now_ns);
     sim_trace_event(&world->trace, 0, "fault", fault, 0, 0);
     sim->result.faults++;
     begin(sim, (enum skein_sim_fault)fault);
@@ -206,6 +212,13 @@ user_faults_start(struct skein_sim *sim)
     if (sim->options.faults != 0)
         sim_event_at(&sim->world, &sim->fault_event,
                      sim->world.now_ns + sim_draw(&sim->world, 1, sim->options.fault_gap_ns_max));
+}
+
+void
+user_faults_strike(struct user_node *node)
+{
+    node->sim->target = node;
+    sim_mark_strike_at(&node->sim->world, &node->sim->fault_event);
 }
 
 void

@@ -17,6 +17,12 @@ static const char *const kinds[SKEIN_SIM_FAULT_KINDS] = {
     "delay", "loss",       "disk-error", "disk-full",  "disk-slow", "reformat",
     "clock", "torn",       "rot",        "read-error", "memory"};
 
+const char *
+user_fault_name(uint32_t kind)
+{
+    return kinds[kind];
+}
+
 static const struct {
     const char *name;
     size_t offset; /* in struct skein_sim_rates */

@@ -9,6 +9,10 @@
 #include "skein/fiber.h"
 
 #define REPORT_COLUMNS 100
+/* A target is struck about once in this time, however often it is reached. */
+#define STRIKE_PERIOD_NS (2 * SIM_SECOND)
+#define STRIKE_REST_NS_MAX (300 * SIM_MS)
+#define LOAD_AREA "load."
 
 uint32_t
 sim_mark_find(const struct sim_mark_table *table, const char *name)
@@ -96,6 +100,16 @@ sim_mark_report(const struct sim_mark_table *table, FILE *file)
 
 /* ---- fault points ---- */
 
+/* The points of the area "load" do nothing else. These three also fire as other fault points do. */
+static bool
+stands_for_load(const char *name)
+{
+    return strncmp(name, LOAD_AREA, strlen(LOAD_AREA)) == 0 ||
+           strcmp(name, "pipeline.is_bulk") == 0 ||
+           strcmp(name, "pipeline.expects_no_change") == 0 ||
+           strcmp(name, "txn.guesses_at_once") == 0;
+}
+
 /*
  * A race usually needs several points of one protocol at once, so the seed first chooses areas, and
  * then most of their points. Only the seed and the name decide, so a new point changes no other.
@@ -112,6 +126,56 @@ draw_point(const struct sim_points *points, struct sim_point *point, const char 
     point->per_mille = (uint32_t)prng_range(&own, 300, 900);
     point->rest_ns_max = rests_ms[prng_below(&own, BASE_COUNT_OF(rests_ms))] * SIM_MS;
     point->pause_ns_max = pauses_ms[prng_below(&own, BASE_COUNT_OF(pauses_ms))] * SIM_MS;
+    point->is_loaded = prng_chance(&own, points->loaded_per_mille, 1000) && stands_for_load(name);
+    point->is_target = prng_chance(&own, points->strike_per_mille, 1000);
+    point->is_armed &= strncmp(name, LOAD_AREA, strlen(LOAD_AREA)) != 0;
+    if (points->pause_divisor > 1)
+        point->pause_ns_max /= points->pause_divisor;
+}
+
+static struct sim_point *
+point_of(struct sim_points *points, uint32_t number, const char *name)
+{
+    struct sim_point *point = &points->points[number];
+    if (!point->is_drawn)
+        draw_point(points, point, name);
+    return point;
+}
+
+bool
+sim_point_is_loaded(struct sim_points *points, uint32_t number, const char *name)
+{
+    return point_of(points, number, name)->is_loaded;
+}
+
+/* The chance grows with the time since the last visit. So a rare mark is struck every other time,
+ * and one on a fast path does not stop all work. */
+bool
+sim_mark_strikes(struct sim_points *points, struct sim_world *world, uint32_t number,
+                 const char *name)
+{
+    struct sim_point *point = point_of(points, number, name);
+    uint64_t gap_ns = world->now_ns - point->reached_ns;
+    point->reached_ns = world->now_ns;
+    if (!point->is_target || world->now_ns < points->strikes_rest_until_ns)
+        return false;
+    if (gap_ns > STRIKE_PERIOD_NS / 2)
+        gap_ns = STRIKE_PERIOD_NS / 2;
+    if (sim_draw(world, 1, STRIKE_PERIOD_NS) > gap_ns)
+        return false;
+    points->strikes_rest_until_ns = world->now_ns + sim_draw(world, 0, STRIKE_REST_NS_MAX);
+    sim_trace_line(&world->trace, 0, "strike", name);
+    return true;
+}
+
+void
+sim_mark_strike_at(struct sim_world *world, struct sim_event *event)
+{
+    static const uint64_t delays_ns_max[] = {0, SIM_MS / 2, 3 * SIM_MS, 15 * SIM_MS};
+    uint64_t delay_ns_max = delays_ns_max[sim_draw(world, 0, BASE_COUNT_OF(delays_ns_max) - 1)];
+    struct mem_arena *previous = mem_arena_set_current(NULL);
+    sim_event_at(world, event, world->now_ns + sim_draw(world, 0, delay_ns_max));
+    mem_arena_set_current(previous);
 }
 
 /* A high chance suits a point that is seldom visited. The rest after it keeps a busy point from
@@ -120,9 +184,7 @@ bool
 sim_point_fires(struct sim_points *points, struct sim_world *world, uint32_t number,
                 const char *name)
 {
-    struct sim_point *point = &points->points[number];
-    if (!point->is_drawn)
-        draw_point(points, point, name);
+    struct sim_point *point = point_of(points, number, name);
     if (!point->is_armed || world->now_ns < point->resting_until_ns ||
         !sim_chance(world, point->per_mille))
         return false;

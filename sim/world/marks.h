@@ -49,9 +49,14 @@ uint32_t sim_mark_report(const struct sim_mark_table *table, FILE *file);
 /* The fault points of one run. */
 struct sim_points {
     uint64_t seed;
-    uint32_t armed_per_mille; /* of the areas */
+    uint32_t armed_per_mille;  /* of the areas */
+    uint32_t loaded_per_mille; /* of the points that stand for load */
+    uint32_t strike_per_mille; /* of the marks and points are targets of faults */
+    uint32_t pause_divisor;    /* shortens pauses; 0 means 1 */
+    uint64_t strikes_rest_until_ns;
     struct sim_point {
-        bool is_drawn, is_armed;
+        bool is_drawn, is_armed, is_loaded, is_target;
+        uint64_t reached_ns;
         uint32_t per_mille;
         uint64_t rest_ns_max, pause_ns_max;
         uint64_t resting_until_ns;
@@ -61,6 +66,14 @@ struct sim_points {
 /* sim_point_fires - whether the point @number, whose name is @name, fires at this visit. */
 bool sim_point_fires(struct sim_points *points, struct sim_world *world, uint32_t number,
                      const char *name);
+/* sim_point_is_loaded - whether the point switches on a path for high load, and does so at every
+ * visit of this run. */
+bool sim_point_is_loaded(struct sim_points *points, uint32_t number, const char *name);
+/* sim_mark_strikes - whether a fault is to follow the mark or point that has just been reached. */
+bool sim_mark_strikes(struct sim_points *points, struct sim_world *world, uint32_t number,
+                      const char *name);
+/* sim_mark_strike_at - queue or move @event, the fault, to within a few round trips from now. */
+void sim_mark_strike_at(struct sim_world *world, struct sim_event *event);
 /* sim_point_pause - suspend the calling fiber at a point that has just fired. */
 void sim_point_pause(struct sim_points *points, struct sim_world *world, uint32_t number);
 

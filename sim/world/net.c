@@ -87,6 +87,12 @@ sim_net_clog(struct sim_net *net, uint32_t from, uint32_t to, uint64_t until_ns)
 }
 
 bool
+sim_net_clogged(const struct sim_net *net, uint32_t from, uint32_t to)
+{
+    return net->clogged_until_ns[from][to] > net->world->now_ns;
+}
+
+bool
 sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to)
 {
     return net->blocked[from][to];

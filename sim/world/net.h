@@ -59,6 +59,7 @@ void sim_net_reset(struct sim_net *net, uint32_t a, uint32_t b);
 void sim_net_refuse(struct sim_net *net, uint32_t host, uint16_t port);
 /* sim_net_heal - nothing is blocked or clogged any more. */
 void sim_net_heal(struct sim_net *net);
+bool sim_net_clogged(const struct sim_net *net, uint32_t from, uint32_t to);
 bool sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to);
 /* sim_net_latency_ns - of one message, drawn. */
 uint64_t sim_net_latency_ns(struct sim_net *net, uint32_t from, uint32_t to);

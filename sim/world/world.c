@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
+#include "core/sched/internal.h"
 #include "core/smp/runtime.h"
 #include "skein/fiber.h"
 #include "sim/world/backend.h"
@@ -99,6 +100,7 @@ die_exhausted(void *owner)
     if (!skein_shard_current())
         return;
     host->dying = true;
+    skein_shard_current()->suspend_forbidden = NULL; /* it may be in a state machine's apply */
     sim_event_at(host->world, &host->exhausted_event, host->world->now_ns);
     skein_shield(true);
     for (;;)

@@ -101,6 +101,8 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
        const struct trace_stages *stages)
 {
     struct kv_combiner *combiner = combiner_of(combined->server, combined->kind);
+    sometimes_if(combined->share_count > 1 && status == 0, "pipeline.clients_combined");
+    sometimes_if(status < 0 && combined->kind == REPLICA_WRITE, "pipeline.combined_write_failed");
     /* Each client's call has left the caches while it waited. */
     for (size_t i = 0; i < combined->share_count; i++) {
         __builtin_prefetch(&combined->shares[i].call->status, 1);
@@ -288,9 +290,11 @@ measure(struct kv_server *server, const struct kv_call *calls, uint32_t count)
 {
     const struct kv_limits *limits = &server->options.limits;
     size_t bytes = 0;
+    if (skein_coarse_now_ns() < combiner_of(server, calls->call.kind)->paused_until_ns &&
+        !buggify("load.combining_goes_on"))
+        return 0;
     /* A replica takes a command of the size of the largest value. */
-    if (skein_coarse_now_ns() < combiner_of(server, calls->call.kind)->paused_until_ns ||
-        calls->call.level == REPLICA_STALE || limits->value_bytes_max < COMBINED_BYTES_MAX ||
+    if (calls->call.level == REPLICA_STALE || limits->value_bytes_max < COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < REPLY_LIMIT_BYTES_MIN)
         return 0;
     for (uint32_t i = 0; i < count; i++) {

@@ -9,6 +9,7 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "base/spare.h"
 #include "replica/request/forward.h"
 #include "replica/membership/indexes.h"
@@ -114,6 +115,7 @@ find(struct host *host, uint64_t attempt, uint32_t from)
 static void
 hand_on_again(struct request *request)
 {
+    sometimes("forward.handed_on_again");
     relay_refused(request->replica, request->target, skein_now_ns());
     request->refused_by = request->target;
     request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
@@ -124,6 +126,7 @@ static void
 again_or(struct request *request, int write_status)
 {
     request->doubtful |= request->in_session && write_status == -SKEIN_EUNKNOWN;
+    sometimes_if(request->doubtful, "forward.repeated_in_doubt");
     if (request_repeatable(request) || mutation_on(MUTATION_FORWARD_RESENT))
         hand_on_again(request);
     else
@@ -180,6 +183,7 @@ take_reply(struct request *request, const struct envelope_reply *reply)
 static void
 give_up_attempt(struct request *request)
 {
+    sometimes("forward.target_restarted");
     if (request_repeatable(request))
         request_repeat(request->replica, request);
     else
@@ -280,6 +284,7 @@ forward_give_up(struct replica *replica, uint64_t now_ns)
         const struct peer *target = host_peer(replica->host, request->target);
         if (!is_overdue && !(target && target->is_down))
             continue;
+        sometimes("forward.target_deposed");
         if (request_repeatable(request))
             request_repeat(replica, request);
         else if (mutation_on(MUTATION_FORWARD_RESENT))

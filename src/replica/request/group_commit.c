@@ -9,6 +9,7 @@
  * all together takes R + C, and the disks and the clients wait for each other in turn. Two halves
  * that alternate take 2 C, R, or R / 2 + C, whichever is longest: less as soon as R exceeds C.
  */
+#include "base/sometimes.h"
 #include "replica/request/group_commit.h"
 #include "replica/state/replica.h"
 
@@ -23,6 +24,7 @@ group_commit_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns)
         return false;
     if (host->schedule.batch_end_ns == 0 || end_ns < host->schedule.batch_end_ns)
         host->schedule.batch_end_ns = end_ns;
+    sometimes("commit.requests_held");
     replica->is_batching = true;
     return true;
 }
@@ -63,7 +65,8 @@ group_commit_expect(struct returning *returning, uint32_t queued, uint32_t answe
                (returning->last_ns - returning->answered_ns) / returning->back_count);
     /* A third of the round is discounted, because it includes sending the previous replies. */
     returning->in_halves =
-        all >= HALVES_COUNT_MIN && returning->pace_ns * all > returning->round_ns * 2 / 3;
+        (all >= HALVES_COUNT_MIN && returning->pace_ns * all > returning->round_ns * 2 / 3) ||
+        buggify("load.commits_in_halves");
     /* A little less than half, so that the smaller one does not wait for the other. */
     returning->count = returning->in_halves ? all * 9 / 20 : queued + most_of(answered);
     returning->end_ns = now_ns + (took_ns < GROUP_COMMIT_NS_MAX ? took_ns : GROUP_COMMIT_NS_MAX);

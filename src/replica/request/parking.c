@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests that wait for a lock (replica/txn/participant.h). They keep the state REQUEST_QUEUED, so
  * they end at their deadline as not applied. */
+#include "base/sometimes.h"
 #include "replica/request/answer.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
@@ -35,6 +36,8 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
         uint64_t early_ns = left_ns / 8 + (tick_ns < left_ns / 2 ? tick_ns : left_ns / 2);
         request->wait.until_ns = request->deadline_ns - early_ns;
     }
+    sometimes_if(request->kind == REPLICA_READ, "txn.read_parked");
+    sometimes_if(request->kind == REPLICA_WRITE, "txn.write_parked");
     request->wait.blocker = blocker;
     request->state = REQUEST_QUEUED;
     list_remove(&request->link);
@@ -87,7 +90,7 @@ note_oldest(struct txn_parking *parking, struct request *request, uint64_t block
 {
     bool is_overtaken = blocker != request->wait.blocker;
     request->wait.overtaken_count += is_overtaken;
-    if (request->wait.overtaken_count < OVERTAKEN_MAX)
+    if (request->wait.overtaken_count < OVERTAKEN_MAX && !buggify("load.parked_request_starves"))
         return;
     parking->starved_order = request->wait.order;
     if (is_overtaken)
@@ -111,6 +114,7 @@ txn_unpark(struct replica *replica)
         uint64_t blocker = reads
                                ? txn_read_blocker(replica, request->command)
                                : txn_write_blocker(replica, request->command, request->in_session);
+        sometimes_if(!leads, "txn.parked_at_follower");
         /* A former leader may never see the release. */
         if ((!leads && !(reads && reads_is_local(request))) ||
             (!blocker && !is_held_back(replica, request))) {

@@ -15,6 +15,7 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "replica/request/answer.h"
 #include "replica/request/group_commit.h"
 #include "replica/request/reads.h"
@@ -40,6 +41,7 @@ static void
 batch_drop(struct replica *replica, struct read_batch *batch)
 {
     skein_assert(batch->index == 0);
+    sometimes("reads.round_dropped");
     while (!list_is_empty(&batch->requests))
         request_requeue(replica, LIST_ENTRY(batch->requests.next, struct request, link));
     list_remove(&batch->link);
@@ -157,8 +159,12 @@ read_by_lease(struct replica *replica)
     bool any = false;
     list_for_each (link, &replica->queue)
         any |= LIST_ENTRY(link, struct request, link)->level == REPLICA_LEASE;
-    if (!any || raft_read_lease(replica->raft, skein_boot_ns(), &index) < 0)
+    if (!any)
         return;
+    if (raft_read_lease(replica->raft, skein_boot_ns(), &index) < 0) {
+        sometimes("reads.lease_missing");
+        return;
+    }
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_READ || request->level != REPLICA_LEASE)
@@ -169,6 +175,7 @@ read_by_lease(struct replica *replica)
         replica->counters.lease_reads++;
     }
     skein_assert(batch && index != 0);
+    sometimes("reads.by_lease");
     batch->index = index;
     apply_reads(replica);
 }
@@ -190,6 +197,7 @@ read_unconfirmed(struct replica *replica)
     }
     if (!batch)
         return;
+    sometimes("reads.unconfirmed");
     batch->index = raft_figures(replica->raft).commit;
     apply_reads(replica);
 }
@@ -208,6 +216,7 @@ read_stale(struct replica *replica)
         uint64_t age_ns = replica->reads.fresh_ns ? now_ns - replica->reads.fresh_ns : UINT64_MAX;
         if (mutation_on(MUTATION_STALE_UNBOUNDED))
             age_ns = 0;
+        sometimes_if(age_ns > request->stale_ns, "reads.too_stale");
         if (age_ns > request->stale_ns)
             continue;
         /* The next ones find a newer proof. */
@@ -215,6 +224,7 @@ read_stale(struct replica *replica)
         if (!batch)
             batch = batch_new(replica);
         join(batch, request);
+        sometimes("reads.stale_at_once");
         replica->counters.stale_reads++;
     }
     if (!batch)
@@ -292,6 +302,7 @@ reads_tick(struct replica *replica, uint64_t now_ns)
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
         if (batch->index != 0 || now_ns - batch->begun_ns < (batch->repeat_count + 1) * patience_ns)
             continue;
+        sometimes("reads.question_repeated");
         if (++batch->repeat_count > REPEAT_COUNT_MAX ||
             raft_read_index(replica->raft, batch->context) < 0)
             batch_drop(replica, batch);

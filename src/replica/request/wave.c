@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/wave.h"
 
+#include "base/sometimes.h"
 #include "replica/request/request.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -86,6 +87,7 @@ wave_turn(struct wave *wave, uint64_t now_ns)
     if (now_ns < group_commit_due_ns(&wave->commit))
         return;
     skein_timer_cancel(&wave->timer);
+    sometimes_if(wave->commit.held_count > 1, "commit.wave_shared");
     wave->asked = 0;
     group_commit_release(&wave->commit, now_ns, on_release);
     wave->awaited = wave->asked;

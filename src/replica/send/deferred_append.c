@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/deferred_append.h"
 
+#include "base/sometimes.h"
 #include "replica/membership/indexes.h"
 
 void
@@ -62,9 +63,10 @@ deferred_append_on_append(struct replica *replica, struct peer *peer,
     struct peer_view *view = view_at(replica, (uint32_t)(peer - replica->host->peers));
     if (peer->appends.count == 0)
         peer->appends_due_ns = due_ns(replica->host, now_ns);
-    if (next_expected_ns >= peer->appends_due_ns || view->awaits_append ||
-        !is_spare(replica, message))
+    bool is_sparse = next_expected_ns >= peer->appends_due_ns && !buggify("load.appends_are_dense");
+    if (is_sparse || view->awaits_append || !is_spare(replica, message))
         peer->appends_due_ns = 0;
+    sometimes_if(peer->appends_due_ns != 0, "commit.append_deferred");
     view->awaits_append = false;
 }
 

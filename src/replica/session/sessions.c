@@ -6,6 +6,7 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
 
@@ -141,6 +142,7 @@ drop_first(struct sessions *sessions, uint64_t id)
     skein_assert(rc == 0);
     drop(sessions, id);
     bytes_unref(&value);
+    sometimes("sessions.expired");
     sessions->stats.expired++;
 }
 
@@ -275,6 +277,7 @@ take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t t
         return -SKEIN_EINVALID;
     }
     bool repeated = kept || sequence <= record->floor;
+    sometimes_if(repeated, "sessions.write_repeated");
     sessions->stats.repeated += repeated;
     if (kept && kept->has_reply)
         *out_kept = bytes_copy(kept->reply.data, kept->reply.count);

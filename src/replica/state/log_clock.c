@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/state/log_clock.h"
 
+#include "base/sometimes.h"
+
 #define MS_NS UINT64_C(1000000)
 
 void
@@ -17,6 +19,7 @@ log_clock_stamp(struct log_clock *clock, uint64_t wall_ms, uint64_t now_ns)
 {
     uint64_t passed_ns = now_ns > clock->at_ns ? now_ns - clock->at_ns : 0;
     uint64_t on_ms = clock->from_ms + (passed_ns - passed_ns / 64) / MS_NS;
+    sometimes_if(wall_ms < clock->time_ms, "clock.behind_log_time");
     if (clock->time_ms == 0 || wall_ms >= on_ms)
         log_clock_see(clock, wall_ms, now_ns);
     else if (on_ms > clock->time_ms)

@@ -259,7 +259,7 @@ note_hot(struct txn *txn, const struct txn_part *part)
 static bool
 is_hot(const struct txn *txn)
 {
-    uint64_t now_ns = skein_now_ns();
+    uint64_t now_ns = buggify("load.locks_stay_hot") ? 0 : skein_now_ns();
     for_each_part (part, txn) {
         txn_sort_wanted(part);
         if (part->lock_count > 0 &&
@@ -729,7 +729,8 @@ prepare_retry(struct txn *txn, int why)
     txn->coordinator->stats.conflicts++;
     txn->locks_first = true;
     /* A transaction that touches other keys in each attempt might never get them all. */
-    if (++txn->conflict_count >= WHOLE_AFTER_CONFLICTS) {
+    if (++txn->conflict_count >= WHOLE_AFTER_CONFLICTS ||
+        (txn->conflict_count > 1 && buggify("load.conflicts_persist"))) {
         sometimes("txn.locks_whole_partitions");
         for_each_part (part, txn) {
             bool is_exclusive = txn_wants_exclusive(part);

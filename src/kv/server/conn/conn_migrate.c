@@ -7,6 +7,7 @@
  * shard takes over its socket, buffers and parser, and its own fiber waits for them to come back.
  * The copy of a subscriber only sends its messages (conn_migrate_push.c).
  */
+#include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "kv/server/acl_cache.h"
 #include "kv/server/conn.h"
@@ -107,9 +108,10 @@ is_busy_with_data(const struct kv_conn *conn)
 {
     const struct kv_server *server = conn->server;
     const struct kv_acl_cache *cache = server->options.acl_cache;
-    return conn->migration.plain_count >= KV_MIGRATION_READS_MIN &&
+    bool is_busy = conn->migration.plain_count >= KV_MIGRATION_READS_MIN &&
+                   (conn->migration.was_busy || server->clients.waiting_count >= WAITING_COUNT_MIN);
+    return (is_busy || (conn->migration.plain_count > 1 && buggify("load.clients_migrate"))) &&
            (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
-           (conn->migration.was_busy || server->clients.waiting_count >= WAITING_COUNT_MIN) &&
            !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
            !server->pause.until_ns && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
            is_saturated(conn->server);

@@ -204,6 +204,7 @@ try_as_reads(const struct ending *ending, struct kv_call *calls, uint32_t count,
     call_partitions(ending, calls, count, deadline_ns);
     bool are_answered = were_noops(calls, count);
     sometimes_if(are_answered, "pipeline.write_answered_as_read");
+    sometimes_if(!are_answered, "pipeline.write_tried_in_vain");
     for (uint32_t i = 0; i < count; i++) {
         calls[i].call.kind = REPLICA_WRITE;
         if (!are_answered)
@@ -290,6 +291,7 @@ submit_transaction(struct ending *ending)
     }
     if (!is_discarded(ending, call) && !may_spare_entries(ending, rc))
         return;
+    sometimes("pipeline.transaction_taken_apart");
     repeat(ending, 0, false);
     uint64_t now_ns = skein_coarse_now_ns();
     conn->turns.bulk_paused_until_ns = now_ns + BULK_PAUSE_FACTOR * (now_ns - begun_ns);
@@ -319,6 +321,7 @@ judge(struct ending *ending, uint32_t batch)
     if (call->status == -SKEIN_EMOVED) {
         if (ending->is_guarded)
             kv_conn_assume_changed(conn);
+        sometimes("pipeline.batch_moved");
         repeat(ending, batch, true);
     } else if (is_elsewhere && kv_turn_may_transact(conn, ending->turn)) {
         submit_transaction(ending);

@@ -89,6 +89,7 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     struct partition_call call = {
         PARTITION_SERVE, id, 0, {.kind = REPLICA_WRITE, .command = txn_view(&out)}};
     partition_call_all(server->partitions, &call, 1, request->deadline_ns);
+    sometimes_if(call.call.status < 0, "txn.forwarded_request_failed");
     if (call.call.status == 0)
         request->status = take_reply(request, call.call.reply);
     else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)

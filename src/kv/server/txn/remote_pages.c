@@ -9,6 +9,7 @@
  * 2. Each answer may continue a *sweep* over the collection's pages in the order of their numbers.
  *    Once that has ended, a page that is not known does not exist.
  */
+#include "base/sometimes.h"
 #include "kv/machine/page.h"
 #include "kv/server/txn/remote.h"
 
@@ -84,7 +85,8 @@ fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t number, uint64_t swe
 static uint64_t
 sweep_bytes_for(const struct kv_remote *remote, const struct kv_remote_object *object)
 {
-    if (remote->reads_whole && object->miss_count > SWEEP_AFTER_MISSES)
+    if ((remote->reads_whole && object->miss_count > SWEEP_AFTER_MISSES) ||
+        buggify("load.pages_are_walked"))
         return SWEEP_BYTES_MAX;
     /* Each request of a group has its own few misses, which are no sign of a walk. */
     uint32_t miss_count = object->miss_count / remote->attempt->request_count;

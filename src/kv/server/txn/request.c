@@ -87,7 +87,8 @@ owner_of(const struct kv_server *server, struct kv_arg key)
 static bool
 is_hot(const struct kv_server *server, struct kv_arg key)
 {
-    return kv_contention_is_hot(&server->txn.contention, key, skein_coarse_now_ns());
+    return kv_contention_is_hot(&server->txn.contention, key, skein_coarse_now_ns()) ||
+           buggify("load.keys_are_hot");
 }
 
 /* Chooses the request's first contended key in the order of locking. Coordinators that know the
@@ -354,6 +355,7 @@ end_group(struct kv_txn_group *group, int rc)
     bool is_leaders = rc == -SKEIN_ECANCELED || skein_now_ns() >= group->requests[0]->deadline_ns;
     sometimes_if(count > 1 && rc == 0, "txn.group_committed");
     sometimes_if(!is_shared, "txn.group_dissolved");
+    sometimes_if(count > 1 && rc == -SKEIN_EUNKNOWN, "txn.group_outcome_unknown");
     for (uint32_t i = 0; i < count; i++) {
         struct kv_txn_request *request = group->requests[i];
         skein_assert(request->state == KV_TXN_RUNNING && (is_shared || !request->has_succeeded));
@@ -386,6 +388,7 @@ leave_group(struct kv_txn_group *group, struct kv_txn_request *request)
         if (group->requests[i] != request)
             group->requests[count++] = group->requests[i];
     skein_assert(group->is_open && count + 1 == group->attempt.request_count);
+    sometimes("txn.group_left");
     group->attempt.request_count = count;
     request->state = KV_TXN_FREE;
     request->status = KV_TXN_RESTART;
@@ -520,7 +523,9 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group, uint64_t
                         kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
     request.named_bytes = request.keys.count;
     stats->started++;
+    sometimes("txn.begun");
     int rc = kv_txn_explain_request(&request, run_request(&request));
+    sometimes_if(request.measured.conflict_count > 0 || request.has_shared, "txn.contended");
     if (request.has_succeeded)
         stats->committed++;
     else if (rc == -SKEIN_EUNKNOWN)

@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <stdio.h>
+#include <string.h>
+
+#include "app/flags.h"
+#include "app/sim/cmd_sim.h"
+#include "sim/hunt/kinds.h"
+
+/* A hunt chooses what these flags say, or cannot give what they ask for. */
+static bool
+has_foreign_flags(const struct sim_flags *flags)
+{
+    return flags->seed || flags->seeds || flags->nodes || flags->groups || flags->seconds ||
+           flags->clients || flags->fault_steps || flags->trace || flags->history || flags->html ||
+           flags->faults || flags->plan || flags->scenario || flags->json || flags->log ||
+           flags->shuffle || flags->shrink || flags->members || flags->partitions ||
+           flags->everything || flags->quiesce || flags->store != KV_STORE_MEMORY;
+}
+
+static bool
+refuse(const char *flag, const char *why)
+{
+    fprintf(stderr, "skein sim: %s: %s\n", flag, why);
+    return false;
+}
+
+static bool
+are_usable(const struct sim_flags *flags)
+{
+    struct sim_settings settings = {0};
+    char why[SIM_SETTINGS_WHY_BYTES];
+    if (!flags->hunt && !flags->cpu_seconds)
+        return refuse("--kinds", "this is for a hunt; add --hunt SECONDS");
+    if (has_foreign_flags(flags))
+        return refuse("--hunt", "a hunt takes only --cpu-seconds, --kinds, --set, --start, --jobs, "
+                                "--first and --mutation; leave the other options out");
+    if (!flags->set)
+        return true;
+    if (sim_settings_list(&settings, flags->set, why) < 0)
+        return refuse("--set", why);
+    if (strlen(flags->set) > SIM_HUNT_WORDS_BYTES_MAX / 2 || strchr(flags->set, ' '))
+        return refuse("--set", "a hunt takes at most 128 bytes, without spaces");
+    return true;
+}
+
+int
+cmd_sim_hunt(const struct sim_flags *flags)
+{
+    struct sim_kind kinds[SIM_KINDS_MAX];
+    char words[SIM_HUNT_WORDS_BYTES_MAX];
+    if (!are_usable(flags))
+        return FLAGS_EXIT_USAGE;
+    if (!sim_kinds_select(flags->kinds, kinds)) {
+        fprintf(stderr, "skein sim: --kinds %.128s: no such kind; there are:", flags->kinds);
+        for (uint32_t i = 0; i < sim_kind_count; i++)
+            fprintf(stderr, " %s", sim_kinds[i].name);
+        fprintf(stderr, "\n");
+        return FLAGS_EXIT_USAGE;
+    }
+    snprintf(words, sizeof(words), "%s%s%s", flags->set ? flags->set : "",
+             flags->mutation ? " --mutation " : "", flags->mutation ? flags->mutation : "");
+    const struct sim_hunt_options options = {.command = "skein sim",
+                                             .kinds = kinds,
+                                             .kind_count = sim_kind_count,
+                                             .last_words = words,
+                                             .seconds = flags->hunt,
+                                             .cpu_seconds = flags->cpu_seconds,
+                                             .first_seed = flags->start,
+                                             .job_count = (uint32_t)flags->jobs,
+                                             .stops_at_failure = flags->first,
+                                             .run = cmd_sim_trial,
+                                             .marks = sim_sites_table()};
+    int rc = sim_hunt(&options);
+    if (rc >= 0)
+        return rc;
+    fprintf(stderr, "skein sim: no process could be started: %s\n", skein_error_text(rc));
+    return SIM_CRASHED;
+}
