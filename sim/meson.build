@@ -5,7 +5,7 @@ subdir('linear')
 sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
   'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
-  'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
+  'world/judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
@@ -42,7 +42,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'faults_midway.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',
-  'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
+  'oracle/oracle_answers.c', 'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_health.c', 'oracle/oracle_learner.c',
   'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
   'digests.c', 'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c', 'oracle/oracle_append_only.c', 'oracle/oracle_commit.c',
@@ -52,13 +52,14 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'transactions/appends.c', 'transactions/deadlines.c', 'transactions/graph.c', 'transactions/jobs.c', 'transactions/order.c', 'transactions/pipelines.c', 'transactions/serial.c', 'transactions/tokens.c',
   'transactions/transactions.c', 'transactions/wide.c',
   'workload_bank.c', 'workload_call.c',
-  'workload_fields.c', 'workload_pubsub.c', 'workload_queue.c', 'workload_tracking.c', 'workload_users.c',
+  'workload_fields.c', 'workload_pubsub.c', 'workload_queue.c', 'workload_expiry.c', 'workload_insist.c', 'workload_probe.c',
+  'workload_tracking.c', 'workload_users.c',
   include_directories: inc, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_counters, sim_world, sim_user, linear, partition, kv, db, replica, base, have_cluster ? recovery : []])
 
 if build_tests
-  foreach t : ['disk', 'net']
+  foreach t : ['disk', 'judge', 'net']
     test('sim/' + t, executable('sim_' + t + '_test', 'world' / t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach

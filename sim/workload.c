@@ -492,6 +492,12 @@ clients_main(void *arg)
         int rc = skein_spawn(&scope, "operator", sim_members_run, cluster, SKEIN_STACK_LARGE);
         skein_assert(rc == 0);
     }
+    static void (*const mains[])(void *) = {workload_expiry_main, workload_insist_main,
+                                            workload_probe_main};
+    for (size_t i = 0; i < BASE_COUNT_OF(mains) && !cluster->plan.calm; i++) {
+        int rc = skein_spawn(&scope, "prober", mains[i], cluster, SKEIN_STACK_SMALL);
+        skein_assert(rc == 0);
+    }
     sim_commands_spawn(cluster, &scope);
     sim_transactions_spawn(cluster, &scope);
     skein_scope_join(&scope);

@@ -99,6 +99,22 @@ enum workload_outcome workload_call_once(struct workload_call *call, const char 
  */
 bool workload_expect_array(struct workload_call *call, size_t count);
 
+/* workload_ask - one command outside any turn; NULL ends @words. False if *@connection is NULL or
+ * has failed, which closes it. @reply is replaced. */
+bool workload_ask(struct kv_client **connection, struct kv_reply *reply, uint64_t patience_ns,
+                  const char *const *words);
+#define WORKLOAD_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+/* workload_connect_at - to @node, or with 0 to any, for reads at @level. NULL if that fails. */
+struct kv_client *workload_connect_at(const struct sim_cluster *cluster, uint32_t node,
+                                      enum replica_level level, uint64_t stale_ms);
+void workload_close(struct kv_client **connection);
+
+/* Fibers with connections of their own, which run while the cluster (arg) has faults. */
+void workload_expiry_main(void *arg);
+void workload_insist_main(void *arg);
+void workload_probe_main(void *arg);
+
 /* ---- workload_bank.c ---- */
 /* workload_bank_turn - one transfer or audit on the client's connection. */
 void workload_bank_turn(struct sim_client *client);

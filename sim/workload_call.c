@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands of the workloads that check invariants of their own, outside the recorded history. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "sim/transactions/transactions.h"
@@ -172,4 +173,44 @@ workload_expect_array(struct workload_call *call, size_t count)
                       "client %u got a reply of type %d instead of %zu elements",
                       call->client->number, call->reply.type, count);
     return holds;
+}
+
+void
+workload_close(struct kv_client **connection)
+{
+    if (*connection)
+        kv_client_close(*connection);
+    *connection = NULL;
+}
+
+bool
+workload_ask(struct kv_client **connection, struct kv_reply *reply, uint64_t patience_ns,
+             const char *const *words)
+{
+    uint32_t count = 0;
+    while (words[count])
+        count++;
+    kv_reply_deinit(reply);
+    *reply = (struct kv_reply){0};
+    if (*connection &&
+        kv_client_call(*connection, reply, skein_deadline_in(patience_ns), count, words) < 0)
+        workload_close(connection);
+    return *connection != NULL;
+}
+
+struct kv_client *
+workload_connect_at(const struct sim_cluster *cluster, uint32_t node, enum replica_level level,
+                    uint64_t stale_ms)
+{
+    struct kv_client *connection = transactions_connect(cluster, node);
+    struct kv_reply reply = {0};
+    char bound[24];
+    if (level == REPLICA_LINEARIZABLE || (level == REPLICA_LEASE && !cluster->plan.leases))
+        return connection;
+    snprintf(bound, sizeof(bound), "%llu", (unsigned long long)stale_ms);
+    (void)workload_ask(&connection, &reply, 100 * SIM_MS,
+                       WORKLOAD_WORDS("SKEIN", "READ", replica_level_name(level),
+                                      level == REPLICA_STALE ? bound : NULL));
+    kv_reply_deinit(&reply);
+    return connection;
 }

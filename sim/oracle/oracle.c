@@ -386,6 +386,7 @@ void
 sim_oracle_start(struct sim_cluster *cluster)
 {
     cluster->oracle = mem_zalloc(sizeof(*cluster->oracle));
+    oracle_answers_start(cluster, &cluster->oracle->judge);
     cluster->links.on_forged = oracle_forgery_note;
     cluster->links.owner = cluster;
     cluster->sample_event = (struct sim_event){.fire = on_sample, .owner = cluster};
@@ -405,6 +406,7 @@ sim_oracle_close(struct sim_cluster *cluster)
     if (!cluster->oracle)
         return;
     sim_event_cancel(&cluster->world, &cluster->sample_event);
+    sim_judge_stop(&cluster->oracle->judge);
     for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
         oracle_group_deinit(&cluster->oracle->groups[group]);
     for (size_t i = 0; i < cluster->oracle->part_replica_count; i++) {

@@ -6,6 +6,7 @@
 
 #include "replica/white_box.h"
 #include "sim/cluster.h"
+#include "sim/world/judge.h"
 
 /*
  * What must hold at every instant, looked at often, from outside the nodes; one file for each:
@@ -35,6 +36,7 @@
  *   oracle_learner.c       a learner votes in no partition
  *   oracle_words.c         every warning and every end by an error gives its reason
  *   oracle_idle.c          when the clients have gone, a node's running totals return to zero
+ *   oracle_answers.c       each answer keeps its promise; this one is asked when it is given
  *   oracle_calm.c          without faults there is no error, election or delay
  *
  * A group is a Raft group of the root or a partition. oracle.c looks at each group of each node
@@ -117,6 +119,7 @@ struct oracle_group {
 };
 
 struct sim_oracle {
+    struct sim_judge judge;
     struct oracle_group groups[SIM_GROUPS_MAX];
     struct oracle_group **part_replicas; /* by partition; NULL: none of its replicas was seen */
     size_t part_replica_count, part_replica_capacity;
@@ -147,6 +150,7 @@ struct oracle_view {
 void oracle_violation(const struct oracle_view *view, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
+void oracle_answers_start(struct sim_cluster *cluster, struct sim_judge *judge);
 void oracle_election(const struct oracle_view *view);
 void oracle_lease(const struct oracle_view *view);
 void oracle_append_only(const struct oracle_view *view);

@@ -7,6 +7,7 @@
 
 #include "base/usage.h"
 #include "sim/world/disk.h"
+#include "sim/world/judge.h"
 #include "sim/world/net.h"
 
 #define EVENTS_PER_SECOND_MAX 200000
@@ -271,6 +272,19 @@ explain_exits(struct skein_sim *sim)
              last->node, last->result, last->result < 0 ? skein_error_name(last->result) : "not 0");
 }
 
+static void
+on_violation(void *owner, const char *why)
+{
+    skein_sim_fail(owner, "%s", why);
+}
+
+static bool
+are_faults_on(void *owner)
+{
+    const struct skein_sim *sim = owner;
+    return sim->options.faults && !sim->calm;
+}
+
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
@@ -290,6 +304,8 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
     if (is_refused(&sim.options, out_result->why))
         return -SKEIN_EINVALID;
     user_marks_start(&sim);
+    struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
+    sim_judge_start(&judge, sim.options.seed);
     open_world(&sim);
     bool within = sim_world_run(&sim.world, SIM_TIME_START + sim.options.time_ns_max);
     if (!sim.failed && !sim.done) {
@@ -302,6 +318,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
     explain_exits(&sim);
     explain_loopback(&sim);
     close_world(&sim);
+    sim_judge_stop(&judge);
     user_marks_stop();
     *out_result = sim.result;
     return 0;

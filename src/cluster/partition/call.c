@@ -3,6 +3,7 @@
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
+#include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/reconfig/steer.h"
@@ -591,6 +592,27 @@ run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
     return again;
 }
 
+/* Tells the simulator what the callers have asked for, and what they get (base/audit.h). */
+static __attribute__((cold, noinline)) void
+audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
+{
+    for (const struct partition_call *one = calls; one < calls + count; one++) {
+        if (one->op != PARTITION_SUBMIT || one->partition >= PARTITION_LOCAL_REPORT)
+            continue;
+        struct audit_event event = {AUDIT_BEGIN, .request = audit_request_of(&one->call)};
+        event.request.address = one;
+        event.request.group = one->home ? audit_replica_of(one->home).group : one->partition;
+        event.request.is_routed = event.request.is_original = true;
+        if (have_ended && one->call.status < 0) {
+            event.kind = audit_end_of(one->call.status);
+        } else if (have_ended) {
+            event.kind = AUDIT_RELAY;
+            event.request.reply = audit_hash(one->call.reply.data, one->call.reply.count);
+        }
+        (void)audit_hook(&event);
+    }
+}
+
 void
 partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
                    uint64_t deadline_ns)
@@ -602,12 +624,16 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         attempts[i] = (struct attempt){.call = &calls[i]};
         skein_waitq_init(&attempts[i].answered);
     }
+    if (audit_is_on())
+        audit_calls(calls, count, false);
     struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
     while (count > 0 && run_round(shard, attempts, count, &deadline_ns))
         if (backoff_sleep(&backoff, deadline_ns) < 0)
             break;
     for (uint32_t i = 0; i < count; i++)
         unlink_attempt(&attempts[i]);
+    if (audit_is_on())
+        audit_calls(calls, count, true);
     if (attempts != on_stack)
         mem_free(attempts);
 }

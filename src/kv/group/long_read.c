@@ -7,6 +7,7 @@
 #include "core/fiber/crash.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine.h"
+#include "replica/audit.h"
 #include "replica/fence.h"
 #include "replica/txn/participant.h"
 #include "skein/error.h"
@@ -41,6 +42,20 @@ describe_job(const void *subject, struct crash_record *record)
         job->client->describe(job->client->subject, record);
 }
 
+static int
+query(struct job *job)
+{
+    struct replica *replica = job->call->replica;
+    struct audit_event event = {0};
+    if (audit_is_on())
+        event = audit_begin_aside(job->call);
+    int rc = kv_machine_query_snapshot(replica_machine(replica), job->call->command,
+                                       replica_now_ms(replica), &job->reply);
+    if (audit_is_on() && rc == 0)
+        audit_end_aside(&event, bytes_borrow(job->reply.data, job->reply.count));
+    return rc;
+}
+
 /* After a fence the replica may already have dropped keys that the read is about. */
 static void
 run_job(void *arg)
@@ -56,8 +71,7 @@ run_job(void *arg)
     else if (txn_blocks_query(replica, job->call->command))
         job->status = -SKEIN_EAGAIN;
     else
-        job->status = kv_machine_query_snapshot(replica_machine(replica), job->call->command,
-                                                replica_now_ms(replica), &job->reply);
+        job->status = query(job);
     (void)crash_set_activity(NULL);
 }
 
@@ -100,6 +114,8 @@ query_snapshot(struct replica_call *call)
 static void
 read_batch(struct kv_long_reads *reads, struct replica_call *call, uint64_t deadline_ns)
 {
+    if (audit_is_on())
+        (void)audit_hook(&(struct audit_event){AUDIT_BEGIN, .request = {call, AUDIT_CONFIRMED}});
     call->status = await_freshness(call, deadline_ns);
     while (call->status == 0 && reads->running_count >= RUNNING_MAX)
         call->status = skein_wait(&reads->finished, SKEIN_NEVER);

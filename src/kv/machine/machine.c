@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/machine.h"
 
+#include "base/audit.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/compat/plain_layout.h"
@@ -85,6 +86,16 @@ check_batch(struct machine *machine, struct bytes batch)
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
+static __attribute__((noinline)) void
+skip_write(struct kv_exec *exec, const struct kv_command *command, const struct kv_arg *argv,
+           uint32_t argc)
+{
+    const struct kv_noop_shortcut shortcut = {exec, command, argv, argc};
+    if (audit_is_on())
+        (void)audit_hook(&(struct audit_event){AUDIT_SHORTCUT, .shortcut = &shortcut});
+    kv_exec_integer(exec, 0);
+}
+
 static void
 run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool may_write)
 {
@@ -101,7 +112,7 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
             kv_reply_wrong_arity(exec->out, command);
     } else if (command->kind == KV_WRITE && !may_write) {
         if (kv_noop_holds(exec, command, argv, argc))
-            kv_exec_integer(exec, 0);
+            skip_write(exec, command, argv, argc);
         else
             kv_exec_error(exec, "ERR a command that writes was sent as a query");
     } else if (command->kind == KV_WRITE || exec->out || command->internal) {

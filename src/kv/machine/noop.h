@@ -16,6 +16,14 @@ bool kv_noop_is_known(const struct kv_command *command);
 /* kv_noop_holds - whether the write would certainly reply 0 if it ran now. */
 bool kv_noop_holds(const struct kv_exec *exec, const struct kv_command *command,
                    const struct kv_arg *argv, uint32_t argc);
+/* What the simulator gets of a write for which kv_noop_holds (base/audit.h). */
+struct kv_noop_shortcut {
+    const struct kv_exec *exec;
+    const struct kv_command *command;
+    const struct kv_arg *argv;
+    uint32_t argc;
+};
+
 /* kv_noop_is_reply - whether all of @replies are 0. */
 bool kv_noop_is_reply(struct bytes replies);
 

@@ -5,6 +5,7 @@
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
 #include "replica/apply/fatal.h"
+#include "replica/audit.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/history/recorder.h"
@@ -102,10 +103,10 @@ apply_locking(struct replica *replica, struct replica_command *command, bool in_
 /* One command of an entry, and the answer to whoever waits for it. */
 static void
 apply_one(struct replica *replica, struct replica_command *command, bool in_session,
-          struct request *waiter)
+          uint32_t ordinal, struct request *waiter)
 {
     struct wire_writer *out = &replica->host->reply;
-    struct bytes kept = {0};
+    struct bytes kept = {0}, whole = command->data;
     int rc = 1;
     if ((in_session || replica->sessions->locks.held_count) &&
         apply_locking(replica, command, in_session, waiter))
@@ -128,6 +129,9 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         out->count = 0;
         return; /* the replica has halted, which ends this request along with all others */
     }
+    if (audit_is_on() && rc == 1)
+        audit_execute(replica, ordinal, whole, command->data, waiter,
+                      bytes_borrow(out->data, out->count));
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);
     if (waiter && rc == 1)
@@ -176,7 +180,7 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
         struct request *waiter = waiter_of(proposal, ordinal);
         fatal_at_command(replica, ordinal, waiter);
         if (!replica->fatal.leaving || !left_out_takes(replica, ordinal, data, in_session))
-            apply_one(replica, &command, in_session, waiter);
+            apply_one(replica, &command, in_session, ordinal, waiter);
     }
 }
 
@@ -242,6 +246,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         replica->applied_index = entry->index;
         replica->applied_term = entry->term;
         replica->entries_applied++;
+        if (audit_is_on())
+            audit_note(replica, AUDIT_APPLY, false);
         raft_applied(replica->raft, entry->index);
         recorder_add(replica, entry);
         if (replica->fence.tap)
@@ -302,7 +308,7 @@ void
 apply_command_alone(struct replica *replica, struct bytes data, bool in_session)
 {
     struct replica_command command = {replica->applied_index, replica->log_time_ms, data};
-    apply_one(replica, &command, in_session, NULL);
+    apply_one(replica, &command, in_session, 0, NULL);
 }
 
 /* What was proposed up to there may or may not be in the state that is installed. */

@@ -5,6 +5,7 @@
 #include "obs/log.h"
 #include "raft/codec.h"
 #include "replica/apply/snapshot_receive.h"
+#include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/control/internal.h"
 #include "replica/driver/inbox.h"
@@ -200,6 +201,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         deferred_append_on_accepted(replica, from, message.index);
     if (genuine && message.type == RAFT_PRE_VOTE)
         beat_probe_leader(replica);
+    if (audit_is_on())
+        audit_note(replica, AUDIT_STEP, type == RAFT_HEARTBEAT);
     if (genuine && may_step(replica, &message))
         rc = raft_step(replica->raft, &message);
     if (rc == -SKEIN_ECORRUPT)

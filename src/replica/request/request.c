@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "replica/audit.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/group_commit.h"
@@ -71,6 +72,10 @@ request_finish(struct replica *replica, struct request *request, int status, con
      * not because the session has expired meanwhile. */
     if (status < 0 && status != -SKEIN_EREPEATED && request->doubtful)
         status = -SKEIN_EUNKNOWN;
+    if (audit_is_on() && audit_end(request, status, bytes_borrow(reply, reply_bytes))) {
+        request_repeat(replica, request);
+        return;
+    }
     balance_note(replica, request, reply_bytes);
     leave(replica, request);
     if (request->on_done) {
@@ -96,6 +101,8 @@ request_enqueue(struct replica *replica, struct request *request)
     skein_assert(request->replica == replica && request->state == REQUEST_QUEUED);
     list_push_back(&replica->queue, &request->link);
     replica->host->requests.pending_bytes += cost(request);
+    if (audit_is_on())
+        audit_begin(request);
     if (request->kind == REPLICA_WRITE && !wave_is_on(replica->host))
         group_commit_on_request(&replica->writers, skein_now_ns());
 }
@@ -196,6 +203,8 @@ abandon(struct replica *replica, struct request *request, int why)
 {
     int status =
         why == -SKEIN_ECANCELED ? -SKEIN_ECANCELED : latest_status(request, -SKEIN_ENOLEADER);
+    if (audit_is_on())
+        (void)audit_end(request, status, (struct bytes){0});
     leave(replica, request);
     return status;
 }
@@ -289,6 +298,8 @@ static int
 execute(struct replica *replica, struct request *request, struct bytes *out_reply)
 {
     int rc = begin(replica, request);
+    if (audit_is_on() && rc == 0)
+        audit_direct(request);
     return rc < 0 ? rc : await(request, 0, out_reply);
 }
 
@@ -442,6 +453,8 @@ replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline
         skein_assert(calls[i].session == 0 ||
                      (calls[i].sequence != SESSIONS_OPEN && calls[i].sequence != SESSIONS_CLOSE));
         skein_assert(calls[i].level != REPLICA_LEASE || replica_has_leases(calls[i].replica));
+        if (audit_is_on())
+            audit_direct_call(&calls[i]);
     }
     replica_submit_any(calls, count, deadline_ns);
 }

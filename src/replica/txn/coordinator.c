@@ -16,6 +16,7 @@
  */
 #include "replica/txn/coordinator.h"
 
+#include "base/audit.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
@@ -524,10 +525,18 @@ choose_all(const struct txn *txn, bool with_record_numbers, struct wire_writer *
     }
 }
 
+static __attribute__((cold, noinline)) void
+audit_attempt(const struct txn *txn, enum audit_kind kind)
+{
+    (void)audit_hook(&(struct audit_event){kind, .txn.id = txn->id.timestamp ^ txn->id.random});
+}
+
 int
 txn_prepare(struct txn *txn)
 {
     struct wire_writer participants = {0};
+    if (audit_is_on())
+        audit_attempt(txn, AUDIT_PREPARE);
     txn->command_bytes = 0;
     for_each_part (part, txn)
         txn->command_bytes += part->commands.count;
@@ -755,6 +764,8 @@ txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
         end_attempt(txn);
         if (txn->phase == TXN_PHASE_SUCCEEDED || (rc != -SKEIN_EAGAIN && rc != -SKEIN_EMOVED))
             break;
+        if (audit_is_on())
+            audit_attempt(txn, AUDIT_RETRY);
         if ((rc = prepare_retry(txn, rc)) < 0)
             break;
     }

@@ -22,6 +22,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
+#include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/session/sessions_internal.h"
@@ -276,6 +277,32 @@ apply_lock(struct applying *a)
     return TXN_HELD;
 }
 
+/* Tells the simulator of the record's end (base/audit.h), and of the other records of a commit. */
+static __attribute__((cold, noinline)) void
+audit_record(const struct applying *a, enum audit_kind kind)
+{
+    struct bytes participants = a->request->participants;
+    struct audit_event event = {kind, audit_replica_of(a->replica)};
+    if (!a->replica->raft) /* a tool replays the log */
+        return;
+    event.txn.id = a->request->id.timestamp ^ a->request->id.random;
+    event.txn.time_ms = a->request->time_ms;
+    event.txn.partition = event.replica.group;
+    event.txn.record = a->record->number;
+    if (kind == AUDIT_COMMIT && a->record->once.count > 0) {
+        struct wire_reader in = wire_reader_of(a->record->once.data, a->record->once.count);
+        struct txn_once once = txn_get_once(&in);
+        event.request = (struct audit_request){.session = once.session, .sequence = once.sequence};
+    }
+    (void)audit_hook(&event);
+    for (size_t i = 0; kind == AUDIT_COMMIT && i < participants.count / TXN_PARTICIPANT_BYTES;
+         i++) {
+        event.txn.partition = txn_participant_at(participants, i).partition;
+        event.txn.record = txn_participant_at(participants, i).record_number;
+        (void)audit_hook(&event);
+    }
+}
+
 /* Records the reply in the client's session. A session that has expired since the LOCK needs none,
  * because it refuses every retry. */
 static void
@@ -334,6 +361,8 @@ apply_commit(struct applying *a)
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
     run_each(a, txn_view(&record->commands), a->replica->host->options.machine_ops->apply);
     keep_in_session(a);
+    if (audit_is_on())
+        audit_record(a, AUDIT_COMMIT);
     txn_record_commit(locks, record);
     skein_assert(record->locks.count == 0 && record->commands.count == 0);
     record->due_ns = 0;
@@ -356,6 +385,8 @@ apply_abort(struct applying *a)
         return TXN_ABSENT;
     if (a->record->state == TXN_STATE_COMMITTED) /* invariant 4 */
         return TXN_COMMITTED;
+    if (audit_is_on())
+        audit_record(a, AUDIT_ABORT);
     txn_record_remove(locks_of(a->replica), a->record);
     return TXN_HELD;
 }

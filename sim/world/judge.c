@@ -1,0 +1,596 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/world/judge.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+
+#define FIRST_SLOT_COUNT 4096u
+/* The judge forgets nothing, so it ends its work in a run that is too long for its memory. */
+#define USED_COUNT_MAX (1u << 21)
+#define LISTENERS_MAX 32u
+#define MS_NS UINT64_C(1000000)
+
+/* What is known of a request, a reply, a command or a transaction. */
+struct judge_slot {
+    uint64_t key; /* 0: free */
+    union {
+        struct {
+            uint64_t at_ns, leading_term;
+        } begun;
+        struct {
+            uint64_t at_ns, index; /* the latest, and the highest */
+            struct judge_group *group;
+        } answered;
+        struct {
+            int64_t open_count; /* submissions that were not refused, less executions */
+            uint64_t submitted_count;
+        } credit;
+        struct {
+            uint64_t index, reply; /* 0: the reply is not known */
+            uint32_t ordinal;
+        } executed;
+        struct {
+            uint64_t time_ms;
+            bool is_committed, is_aborted;
+        } outcome;
+    };
+};
+
+enum table {
+    BEGUN,
+    ANSWERED,
+    CREDIT,
+    ROUTED_CREDIT,
+    SERVING,
+    COUNTED,
+    EXECUTED,
+    COMMITTED,
+    OUTCOME
+};
+
+/* When an entry was first applied anywhere. */
+struct milestone {
+    uint64_t at_ns, index, time_ms;
+    uint64_t index_term, term; /* of the entry, and of the replica that applied it */
+};
+
+struct judge_group {
+    uint64_t cluster, key; /* the key changes if its log is lost */
+    uint32_t number;
+    struct milestone *milestones;
+    size_t milestone_count, milestone_capacity;
+    uint32_t voter_count; /* by its leaders, since voters_since_ns */
+    uint64_t voters_since_ns, election_ns;
+    struct {
+        uint32_t node;
+        uint64_t at_ns;
+    } heartbeats[LISTENERS_MAX];
+};
+
+static __thread struct sim_judge *current;
+
+static __attribute__((format(printf, 3, 4))) void
+complain(struct sim_judge *judge, const struct audit_event *event, const char *format, ...)
+{
+    char text[256], why[320];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    if (event->replica.node == 0)
+        snprintf(why, sizeof(why), "%s", text);
+    else
+        snprintf(why, sizeof(why), "node %u, Raft group %u: %s", event->replica.node,
+                 event->replica.group, text);
+    judge->on_violation(judge->owner, why);
+}
+
+/* ---- the table ---- */
+
+static uint64_t
+fold(uint64_t hash, uint64_t word)
+{
+    hash = (hash ^ hash >> 31) * UINT64_C(0xd6e8feb86659fd93) + word + 1;
+    hash = (hash ^ hash >> 32) * UINT64_C(0x9e3779b97f4a7c15);
+    return (hash ^ hash >> 29) | UINT64_C(1) << 63;
+}
+
+static struct judge_slot *
+probe(const struct sim_judge *judge, uint64_t key)
+{
+    size_t mask = judge->slot_count - 1, at = key & mask;
+    while (judge->slots[at].key && judge->slots[at].key != key)
+        at = (at + 1) & mask;
+    return &judge->slots[at];
+}
+
+static struct judge_slot *
+find(const struct sim_judge *judge, enum table table, uint64_t key)
+{
+    struct judge_slot *slot = probe(judge, fold(key, table));
+    return slot->key ? slot : NULL;
+}
+
+/* A new slot is zeroed. Slots move only between two events. */
+static struct judge_slot *
+get(struct sim_judge *judge, enum table table, uint64_t key)
+{
+    struct judge_slot *slot = probe(judge, fold(key, table));
+    judge->used_count += slot->key == 0;
+    slot->key = fold(key, table);
+    return slot;
+}
+
+static void
+make_room(struct sim_judge *judge)
+{
+    struct judge_slot *old = judge->slots;
+    size_t old_count = judge->slot_count;
+    if (2 * judge->used_count < old_count)
+        return;
+    judge->slot_count = old_count ? 4 * old_count : FIRST_SLOT_COUNT;
+    judge->slots = mem_zalloc(judge->slot_count * sizeof(*old));
+    for (size_t i = 0; i < old_count; i++)
+        if (old[i].key)
+            *probe(judge, old[i].key) = old[i];
+    mem_free(old);
+}
+
+/* ---- Raft groups ---- */
+
+static struct judge_group *
+group_of(struct sim_judge *judge, const struct audit_replica *replica)
+{
+    bool is_successor = false;
+    for (size_t i = judge->group_count; i-- > 0;) {
+        struct judge_group *group = judge->groups[i];
+        if (group->number == replica->group && group->cluster == replica->cluster)
+            return group;
+        is_successor |= group->number == replica->group && group->milestone_count > 0;
+    }
+    judge->may_have_lost |= is_successor;
+    mem_grow(&judge->groups, &judge->group_capacity, judge->group_count,
+             sizeof(struct judge_group *));
+    struct judge_group *group = judge->groups[judge->group_count++] = mem_zalloc(sizeof(*group));
+    group->cluster = replica->cluster;
+    group->number = replica->group;
+    group->key = fold(replica->cluster, replica->group);
+    return group;
+}
+
+static struct judge_group *
+note_replica(struct sim_judge *judge, const struct audit_replica *replica)
+{
+    struct judge_group *group = group_of(judge, replica);
+    if (replica->election_ns > group->election_ns)
+        group->election_ns = replica->election_ns;
+    if (replica->leads && replica->voter_count != group->voter_count) {
+        group->voter_count = replica->voter_count;
+        group->voters_since_ns = *judge->now_ns;
+    }
+    return group;
+}
+
+static void
+on_step(struct sim_judge *judge, const struct audit_event *event)
+{
+    struct judge_group *group = note_replica(judge, &event->replica);
+    uint32_t at = 0;
+    if (!event->is_heartbeat)
+        return;
+    for (uint32_t i = 1; i < LISTENERS_MAX && group->heartbeats[at].node != event->replica.node;
+         i++)
+        if (group->heartbeats[i].node == event->replica.node ||
+            group->heartbeats[i].at_ns < group->heartbeats[at].at_ns)
+            at = i;
+    group->heartbeats[at].node = event->replica.node;
+    group->heartbeats[at].at_ns = *judge->now_ns;
+}
+
+static void
+on_apply(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_replica *replica = &event->replica;
+    struct judge_group *group = note_replica(judge, replica);
+    struct milestone last = {0};
+    if (group->milestone_count > 0)
+        last = group->milestones[group->milestone_count - 1];
+    if (replica->index == 0)
+        return;
+    /* A program's faults may destroy every copy of an entry, and all promises end with it. */
+    if (replica->index <= last.index && replica->index_term > last.index_term) {
+        group->milestone_count = 0;
+        group->key = fold(group->key, 0);
+        judge->may_have_lost = true;
+        last = (struct milestone){0};
+    }
+    if (replica->index < last.index || replica->index_term < last.index_term)
+        return;
+    if (replica->time_ms < last.time_ms ||
+        (replica->index == last.index && replica->time_ms != last.time_ms))
+        complain(judge, event,
+                 "log time is %" PRIu64 " at index %" PRIu64 ", and was %" PRIu64 " at %" PRIu64,
+                 replica->time_ms, replica->index, last.time_ms, last.index);
+    if (replica->index == last.index)
+        return;
+    mem_grow(&group->milestones, &group->milestone_capacity, group->milestone_count, sizeof(last));
+    group->milestones[group->milestone_count++] = (struct milestone){
+        *judge->now_ns, replica->index, replica->time_ms, replica->index_term, replica->term};
+}
+
+/* The last entry that was applied before @at_ns; zeroed if there is none. */
+static struct milestone
+milestone_before(const struct judge_group *group, uint64_t at_ns)
+{
+    size_t low = 0, high = group->milestone_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (group->milestones[middle].at_ns < at_ns)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low > 0 ? group->milestones[low - 1] : (struct milestone){0};
+}
+
+/* ---- reads ---- */
+
+static uint64_t
+earlier(uint64_t at_ns, uint64_t by_ns)
+{
+    /* The machine's clock, which measures the bound, may be a little slow. */
+    if (by_ns >= at_ns / 2)
+        return 0;
+    return at_ns - by_ns - by_ns / 64 - MS_NS;
+}
+
+/* The time up to which the read must see everything. */
+static uint64_t
+horizon_of(const struct audit_request *request, uint64_t begun_ns)
+{
+    return request->promise == AUDIT_BOUNDED ? earlier(begun_ns, request->stale_ns) : begun_ns;
+}
+
+/* A read that has asked too few is current only by luck, which this check does not wait to end. */
+static void
+check_majority(struct sim_judge *judge, const struct audit_event *event,
+               const struct judge_group *group, uint64_t since_ns)
+{
+    uint32_t count = 0;
+    if (event->request.promise == AUDIT_LEASED)
+        since_ns = earlier(since_ns, group->election_ns);
+    if (group->voters_since_ns >= since_ns ||
+        (event->replica.node && event->replica.voter_count != group->voter_count))
+        return;
+    for (uint32_t i = 0; i < LISTENERS_MAX; i++)
+        count += group->heartbeats[i].at_ns >= since_ns;
+    if (count < group->voter_count / 2)
+        complain(judge, event,
+                 "a read was answered although only %u followers among %u voters had heard the "
+                 "leader in the last %" PRIu64 " us",
+                 count, group->voter_count, (*judge->now_ns - since_ns) / 1000);
+}
+
+static void
+check_fresh(struct sim_judge *judge, const struct audit_event *event,
+            const struct judge_group *group, uint64_t begun_ns, uint64_t index)
+{
+    uint64_t horizon_ns = horizon_of(&event->request, begun_ns);
+    struct milestone due = milestone_before(group, horizon_ns);
+    if (index < due.index)
+        complain(judge, event,
+                 "a stale read: it saw index %" PRIu64 ", and index %" PRIu64
+                 " was applied %" PRIu64 " us before it began",
+                 index, due.index, (begun_ns - due.at_ns) / 1000);
+    check_majority(judge, event, group, horizon_ns);
+}
+
+static void
+check_read(struct sim_judge *judge, const struct audit_event *event,
+           const struct judge_group *group, const struct judge_slot *begun)
+{
+    const struct audit_replica *replica = &event->replica;
+    const struct audit_request *request = &event->request;
+    if (!request->is_keyless && request->generation != replica->generation)
+        complain(judge, event, "a read for generation %u was answered in generation %u",
+                 request->generation, replica->generation);
+    if (request->is_blocked)
+        complain(judge, event, "a read was answered in spite of a transaction's lock");
+    if (!begun)
+        return;
+    struct milestone due = milestone_before(group, horizon_of(request, begun->begun.at_ns));
+    if (replica->index >= due.index && replica->time_ms < due.time_ms)
+        complain(judge, event, "a read saw a log time %" PRIu64 " ms before an earlier entry's",
+                 due.time_ms - replica->time_ms);
+    if (request->promise != AUDIT_UNCONFIRMED)
+        check_fresh(judge, event, group, begun->begun.at_ns, replica->index);
+    else if (replica->term == begun->begun.leading_term && replica->term >= due.term &&
+             replica->index < due.index)
+        complain(judge, event,
+                 "the rightful leader read at index %" PRIu64 ", after %" PRIu64 " was applied",
+                 replica->index, due.index);
+}
+
+/* ---- writes ---- */
+
+/* The leader may replace a command, so in a session only its numbers count. */
+static uint64_t
+key_of_write(const struct audit_request *request)
+{
+    uint64_t key = fold(request->group, request->generation);
+    return request->session ? fold(fold(key, request->session), request->sequence)
+                            : fold(key, request->command);
+}
+
+static uint64_t
+key_of_reply(const struct audit_request *request)
+{
+    return fold(fold(key_of_write(request), request->promise == AUDIT_WRITE), request->reply);
+}
+
+static uint64_t
+key_in_session(const struct judge_group *group, const struct audit_request *request)
+{
+    return fold(fold(group->key, request->session), request->sequence);
+}
+
+/* replica_start and replica_submit_any may also be called without routing. A routed command is
+ * therefore counted only as long as no equal one has been submitted. */
+static void
+spend(struct sim_judge *judge, const struct audit_event *event, enum table table)
+{
+    struct judge_slot *slot = find(judge, table, key_of_write(&event->request));
+    if (!slot || --slot->credit.open_count >= 0 ||
+        (table == ROUTED_CREDIT && slot->credit.submitted_count != 1))
+        return;
+    complain(judge, event, "a %s write%s was executed twice, or although it was refused",
+             table == ROUTED_CREDIT ? "routed" : "submitted",
+             event->request.session ? " in a session" : "");
+}
+
+static void
+on_begin(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    struct judge_slot *slot = get(judge, BEGUN, (uintptr_t)request->address + request->is_routed);
+    slot->begun.at_ns = *judge->now_ns;
+    slot->begun.leading_term = event->replica.leads ? event->replica.term : 0;
+    if (request->promise != AUDIT_WRITE || !request->is_original)
+        return;
+    bool is_known = find(judge, CREDIT, key_of_write(request)) != NULL;
+    slot = get(judge, request->is_routed ? ROUTED_CREDIT : CREDIT, key_of_write(request));
+    slot->credit.open_count++;
+    slot->credit.submitted_count += 1 + is_known;
+}
+
+static void
+check_once(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    struct judge_slot *slot =
+        get(judge, EXECUTED, key_in_session(group_of(judge, &event->replica), request));
+    uint64_t index = event->replica.index + 1;
+    if (slot->executed.index == 0) {
+        slot->executed.index = index;
+        slot->executed.ordinal = event->ordinal;
+        slot->executed.reply = request->reply;
+    }
+    if (slot->executed.index != index || slot->executed.ordinal != event->ordinal)
+        complain(judge, event,
+                 "write %" PRIu64 " of a session was executed at index %" PRIu64
+                 " and again at %" PRIu64,
+                 request->sequence, slot->executed.index, index);
+}
+
+static void
+on_execute(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    if (request->generation != event->replica.generation)
+        complain(judge, event, "a write for generation %u was executed in generation %u",
+                 request->generation, event->replica.generation);
+    if (request->is_blocked)
+        complain(judge, event, "a write was executed in spite of a transaction's lock");
+    if (request->session)
+        check_once(judge, event);
+    /* The copy in a split executes its parent's writes, and has no requests of its own. */
+    uint64_t generation = fold(request->group, request->generation);
+    if (request->address)
+        (void)get(judge, SERVING, generation);
+    /* Every replica executes it, and again after a restart. */
+    uint64_t key = fold(fold(key_of_write(request), event->replica.index), event->ordinal);
+    if (find(judge, COUNTED, key))
+        return;
+    (void)get(judge, COUNTED, key);
+    if (!find(judge, SERVING, generation))
+        return;
+    spend(judge, event, CREDIT);
+    spend(judge, event, ROUTED_CREDIT);
+}
+
+/* ---- replies ---- */
+
+static const struct judge_slot *
+find_begun(const struct sim_judge *judge, const struct audit_request *request)
+{
+    return find(judge, BEGUN, (uintptr_t)request->address + request->is_routed);
+}
+
+static void
+on_answer(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    struct judge_group *group = group_of(judge, &event->replica);
+    if (request->promise != AUDIT_WRITE)
+        check_read(judge, event, group, find_begun(judge, request));
+    struct judge_slot *slot = find(judge, EXECUTED, key_in_session(group, request));
+    if (request->may_repeat && slot && slot->executed.reply &&
+        slot->executed.reply != request->reply)
+        complain(judge, event, "write %" PRIu64 " of a session got another reply than at first",
+                 request->sequence);
+    slot = get(judge, ANSWERED, key_of_reply(request));
+    /* Two clusters may give the same reply, and their indices cannot be compared. */
+    if (slot->answered.at_ns == 0)
+        slot->answered.group = group;
+    else if (slot->answered.group != group)
+        slot->answered.group = NULL;
+    slot->answered.at_ns = *judge->now_ns;
+    if (event->replica.index > slot->answered.index)
+        slot->answered.index = event->replica.index;
+}
+
+/* The promise is the one that the caller got, whatever the replica was asked for. */
+static void
+on_relay(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    const struct judge_slot *begun = find_begun(judge, request);
+    const struct judge_slot *slot = find(judge, ANSWERED, key_of_reply(request));
+    skein_assert(begun);
+    if (!slot || slot->answered.at_ns < begun->begun.at_ns)
+        complain(judge, event,
+                 "a request to Raft group %u got a reply that no replica has given it since",
+                 request->group);
+    else if (request->promise != AUDIT_WRITE && request->promise != AUDIT_UNCONFIRMED &&
+             slot->answered.group)
+        check_fresh(judge, event, slot->answered.group, begun->begun.at_ns, slot->answered.index);
+}
+
+/* ---- transactions ---- */
+
+static uint64_t
+key_of_record(const struct audit_event *event)
+{
+    return fold(fold(event->txn.id, event->txn.partition), event->txn.record);
+}
+
+static void
+check_outcome(struct sim_judge *judge, const struct audit_event *event,
+              const struct judge_slot *slot, const char *what)
+{
+    if (slot->outcome.is_committed && slot->outcome.is_aborted && !judge->may_have_lost)
+        complain(judge, event, "a transaction was committed, and also %s", what);
+}
+
+/* There is one event for each participant that the commit names. */
+static void
+on_commit(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_replica *replica = &event->replica;
+    struct judge_slot *slot = find(judge, OUTCOME, event->txn.id);
+    if (!slot) /* a test of participants has made it up */
+        return;
+    if (replica->time_ms < event->txn.time_ms)
+        complain(judge, event, "log time stays behind that of a committed transaction");
+    if (slot->outcome.is_committed && slot->outcome.time_ms != event->txn.time_ms)
+        complain(judge, event, "a transaction was committed at two times");
+    slot->outcome.is_committed = true;
+    slot->outcome.time_ms = event->txn.time_ms;
+    check_outcome(judge, event, slot, "made again");
+    slot = get(judge, OUTCOME, key_of_record(event));
+    slot->outcome.is_committed = true;
+    check_outcome(judge, event, slot, "aborted");
+    slot = get(judge, COMMITTED, fold(group_of(judge, replica)->key, event->txn.id));
+    if (slot->executed.index && slot->executed.index != replica->index + 1)
+        complain(judge, event, "a transaction was committed twice");
+    slot->executed.index = replica->index + 1;
+    if (event->request.session)
+        check_once(judge, event);
+}
+
+static void
+on_abort(struct sim_judge *judge, const struct audit_event *event)
+{
+    bool is_retry = event->kind == AUDIT_RETRY;
+    struct judge_slot *slot = get(judge, OUTCOME, is_retry ? event->txn.id : key_of_record(event));
+    slot->outcome.is_aborted = true;
+    check_outcome(judge, event, slot, is_retry ? "made again" : "aborted");
+}
+
+/* ---- events ---- */
+
+static void
+dispatch(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    switch (event->kind) {
+    case AUDIT_BEGIN:
+        on_begin(judge, event);
+        break;
+    case AUDIT_ANSWER:
+        on_answer(judge, event);
+        break;
+    case AUDIT_RELAY:
+        on_relay(judge, event);
+        break;
+    case AUDIT_REFUSAL:
+        if (request->promise == AUDIT_WRITE && request->is_original)
+            spend(judge, event, request->is_routed ? ROUTED_CREDIT : CREDIT);
+        break;
+    case AUDIT_STEP:
+        on_step(judge, event);
+        break;
+    case AUDIT_APPLY:
+        on_apply(judge, event);
+        break;
+    case AUDIT_EXECUTE:
+        on_execute(judge, event);
+        break;
+    case AUDIT_PREPARE:
+        (void)get(judge, OUTCOME, event->txn.id);
+        break;
+    case AUDIT_COMMIT:
+        on_commit(judge, event);
+        break;
+    case AUDIT_ABORT:
+    case AUDIT_RETRY:
+        on_abort(judge, event);
+        break;
+    case AUDIT_DOUBT:
+    case AUDIT_SHORTCUT:
+        break;
+    }
+}
+
+static bool
+on_event(const struct audit_event *event)
+{
+    struct sim_judge *judge = current;
+    if (event->kind == AUDIT_SHORTCUT && judge->on_shortcut)
+        judge->on_shortcut(judge->owner, event->shortcut);
+    if (judge->used_count < USED_COUNT_MAX) {
+        struct mem_arena *previous = mem_arena_set_current(NULL);
+        make_room(judge);
+        dispatch(judge, event);
+        mem_arena_set_current(previous);
+    }
+    return event->request.may_repeat && judge->are_faults_on(judge->owner) &&
+           prng_chance(&judge->random, judge->repeat_per_mille, 1000);
+}
+
+void
+sim_judge_start(struct sim_judge *judge, uint64_t seed)
+{
+    static const uint32_t rates[] = {0, 20, 100, 400};
+    prng_init(&judge->random, ~seed);
+    judge->repeat_per_mille = rates[prng_below(&judge->random, sizeof(rates) / sizeof(rates[0]))];
+    current = judge;
+    audit_hook = on_event;
+}
+
+void
+sim_judge_stop(struct sim_judge *judge)
+{
+    audit_hook = NULL;
+    current = NULL;
+    for (size_t i = 0; i < judge->group_count; i++) {
+        mem_free(judge->groups[i]->milestones);
+        mem_free(judge->groups[i]);
+    }
+    mem_free(judge->groups);
+    mem_free(judge->slots);
+}

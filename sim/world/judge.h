@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_JUDGE_H
+#define SIM_JUDGE_H
+
+#include "base/audit.h"
+#include "base/prng.h"
+
+#include <stddef.h>
+
+/*
+ * The judge checks each answer of each replica when it is given, whatever the state machine is
+ * (docs/design/0012-simulator.md). It sees the events of base/audit.h from all machines, so it
+ * needs no second client to contradict a wrong answer.
+ *
+ *   reads         see every entry that any replica had applied when they began, less their bound;
+ *                 a majority has heard the leader since; the generation is theirs; no lock is in
+ *                 their way
+ *   replies       that were forwarded or routed are ones that a replica has made for that command
+ *                 since it began
+ *   writes        are executed no more often than they were submitted, and not at all if they were
+ *                 refused; in a session once, and each repetition gets the first reply
+ *   log time      never goes back, and is the same on all replicas
+ *   transactions  commit everywhere or nowhere, once, and at one time
+ *
+ * It also drops some replies to writes in sessions, so that answered writes are submitted again.
+ */
+
+struct judge_slot;
+struct judge_group;
+
+struct sim_judge {
+    /* The owner sets these, and zeroes the rest. */
+    void *owner;
+    const uint64_t *now_ns;
+    void (*on_violation)(void *owner, const char *why);
+    bool (*are_faults_on)(void *owner);
+    void (*on_shortcut)(void *owner, const void *shortcut); /* may be NULL */
+
+    struct prng random;
+    uint32_t repeat_per_mille;
+    struct judge_slot *slots;
+    size_t used_count, slot_count;
+    struct judge_group **groups;
+    size_t group_count, group_capacity;
+    bool may_have_lost; /* a Raft group was founded again, as by a recovery that may lose writes */
+};
+
+/* sim_judge_start - judge all that runs on this thread, until sim_judge_stop. */
+void sim_judge_start(struct sim_judge *judge, uint64_t seed);
+void sim_judge_stop(struct sim_judge *judge);
+
+#endif

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/audit.h"
+
+#include <skein/error.h>
+
+#include "base/crc32c.h"
+
+__thread bool (*audit_hook)(const struct audit_event *event);
+
+uint64_t
+audit_hash(const void *data, uint64_t count)
+{
+    const uint8_t *bytes = data;
+    uint64_t half = count / 2;
+    if (count == 0)
+        return 0;
+    return ((uint64_t)crc32c(0, bytes, half) << 32 | crc32c(0, bytes + half, count - half)) + count;
+}
+
+enum audit_kind
+audit_end_of(int status)
+{
+    bool may_be_applied =
+        status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED || status == -SKEIN_EREPEATED;
+    return may_be_applied ? AUDIT_DOUBT : AUDIT_REFUSAL;
+}

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/audit.h"
+
+#include "replica/state/replica.h"
+
+struct audit_replica
+audit_replica_of(const struct replica *replica)
+{
+    const struct replica_options *options = &replica->host->options;
+    const struct raft_config *config = &replica->config;
+    return (struct audit_replica){
+        .cluster = audit_hash(replica->host->identity.map.cluster,
+                              sizeof(replica->host->identity.map.cluster)),
+        .index = replica->applied_index,
+        .index_term = replica->applied_term,
+        .time_ms = replica->log_time_ms,
+        .term = replica->raft ? raft_term(replica->raft) : 0,
+        .election_ns = options->election_ticks * options->tick_ns,
+        .node = options->node,
+        .group = options->is_partition ? options->partition : replica->group,
+        .voter_count = raft_config_joint(config) ? 0 : raft_config_count(config, RAFT_VOTER),
+        .leads = replica->raft && raft_role(replica->raft) == RAFT_LEADER};
+}
+
+void
+audit_note(const struct replica *replica, enum audit_kind kind, bool is_heartbeat)
+{
+    struct audit_event event = {kind, audit_replica_of(replica), .is_heartbeat = is_heartbeat};
+    if (replica->host->options.witness) /* it has no log time */
+        event.replica.index = 0;
+    (void)audit_hook(&event);
+}
+
+static enum audit_promise
+promise_of(const struct replica_call *call)
+{
+    if (call->kind == REPLICA_WRITE)
+        return AUDIT_WRITE;
+    if (call->is_unconfirmed)
+        return AUDIT_UNCONFIRMED;
+    if (call->level == REPLICA_LEASE)
+        return AUDIT_LEASED;
+    return call->level == REPLICA_STALE ? AUDIT_BOUNDED : AUDIT_CONFIRMED;
+}
+
+struct audit_request
+audit_request_of(const struct replica_call *call)
+{
+    bool in_session = call->kind == REPLICA_WRITE && call->session != 0;
+    return (struct audit_request){.promise = promise_of(call),
+                                  .stale_ns = call->stale_ns,
+                                  .session = in_session ? call->session : 0,
+                                  .sequence = in_session ? call->sequence : 0,
+                                  .command = audit_hash(call->command.data, call->command.count),
+                                  .generation = call->generation,
+                                  .is_keyless = call->command.count == 0};
+}
