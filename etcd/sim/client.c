@@ -274,6 +274,10 @@ send_txn(struct exchange *x, const struct model_txn *txn)
     for (size_t branch = 0; branch < 2; branch++)
         for (size_t i = 0; i < txn->op_counts[branch]; i++)
             ops[branch][i] = encode_op(x, &txn->ops[branch][i]);
+    /* Its other operations keep the transaction linearizable. */
+    for (size_t branch = 0; branch < 2; branch++)
+        if (txn->op_counts[branch] > 1 && txn->ops[branch][0].kind == MODEL_GET)
+            ops[branch][0]->request_range->serializable = client_one_in(2);
     *message = (Etcdserverpb__TxnRequest){
         message->base, 1, &compare, txn->op_counts[1], ops[1], txn->op_counts[0], ops[0]};
     const Etcdserverpb__TxnResponse *response =
@@ -334,6 +338,7 @@ client_send(struct clients *clients, uint32_t node, const struct request *given)
     etcd_arena_init(&x.arena);
     *request = *given;
     request->floor = clients->seen;
+    request->own_floor = clients->written[node];
     request->begin_ns = skein_now_ns();
     if (request->kind == REQUEST_COMPACT) {
         Etcdserverpb__CompactionRequest *compaction = new_message(&x, TYPE(compaction_request));
@@ -348,6 +353,8 @@ client_send(struct clients *clients, uint32_t node, const struct request *given)
         send_plain(&x, &request->txn.ops[1][0]);
     }
     request->end_ns = skein_now_ns();
+    if (request->has_written && request->revision > clients->written[node])
+        clients->written[node] = request->revision;
     skein_rpc_close(x.call);
     etcd_arena_deinit(&x.arena);
     return request;

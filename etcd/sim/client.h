@@ -17,7 +17,8 @@ struct clients {
     struct record *record;
     uint32_t node_count;
     struct skein_rpc_channel *channels[SKEIN_SIM_NODES_MAX];
-    int64_t seen;     /* the newest revision that any of them knows */
+    int64_t seen;                         /* the newest revision that any of them knows */
+    int64_t written[SKEIN_SIM_NODES_MAX]; /* the newest that each node has answered a write with */
     bool has_stopped; /* no more requests are sent, and the watches end once they reach `seen` */
     int64_t last_value, last_lease;
     int64_t leases[3]; /* that were granted lately, or 0 */

@@ -126,7 +126,9 @@ static void
 check_request(struct check *check, const struct request *request)
 {
     bool is_done = request->outcome == OUTCOME_DONE;
-    int64_t floor = request->is_serializable ? 1 : request->floor;
+    int64_t floor = request->floor;
+    if (request->is_serializable)
+        floor = request->own_floor > 1 ? request->own_floor : 1;
     if (request->revision > check->record->last_revision) {
         COMPLAIN(check, "revision %" PRId64 " was answered, and is lost", request->revision);
         return;

@@ -36,9 +36,10 @@ struct request {
     enum request_kind kind;
     struct model_txn txn;
     bool is_serializable;
-    int64_t lease;  /* the only one that it names; its grant was acknowledged */
-    int64_t target; /* the revision that it compacts or reads, or 0 */
-    int64_t floor;  /* the newest revision that any client had seen when it began */
+    int64_t lease;     /* the only one that it names; its grant was acknowledged */
+    int64_t target;    /* the revision that it compacts or reads, or 0 */
+    int64_t floor;     /* the newest revision that any client had seen when it began */
+    int64_t own_floor; /* the newest that its node had answered a write with by then */
     uint64_t begin_ns, end_ns;
 
     enum request_outcome outcome;

@@ -84,6 +84,24 @@ draw_request(struct clients *clients, int64_t lease)
     return request;
 }
 
+/* A follower answers a write before it has applied it, and the others may lag even more. */
+static void
+read_back(struct clients *clients, uint32_t node)
+{
+    struct request read = read_of_all(0);
+    read.is_serializable = client_one_in(3);
+    if (!read.is_serializable)
+        node = (uint32_t)(skein_random() % clients->node_count);
+    if (!read.is_serializable && client_one_in(2)) {
+        read.txn.has_compare = true;
+        read.txn.op_counts[0] = read.txn.op_counts[1] = 2;
+        read.txn.ops[0][0] = read.txn.ops[0][1] = read.txn.ops[1][0];
+        read.txn.ops[1][1] = (struct model_op){0};
+        read.txn.ops[0][1].last = 0;
+    }
+    (void)client_send(clients, node, &read);
+}
+
 static void
 writer_main(void *arg)
 {
@@ -95,7 +113,10 @@ writer_main(void *arg)
             continue;
         int64_t *lease = &clients->leases[skein_random() % ETCD_COUNT_OF(clients->leases)];
         struct request request = draw_request(clients, *lease);
-        enum request_outcome outcome = client_send(clients, node, &request)->outcome;
+        const struct request *sent = client_send(clients, node, &request);
+        enum request_outcome outcome = sent->outcome;
+        if (sent->has_written && client_one_in(3))
+            read_back(clients, node);
         answer_count += outcome == OUTCOME_DONE;
         if (outcome == OUTCOME_DONE && request.kind == REQUEST_GRANT)
             *lease = request.lease;
