@@ -21,6 +21,7 @@ static const char *const one_group[] = {
     NULL};
 static const char *const partitioned[] = {ANY_RUN, "replicas=1|replicas=3|replicas=3",
                                           "checkpoint-bytes=4096 keep-bytes=0|torn=on", NULL};
+static const char *const commands[] = {ANY_RUN, "partitions=on", NULL};
 static const char *const general[] = {ANY_RUN, NULL};
 /* Half of these runs have no faults but their operators' mistakes, and stay so. */
 static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL};
@@ -32,7 +33,7 @@ const struct sim_kind sim_kinds[] = {
     {"dense-partitions", 200, 400, "dense=on partitions=on", partitioned},
     {"dense-splits", 100, 500, "dense=on partitions=on layout-gap-ms=300", partitioned},
     {"dense-members", 30, 150, "--members dense=on", general},
-    {"dense-commands", 50, 300, "dense=on commands=on", general},
+    {"dense-commands", 50, 300, "dense=on commands=on", commands},
     {"plain", 100, 200, "", one_group},
     {"members", 50, 250, "--members", general},
     {"keys", 15, 250, "--members keys=on", general},
@@ -48,7 +49,7 @@ const struct sim_kind sim_kinds[] = {
     {"careless", 25, 2500, "careless=on", careless},
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},
-    {"crowd", 4, 4000, "--clients 128 --seconds 10", NULL},
+    {"many-clients", 4, 4000, "--clients 128 --seconds 10", NULL},
     {"long", 3, 6000, "--seconds 600", NULL},
 };
 const uint32_t sim_kind_count = BASE_COUNT_OF(sim_kinds);

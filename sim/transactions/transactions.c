@@ -158,6 +158,8 @@ sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
         rc = skein_spawn(scope, "clock", clock_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = skein_spawn(scope, "order", order_main, cluster, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn(scope, "crowd", crowd_main, cluster, SKEIN_STACK_SMALL);
     skein_assert(rc == 0);
 }
 

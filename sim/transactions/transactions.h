@@ -17,6 +17,7 @@
  *   deadlines.c keys with one deadline, which must expire together
  *   jobs.c      scripts that run in groups
  *   order.c     pipelines, whose pushes and partitions must keep their order
+ *   crowd.c     short pipelines of several clients, which their node combines
  *   pipelines.c deep pipelines of everything that may share a commit; in every plan
  *
  * workload_bank.c and workload_queue.c spread their keys too.
@@ -110,6 +111,7 @@ int64_t transactions_ask(struct kv_client *client, const char *const *words);
 void flicker_main(void *arg);
 void clock_main(void *arg);
 void order_main(void *arg);
+void crowd_main(void *arg);
 void pipelines_main(void *arg);
 
 void appends_turn(struct workload_call *call);
