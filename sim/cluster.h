@@ -287,6 +287,7 @@ struct sim_cluster {
     uint32_t aimed_node;
     struct sim_event strike_event, brief_event;
     struct sim_node *struck_node;
+    uint64_t busy_think_ns_max; /* of a dense run, whose clients go slowly until its faults begin */
     bool faults_on;
     int64_t clock_ahead_ns, clock_behind_ns; /* the most that a wall clock has been wrong */
     uint64_t healed_ns;                      /* how long the liveness phase has lasted */

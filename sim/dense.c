@@ -12,8 +12,10 @@
 
 #define DENSE_SEED UINT64_C(0x64656e7365)
 #define FAULTS_NS (4 * SIM_SECOND)
-/* By then the cluster has formed, and has its partitions. */
+/* By then the cluster has formed, or has also split into its first partitions. */
 #define FORMED_NS (400 * SIM_MS)
+#define SPLIT_NS (900 * SIM_MS)
+#define IDLE_THINK_NS (200 * SIM_MS)
 #define BRIEF_GAP_NS_MAX (25 * SIM_MS)
 #define BRIEF_NS_MAX (6 * SIM_MS)
 /* So a cut lasts about as long as two elections. */
@@ -42,8 +44,10 @@ draw_partitions(struct sim_plan *plan, struct prng *random)
     plan->strike_per_mille /= 3;
     plan->client_count = 2 * SIM_TEAM_CLIENTS;
     plan->think_ns_max = prng_range(random, 1, 4) * SIM_MS;
+    plan->faults_from_ns = SIM_TIME_START + SPLIT_NS;
+    plan->safety_ns = SPLIT_NS + FAULTS_NS;
     plan->partitions_by_flag = true;
-    plan->partition_count = (uint32_t)prng_range(random, 2, 3);
+    plan->partition_count = 3;
     plan->read_replica_count = plan->data_node_count = 0;
     plan->layout_gap_ns_max = 2 * FAULTS_NS;
     plan->checkpoint_log_bytes = prng_chance(random, 1, 4) ? 8 << 10 : 256 << 10;
@@ -52,7 +56,8 @@ draw_partitions(struct sim_plan *plan, struct prng *random)
     plan->aimed_write_per_mille = 0;
     plan->midway_per_mille /= 10;
     plan->piece_bytes_max = 65536;
-    plan->buggify_per_mille = (uint32_t)prng_range(random, 0, 600);
+    plan->buggify_per_mille =
+        prng_chance(random, 1, 2) ? 0 : (uint32_t)prng_range(random, 200, 700);
 }
 
 void
@@ -93,6 +98,7 @@ on_brief(struct sim_event *event)
     uint64_t span_ns = sim_draw(world, SIM_MS / 2, BRIEF_NS_MAX);
     struct sim_node *node = &cluster->nodes[from - 1];
     enum sim_fault fault = from == to ? SIM_FAULT_PAUSE : SIM_FAULT_CLOG;
+    cluster->plan.think_ns_max = cluster->busy_think_ns_max;
     if (plan->fault_steps_max && cluster->fault_steps > plan->fault_steps_max)
         return;
     sim_event_at(world, event, world->now_ns + sim_draw(world, SIM_MS, BRIEF_GAP_NS_MAX));
@@ -117,11 +123,15 @@ void
 sim_dense_start(struct sim_cluster *cluster)
 {
     cluster->brief_event = (struct sim_event){.fire = on_brief, .owner = cluster};
-    if (cluster->plan.dense)
-        sim_event_at(&cluster->world, &cluster->brief_event, cluster->plan.faults_from_ns);
+    if (!cluster->plan.dense)
+        return;
+    sim_event_at(&cluster->world, &cluster->brief_event, cluster->plan.faults_from_ns);
+    /* Work before the first fault would be wasted. */
+    cluster->busy_think_ns_max = cluster->plan.think_ns_max;
+    cluster->plan.think_ns_max = IDLE_THINK_NS;
 }
 
-/* After the faults, only recorded commands show that a client has recovered. */
+/* Recorded commands are cheap, and after the faults only they show that a client has recovered. */
 uint64_t
 sim_dense_turn(const struct sim_cluster *cluster, uint64_t dice)
 {
@@ -129,7 +139,7 @@ sim_dense_turn(const struct sim_cluster *cluster, uint64_t dice)
         return dice;
     if (!cluster->faults_on || !cluster->plan.partitions)
         return cluster->faults_on ? dice : DICE_RECORDED;
-    return DICE_TRANSACTION;
+    return cluster->world.now_ns < cluster->plan.faults_from_ns ? DICE_RECORDED : DICE_TRANSACTION;
 }
 
 /* The others would work at full speed for as long as one client waits for its timeouts. */

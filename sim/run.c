@@ -301,10 +301,10 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
     plan->group_count = 1;
     if (prng_chance(&random, 1, 4))
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
-    if (plan->partitions && plan->group_count > 3) /* each becomes a partition */
+    if ((plan->partitions || plan->dense) && plan->group_count > 3) /* each becomes a partition */
         plan->group_count = 3;
-    if (plan->dense)
-        plan->group_count = plan->partitions || plan->group_count == 1 ? 1 : 2;
+    if (plan->dense && plan->partitions)
+        plan->group_count = 1;
     bool quiesce = prng_chance(&random, 1, 4);
     uint32_t ticks = (uint32_t)prng_range(&random, 2, 12);
     if (options->group_count)

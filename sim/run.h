@@ -22,8 +22,8 @@
 struct sim_run_options {
     uint64_t seed;
     uint32_t node_count; /* 0: by seed, 3 or 5 */
-    uint64_t
-        seconds; /* with faults; 0: 30, or 4 if dense. The liveness phase may be as long, or 30 */
+    uint64_t seconds; /* with faults; 0: 30, or fewer if dense. The liveness phase may be as long,
+                         or 30 */
     uint32_t client_count;    /* 0: by seed */
     uint32_t faults_off;      /* a bit for each enum sim_fault that does not happen, and one behind
                                  them for trouble aimed at messages */

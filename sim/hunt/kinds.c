@@ -19,7 +19,7 @@ static const char *const one_group[] = {
     "checkpoint-bytes=256 keep-bytes=0|checkpoint-bytes=4096 keep-bytes=0|loss=5%|repeat=10%|"
     "late=20%|torn=on",
     NULL};
-static const char *const partitioned[] = {ANY_RUN, "replicas=1|replicas=3|replicas=3",
+static const char *const partitioned[] = {ANY_RUN, "replicas=1|replicas=3|replicas=3|--groups 3",
                                           "checkpoint-bytes=4096 keep-bytes=0|torn=on", NULL};
 static const char *const commands[] = {ANY_RUN, "partitions=on", NULL};
 static const char *const general[] = {ANY_RUN, NULL};
@@ -30,7 +30,7 @@ static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce",
 
 const struct sim_kind sim_kinds[] = {
     {"dense", 130, 150, "dense=on", one_group},
-    {"dense-partitions", 200, 400, "dense=on partitions=on", partitioned},
+    {"dense-partitions", 200, 500, "dense=on partitions=on", partitioned},
     {"dense-splits", 100, 500, "dense=on partitions=on layout-gap-ms=300", partitioned},
     {"dense-members", 30, 150, "--members dense=on", general},
     {"dense-commands", 50, 300, "dense=on commands=on", commands},
