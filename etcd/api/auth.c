@@ -86,6 +86,23 @@ choose_hash(struct etcd_call *call, const char *password, const char *encoded,
     return hash_with_new_salt(call->server, password, out_hash);
 }
 
+/* A token names its password by the auth revision, which a restore has set back. A new password
+ * must not get a revision that the lost state had, or the tokens of that time would be valid again.
+ */
+static enum etcd_error
+write_password(struct etcd_call *call, const ProtobufCMessage *command)
+{
+    const Skeinetcd__RaiseAuth raise = SKEINETCD__RAISE_AUTH__INIT;
+    struct etcd_server *server = call->server;
+    struct skein_node_status status;
+    enum etcd_error error = ETCD_OK;
+    skein_node_status(server->node, &status);
+    if (server->meta->auth_revision < server->meta->origin &&
+        status.edition >= ETCD_EDITION_RAISE_AUTH)
+        error = etcd_server_write_own(server, ETCD_COMMAND_RAISE_AUTH, &raise.base);
+    return error ? error : etcd_call_write_and_respond(call, command);
+}
+
 enum etcd_error
 etcd_handle_user_add(struct etcd_call *call, void *message)
 {
@@ -97,7 +114,7 @@ etcd_handle_user_add(struct etcd_call *call, void *message)
         error = choose_hash(call, request->password, request->hashedpassword, hash);
     command.name = request->name;
     command.hashedpassword = hash;
-    return error ? error : etcd_call_write_and_respond(call, &command.base);
+    return error ? error : write_password(call, &command.base);
 }
 
 enum etcd_error
@@ -113,7 +130,7 @@ etcd_handle_user_password(struct etcd_call *call, void *message)
         error = choose_hash(call, request->password, request->hashedpassword, hash);
     command.name = request->name;
     command.hashedpassword = hash;
-    return error ? error : etcd_call_write_and_respond(call, &command.base);
+    return error ? error : write_password(call, &command.base);
 }
 
 /* ---- logging in ---- */

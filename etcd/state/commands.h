@@ -25,6 +25,7 @@ etcd_apply_fn etcd_apply_adopt, etcd_apply_tick, etcd_apply_compact, etcd_apply_
 
 /* members.c */
 etcd_apply_fn etcd_apply_publish;
+etcd_apply_fn etcd_apply_raise_auth;
 
 /* users.c. Passwords come only in `hashedPassword`, as bcrypt's own text. */
 etcd_apply_fn etcd_apply_auth_enable, etcd_apply_auth_disable, etcd_apply_user_add,

@@ -52,6 +52,7 @@ static const struct {
     [ETCD_COMMAND_ROLE_GRANT] = {etcd_apply_role_grant, API(auth_role_grant_permission), ADMIN},
     [ETCD_COMMAND_ROLE_REVOKE] = {etcd_apply_role_revoke, API(auth_role_revoke_permission), ADMIN},
     [ETCD_COMMAND_PUBLISH] = {etcd_apply_publish, OWN(publish), NODE},
+    [ETCD_COMMAND_RAISE_AUTH] = {etcd_apply_raise_auth, OWN(raise_auth), NODE},
 };
 
 bool

@@ -31,12 +31,14 @@ enum etcd_command {
     ETCD_COMMAND_ROLE_DELETE,
     ETCD_COMMAND_ROLE_GRANT,
     ETCD_COMMAND_ROLE_REVOKE,
-    ETCD_COMMAND_PUBLISH, /* from ETCD_EDITION_PUBLISH on */
+    ETCD_COMMAND_PUBLISH,    /* from ETCD_EDITION_PUBLISH on */
+    ETCD_COMMAND_RAISE_AUTH, /* from ETCD_EDITION_RAISE_AUTH on */
     ETCD_COMMAND_END
 };
 
 /* Release 0.4.0 has edition 1. */
 #define ETCD_EDITION_PUBLISH 2
+#define ETCD_EDITION_RAISE_AUTH 2
 
 struct etcd_machine_config {
     bool is_on_disk;

@@ -66,6 +66,15 @@ etcd_apply_auth_disable(struct etcd_context *context, const void *message)
     return ETCD_OK;
 }
 
+enum etcd_error
+etcd_apply_raise_auth(struct etcd_context *context, const void *message)
+{
+    struct etcd_meta *meta = &context->store->meta;
+    if (meta->auth_revision < meta->origin)
+        meta->auth_revision = meta->origin;
+    return ETCD_OK;
+}
+
 /* ---- users ---- */
 
 enum etcd_error

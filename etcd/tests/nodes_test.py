@@ -304,6 +304,23 @@ class Operations(Case):
                        check=True, stdout=subprocess.DEVNULL)
         return cluster.start()[0]
 
+    def test_a_restore_revives_no_token(self):
+        node, = self.cluster(1, "--auth-token-ms=never").start()
+        node.UserAdd(name="root", password="secret")
+        node.UserGrantRole(user="root", role="root")
+        node.AuthEnable()
+        first = node.Authenticate(name="root", password="secret").token
+        backup, ended = b"".join(response.blob for response in Client(node.port, token=first).Snapshot()), []
+        # Two lives in a row make the same change of the same state.
+        for life, name in enumerate(["root", "root", "app", "app"]):
+            node = self.restore(backup) if life else node
+            root = Client(node.port, token=first)
+            (root.UserAdd if name == "app" else root.UserChangePassword)(name=name, password=f"life {life}")
+            for token in ended:
+                self.refused("invalid auth token", Client(node.port, token=token).UserGet, name=name)
+            ended.append(node.Authenticate(name=name, password=f"life {life}").token)
+            Client(node.port, token=ended[-1]).UserGet(name=name)
+
     def test_shipped_history(self):
         port = free_port()
         cluster = self.cluster(1, f"--http={port}")
