@@ -39,7 +39,7 @@ app_dependencies += testkit
 
 if have_tls
   app_sources += files('folder/authority.c', 'folder/cmd_setup.c', 'folder/machine.c',
-    'folder/members.c', 'folder/secrets.c')
+    'folder/members.c', 'folder/plan.c', 'folder/secrets.c')
   app_sources += custom_target('unit', output: 'unit.h', capture: true,
     input: '../packaging/skein@.service.in', command: [find_program('../tools/embed'), '@INPUT@'])
   app_args += '-DSKEIN_HAVE_SETUP'

@@ -17,11 +17,11 @@ cluster_resolve_names(const struct folder *folder, char **words, int count)
 {
     static struct folder_text texts[1 + FOLDER_MACHINES_MAX];
     const char *action = words[0];
-    bool takes_peers = is_among(action, " add learner ");
+    bool takes_peers = is_among(action, " add learner attach ");
     int first = strcmp(action, "restart") == 0 || strcmp(action, "move") == 0 ? 2 : 1;
     if (!takes_peers && !is_among(action, " remove promote demote replace transfer stepdown "
                                           "can-stop reserve-stop release-stop drain undrain move "
-                                          "restart "))
+                                          "restart detach "))
         return true;
     skein_assert(count <= (int)BASE_COUNT_OF(texts));
     for (int i = first; i < count; i++) {

@@ -395,9 +395,8 @@ authority_create(struct authority *out_authority, const struct folder *folder)
             : gnutls_x509_crt_set_key_usage(root, GNUTLS_KEY_KEY_CERT_SIGN | GNUTLS_KEY_CRL_SIGN);
     rc = rc ? rc : gnutls_x509_crt_sign2(root, root, out_authority->key, GNUTLS_DIG_SHA256, 0);
     rc = rc ? rc : parse_again(&out_authority->chain[0]);
-    return succeeds(folder, rc, FOLDER_AUTHORITY) &&
-           write_key(folder, out_authority->key, FOLDER_AUTHORITY_KEY) &&
-           authority_write(out_authority);
+    return succeeds(folder, rc, FOLDER_AUTHORITY) && authority_write(out_authority) &&
+           write_key(folder, out_authority->key, FOLDER_AUTHORITY_KEY);
 }
 
 static void
@@ -518,8 +517,8 @@ authority_issue(const struct authority *authority, const struct authority_reques
     unsigned count = 1 + authority->count - is_root(chain[authority->count]);
     bool ok = succeeds(folder, rc, request->certificate_file) &&
               would_be_accepted(authority, chain, request->name) &&
-              write_key(folder, key, request->key_file) &&
-              write_certificates(folder, chain, count, request->certificate_file);
+              write_certificates(folder, chain, count, request->certificate_file) &&
+              write_key(folder, key, request->key_file);
     gnutls_x509_crt_deinit(chain[0]);
     gnutls_x509_privkey_deinit(key);
     return ok;

@@ -27,7 +27,7 @@ struct authority_request {
     const char *certificate_file, *key_file;
 };
 
-/* authority_create - make a root, and write its certificate and its key. */
+/* authority_create - make a root, and write its certificate, and last its key. */
 bool authority_create(struct authority *out_authority, const struct folder *folder);
 /* authority_load - from PEM or DER files, which may be one. @password_path may be NULL. */
 bool authority_load(struct authority *out_authority, const struct folder *folder,
@@ -39,7 +39,7 @@ bool authority_write(const struct authority *authority);
 /* authority_add_issuer - put the issuing certificate into the folder's list of authorities @name.
  * Its earlier certificates go, and so do expired ones. */
 bool authority_add_issuer(const struct authority *authority, const char *name);
-/* authority_issue - write a new key and its certificate. */
+/* authority_issue - write a new certificate, and last its key. */
 bool authority_issue(const struct authority *authority, const struct authority_request *request);
 
 /* authority_expiry - the day on which the folder's certificate @name ends, or "-". */

@@ -242,6 +242,7 @@ cmd_setup(int argc, char **argv)
     for (size_t i = 0; i < BASE_COUNT_OF(actions); i++)
         if (strcmp(arguments[0], actions[i].name) == 0)
             job.action = &actions[i];
+    job.setup.action = arguments[0];
     job.setup.arguments = arguments + 1;
     job.setup.argument_count = --count;
     if (!job.action)

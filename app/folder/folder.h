@@ -18,6 +18,7 @@
 
 #define FOLDER_PEERS "peers"
 #define FOLDER_SETTINGS "setup.conf"
+#define FOLDER_UNFINISHED "unfinished"
 #define FOLDER_AUTHORITY "ca.pem"
 #define FOLDER_AUTHORITY_KEY "ca.key"
 #define FOLDER_PASSWORD "admin.password"

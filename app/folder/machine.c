@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One machine's files for /etc/skein: its variables, its secrets, and for a service its unit. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -18,6 +19,34 @@ machine_has_files(const struct folder *folder, uint32_t node)
         if (folder_has(folder, folder_file(folder, node, endings[i]).text))
             return true;
     return false;
+}
+
+void
+machine_delete(const struct folder *folder, uint32_t node)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(endings); i++)
+        (void)!skein_file_remove_tree(
+            folder_path(folder, folder_file(folder, node, endings[i]).text).text);
+}
+
+static bool
+says_data_node(const struct folder *folder, const struct lines *env)
+{
+    struct lines_variable variable;
+    char why[256];
+    bool is_on = false;
+    return lines_get(env, folder_variable(folder, "data-node").text, &variable) &&
+           skein_option_switch(NULL, variable.value, &is_on, why) == 0 && is_on;
+}
+
+bool
+machine_is_data_node(const struct folder *folder, uint32_t node)
+{
+    struct lines env;
+    struct folder_text path = folder_path(folder, folder_file(folder, node, "env").text);
+    bool is_data_node = lines_load(&env, path.text) == 0 && says_data_node(folder, &env);
+    lines_deinit(&env);
+    return is_data_node;
 }
 
 struct folder_text
@@ -45,13 +74,28 @@ machine_issue(const struct setup *setup, const struct folder_machine *machine)
             authority_add_issuer(&setup->authority, trusted.text));
 }
 
+/* The temporary files that a crash has left were never in use, and must not reach the machine. */
+static void
+delete_unused_keys(const struct folder *folder, uint32_t node)
+{
+    static const char prefix[] = "node.key.new";
+    struct folder_text dir = folder_path(folder, folder_file(folder, node, "secrets").text);
+    struct skein_names files = {0};
+    if (skein_file_list(dir.text, &files) < 0)
+        return;
+    for (size_t i = 0; i < files.count; i++)
+        if (strncmp(files.names[i], prefix, strlen(prefix)) == 0)
+            (void)folder_delete(folder, folder_secret(folder, node, files.names[i]).text);
+    skein_names_deinit(&files);
+}
+
 bool
 machine_write_key(const struct folder *folder, uint32_t node)
 {
     struct folder_text path = folder_path(folder, folder_secret(folder, node, "node.key").text);
     struct folder_text fresh = folder_format("%s.new", path.text);
     struct skein_key key;
-    (void)!skein_file_unlink(fresh.text, 0); /* what a crash has left was never in use */
+    delete_unused_keys(folder, node);
     int rc = skein_key_generate(&key);
     rc = rc ? rc : skein_key_store(&key, fresh.text);
     rc = rc ? rc : skein_file_rename_durable(fresh.text, path.text);
@@ -322,6 +366,8 @@ name_unshared(const struct env *env, const struct folder_machines *models)
     struct lines_variable variable, own;
     struct lines named = {0}, theirs;
     lines_add(&named, "%s", folder_variable(folder, "previous-key").text);
+    lines_add(&named, "%s", folder_variable(folder, "join").text);
+    lines_add(&named, "%s", folder_variable(folder, "data-node").text);
     folder_for_each (model, *models) {
         struct folder_text name = folder_file(folder, model->node, "env");
         if (!folder_has(folder, name.text) || !folder_load(folder, name.text, &theirs))
@@ -361,6 +407,8 @@ write_env(const struct setup *setup, const struct folder_machines *models,
         const char *text = setup->options.settings.list[i], *value = strchr(text, '=') + 1;
         put(&env, folder_format("%.*s", (int)(value - 1 - text), text).text, value);
     }
+    if (says_data_node(folder, &env.lines)) /* it would refuse to start */
+        lines_set(&env.lines, folder_variable(folder, "join").text, NULL);
     ok = ok &&
          folder_write_lines(folder, folder_file(folder, machine->node, "env").text, &env.lines);
     if (ok) {
@@ -412,9 +460,10 @@ write_secrets(const struct setup *setup, const struct folder_machines *models,
     uint32_t node = machine->node;
     struct folder_text dir = folder_path(folder, folder_file(folder, node, "secrets").text);
     int rc = skein_file_mkdir(dir.text, 0700);
-    if (rc < 0)
+    if (rc < 0 && rc != -EEXIST)
         return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));
-    return machine_write_key(folder, node) &&
+    return (folder_has(folder, folder_secret(folder, node, "node.key").text) ||
+            machine_write_key(folder, node)) &&
            folder_public_key(folder, node, "node.key", machine->key) &&
            machine_issue(setup, machine) && inherit_users(folder, models, node) &&
            machine_write_passwords(folder, node);
@@ -425,12 +474,6 @@ machine_make(const struct setup *setup, const struct folder_machines *models,
              struct folder_machine *machine)
 {
     const struct folder *folder = &setup->folder;
-    skein_assert(!machine_has_files(folder, machine->node));
-    if (write_secrets(setup, models, machine) && write_env(setup, models, machine) &&
-        (folder->kind != FOLDER_SERVICE || write_unit(folder, machine->node)))
-        return true;
-    for (size_t i = 0; i < BASE_COUNT_OF(endings); i++)
-        (void)!skein_file_remove_tree(
-            folder_path(folder, folder_file(folder, machine->node, endings[i]).text).text);
-    return false;
+    return write_secrets(setup, models, machine) && write_env(setup, models, machine) &&
+           (folder->kind != FOLDER_SERVICE || write_unit(folder, machine->node));
 }

@@ -68,7 +68,7 @@ print_founding(const struct setup *setup)
     printf("  skein status\n");
 }
 
-/* ---- new machines ---- */
+/* ---- arguments ---- */
 
 const struct folder_machine *
 setup_find_host(const struct setup *setup, const char *host)
@@ -78,66 +78,6 @@ setup_find_host(const struct setup *setup, const char *host)
         folder_say(&setup->folder, "\"%.64s\" is no machine of this cluster; see: skein setup show",
                    host);
     return machine;
-}
-
-/* A number that once was a member's is not given again, as long as its files tell. */
-static uint32_t
-next_number(const struct folder *folder, const struct folder_machines *machines)
-{
-    uint32_t node = machines->count ? machines->list[machines->count - 1].node + 1 : 1;
-    while (machine_has_files(folder, node))
-        node++;
-    return node;
-}
-
-/* Reads HOST or NODE=HOST into @machines, and into @fresh. */
-static bool
-plan_machine(const struct folder *folder, const char *text, struct folder_machines *machines,
-             struct folder_machines *fresh)
-{
-    struct folder_machine machine;
-    struct folder_text entry =
-        strchr(text, '=')
-            ? folder_format("%s:%u", text, folder->peer_port)
-            : folder_format("%u=%s:%u", next_number(folder, machines), text, folder->peer_port);
-    if (strchr(text, '@') || !folder_parse_entry(entry.text, &machine))
-        return folder_say(folder,
-                          "\"%.64s\" is no machine: give each as a host name or an IP address, "
-                          "without a user or a port, or as NODE=HOST",
-                          text);
-    folder_for_each (other, *machines)
-        if (strcasecmp(other->host, machine.host) == 0)
-            return folder_say(folder, "%s is node %u already%s", machine.host, other->node,
-                              folder_find_node(fresh, other->node)
-                                  ? ""
-                                  : "; if it has lost its disk, copy its files to it again");
-    if (folder_find_node(machines, machine.node) || machine_has_files(folder, machine.node))
-        return folder_say(folder, "node %u exists, or still has files here; choose another number",
-                          machine.node);
-    if (!folder_insert(machines, &machine) || !folder_insert(fresh, &machine))
-        return folder_say(folder, "a cluster has at most %d members", FOLDER_MACHINES_MAX - 1);
-    return true;
-}
-
-/* Checks all of @words before it writes anything. */
-static bool
-make_machines(struct setup *setup, char **words, int count, struct folder_machines *out_fresh)
-{
-    struct folder *folder = &setup->folder;
-    const struct folder_machines models = folder->machines;
-    struct folder_machines planned = models;
-    out_fresh->count = 0;
-    for (int i = 0; i < count; i++)
-        if (!plan_machine(folder, words[i], &planned, out_fresh))
-            return false;
-    folder_for_each (machine, *out_fresh) {
-        machine->is_awaited = models.count > 0;
-        if (!machine_make(setup, &models, machine))
-            return false;
-        bool has_room = folder_insert(&folder->machines, machine);
-        skein_assert(has_room);
-    }
-    return true;
 }
 
 /* ---- new ---- */
@@ -195,53 +135,100 @@ adopt_authority(struct setup *setup)
 }
 
 static bool
+provide_authority(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    if (setup->options.ca_certificate)
+        return adopt_authority(setup);
+    if (folder_has(folder, FOLDER_AUTHORITY_KEY))
+        return authority_load(&setup->authority, folder, folder_path(folder, FOLDER_AUTHORITY).text,
+                              folder_path(folder, FOLDER_AUTHORITY_KEY).text, NULL);
+    return authority_create(&setup->authority, folder);
+}
+
+static bool
+provide_password(const struct folder *folder, const char *name)
+{
+    return folder_has(folder, name) || setup_make_password(folder, name);
+}
+
+static bool
 fill(struct setup *setup)
 {
     struct folder *folder = &setup->folder;
-    struct folder_machines fresh = {.count = 0};
-    if (!setup->options.ca_certificate &&
-        (setup->options.ca_key || setup->options.ca_password_file))
-        return folder_say(folder, "--ca-key and --ca-password-file need --ca-cert");
-    return take_options(folder, &setup->options) &&
-           (setup->options.ca_certificate ? adopt_authority(setup)
-                                          : authority_create(&setup->authority, folder)) &&
-           setup_make_password(folder, FOLDER_PASSWORD) &&
-           (folder->kind != FOLDER_STORE || setup_make_password(folder, SETUP_APP_PASSWORD)) &&
+    struct plan plan;
+    return plan_begin(setup, setup->arguments, setup->argument_count, &plan) &&
+           provide_authority(setup) && provide_password(folder, FOLDER_PASSWORD) &&
+           (folder->kind != FOLDER_STORE || provide_password(folder, SETUP_APP_PASSWORD)) &&
            (folder->kind != FOLDER_ETCD || setup_issue_client(setup, "root")) &&
-           make_machines(setup, setup->arguments, setup->argument_count, &fresh) &&
-           folder_save(folder);
+           plan_make(setup, &plan) && folder_save(folder);
+}
+
+static bool
+check_empty(const struct folder *folder)
+{
+    struct lines files;
+    if (!folder_list_files(folder, "", "", &files))
+        return false;
+    /* A command that was killed at its first write has left only a temporary file. */
+    bool is_empty = files.count == (lines_contain(&files, FOLDER_UNFINISHED ".new") ? 1 : 0);
+    lines_deinit(&files);
+    if (is_empty)
+        return true;
+    if (folder_has(folder, FOLDER_UNFINISHED) && !folder_is_at(folder->dir))
+        return folder_say(folder,
+                          "another skein setup new was interrupted here; repeat the command in %s, "
+                          "or delete the folder",
+                          folder_path(folder, FOLDER_UNFINISHED).text);
+    return folder_say(folder,
+                      "%s is not empty, and a secret is never overwritten; name another "
+                      "folder with --context, or extend a cluster with: skein setup add",
+                      folder->dir);
+}
+
+static bool
+fill_empty(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    struct lines files;
+    if (!check_empty(folder))
+        return false;
+    if (chmod(folder->dir, 0700) < 0)
+        folder_say(folder, "cannot close %s to other users; its files are private", folder->dir);
+    if (fill(setup))
+        return true;
+    /* The folder was empty and is locked, so all of it is ours. */
+    if (folder_list_files(folder, "", "", &files))
+        for (size_t i = 0; i < files.count; i++)
+            (void)!skein_file_remove_tree(folder_path(folder, files.list[i]).text);
+    lines_deinit(&files);
+    return false;
 }
 
 bool
 setup_new(struct setup *setup)
 {
-    const struct folder *folder = &setup->folder;
-    struct lines files;
-    if (!folder_list_files(folder, "", "", &files))
+    struct folder *folder = &setup->folder;
+    const struct setup_options *options = &setup->options;
+    if (!options->ca_certificate && (options->ca_key || options->ca_password_file))
+        return folder_say(folder, "--ca-key and --ca-password-file need --ca-cert");
+    if (!take_options(folder, options))
         return false;
-    bool is_empty = files.count == 0;
-    lines_deinit(&files);
-    if (!is_empty)
-        return folder_say(folder,
-                          "%s is not empty, and a secret is never overwritten; name another "
-                          "folder with --context, or extend a cluster with: skein setup add",
-                          folder->dir);
-    if (chmod(folder->dir, 0700) < 0)
-        folder_say(folder, "cannot close %s to other users; its files are private", folder->dir);
-    if (!fill(setup)) {
-        /* The folder was empty and is locked, so all of it is ours. */
-        if (folder_list_files(folder, "", "", &files))
-            for (size_t i = 0; i < files.count; i++)
-                (void)!skein_file_remove_tree(folder_path(folder, files.list[i]).text);
-        lines_deinit(&files);
+    bool ok;
+    if (!plan_is_interrupted(setup))
+        ok = fill_empty(setup);
+    else if (folder_has(folder, FOLDER_PEERS)) /* it is complete, and may be in use */
+        ok = folder_open(folder, folder->command, folder_format("%s", folder->dir).text);
+    else
+        ok = fill(setup);
+    if (!ok)
         return false;
-    }
     if (folder->machines.count < 3)
         folder_say(folder, "a cluster needs three machines to survive the loss of one");
     printf("Made %s. It has all the cluster's secrets, so keep it safe, and keep a copy.\n",
            folder->dir);
     print_founding(setup);
-    return true;
+    return plan_end(folder);
 }
 
 /* ---- add, replace, remove, show ---- */
@@ -250,21 +237,24 @@ bool
 setup_add(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
-    struct folder_machines fresh = {.count = 0};
-    bool ok = make_machines(setup, setup->arguments, setup->argument_count, &fresh);
-    /* Those that were made before a failure must not be forgotten. */
-    if (!folder_save(folder) || !ok)
+    struct folder_list members = {""};
+    struct plan plan;
+    if (!plan_begin(setup, setup->arguments, setup->argument_count, &plan) ||
+        !plan_make(setup, &plan) || !folder_save(folder))
         return false;
     setup_print_next(folder, "To start and admit what is new");
-    folder_for_each (machine, fresh) {
+    folder_for_each (machine, plan.machines) {
         print_copy(folder, machine);
         print_start(folder, machine);
     }
-    printf("  skein cluster add");
-    folder_for_each (machine, fresh)
-        printf(" %s", folder_bare_host(machine->host).text);
-    printf(" --wait\n");
-    return true;
+    folder_for_each (machine, plan.machines)
+        if (machine_is_data_node(folder, machine->node))
+            printf("  skein cluster attach %s\n", folder_bare_host(machine->host).text);
+        else
+            folder_append(&members, " ", folder_bare_host(machine->host).text);
+    if (members.text[0])
+        printf("  skein cluster add %s --wait\n", members.text);
+    return plan_end(folder);
 }
 
 bool
@@ -272,15 +262,24 @@ setup_replace(struct setup *setup)
 {
     struct folder *folder = &setup->folder;
     const struct folder_machine *found = setup_find_host(setup, setup->arguments[0]);
-    struct folder_machines fresh = {.count = 0};
+    struct plan plan;
     if (!found)
         return false;
-    const struct folder_machine old = *found, *heir = &fresh.list[0];
+    const struct folder_machine old = *found, *heir = &plan.machines.list[0];
+    if (machine_is_data_node(folder, old.node))
+        return folder_say(
+            folder, "%s is a data node; add the other, then drain and detach this one", old.host);
     if (old.is_awaited)
         return folder_say(folder, "%s has not joined; remove it, and add the other", old.host);
-    if (!make_machines(setup, setup->arguments + 1, 1, &fresh))
+    if (!plan_begin(setup, setup->arguments + 1, 1, &plan) || !plan_make(setup, &plan))
         return false;
-    bool backs_up = strcasecmp(old.host, folder->backup_host) == 0;
+    if (machine_is_data_node(folder, heir->node) && !plan.is_listed) {
+        machine_delete(folder, heir->node);
+        return plan_end(folder) &&
+               folder_say(folder, "a data node cannot replace a member; use: skein setup add");
+    }
+    bool backs_up = strcasecmp(old.host, folder->backup_host) == 0 ||
+                    (plan.is_resumed && strcasecmp(heir->host, folder->backup_host) == 0);
     if (backs_up)
         memcpy(folder->backup_host, heir->host, sizeof(folder->backup_host));
     if (!folder_save(folder))
@@ -293,7 +292,7 @@ setup_replace(struct setup *setup)
            folder_bare_host(heir->host).text);
     if (backs_up)
         setup_print_backup_steps(folder);
-    return true;
+    return plan_end(folder);
 }
 
 bool
@@ -314,7 +313,7 @@ setup_remove(struct setup *setup)
         return folder_say(folder, "%s is the last machine", gone->host);
     uint32_t node = gone->node;
     folder->machines = kept;
-    if (!folder_save(folder))
+    if (!folder_delete(folder, FOLDER_UNFINISHED) || !folder_save(folder))
         return false;
     printf("Node %u has left the list. Its files %s are still here.\n", node,
            folder_file(folder, node, "*").text);
@@ -325,6 +324,8 @@ static const char *
 state_of(const struct setup *setup, const struct folder_machine *machine)
 {
     const struct folder *folder = &setup->folder;
+    if (machine_is_data_node(folder, machine->node))
+        return "data node";
     if (machine->is_awaited)
         return "waits for skein cluster add";
     if (!machine_has_files(folder, machine->node))

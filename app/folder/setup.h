@@ -29,6 +29,7 @@ struct setup_options {
 
 struct setup {
     struct setup_options options;
+    const char *action;
     char **arguments; /* after the action */
     int argument_count;
     struct folder folder;
@@ -40,10 +41,13 @@ struct setup {
 
 /* machine_check_setting - whether @text is a NAME=VALUE that --set may give. */
 bool machine_check_setting(const struct folder *folder, const char *text);
-/* machine_make - write the files of a machine that has none, and fill in its key. It gets the
- * settings and users that all of @models have. After a failure, no file of it is left. */
+/* machine_make - write the files of a machine that is not in use, and fill in its key. It keeps a
+ * node key that it has, and gets the settings and users that all of @models have. */
 bool machine_make(const struct setup *setup, const struct folder_machines *models,
                   struct folder_machine *machine);
+void machine_delete(const struct folder *folder, uint32_t node);
+/* machine_is_data_node - whether its variables say so. */
+bool machine_is_data_node(const struct folder *folder, uint32_t node);
 /* machine_has_files - whether any of them exists. */
 bool machine_has_files(const struct folder *folder, uint32_t node);
 /* machine_data_dir - where its unit keeps the data. */
@@ -52,6 +56,23 @@ bool machine_issue(const struct setup *setup, const struct folder_machine *machi
 bool machine_write_key(const struct folder *folder, uint32_t node);
 /* machine_write_passwords - make it accept the folder's passwords, the old ones included. */
 bool machine_write_passwords(const struct folder *folder, uint32_t node);
+
+/* ---- plan.c: the machines that a command makes ---- */
+
+struct plan {
+    struct folder_machines machines;
+    bool is_resumed; /* the same command was interrupted, and may have left files of them */
+    bool is_listed;  /* it had even saved the folder's list with them */
+};
+
+/* plan_is_interrupted - whether the unfinished command of the folder is this one. */
+bool plan_is_interrupted(const struct setup *setup);
+/* plan_begin - check and number the machines of @words, and record the command as unfinished. */
+bool plan_begin(const struct setup *setup, char **words, int count, struct plan *out_plan);
+/* plan_make - write their files, and put them into the folder's list, which the caller saves. */
+bool plan_make(struct setup *setup, struct plan *plan);
+/* plan_end - record the command as finished, after its last output. */
+bool plan_end(const struct folder *folder);
 
 /* ---- the actions, which run in a fiber ---- */
 

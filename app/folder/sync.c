@@ -268,9 +268,12 @@ folder_adopt(struct folder *folder, const struct folder_machines *members)
     folder_for_each (machine, folder->machines) {
         if (folder_find_node(members, machine->node))
             continue;
-        if (!machine->is_awaited || !folder_insert(&machines, machine))
-            folder_say(folder, "node %u on %s is no member, and has left the folder's list",
-                       machine->node, machine->host);
+        if (machine->is_awaited && folder_insert(&machines, machine))
+            continue;
+        folder_say(folder, "node %u on %s is no member, and has left the folder's list",
+                   machine->node, machine->host);
+        if (!folder_delete(folder, FOLDER_UNFINISHED)) /* see plan.c */
+            return false;
     }
     folder->machines = machines;
     folder_for_each (member, *members)

@@ -4,15 +4,19 @@
 rolling restart stops at the first failure and can be repeated.
 
     setup_test.py SKEIN files|cluster|upgrade
+    setup_test.py SKEIN interrupted FAILING-DISK.so
 
 guide_test.py runs the ordinary course of events. Here the machines are loopback addresses.
 """
 import concurrent.futures
+import itertools
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -22,6 +26,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 from ports import free_port  # noqa: E402
 
 SKEIN = os.path.abspath(sys.argv[1])
+PRELOAD = os.path.abspath(sys.argv[-1])
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SKEIN_")}
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 # node.sh FOLDER NODE: what systemd would do for a restart.
@@ -175,12 +180,95 @@ def service():
     assert "MY_JOBS_CERT=/run/credentials/my-jobs-2.service/secret_tls.pem\n" in read("jobs/my-jobs-2.env")
 
 
+def data_node():
+    skein("setup", "new", "db1", "db2", "--context", "data")
+    assert "cannot replace" in skein("setup", "replace", "db1", "db3", "--set", "data-node=yes", "--offline", cwd="data",
+                                     status=1)
+    output = skein("setup", "add", "100=db3", "db4", "--set", "data_node=on", "--offline", cwd="data")
+    assert output.endswith("  skein cluster attach db3\n  skein cluster attach db4\n"), output
+    assert "JOIN" not in read("data/100.env")
+    assert skein("setup", "show", "--offline", cwd="data").count("data node") == 2
+    assert "cluster add db5 --wait" in skein("setup", "add", "3=db5", "--offline", cwd="data")
+    assert "SKEIN_JOIN=yes" in read("data/3.env")
+
+
 def test_files():
     bad_input()
     own_authority()
     other_authority()
     printed_commands()
     service()
+    data_node()
+
+
+# ---- on a disk that fails ----
+
+def outline(folder):
+    """The files, with each random value replaced by the number of its first appearance."""
+    numbers = {}
+    return {str(path): re.sub(r"(?s)-----BEGIN.*-----|\w{40,}", lambda m: f"<{numbers.setdefault(m[0], len(numbers))}>",
+                              data.decode()) for path, data in sorted(contents(folder).items())}
+
+
+def lasting_secrets(files):
+    return {data for path, data in files.items() if re.search(r"\.password$|^(ca|node|previous)\.key$", path.name)}
+
+
+def check_keys():
+    certificates = [*pathlib.Path("f").glob("*/tls.pem"), *pathlib.Path("f").glob("client-*.pem")]
+    for path in certificates:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path, path.with_suffix(".key"))
+    openssl("verify -CAfile f/ca.pem " + " ".join(map(str, certificates)))
+
+
+def interrupt(command):
+    """At each of its writes. A repetition must then give what an undisturbed run gives."""
+    words = ["setup", *command.split(), "--offline", "--context", "f"]
+
+    def run(**fault):
+        return subprocess.run([SKEIN, *words], env={**ENVIRONMENT, "LD_PRELOAD": PRELOAD, **fault}, capture_output=True,
+                              text=True, timeout=300, check=False)
+
+    def attempt(**fault):
+        shutil.rmtree("f", ignore_errors=True)
+        if os.path.exists("base"):
+            shutil.copytree("base", "f")
+        return run(**fault)
+    advice, expected = attempt().stdout.split("\n  ")[1:], outline("f")
+    kept = lasting_secrets(contents("base")) & lasting_secrets(contents("f"))
+    for fault, status in ("KILL_AT", -signal.SIGKILL), ("FULL_AT", 1):
+        for at in itertools.count(1):
+            done, where = attempt(**{fault: str(at)}), (command, fault, at)
+            if done.returncode == 0:
+                break
+            assert done.returncode == status and (status < 0 or "space" in done.stderr), (where, done)
+            secrets = kept if "--finish" in words else kept | lasting_secrets(contents("f"))
+            done = run()
+            assert (done.returncode, done.stdout.split("\n  ")[1:]) == (0, advice), (where, done)
+            assert outline("f") == expected, (where, outline("f").items() ^ expected.items())
+            assert secrets <= lasting_secrets(contents("f")), where
+            check_keys()
+        assert at > 3, "the faults have no effect"
+    shutil.rmtree("base", ignore_errors=True)
+    os.rename("f", "base")
+
+
+def test_interrupted():
+    interrupt("new db1 --program skein-etcd")
+    shutil.rmtree("base")
+    interrupt("new db1")
+    pathlib.Path("base/backup.key").write_text("# public key: age1x\n")
+    skein("setup", "backups", "db1", "/backups", "--offline", cwd="base")
+    for command in "renew", "passwords", "passwords --finish", "keys", "replace db1 db2", "add db3 9=db4":
+        interrupt(command)
+
+    # Another command neither continues an interrupted one nor takes its files.
+    for words, folder in (["new", "a"], "g"), (["add", "a", "--offline"], "base"):
+        skein("setup", *words, "--context", folder, status=-signal.SIGKILL, LD_PRELOAD=PRELOAD, KILL_AT="14")
+    left = contents("g")
+    assert "interrupted" in skein("setup", "new", "a", "--set", "store=lmdb", "--context", "g", status=1)
+    assert contents("g") == left
+    assert "11.*" in skein("setup", "add", "b", "--offline", cwd="base")
 
 
 # ---- with one ----
@@ -247,6 +335,15 @@ def outdated_copy():
     assert read("copy/peers").startswith(read("admin/peers"))
 
 
+def attach():
+    skein("cluster", "rebalance", "--partitions", 1, cwd="admin")
+    advice = skein("setup", "add", "100=127.0.0.100", "--set", "data-node=yes", cwd="admin")
+    start(100)
+    skein(*advice.splitlines()[-1].split()[1:], cwd="admin")
+    until("it serves", lambda: "hello" in skein("get", "greeting", "--connect", re.search(
+        "ADVERTISE=(.*)", read("admin/100.env"))[1], cwd="admin", status=None))
+
+
 def found(program):
     """Returns the ports for clients, peers and management."""
     pathlib.Path("node.sh").write_text(NODE)
@@ -277,6 +374,7 @@ def test_cluster():
     failures()
     outdated_copy()
     assert "hello" in skein("get", "greeting", cwd="copy")
+    attach()
 
 
 def main():
