@@ -7,7 +7,7 @@ operations_cases = {
             'soak': ['names_are_stored_and_followed', 'plaintext_stays_on_loopback']},
   'resources': {
     'long': ['one_short_voter_stops_growth', 'the_smallest_voter_bounds_a_write',
-             'full_disk_in_memory', 'full_disk_with_lmdb',
+             'history_gives_way', 'a_service_gives_way', 'full_disk_in_memory', 'full_disk_with_lmdb',
              'clients_leave_descriptors_for_files', 'lmdb_shares_the_address_space',
              'expired_keys_leave_an_idle_node'],
     'soak': ['the_limit_follows_the_rlimit', 'full_disk_with_small_values_in_lmdb',
@@ -27,9 +27,12 @@ operations_preloads = {'clock': shared_module('wrong_clock', 'wrong_clock.c'),
 foreach name, suites : operations_cases
   script = find_program(name + '_test.py')
   preload = name in operations_preloads ? [operations_preloads[name]] : []
+  service = name == 'resources' ? [example_job_queue] : []
   foreach suite, cases : suites
     test('operations/' + name + (suite == 'soak' ? '_soak' : ''), script, args: [skein_exe, cases],
-      depends: preload, env: {'PRELOAD': preload.length() > 0 ? preload[0].full_path() : ''},
+      depends: preload + service,
+      env: {'PRELOAD': preload.length() > 0 ? preload[0].full_path() : '',
+            'SERVICE': service.length() > 0 ? service[0].full_path() : ''},
       suite: ['program', suite, 'unsanitized'], timeout: 1200)
   endforeach
 endforeach

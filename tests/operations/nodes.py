@@ -59,11 +59,11 @@ class Nodes:
     def address(self, *numbers):
         return ",".join(f"{self.host}:{self.base + n}" for n in numbers)
 
-    def start(self, n, *flags, env=None, wrap=()):
+    def start(self, n, *flags, env=None, wrap=(), program=(SKEIN, "serve")):
         words = ["--node", n, "--peers", self.peers, "--data", f"data-{n}", "--listen", self.address(n), *flags]
         with open(f"{n}.log", "ab") as log:
             self.running[n] = subprocess.Popen(
-                [*wrap, SKEIN, "serve", *map(str, words)], env=ENV | (env or {}), stdout=log, stderr=log
+                [*wrap, *program, *map(str, words)], env=ENV | (env or {}), stdout=log, stderr=log
             )
         return self.running[n]
 

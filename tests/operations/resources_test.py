@@ -126,6 +126,21 @@ def history_gives_way(nodes):
         system("umount --lazy data-1")
 
 
+def a_service_gives_way(nodes):
+    """A service refuses no write for space, and its log waits only briefly for room."""
+    os.mkdir("data-1")
+    system("mount -t tmpfs -o size=96m volume data-1")
+    try:
+        node = nodes.start(1, *SMALL_LOG, program=[os.environ["SERVICE"]])
+        until("there is a base", lambda: list(pathlib.Path("data-1").glob("history/*base")))
+        system("fallocate --length 64M data-1/other")
+        # By its own period, the node would look at its history only after a minute.
+        until("the history is gone", lambda: not os.listdir("data-1/history"), 40)
+        assert node.poll() is None
+    finally:
+        system("umount --lazy data-1")
+
+
 def full_disk_in_memory(nodes):
     full_disk(nodes, "memory", 10000)
 
@@ -207,6 +222,7 @@ run(
     the_smallest_voter_bounds_a_write,
     the_limit_follows_the_rlimit,
     history_gives_way,
+    a_service_gives_way,
     full_disk_in_memory,
     full_disk_with_lmdb,
     full_disk_with_small_values_in_lmdb,

@@ -25,6 +25,10 @@
 #define AWAIT_NS (3000 * HISTORY_MS_NS)
 /* Until then the node may not know its map, and so which partitions it has. */
 #define SETTLE_NS (5000 * HISTORY_MS_NS)
+/* The log waits twice as long for room before it fails. */
+#define MEASURE_NS (1000 * HISTORY_MS_NS)
+#define SIZE_NS (2000 * HISTORY_MS_NS)
+#define DEPTH_MAX 4u
 #define FILE_BYTES_MIN (4 * KIB)
 #define FILE_BYTES_MAX (64 * MIB)
 /* Of a file system that does not tell, such as the simulator's. */
@@ -200,20 +204,74 @@ measure_free(void *dir)
     return (int64_t)(disk.f_bavail * disk.f_frsize);
 }
 
-/* Without a word from the service, the log needs two segments, and each replica a checkpoint. */
+/* Subtracts the sizes of the files in @dir, without the history, from *@left_bytes, down to 0. */
+static void
+count_files(const char *dir, uint32_t depth, uint64_t *left_bytes) /* NOLINT(misc-no-recursion) */
+{
+    struct skein_names names = {0};
+    (void)!skein_file_list(dir, &names);
+    for (size_t i = 0; i<names.count && * left_bytes> 0; i++) {
+        struct skein_stat stat = {0};
+        char *path = history_path(dir, names.names[i]);
+        (void)!skein_file_stat(path, &stat);
+        if (!stat.is_directory)
+            *left_bytes -= clamp(stat.size_bytes, 0, *left_bytes);
+        else if (depth < DEPTH_MAX && strcmp(names.names[i], HISTORY_FOLDER_NAME) != 0)
+            count_files(path, depth + 1, left_bytes);
+        mem_free(path);
+    }
+    skein_names_deinit(&names);
+}
+
+/* The next checkpoints are no larger than the last ones with the log. A table on disk copies the
+ * pages that the log has changed, twice, and a small change may cost a page. */
+static void
+size_state(struct history_keeper *keeper)
+{
+    uint64_t bytes_max = 128 * keeper->replica->checkpoint_log_bytes, left_bytes = bytes_max;
+    if (keeper->sized_ns && skein_now_ns() - keeper->sized_ns < SIZE_NS)
+        return;
+    count_files(keeper->replica->data_dir, 0, &left_bytes);
+    keeper->state_bytes = bytes_max - left_bytes;
+    keeper->sized_ns = skein_now_ns();
+}
+
+/* Without a word from the service, the log needs two segments, and the state room for a copy. */
 static uint64_t
 floor_bytes(const struct history_keeper *keeper)
 {
     uint64_t segments_bytes = 2 * (keeper->replica->segment_bytes + 16 * MIB);
     if (keeper->needed_bytes)
         return keeper->needed_bytes + keeper->needed_bytes / 8;
-    return segments_bytes + 2 * keeper->base_bytes;
+    return segments_bytes + clamp(keeper->state_bytes, 2 * keeper->base_bytes, UINT64_MAX);
+}
+
+/* A service that calls history_give_way watches the disk itself. */
+static bool
+watches_disk(const struct history_keeper *keeper)
+{
+    return keeper->needed_bytes == 0 && !is_simulated();
+}
+
+/* Checkpoints, tables and other programs fill the disk too, while the history hardly grows. */
+static bool
+is_in_the_way(struct history_keeper *keeper)
+{
+    bool is_busy = keeper->folder.written_bytes != keeper->looked_written_bytes;
+    if (!watches_disk(keeper) || (!is_busy && (keeper->kept_bytes == 0 ||
+                                               skein_now_ns() - keeper->measured_ns < MEASURE_NS)))
+        return false;
+    keeper->measured_ns = skein_now_ns();
+    return (uint64_t)skein_work(measure_free, (void *)keeper->replica->data_dir) <
+           floor_bytes(keeper);
 }
 
 static void
 plan(struct history_keeper *keeper, const struct history_files *files)
 {
     uint64_t free_bytes = ASSUMED_FREE_BYTES, bytes = 0;
+    if (watches_disk(keeper) && keeper->options.window_ms > 0)
+        size_state(keeper);
     if (!is_simulated())
         free_bytes = (uint64_t)skein_work(measure_free, (void *)keeper->replica->data_dir);
     keeper->base_bytes = 0;
@@ -326,7 +384,7 @@ keeper_main(void *arg)
     (void)!skein_file_unlink(temporary, 0);
     mem_free(temporary);
     while (!skein_cancelled()) {
-        if (is_due(keeper))
+        if (is_due(keeper) || is_in_the_way(keeper))
             look(keeper);
         if (!keeper->wants_look)
             (void)!skein_wait(&keeper->wake, housekeeping_deadline(TURN_NS));

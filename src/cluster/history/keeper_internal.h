@@ -25,7 +25,9 @@ struct history_keeper {
     uint64_t looked_ns, looked_written_bytes;
     struct skein_waitq wake, looked;
     struct retention retention; /* as of the last one */
-    uint64_t kept_bytes, base_bytes, needed_bytes;
+    uint64_t kept_bytes, base_bytes;
+    uint64_t needed_bytes; /* free, as the service has said; 0 if it says nothing */
+    uint64_t state_bytes, sized_ns, measured_ns; /* for such a service, as of those times */
     uint64_t held_since_ms, held_until_ms;
     uint32_t erasing_count;
 
