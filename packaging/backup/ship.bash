@@ -8,7 +8,8 @@
 #   $work/before                          its beginning, while it has no writes and may be replaced
 
 GAP=3 OTHER_TIMELINE=4 # statuses of skein history export
-IDLE_BYTES_MAX=32768
+IDLE_BYTES_MAX=32768 # beside each partition's mark and line of the cursor
+PARTITION_BYTES=160
 LARGE_BYTES=$((32 << 20))
 BASE_EVERY_MS=$((24 * 3600 * 1000))
 
@@ -81,7 +82,7 @@ begin_chain() {
 
 # Stores what follows the cursor. It returns GAP or OTHER_TIMELINE as the export does.
 continue_chain() {
-    local status=0 idle_name=$last_name idle_ms=$last_ms
+    local status=0 idle_name=$last_name idle_ms=$last_ms idle_bytes_max
     if [ -e "$work/before" ]; then
         export_piece --after "$work/before" || status=$?
         # The nodes may have dropped what the idle piece holds, and yet keep all that follows it.
@@ -96,7 +97,8 @@ continue_chain() {
         mv "$work/cursor" "$work/before"
     fi
     mv "$work/next" "$work/cursor"
-    [[ ${piece[data]} == false && ${piece[bytes]} -lt $IDLE_BYTES_MAX ]] || rm "$work/before"
+    idle_bytes_max=$((IDLE_BYTES_MAX + PARTITION_BYTES * $(wc -l <"$work/cursor")))
+    [[ ${piece[data]} == false && ${piece[bytes]} -lt $idle_bytes_max ]] || rm "$work/before"
 }
 
 # Continues the chain whose cursor the cluster accepts.
@@ -110,14 +112,28 @@ resume() {
         number=$((10#$number)) last_ms=$(ms_of "$until") status=0
         continue_chain || status=$?
         [ $status -ne $OTHER_TIMELINE ] || continue
-        [ $status -ne 0 ] || say 6 "continuing timeline ${one:0:8} from $(readable "$until"), $secrecy"
+        [[ $status -ne 0 || $SECONDS -lt $warned_until_s ]] || say 6 "continuing timeline ${one:0:8} from $(readable "$until"), $secrecy"
         return $status
     done
     return $OTHER_TIMELINE
 }
 
+# Notices a second shipper by its cursor, and continues after that if it is further. Two that each
+# went on from their own would give the same numbers to different times, and retention goes by those.
+follow_other_shipper() {
+    local own=$last_name last_name
+    read_cursor "$timeline" /dev/null 2>/dev/null && [[ -n $last_name && $last_name != "$own" ]] || return 0
+    if [ $SECONDS -ge "$warned_until_s" ]; then
+        say 4 "another skein-backup ship has stored this history in BACKUP_TO; run only one"
+        warned_until_s=$((SECONDS + 3600))
+    fi
+    rm -f "$work/before"
+    [[ $last_name < $own ]] || timeline=
+}
+
 ship_round() {
     local status=$OTHER_TIMELINE
+    [ -z "$timeline" ] || follow_other_shipper
     [ -z "$timeline" ] || { continue_chain && return; } || status=$?
     if [ $status -eq $OTHER_TIMELINE ]; then
         timeline=
@@ -220,7 +236,7 @@ uptime_ms() {
 
 ship() {
     local mode=${1:-} timeline='' gap=() is_failing='' is_unheard='' maintainer='' due_s=0
-    local stuck_since_s='' begun_ms pause_ms
+    local stuck_since_s='' warned_until_s=0 begun_ms pause_ms
     local -A piece
     prepare_storing
     loss_s=$(number BACKUP_MAX_LOSS_SECONDS 60)
@@ -232,7 +248,7 @@ ship() {
         RCLONE_RETRIES=${RCLONE_RETRIES:-1} RCLONE_LOW_LEVEL_RETRIES=${RCLONE_LOW_LEVEL_RETRIES:-3}
     open_work "${TMPDIR:-/var/tmp}"
     # The lag counts from now, even if nothing is ever stored.
-    [ "$mode" = once ] || report
+    report
     while true; do
         begun_ms=$(uptime_ms)
         if ! ship_round; then
@@ -244,14 +260,14 @@ ship() {
         fi
         [ -z "$is_failing" ] || say 6 "the history is being shipped again"
         is_failing='' stuck_since_s=''
-        # A single run promises no next one, so it starts no watch.
-        [ "$mode" = once ] || report "$last_ms"
+        report "$last_ms"
         if [ -n "$maintainer" ] && ! kill -0 "$maintainer" 2>/dev/null; then
             if wait "$maintainer"; then due_s=$((SECONDS + 3600)); else due_s=$((SECONDS + 300)); fi
             maintainer=
         fi
         if [[ $mode == once && ${piece[more]} == false ]]; then
             [ "${piece[complete]}" = true ] || fail "a partition has no leader, so the shipped history ends earlier"
+            say 6 "the history is shipped up to $(readable "$(stamp_of "$last_ms")")"
             start_maintenance
             wait "$maintainer"
             return

@@ -37,7 +37,8 @@ find_timelines() {
     mapfile -t timelines < <(sed -nE 's|^-?[0-9]+ ([0-9a-f]{32})/$|\1|p' "$work/folder")
 }
 
-# read_cursor TIMELINE: sets `last_name` to its newest piece and writes $work/cursor, or sets it to "".
+# read_cursor TIMELINE [FILE]: sets `last_name` to its newest piece and writes FILE, by default
+# $work/cursor. Without a cursor it sets that to "".
 read_cursor() {
     local path=${place}history/$1/cursor checksum=
     if ! is_local; then
@@ -47,7 +48,7 @@ read_cursor() {
     fi >"$work/stored" || return
     last_name=
     [ -s "$work/stored" ] || return 0
-    { read -r checksum _ && read -r last_name && cat >"$work/cursor"; } <"$work/stored" || true
+    { read -r checksum _ && read -r last_name && cat >"${2:-$work/cursor}"; } <"$work/stored" || true
     [[ "$checksum  -" != "$(tail -n +2 "$work/stored" | sha256sum)" || $last_name != *_${1:0:8}.* ]] || return 0
     say 4 "history/$1/cursor is damaged or foreign, so it is not known whether later pieces are missing"
     last_name=

@@ -51,6 +51,8 @@ def case_pieces():
         place.run("times", status=1, says="no history")
         too_early = f"@{int(time.time()) - 3600}"
         place.run("ship", "once", says="encrypted for 1")
+        until(lambda: b"skein_cluster_shipping_max_lag_seconds 120" in store.http(1, "GET", "/metrics").body,
+              "the lag is watched")
         moments = {}
         for value in ("value-one", "value-two", "value-end"):
             moments[value] = mark(store, value)
@@ -182,6 +184,24 @@ def case_stall():
         assert "gap:" in store.log("ship") and b"gap" in place.run("times")
         place.refuses(lost, 1, "lies in a gap")
         assert [state_at(place, one) for one in (shipped, "latest")] == ["value-one", "value-end"]
+
+
+def case_two():
+    """A shipper notices what another has stored, and continues after that."""
+    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+        place = Place(store, BACKUP_MAX_LOSS_SECONDS="5")
+        moments = {}
+        with place.shipping():
+            def is_noticed():
+                value = f"value-{len(moments):03}"
+                moments[value] = mark(store, value)
+                place.run("ship", "once")
+                return "another skein-backup ship" in store.log("ship")
+            until(is_noticed, "the second shipper is noticed")
+            moments["value-end"] = mark(store, "value-end")
+            place.await_time(moments["value-end"])
+        assert b"gap" not in place.run("times")
+        assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
 
 
 def case_rclone_variables():
