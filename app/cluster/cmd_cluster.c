@@ -287,6 +287,21 @@ find_setting_action(struct cluster *cluster, char **words, int count)
     return wanted ? cluster_change_setting : cluster_show_settings;
 }
 
+/* A shipper reports every few seconds, and cannot wait for a node that is cut off. */
+static int
+record_shipping(struct cluster *cluster)
+{
+    struct manage_result result;
+    manage_send_hedged(&(struct admin_request){cluster->operation, cluster->args}, &result,
+                       cluster->deadline_ns);
+    json_t *answer = manage_take_json(&result, cluster->deadline_ns);
+    if (!answer)
+        return result.status < 0 ? manage_complain(&result) : cluster_refused(cluster, &result);
+    cluster_print_json(answer);
+    json_decref(answer);
+    return 0;
+}
+
 /* The same for record-backup and record-shipping, whose operations have no SKEIN subcommand either.
  */
 static cluster_action_fn *
@@ -302,7 +317,7 @@ find_backup_action(struct cluster *cluster, char **words, int count)
         json_object_set_new(cluster->args, param->name, admin_argument_of_text(param, words[i]));
     }
     if (fits && admin_arguments_check(cluster->operation, cluster->args, why))
-        return run_plainly;
+        return is_backup ? run_plainly : record_shipping;
     fprintf(stderr, "skein cluster: %s takes %s; %s\n", words[0],
             is_backup ? "NAME SECONDS" : "SECONDS [UNTIL_MS [GAP_FROM_MS]]", why);
     return NULL;

@@ -97,7 +97,7 @@ static const struct flags_command history_command = {
 
 /* **Returns** how many nodes have not answered. */
 static size_t
-print_nodes(const json_t *described, bool json)
+print_nodes(const json_t *described, bool json, bool is_erased)
 {
     const json_t *nodes = json_object_get(described, "nodes");
     size_t failed_count = 0;
@@ -105,7 +105,11 @@ print_nodes(const json_t *described, bool json)
         json_dumpf(described, stdout, JSON_INDENT(1));
         putchar('\n');
     } else {
-        history_print_reach(described);
+        /* The nodes have had no time yet to store their next bases. */
+        if (is_erased)
+            printf("history: erased on the nodes that have answered; it begins again now\n");
+        else
+            history_print_reach(described);
         printf("\n%-5s %10s %12s %12s  %s\n", "NODE", "WINDOW", "SIZE", "BUDGET", "HELD");
     }
     for (size_t i = 0; i < json_array_size(nodes); i++) {
@@ -136,7 +140,8 @@ call_all(const struct history_options *options, const char *operation, json_t *a
         manage_get(operation, args, &result, skein_deadline_in(options->timeout_ns));
     if (!described)
         return manage_complain(&result);
-    bool is_partial = print_nodes(described, options->json) > 0 && unreached;
+    bool is_erased = strcmp(operation, "erase-history") == 0;
+    bool is_partial = print_nodes(described, options->json, is_erased) > 0 && unreached;
     const json_t *nodes = json_object_get(described, "nodes");
     fflush(stdout);
     for (size_t i = 0; is_partial && i < json_array_size(nodes); i++)
@@ -153,19 +158,25 @@ show(void *options)
     return call_all(options, "describe-history", NULL, NULL);
 }
 
+/* An outage is when a hold is needed most. */
+static json_t *
+hold_arguments(uint64_t seconds)
+{
+    return json_pack("{s:I,s:b}", "seconds", (json_int_t)seconds, "stale", true);
+}
+
 static int
 hold(void *arg)
 {
     const struct history_options *options = arg;
-    return call_all(options, "hold-history",
-                    json_pack("{s:I}", "seconds", (json_int_t)(options->hold_ms / 1000)),
+    return call_all(options, "hold-history", hold_arguments(options->hold_ms / 1000),
                     "so its history is not held; the others' is");
 }
 
 static int
 release(void *options)
 {
-    return call_all(options, "hold-history", json_pack("{s:i}", "seconds", 0),
+    return call_all(options, "hold-history", hold_arguments(0),
                     "so it holds its history until the hold ends by itself");
 }
 
@@ -258,6 +269,7 @@ export_piece(void *arg)
     struct history_export export = {
         &source.base,       part,   options->after ? &after : NULL, options->base,
         options->bytes_max, BASE_NS};
+    source.waits_for_majority = true; /* without one, no piece could end later than the last */
     if (!output_may_replace("history", options->argument))
         return 1;
     snprintf(part, sizeof part, "%.4000s.%08x.part", options->argument, (unsigned)skein_random());

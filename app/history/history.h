@@ -13,6 +13,7 @@
 struct api_source {
     struct history_source base;
     uint64_t timeout_ns;
+    bool waits_for_majority; /* otherwise it takes what the nodes that answer have */
 };
 struct api_source api_source_of(uint64_t timeout_ns);
 
@@ -28,6 +29,7 @@ struct history_save {
     struct moment moment;
     const char *history; /* pieces; NULL: the cluster's own history */
     const char *program; /* of a service; may be NULL */
+    bool is_stale;       /* as for history_fetch_moment */
     uint64_t timeout_ns;
     const char *path;  /* of the backup, which is overwritten */
     bool is_temporary; /* so there is no room beside it */

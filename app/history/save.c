@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "app/history/history.h"
+#include "app/manage/call.h"
 #include "app/snapshot/pipe.h"
 #include "disk/explain.h"
 #include "kv/backup/past.h"
@@ -96,20 +97,31 @@ replay_store(const struct history_save *save, const char *history, const char *d
              char out_why[512])
 {
     struct replay_report report;
-    char text[MOMENT_TEXT_BYTES], *inner = history_path(dir, "replay");
+    char *inner = history_path(dir, "replay");
     const struct replay_job job = {&kv_past_machine, history, save->moment, inner, save->path};
     int rc = replay_backup(&job, &report, out_why);
     mem_free(inner);
-    if (rc < 0)
-        return rc;
-    fprintf(stderr, "skein snapshot: this is the state %s %s\n",
-            save->moment.kind == MOMENT_BEFORE ? "just before the write at" : "as of",
-            moment_format_time(report.time_ms, text));
-    if (report.torn_count > 0)
-        fprintf(stderr,
-                "skein snapshot: warning: a recovery had lost a part of some transactions, which "
-                "is missing here as it was in the cluster\n");
-    return 0;
+    replay_print_report("skein snapshot", &save->moment, &report);
+    return rc;
+}
+
+/* What the nodes have said may explain why the history does not reach the moment. */
+static void
+advise(const struct history_save *save, const struct history_fetched *fetched, int rc)
+{
+    const char *advice = "";
+    if (rc == 0)
+        advice = " Later writes may be missing.";
+    else if (!save->is_stale && manage_uses_resp())
+        advice = " For a later moment, --stale takes what the nodes that answer have.";
+    else if (save->is_stale && save->moment.kind != MOMENT_LATEST)
+        advice = " --at latest goes as far as the partitions fit together.";
+    if (fetched->doubt[0] && (rc < 0 || save->is_stale))
+        fprintf(stderr, "skein snapshot: %s%s.%s\n", rc == 0 ? "warning: " : "", fetched->doubt,
+                advice);
+    else if (rc == -SKEIN_ENOTFOUND && !save->history && fetched->from_ms == 0)
+        fprintf(stderr, "skein snapshot: a partition has no checkpoint to start from; see: skein "
+                        "history\n");
 }
 
 static int
@@ -119,21 +131,16 @@ fetch_and_replay(const struct history_save *save, const char *dir, char out_why[
     struct history_fetched fetched = {0};
     char *piece = history_path(dir, "history");
     const char *history = save->history ? save->history : piece;
-    int rc = save->history
-                 ? 0
-                 : history_fetch_moment(&source.base, &save->moment, piece, &fetched, out_why);
-    if (rc == 0 && fetched.ahead_ms > 0 && save->moment.kind == MOMENT_TIME)
-        fprintf(stderr,
-                "skein snapshot: warning: the times of the writes are %" PRIu64
-                " s ahead of the node's clock, so this state may be that much older than you "
-                "expect; take a time or an ID from skein history list\n",
-                fetched.ahead_ms / 1000);
+    int rc = save->history ? 0
+                           : history_fetch_moment(&source.base, &save->moment, save->is_stale,
+                                                  piece, &fetched, out_why);
     if (rc == 0)
         rc = save->program ? run_program(save, history, dir, out_why)
                            : replay_store(save, history, dir, out_why);
     size_t used = strlen(out_why);
     if (rc == -SKEIN_ENOTFOUND && fetched.trouble[0])
         snprintf(out_why + used, 512 - used, "; %s", fetched.trouble);
+    advise(save, &fetched, rc);
     mem_free(piece);
     return rc;
 }

@@ -8,6 +8,8 @@
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
+/* A cluster that has a majority has elected a leader by then. */
+#define ELECTION_NS UINT64_C(5000000000)
 
 static json_t *
 arguments_of(const struct history_request *request)
@@ -23,21 +25,80 @@ arguments_of(const struct history_request *request)
     return json_object();
 }
 
+static bool
+is_unavailable(const struct manage_result *result)
+{
+    return result->status < 0 || result->status >= 500;
+}
+
+static bool
+lacks_leader(void)
+{
+    const struct admin_request call = {admin_operation_find("get-cluster")};
+    struct manage_result result;
+    uint64_t deadline_ns = skein_deadline_in(ELECTION_NS);
+    manage_send_hedged(&call, &result, deadline_ns);
+    json_t *cluster = manage_take_json(&result, deadline_ns);
+    bool lacks = cluster && admin_integer(cluster, "leader") == 0;
+    json_decref(cluster);
+    return lacks;
+}
+
+/* The node that answers this is asked for the files too. One that is cut off answers late, because
+ * it waits for its marks, so a node of the majority comes first. */
+static bool
+send_survey(const struct api_source *source, const struct admin_request *call,
+            struct manage_result *out_result)
+{
+    uint64_t deadline_ns = skein_deadline_in(source->timeout_ns);
+    uint64_t brief_ns = source->timeout_ns < ELECTION_NS ? source->timeout_ns : ELECTION_NS;
+    if (source->waits_for_majority || manage_uses_resp())
+        return manage_send_hedged(call, out_result, deadline_ns);
+    if (manage_send_hedged(call, out_result, skein_deadline_in(brief_ns)))
+        return true;
+    if (!is_unavailable(out_result) || nodes_denied() || skein_cancelled())
+        return false;
+    if (!lacks_leader())
+        return skein_now_ns() < deadline_ns && manage_send_hedged(call, out_result, deadline_ns);
+    snprintf(out_result->why, sizeof out_result->why,
+             "the node reaches no majority, which the management API needs for an admin. For the "
+             "store, give client addresses in --connect. For another service, first start its "
+             "nodes again, or recover it on this node; the history outlasts both");
+    return false;
+}
+
+static int
+explain(const struct manage_result *result, char out_why[512])
+{
+    if (manage_lacks_operation(result)) {
+        snprintf(out_why, 512, "the node is of a version without history; ask another");
+        return -SKEIN_EREFUSED;
+    }
+    bool is_denied = result->status == 401 || result->status == 403;
+    snprintf(out_why, 512, "%s%.400s",
+             is_denied ? "the history has every key, so only an admin who may take a backup can "
+                         "read it: "
+                       : "",
+             result->why);
+    return result->status == 404 ? -SKEIN_ENOTFOUND : -SKEIN_EREFUSED;
+}
+
 static int
 ask(struct history_source *base, const struct history_request *request, struct wire_writer *reply,
     char out_why[512])
 {
-    uint64_t timeout_ns = BASE_CONTAINER_OF(base, struct api_source, base)->timeout_ns;
+    const struct api_source *source = BASE_CONTAINER_OF(base, struct api_source, base);
+    uint64_t timeout_ns = source->timeout_ns;
     const struct admin_request call = {admin_operation_find("read-history"), arguments_of(request)};
     struct manage_result result = {0};
-    bool is_answered = manage_send(&call, &result, skein_deadline_in(timeout_ns));
+    if (!source->waits_for_majority && manage_uses_resp())
+        json_object_set_new(call.args, "stale", json_true());
+    bool is_answered = request->action == HISTORY_LIST_MARKED
+                           ? send_survey(source, &call, &result)
+                           : manage_send(&call, &result, skein_deadline_in(timeout_ns));
     json_decref(call.args);
-    if (!is_answered) {
-        bool is_older = manage_lacks_operation(&result);
-        snprintf(out_why, 512, "%.500s",
-                 is_older ? "the node is of a version without history; ask another" : result.why);
-        return result.status == 404 && !is_older ? -SKEIN_ENOTFOUND : -SKEIN_EREFUSED;
-    }
+    if (!is_answered)
+        return explain(&result, out_why);
     ssize_t count;
     do {
         count = admin_response_read(result.response, wire_put_space(reply, PIECE_BYTES),
@@ -88,7 +149,8 @@ history_print_reach(const json_t *described)
                moment_format_time((uint64_t)from_ms, text));
     else if (is_kept)
         printf("history: none yet; partition %" PRId64
-               " has no checkpoint to start from (if that lasts, raise --history-disk-bytes)",
+               " has no checkpoint to start from (if that lasts, raise --history-disk-bytes; LMDB "
+               "above 1 GiB needs skein-backup ship)",
                admin_integer(described, "partition"));
     else
         printf("history: none, because --history-ms is 0");

@@ -15,6 +15,7 @@
 /* A node that hangs must leave time for the next one, if the request may be repeated. */
 #define CONNECT_NS UINT64_C(2000000000)
 #define READ_NS UINT64_C(6000000000)
+#define HEDGE_NS UINT64_C(400000000)
 
 static struct {
     const char *command;
@@ -158,6 +159,69 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
             skein_deadline_in(PAUSE_NS) >= deadline_ns)
             return false;
     }
+}
+
+struct hedge {
+    struct admin_request request;
+    uint64_t deadline_ns;
+    uint32_t asked_count, ended_count;
+    struct skein_waitq ended;
+    bool is_answered;
+    struct manage_result *result;
+};
+
+static void
+hedge_main(void *arg)
+{
+    struct hedge *hedge = arg;
+    struct manage_result result;
+    uint32_t node = (run.last + hedge->asked_count++) % run.nodes->count;
+    manage_send_to(node, &hedge->request, &result, hedge->deadline_ns);
+    bool is_answer = result.status > 0 && result.status < 500 && !manage_lacks_operation(&result);
+    if (hedge->is_answered)
+        manage_result_deinit(&result);
+    else if (is_answer || hedge->result->status <= 0)
+        *hedge->result = result;
+    hedge->is_answered |= is_answer;
+    hedge->ended_count++;
+    skein_wake_one(&hedge->ended);
+}
+
+bool
+manage_send_hedged(const struct admin_request *request, struct manage_result *out_result,
+                   uint64_t deadline_ns)
+{
+    uint64_t limit_ns = skein_deadline_in(READ_NS);
+    struct hedge hedge = {*request, limit_ns < deadline_ns ? limit_ns : deadline_ns,
+                          .result = out_result};
+    struct skein_scope scope;
+    uint32_t count = 0;
+    hedge.request.connect_ns = CONNECT_NS;
+    *out_result = (struct manage_result){0};
+    skein_waitq_init(&hedge.ended);
+    skein_scope_init(&scope);
+    while (!hedge.is_answered && !skein_cancelled()) {
+        bool asks_another =
+            count < run.nodes->count && skein_now_ns() < hedge.deadline_ns &&
+            skein_spawn(&scope, "hedge", hedge_main, &hedge, SKEIN_STACK_LARGE) == 0;
+        count += asks_another;
+        if (hedge.ended_count == count)
+            break;
+        (void)!skein_wait(&hedge.ended, asks_another ? skein_deadline_in(HEDGE_NS) : SKEIN_NEVER);
+    }
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    if (hedge.is_answered)
+        run.last = out_result->node;
+    else if (out_result->status == 0 || skein_deadline_in(PAUSE_NS) < deadline_ns)
+        return manage_send(request, out_result, deadline_ns);
+    return out_result->response != NULL;
+}
+
+bool
+manage_uses_resp(void)
+{
+    return run.nodes->path == NODES_RESP;
 }
 
 json_t *

@@ -38,6 +38,12 @@ bool manage_send_to(uint32_t node, const struct admin_request *request,
  * one that answered last. */
 bool manage_send(const struct admin_request *request, struct manage_result *out_result,
                  uint64_t deadline_ns);
+/* manage_send_hedged - the same for a request that may run twice. It does not wait long for a node
+ * that hangs or is cut off, but asks the next one too, and takes the first answer. */
+bool manage_send_hedged(const struct admin_request *request, struct manage_result *out_result,
+                        uint64_t deadline_ns);
+/* manage_uses_resp - whether --connect has client addresses. */
+bool manage_uses_resp(void);
 /* manage_take_json - the body of a successful response, which ends; otherwise NULL. */
 json_t *manage_take_json(struct manage_result *result, uint64_t deadline_ns);
 /* manage_get - manage_send, then manage_take_json. **Ownership**: takes @args. */

@@ -425,6 +425,7 @@ save_past(const struct snapshot_options *options, const char *part, char why[512
     struct history_save past = options->past;
     past.timeout_ns = options->timeout_ns;
     past.path = part;
+    past.is_stale = options->stale;
     past.is_temporary = options->is_temporary;
     return history_save(&past, why);
 }
@@ -482,7 +483,7 @@ save_whole(const struct snapshot_options *options)
         skein_shield(false);
         return failed(rc, why, options->at ? "nothing was saved" : "nothing was saved; save again");
     }
-    if (options->stale)
+    if (options->stale && !options->at)
         fprintf(stderr,
                 "skein snapshot: warning: no majority has confirmed this backup. It may lack "
                 "acknowledged writes, including changes of users%s.\n",
@@ -749,9 +750,10 @@ cmd_snapshot(int argc, char **argv)
     if (!load_flags_fit(&options))
         return FLAGS_EXIT_USAGE;
     /* --program may stand in the environment of all commands, as it does in the chart. */
-    if (options.at ? options.action != save || options.stale : options.past.history != NULL) {
+    if ((options.at && options.action != save) ||
+        (options.past.history && (!options.at || options.stale))) {
         fprintf(stderr,
-                "skein snapshot: --at is for save without --stale, and --history needs it\n");
+                "skein snapshot: --at is for save, and --history needs --at without --stale\n");
         return FLAGS_EXIT_USAGE;
     }
     return options.action == save ? run_save(&options) : run_reader(&options);

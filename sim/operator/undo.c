@@ -78,7 +78,7 @@ save(struct sim_operator *admin, struct moment *moment, struct wire_writer *file
     size_t bytes;
     if (!source.client)
         return false;
-    int rc = history_fetch_moment(&source.base, &job.moment, PIECE_PATH, &fetched, why);
+    int rc = history_fetch_moment(&source.base, &job.moment, false, PIECE_PATH, &fetched, why);
     kv_client_close(source.client);
     if (rc < 0)
         return false;

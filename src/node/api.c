@@ -411,20 +411,18 @@ static int
 replay_main(void *arg)
 {
     const struct replay_command *command = arg;
-    char why[512] = "", text[MOMENT_TEXT_BYTES];
-    uint64_t time_ms;
+    char why[512] = "";
+    struct replay_report report;
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
     struct skein_log_sink *previous = skein_log_set_sink(&sink);
     int rc = node_replay(&command->user->machine, command->history, &command->moment, command->path,
-                         &time_ms, why);
+                         &report, why);
     skein_log_set_sink(previous);
+    replay_print_report(command->program, &command->moment, &report);
     if (rc < 0) {
         fprintf(stderr, "%s: %s\n", command->program, why[0] ? why : skein_error_text(rc));
         return rc == -SKEIN_ECORRUPT ? 2 : 1;
     }
-    fprintf(stderr, "%s: this is the state %s %s\n", command->program,
-            command->moment.kind == MOMENT_BEFORE ? "just before the write at" : "as of",
-            moment_format_time(time_ms, text));
     return 0;
 }
 

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "cluster/history/replay.h"
 #include "cluster/partition/node.h"
 #include "disk/explain.h"
 #include "replica/membership/cluster_id.h"
@@ -125,22 +124,23 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
 
 int
 node_replay(struct node_machine *machine, const char *history, const struct moment *moment,
-            const char *path, uint64_t *out_time_ms, char out_why[512])
+            const char *path, struct replay_report *out_report, char out_why[512])
 {
     const struct replay_machine service = {&machine->adapter->ops, machine->adapter,
                                            .save_partitions = save_partitions};
-    struct replay_report report = {0};
+    *out_report = (struct replay_report){0};
     char part[4096], dir[4096];
     unsigned tag = (unsigned)skein_random();
     snprintf(dir, sizeof dir, "%s.%08x.work", path, tag);
     if (snprintf(part, sizeof part, "%s.%08x.part", path, tag) >= (int)sizeof part)
         return disk_explain(-ENAMETOOLONG, "cannot write", path, out_why);
-    int rc = replay_backup(&(struct replay_job){&service, history, *moment, dir, part}, &report,
+    int rc = replay_backup(&(struct replay_job){&service, history, *moment, dir, part}, out_report,
                            out_why);
     if (rc == 0 && (rc = skein_file_rename_durable(part, path)) < 0)
         disk_explain(rc, "cannot rename to", path, out_why);
-    if (rc < 0)
+    if (rc < 0) {
         (void)!skein_file_unlink(part, 0);
-    *out_time_ms = report.time_ms;
+        out_report->time_ms = 0;
+    }
     return rc;
 }

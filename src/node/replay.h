@@ -2,15 +2,15 @@
 #ifndef NODE_REPLAY_H
 #define NODE_REPLAY_H
 
-#include "cluster/history/moment.h"
+#include "cluster/history/replay.h"
 #include "node/machine.h"
 
 /* A service's side of a restore to a point in time (docs/design/0086-history.md). */
 
 /* node_replay - write the state at @moment, from the pieces at @history, as a backup at @path. The
- * file is complete or absent. Suspends. **Returns** as replay_backup, and the time that was
- * restored. */
+ * file is complete or absent. Suspends. **Returns** as replay_backup. */
 int node_replay(struct node_machine *machine, const char *history, const struct moment *moment,
-                const char *path, uint64_t *out_time_ms, char out_why[512]) SKEIN_MUST_CHECK;
+                const char *path, struct replay_report *out_report,
+                char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

@@ -123,7 +123,7 @@ if jansson.found() and have_quic
     test('cluster/offsite_' + case, find_program('offsite_test.py'), args: [skein_exe, case],
       suite: ['program', 'long'], timeout: 600)
   endforeach
-  foreach case : ['pieces', 'timelines', 'retention', 'stall', 'rclone_variables']
+  foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
       suite: ['program', 'long'], timeout: 600)
   endforeach
@@ -157,6 +157,10 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold'], suite: 'program',
     timeout: 600)
+  foreach case : ['minority', 'large_table']
+    test('history/' + case, find_program('undo_test.py'), args: [skein_exe, case],
+      suite: ['program', 'long'], timeout: 600)
+  endforeach
   test('partition/bank_soak', find_program('bank_test.py'), args: [skein_exe, '50', '20'],
     suite: ['program', 'soak'], timeout: 3600)
   test('partition/applications', find_program('applications_test.py'), args: skein_exe,

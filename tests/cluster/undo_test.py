@@ -3,11 +3,14 @@
 """Goal: a mistake on a running cluster can be undone, exactly, and what cannot be restored is refused.
 
     undo_test.py SKEIN CASE...
+
+The case `upgrade` needs the program of a release without history in $RELEASED_SKEIN.
 """
 import json
 import os
 import pathlib
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -50,9 +53,9 @@ def reach(store):
     return json.loads(skein(store, "history", "--json"))
 
 
-def state(store, backup):
+def state(store, backup, node=1):
     """The strings of any kind of backup. It replaces the keys of the cluster."""
-    with Client(store, 1) as client:
+    with Client(store, node) as client:
         assert client("FLUSHALL") == "OK"
         skein(store, "snapshot", "load", backup)
         return {key: client("GET", key) for key in client.scan()}
@@ -150,9 +153,17 @@ def case_limits():
         save(store, "2 hours ago", status=1, says="does not reach back")
         save(store, "03/04/2027", status=64)
 
-        store.pipeline(1, ["ACL SETUSER narrow on >password +@all ~public:*", "DEL secret"])
-        for words in (["history", "list"], ["snapshot", "save", store.dir / "past", "--at", early]):
-            assert "secret" not in skein(store, *words, "--user", "narrow", "--password", "password", status=1)
+        store.pipeline(1, ["DEL secret"])
+        # The history also has the published messages.
+        for rules in ("~public:* &*", "%W~* &*", "~* resetchannels", "~* &* -skein|snapshot"):
+            assert store.pipeline(1, [f"ACL SETUSER narrow reset on >password +@all {rules}"]) == ["+OK"]
+            for words in (["history", "list"], ["history", "export", store.dir / "piece"],
+                          ["snapshot", "save", store.dir / "past", "--at", early, "--stale"]):
+                assert not skein(store, *words, "--user", "narrow", "--password", "password", status=1,
+                                 says="only an admin who may take a backup")
+            with store.resp(1) as resp:
+                assert resp("AUTH", "narrow", "password") == "+OK"
+                assert resp("SKEIN", "API", "read-history", "stale=true").startswith("-NOPERM")
 
         skein(store, "history", "hold")
         store.stop(1)
@@ -170,7 +181,7 @@ def case_limits():
         until(lambda: (it := reach(store))["from_ms"] and it["nodes"][0]["bytes"] <= 2 << 20, "it is within budget")
 
         skein(store, "history", "erase", status=64)
-        skein(store, "history", "erase", "--yes", says="backups")
+        assert "--history-disk-bytes" not in skein(store, "history", "erase", "--yes", says="backups")
         until(lambda: reach(store)["from_ms"], "a new history begins")
         assert not any(b"classified" in file.read_bytes() for file in (store.dir / "1/history").glob("0*"))
         backup, before_restore = save(store, now()), now()
@@ -202,6 +213,109 @@ def case_long_hold():
         assert store.pipeline(1, ["CONFIG SET history-disk-bytes 16777216"]) == ["+OK"]
         until(lambda: reach(store)["nodes"][0]["budget_bytes"] == 16 << 20, "it has looked again")
         assert b"held" in save(store, moment).read_bytes()
+
+
+def case_minority():
+    """One node of three hangs, and then a second one goes."""
+    with Store(SKEIN, 3, "--shards", "1", "--groups", "2", keyed=False) as store:
+        until(lambda: reach(store)["from_ms"], "the history begins")
+        store.pipeline(3, ["SET a old", "SET b old"])
+        early = now()
+        store.pipeline(3, ["SET a new", "SET b new"])
+        now()
+        store.pipeline(3, ["DEL a"])
+        # A shipper's two commands get past the first node, with less time than they would wait for it.
+        store.processes[1].send_signal(signal.SIGSTOP)
+        for words in (["history", "export", store.dir / "piece"], ["cluster", "record-shipping", 0]):
+            for nodes in (store.connect(), ",".join(map(store.url, (1, 2, 3)))):
+                until(lambda words=words, nodes=nodes: store.run(
+                    *words, "--connect", nodes, "--timeout-ms", 1900, check=False).returncode == 0, "it is passed over")
+        store.stop(1)
+        store.stop(2)
+        found = store.run("history", "list", "--json", "--connect", store.connect())
+        *_, deletion = json.loads(found.stdout)["writes"]
+        assert deletion["command"] == "DEL" and re.search("may be missing.*complete only up to", found.stderr), found
+        skein(store, "history", "hold", status=1, says="yes")
+        save(store, "latest", status=1, says="--stale")
+        past = {}
+        for moment, *options in ([early], [f"before {deletion['id']}", "--stale"], ["latest", "--stale"]):
+            past[store.dir / f"past-{len(past)}"] = save(store, moment, *options).read_bytes()
+        refused = store.run("history", "list", "--connect", store.url(3), "--timeout-ms", 500, check=False)
+        assert refused.returncode == 1 and "recover" in refused.stderr, refused
+
+        # The history outlasts a recovery, as that message says.
+        store.stop(3, signal.SIGTERM)
+        store.run("cluster", "recover", "--data", store.dir / "3", "--accept-loss")
+        store.start(3)
+        store.await_ready(3)
+        past[store.dir / "recovered"] = save(store, early).read_bytes()
+        for file, content in past.items():
+            file.write_bytes(content)
+        old = {"a": "old", "b": "old"}
+        assert [state(store, file, 3) for file in past] == [old, {"a": "new", "b": "new"}, {"b": "new"}, old]
+
+
+def case_large_table():
+    """A table that is too large for the nodes' own history is still exported. A hole stands for its size."""
+    with Store(SKEIN, 1, "--shards", "1", "--store", "lmdb", keyed=False) as store:
+        store.pipeline(1, ["SET key first"])
+        store.stop(1, signal.SIGTERM)
+        if shutil.disk_usage(store.dir).free < 4 << 30:
+            sys.exit(77)
+        [table] = (store.dir / "1").glob("*/data.mdb")
+        os.truncate(table, 1100 << 20)
+        store.start(1)
+        store.await_ready(1)
+        skein(store, "history", "erase", "--yes")
+        store.pipeline(1, ["SET key second"])
+        save(store, now(), status=1, says="see: skein history")
+        skein(store, "history", says="skein-backup ship")
+        pieces = store.dir / "pieces"
+        pieces.mkdir()
+        skein(store, "history", "export", pieces / "1")
+        store.pipeline(1, ["SET key third"])
+        moment = now()
+        store.pipeline(1, ["FLUSHALL"])
+        skein(store, "history", "export", pieces / "2", "--after", pieces)
+        assert state(store, save(store, moment, "--history", pieces)) == {"key": "third"}
+
+
+def case_upgrade():
+    """Every moment since the first node was upgraded can be restored, also while the others are old."""
+    keys = [f"key-{n}" for n in range(8)]
+    for flags in (["--groups", "2", "--store", "lmdb"], ["--partitions", "3"]):
+        with Store(os.environ["RELEASED_SKEIN"], 3, "--shards", "1", *flags, keyed=False) as store:
+            if "--partitions" in flags:
+                store.settled(condition=lambda map_: len(map_["partitions"]) >= 3)
+
+            def write(node, value):
+                assert store.pipeline(node, ["MSET " + " ".join(f"{key} {value}" for key in keys)]) == ["+OK"]
+                return now(), {"released": "kept"} | dict.fromkeys(keys, value)
+            store.pipeline(1, ["SET released kept", "SAVE"])
+            too_early, _ = write(1, "old")
+            store.skein, moments, files = SKEIN, [], []
+            skein(store, "history", "list", status=1, says="a version without history")
+            for node in (3, 2, 1):
+                assert store.stop(node, signal.SIGTERM) == 0
+                store.start(node)
+                store.await_ready(node)
+                until(lambda node=node: json.loads(store.run("history", "--json", "--connect", store.connect([node]))
+                                                   .stdout)["from_ms"], "the history begins")
+                moments.append(write(node % 3 + 1, f"with-{node}"))
+                store.processes = dict(sorted(store.processes.items()))  # so that an old node is asked first
+                files.append(save(store, moments[-1][0]).rename(store.dir / f"past-{node}"))
+            until(lambda: store.pipeline(1, ["INCREX counter"])[0][0] != "-", "the edition has risen")
+            store.pipeline(1, ["DEL counter"])
+            moments.append(write(1, "new"))
+            store.pipeline(1, ["FLUSHALL"])
+            flush = next(one for one in listed(store, "--deletions") if one["command"] == "FLUSHALL")
+            assert state(store, save(store, f"before {flush['id']}")) == moments[-1][1]
+            assert [state(store, file) for file in files] == [wanted for _, wanted in moments[:3]]
+            assert [state(store, save(store, at)) for at, _ in moments] == [wanted for _, wanted in moments]
+            # A node records again what it applies at its start, so an earlier moment may be there.
+            done = store.run("snapshot", "save", store.dir / "past", "--at", too_early, "--connect", store.connect(),
+                             check=False)
+            assert "does not reach back" in done.stderr or set(state(store, store.dir / "past").values()) == {"old", "kept"}
 
 
 def case_times():

@@ -72,8 +72,9 @@ def the_history_follows_log_time(nodes):
     skein("history", "export", "pieces/2", "--after", "pieces", "--connect", nodes.address(1))
     skein("snapshot", "save", "backup", "--history", "pieces", "--at", "latest")
     assert b"second" in pathlib.Path("backup").read_bytes()
-    assert "s ahead of the node's clock" in skein("snapshot", "save", "past", "--at", f"@{time.time():.3f}",
-                                                  "--connect", nodes.address(1), status=1)
+    for source in (["--connect", nodes.address(1)], ["--history", "pieces"]):
+        assert "s ahead of the node's clock" in skein("snapshot", "save", "past", "--at", f"@{time.time():.3f}",
+                                                      *source, status=1)
 
 
 run(a_jump_is_not_followed, the_majority_bounds_a_leader, a_restore_resets_log_time, the_history_follows_log_time)

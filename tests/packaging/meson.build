@@ -37,6 +37,7 @@ foreach name, arguments : {
     'upgrade_0.4.0': ['upgrade', '0.4.0', '--store', 'lmdb'],
     'upgrade_0.4.0_keys_partitions': ['upgrade', '0.4.0', '--keys', '--partitions', '4'],
     'upgrade_0.4.0_restart': ['with', '0.4.0', files('../cluster/setup_test.py'), skein_exe, 'upgrade'],
+    'upgrade_0.4.0_history': ['with', '0.4.0', files('../cluster/undo_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.4.0_etcd': ['upgrade-etcd', '0.4.0'],
     'upgrade_0.4.0_etcd_lmdb': ['upgrade-etcd', '0.4.0', '--store', 'lmdb'],
     'upgrade_0.2.0_can_stop': ['with', '0.2.0', files('../cluster/mishaps_test.py'), skein_exe, 'upgrade'],

@@ -137,6 +137,7 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
         return -SKEIN_EINVALID;
     }
     struct skein_admin *admin = create(root, options);
+    admin->opened_ns = skein_now_ns();
     if (admin->replica && !control_side_listen(admin->replica, admin_on_peer_message, admin)) {
         snprintf(out_why, 512, "the management API of this node is open already");
         destroy(admin);

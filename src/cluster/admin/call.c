@@ -292,6 +292,13 @@ role_needed(const struct admin_call *call)
     return is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
 }
 
+/* A tool makes a call for each megabyte of history, and each would wait in vain. */
+static bool
+has_nobody_to_ask(const struct admin_call *call)
+{
+    return call->is_stale && call->admin->replica && !control_figures(call->admin->replica).leader;
+}
+
 bool
 admin_authorize(struct admin_call *call)
 {
@@ -307,8 +314,11 @@ admin_authorize(struct admin_call *call)
     if (admin_is_witness(admin) && call->operation->role > SKEIN_ROLE_MONITOR &&
         rc != -SKEIN_EINVALID) {
         rc = -SKEIN_EAGAIN;
-    } else if (may_be_new || privileged) {
-        bool must_confirm = allowed && !(call->operation->flags & ADMIN_WITHOUT_LEADER);
+    } else if (call->is_stale && admin->replica && !root_access_view(admin->root).registry) {
+        rc = -SKEIN_EAGAIN; /* it knows no roles, yet could fetch from the nodes that do */
+    } else if ((may_be_new || privileged) && !has_nobody_to_ask(call)) {
+        bool must_confirm =
+            allowed && !call->is_stale && !(call->operation->flags & ADMIN_WITHOUT_LEADER);
         uint64_t deadline_ns = must_confirm ? call->deadline_ns : skein_deadline_in(LEARN_NS);
         int caught_up = root_access_sync(admin->root, deadline_ns);
         if (caught_up == 0) {

@@ -103,6 +103,7 @@ struct skein_admin {
     const char *data_dir;
     struct skein_quic *quic; /* of the peer port; may be NULL */
     struct skein_admin_options options;
+    uint64_t opened_ns;
     struct skein_scope scope;
     struct skein_scope reload_scope; /* ends before the HTTP server, whose certificate it reads */
     struct skein_http_server *http;
@@ -164,6 +165,7 @@ struct admin_call {
     bool client_left;  /* ends admin_follow */
     bool is_forwarded; /* by another member, so it is not forwarded again */
     bool is_command;   /* in the operation's own SKEIN syntax, which implies is_forwarded */
+    bool is_stale;     /* without a majority, this node's copy of the roles has to do */
 
     /* The result is JSON, or bytes, or a file, or nothing. */
     int status;

@@ -27,6 +27,7 @@
 #define OPTION {"name", ADMIN_NAME, true, "The option, such as maxmemory."}
 #define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
 #define DATABASE {"db", ADMIN_INTEGER, false, "The database; 0 by default.", 0, 15}
+#define STALE {"stale", ADMIN_BOOLEAN, false, "On the client port only: do without a majority."}
 #define PAGE {"cursor", ADMIN_TEXT, false, "From the previous page.", 1, 48}
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
@@ -244,7 +245,7 @@ const struct admin_operation admin_operations[] = {
     {"hold-history", "PUT", V1 "/history/hold", ADMIN, 200, "KeptHistory", admin_hold_history,
      "Keep every node's history from expiring.", LOCAL,
      {{"seconds", ADMIN_INTEGER, false, "For how long; a day by default. 0 ends a hold.", 0,
-       INT64_C(30) * 86400}},
+       INT64_C(30) * 86400}, STALE},
      .same_as = "SKEIN SNAPSHOT"},
     {"erase-history", "DELETE", V1 "/history", ADMIN, 200, "KeptHistory", admin_erase_history,
      "Delete every node's history.", LOCAL,
@@ -258,7 +259,7 @@ const struct admin_operation admin_operations[] = {
       {"index", ADMIN_INTEGER, false, "Pass over the entries before this one.", 0,
        ADMIN_INTEGER_MAX},
       {"partition", ADMIN_INTEGER, false, "Have a checkpoint of it stored, even beyond the budget.",
-       0, INT32_MAX}},
+       0, INT32_MAX}, STALE},
      .same_as = "SKEIN SNAPSHOT"},
 
     {"get-key", "GET", V1 "/keys/{key}", ADMIN, 200, NULL, admin_get_key,

@@ -126,6 +126,7 @@ read_piece(struct archive *archive, size_t number, char out_why[512])
         return explain(piece, item.offset, rc, out_why);
     piece->from_ms = item.block.since_ms;
     piece->until_ms = item.block.time_ms;
+    piece->ahead_ms = item.block.index;
     piece->end_offset = item.offset;
     if (has_base && piece->from_ms && (archive->from_ms == 0 || piece->from_ms < archive->from_ms))
         archive->from_ms = piece->from_ms;
@@ -212,6 +213,21 @@ archive_base_part(const struct archive_item *base)
 {
     return (struct checkpoint_part){base->offset + HISTORY_HEAD_BYTES + base->block.count,
                                     base->end_offset};
+}
+
+uint64_t
+archive_ahead_ms(const struct archive *archive, uint64_t time_ms)
+{
+    uint64_t until_ms = UINT64_MAX, ahead_ms = 0;
+    time_ms = time_ms < archive->until_ms ? time_ms : archive->until_ms;
+    for (size_t i = 0; i < archive->piece_count; i++) {
+        const struct archive_piece *piece = &archive->pieces[i];
+        if (piece->until_ms >= time_ms && piece->until_ms < until_ms) {
+            until_ms = piece->until_ms;
+            ahead_ms = piece->ahead_ms;
+        }
+    }
+    return ahead_ms;
 }
 
 int

@@ -14,6 +14,7 @@
 struct archive_piece {
     char *path;
     uint64_t from_ms, until_ms;
+    uint64_t ahead_ms;   /* of log time over the node's clock, when it was fetched; 0 if little */
     uint64_t end_offset; /* of its last block */
 };
 
@@ -53,6 +54,8 @@ void archive_close(struct archive *archive);
 bool archive_next_chain(const struct archive *archive, struct archive_chain *chain);
 /* archive_base_part - where the checkpoint of a base lies in its piece. */
 struct checkpoint_part archive_base_part(const struct archive_item *base);
+/* archive_ahead_ms - that of the first piece that reaches @time_ms, or else of the last. */
+uint64_t archive_ahead_ms(const struct archive *archive, uint64_t time_ms);
 /* archive_cursor - where its last piece ends. Call history_cursor_deinit in either case. */
 int archive_cursor(struct archive *archive, struct history_cursor *out_cursor,
                    char out_why[512]) SKEIN_MUST_CHECK;

@@ -193,7 +193,7 @@ lack_base(struct run *run, uint32_t partition, bool has_leader)
     return -SKEIN_EAGAIN;
 }
 
-/* The entries are gone for good if the nodes that answer have only later ones. */
+/* The entries are lost if the nodes that answer have only later ones. */
 static int
 explain_gap(struct run *run, const struct stretch *stretch, bool was_troubled)
 {
@@ -293,8 +293,7 @@ history_export(struct history_export *export, char out_why[512])
     /* A partition that is founded after the survey has begun is not in this piece. */
     run.until_ms = survey->nodes[0].now_ms;
     /* Entries have log time. If that is far ahead, the node's clock would leave out the last. */
-    if (fetcher_log_time_ms(&run.fetcher) > run.until_ms + HISTORY_SKEW_MS)
-        run.until_ms = fetcher_log_time_ms(&run.fetcher);
+    run.until_ms += fetcher_ahead_ms(&run.fetcher);
     memcpy(export->cursor.timeline, survey->timeline, sizeof survey->timeline);
     fetcher_begin(&run.fetcher, export->path);
     for (size_t i = 0; i < count && rc == 0 && !run.fetcher.failure; i++)

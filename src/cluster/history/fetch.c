@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fetches the entries of a span of time, and what the restore of one moment needs. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "cluster/history/fetcher.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+
+#define ELECTION_NS UINT64_C(2500000000)
+#define PAUSE_NS UINT64_C(250000000)
 
 static uint64_t
 earlier_by_skew(uint64_t time_ms)
@@ -31,8 +37,6 @@ stretch_of(const struct fetcher *fetcher, const struct history_files *files, uin
     return stretch;
 }
 
-/* ---- a span of time ---- */
-
 /* The first index of the last log that begins by @from_ms, or else of the first after @index. */
 static uint64_t
 find_log(const struct history_files *files, uint64_t index, uint64_t from_ms)
@@ -49,6 +53,106 @@ find_log(const struct history_files *files, uint64_t index, uint64_t from_ms)
     return last ? last : first;
 }
 
+/* ---- partitions without a leader ---- */
+
+/* They have no marks, so only their entries prove anything: all were committed. */
+struct leaderless {
+    bool exists;
+    uint32_t partition; /* whose entries end first */
+    uint64_t first_end_ms, last_end_ms;
+};
+
+static int
+note_time(void *end_ms, const struct history_block *block, struct bytes body)
+{
+    if (block->time_ms > *(uint64_t *)end_ms)
+        *(uint64_t *)end_ms = block->time_ms;
+    return 0;
+}
+
+/* The time of the partition's last entry; 0 if no node has one. */
+static uint64_t
+find_end_ms(const struct fetcher *fetcher, uint32_t partition)
+{
+    uint64_t end_ms = 0;
+    struct fetcher reader = {fetcher->source, fetcher->survey, .why = fetcher->why,
+                             .visit = note_time, .visit_arg = &end_ms};
+    for (struct history_files files = {0}; next_chain(&reader, &files);) {
+        if (files.list[0].name.chain.partition != partition)
+            continue;
+        /* The last log may be empty, and is then named after the entry before it. */
+        for (size_t i = 0; i < files.count; i++)
+            if (files.list[i].name.time_ms > end_ms)
+                end_ms = files.list[i].name.time_ms;
+        struct stretch stretch = stretch_of(&reader, &files, UINT64_MAX);
+        if ((stretch.next_index = find_log(&files, 0, UINT64_MAX)) != 0)
+            fetcher_copy_entries(&reader, &stretch);
+    }
+    mem_free(reader.failed_nodes);
+    return end_ms;
+}
+
+static bool
+has_leader(const struct history_survey *survey, uint32_t partition)
+{
+    for (size_t i = 0; i < survey->mark_count; i++)
+        if (survey->marks[i].chain.partition == partition && survey->marks[i].time_ms)
+            return true;
+    return false;
+}
+
+/* Surveys until every partition has a leader, or has had the time to elect one. */
+static int
+survey_after_elections(struct fetcher *fetcher)
+{
+    uint64_t deadline_ns = skein_deadline_in(ELECTION_NS);
+    const struct history_survey *survey = &fetcher->survey;
+    int rc;
+    while ((rc = fetcher_survey(fetcher)) == 0 && skein_now_ns() < deadline_ns) {
+        size_t at = 0;
+        while (at < survey->partition_count && has_leader(survey, survey->partitions[at]))
+            at++;
+        if (at == survey->partition_count || (rc = skein_sleep(skein_deadline_in(PAUSE_NS))) < 0)
+            break;
+    }
+    return rc;
+}
+
+static struct leaderless
+find_leaderless(const struct fetcher *fetcher)
+{
+    struct leaderless found = {0};
+    for (size_t i = 0; i < fetcher->survey.partition_count; i++) {
+        uint32_t partition = fetcher->survey.partitions[i];
+        if (has_leader(&fetcher->survey, partition))
+            continue;
+        uint64_t end_ms = find_end_ms(fetcher, partition);
+        if (!found.exists || end_ms < found.first_end_ms)
+            found = (struct leaderless){true, partition, end_ms, found.last_end_ms};
+        if (end_ms > found.last_end_ms)
+            found.last_end_ms = end_ms;
+    }
+    return found;
+}
+
+static void
+describe_doubt(const struct leaderless *leaderless, char out[256])
+{
+    char text[MOMENT_TEXT_BYTES];
+    /* A later entry may have the same time as the last one here. */
+    if (leaderless->first_end_ms > 0)
+        snprintf(out, 256,
+                 "partition %" PRIu32 " has no leader, so the history is known to be complete only "
+                 "up to %s",
+                 leaderless->partition, moment_format_time(leaderless->first_end_ms - 1, text));
+    else
+        snprintf(out, 256,
+                 "partition %" PRIu32 " has no leader, and no node that answers has a write of it",
+                 leaderless->partition);
+}
+
+/* ---- a span of time ---- */
+
 int
 history_fetch_entries(struct history_source *source, uint64_t from_ms, uint64_t until_ms,
                       char out_machine[HISTORY_MACHINE_BYTES], history_visit_fn *visit, void *arg,
@@ -64,8 +168,12 @@ history_fetch_entries(struct history_source *source, uint64_t from_ms, uint64_t 
                (stretch.next_index = find_log(&files, stretch.next_index, from_ms)) != 0)
             fetcher_copy_entries(&fetcher, &stretch);
     }
-    if (rc == 0 && !fetcher.failure)
+    if (rc == 0 && !fetcher.failure) {
+        const struct leaderless leaderless = find_leaderless(&fetcher);
         snprintf(out_why, 512, "%s", fetcher.trouble);
+        if (!fetcher.trouble[0] && leaderless.exists && leaderless.first_end_ms <= until_ms)
+            describe_doubt(&leaderless, out_why);
+    }
     return fetcher_end(&fetcher, rc, 0, NULL);
 }
 
@@ -126,8 +234,28 @@ has_ended_before(const struct fetcher *fetcher, const struct history_files *file
     return true;
 }
 
+/* Whether the chain is in use without a leader, and no node has its entry at @next_index. */
+static bool
+is_exhausted(const struct fetcher *fetcher, const struct history_files *files, uint64_t next_index)
+{
+    const struct history_chain *chain = &files->list[0].name.chain;
+    bool is_open = false;
+    for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
+        const struct history_mark *mark = &fetcher->survey.marks[i];
+        if (history_chain_compare(&mark->chain, chain) != 0)
+            continue;
+        if (mark->index >= next_index)
+            return false;
+        is_open = true;
+    }
+    return is_open && find_log(files, next_index, 0) == 0 &&
+           !has_leader(&fetcher->survey, chain->partition);
+}
+
+/* @assumed_ms: up to when a chain without a leader passes for complete; 0 if it does not. */
 static void
-fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t time_ms)
+fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t time_ms,
+            uint64_t assumed_ms)
 {
     /* Only the transactions between partitions need a look beyond the time. */
     uint64_t ahead_ms = fetcher->survey.partition_count > 1 ? HISTORY_SKEW_MS : 0;
@@ -146,9 +274,14 @@ fetch_chain(struct fetcher *fetcher, const struct history_files *files, uint64_t
         fetcher_copy_entries(fetcher, &stretch);
     }
     (void)fetcher_put_mark(fetcher, &stretch.chain, stretch.next_index);
+    if (assumed_ms && is_exhausted(fetcher, files, stretch.next_index))
+        fetcher_put(
+            fetcher,
+            (struct history_block){HISTORY_MARK, stretch.chain, stretch.next_index - 1, assumed_ms},
+            (struct bytes){0});
 }
 
-/* The time up to which every partition that has a leader is known to be complete. */
+/* Up to when every partition that has a leader is known to be complete; UINT64_MAX if none has. */
 static uint64_t
 marked_until_ms(const struct history_survey *survey)
 {
@@ -156,30 +289,46 @@ marked_until_ms(const struct history_survey *survey)
     for (size_t i = 0; i < survey->mark_count; i++)
         if (survey->marks[i].time_ms && survey->marks[i].time_ms < until_ms)
             until_ms = survey->marks[i].time_ms;
-    return until_ms == UINT64_MAX ? survey->nodes[0].now_ms : until_ms;
+    return until_ms;
 }
 
 int
-history_fetch_moment(struct history_source *source, const struct moment *moment, const char *path,
-                     struct history_fetched *out_fetched, char out_why[512])
+history_fetch_moment(struct history_source *source, const struct moment *moment, bool is_stale,
+                     const char *path, struct history_fetched *out_fetched, char out_why[512])
 {
     struct fetcher fetcher = {source, .why = out_why};
     struct history_cursor cursor = {0};
     uint32_t partition;
     *out_fetched = (struct history_fetched){0};
-    int rc = fetcher_survey(&fetcher);
+    int rc = is_stale ? fetcher_survey(&fetcher) : survey_after_elections(&fetcher);
     if (rc < 0)
         return fetcher_end(&fetcher, rc, 0, NULL);
     memcpy(cursor.timeline, fetcher.survey.timeline, sizeof cursor.timeline);
+    const struct leaderless leaderless = find_leaderless(&fetcher);
+    uint64_t assumed_ms = 0;
     cursor.until_ms = marked_until_ms(&fetcher.survey);
+    if (leaderless.exists) {
+        uint64_t end_ms = leaderless.first_end_ms - (leaderless.first_end_ms > 0);
+        uint64_t now_ms = fetcher.survey.nodes[0].now_ms;
+        describe_doubt(&leaderless, out_fetched->doubt);
+        if (is_stale)
+            end_ms = assumed_ms = leaderless.last_end_ms > now_ms ? leaderless.last_end_ms : now_ms;
+        cursor.until_ms = end_ms < cursor.until_ms ? end_ms : cursor.until_ms;
+    }
+    /* An idle partition's last entry may be an hour old, which must not pass for the latest. */
+    bool is_later = moment->kind == MOMENT_LATEST ||
+                    (moment->kind == MOMENT_TIME && leaderless.first_end_ms > 0 &&
+                     moment->time_ms >= leaderless.first_end_ms);
+    if (leaderless.exists && !is_stale && is_later) {
+        snprintf(out_why, 512, "the state at that moment is not known, so nothing was saved");
+        return fetcher_end(&fetcher, -SKEIN_ENOTFOUND, 0, NULL);
+    }
     if (!history_survey_reach(&fetcher.survey, &out_fetched->from_ms, &partition))
         out_fetched->from_ms = 0;
-    if (fetcher_log_time_ms(&fetcher) > fetcher.survey.nodes[0].now_ms + HISTORY_SKEW_MS)
-        out_fetched->ahead_ms = fetcher_log_time_ms(&fetcher) - fetcher.survey.nodes[0].now_ms;
     uint64_t time_ms = moment->kind == MOMENT_LATEST ? cursor.until_ms : moment->time_ms;
     fetcher_begin(&fetcher, path);
     for (struct history_files files = {0}; next_chain(&fetcher, &files);)
-        fetch_chain(&fetcher, &files, time_ms);
+        fetch_chain(&fetcher, &files, time_ms, assumed_ms);
     memcpy(out_fetched->trouble, fetcher.trouble, sizeof fetcher.trouble);
     return fetcher_end(&fetcher, 0, out_fetched->from_ms, &cursor);
 }

@@ -18,22 +18,23 @@
 typedef int history_visit_fn(void *arg, const struct history_block *block, struct bytes body);
 
 /* history_fetch_entries - visit at least the entries from @from_ms to @until_ms that are kept.
- * @out_machine is set before the first. After success, @out_why names a file that could not be
- * read, or is empty. */
+ * @out_machine is set before the first. After success, @out_why says why entries may be missing,
+ * or is empty. */
 int history_fetch_entries(struct history_source *source, uint64_t from_ms, uint64_t until_ms,
                           char out_machine[HISTORY_MACHINE_BYTES], history_visit_fn *visit,
                           void *arg, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* What the nodes have said when a piece was fetched for a moment. */
 struct history_fetched {
-    uint64_t from_ms;  /* from when on they can restore; 0 if they cannot */
-    uint64_t ahead_ms; /* of log time, if that exceeds HISTORY_SKEW_MS; otherwise 0 */
+    uint64_t from_ms; /* from when on they can restore; 0 if they cannot */
+    char doubt[256]; /* empty, or how far the history is complete while a partition has no leader */
     char trouble[256]; /* the first node or file that could not be read; may be empty */
 };
 
 /* history_fetch_moment - write a piece to @path with what the nodes have for restoring @moment.
- * Only the replay tells whether that is enough. */
-int history_fetch_moment(struct history_source *source, const struct moment *moment,
+ * Only the replay tells whether that is enough. With @is_stale, a partition without a leader passes
+ * for complete with what the nodes that answer have of it. */
+int history_fetch_moment(struct history_source *source, const struct moment *moment, bool is_stale,
                          const char *path, struct history_fetched *out_fetched,
                          char out_why[512]) SKEIN_MUST_CHECK;
 

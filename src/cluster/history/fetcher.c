@@ -23,8 +23,9 @@ fetcher_survey(struct fetcher *fetcher)
     fetcher->trouble[0] = '\0';
     int rc = fetcher->source->ask(fetcher->source, &(struct history_request){HISTORY_LIST_MARKED},
                                   &reply, fetcher->why);
-    if (rc == 0 && (!history_survey_merge(survey, bytes_borrow(reply.data, reply.count)) ||
-                    survey->group_count == 0 || survey->node_count == 0)) {
+    if (rc == 0 &&
+        (!history_survey_merge(survey, bytes_borrow(reply.data, reply.count)) ||
+         survey->group_count == 0 || survey->node_count == 0 || survey->partition_count == 0)) {
         snprintf(fetcher->why, 512, "no member of the cluster has described its history");
         rc = -SKEIN_EPROTO;
     }
@@ -152,8 +153,8 @@ fetcher_end(struct fetcher *fetcher, int rc, uint64_t from_ms, const struct hist
     if (rc == 0 && fetcher->path) {
         history_cursor_format(cursor, &text);
         fetcher_put(fetcher,
-                    (struct history_block){HISTORY_PIECE_END, .time_ms = cursor->until_ms,
-                                           .since_ms = from_ms},
+                    (struct history_block){HISTORY_PIECE_END, .index = fetcher_ahead_ms(fetcher),
+                                           .time_ms = cursor->until_ms, .since_ms = from_ms},
                     bytes_borrow(text.data, text.count));
         /* A base that was given up may have been longer than all that followed it. */
         if (!fetcher->failure && (rc = skein_file_truncate(fetcher->handle, fetcher->bytes)) < 0)
@@ -348,7 +349,7 @@ fetcher_last_marked(const struct fetcher *fetcher, const struct history_chain *c
 }
 
 uint64_t
-fetcher_log_time_ms(const struct fetcher *fetcher)
+fetcher_ahead_ms(const struct fetcher *fetcher)
 {
     uint64_t time_ms = 0;
     for (size_t i = 0; i < fetcher->survey.mark_count; i++) {
@@ -356,7 +357,8 @@ fetcher_log_time_ms(const struct fetcher *fetcher)
         if (mark->chain.partition == 0 && mark->time_ms && (!time_ms || mark->time_ms < time_ms))
             time_ms = mark->time_ms;
     }
-    return time_ms;
+    uint64_t now_ms = fetcher->survey.nodes[0].now_ms;
+    return time_ms > now_ms + HISTORY_SKEW_MS ? time_ms - now_ms : 0;
 }
 
 uint64_t

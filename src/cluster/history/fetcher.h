@@ -55,9 +55,9 @@ int fetcher_end(struct fetcher *fetcher, int rc, uint64_t from_ms,
  */
 bool fetcher_last_marked(const struct fetcher *fetcher, const struct history_chain *chain,
                          uint64_t *out_index);
-/* fetcher_log_time_ms - the root's, by the earliest of its marks; 0 if it has no leader. It may be
- * far ahead of the nodes' clocks, long after those were corrected (replica/state/log_clock.h). */
-uint64_t fetcher_log_time_ms(const struct fetcher *fetcher);
+/* fetcher_ahead_ms - by how much the root's log time is ahead of the node's clock; 0 up to
+ * HISTORY_SKEW_MS. That may last long after a clock was corrected (replica/state/log_clock.h). */
+uint64_t fetcher_ahead_ms(const struct fetcher *fetcher);
 /* fetcher_files - those of @chain, on all nodes. It is a view. */
 struct history_files fetcher_files(const struct fetcher *fetcher,
                                    const struct history_chain *chain);

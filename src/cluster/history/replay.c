@@ -370,13 +370,19 @@ replay_backup(const struct replay_job *job, struct replay_report *out_report, ch
     struct archive archive;
     struct replay replay;
     int rc = open_archive(job, &archive, out_why);
+    *out_report = (struct replay_report){0};
     if (rc == 0) {
+        if (job->moment.kind == MOMENT_TIME)
+            out_report->ahead_ms = archive_ahead_ms(&archive, job->moment.time_ms);
         rc = run(job, &archive, &replay, out_why);
         if (rc == -SKEIN_ENOTFOUND)
             append_reach(&archive, out_why);
         if (rc == 0)
             rc = save(job, &replay, out_why);
-        *out_report = (struct replay_report){replay.time_ms, replay.torn_count};
+        if (rc == 0) {
+            out_report->time_ms = replay.time_ms;
+            out_report->torn_count = replay.torn_count;
+        }
         close_replay(&replay);
         skein_shield(true);
         (void)!skein_file_remove_tree(job->dir);
@@ -384,4 +390,26 @@ replay_backup(const struct replay_job *job, struct replay_report *out_report, ch
     }
     archive_close(&archive);
     return rc;
+}
+
+void
+replay_print_report(const char *program, const struct moment *moment,
+                    const struct replay_report *report)
+{
+    char text[MOMENT_TEXT_BYTES];
+    if (report->time_ms > 0)
+        fprintf(stderr, "%s: this is the state %s %s\n", program,
+                moment->kind == MOMENT_BEFORE ? "just before the write at" : "as of",
+                moment_format_time(report->time_ms, text));
+    if (report->ahead_ms > 0)
+        fprintf(stderr,
+                "%s: warning: the times of the writes were %" PRIu64
+                " s ahead of the node's clock, so the state at a time may be that much older than "
+                "you expect; take a time or an ID from skein history list\n",
+                program, report->ahead_ms / 1000);
+    if (report->torn_count > 0)
+        fprintf(stderr,
+                "%s: warning: a recovery had lost a part of some transactions, which is missing "
+                "here as it was in the cluster\n",
+                program);
 }

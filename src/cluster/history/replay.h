@@ -52,7 +52,13 @@ struct replay_report {
     uint64_t time_ms; /* that was restored */
     /* Transactions of which a partition has lost its part in a recovery, as the cluster did. */
     uint64_t torn_count;
+    uint64_t ahead_ms; /* for a time: by how much log time was ahead of the clocks then */
 };
+
+/* replay_print_report - on standard error, each line after "@program: ". Of a replay that has
+ * failed it prints only the warnings. */
+void replay_print_report(const char *program, const struct moment *moment,
+                         const struct replay_report *report);
 
 /* replay_backup - write the state at the moment as an ordinary backup. Suspends. **Returns** 0;
  * with @out_why, -SKEIN_ENOTFOUND if the history does not reach the moment; -SKEIN_ECORRUPT if a

@@ -268,16 +268,24 @@ struct call {
     uint32_t node;
     int status;
     struct wire_writer reply;
+    bool is_running; /* in call_all, which waits for `ended` */
+    struct skein_waitq *ended;
 };
 
-static uint64_t
-patience_ns(const struct call *call, struct partition_shard *shard)
+static bool
+is_silent(const struct call *call)
 {
+    struct partition_shard *shard = partition_host_shard(call->keeper->host);
     const struct replica *root = call->keeper->root;
-    bool is_silent =
-        !partition_node_is_up(shard, call->node) ||
-        (root && !partition_shard_map(shard) && control_silence_ns(root, call->node) > 2 * LIST_NS);
-    if (is_silent)
+    return !partition_node_is_up(shard, call->node) ||
+           (root && !partition_shard_map(shard) &&
+            control_silence_ns(root, call->node) > 2 * LIST_NS);
+}
+
+static uint64_t
+patience_ns(const struct call *call)
+{
+    if (is_silent(call))
         return SILENT_CALL_NS;
     if (call->request->action == HISTORY_LIST)
         return LIST_NS;
@@ -307,7 +315,7 @@ call_main(void *arg)
         PARTITION_LOCAL_REPORT,
         call->node,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-    partition_call_all(shard, &remote, 1, skein_deadline_in(patience_ns(call, shard)));
+    partition_call_all(shard, &remote, 1, skein_deadline_in(patience_ns(call)));
     struct bytes reply = remote.call.reply;
     call->status = remote.call.status;
     if (call->status == 0)
@@ -342,6 +350,26 @@ calls_to_all(struct history_keeper *keeper, size_t *out_count)
     return calls;
 }
 
+static void
+caller_main(void *arg)
+{
+    struct call *call = arg;
+    call_main(call);
+    call->is_running = false;
+    skein_wake_one(call->ended);
+}
+
+/* Waits until the calls have ended, but not for a node that has fallen silent meanwhile. */
+static void
+await_calls(const struct call *calls, size_t count)
+{
+    uint64_t earliest_ns = skein_deadline_in(SILENT_CALL_NS);
+    for (const struct call *call = calls; call < calls + count; call++)
+        while (call->is_running && !skein_cancelled() &&
+               (skein_now_ns() < earliest_ns || !call->keeper->host || !is_silent(call)))
+            (void)!skein_wait(call->ended, skein_deadline_in(SILENT_CALL_NS));
+}
+
 static int
 call_all(struct history_keeper *keeper, const struct history_request *request,
          struct wire_writer *reply)
@@ -350,12 +378,20 @@ call_all(struct history_keeper *keeper, const struct history_request *request,
     struct skein_scope scope;
     size_t count;
     struct call *calls = calls_to_all(keeper, &count);
+    struct skein_waitq ended;
+    skein_waitq_init(&ended);
     skein_scope_init(&scope);
     for (size_t i = 0; i < count; i++) {
+        calls[i].ended = &ended;
         calls[i].keeper = keeper;
         calls[i].request = request;
         calls[i].status =
-            skein_spawn(&scope, "history-call", call_main, &calls[i], SKEIN_STACK_LARGE);
+            skein_spawn(&scope, "history-call", caller_main, &calls[i], SKEIN_STACK_LARGE);
+        calls[i].is_running = calls[i].status == 0;
+    }
+    if (request->action == HISTORY_LIST_MARKED) {
+        await_calls(calls, count);
+        skein_scope_cancel(&scope);
     }
     skein_scope_join(&scope);
     for (struct call *call = calls; call < calls + count; call++) {
