@@ -124,7 +124,8 @@ struct sim_plan {
     bool dense;                /* a short run with busy clients and many brief faults (dense.c) */
     uint32_t loaded_per_mille; /* of the paths for high load are always on */
     uint32_t strike_per_mille; /* of the marks are targets of faults */
-    uint64_t layout_gap_ns_max; /* between two of the operator's changes to the map */
+    uint32_t strike_after_count; /* of contended transactions, a fault comes; 0: none does */
+    uint64_t layout_gap_ns_max;  /* between two of the operator's changes to the map */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;

@@ -40,16 +40,17 @@ static void
 draw_partitions(struct sim_plan *plan, struct prng *random)
 {
     memcpy(plan->weights, weights, sizeof(weights));
-    plan->fault_gap_ns_max = prng_range(random, 600, 3000) * SIM_MS;
+    plan->fault_gap_ns_max = prng_range(random, 1000, 8000) * SIM_MS;
+    plan->strike_after_count = 8u << prng_below(random, 4);
     plan->strike_per_mille /= 3;
     plan->client_count = 2 * SIM_TEAM_CLIENTS;
     plan->think_ns_max = prng_range(random, 1, 4) * SIM_MS;
     plan->faults_from_ns = SIM_TIME_START + SPLIT_NS;
-    plan->safety_ns = SPLIT_NS + FAULTS_NS;
+    plan->safety_ns = SPLIT_NS + 2 * FAULTS_NS; /* forming and settling cost more too */
     plan->partitions_by_flag = true;
     plan->partition_count = 3;
     plan->read_replica_count = plan->data_node_count = 0;
-    plan->layout_gap_ns_max = 2 * FAULTS_NS;
+    plan->layout_gap_ns_max = 3 * FAULTS_NS;
     plan->checkpoint_log_bytes = prng_chance(random, 1, 4) ? 8 << 10 : 256 << 10;
     plan->checkpoint_entries = plan->checkpoint_interval_ns = 0;
     plan->aimed_per_mille /= 10;

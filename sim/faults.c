@@ -370,8 +370,7 @@ sim_faults_strike(struct sim_node *node)
     struct sim_cluster *cluster = node->cluster;
     const struct sim_plan *plan = &cluster->plan;
     skein_assert(cluster->faults_on);
-    if (plan->faults_none || !plan->strike_per_mille ||
-        cluster->world.now_ns < plan->faults_from_ns)
+    if (plan->faults_none || cluster->world.now_ns < plan->faults_from_ns)
         return;
     cluster->struck_node = node;
     sim_mark_strike_at(&cluster->world, &cluster->strike_event);
@@ -401,6 +400,7 @@ on_step(struct sim_event *event)
         cluster->plan.aimed_per_mille = cluster->plan.aimed_write_per_mille = 0;
         cluster->plan.midway_per_mille = cluster->plan.stale_tail_per_mille = 0;
         cluster->plan.buggify_per_mille = cluster->plan.strike_per_mille = 0;
+        cluster->plan.strike_after_count = 0;
         cluster->plan.aimed_errors = false;
         return;
     }

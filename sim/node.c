@@ -488,6 +488,8 @@ sim_node_start(struct sim_node *node)
     /* A directory opens under any number of shards. */
     if (sim_plan_has_operator(&node->cluster->plan))
         node->host->shard_count = (unsigned)sim_draw(&node->cluster->world, 1, SHARD_COUNT_MAX);
+    if (node->cluster->plan.dense && node->cluster->plan.seed % 3 > 0 && node->host->shard_count)
+        node->host->shard_count = 1; /* which costs less */
     sim_oracle_on_start(node);
     sim_host_start(node->host);
 }

@@ -231,7 +231,7 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
     if (options->faults_off >> SIM_FAULT_COUNT & 1) {
         plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
         plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
-        plan->strike_per_mille = 0;
+        plan->strike_per_mille = plan->strike_after_count = 0;
     } else {
         plan->aimed_errors = plan->weights[SIM_FAULT_DISK_ERRORS] > 0;
     }

@@ -51,6 +51,8 @@ static const struct row rows[] = {
      "areas of the code whose fault points are armed"},
     {"strike", KIND_RATE, IN_PLAN(strike_per_mille), 0, 1000, 100,
      "marks at which faults strike the node that has reached them"},
+    {"strike-after", KIND_NUMBER, IN_PLAN(strike_after_count), 0, 1000000, 1,
+     "contended transactions, after which a fault strikes; 0: none does"},
     {"loaded", KIND_RATE, IN_PLAN(loaded_per_mille), 0, 1000, 1000,
      "paths for high load that are always on"},
     {"dense", KIND_SWITCH, IN_PLAN(dense), 0, 1, 1,
@@ -269,7 +271,7 @@ make_calm(struct sim_plan *plan)
     plan->always = (struct sim_rates){0};
     plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
     plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
-    plan->strike_per_mille = plan->loaded_per_mille = 0;
+    plan->strike_per_mille = plan->strike_after_count = plan->loaded_per_mille = 0;
     plan->careless = plan->dense = false;
     plan->members = plan->keys = plan->upgrade = plan->commands = plan->api = false;
     memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);

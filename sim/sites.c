@@ -72,6 +72,15 @@ count_transaction(uint32_t number, bool is_fault)
     }
 }
 
+/* A fault by the clock often finds all clients still waiting for the last one to pass. */
+static bool
+is_next_fault_due(uint32_t number)
+{
+    uint32_t count = run.cluster->plan.strike_after_count;
+    return number == run.contended_number && count > 0 &&
+           run.contention->contended_count % count == 0;
+}
+
 static bool
 fires(const struct sometimes_site *site)
 {
@@ -98,7 +107,9 @@ on_visit(struct sometimes_site *site)
     sim_coverage_mark(site->name, cluster->world.now_ns);
     if (node)
         count_transaction(site->number, is_point && !run.points.points[site->number].is_loaded);
-    if (is_troubled && sim_mark_strikes(&run.points, &cluster->world, site->number, site->name))
+    if (is_troubled && (is_next_fault_due(site->number) ||
+                        (cluster->plan.strike_per_mille > 0 &&
+                         sim_mark_strikes(&run.points, &cluster->world, site->number, site->name))))
         sim_faults_strike(node);
     if (site->kind == SOMETIMES_PAUSE)
         sim_point_pause(&run.points, &cluster->world, site->number);
