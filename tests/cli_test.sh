@@ -254,6 +254,15 @@ grep -vqE '^\{"seed":1,"verdict":"liveness",.*"replay":"skein sim --seed 1 [^"]*
     fault "sim --shrink --json: $(cat "$dir/out")"
 [ "$(wc -l <"$dir/out")" -eq 1 ] || fault "sim --shrink --json: $(cat "$dir/out")"
 refused 64 "seed runs one seed, and --seeds is about many" sim --seed 1 --seeds 5
+refused 64 "a hunt takes only" sim --hunt 1 --partitions
+refused 64 "no such kind; there are: dense" sim --hunt 1 --kinds dense,nothing
+refused 64 "add --hunt" sim --kinds dense
+# Clients that hardly ever ask fail every seed, and the hunt's replay must fail for the same reason.
+"$skein" sim --hunt 1000 --first --jobs 1 --start 1 --kinds plain --set think-ms=10000 >"$dir/out" 2>/dev/null
+[ $? -eq 2 ] || fault "sim --hunt: exit status: $(cat "$dir/out")"
+read -ra replay < <(sed -n 's/^  replay: skein //p' "$dir/out")
+reason=$(sed -n 's/^FAILED ([^)]*)//p' "$dir/out")
+grep -qF "${reason:-no failure}" <<<"$("$skein" "${replay[@]}" 2>/dev/null)" || fault "sim --hunt: no replay: $(head -n 3 "$dir/out")"
 refused 64 "seed runs one seed, and --start is about many" sim --seed 1 --start 5
 # a run that a signal ends (here: its second of CPU is used up) is told from one that fails
 checks=$((checks + 1))
