@@ -13,6 +13,7 @@
 #include "sim/operator/operator.h"
 #include "sim/transactions/transactions.h"
 #include "skein/file.h"
+#include "skein/memory.h"
 
 #define REPLY_NS (8 * SIM_SECOND)
 #define HEALED_NS (20 * SIM_SECOND)
@@ -86,7 +87,7 @@ save(struct sim_operator *admin, struct moment *moment, struct wire_writer *file
     if (rc == 0 && (rc = skein_file_load(PAST_PATH, FILE_BYTES_MAX, &data, &bytes)) == 0) {
         moment->time_ms = report.time_ms;
         wire_put_raw(file, data, bytes);
-        mem_free(data);
+        skein_free(data);
     }
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         sim_violation(admin->cluster, SIM_SAFETY, "the history cannot be replayed: %s (%s)", why,
