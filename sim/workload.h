@@ -110,6 +110,10 @@ struct kv_client *workload_connect_at(const struct sim_cluster *cluster, uint32_
                                       enum replica_level level, uint64_t stale_ms);
 void workload_close(struct kv_client **connection);
 
+/* workload_group_of - the Raft group that has @key for clients of the first port, by the newest
+ * layout. */
+uint32_t workload_group_of(const struct sim_cluster *cluster, const char *key);
+
 /* Fibers with connections of their own, which run while the cluster (arg) has faults. */
 void workload_expiry_main(void *arg);
 void workload_insist_main(void *arg);

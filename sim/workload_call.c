@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/server/server.h"
 #include "sim/transactions/transactions.h"
 
 #define ARGC_MAX 16
@@ -213,4 +214,21 @@ workload_connect_at(const struct sim_cluster *cluster, uint32_t node, enum repli
                                       level == REPLICA_STALE ? bound : NULL));
     kv_reply_deinit(&reply);
     return connection;
+}
+
+uint32_t
+workload_group_of(const struct sim_cluster *cluster, const char *key)
+{
+    const struct kv_layout *newest = NULL;
+    for (uint32_t i = 0; sim_plan_has_operator(&cluster->plan) && i < cluster->plan.node_count;
+         i++) {
+        const struct sim_node *node = &cluster->nodes[i];
+        const struct kv_server *server =
+            sim_node_up(node) && node->kv ? kv_node_server(node->kv) : NULL;
+        if (server && server->layout->count > 0 &&
+            (!newest || server->layout->epoch > newest->epoch))
+            newest = server->layout;
+    }
+    uint32_t slot = kv_slot((struct kv_arg){(const uint8_t *)key, strlen(key)});
+    return newest ? kv_layout_owner(newest, slot)->id : 0;
 }

@@ -10,7 +10,9 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
+#include "replica/white_box.h"
 #include "sim/transactions/transactions.h"
 
 #define TAG_COUNT 8u
@@ -20,6 +22,8 @@
 #define STEP_COUNT_MAX 16u
 #define STEPS_AFTER_EXPIRY 3u
 #define WARMING_COUNT 8u
+#define LEAP_MS 300u
+#define CLOCK_AHEAD_NS_MAX ((int64_t)(10 * SIM_SECOND))
 
 #define NOW "local t = redis.call('TIME') local now = t[1] * 1000 + math.floor(t[2] / 1000) "
 static const char set_script[] = NOW "redis.call('SET', KEYS[1], 1, 'PXAT', now + ARGV[1]) "
@@ -70,10 +74,36 @@ show(struct watcher *self, int64_t time_ms)
     self->shown_by = self->form;
 }
 
+/* Whether a plain read could still find the key, so that no second request has to be in time. While
+ * it is locked, the transaction that has seen it expire may still be committed. */
+static bool
+could_come_back(const struct watcher *self)
+{
+    uint32_t group = workload_group_of(self->cluster, self->key);
+    const struct partition_map *map = sim_newest_map(self->cluster);
+    const struct sim_node *leader = sim_leader_of(self->cluster, group);
+    if (!leader || (map && !partition_map_is_settled(map)))
+        return false;
+    const struct replica *leading = sim_node_group(leader, group);
+    for (uint32_t i = 0; i < self->cluster->plan.node_count; i++) {
+        const struct sim_node *node = &self->cluster->nodes[i];
+        const struct replica *replica = sim_node_group(node, group);
+        /* A node that is down may have been the only one to know. */
+        if (!node->spare && (!sim_node_up(node) || !node->kv))
+            return false;
+        if (replica && replica->raft && raft_term(replica->raft) > raft_term(leading->raft))
+            return false;
+    }
+    uint64_t hash = txn_key_hash(self->key, strlen(self->key));
+    return (int64_t)leading->log_time_ms < self->deadline_ms && !leading->load &&
+           !txn_locks_blocker(&leading->sessions->locks, hash, true);
+}
+
 static void
 see_key(struct watcher *self, bool exists)
 {
     expect(self, !exists || self->shown_ms < self->deadline_ms, "exists after its expiry");
+    expect(self, exists || !could_come_back(self), "is absent before its partition has expired it");
     if (!exists)
         show(self, self->deadline_ms);
 }
@@ -117,7 +147,7 @@ step(struct watcher *self)
             see_key(self, reply->elements[0].type != KV_REPLY_NULL);
         return true;
     case MULTI:
-        if (ASK("MULTI") && ASK("PTTL", key) && ASK("GET", far) && ASK("EXEC"))
+        if (ASK("INCR", far) && ASK("MULTI") && ASK("PTTL", key) && ASK("GET", far) && ASK("EXEC"))
             see_time_left(self, &reply->elements[0]);
         else
             workload_close(self->connection);
@@ -163,12 +193,55 @@ follow(struct watcher *self)
 }
 
 static void
+step_clock(struct sim_node *node)
+{
+    node->host->wall_offset_ns += (int64_t)(LEAP_MS * SIM_MS);
+    if (node->host->wall_offset_ns > node->cluster->clock_ahead_ns)
+        node->cluster->clock_ahead_ns = node->host->wall_offset_ns;
+}
+
+/* Busy partitions have almost the same log time, and random clock faults seldom meet a deadline.
+ * So the clock of another partition's leader leaps past it, and the others follow later. */
+static void
+leap(struct watcher *self)
+{
+    struct sim_cluster *cluster = self->cluster;
+    const struct sim_node *near = sim_leader_of(cluster, workload_group_of(cluster, self->key));
+    struct sim_node *far = NULL;
+    for (uint32_t tag = 0; tag < TAG_COUNT && (!far || far == near); tag++) {
+        snprintf(self->far, TEXT_BYTES, "%u.expiry", tag);
+        far = sim_leader_of(cluster, workload_group_of(cluster, self->far));
+    }
+    if (!far || far == near || !cluster->faults_on)
+        return;
+    step_clock(far);
+    for (uint32_t i = 0; i < STEPS_AFTER_EXPIRY; i++) {
+        self->form = (enum form)(MGET + transactions_below(WRITE_SCRIPT - MGET + 1));
+        (void)step(self);
+    }
+    for (uint32_t i = 0; i < cluster->plan.node_count && cluster->faults_on; i++)
+        if (&cluster->nodes[i] != far)
+            step_clock(&cluster->nodes[i]);
+}
+
+static bool
+may_leap(const struct sim_cluster *cluster)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    return sim_plan_has_operator(plan) && plan->weights[SIM_FAULT_CLOCK] > 0 &&
+           plan->fault_steps_max == 0 && cluster->clock_ahead_ns < CLOCK_AHEAD_NS_MAX;
+}
+
+static void
 take_turn(struct watcher *self, uint32_t number)
 {
     struct sim_cluster *cluster = self->cluster;
     bool spins = transactions_below(3) == 0;
     uint32_t ttl_ms = (spins ? 20 : 1) + transactions_below(8u << transactions_below(4));
+    bool leaps = !spins && may_leap(cluster) && transactions_below(2);
     char ttl[TEXT_BYTES];
+    if (leaps)
+        ttl_ms += LEAP_MS / 2;
     for (uint32_t i = 0; i < 2; i++)
         self->connections[i] = workload_connect_at(
             cluster, 0, (enum replica_level)transactions_below(REPLICA_STALE), 0);
@@ -181,6 +254,8 @@ take_turn(struct watcher *self, uint32_t number)
         self->shown_ms = self->reply.integer;
         self->shown_by = WRITE_SCRIPT;
         self->deadline_ms = self->shown_ms + ttl_ms;
+        if (leaps)
+            leap(self);
         if (spins)
             spin(self);
         else
@@ -195,9 +270,10 @@ workload_expiry_main(void *arg)
 {
     struct sim_cluster *cluster = arg;
     struct watcher self = {.cluster = cluster};
+    uint64_t gap_ns_max = GAP_NS_MAX >> (sim_plan_has_operator(&cluster->plan) ? 2 : 0);
     /* Older releases make no such promise. */
     for (uint32_t number = 0; !cluster->plan.upgrade && cluster->faults_on &&
-                              skein_sleep(skein_deadline_in(skein_random() % GAP_NS_MAX)) == 0;
+                              skein_sleep(skein_deadline_in(skein_random() % gap_ns_max)) == 0;
          number++)
         if (!sim_transactions_are_on(cluster) || cluster->transactions->are_due)
             take_turn(&self, number);

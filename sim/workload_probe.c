@@ -10,7 +10,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/server/server.h"
 #include "replica/white_box.h"
 #include "sim/transactions/transactions.h"
 
@@ -51,11 +50,10 @@ struct prober {
     char key[TEXT_BYTES], far[TEXT_BYTES], set[TEXT_BYTES];
 };
 
-static struct kv_arg
+static void
 name_key(char out_key[TEXT_BYTES], uint32_t tag, const char *use)
 {
-    int count = snprintf(out_key, TEXT_BYTES, "probe:{%u}%s", tag, use);
-    return (struct kv_arg){(const uint8_t *)out_key, (size_t)count};
+    snprintf(out_key, TEXT_BYTES, "probe:{%u}%s", tag, use);
 }
 
 static struct line *
@@ -199,23 +197,16 @@ idle(struct prober *self)
         line->is_warm = ASK("SREM", self->set, "0");
 }
 
-static uint32_t
-group_of(const struct sim_node *node, uint32_t tag)
-{
-    const struct kv_server *server = kv_node_server(node->kv);
-    char key[TEXT_BYTES];
-    if (!sim_plan_has_operator(&node->cluster->plan) || !server || server->layout->count == 0)
-        return 0;
-    return kv_layout_owner(server->layout, kv_slot(name_key(key, tag, "")))->id;
-}
-
 static void
 look_at(struct prober *self, const struct sim_node *node)
 {
     uint32_t first = transactions_below(TAG_COUNT);
     bool takes_lagging = transactions_below(LAGGING_ONE_IN) == 0;
     for (uint32_t i = 0; i < TAG_COUNT && sim_node_up(node) && node->kv; i++) {
-        uint32_t tag = (first + i) % TAG_COUNT, group = group_of(node, tag);
+        uint32_t tag = (first + i) % TAG_COUNT;
+        char key[TEXT_BYTES];
+        name_key(key, tag, "");
+        uint32_t group = workload_group_of(self->cluster, key);
         const struct replica *replica = sim_node_group(node, group);
         if (!replica || !replica->raft || (!takes_lagging && !replica_is_leader(replica)))
             continue;

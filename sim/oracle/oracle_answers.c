@@ -21,14 +21,14 @@ are_faults_on(void *owner)
 
 /* Executes the skipped write on a scratch copy, at the time that its log entry would have got. A
  * reply may already have shown that time, as a TTL of 0. */
-static void
+static bool
 on_shortcut(void *owner, const void *shortcut)
 {
     const struct kv_noop_shortcut *skipped = shortcut;
     const struct keyspace *keys = skipped->exec->keys;
     struct wire_writer reply = {0};
     if (!keys->table->ops->edit || keys->failure)
-        return;
+        return false;
     struct keyspace *copy = mem_alloc(sizeof(*copy));
     *copy = *keys;
     copy->listener = (struct keyspace_listener){0};
@@ -51,6 +51,7 @@ on_shortcut(void *owner, const void *shortcut)
     }
     wire_writer_deinit(&reply);
     mem_free(copy);
+    return !keys->may_yield;
 }
 
 void

@@ -38,7 +38,8 @@ reader_main(void *arg)
         return;
     while (count > 0 && goes_on(burst))
         count = TRANSACTIONS_ASK(client, "EXISTS", burst->keys[0], burst->keys[1]);
-    if (count == 0)
+    /* A burst may outlast a short run, at whose end the other clients send FLUSHALL. */
+    if (count == 0 && !burst->cluster->transactions->wide.flushes_all)
         sim_violation(burst->cluster, SIM_SAFETY,
                       "a read found neither %s nor %s, but one always exists", burst->keys[0],
                       burst->keys[1]);

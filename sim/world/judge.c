@@ -560,8 +560,11 @@ static bool
 on_event(const struct audit_event *event)
 {
     struct sim_judge *judge = current;
-    if (event->kind == AUDIT_SHORTCUT && judge->on_shortcut)
-        judge->on_shortcut(judge->owner, event->shortcut);
+    if (judge->follows_shortcut && event->kind == AUDIT_ANSWER &&
+        event->request.promise != AUDIT_CONFIRMED && event->request.promise != AUDIT_WRITE)
+        complain(judge, event, "a write was answered by a read that is not linearizable");
+    judge->follows_shortcut = event->kind == AUDIT_SHORTCUT && judge->on_shortcut &&
+                              judge->on_shortcut(judge->owner, event->shortcut);
     if (judge->used_count < USED_COUNT_MAX) {
         struct mem_arena *previous = mem_arena_set_current(NULL);
         make_room(judge);

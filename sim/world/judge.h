@@ -34,7 +34,8 @@ struct sim_judge {
     const uint64_t *now_ns;
     void (*on_violation)(void *owner, const char *why);
     bool (*are_faults_on)(void *owner);
-    void (*on_shortcut)(void *owner, const void *shortcut); /* may be NULL */
+    /* May be NULL. It returns whether the next event is the answer that has this write. */
+    bool (*on_shortcut)(void *owner, const void *shortcut);
 
     struct prng random;
     uint32_t repeat_per_mille;
@@ -42,6 +43,7 @@ struct sim_judge {
     size_t used_count, slot_count;
     struct judge_group **groups;
     size_t group_count, group_capacity;
+    bool follows_shortcut;
     bool may_have_lost; /* a Raft group was founded again, as by a recovery that may lose writes */
 };
 

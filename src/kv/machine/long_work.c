@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/machine/stream_idempotence.h"
@@ -578,9 +579,26 @@ kv_machine_expected_ms(void *opaque, const struct bytes *batches, size_t count)
     return (us + 999) / 1000;
 }
 
+/* Whether a client's plain reads are all that @batch has. */
+static __attribute__((cold)) bool
+has_only_reads(struct machine *machine, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    uint32_t argc;
+    bool is_so = kv_batch_open(&reader, batch) == 0 && reader.left > 0;
+    while (is_so && kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(machine->argv[0]);
+        is_so = command && command->kind == KV_READ && !command->internal &&
+                !needs_the_driver(machine->argv[0]);
+    }
+    return is_so;
+}
+
 bool
 kv_machine_is_long_read(void *opaque, struct bytes batch)
 {
+    if (buggify("long_read.is_short") && has_only_reads(kv_machine_of(opaque), batch))
+        return true;
     return batch_us(kv_machine_of(opaque), batch, true) >= LONG_READ_US;
 }
 
