@@ -28,6 +28,7 @@ struct judge_slot {
         struct {
             int64_t open_count; /* submissions that were not refused, less executions */
             uint64_t submitted_count;
+            bool is_executed; /* only of an offer */
         } credit;
         struct {
             uint64_t index, reply; /* 0: the reply is not known */
@@ -45,6 +46,7 @@ enum table {
     ANSWERED,
     CREDIT,
     ROUTED_CREDIT,
+    OFFERED,
     SERVING,
     COUNTED,
     EXECUTED,
@@ -386,6 +388,24 @@ check_once(struct sim_judge *judge, const struct audit_event *event)
                  request->sequence, slot->executed.index, index);
 }
 
+/* Whichever partitions the attempts went to, a write that was executed has a caller left who was
+ * not told the opposite. */
+static void
+check_offer(struct sim_judge *judge, const struct audit_event *event)
+{
+    uint64_t key = fold(event->request.session, event->request.sequence);
+    struct judge_slot *slot =
+        event->kind == AUDIT_OFFER ? get(judge, OFFERED, key) : find(judge, OFFERED, key);
+    if (!slot)
+        return;
+    slot->credit.open_count += (event->kind == AUDIT_OFFER) - (event->kind == AUDIT_WITHDRAW);
+    slot->credit.is_executed |= event->kind == AUDIT_EXECUTE;
+    if (slot->credit.is_executed && slot->credit.open_count <= 0)
+        complain(judge, event,
+                 "write %" PRIu64 " of a session was executed, and its caller refused",
+                 event->request.sequence);
+}
+
 static void
 on_execute(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -395,8 +415,10 @@ on_execute(struct sim_judge *judge, const struct audit_event *event)
                  request->generation, event->replica.generation);
     if (request->is_blocked)
         complain(judge, event, "a write was executed in spite of a transaction's lock");
-    if (request->session)
+    if (request->session) {
         check_once(judge, event);
+        check_offer(judge, event);
+    }
     /* The copy in a split executes its parent's writes, and has no requests of its own. */
     uint64_t generation = fold(request->group, request->generation);
     if (request->address)
@@ -530,6 +552,10 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
     case AUDIT_REFUSAL:
         if (request->promise == AUDIT_WRITE && request->is_original)
             spend(judge, event, request->is_routed ? ROUTED_CREDIT : CREDIT);
+        break;
+    case AUDIT_OFFER:
+    case AUDIT_WITHDRAW:
+        check_offer(judge, event);
         break;
     case AUDIT_STEP:
         on_step(judge, event);

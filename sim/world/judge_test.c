@@ -138,8 +138,11 @@ a_write_is_executed_too_often(void **state)
     expect(AUDIT_EXECUTE, ""); /* by another replica */
     expect(AUDIT_REFUSAL, "refused");
     event.request.session = event.request.sequence = event.request.may_repeat = 1;
+    emit(AUDIT_OFFER);
     emit(AUDIT_BEGIN);
     emit(AUDIT_EXECUTE);
+    expect(AUDIT_WITHDRAW, "its caller refused");
+    emit(AUDIT_OFFER);
     emit(AUDIT_BEGIN);
     expect(AUDIT_ANSWER, "");
     event.request.reply++;

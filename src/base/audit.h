@@ -20,6 +20,8 @@ enum audit_kind {
     AUDIT_RELAY,    /* it has ended with a reply that came from elsewhere */
     AUDIT_REFUSAL,  /* it has ended with an error that says "not applied" */
     AUDIT_DOUBT,    /* it has ended with any other error */
+    AUDIT_OFFER,    /* a write in a session begins, and may follow its key through splits */
+    AUDIT_WITHDRAW, /* its caller is told that it was not applied */
     AUDIT_STEP,     /* a replica takes a Raft message */
     AUDIT_APPLY,    /* it has applied an entry */
     AUDIT_EXECUTE,  /* its machine has executed a write */

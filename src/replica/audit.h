@@ -20,6 +20,9 @@ __attribute__((cold)) void audit_note(const struct replica *replica, enum audit_
 /* audit_request_of - describe @call, which has no address and no group yet. */
 __attribute__((cold)) struct audit_request audit_request_of(const struct replica_call *call);
 
+/* audit_offer - a caller that follows the partition map begins @call, or has its status. */
+__attribute__((cold)) void audit_offer(const struct replica_call *call, bool has_ended);
+
 /* ---- request/request_audit.c ---- */
 
 __attribute__((cold)) void audit_begin(const struct request *request);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Calls that follow the map: for one key, for all keys, and for sessions. */
 #include "cluster/partition/internal.h"
+#include "replica/audit.h"
 #include "replica/session/sessions.h"
 
 static const struct partition_map *
@@ -31,6 +32,8 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
                 uint64_t deadline_ns)
 {
     bool doubtful = false;
+    if (audit_is_on())
+        audit_offer(call, false);
     int rc = await_first_map(shard, deadline_ns);
     while (rc == 0) {
         struct partition_bound at = partition_position(map_of(shard)->scheme, key.data, key.count);
@@ -46,7 +49,10 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
         rc = partition_await_map(shard, epoch, deadline_ns);
     }
     bool is_certain = rc == 0 || rc == -SKEIN_EREPEATED || rc == -SKEIN_ECANCELED;
-    return call->status = doubtful && !is_certain ? -SKEIN_EUNKNOWN : rc;
+    call->status = doubtful && !is_certain ? -SKEIN_EUNKNOWN : rc;
+    if (audit_is_on())
+        audit_offer(call, true);
+    return call->status;
 }
 
 /* Calls @step for the partitions in turn, and again by a newer map when it returns -SKEIN_EMOVED.

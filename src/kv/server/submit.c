@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cluster/partition/node.h"
 #include "kv/group/long_read.h"
+#include "replica/audit.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
 
@@ -79,6 +80,8 @@ finish(struct kv_call *call, int status)
     bool is_certain = status == 0 || status == -SKEIN_EREPEATED || status == -SKEIN_ECANCELED;
     call->call.status = call->is_doubtful && !is_certain ? -SKEIN_EUNKNOWN : status;
     call->is_pending = false;
+    if (audit_is_on())
+        audit_offer(&call->call, true);
 }
 
 /* **Returns** 0 if there is a call to make, -EINPROGRESS if they must wait, or -SKEIN_ENOTFOUND. */
@@ -128,6 +131,8 @@ kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, u
     for (uint32_t i = 0; i < count; i++) {
         calls[i].is_pending = true;
         calls[i].is_doubtful = false;
+        if (audit_is_on())
+            audit_offer(&calls[i].call, false);
         calls[i].call.reply = (struct bytes){0};
     }
     while (rc == 0) {

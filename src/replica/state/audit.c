@@ -55,3 +55,13 @@ audit_request_of(const struct replica_call *call)
                                   .generation = call->generation,
                                   .is_keyless = call->command.count == 0};
 }
+
+void
+audit_offer(const struct replica_call *call, bool has_ended)
+{
+    struct audit_event event = {has_ended ? AUDIT_WITHDRAW : AUDIT_OFFER,
+                                .request = {.session = call->session, .sequence = call->sequence}};
+    bool is_refused = has_ended && call->status < 0 && audit_end_of(call->status) == AUDIT_REFUSAL;
+    if (call->kind == REPLICA_WRITE && call->session && (!has_ended || is_refused))
+        (void)audit_hook(&event);
+}
