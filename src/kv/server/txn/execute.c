@@ -21,6 +21,7 @@
 #define FIRST_MISSES 4u
 /* From this run on, keys evidently depend on each other, and each run may wait for more of them. */
 #define CHAINED_RUN 5u
+#define SMALL_KEY_COUNT 64u
 #define GUESSES_MIN 16384u
 /* A script may choose its keys by the time, and then finds newer ones in each run. */
 #define TIME_RERUNS_MAX 3u
@@ -548,8 +549,12 @@ run_until_valid(struct execution *run, bool has_script)
                            attempt->request_count == 1 &&
                            (kv_batch_count_of(attempt->request->call->command) == 1 ||
                             repeat_discard(attempt->request));
+        /* A small transaction has lost its time to locks or faults, and dividing it would not help.
+         */
+        bool is_small = number < CHAINED_RUN && remote->fetched_count <= SMALL_KEY_COUNT &&
+                        !attempt->request->was_large;
         if (!is_answered && skein_now_ns() >= attempt->txn->deadline_ns)
-            return is_complete ? -SKEIN_ETIMEDOUT : -SKEIN_EBUSY;
+            return is_complete && !is_small ? -SKEIN_ETIMEDOUT : -SKEIN_EBUSY;
         sometimes_if(kv_remote_has_guessed(remote), "txn.keys_fetched_ahead");
         kv_remote_rewind(remote, time_ms);
     }
