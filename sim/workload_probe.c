@@ -185,7 +185,9 @@ probe(struct prober *self, uint32_t tag, uint32_t writer, uint32_t node)
 static void
 idle(struct prober *self)
 {
-    uint32_t count = self->cluster->plan.node_count, node = 1 + transactions_below(count);
+    uint32_t count = self->cluster->plan.node_count;
+    skein_assert(count > 0);
+    uint32_t node = 1 + transactions_below(count);
     if (transactions_below(4) == 0)
         workload_close(&self->lines[node - 1].connection);
     probe(self, transactions_below(TAG_COUNT), 1 + transactions_below(count), node);

@@ -8,6 +8,7 @@
 #include "node/binding/gateway.h"
 #include "node/binding/machine.h"
 #include "node/service.h"
+#include "replica/audit.h"
 #include "replica/inspect.h"
 #include "replica/snapshot/backup.h"
 #include "skein/timer.h"
@@ -97,6 +98,8 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
     struct replica_call write = {.replica = root,
                                  .kind = REPLICA_WRITE,
                                  .command = partition_api_wrap(scratch->data, scratch->count)};
+    if (audit_is_on())
+        audit_direct_call(&write);
     int rc = replica_start(&write, call->deadline_ns, on_written, call);
     bytes_unref(&write.command);
     return rc == 0;
