@@ -5,6 +5,8 @@
 
 /* What a resource gets, once cancelled, to return. */
 #define GRACE_NS UINT64_C(1000000000)
+/* The grace passes in steps, so that a pause of the whole process uses up only one. */
+#define GRACE_STEP_COUNT 10u
 
 struct resource {
     struct skein_shutdown *shutdown;
@@ -15,6 +17,8 @@ struct resource {
     bool homeless; /* there was no fiber for it */
     bool returned, cancelled;
     struct skein_scope scope; /* its fiber alone, so that it is cancelled alone */
+    uint64_t grace_step_end_ns;
+    uint32_t grace_step_count;
 };
 
 struct skein_shutdown {
@@ -112,17 +116,19 @@ tend(struct skein_shutdown *shutdown, enum skein_shutdown_phase phase, uint64_t 
         if (resource->entry.phase != phase || resource->returned ||
             resource->entry.outcome == SKEIN_SHUTDOWN_STUCK)
             continue;
-        uint64_t until_ns = resource->deadline_ns;
-        if (!resource->cancelled && now_ns >= until_ns) {
+        if (!resource->cancelled && now_ns >= resource->deadline_ns) {
             resource->cancelled = true;
             skein_scope_cancel(&resource->scope);
         }
-        if (resource->cancelled)
-            until_ns += GRACE_NS;
-        if (now_ns >= until_ns) {
-            resource->entry.outcome = SKEIN_SHUTDOWN_STUCK;
-            continue;
+        if (resource->cancelled && now_ns >= resource->grace_step_end_ns) {
+            if (resource->grace_step_count++ == GRACE_STEP_COUNT) {
+                resource->entry.outcome = SKEIN_SHUTDOWN_STUCK;
+                continue;
+            }
+            resource->grace_step_end_ns = now_ns + GRACE_NS / GRACE_STEP_COUNT;
         }
+        uint64_t until_ns =
+            resource->cancelled ? resource->grace_step_end_ns : resource->deadline_ns;
         left = true;
         *out_next_ns = until_ns < *out_next_ns ? until_ns : *out_next_ns;
     }

@@ -30,6 +30,7 @@ struct resource {
 struct fixture {
     char order[64];
     int (*body)(struct fixture *f);
+    struct clock_world *world;
 };
 
 static int
@@ -73,6 +74,7 @@ run_with(int (*body)(struct fixture *f), uint32_t fiber_count_max)
     struct skein_shard_options options = {.fiber_count_max = fiber_count_max};
     struct clock_world world;
     clock_world_open(&world);
+    f.world = &world;
     assert_int_equal(clock_world_run(&world, options, fixture_main, &f), 42);
     clock_world_close(&world);
 }
@@ -153,6 +155,28 @@ deaf_ones(struct fixture *f)
     /* A program would end here; the test waits, to leave nothing behind. */
     assert_int_equal(skein_sleep(skein_deadline_in(3000 * MS)), 0);
     assert_string_equal(f->order, "snd");
+    assert_int_equal(entry_of(shutdown, 0).outcome, SKEIN_SHUTDOWN_CUT_SHORT);
+    skein_shutdown_close(shutdown);
+    return 42;
+}
+
+static int
+stop_across_a_pause(void *arg, uint64_t deadline_ns)
+{
+    struct resource *resource = arg;
+    resource->f->world->now_ns += 5000 * MS;
+    return stop(resource, deadline_ns);
+}
+
+static int
+paused(struct fixture *f)
+{
+    struct resource slow = {f, 's', 50 * MS, .shielded = true};
+    struct skein_shutdown *shutdown = skein_shutdown_open();
+    assert_int_equal(skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_DRAIN, "r", 100 * MS,
+                                        stop_across_a_pause, &slow),
+                     0);
+    assert_int_equal(skein_shutdown_run(shutdown), -SKEIN_ETIMEDOUT);
     assert_int_equal(entry_of(shutdown, 0).outcome, SKEIN_SHUTDOWN_CUT_SHORT);
     skein_shutdown_close(shutdown);
     return 42;
@@ -241,6 +265,12 @@ who_does_not_listen_is_left(void **state)
 }
 
 static void
+a_pause_does_not_use_up_the_grace(void **state)
+{
+    run(paused);
+}
+
+static void
 without_limit_it_is_waited_for(void **state)
 {
     run(patient);
@@ -262,6 +292,7 @@ main(void)
         cmocka_unit_test(phases_follow_each_other),
         cmocka_unit_test(who_is_late_is_named),
         cmocka_unit_test(who_does_not_listen_is_left),
+        cmocka_unit_test(a_pause_does_not_use_up_the_grace),
         cmocka_unit_test(resources_are_limited),
         cmocka_unit_test(all_are_stopped_on_a_full_shard),
         cmocka_unit_test(without_limit_it_is_waited_for),
