@@ -48,7 +48,7 @@ def until(what, condition):
         except OSError as error:
             result = error
         assert time.monotonic() < deadline, f"gave up waiting for {what}: {result}"
-        for name, process in processes.items():
+        for name, process in list(processes.items()):  # serve_dns gets here in another thread
             assert process.poll() is None, f"{name} has exited"
         time.sleep(1)
 

@@ -37,6 +37,8 @@ SMALL = {"requests": {"cpu": "150m", "memory": "128Mi"}, "limits": {"memory": "1
 BASE = {"image": {"repository": "localhost/skein"}, "antiAffinity": "preferred", "config": SLOW, "resources": SMALL}
 TLS = {"tls": {"existingSecret": "skein-tls"}}
 STORE = os.environ.get("SKEIN_ETCD")
+if STORE:  # the test goes on in another folder
+    STORE = os.environ["SKEIN_ETCD"] = os.path.abspath(STORE)
 VALUES, WRITES = pathlib.Path("values.yaml"), pathlib.Path("acknowledged")
 
 
@@ -202,10 +204,35 @@ def expect_voters(count):
     print(f"{count} voters have all {len(keys)} acknowledged writes", flush=True)
 
 
-def install():
+def expose(port):
     apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "outside"}, "spec": {
         "type": "NodePort", "selector": {"app.kubernetes.io/name": "skein"},
-        "ports": [{"port": 7001, "nodePort": NODE_PORT}]}})
+        "ports": [{"port": port, "nodePort": NODE_PORT}]}})
+
+
+def ask_etcd(method, request):
+    def attempt():
+        return subprocess.run(
+            ["curl", "--silent", "--fail", "--max-time", "90", "--cacert", "ca.crt", "--cert", "tls.crt", "--key", "tls.key",
+             "--resolve", f"skein:{NODE_PORT}:{GUEST}", "--data", json.dumps(request),
+             f"https://skein:{NODE_PORT}/v3/kv/{method}"], stdout=subprocess.PIPE, check=False).stdout
+    return json.loads(until(method, attempt))
+
+
+def etcd_release():
+    expose(2379)
+    VALUES.write_text(json.dumps(BASE | TLS | {"program": "skein-etcd"}))
+    assert shell(commands("Install")).count(" voter ") == 3
+    ask_etcd("put", {"key": "a2V5", "value": "b25l"})
+    kubectl("delete", "pod", "skein-0")
+    kubectl("rollout", "status", "statefulset/skein")
+    assert ask_etcd("range", {"key": "a2V5"})["kvs"][0]["value"] == "b25l"
+    uninstall()
+    kubectl("delete", "service", "outside")
+
+
+def install():
+    expose(7001)
     run("age-keygen", "-o", "identity")
     kubectl("create", "secret", "generic", "store", "--from-literal=RCLONE_CONFIG_STORE_TYPE=webdav",
             f"--from-literal=RCLONE_CONFIG_STORE_URL=http://{HOST}:8080")
@@ -282,25 +309,40 @@ def run_pod(name, has_kubelet):
         until(f"{name} runs", lambda: get(f"api/v1/namespaces/default/pods/{name}")["status"]["phase"] == "Running")
 
 
+def store_leader():
+    return next((node for node in control_plane.STORE_NODES
+                 if "\netcd_server_is_leader 1" in control_plane.ask_store(node, "metrics")), None)
+
+
 def killed_store():
     has_kubelet = bool(get("api/v1/nodes")["items"])
     if not has_kubelet:
         apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "guest"},
                "status": {"capacity": {"cpu": "1", "memory": "1Gi", "pods": "10"}}})
-    leaders = 0
-    for node in control_plane.STORE_NODES:
-        leaders += "\netcd_server_is_leader 1" in control_plane.ask_store(node, "metrics")
+    remaining = list(control_plane.STORE_NODES)
+    while remaining:
+        # The leader goes first. In a fixed order, elections on a busy machine could spare it each time.
+        leader = until("the store's leader", store_leader)
+        node = leader if leader in remaining else remaining[0]
+        remaining.remove(node)
         process = control_plane.processes.pop(f"store-{node}")
         process.kill()
         process.wait()
+        start = time.monotonic()
         run_pod(f"without-{node}", has_kubelet)
+        print(f"node {node} ({'the leader' if node == leader else 'a follower'}) was killed, and a new pod "
+              f"{'ran' if has_kubelet else 'was scheduled'} {time.monotonic() - start:.1f} s later", flush=True)
         control_plane.start_store_node(STORE, node)
-    assert leaders > 0
-    assert len(get("api/v1/namespaces/default/pods")["items"]) == len(control_plane.STORE_NODES)
+    found = get("api/v1/namespaces/default/pods")["items"]
+    assert len(found) == len(control_plane.STORE_NODES)
+    if has_kubelet:
+        for pod in found:
+            [container] = pod["status"]["containerStatuses"]
+            assert "running" in container["state"] and container["restartCount"] == 0, container
 
 
 STEPS = {"api": [every_object, both_helms, adoption],
-         "pods": [install, restart_with_a_pod_down, scale, backup_and_restore, from_the_manifest]}
+         "pods": [etcd_release, install, restart_with_a_pod_down, scale, backup_and_restore, from_the_manifest]}
 
 
 def inside(scenario, image=None):
