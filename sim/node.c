@@ -143,6 +143,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     if (plan->keys)
         sim_keys_on_start(node, &options->replica);
     sim_commands_on_start(node->cluster, node->host, options);
+    sim_order_on_start(node->cluster, options);
     if (node->lone) {
         options->replica.peers += node->host->number - 1;
         options->replica.peer_count = 1;

@@ -329,6 +329,7 @@ on_applied(struct kv_machine_tap *base, struct keyspace *keys, uint64_t *history
     uint64_t from = *history;
     *history = fold_bytes(fold(fold(from, command->time_ms), command->txn_time_ms),
                           command->data.data, command->data.count);
+    sim_order_on_applied(reference->cluster, command);
     if (!is_sound(tap, keys))
         return;
     struct mem_arena *arena = leave_node(tap);

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Faults between a transaction's coordinator and its participants. The requests of one round may
- * arrive far apart, and a change of leader may repeat any of them much later. The network's faults
- * seldom do either, because they hold up a whole connection.
+ * arrive far apart, some may fail while the others succeed, and a change of leader may repeat any
+ * of them much later. The network's faults seldom do so, because they hold up a whole connection.
+ * Recovery does not use this coordinator, and has fault points of its own in the area "txn_loss".
  */
 #include "base/sometimes.h"
 #include "kv/server/server.h"
+#include "replica/locks/protocol.h"
 #include "sim/transactions/transactions.h"
 
 #define APART_NS_MAX (80 * SIM_MS)
@@ -55,6 +57,51 @@ are_apart(const struct txn_call *calls)
     return buggify("txn.requests_apart");
 }
 
+/* Each kind of request has a point of its own, so some seeds spare the early rounds and reach the
+ * late ones. Requests fail seldom, because each failure leaves locks for a second. */
+static bool
+is_lossy(const struct replica_call *call)
+{
+    struct txn_request request;
+    if (call->session != TXN_SESSION || !txn_request_decode(call->command, &request))
+        return transactions_below(32) == 0 && buggify("txn_loss.read");
+    if (request.op == TXN_COMMIT)
+        return transactions_below(4) == 0 && buggify("txn_loss.commit");
+    if (request.op == TXN_ABORT)
+        return transactions_below(16) == 0 && buggify("txn_loss.abort");
+    if (request.op == TXN_FORGET)
+        return transactions_below(4) == 0 && buggify("txn_loss.forget");
+    return transactions_below(32) == 0 && buggify("txn_loss.lock");
+}
+
+static void
+fail_call(struct txn_coordinator *coordinator, struct txn_call *one, uint64_t deadline_ns)
+{
+    enum { REFUSED, REQUEST_LOST, REQUEST_LATE, REPLY_LOST, FATE_COUNT };
+    uint32_t fate = one->call.kind == REPLICA_READ ? REFUSED : transactions_below(FATE_COUNT);
+    one->call.reply = (struct bytes){0};
+    if (fate == REQUEST_LATE)
+        repeat_later(coordinator, one);
+    if (fate == REPLY_LOST)
+        deliver(coordinator, one, 1, deadline_ns);
+    bytes_unref(&one->call.reply);
+    one->call.status = fate == REFUSED ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
+}
+
+static void
+deliver_some(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+             uint64_t deadline_ns)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (transactions_below(2))
+            fail_call(coordinator, &calls[i], deadline_ns);
+        else
+            deliver(coordinator, &calls[i], 1, deadline_ns);
+    }
+    /* A real failure takes time, so a caller may try again without a pause. */
+    (void)!skein_sleep(skein_deadline_in(SIM_MS + skein_random() % APART_NS_MAX));
+}
+
 static void
 call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
          uint64_t deadline_ns)
@@ -63,6 +110,10 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
     for (uint32_t i = 0; i < count; i++)
         if (calls[i].call.session == TXN_SESSION && buggify("txn_copies.request_repeated"))
             repeat_later(coordinator, &calls[i]);
+    if (count > 0 && is_lossy(&calls->call)) {
+        deliver_some(coordinator, calls, count, deadline_ns);
+        return;
+    }
     if (count < 2 || !are_apart(calls)) {
         deliver(coordinator, calls, count, deadline_ns);
         return;

@@ -31,6 +31,7 @@ enum kind {
     ROAMING, /* a script with a key that it has not declared */
     FAILING, /* a script that fails after its write, which stays */
     MSET,    /* and an MGET of the same keys */
+    PUSH,    /* which waits for earlier writes, so that those after it are late too */
     PUBLISH,
     ECHO,
     SELECT,
@@ -60,7 +61,7 @@ struct pipeline {
     char channel[KEY_BYTES];
     struct kv_reply reply;
     struct unit units[LENGTH_MAX];
-    struct counter counters[2][KEY_COUNT];
+    struct counter counters[2][2 * KEY_COUNT]; /* the second half counts the pushes */
 };
 
 static void
@@ -114,6 +115,8 @@ send_unit(struct pipeline *pipeline, uint32_t place)
     } else if (unit->kind == MSET) {
         SEND("MSET", others[0], number, others[1], number);
         SEND("MGET", others[0], others[1]);
+    } else if (unit->kind == PUSH) {
+        SEND("RPUSH", keys[0], number);
     } else if (unit->kind == PUBLISH) {
         SEND("PUBLISH", pipeline->channel, number);
     } else if (unit->kind == ECHO) {
@@ -380,6 +383,8 @@ run_pipeline(struct pipeline *pipeline)
         unit->db = db ^= unit->kind == SELECT;
         unit->keys[0] = transactions_below(KEY_COUNT);
         unit->keys[1] = transactions_below(2) ? unit->keys[0] : transactions_below(KEY_COUNT);
+        if (unit->kind == PUSH)
+            unit->keys[0] += KEY_COUNT;
         send_unit(pipeline, place);
     }
     if (kv_client_flush(pipeline->client, skein_deadline_in(3 * SIM_SECOND)) < 0)

@@ -2,6 +2,7 @@
 #ifndef SIM_TRANSACTIONS_H
 #define SIM_TRANSACTIONS_H
 
+#include "kv/machine/tap.h"
 #include "sim/transactions/serial.h"
 #include "sim/workload.h"
 
@@ -38,6 +39,12 @@ struct jobs {
     int64_t answered_id; /* the highest that a client has received */
 };
 
+struct order {
+    struct kv_machine_tap tap; /* of all nodes, unless they have that of sim/commands/reference.c */
+    struct sim_cluster *cluster;
+    struct order_pipeline *pipeline; /* the one in flight, or NULL */
+};
+
 struct wide {
     struct skein_linear_history *history;
     uint32_t generation;        /* of the keys in database 0 */
@@ -51,6 +58,7 @@ struct sim_transactions {
     struct appends appends;
     struct jobs jobs;
     struct wide wide;
+    struct order order; /* only in the first key space */
     bool has_tokens;
     bool are_on;  /* of the first key space, for all */
     bool are_due; /* and every node has been seen with their edition; only in the first too */
@@ -75,6 +83,10 @@ bool sim_transactions_are_on(const struct sim_cluster *cluster);
 void sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope);
 /* sim_deadlines_on_applied - a replica has applied @batch, which may be an eviction. */
 void sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch);
+/* sim_order_on_applied - a replica has applied @command, which may hold steps of order.c. */
+void sim_order_on_applied(struct sim_cluster *cluster, const struct replica_command *command);
+/* sim_order_on_start - see that a node calls it, and give some seeds --ordered-pipelines. */
+void sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *options);
 /* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
 void sim_delivery_attach(struct kv_server *server);
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
+#include "base/sometimes.h"
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
@@ -18,6 +19,7 @@
 #define SUSPECT_NS PARTITION_SECOND
 /* After a notice that a long read is still running (serve.c). */
 #define WORKING_NS (2 * PARTITION_SECOND)
+#define LOSS_ONE_IN 8u
 #define STACK_CALL_COUNT 8u
 
 /* One call while it is being made. */
@@ -613,6 +615,19 @@ audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
     }
 }
 
+/* A fault of the network seldom fails just one call of several. Most rounds are spared, so that
+ * work goes on. */
+static __attribute__((cold, noinline)) void
+simulate_lost_reply(struct partition_call *calls, uint32_t count)
+{
+    uint64_t at = skein_random() % ((uint64_t)LOSS_ONE_IN * count);
+    if (at >= count || calls[at].node || calls[at].call.status < 0)
+        return;
+    bytes_unref(&calls[at].call.reply);
+    calls[at].call.status =
+        calls[at].call.kind == REPLICA_READ ? -SKEIN_ENOLEADER : -SKEIN_EUNKNOWN;
+}
+
 void
 partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
                    uint64_t deadline_ns)
@@ -634,6 +649,8 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         unlink_attempt(&attempts[i]);
     if (audit_is_on())
         audit_calls(calls, count, true);
+    if (count > 1 && buggify("routing.reply_lost"))
+        simulate_lost_reply(calls, count);
     if (attempts != on_stack)
         mem_free(attempts);
 }

@@ -90,7 +90,8 @@ static void
 count_answer(struct job *job, enum txn_op op, struct replica_call *call, struct tally *tally)
 {
     struct txn_reply reply;
-    if (call->status == 0 && txn_reply_decode(call->reply, &reply) &&
+    if (call->status == 0 && !buggify("txn_loss.recovery_reply") &&
+        txn_reply_decode(call->reply, &reply) &&
         (op != TXN_FREEZE || reply.list.count % TXN_PARTICIPANT_BYTES == 0)) {
         tally->counts[reply.verdict]++;
         if (op == TXN_FREEZE && (reply.verdict == TXN_COMMITTED || job->participants.count == 0)) {
@@ -132,7 +133,14 @@ tell_all(struct job *job, enum txn_op op)
         calls[i] =
             (struct txn_call){participant.partition, call_of(job, op, participant.record_number)};
     }
-    coordinator->call_all(coordinator, calls, count, skein_deadline_in(STEP_NS));
+    uint32_t sent_count = count;
+    if (count > 1 && buggify("txn_loss.recovery_request")) {
+        struct txn_call *lost = &calls[skein_random() % count], last = calls[--sent_count];
+        calls[sent_count] = *lost;
+        *lost = last;
+        calls[sent_count].call.status = -SKEIN_ENOLEADER;
+    }
+    coordinator->call_all(coordinator, calls, sent_count, skein_deadline_in(STEP_NS));
     for (uint32_t i = 0; i < count; i++)
         count_answer(job, op, &calls[i].call, &tally);
     mem_free(calls);

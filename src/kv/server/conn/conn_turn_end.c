@@ -353,6 +353,17 @@ submit_phase(struct ending *ending, uint64_t chosen)
     mem_free(own);
 }
 
+/* A split seldom meets a turn of a given shape. No partition has all slots, so a batch that asks
+ * for them is refused as after a split. */
+static void
+simulate_split(struct ending *ending)
+{
+    const struct kv_turn *turn = ending->turn;
+    if (turn->count > 1 && ending->conn->server->layout->count > 1 &&
+        turn->sharing == KV_SHARE_ALL && !ending->is_guarded && buggify("pipeline.batch_refused"))
+        ending->calls[skein_random() % turn->batch_count].slots = KV_SLOTS_ALL;
+}
+
 static void
 submit(struct ending *ending)
 {
@@ -367,6 +378,8 @@ submit(struct ending *ending)
     kv_measure_begin(&measure, begun_ns);
     ending->combines = may_combine(ending, &measure);
     server->clients.waiting_count++;
+    if (turn->kind == KV_TURN_PARALLEL)
+        simulate_split(ending);
     if (turn->kind != KV_TURN_PARALLEL) {
         submit_transaction(ending);
     } else if (turn->late_batches) {
