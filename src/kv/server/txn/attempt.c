@@ -438,6 +438,8 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
     int rc = 0;
     for (uint32_t left = kv_batch_count(&sub->guard); left > 0; left--) {
         struct bytes answer = kv_attempt_next_reply(sub);
+        if (lacks_room(answer))
+            return KV_TXN_NO_ROOM;
         if (answer.count < 2 || answer.data[0] != ':')
             return -SKEIN_EFORMAT;
         attempt->is_guard_broken |= answer.data[1] != '1';

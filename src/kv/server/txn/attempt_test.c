@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "kv/command/room.h"
 #include "kv/command/edition.h"
 #include "kv/machine/rows.h"
 #include "kv/server/txn/remote.h"
@@ -26,6 +27,7 @@ static struct {
     uint32_t round_count, patience_ms;
     uint64_t read_bytes, written_bytes, round_ms, timeout_ms;
     void (*after_round)(struct txn_call *last);
+    bool watches_x;
     char reply[256];
 } fake;
 
@@ -124,6 +126,12 @@ submit(const char *text)
     struct kv_arg argv[8];
     uint32_t argc = 0;
     kv_batch_begin(&batch, &bench_limits);
+    if (fake.watches_x) {
+        static const uint8_t name = KV_INTERNAL_GUARD, mode = KV_GUARD_STOP, key = 'x';
+        static const uint8_t digest[KV_DIGEST_BYTES];
+        const struct kv_arg guard[] = {{&name, 1}, {&mode, 1}, {&key, 1}, {digest, sizeof(digest)}};
+        kv_batch_add(&batch, guard, BASE_COUNT_OF(guard));
+    }
     for (const char *end; *text; text = end + (*end != '\0')) {
         end = text + strcspn(text, "|;");
         argv[argc++] = (struct kv_arg){(const uint8_t *)text, (size_t)(end - text)};
@@ -206,6 +214,25 @@ conflict(void)
 {
     fake.after_round = change_x_once;
     EXPECT(answers("mget|b|x", "*2\r\n$-1\r\n$3\r\nnew\r\n") && strlen(fake.reply) == 18);
+}
+
+static void
+refuse_validation(struct txn_call *last)
+{
+    static const char error[] = "-" KV_REPLY_NO_ROOM "\r\n";
+    if (fake.round_count != 2)
+        return;
+    bytes_unref(&last->call.reply);
+    last->call.reply = bytes_copy(error, sizeof(error) - 1);
+}
+
+/* A leader that has no memory for a WATCH's check must not be taken for an older release. */
+static void
+guard_without_room(void)
+{
+    fake.watches_x = true;
+    fake.after_round = refuse_validation;
+    EXPECT(submit("get|x") == KV_TXN_NO_ROOM && fake.round_count == 2);
 }
 
 /* A walk fetches more and more pages at a time, and a single field needs only its own. */
@@ -507,7 +534,7 @@ int
 main(void)
 {
     static clock_case_fn *cases[] = {
-        rounds,  conflict,      pages,        random_choices, clocks_differ, malformed_replies,
-        pruning, undone_script, long_scripts, table_limits,   fetching_ahead};
+        rounds,  conflict,      pages,        random_choices, clocks_differ,  malformed_replies,
+        pruning, undone_script, long_scripts, table_limits,   fetching_ahead, guard_without_room};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }
