@@ -528,11 +528,9 @@ heal_node(struct sim_cluster *cluster, struct sim_node *node)
 {
     sim_faults_disk_calm(node);
     node->held_down = node->spare;
-    node->host->paused_until_ns = 0;
+    sim_host_resume(node->host);
     if (node->host->state == SIM_HOST_DOWN && !node->spare)
         sim_node_start(node);
-    else if (sim_node_up(node))
-        sim_event_at(&cluster->world, &node->host->turn_event, cluster->world.now_ns);
 }
 
 /* One very late segment stalls its whole stream past an election timeout, and a healed cluster is

@@ -231,8 +231,6 @@ user_faults_end(struct skein_sim *sim)
     for (uint32_t i = 0; i < sim->options.node_count; i++) {
         struct user_node *node = &sim->nodes[i];
         calm_machine(node);
-        node->host->paused_until_ns = 0;
-        if (node->host->state == SIM_HOST_UP)
-            sim_event_at(&sim->world, &node->host->turn_event, sim->world.now_ns);
+        sim_host_resume(node->host);
     }
 }

@@ -70,7 +70,8 @@ on_op(struct sim_event *event)
 {
     struct sim_op *sop = event->owner;
     struct sim_host *host = sop->host;
-    if (sim_host_paused(host)) {
+    sop->is_held_back = sim_host_paused(host);
+    if (sop->is_held_back) {
         sim_event_at(host->world, event, host->paused_until_ns);
         return;
     }

@@ -48,10 +48,11 @@ struct sim_op {
     struct sim_host *host;
     unsigned shard; /* whose fiber waits for it */
     struct sim_event event;
-    uint64_t stamp; /* sync: what it covers */
-    uint64_t tries; /* connect */
-    bool decided;   /* result stands */
-    bool waiting;   /* a socket op without an event: cancel may end it */
+    uint64_t stamp;    /* sync: what it covers */
+    uint64_t tries;    /* connect */
+    bool decided;      /* result stands */
+    bool waiting;      /* a socket op without an event: cancel may end it */
+    bool is_held_back; /* its event waits for the end of a pause */
     int64_t result;
     struct sim_op **slot; /* while waiting on a socket: where it is noted there */
     struct sim_op *next_free;

@@ -322,6 +322,22 @@ sim_host_pause(struct sim_host *host, uint64_t pause_ns)
 }
 
 void
+sim_host_resume(struct sim_host *host)
+{
+    struct sim_world *world = host->world;
+    host->paused_until_ns = 0;
+    if (host->state != SIM_HOST_UP)
+        return;
+    list_for_each (link, &host->backend.ops) {
+        struct sim_op *sop = LIST_ENTRY(link, struct sim_op, link);
+        if (sop->is_held_back)
+            sim_event_at(world, &sop->event, world->now_ns);
+    }
+    for (unsigned shard = 0; shard < shard_count(host); shard++)
+        sim_event_at(world, sim_turn_event(host, shard), world->now_ns);
+}
+
+void
 sim_host_drift(struct sim_host *host, int64_t drift_ppm)
 {
     host->drifted_ns = sim_host_drifted_ns(host);

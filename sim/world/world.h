@@ -188,6 +188,8 @@ void sim_host_start(struct sim_host *host);
 void sim_host_crash(struct sim_host *host, bool power_loss);
 /* sim_host_pause - no event reaches it for @pause_ns. */
 void sim_host_pause(struct sim_host *host, uint64_t pause_ns);
+/* sim_host_resume - end a pause early. The ops that it has held back complete now. */
+void sim_host_resume(struct sim_host *host);
 /* sim_host_drift - from now on its monotonic clock is @drift_ppm too fast. */
 void sim_host_drift(struct sim_host *host, int64_t drift_ppm);
 /* sim_host_drifted_ns - how much that has made so far. */
