@@ -111,7 +111,8 @@ def send_http2(stream, batches):
 
 STORE = ["skein", "serve", "--node", "1", "--peers", "1=127.0.0.1:{peer_port}", "--listen",
          "127.0.0.1:{port}", "--data", "{folder}/{port}", "--shards", "1", "--segment-bytes", "16M",
-         "--tick-ms", "1000", "--command-timeout-ms", "600000"]
+         "--tick-ms", "1000", "--command-timeout-ms", "600000",
+         "--slowlog-us", "600000000"]  # or the count would depend on how busy the machine is
 MESSAGING = ["skein", "msg", "bench", "rep", "--listen", "tcp://127.0.0.1:{port}"]
 HTTP = ["examples/http_server", "{port}"]
 OPERATIONS = {
