@@ -46,7 +46,7 @@ draw_partitions(struct sim_plan *plan, struct prng *random)
     plan->client_count = 2 * SIM_TEAM_CLIENTS;
     plan->think_ns_max = prng_range(random, 1, 4) * SIM_MS;
     plan->faults_from_ns = SIM_TIME_START + SPLIT_NS;
-    plan->safety_ns = SPLIT_NS + 2 * FAULTS_NS; /* forming and settling cost more too */
+    plan->safety_ns = SPLIT_NS + 4 * FAULTS_NS; /* forming and settling cost more too */
     plan->partitions_by_flag = true;
     plan->partition_count = 3;
     plan->read_replica_count = plan->data_node_count = 0;
@@ -136,7 +136,7 @@ sim_dense_start(struct sim_cluster *cluster)
 uint64_t
 sim_dense_turn(const struct sim_cluster *cluster, uint64_t dice)
 {
-    if (!cluster->plan.dense || transactions_below(8) == 0)
+    if (!cluster->plan.dense || transactions_below(cluster->plan.partitions ? 32 : 8) == 0)
         return dice;
     if (!cluster->faults_on || !cluster->plan.partitions)
         return cluster->faults_on ? dice : DICE_RECORDED;

@@ -30,8 +30,8 @@ static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce",
 
 const struct sim_kind sim_kinds[] = {
     {"dense", 130, 150, "dense=on", one_group},
-    {"dense-partitions", 200, 800, "dense=on partitions=on", partitioned},
-    {"dense-splits", 100, 900, "dense=on partitions=on layout-gap-ms=300", partitioned},
+    {"dense-partitions", 200, 1200, "dense=on partitions=on", partitioned},
+    {"dense-splits", 100, 1400, "dense=on partitions=on layout-gap-ms=300", partitioned},
     {"dense-members", 30, 150, "--members dense=on", general},
     {"dense-commands", 50, 300, "dense=on commands=on", commands},
     {"plain", 100, 200, "", one_group},

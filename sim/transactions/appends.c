@@ -12,6 +12,7 @@
 
 #define STEP_COUNT_MAX 4
 #define LENGTH_MAX 24
+#define DENSE_OPEN_COUNT 4
 /* Each client may have drawn a list just before it became full. */
 #define READ_COUNT_MAX (LENGTH_MAX + STEP_COUNT_MAX * SIM_CLIENTS_MAX)
 #define NAME_BYTES 32
@@ -77,13 +78,19 @@ draw_place(bool of_text)
     return 2 * transactions_below(APPENDS_OPEN_COUNT / 2) + !of_text;
 }
 
+static bool
+is_dense(const struct trans *txn)
+{
+    return txn->call->client->cluster->plan.dense;
+}
+
 /* One transaction in four only reads. */
 static void
 draw_steps(struct trans *txn)
 {
     bool may_append = transactions_below(4) > 0;
     for (uint32_t left = 2 + transactions_below(STEP_COUNT_MAX - 1); left > 0; left--) {
-        uint32_t place = transactions_below(APPENDS_OPEN_COUNT);
+        uint32_t place = transactions_below(is_dense(txn) ? DENSE_OPEN_COUNT : APPENDS_OPEN_COUNT);
         draw_step(txn, place, may_append && transactions_below(3) > 0);
     }
 }
@@ -323,7 +330,8 @@ void
 appends_turn(struct workload_call *call)
 {
     struct trans txn = {call, transactions_of(call->client)};
-    uint32_t dice = transactions_below(16);
+    /* A dense run prefers the kinds with several steps, which conflict most. */
+    uint32_t dice = transactions_below(is_dense(&txn) && transactions_below(4) > 0 ? 8 : 16);
     if (dice < 8)
         draw_steps(&txn);
     if (dice < 4) {
@@ -343,7 +351,7 @@ appends_turn(struct workload_call *call)
         run_alone(&txn);
     }
     /* The reply may have overtaken the commit in some partition. */
-    if (!call->broken && txn.count > 0 && transactions_below(2)) {
+    if (!call->broken && txn.count > 0 && transactions_below(is_dense(&txn) ? 6 : 2) == 1) {
         struct trans reader = {call, txn.space};
         add_step(&reader, txn.steps[transactions_below(txn.count)].key, false);
         run_alone(&reader);

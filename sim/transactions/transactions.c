@@ -197,7 +197,7 @@ transactions_turn(struct sim_client *client)
     void (*turn)(struct workload_call *) = turns[transactions_below(BASE_COUNT_OF(turns))];
     /* In a dense run all clients mostly use one workload for a while, and so the same few keys. */
     const struct sim_cluster *cluster = client->cluster;
-    if (cluster->plan.dense && transactions_below(8) > 0)
+    if (cluster->plan.dense && transactions_below(32) > 0)
         turn = turns[(cluster->plan.seed + cluster->world.now_ns / FOCUS_NS * 5) %
                      BASE_COUNT_OF(turns)];
     for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX); left > 0 && !call.broken; left--)

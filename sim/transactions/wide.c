@@ -244,7 +244,8 @@ wide_turn(struct workload_call *call)
         flush_database(&turn);
     else
         swap_databases(&turn);
-    for (uint32_t left = transactions_below(3); left > 0 && !call->broken; left--)
+    bool skips_reads = call->client->cluster->plan.dense && transactions_below(3) > 0;
+    for (uint32_t left = skips_reads ? 0 : transactions_below(3); left > 0 && !call->broken; left--)
         (void)read_value(&turn, false);
     if (turn.place != IN_DB_0)
         (void)select_database(call, "0");
