@@ -74,6 +74,16 @@ show(struct watcher *self, int64_t time_ms)
     self->shown_by = self->form;
 }
 
+/* A leader with a slow disk applies entries after its followers. Its reads wait until it has
+ * applied what it knows to be committed, so they find at least the state of @replica. */
+static bool
+is_awaited_by(const struct replica *leading, const struct replica *replica)
+{
+    return replica->raft && !replica->load &&
+           raft_term(replica->raft) == raft_term(leading->raft) &&
+           replica->applied_index <= raft_figures(leading->raft).commit;
+}
+
 /* Whether a plain read could still find the key, so that no second request has to be in time. While
  * it is locked, the transaction that has seen it expire may still be committed. */
 static bool
@@ -84,7 +94,7 @@ could_come_back(const struct watcher *self)
     const struct sim_node *leader = sim_leader_of(self->cluster, group);
     if (!leader || (map && !partition_map_is_settled(map)))
         return false;
-    const struct replica *leading = sim_node_group(leader, group);
+    const struct replica *leading = sim_node_group(leader, group), *newest = leading;
     for (uint32_t i = 0; i < self->cluster->plan.node_count; i++) {
         const struct sim_node *node = &self->cluster->nodes[i];
         const struct replica *replica = sim_node_group(node, group);
@@ -93,10 +103,13 @@ could_come_back(const struct watcher *self)
             return false;
         if (replica && replica->raft && raft_term(replica->raft) > raft_term(leading->raft))
             return false;
+        if (replica && replica->applied_index > newest->applied_index &&
+            is_awaited_by(leading, replica))
+            newest = replica;
     }
     uint64_t hash = txn_key_hash(self->key, strlen(self->key));
-    return (int64_t)leading->log_time_ms < self->deadline_ms && !leading->load &&
-           !txn_locks_blocker(&leading->sessions->locks, hash, true);
+    return (int64_t)newest->log_time_ms < self->deadline_ms && !leading->load &&
+           !txn_locks_blocker(&newest->sessions->locks, hash, true);
 }
 
 static void
