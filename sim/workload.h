@@ -98,6 +98,9 @@ enum workload_outcome workload_call_once(struct workload_call *call, const char 
 /* workload_expect_array - false, after reporting it, unless the reply has @count elements or more.
  */
 bool workload_expect_array(struct workload_call *call, size_t count);
+/* workload_lacks_room - whether @reply, or an element of it, is the OOM of a node without room. A
+ * read fails so alone, also within EXEC, and then says nothing about its key. */
+bool workload_lacks_room(const struct kv_reply *reply);
 
 /* workload_ask - one command outside any turn; NULL ends @words. False if *@connection is NULL or
  * has failed, which closes it. @reply is replaced. */

@@ -164,7 +164,7 @@ audit(struct turn *turn)
     struct sim_client *client = turn->call.client;
     uint64_t least = client->level == REPLICA_STALE ? 0 : turn->bank->acknowledged;
     send_audit(turn);
-    if (workload_receive(&turn->call) != WORKLOAD_DONE)
+    if (workload_receive(&turn->call) != WORKLOAD_DONE || workload_lacks_room(&turn->call.reply))
         return false;
     check_balances(client->cluster, turn->number, &turn->call.reply, least, "an audit");
     return true;

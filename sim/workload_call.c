@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/command/room.h"
 #include "kv/server/server.h"
 #include "sim/transactions/transactions.h"
 
@@ -174,6 +175,15 @@ workload_expect_array(struct workload_call *call, size_t count)
                       "client %u got a reply of type %d instead of %zu elements",
                       call->client->number, call->reply.type, count);
     return holds;
+}
+
+bool
+workload_lacks_room(const struct kv_reply *reply)
+{
+    bool lacks_room = is_error(reply, KV_REPLY_NO_ROOM);
+    for (size_t i = 0; i < reply->element_count; i++)
+        lacks_room |= is_error(&reply->elements[i], KV_REPLY_NO_ROOM);
+    return lacks_room;
 }
 
 void

@@ -65,7 +65,7 @@ workload_fields_turn(struct sim_client *client)
     if (dice > 1)
         WORKLOAD_SEND(&call, "HPEXPIRE", key, life, "FIELDS", "1", field);
     WORKLOAD_SEND(&call, "EXEC");
-    if (workload_receive(&call) == WORKLOAD_DONE && audits &&
+    if (workload_receive(&call) == WORKLOAD_DONE && audits && !workload_lacks_room(&call.reply) &&
         (call.reply.element_count != 3 || !is_consistent(call.reply.elements)))
         sim_violation(client->cluster, SIM_SAFETY,
                       "the fields of group %u disagree with their expiries", client->group);

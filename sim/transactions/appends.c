@@ -135,6 +135,8 @@ record_read(struct trans *txn, uint32_t index, const struct kv_reply *reply)
     struct sim_client *client = txn->call->client;
     const struct step *step = &txn->steps[index];
     uint32_t elements[READ_COUNT_MAX];
+    if (reply->type == KV_REPLY_ERROR && workload_lacks_room(reply))
+        return;
     size_t count = parse_elements(reply->text, elements, 0);
     for (size_t i = 0; i < reply->element_count; i++)
         count = parse_elements(reply->elements[i].text, elements, count);
@@ -366,7 +368,7 @@ appends_audit(struct workload_call *call)
         struct trans txn = {call, space};
         while (txn.count < STEP_COUNT_MAX)
             add_step(&txn, *key + txn.count, false);
-        if (!run_in_multi(&txn))
+        if (!run_in_multi(&txn) || workload_lacks_room(&call->reply))
             return false;
         *key += STEP_COUNT_MAX;
     }

@@ -58,9 +58,11 @@ sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch)
 
 /* Evictions take the keys one by one. @eviction_count is from before they were last set. */
 static void
-expect_alike(struct workload_call *call, uint64_t eviction_count)
+expect_alike(struct workload_call *call, uint64_t eviction_count, bool only_reads)
 {
     if (workload_receive(call) != WORKLOAD_DONE || !workload_expect_array(call, KEY_COUNT))
+        return;
+    if (only_reads && workload_lacks_room(&call->reply))
         return;
     const struct kv_reply *replies = call->reply.elements;
     transactions_of(call->client)->answered_count++;
@@ -105,7 +107,7 @@ deadlines_turn(struct workload_call *call)
             send_each(call, "EVAL_RO", dice == 2 ? "PEXPIRETIME" : "PTTL", NULL, NULL, NULL);
         else
             WORKLOAD_SEND(call, "MGET", keys[0], keys[1], keys[2]);
-        expect_alike(call, eviction_count);
+        expect_alike(call, eviction_count, turn > 0 && dice >= 2);
     }
     if (!call->broken)
         check_clock(call);

@@ -210,7 +210,7 @@ check_multi(struct pipeline *pipeline)
             return false;
     bool has_run = count_both(pipeline, 3);
     expect(pipeline,
-           !has_run || pipeline->place % 2 == 0 ||
+           !has_run || pipeline->place % 2 == 0 || workload_lacks_room(&reply->elements[2]) ||
                number_in(&reply->elements[2]) == number_in(&reply->elements[1]),
            "was not atomic");
     return true;

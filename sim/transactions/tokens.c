@@ -70,7 +70,8 @@ tokens_audit(struct workload_call *call)
     for (int i = 0; i < PLACE_COUNT; i++)
         WORKLOAD_SEND(call, "LLEN", batons[i]);
     WORKLOAD_SEND(call, "EXEC");
-    if (workload_receive(call) != WORKLOAD_DONE || !workload_expect_array(call, 3 * PLACE_COUNT))
+    if (workload_receive(call) != WORKLOAD_DONE || !workload_expect_array(call, 3 * PLACE_COUNT) ||
+        workload_lacks_room(&call->reply))
         return false;
     const struct kv_reply *replies = call->reply.elements;
     int64_t length = 0, holder_count = 0;
