@@ -25,7 +25,8 @@ static const char *const commands[] = {ANY_RUN, "partitions=on", NULL};
 static const char *const general[] = {ANY_RUN, NULL};
 /* Half of these runs have no faults but their operators' mistakes, and stay so. */
 static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL};
-/* LMDB holds writes back while it flushes, for longer than oracle_calm.c allows a reply. */
+/* LMDB holds writes back while it flushes, and reads ahead on helper threads. These waits can add
+ * up to more than oracle_calm.c allows a reply. */
 static const char *const calm[] = {"transactions=on|partitions=on", "--quiesce", NULL};
 
 const struct sim_kind sim_kinds[] = {
