@@ -233,6 +233,11 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
             fatal_leave(replica);
             return;
         }
+        /* A quarantine has begun while the entry was prepared. None of it is applied yet. */
+        if (replica_is_halted(replica) && backlog_takes(replica, entry, count - i, turn_end_ns)) {
+            fatal_leave(replica);
+            break;
+        }
         skein_assert(entry->index == replica->applied_index + 1);
         skein_assert(entry->term >= replica->applied_term);
         struct proposal *proposal = claim(replica, entry);

@@ -167,3 +167,35 @@ REPLICA_SCENARIO(overtaken_by_snapshot, 3)
     test_wait(cluster, has_total, 400);
     EXPECT(test_status(cluster, other).snapshots_installed > 0);
 }
+
+static bool
+quarantine_meanwhile(void *machine, const struct bytes *commands, size_t count)
+{
+    if (first_waiting == 0) {
+        first_waiting = behind->applied_index + 1;
+        quarantine_begin(behind, QUARANTINE_DIVERGED, "the test says so");
+    }
+    return false;
+}
+
+/* Other fibers run while the machine reads ahead, and one of them may begin a quarantine. */
+REPLICA_SCENARIO(quarantined_while_preparing, 3)
+{
+    struct skein_scope scope;
+    test_start_all(cluster);
+    uint32_t leader = test_leader(cluster), other = leader % 3 + 1;
+    behind = cluster->nodes[other - 1].replica;
+    test_write_ids(cluster, leader, 0, 5);
+    test_wait(cluster, has_total, 5);
+    first_waiting = 0;
+    cluster->machine_ops[other - 1].prepare = quarantine_meanwhile;
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
+    while (first_waiting == 0) /* more often than a peer's copy could come */
+        EXPECT(skein_sleep(skein_deadline_in(MS_NS / 100)) == 0);
+    EXPECT(waits(cluster, other) && behind->backlog.entries[0].index == first_waiting);
+    quarantine_lift(behind);
+    skein_scope_join(&scope);
+    test_wait(cluster, has_total, 6);
+    test_expect_once(cluster, other, 50, 51);
+}
