@@ -117,9 +117,11 @@ def history_gives_way(nodes):
     try:
         nodes.start(1, *SMALL_LOG, "--history-disk-bytes", "1G")
         nodes.serving(1)
+        until("there is a base", lambda: list(pathlib.Path("data-1").glob("history/*base")))
+        # More than the volume holds, in values that do not compress.
         for _ in range(600):
-            assert set(nodes.pipeline(1, [f"SET same {'v' * 10000}"] * 10)) == {"+OK"}
-        assert os.listdir("data-1/history")
+            writes = [f"SET same {os.urandom(5000).hex()}" for _ in range(10)]
+            assert set(nodes.pipeline(1, writes)) == {"+OK"}
         fill(nodes, 1, "-NOSPACE", 10000, 10)
         until("the history is gone", lambda: not os.listdir("data-1/history"))
     finally:
