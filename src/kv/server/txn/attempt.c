@@ -588,6 +588,43 @@ tell_tap(const struct kv_attempt *attempt)
                             txn_view(&attempt->requests[i]->reply));
 }
 
+struct noted_message {
+    const struct txn_part *part;
+    size_t reply_at, reply_end;
+};
+
+void
+kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub, size_t reply_at)
+{
+    const struct noted_message message = {sub->txn, reply_at, attempt->request->reply.count};
+    skein_assert(attempt->request_count == 1);
+    wire_put_raw(&attempt->messages, &message, sizeof(message));
+}
+
+/* A message has no lock. While its commit is left to recovery, the client's next one can pass it,
+ * so it must not be acknowledged. Returns whether there is such a message. */
+static bool
+doubt_messages(struct kv_attempt *attempt)
+{
+    struct wire_writer out = {0}, *reply = &attempt->request->reply;
+    struct noted_message message;
+    size_t copied = 0;
+    for (size_t at = 0; at < attempt->messages.count; at += sizeof(message)) {
+        memcpy(&message, attempt->messages.data + at, sizeof(message));
+        if (message.part->is_committed)
+            continue;
+        wire_put_raw(&out, reply->data + copied, message.reply_at - copied);
+        wire_put_raw(&out, KV_TXN_REPLY_LOST, sizeof(KV_TXN_REPLY_LOST) - 1);
+        copied = message.reply_end;
+    }
+    if (out.count == 0)
+        return false;
+    wire_put_raw(&out, reply->data + copied, reply->count - copied);
+    wire_writer_deinit(reply);
+    *reply = out;
+    return true;
+}
+
 int
 kv_attempt_run(struct kv_attempt *attempt)
 {
@@ -617,6 +654,9 @@ kv_attempt_run(struct kv_attempt *attempt)
         add_guard_reply(attempt);
     if (rc == 0 && !is_divided)
         tell_tap(attempt);
+    if (rc == 0 && doubt_messages(attempt))
+        rc = -SKEIN_EUNKNOWN;
+    wire_writer_deinit(&attempt->messages);
     close_sub_batches(attempt);
     return rc;
 }

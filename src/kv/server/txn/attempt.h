@@ -71,6 +71,7 @@ struct kv_attempt {
     bool is_shared;                     /* KV_INTERNAL_SHARED, as is the next */
     const struct kv_part *message_part; /* NULL: any participant */
     struct kv_arg origin;               /* KV_INTERNAL_ORIGIN; may be empty */
+    struct wire_writer messages;        /* of kv_attempt_note_message */
     bool has_peeked;                    /* so some reads need validation although locks are held */
     bool advances_time;      /* it has seen an expiry before a partition has, and so must commit */
     uint64_t valid_until_ms; /* the next expiry among the keys that it has read without locks */
@@ -99,6 +100,11 @@ int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST
 /* kv_attempt_return_served - the running request takes long, and only a client's own node can wait
  * for that. **Returns** KV_TXN_RESTART if any request is another node's, and else 0. */
 int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+
+/* kv_attempt_note_message - the request's reply from byte @reply_at on is that to a message of a
+ * bulk turn, which @sub delivers. It counts as lost unless @sub confirms the commit. */
+void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub,
+                             size_t reply_at);
 
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
 bool kv_attempt_should_join(const struct kv_attempt *attempt);

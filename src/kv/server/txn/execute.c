@@ -190,17 +190,24 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
 
 /* ---- any command ---- */
 
+static struct kv_sub_batch *
+sub_of_message(struct execution *run, const struct kv_command *command, const struct kv_arg *argv,
+               uint32_t argc)
+{
+    bool is_sharded = argc > 3 ? argv[3].data[0] : command->first_key != 0;
+    if (is_sharded)
+        return kv_attempt_sub_of(run->attempt, argv[1]);
+    if (run->attempt->message_part)
+        return kv_attempt_sub(run->attempt, run->attempt->message_part);
+    return run->home;
+}
+
 /* A message is sent by the commit. Its command has the reply in it (kv/machine/publish.h). */
 static void
 publish(struct execution *run, struct kv_exec *exec, const struct kv_command *command,
         const struct kv_arg *argv, uint32_t argc)
 {
-    bool is_sharded = argc > 3 ? argv[3].data[0] : command->first_key != 0;
-    struct kv_sub_batch *sub = run->home;
-    if (is_sharded)
-        sub = kv_attempt_sub_of(run->attempt, argv[1]);
-    else if (run->attempt->message_part)
-        sub = kv_attempt_sub(run->attempt, run->attempt->message_part);
+    struct kv_sub_batch *sub = sub_of_message(run, command, argv, argc);
     if (kv_remote_spend(run->remote, argv[1].count + argv[2].count + PIECE_BYTES))
         kv_batch_add(kv_attempt_begin(run->attempt, &sub->events), argv, argc);
     run->remote->change_count++;
@@ -437,6 +444,10 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
         if (command->script)
             run->scripting->undo = false;
         run_command(run, &exec, command, run->argv, argc);
+        if (command->exec == kv_exec_cmd_publish && run->attempt->message_part &&
+            run->attempt->request_count == 1 && !kv_remote_is_stopped(remote))
+            kv_attempt_note_message(run->attempt, sub_of_message(run, command, run->argv, argc),
+                                    reply_at);
         if (run->attempt->is_shared && must_unshare(run, command, reply_at))
             kv_remote_fail(remote, KV_TXN_TOO_LARGE);
         if (waiter && exec.waiter && remote->change_count > change_count)
@@ -474,6 +485,7 @@ run_requests(struct execution *run)
 {
     struct kv_attempt *attempt = run->attempt;
     bool is_complete = true;
+    attempt->messages.count = 0;
     for (uint32_t i = 0; i < attempt->request_count && is_complete; i++) {
         attempt->requests[i]->reply.count = 0;
         if (run->scripting)
