@@ -50,6 +50,14 @@ def await_caught_up(servers):
     until(look, "the cluster has caught up")
 
 
+def kill_followers(servers, *names):
+    """Waits for their last transactions, which the next follower would take for a rival's."""
+    for name in names:
+        servers.kill(name)
+    until(lambda: all(int(servers.client(n).info("connected_clients")) == 1 for n in range(1, servers.count + 1)),
+          "the nodes have closed the followers' connections")
+
+
 def follow_and_stop(servers, *flags):
     servers.spawn("follow", command(servers, *flags))
     await_caught_up(servers)
@@ -136,7 +144,7 @@ def exactly_once(servers):
         writer.await_progress()
         await_caught_up(servers)
         if step % 3 == 0:
-            servers.kill("follow")
+            kill_followers(servers, "follow")
             writer.await_progress()
             servers.spawn("follow", command(servers))
         elif step % 3 == 1:
@@ -158,7 +166,7 @@ def exactly_once(servers):
     servers.spawn("second", command(servers))
     until(lambda: redis.call("INCR", "count") and
           1 in (servers.processes["follow"].poll(), servers.processes["second"].poll()), "a follower stops")
-    servers.kill("second"), servers.kill("follow")
+    kill_followers(servers, "second", "follow")
     follow_and_stop(servers)
     assert_equal(servers)
 
