@@ -190,7 +190,9 @@ idle(struct prober *self)
     uint32_t node = 1 + transactions_below(count);
     if (transactions_below(4) == 0)
         workload_close(&self->lines[node - 1].connection);
-    probe(self, transactions_below(TAG_COUNT), 1 + transactions_below(count), node);
+    /* Compilers evaluate arguments in different orders, so each draw has a statement. */
+    uint32_t writer = 1 + transactions_below(count);
+    probe(self, transactions_below(TAG_COUNT), writer, node);
     struct line *line = line_to(self, node);
     if (line->is_warm || transactions_below(2))
         return;
