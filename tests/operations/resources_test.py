@@ -111,6 +111,11 @@ def full_disk(nodes, store, value_bytes):
         system("umount --lazy data-1")
 
 
+def is_refused_without_history(nodes):
+    replies = nodes.pipeline(1, [f"SET {os.urandom(8).hex()} {'v' * 10000}" for _ in range(10)])
+    return all(reply.startswith("-NOSPACE") for reply in replies) and not os.listdir("data-1/history")
+
+
 def history_gives_way(nodes):
     os.mkdir("data-1")
     system("mount -t tmpfs -o size=48m volume data-1")
@@ -122,8 +127,9 @@ def history_gives_way(nodes):
         for _ in range(600):
             writes = [f"SET same {os.urandom(5000).hex()}" for _ in range(10)]
             assert set(nodes.pipeline(1, writes)) == {"+OK"}
+        # The first refusals pass when a checkpoint frees the log, and the history rightly returns.
         fill(nodes, 1, "-NOSPACE", 10000, 10)
-        until("the history is gone", lambda: not os.listdir("data-1/history"))
+        until("the history is gone", lambda: is_refused_without_history(nodes))
     finally:
         system("umount --lazy data-1")
 
