@@ -5,9 +5,10 @@
     tests/instructions_test.py BUILD [--record] [--profile FOLDER] [OPERATION...]
 
 valgrind counts what a server executes outside the kernel, libraries included, in a short and in a
-long run. The difference leaves out starting and stopping. The two runs are interleaved and so last
-equally long, which also leaves out timers. The one client writes a batch at once and waits for all
-its answers, so the server does the same work however the machine schedules it.
+long run. The difference leaves out starting and stopping. The two runs are interleaved, and the
+first server is suspended while the second starts. So they last equally long, which also leaves out
+timers. The one client writes a batch at once and waits for all its answers, so the server does the
+same work however the machine schedules it.
 
 Counts depend on the compiler and the C library, so each toolchain has its own. --record (`make
 instructions`) replaces those of this toolchain, and scales the others by the same factors.
@@ -18,6 +19,7 @@ import os
 import platform
 import re
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -30,7 +32,7 @@ import redis_peer  # noqa: E402
 
 RECORD = Path(__file__).with_name("instructions.json")
 BATCH_COUNT = 32
-SHORT_BATCHES, LONG_BATCHES = 100, 700
+SHORT_BATCHES, LONG_BATCHES = 100, 1300
 KEY_COUNT = SHORT_BATCHES * BATCH_COUNT
 # The least and the most that a count may be, relative to the record. One far below it means that
 # the work was not done, or that the record is too old to notice a rise.
@@ -157,12 +159,14 @@ class Run:
         assert self.server.poll() is None, "the server has ended"
         return "listening" in self.log.read_text()
 
-    def load(self):
-        """Yields after each batch."""
+    def await_start(self):
         redis_peer.until(self.listens, "the server listens")
         if self.words is STORE:
             redis_peer.until(lambda: redis_peer.Client(self.port).call("DEL", "nothing") == 0,
                              "the node serves")
+
+    def load(self):
+        """Yields after each batch."""
         with socket.create_connection(("127.0.0.1", self.port), timeout=300) as client:
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with client.makefile("rwb") as stream:
@@ -174,16 +178,20 @@ class Run:
 
 
 def count_one(options, folder, name, port):
-    with (Run(options, folder, name, SHORT_BATCHES, port) as short,
-          Run(options, folder, name, LONG_BATCHES, port + 2) as long):
-        short_load, long_load = short.load(), long.load()
-        for _ in short_load:
-            for _ in range(LONG_BATCHES // SHORT_BATCHES):
-                next(long_load)
-        assert not list(long_load)
-        short.server.terminate()
-        long.server.terminate()
-        difference = long.instructions() - short.instructions()
+    with Run(options, folder, name, SHORT_BATCHES, port) as short:
+        short.await_start()
+        short.server.send_signal(signal.SIGSTOP)
+        with Run(options, folder, name, LONG_BATCHES, port + 2) as long:
+            long.await_start()
+            short.server.send_signal(signal.SIGCONT)
+            short_load, long_load = short.load(), long.load()
+            for _ in short_load:
+                for _ in range(LONG_BATCHES // SHORT_BATCHES):
+                    next(long_load)
+            assert not list(long_load)
+            short.server.terminate()
+            long.server.terminate()
+            difference = long.instructions() - short.instructions()
     return round(difference / ((LONG_BATCHES - SHORT_BATCHES) * BATCH_COUNT))
 
 
