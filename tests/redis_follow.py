@@ -50,14 +50,6 @@ def await_caught_up(servers):
     until(look, "the cluster has caught up")
 
 
-def kill_followers(servers, *names):
-    """Waits for their last transactions, which the next follower would take for a rival's."""
-    for name in names:
-        servers.kill(name)
-    until(lambda: all(int(servers.client(n).info("connected_clients")) == 1 for n in range(1, servers.count + 1)),
-          "the nodes have closed the followers' connections")
-
-
 def follow_and_stop(servers, *flags):
     servers.spawn("follow", command(servers, *flags))
     await_caught_up(servers)
@@ -144,7 +136,7 @@ def exactly_once(servers):
         writer.await_progress()
         await_caught_up(servers)
         if step % 3 == 0:
-            kill_followers(servers, "follow")
+            servers.kill("follow")
             writer.await_progress()
             servers.spawn("follow", command(servers))
         elif step % 3 == 1:
@@ -166,8 +158,24 @@ def exactly_once(servers):
     servers.spawn("second", command(servers))
     until(lambda: redis.call("INCR", "count") and
           1 in (servers.processes["follow"].poll(), servers.processes["second"].poll()), "a follower stops")
-    kill_followers(servers, "second", "follow")
+    servers.kill("second"), servers.kill("follow")
     follow_and_stop(servers)
+    assert_equal(servers)
+
+
+def a_late_transaction(servers):
+    """A killed follower's last transaction arrives after its successor has read the marker."""
+    redis, node = servers.client(REDIS), servers.client(1)
+    redis.call("CONFIG", "SET", "repl-ping-replica-period", 1000)  # which would move the marker
+    follow_and_stop(servers)
+    resumed = field(redis, "sync_partial_ok")
+    servers.spawn("follow", command(servers))
+    until(lambda: field(redis, "sync_partial_ok") != resumed, "it has read the marker")
+    node.call("SET", "skein:follow", node.call("GET", "skein:follow")[:-16] + b"0" * 16)
+    redis.call("INCR", "late")
+    await_caught_up(servers)
+    servers.kill("follow")
+    redis.call("CONFIG", "SET", "repl-ping-replica-period", 10)
     assert_equal(servers)
 
 
@@ -264,7 +272,8 @@ def partitioned(servers):
 def main():
     with Servers(sys.argv[1], 3, ["--shards", "1", "--value-bytes-max", "1M", "--command-bytes-max", "2M"]) as servers:
         servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
-        for check in (refusals, exactly_once, lost_history, cut_over, unsafe_cut_overs, restarted_source):
+        for check in (refusals, exactly_once, a_late_transaction, lost_history, cut_over, unsafe_cut_overs,
+                      restarted_source):
             try:
                 check(servers)
             except AssertionError:

@@ -140,8 +140,8 @@ follow_main(void *arg)
     follow->may_replace = follow->options->replace;
     follow->left_out = follow_keys_open();
     follow->commands = follow_keys_open();
-    while ((rc = follow_once(follow, &synced)) == -SKEIN_EAGAIN) {
-        if (synced)
+    while ((rc = follow_once(follow, &synced)) == -SKEIN_EAGAIN || rc == FOLLOW_OVERTAKEN) {
+        if (synced || rc == FOLLOW_OVERTAKEN)
             give_up_ns = skein_deadline_in(follow->options->timeout_ns);
         if (skein_now_ns() >= give_up_ns)
             break;

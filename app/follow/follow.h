@@ -37,6 +37,9 @@
  * another error, and leave the reason in `why`. docs/design/0060-following-redis.md has more.
  */
 
+/* As -SKEIN_EAGAIN, but what was read from the sources must be dropped: the marker has moved on. */
+#define FOLLOW_OVERTAKEN (-SKEIN_EMOVED)
+
 #define FOLLOW_SECOND_NS UINT64_C(1000000000)
 #define FOLLOW_MARKER "skein:follow"
 #define FOLLOW_SOURCES_MAX 255u
@@ -112,6 +115,7 @@ struct follow_target {
     uint64_t error_count;       /* of commands that failed inside a transaction */
     char last_error[256];
     int64_t clock_ahead_ms;
+    bool is_predecessor_done; /* no transaction of an earlier run can still be applied */
 };
 
 struct follow {

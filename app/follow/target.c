@@ -3,7 +3,8 @@
  * - If it has its old value, the batch is sent. Should an earlier attempt still be in flight, WATCH
  *   lets only one of the two be applied.
  * - If it has the new value, an earlier attempt was applied, and its reply was lost.
- * - Otherwise somebody else follows too, or has removed the marker. */
+ * - Otherwise somebody else follows too, or has removed the marker. But the first surprise may be
+ *   the last transaction of a run that was killed just before this one began. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -319,7 +320,12 @@ commit_attempt(struct follow *follow, void *arg)
     int rc = watch_marker(follow, found);
     if (rc < 0 || (commit->sent && strcmp(found, commit->marker) == 0))
         return rc;
-    if (strcmp(found, follow->target.marker) != 0)
+    bool has_changed = strcmp(found, follow->target.marker) != 0;
+    if (has_changed && *found && *commit->marker && !follow->target.is_predecessor_done) {
+        follow->target.is_predecessor_done = true;
+        return follow_fail(follow, FOLLOW_OVERTAKEN, "an earlier run has stored another position");
+    }
+    if (has_changed)
         return follow_fail(follow, -SKEIN_EREFUSED,
                            "the key " FOLLOW_MARKER " was %s; only one skein follow may write to "
                            "the cluster, and the cluster must not evict keys",
@@ -345,10 +351,11 @@ follow_target_commit(struct follow *follow, const char *marker)
     }
     uint64_t begun_ns = skein_now_ns();
     int rc = follow_target_retry(follow, commit_attempt, &(struct commit){marker});
-    if (rc == 0)
+    if (rc == 0) {
         link_window_note(&target->window, batch_size(target), skein_now_ns() - begun_ns);
-    if (rc == 0)
         snprintf(target->marker, sizeof target->marker, "%s", marker);
+        target->is_predecessor_done = true; /* its WATCH would fail now */
+    }
     target->batch.count = target->command_count = target->db = 0;
     return rc;
 }
