@@ -590,19 +590,34 @@ tell_tap(const struct kv_attempt *attempt)
 
 struct noted_message {
     const struct txn_part *part;
-    size_t reply_at, reply_end;
+    size_t reply_at, reply_end; /* the end is 0 while its command runs */
 };
 
 void
-kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub, size_t reply_at)
+kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub)
 {
-    const struct noted_message message = {sub->txn, reply_at, attempt->request->reply.count};
-    skein_assert(attempt->request_count == 1);
-    wire_put_raw(&attempt->messages, &message, sizeof(message));
+    const struct noted_message message = {sub->txn};
+    if (attempt->message_part && attempt->request_count == 1)
+        wire_put_raw(&attempt->messages, &message, sizeof(message));
+}
+
+void
+kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at)
+{
+    struct noted_message message;
+    for (size_t end = attempt->messages.count; end > 0; end -= sizeof(message)) {
+        uint8_t *place = attempt->messages.data + end - sizeof(message);
+        memcpy(&message, place, sizeof(message));
+        if (message.reply_end > 0)
+            break;
+        message.reply_at = reply_at;
+        message.reply_end = attempt->request->reply.count;
+        memcpy(place, &message, sizeof(message));
+    }
 }
 
 /* A message has no lock. While its commit is left to recovery, the client's next one can pass it,
- * so it must not be acknowledged. Returns whether there is such a message. */
+ * so its command or script must not be acknowledged. Returns whether there is such a message. */
 static bool
 doubt_messages(struct kv_attempt *attempt)
 {
@@ -611,7 +626,7 @@ doubt_messages(struct kv_attempt *attempt)
     size_t copied = 0;
     for (size_t at = 0; at < attempt->messages.count; at += sizeof(message)) {
         memcpy(&message, attempt->messages.data + at, sizeof(message));
-        if (message.part->is_committed)
+        if (message.part->is_committed || message.reply_at < copied) /* or doubted already */
             continue;
         wire_put_raw(&out, reply->data + copied, message.reply_at - copied);
         wire_put_raw(&out, KV_TXN_REPLY_LOST, sizeof(KV_TXN_REPLY_LOST) - 1);

@@ -101,10 +101,11 @@ int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST
  * for that. **Returns** KV_TXN_RESTART if any request is another node's, and else 0. */
 int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
-/* kv_attempt_note_message - the request's reply from byte @reply_at on is that to a message of a
- * bulk turn, which @sub delivers. It counts as lost unless @sub confirms the commit. */
-void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub,
-                             size_t reply_at);
+/* kv_attempt_note_message - the running command or script sends a message through @sub. In a bulk
+ * turn, its reply then counts as lost unless @sub confirms the commit. */
+void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub);
+/* kv_attempt_note_reply - that command has ended, and its reply begins at byte @reply_at. */
+void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
 
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
 bool kv_attempt_should_join(const struct kv_attempt *attempt);

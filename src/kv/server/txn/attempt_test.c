@@ -27,7 +27,7 @@ static struct {
     uint32_t round_count, patience_ms;
     uint64_t read_bytes, written_bytes, round_ms, timeout_ms;
     void (*after_round)(struct txn_call *last);
-    bool watches_x;
+    bool watches_x, is_bulk;
     char reply[256];
 } fake;
 
@@ -132,6 +132,10 @@ submit(const char *text)
         const struct kv_arg guard[] = {{&name, 1}, {&mode, 1}, {&key, 1}, {digest, sizeof(digest)}};
         kv_batch_add(&batch, guard, BASE_COUNT_OF(guard));
     }
+    if (fake.is_bulk) {
+        static const uint8_t name = KV_INTERNAL_SHARED, slot[2];
+        kv_batch_add(&batch, (const struct kv_arg[]){{&name, 1}, {slot, sizeof(slot)}}, 2);
+    }
     for (const char *end; *text; text = end + (*end != '\0')) {
         end = text + strcspn(text, "|;");
         argv[argc++] = (struct kv_arg){(const uint8_t *)text, (size_t)(end - text)};
@@ -145,7 +149,8 @@ submit(const char *text)
     call.command = txn_view(&batch);
     fake.rounds[0] = '\0';
     fake.read_bytes = fake.written_bytes = fake.round_count = 0;
-    int rc = kv_txn_submit(&fake.conn, &call, skein_deadline_in(fake.timeout_ms * MS_NS));
+    int rc = (fake.is_bulk ? kv_txn_submit_alone : kv_txn_submit)(
+        &fake.conn, &call, skein_deadline_in(fake.timeout_ms * MS_NS));
     snprintf(fake.reply, sizeof(fake.reply), "%.*s", (int)call.reply.count,
              call.reply.count ? (const char *)call.reply.data : "");
     bytes_unref(&call.reply);
@@ -233,6 +238,31 @@ guard_without_room(void)
     fake.watches_x = true;
     fake.after_round = refuse_validation;
     EXPECT(submit("get|x") == KV_TXN_NO_ROOM && fake.round_count == 2);
+}
+
+static void
+lose_last_commit(struct txn_call *last)
+{
+    struct txn_request request;
+    if (last->call.kind != REPLICA_WRITE || !txn_request_decode(last->call.command, &request) ||
+        request.op != TXN_COMMIT)
+        return;
+    bytes_unref(&last->call.reply);
+    last->call.status = -SKEIN_ETIMEDOUT;
+}
+
+/* The client's next message could pass one whose commit is left to recovery. A key stays locked. */
+static void
+unconfirmed_messages(void)
+{
+    static const char turn[] =
+        "eval|redis.call('spublish', 'x', 1) redis.call('spublish', 'x', 2) return {1, 2}|1|x;"
+        "eval|redis.call('publish', 'news', 3) return 4|1|b;spublish|x|5;incr|x";
+    fake.is_bulk = true;
+    EXPECT(answers(turn, "*2\r\n:1\r\n:2\r\n:4\r\n:0\r\n:1\r\n"));
+    fake.after_round = lose_last_commit;
+    EXPECT(submit(turn) == -SKEIN_EUNKNOWN);
+    EXPECT(strcmp(fake.reply, KV_TXN_REPLY_LOST ":4\r\n" KV_TXN_REPLY_LOST ":2\r\n") == 0);
 }
 
 /* A walk fetches more and more pages at a time, and a single field needs only its own. */
@@ -533,8 +563,18 @@ with_partitions(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {
-        rounds,  conflict,      pages,        random_choices, clocks_differ,  malformed_replies,
-        pruning, undone_script, long_scripts, table_limits,   fetching_ahead, guard_without_room};
+    static clock_case_fn *cases[] = {rounds,
+                                     conflict,
+                                     pages,
+                                     random_choices,
+                                     clocks_differ,
+                                     malformed_replies,
+                                     pruning,
+                                     undone_script,
+                                     long_scripts,
+                                     table_limits,
+                                     fetching_ahead,
+                                     guard_without_room,
+                                     unconfirmed_messages};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

@@ -210,6 +210,7 @@ publish(struct execution *run, struct kv_exec *exec, const struct kv_command *co
     struct kv_sub_batch *sub = sub_of_message(run, command, argv, argc);
     if (kv_remote_spend(run->remote, argv[1].count + argv[2].count + PIECE_BYTES))
         kv_batch_add(kv_attempt_begin(run->attempt, &sub->events), argv, argc);
+    kv_attempt_note_message(run->attempt, sub);
     run->remote->change_count++;
     kv_exec_run(exec, command, argv, argc);
 }
@@ -444,10 +445,7 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
         if (command->script)
             run->scripting->undo = false;
         run_command(run, &exec, command, run->argv, argc);
-        if (command->exec == kv_exec_cmd_publish && run->attempt->message_part &&
-            run->attempt->request_count == 1 && !kv_remote_is_stopped(remote))
-            kv_attempt_note_message(run->attempt, sub_of_message(run, command, run->argv, argc),
-                                    reply_at);
+        kv_attempt_note_reply(run->attempt, reply_at);
         if (run->attempt->is_shared && must_unshare(run, command, reply_at))
             kv_remote_fail(remote, KV_TXN_TOO_LARGE);
         if (waiter && exec.waiter && remote->change_count > change_count)
