@@ -192,6 +192,11 @@ static const struct {
      "",
      "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN SESSION CLOSE 00000000000000aa|"},
+    {{OPENED, "", "-ERR the transaction took longer\r\n", "+OK\r\n"},
+     -SKEIN_EUNKNOWN,
+     "",
+     "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
+     "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN SESSION CLOSE 00000000000000aa|"},
     /* Without sessions, a write is sent once. */
     {{"-ERR unknown command\r\n", ""}, -SKEIN_EUNKNOWN, "", "SKEIN SESSION OPEN 5000|SET k v|"},
 };

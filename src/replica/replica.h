@@ -276,6 +276,9 @@ struct replica_call {
      * once a later request has been answered in the same replica_command.term. All members must
      * have the machine's txn_edition. */
     bool is_unconfirmed;
+    /* Set, never cleared: an earlier copy of this write in a session may still be applied. A reply
+     * with which the leader refuses it then speaks only of the last copy. */
+    bool is_doubtful;
 };
 /*
  * replica_submit_all - several commands at once, and wait for all of them. They are executed

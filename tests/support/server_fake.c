@@ -278,6 +278,7 @@ replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline
         calls[i].status = rc < 0 ? rc
                                  : replica_submit(calls[i].replica, calls[i].kind, calls[i].command,
                                                   deadline_ns, &calls[i].reply);
+        calls[i].is_doubtful |= the_fake->is_doubtful;
         if (rc == 0)
             the_fake->batches[the_fake->batch_count - 1].session = calls[i].session;
     }

@@ -42,6 +42,7 @@ struct fake {
     } batches[FAKE_BATCHES_MAX];
     uint32_t batch_count;
     char tags[KV_GROUPS_MAX];            /* a group's replica is the address of one */
+    bool is_doubtful;                    /* what replica_submit_all says of its calls */
     int rc_of[KV_GROUPS_MAX];            /* of replica_submit_all: an error of this group */
     const char *reply_of[KV_GROUPS_MAX]; /* replaces every reply of this group */
     uint64_t session, sequence, ttl_ms;  /* of the last write in a session, or opening */

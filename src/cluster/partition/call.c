@@ -504,6 +504,7 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
     bool again = elsewhere || (status == -SKEIN_EUNKNOWN && is_repeatable(attempt->call));
     again |= status == -SKEIN_EBUSY && may_wait_again(attempt, deadline_ns);
     attempt->doubtful |= status == -SKEIN_EUNKNOWN;
+    call->is_doubtful |= attempt->doubtful;
     attempt->count++;
     attempt->state = again && skein_now_ns() < deadline_ns ? ATTEMPT_NONE : ATTEMPT_FINAL;
     if (elsewhere && status != -SKEIN_ESTALE)
@@ -533,6 +534,7 @@ submit_local(struct attempt *attempts, uint32_t count)
     for (uint32_t i = 0, at = 0; i < count && at < local_count; i++) {
         if (attempts[i].state == ATTEMPT_LOCAL) {
             attempts[i].call->call.status = calls[at].status;
+            attempts[i].call->call.is_doubtful = calls[at].is_doubtful;
             attempts[i].call->call.reply = calls[at++].reply;
             attempts[i].state = ATTEMPT_ANSWERED;
         }

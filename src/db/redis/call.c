@@ -67,7 +67,9 @@ judge_session_error(struct skein_redis *redis, struct redis_call *call)
         return AGAIN_LATER;
     /* These refusals also come before the session is consulted. */
     if (call->doubtful && (redis_is_error(reply, "OOM") || redis_is_error(reply, "NOSPACE") ||
-                           redis_is_error(reply, "NOPERM") || redis_is_error(reply, "NOAUTH")))
+                           redis_is_error(reply, "NOPERM") || redis_is_error(reply, "NOAUTH") ||
+                           redis_is_error(reply, "ERR the transaction") ||
+                           redis_is_error(reply, "ERR the command is larger")))
         return -SKEIN_EUNKNOWN;
     if (redis_is_error(reply, "ERR") && strstr(reply->data, "it needs no session")) {
         call->in_session = call->doubtful = false;

@@ -160,10 +160,10 @@ static int
 status_of(struct fake *fake, uint64_t session, bool awaits_pruning)
 {
     static struct fence fence;
-    const struct kv_call junk = {{0, 0},
-                                 {.kind = REPLICA_WRITE, .session = session, .reply.count = 1},
-                                 awaits_pruning,
-                                 .is_doubtful = true};
+    const struct kv_call junk = {
+        {0, 0},
+        {.kind = REPLICA_WRITE, .session = session, .reply.count = 1, .is_doubtful = true},
+        awaits_pruning};
     struct kv_call *call = fence_copy(&fence, &junk, sizeof(junk));
     kv_submit_all(fake->server, call, 1, fake_soon());
     CHECK(&fake->check, call->call.reply.count == 0);

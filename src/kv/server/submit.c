@@ -52,6 +52,7 @@ dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64
     for (uint32_t i = 0, at = 0; i < count && at < inner_count; i++) {
         if (calls[i].is_pending) {
             calls[i].call.status = inner[at].call.status;
+            calls[i].call.is_doubtful = inner[at].call.is_doubtful;
             calls[i].call.reply = inner[at++].call.reply;
         }
     }
@@ -78,7 +79,7 @@ static void
 finish(struct kv_call *call, int status)
 {
     bool is_certain = status == 0 || status == -SKEIN_EREPEATED || status == -SKEIN_ECANCELED;
-    call->call.status = call->is_doubtful && !is_certain ? -SKEIN_EUNKNOWN : status;
+    call->call.status = call->call.is_doubtful && !is_certain ? -SKEIN_EUNKNOWN : status;
     call->is_pending = false;
     if (audit_is_on())
         audit_offer(&call->call, true);
@@ -116,7 +117,7 @@ judge(const struct kv_server *server, struct kv_call *calls, uint32_t count)
         /* A write in a session reports a refusal after an attempt in doubt as unknown. */
         bool in_doubt = status == -SKEIN_EUNKNOWN && call->call.session;
         if (server->partitions && (status == -SKEIN_EMOVED || in_doubt))
-            call->is_doubtful |= in_doubt;
+            call->call.is_doubtful |= in_doubt;
         else
             finish(call, status);
         again |= call->is_pending;
@@ -130,7 +131,7 @@ kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, u
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
         calls[i].is_pending = true;
-        calls[i].is_doubtful = false;
+        calls[i].call.is_doubtful = false;
         if (audit_is_on())
             audit_offer(&calls[i].call, false);
         calls[i].call.reply = (struct bytes){0};
@@ -160,6 +161,7 @@ kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *
     struct kv_call outer = {.slots = slots, .call = *call};
     kv_submit_all(server, &outer, 1, deadline_ns);
     call->reply = outer.call.reply;
+    call->is_doubtful = outer.call.is_doubtful;
     return call->status = outer.call.status;
 }
 

@@ -19,7 +19,7 @@ struct kv_call {
     bool awaits_pruning;      /* the reply would count keys that the partition no longer owns */
     struct kv_part part;      /* set: the partition that was asked last */
 
-    bool is_pending, is_doubtful; /* private */
+    bool is_pending; /* private */
 };
 
 /* kv_submit_all - make the calls concurrently and wait for all. Each status is as of

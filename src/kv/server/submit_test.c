@@ -184,6 +184,21 @@ long_replies(struct fake *fake)
     skein_close(handle);
 }
 
+/* The leader's refusal speaks only of the copy that it has seen. */
+static void
+refusal_after_doubt(struct fake *fake)
+{
+    static const char request[] = "skein once 000000000000FEED 1 set foo 1\r\n";
+    int handle = fake_connect(fake);
+    fake->reply_of[OF_FOO] = "-OOM x\r\n";
+    EXPECT(fake_answers(handle, request, "-OOM"));
+    fake->is_doubtful = true;
+    EXPECT(fake_answers(handle, request, "-UNKNOWN"));
+    fake->reply_of[OF_FOO] = "-WRONGTYPE x\r\n";
+    EXPECT(fake_answers(handle, request, "-WRONGTYPE"));
+    skein_close(handle);
+}
+
 /* The one transaction that is divided fails as its pieces do, and is in doubt if only some do. */
 static void
 divided_transaction(struct fake *fake)
@@ -386,6 +401,7 @@ submitting(void **state)
     assert_int_equal(fake_run_groups(unfinished_commands, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(malformed_replies, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(long_replies, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(refusal_after_doubt, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(divided_transaction, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(counts_of_other_shards, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(half_congested, GROUP_COUNT), 0);

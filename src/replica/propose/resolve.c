@@ -108,6 +108,19 @@ execute(struct replica *replica, struct part *part, struct replica_command *comm
     return resolved == REPLICA_RESOLVED && request->in_session ? REPLICA_RESOLVED_LAST : resolved;
 }
 
+/* A retry stays out of the log too, but "not applied" would be untrue of it. */
+static void
+refuse(struct replica *replica, struct request *request, struct bytes reply)
+{
+    struct bytes kept = {0};
+    int rc = request->in_session ? sessions_recall(replica->sessions, request->command, &kept) : 1;
+    if (rc == 1)
+        request_finish(replica, request, 0, reply.data, reply.count);
+    else
+        request_finish(replica, request, rc, kept.data, kept.count);
+    bytes_unref(&kept);
+}
+
 /* As execute, but a request that waits for a lock or is refused leaves the queue. */
 static enum replica_resolved
 execute_or_take_out(struct replica *replica, struct building *b, struct part *part,
@@ -123,8 +136,9 @@ execute_or_take_out(struct replica *replica, struct building *b, struct part *pa
     if (blocker)
         txn_park(replica, request, blocker);
     else
-        request_finish(replica, request, 0, b->replacements.data + part->begin + head_bytes,
-                       part->bytes - head_bytes);
+        refuse(replica, request,
+               bytes_borrow(b->replacements.data + part->begin + head_bytes,
+                            part->bytes - head_bytes));
     b->has_taken_out = true;
     replica_signal(replica);
     return resolved;

@@ -404,6 +404,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
         if (calls[i].status < 0)
             continue;
         calls[i].status = await(&requests[i], rc, &calls[i].reply);
+        calls[i].is_doubtful |= requests[i].doubtful;
         /* A cancellation is said once, and is for all of them. */
         if (calls[i].status == -SKEIN_ECANCELED)
             rc = -SKEIN_ECANCELED;

@@ -259,6 +259,22 @@ print_of(const struct sessions *sessions, struct bytes body)
     return print ? print : 1;
 }
 
+/* **Returns** as sessions_recall. */
+static int
+find_reply(const struct sessions_record *record, uint64_t sequence, uint32_t print,
+           struct bytes *out_kept)
+{
+    const struct sessions_kept *kept = sessions_record_find(record, sequence);
+    if (!kept)
+        return sequence <= record->floor ? -SKEIN_EREPEATED : 1;
+    if (kept->print && print && kept->print != print)
+        return -SKEIN_EINVALID;
+    if (!kept->has_reply)
+        return -SKEIN_EREPEATED;
+    *out_kept = bytes_copy(kept->reply.data, kept->reply.count);
+    return 0;
+}
+
 /* A write in a session; @out_kept as in sessions_take. */
 static int
 take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t time_ms,
@@ -271,17 +287,13 @@ take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t t
         bytes_unref(&value);
         return -SKEIN_ESESSION;
     }
-    const struct sessions_kept *kept = sessions_record_find(record, sequence);
-    if (kept && kept->print && sessions->taken_print && kept->print != sessions->taken_print) {
+    rc = find_reply(record, sequence, sessions->taken_print, out_kept);
+    if (rc == -SKEIN_EINVALID) {
         bytes_unref(&value);
-        return -SKEIN_EINVALID;
+        return rc;
     }
-    bool repeated = kept || sequence <= record->floor;
-    sometimes_if(repeated, "sessions.write_repeated");
-    sessions->stats.repeated += repeated;
-    if (kept && kept->has_reply)
-        *out_kept = bytes_copy(kept->reply.data, kept->reply.count);
-    bool has_reply = kept && kept->has_reply;
+    sometimes_if(rc != 1, "sessions.write_repeated");
+    sessions->stats.repeated += rc != 1;
     if (record->expiry_ms - time_ms < record->ttl_ms) {
         move_expiry(sessions, id, time_ms);
         write_back(sessions, id);
@@ -289,9 +301,23 @@ take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t t
     bytes_unref(&value);
     sessions->taken_id = id;
     sessions->taken_sequence = sequence;
-    if (repeated)
-        return has_reply ? 0 : -SKEIN_EREPEATED;
-    return 1;
+    return rc;
+}
+
+int
+sessions_recall(struct sessions *sessions, struct bytes data, struct bytes *out_kept)
+{
+    struct bytes value = {0};
+    int rc = 1;
+    skein_assert(data.count >= SESSIONS_HEAD_BYTES);
+    const struct bytes body =
+        bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES);
+    *out_kept = (struct bytes){0};
+    if (look_up(sessions, wire_load(data.data, 8), &value) == 0)
+        rc = find_reply(&sessions->record, wire_load(data.data + 8, 8), print_of(sessions, body),
+                        out_kept);
+    bytes_unref(&value);
+    return rc;
 }
 
 int

@@ -131,6 +131,15 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return NULL;
 }
 
+/* Whether the outcome says "not applied" without the session's word, so only of the last copy. */
+static bool
+is_refusal(int rc, struct bytes reply)
+{
+    if (rc < 0)
+        return rc != -SKEIN_EREPEATED && rc != -SKEIN_ECANCELED;
+    return reply.count > 4 && (reply.data[0] == KV_DISCARDED || memcmp(reply.data, "-OOM", 4) == 0);
+}
+
 /* Submits @batch to its partition or, if it needs several and @may_span, as a transaction. */
 static int
 submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
@@ -154,7 +163,10 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     }
     server->clients.waiting_count--;
     bytes_unref(&call->command);
-    return rc;
+    if (!call->is_doubtful || !is_refusal(rc, call->reply))
+        return rc;
+    bytes_unref(&call->reply);
+    return -SKEIN_EUNKNOWN;
 }
 
 /* The write, as a batch of its own. False, without a reply, if it is for several partitions and
