@@ -100,12 +100,11 @@ stop_node(struct node *node, struct skein_scope *scope)
     skein_close(node->listener);
 }
 
-/* SET k v by way of @node: the code; *@out_reply is its reply's text. */
+/* A command by way of @node: the code; *@out_reply is its reply's text. */
 static int
-set(struct fake *fake, struct node *node, uint64_t timeout_ns, char out_reply[64])
+call_three(struct fake *fake, struct node *node, const struct kv_arg argv[3], uint64_t timeout_ns,
+           char out_reply[64])
 {
-    static const struct kv_arg argv[] = {
-        {(const uint8_t *)"SET", 3}, {(const uint8_t *)"k", 1}, {(const uint8_t *)"v", 1}};
     struct skein_scope scope;
     struct kv_caller *caller;
     struct kv_reply reply = {0};
@@ -118,6 +117,14 @@ set(struct fake *fake, struct node *node, uint64_t timeout_ns, char out_reply[64
     kv_caller_close(caller);
     stop_node(node, &scope);
     return rc;
+}
+
+static int
+set(struct fake *fake, struct node *node, uint64_t timeout_ns, char out_reply[64])
+{
+    static const struct kv_arg argv[] = {
+        {(const uint8_t *)"SET", 3}, {(const uint8_t *)"k", 1}, {(const uint8_t *)"v", 1}};
+    return call_three(fake, node, argv, timeout_ns, out_reply);
 }
 
 static const struct {
@@ -216,10 +223,29 @@ outcomes_body(struct fake *fake)
     }
 }
 
+/* A script may have written before it returns a session's error code. */
+static void
+script_errors_body(struct fake *fake)
+{
+    static const struct kv_arg argv[] = {
+        {(const uint8_t *)"EVAL", 4}, {(const uint8_t *)"s", 1}, {(const uint8_t *)"0", 1}};
+    static const char *const errors[] = {"-NOSESSION log in\r\n", "-REPEATED order\r\n",
+                                         "-ERR it needs no session\r\n"};
+    for (size_t i = 0; i < BASE_COUNT_OF(errors); i++) {
+        struct node node = {.fake = fake, .replies = {OPENED, errors[i], "+OK\r\n"}};
+        char reply[64];
+        CHECK(&fake->check, call_three(fake, &node, argv, 2000 * MS_NS, reply) == 0);
+        CHECK(&fake->check,
+              strcmp(node.seen, "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 EVAL s 0|"
+                                "SKEIN SESSION CLOSE 00000000000000aa|") == 0);
+    }
+}
+
 static void
 outcomes(void **state)
 {
     assert_int_equal(fake_run(outcomes_body, NULL), 0);
+    assert_int_equal(fake_run(script_errors_body, NULL), 0);
 }
 
 /* The deadline passes: whether anything may have been executed is told. */

@@ -50,13 +50,32 @@ redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply 
     return rc;
 }
 
+/* Whether this refusal can come before the session is consulted, and so speaks of one attempt. */
+static bool
+may_precede_session(const struct skein_redis_reply *reply)
+{
+    static const char *const prefixes[] = {"OOM",
+                                           "NOSPACE",
+                                           "NOPERM",
+                                           "NOAUTH",
+                                           "ERR the transaction",
+                                           "ERR the command",
+                                           "ERR the commands"};
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++)
+        if (redis_is_error(reply, prefixes[i]))
+            return true;
+    return false;
+}
+
 static int
 judge_session_error(struct skein_redis *redis, struct redis_call *call)
 {
     struct skein_redis_reply *reply = &call->request.reply;
-    if (redis_is_error(reply, "REPEATED"))
+    /* A script that has written may return the same code, and must not run again. */
+    bool is_script = call->traits & REDIS_SCRIPT;
+    if (redis_is_error(reply, is_script ? "REPEATED this sequence" : "REPEATED"))
         return -SKEIN_EREPEATED;
-    if (redis_is_error(reply, "NOSESSION")) {
+    if (redis_is_error(reply, is_script ? "NOSESSION no such session, or" : "NOSESSION")) {
         if (strcmp(redis->session.id, call->session_id) == 0)
             redis->session.id[0] = 0;
         call->session_id[0] = 0;
@@ -65,13 +84,10 @@ judge_session_error(struct skein_redis *redis, struct redis_call *call)
     /* A node that is not upgraded yet speaks only of this attempt, not of earlier ones. */
     if (call->doubtful && redis_is_error(reply, "NOTYET"))
         return AGAIN_LATER;
-    /* These refusals also come before the session is consulted. */
-    if (call->doubtful && (redis_is_error(reply, "OOM") || redis_is_error(reply, "NOSPACE") ||
-                           redis_is_error(reply, "NOPERM") || redis_is_error(reply, "NOAUTH") ||
-                           redis_is_error(reply, "ERR the transaction") ||
-                           redis_is_error(reply, "ERR the command is larger")))
+    if (call->doubtful && may_precede_session(reply))
         return -SKEIN_EUNKNOWN;
-    if (redis_is_error(reply, "ERR") && strstr(reply->data, "it needs no session")) {
+    if (redis_is_error(reply, "ERR") &&
+        strstr(reply->data, "' writes nothing: it needs no session")) {
         call->in_session = call->doubtful = false;
         return AGAIN_NOW;
     }

@@ -113,7 +113,10 @@ static void
 refuse(struct replica *replica, struct request *request, struct bytes reply)
 {
     struct bytes kept = {0};
-    int rc = request->in_session ? sessions_recall(replica->sessions, request->command, &kept) : 1;
+    int rc = 1;
+    if (request->in_session)
+        rc = sessions_recall(replica->sessions, replica->host->options.machine_ops,
+                             request->command, &kept);
     if (rc == 1)
         request_finish(replica, request, 0, reply.data, reply.count);
     else

@@ -248,13 +248,11 @@ sessions_set_resolver(struct sessions *sessions, const struct replica_resolver_o
 }
 
 static uint32_t
-print_of(const struct sessions *sessions, struct bytes body)
+print_of(const struct replica_resolver_ops *resolver, uint32_t head_bytes, struct bytes body)
 {
-    size_t head = sessions->head_bytes < body.count ? sessions->head_bytes : body.count;
-    if (!sessions->compares)
-        return 0;
+    size_t head = head_bytes < body.count ? head_bytes : body.count;
     uint32_t print;
-    if (!sessions->resolver || !sessions->resolver->original_checksum(body, &print))
+    if (!resolver || !resolver->original_checksum(body, &print))
         print = crc32c(0, body.data + head, body.count - head);
     return print ? print : 1;
 }
@@ -305,7 +303,8 @@ take_write(struct sessions *sessions, uint64_t id, uint64_t sequence, uint64_t t
 }
 
 int
-sessions_recall(struct sessions *sessions, struct bytes data, struct bytes *out_kept)
+sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops, struct bytes data,
+                struct bytes *out_kept)
 {
     struct bytes value = {0};
     int rc = 1;
@@ -313,9 +312,10 @@ sessions_recall(struct sessions *sessions, struct bytes data, struct bytes *out_
     const struct bytes body =
         bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES);
     *out_kept = (struct bytes){0};
+    /* Not by `compares`, which a replica that has just begun has not been told yet. */
     if (look_up(sessions, wire_load(data.data, 8), &value) == 0)
-        rc = find_reply(&sessions->record, wire_load(data.data + 8, 8), print_of(sessions, body),
-                        out_kept);
+        rc = find_reply(&sessions->record, wire_load(data.data + 8, 8),
+                        print_of(ops->resolver, ops->head_bytes, body), out_kept);
     bytes_unref(&value);
     return rc;
 }
@@ -339,7 +339,8 @@ sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms,
         return open_one(sessions, id, body, time_ms);
     if (sequence == SESSIONS_CLOSE)
         return close_one(sessions, id);
-    sessions->taken_print = print_of(sessions, body);
+    sessions->taken_print =
+        sessions->compares ? print_of(sessions->resolver, sessions->head_bytes, body) : 0;
     return take_write(sessions, id, sequence, time_ms, out_kept);
 }
 

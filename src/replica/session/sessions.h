@@ -86,8 +86,8 @@ int sessions_take_checked(struct sessions *sessions, uint64_t id, uint64_t seque
                           struct bytes *out_kept) SKEIN_MUST_CHECK;
 /* sessions_recall - what has become of an earlier copy of the write @data. It changes nothing.
  * **Returns** 1 if none is known; else 0, -SKEIN_EREPEATED or -SKEIN_EINVALID, as sessions_take. */
-int sessions_recall(struct sessions *sessions, struct bytes data,
-                    struct bytes *out_kept) SKEIN_MUST_CHECK;
+int sessions_recall(struct sessions *sessions, const struct replica_machine_ops *ops,
+                    struct bytes data, struct bytes *out_kept) SKEIN_MUST_CHECK;
 /* sessions_keep - the reply of the command that was taken last. */
 void sessions_keep(struct sessions *sessions, const void *reply, size_t count);
 

@@ -440,6 +440,10 @@ kv_script_host_close(struct kv_script_host *host)
     scripting->ran_out |= host->run.steps > host->run.steps_max || host->run.late;
     scripting->is_full = host->run.is_full;
     scripting->undo |= host->run.aborted;
+    /* A script that returns this very text has run, and its batch must not be repeated. */
+    if (!scripting->is_elsewhere &&
+        kv_reply_is_elsewhere(bytes_borrow(host->result.data, host->result.count)))
+        host->result.data[strlen("-ERR ")] = 's';
     if (host->exec->is_traced)
         kv_trace_wrap(host);
     wire_put_raw(host->exec->out, host->result.data, host->result.count);

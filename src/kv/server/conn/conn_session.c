@@ -135,9 +135,14 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 static bool
 is_refusal(int rc, struct bytes reply)
 {
+    static const char *const starts[] = {"-OOM ", "-ERR the commands "};
     if (rc < 0)
         return rc != -SKEIN_EREPEATED && rc != -SKEIN_ECANCELED;
-    return reply.count > 4 && (reply.data[0] == KV_DISCARDED || memcmp(reply.data, "-OOM", 4) == 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(starts); i++)
+        if (reply.count > strlen(starts[i]) &&
+            memcmp(reply.data, starts[i], strlen(starts[i])) == 0)
+            return true;
+    return reply.count > 0 && reply.data[0] == KV_DISCARDED;
 }
 
 /* Submits @batch to its partition or, if it needs several and @may_span, as a transaction. */
