@@ -66,6 +66,7 @@ struct judge_group {
     struct milestone *milestones;
     size_t milestone_count, milestone_capacity;
     uint32_t voter_count; /* by its leaders, since voters_since_ns */
+    uint32_t lone_node;   /* was its own only voter when it was last seen */
     uint64_t voters_since_ns, election_ns;
     struct {
         uint32_t node;
@@ -170,7 +171,12 @@ note_replica(struct sim_judge *judge, const struct audit_replica *replica)
     struct judge_group *group = group_of(judge, replica);
     if (replica->election_ns > group->election_ns)
         group->election_ns = replica->election_ns;
-    if (replica->leads && replica->voter_count != group->voter_count) {
+    /* A node that starts again may lead alone until it has applied the second voter once more. */
+    bool was_alone =
+        replica->node && replica->node == group->lone_node && replica->voter_count != 1;
+    if (was_alone || replica->voter_count == 1)
+        group->lone_node = was_alone ? 0 : replica->node;
+    if (replica->leads && (was_alone || replica->voter_count != group->voter_count)) {
         group->voter_count = replica->voter_count;
         group->voters_since_ns = *judge->now_ns;
     }

@@ -98,6 +98,21 @@ a_read_is_older_than_its_level(void **state)
 }
 
 static void
+a_sole_voter_asks_nobody(void **state)
+{
+    event.replica.voter_count = 1;
+    event.replica.leads = false;
+    emit(AUDIT_APPLY);
+    emit(AUDIT_BEGIN);
+    event.replica.voter_count = 3;
+    event.replica.leads = true;
+    emit(AUDIT_APPLY);
+    expect(AUDIT_ANSWER, "");
+    emit(AUDIT_BEGIN);
+    expect(AUDIT_ANSWER, "only 0 followers");
+}
+
+static void
 a_read_ignores_what_guards_it(void **state)
 {
     event.request.promise = AUDIT_LEASED;
@@ -186,6 +201,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_read_is_older_than_its_level, start, stop),
+        cmocka_unit_test_setup_teardown(a_sole_voter_asks_nobody, start, stop),
         cmocka_unit_test_setup_teardown(a_read_ignores_what_guards_it, start, stop),
         cmocka_unit_test_setup_teardown(a_reply_is_anothers_or_cached, start, stop),
         cmocka_unit_test_setup_teardown(a_write_is_executed_too_often, start, stop),
