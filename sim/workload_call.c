@@ -8,6 +8,7 @@
 #include "kv/server/server.h"
 #include "sim/transactions/transactions.h"
 
+#define PLAIN_NS (20 * SIM_SECOND)
 #define ARGC_MAX 16
 
 void
@@ -129,7 +130,7 @@ judge(struct workload_call *call)
     call->broken = true;
     /* A node that is down holds the edition back, and each such command then waits in vain. */
     if (is_error(&call->reply, "NOTYET"))
-        client->plain_until_ns = skein_deadline_in(20 * SIM_SECOND);
+        client->plain_until_ns = skein_deadline_in(PLAIN_NS);
     return is_error(&call->reply, "UNKNOWN") ? WORKLOAD_UNKNOWN : WORKLOAD_REFUSED;
 }
 
@@ -146,6 +147,9 @@ workload_receive(struct workload_call *call)
         if (!call->broken)
             check_error(call, &call->reply);
     }
+    /* A client that gives up sooner than the node never sees its NOTYET. */
+    if (call->broken && skein_now_ns() >= deadline_ns && sim_edition_is_held_back(client->cluster))
+        client->plain_until_ns = skein_deadline_in(PLAIN_NS);
     return call->broken ? WORKLOAD_UNKNOWN : judge(call);
 }
 

@@ -134,6 +134,18 @@ is_upgraded(const struct sim_cluster *cluster)
 }
 
 bool
+sim_edition_is_held_back(const struct sim_cluster *cluster)
+{
+    for (uint32_t n = 0; n < cluster->plan.node_count; n++) {
+        struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
+        for (uint32_t i = sim_node_replicas(&cluster->nodes[n], replicas); i-- > 0;)
+            if (replicas[i].replica->edition.machine >= KV_EDITION_TXN)
+                return false;
+    }
+    return true;
+}
+
+bool
 sim_transactions_are_on(const struct sim_cluster *cluster)
 {
     if (cluster->plan.transactions && !cluster->transactions->are_on)

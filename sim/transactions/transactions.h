@@ -76,6 +76,8 @@ void sim_transactions_check(struct sim_cluster *cluster, FILE *report);
  * one that has is a violation. */
 bool sim_transactions_are_over(struct sim_cluster *cluster, bool reports);
 uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
+/* sim_edition_is_held_back - no running replica has the edition of transactions yet. */
+bool sim_edition_is_held_back(const struct sim_cluster *cluster);
 /* sim_transactions_are_on - the plan has them, and every node has been seen with their edition. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
