@@ -83,6 +83,15 @@ kv_server_transacts(struct kv_server *server)
     return true;
 }
 
+/* Without a map, all Raft groups have the root's members. */
+bool
+kv_server_owes_txn(const struct kv_server *server)
+{
+    const struct replica *root = server->options.replica;
+    return root && !server->layout->epoch && replica_edition(root).machine >= KV_EDITION_TXN &&
+           lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;
+}
+
 /* 0 if the partition has not answered. An older release replies with an error. */
 static uint32_t
 edition_in(const struct replica_call *call, bool *out_is_older)

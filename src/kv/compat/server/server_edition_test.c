@@ -8,7 +8,7 @@
 
 static struct {
     struct kv_server server;
-    uint16_t root_edition, caught_up_edition;
+    uint16_t root_edition, caught_up_edition, second_edition;
     const char *replies[2]; /* NULL: the partition does not answer */
     uint32_t call_count;
     void (*while_catching_up)(void);
@@ -20,13 +20,14 @@ static struct kv_server *const server = &fake.server;
 struct replica *
 kv_server_group(const struct kv_server *own, uint32_t group)
 {
-    return own->options.replica;
+    return group == 0 ? own->options.replica : (struct replica *)&fake.second_edition;
 }
 
 struct replica_edition
 replica_edition(const struct replica *replica)
 {
-    return (struct replica_edition){.machine = fake.root_edition};
+    bool is_root = replica == server->options.replica;
+    return (struct replica_edition){.machine = is_root ? fake.root_edition : fake.second_edition};
 }
 
 bool
@@ -154,6 +155,19 @@ waiting(void)
     }
 }
 
+/* Once the root has shown that no member is old, a group without a leader excuses no torn write. */
+static void
+group_behind_root(void)
+{
+    server->group_count = 2;
+    fake.root_edition = fake.second_edition = KV_EDITION_TXN - 1;
+    EXPECT(!kv_server_owes_txn(server));
+    fake.root_edition = KV_EDITION_TXN;
+    EXPECT(kv_server_owes_txn(server));
+    fake.second_edition = KV_EDITION_TXN;
+    EXPECT(!kv_server_owes_txn(server));
+}
+
 static void
 with_server(clock_case_fn *body)
 {
@@ -173,7 +187,7 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {answers, without_map, map_meanwhile, failure_meanwhile,
-                                     waiting};
+    static clock_case_fn *cases[] = {answers,           without_map, map_meanwhile,
+                                     failure_meanwhile, waiting,     group_behind_root};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -357,6 +357,13 @@ kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
         kv_reply_wrong_arity(conn_buffer_out(conn), command);
         return;
     }
+    /* Only an old member excuses a write in pieces. */
+    if (command->kind == KV_WRITE && kv_server_owes_txn(conn->server)) {
+        kv_reply_error(conn_buffer_out(conn),
+                       "NOTYET a Raft group needs a leader and all its members once before it has "
+                       "transactions; the command was not applied, try again");
+        return;
+    }
     if (command->key_step == 2)
         keep_refused_pair(&scatter, pair);
     execute(&scatter);
