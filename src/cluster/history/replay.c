@@ -6,7 +6,7 @@
  *   kept every write in between away from the keys, so nothing else is needed.
  * - A base may contain a transaction that it has already forgotten. The other participants had
  *   committed that before, so they go on to their own COMMIT, which a look ahead finds.
- * - The root and each partition go on until they agree on its generation.
+ * - The root and each partition go on until they agree on the splits that were completed.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -159,7 +159,7 @@ pull_debtors(struct replaying *replaying)
         if (track->owed_index && has_passed(track, track->owed_index, track->owed_ordinal))
             look_ahead(replaying, track);
         /* One that has no more entries was asked before its leader had raised the generation. */
-        bool lags = track->generation < track->map_generation && track->state != TRACK_AT_END;
+        bool lags = track->generation < track->due_generation && track->state != TRACK_AT_END;
         /* After its fence a parent still has all keys, but one that has gone on has dropped some.
          */
         bool leads = track != replaying->tracks[0] && track->generation > track->map_generation &&

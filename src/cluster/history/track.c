@@ -168,6 +168,16 @@ open_partition(struct replaying *replaying, const struct partition *partition,
     return track;
 }
 
+/* An abort moves no key. A parent that is cut off from the root goes on without hearing of it, and
+ * to wait for its fence would take in all its writes until then. */
+static bool
+is_abort(const struct partition_map *old, const struct partition_map *map,
+         const struct partition *partition)
+{
+    return old && old->split.pending && old->split.parent == partition->id &&
+           map->count == old->count && !partition->recovering;
+}
+
 void
 track_follow_map(struct replaying *replaying)
 {
@@ -191,6 +201,8 @@ track_follow_map(struct replaying *replaying)
         struct track *track = track_find(replaying, partition->id);
         if (!track && !(track = open_partition(replaying, partition, old)))
             break;
+        if (partition->generation != track->map_generation && !is_abort(old, map, partition))
+            track->due_generation = partition->generation;
         track->map_generation = partition->generation;
         track->was_recovered |= partition->recovering;
     }

@@ -22,6 +22,7 @@ struct track {
     enum track_state state;
     uint64_t limit_ms;
     uint32_t generation, map_generation;
+    uint32_t due_generation;     /* the map's, without the splits that were aborted since */
     uint32_t founded_generation; /* until it has this one, it only repeats its parent's log */
     bool was_recovered, is_pulled;
 
