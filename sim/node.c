@@ -554,7 +554,8 @@ sim_node_lose_disk(struct sim_node *node)
 {
     struct sim_cluster *cluster = node->cluster;
     const struct replica *root = sim_node_group(node, 0);
-    node->late |= root && root->roster.count > 0 && cluster->members; /* the founders may be gone */
+    bool has_changed = (root && root->roster.count > 0) || cluster->member_changes > 0;
+    node->late |= has_changed && cluster->members; /* the founders may be gone */
     sim_node_crash(node, true, 0);
     sim_node_replace_disk(node);
     start_later(node, sim_faults_restart_ns(cluster));
