@@ -18,8 +18,11 @@
 #include "replica/propose/resolve.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
+#include "replica/state/trusted_time.h"
 #include "skein/error.h"
 
+/* The longest wait for the peers' clocks, which each reports once a second. */
+#define CLOCKS_NS UINT64_C(1200000000)
 /* Entries that one turn proposes (each of at most ENTRY_BYTES_MAX, or of one command). */
 #define TURN_ENTRIES 16u
 /* So much does not wait for more (group_commit.c). */
@@ -189,6 +192,15 @@ hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
     }
 }
 
+/* A leader that has just started may not know the others' clocks yet. It would stamp writes as if
+ * no time had passed while it was down: their keys would expire early, and a restore to a moment
+ * before them would have them. */
+static bool
+awaits_clocks(struct replica *replica, uint64_t now_ns)
+{
+    return now_ns - replica->leader_since_ns < CLOCKS_NS && trusted_time_ms(replica) == 0;
+}
+
 void
 propose_queue(struct replica *replica)
 {
@@ -206,7 +218,7 @@ propose_queue(struct replica *replica)
         hand_on(replica, has_stepped_down ? 0 : beat_leader(replica), now_ns);
         return;
     }
-    if (replica_is_halted(replica) || backlog_is_long(replica) ||
+    if (replica_is_halted(replica) || backlog_is_long(replica) || awaits_clocks(replica, now_ns) ||
         edition_holds_sessions(replica, now_ns))
         return;
     if (!list_is_empty(&replica->parking.parked))
