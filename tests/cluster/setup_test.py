@@ -116,7 +116,7 @@ def own_authority():
     env = read("own/4.env")
     assert "SKEIN_STORE=lmdb" in env and "ZONE" not in env and "PREVIOUS" not in env and "skein@1" not in env
     assert read("own/4.secrets/users").count("\n") == 4 and "theirs" in read("own/4.secrets/users")
-    assert "# mine" in read("own/1.env") and "db4" in env and "db4" not in read("own/1.env")
+    assert "# mine" in read("own/1.env") and "db4:" in env and "db4:" not in read("own/1.env")
     skein("setup", "remove", "db4", "--offline", cwd="own")
     assert "5.*" in skein("setup", "add", "db4", "--offline", cwd="own")
 
