@@ -327,8 +327,9 @@ REPLICA_SCENARIO(old_leader_stops, 3)
     EXPECT(test_status(cluster, leader).snapshot_bytes_sent - sent <= ENVELOPE_CHUNK_BYTES);
 }
 
-/* With more than the snapshot has, the log behind it would be let go. */
-#define BEHIND_MAX 2000u
+/* The log behind a snapshot is let go once it is larger than the snapshot. A write is 260 bytes and
+ * its entry's header, so this many stay well below that. */
+#define BEHIND_MAX (FILE_BYTES_MIN / 512)
 
 /* The leader takes checkpoint after checkpoint while one is sent. What follows that one comes from
  * its memory, or from its disk: one transfer is enough. */
@@ -342,6 +343,7 @@ behind(struct test_cluster *cluster, uint64_t catchup_log_bytes)
     uint64_t before = test_status(cluster, leader).checkpoints_taken;
     uint64_t term = test_status(cluster, leader).raft.hard_state.term;
     start(cluster, lost);
+    test_wait(cluster, is_sending, leader); /* on a fast disk all writes could come before that */
     uint32_t written = 0;
     for (; !has_installed(cluster, lost) && written < BEHIND_MAX; written++)
         test_write_ids(cluster, leader, 4000 + written, 4001 + written);
