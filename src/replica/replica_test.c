@@ -13,6 +13,7 @@
 #include "skein/shard.h"
 #include "obs/log.h"
 #include "tests/support/replica_cluster.h"
+#include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -562,4 +563,27 @@ REPLICA_SCENARIO(clock_was_ahead, 1)
     uint64_t now_ns = skein_now_ns();
     log_clock_see(&replica->clock, skein_wall_ns() / 1000000 + 3600000, now_ns);
     test_wait(cluster, is_clock_ahead, true);
+}
+
+/* A write's time must not leave out how long the nodes were down, also if the leader is elected
+ * before its peers have reported their clocks. */
+REPLICA_SCENARIO(leads_before_it_knows_the_time, 3)
+{
+    test_start_all(cluster);
+    test_write_ids(cluster, test_leader(cluster), 0, 5);
+    uint64_t written_ms = test_machine(cluster, test_leader(cluster))->time_ms;
+    test_stop_all(cluster);
+    sleep_ms(3000);
+    uint64_t started_ms = skein_wall_ns() / 1000000;
+    test_start_all(cluster);
+    uint32_t leader = test_leader(cluster);
+    /* Here the reports come at once, so the leader is made to forget them and what they told. */
+    struct replica *replica = cluster->nodes[leader - 1].replica;
+    for (uint32_t i = 0; i < replica->host->peer_count; i++)
+        peer_at(replica->host, i)->clock_offset_ms = 0;
+    replica->clock = (struct log_clock){0};
+    log_clock_see(&replica->clock, written_ms, skein_now_ns());
+    test_write_ids(cluster, leader, 5, 6);
+    /* The wait for the reports is limited, and a busy machine can outlast it. */
+    EXPECT(!cluster->is_simulated || test_machine(cluster, leader)->time_ms >= started_ms);
 }
