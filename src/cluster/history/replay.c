@@ -14,6 +14,9 @@
 #include "base/escape.h"
 #include "cluster/history/track.h"
 #include "disk/explain.h"
+#include "replica/control.h"
+#include "replica/session/fence_record.h"
+#include "replica/session/sessions.h"
 #include "skein/file.h"
 
 static void
@@ -147,6 +150,48 @@ look_ahead(struct replaying *replaying, struct track *track)
     archive_reader_deinit(&reader);
 }
 
+/* The generation to which @command raises its partition, or 0. */
+static uint32_t
+raised_generation(struct bytes command, bool in_session)
+{
+    bool is_fence = in_session && control_is(command) &&
+                    command.count >= SESSIONS_HEAD_BYTES + FENCE_NUMBER_BYTES &&
+                    wire_load(command.data + 8, 8) == CONTROL_FENCE;
+    return is_fence ? (uint32_t)wire_load(command.data + SESSIONS_HEAD_BYTES, FENCE_NUMBER_BYTES)
+                    : 0;
+}
+
+/* The root's base does not say whether a split before it was completed or aborted (is_abort in
+ * track.c), but the parent's log does: a fence adds one to the generation, and an abort two. */
+static void
+look_for_fence(struct replaying *replaying, struct track *track)
+{
+    struct archive_reader reader = {track->start.chain, track->reader.next_index};
+    struct bytes entry;
+    uint32_t generation = track->due_generation = track->generation;
+    int rc = 0;
+    skein_assert(!track->has_entry);
+    while (generation < track->map_generation &&
+           (rc = archive_read(replaying->archive, &reader, &entry, replaying->why)) == 0) {
+        struct entry_reader commands;
+        if (entry_open(&commands, entry) < 0)
+            continue;
+        while (commands.left > 0) {
+            bool in_session;
+            struct bytes command = entry_next(&commands, &in_session);
+            uint32_t raised = raised_generation(command, in_session);
+            if (raised <= generation)
+                continue;
+            if ((raised - generation) % 2 == 1 && raised <= track->map_generation)
+                track->due_generation = raised;
+            generation = raised;
+        }
+    }
+    if (rc < 0 && rc != -SKEIN_EEOF)
+        replaying->failure = rc;
+    archive_reader_deinit(&reader);
+}
+
 /* ---- settling ---- */
 
 /* Pulls the tracks that must go on. **Returns** one that is not where it must be, or NULL. */
@@ -257,6 +302,10 @@ open_root(struct replaying *replaying)
         wish.lineage = replaying->tracks[0]->start.base->block.chain.lineage;
     }
     track_follow_map(replaying);
+    const struct partition_map *map = replaying->result->map;
+    for (uint32_t i = 0; map && i < map->count && !replaying->failure; i++)
+        if (!partition_at(map, i)->recovering)
+            look_for_fence(replaying, track_find(replaying, partition_at(map, i)->id));
 }
 
 /* The partition of the write may be founded only by a map whose own time is later. */
