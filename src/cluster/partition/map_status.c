@@ -285,7 +285,9 @@ partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
                     partition, out);
     const struct replica_report *best =
         partition == REPLICA_REPORTS_ALL ? NULL : replica_reports_best(&out->replica_reports, 0);
-    out->best_node = best && !best->is_root && !out->replica_reports.failed_node ? best->node : 0;
+    /* Only the nodes of the map were asked, and an old map may lack the one with the best. */
+    bool has_asked_all = out->current && !out->replica_reports.failed_node;
+    out->best_node = best && !best->is_root && has_asked_all ? best->node : 0;
 }
 
 void
