@@ -365,6 +365,9 @@ on_begin(struct sim_judge *judge, const struct audit_event *event)
 {
     const struct audit_request *request = &event->request;
     struct judge_slot *slot = get(judge, BEGUN, (uintptr_t)request->address + request->is_routed);
+    /* A sole voter that has restarted from a checkpoint may have had no other event. */
+    if (event->replica.node && event->replica.voter_count == 1)
+        (void)note_replica(judge, &event->replica);
     slot->begun.at_ns = *judge->now_ns;
     slot->begun.leading_term = event->replica.leads ? event->replica.term : 0;
     if (request->promise != AUDIT_WRITE || !request->is_original)

@@ -102,7 +102,6 @@ a_sole_voter_asks_nobody(void **state)
 {
     event.replica.voter_count = 1;
     event.replica.leads = false;
-    emit(AUDIT_APPLY);
     emit(AUDIT_BEGIN);
     event.replica.voter_count = 3;
     event.replica.leads = true;
