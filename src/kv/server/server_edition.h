@@ -22,6 +22,9 @@ bool kv_server_edition_comes(const struct kv_server *server, uint32_t edition);
 /* kv_server_transacts - false while some partition has no transactions (kv/server/txn.h). It
  * suspends where that is about to change. */
 bool kv_server_transacts(struct kv_server *server);
+/* kv_server_awaits_txn - some partition lacks transactions, but no node is known to. Only the main
+ * server sees that change, so clients stay with it. */
+bool kv_server_awaits_txn(const struct kv_server *server);
 /* kv_server_owes_txn - all members have transactions, but some Raft group has yet to learn it. */
 bool kv_server_owes_txn(const struct kv_server *server);
 /* kv_server_follow_editions - there is a map: begin to ask its partitions. */

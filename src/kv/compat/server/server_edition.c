@@ -83,6 +83,13 @@ kv_server_transacts(struct kv_server *server)
     return true;
 }
 
+bool
+kv_server_awaits_txn(const struct kv_server *server)
+{
+    return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN &&
+           kv_server_edition_comes(server, KV_EDITION_TXN);
+}
+
 /* Without a map, all Raft groups have the root's members. */
 bool
 kv_server_owes_txn(const struct kv_server *server)

@@ -155,6 +155,18 @@ waiting(void)
     }
 }
 
+/* A worker could not wait, and would refuse a transaction or run a write in pieces. */
+static void
+clients_stay(void)
+{
+    ask(":4\r\n", ":5\r\n");
+    EXPECT(kv_server_awaits_txn(server));
+    ask("-ERR unknown\r\n", ":5\r\n");
+    EXPECT(!kv_server_awaits_txn(server));
+    ask(":5\r\n", ":5\r\n");
+    EXPECT(!kv_server_awaits_txn(server));
+}
+
 /* Once the root has shown that no member is old, a group without a leader excuses no torn write. */
 static void
 group_behind_root(void)
@@ -187,7 +199,7 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {answers,           without_map, map_meanwhile,
-                                     failure_meanwhile, waiting,     group_behind_root};
+    static clock_case_fn *cases[] = {answers, without_map,       map_meanwhile, failure_meanwhile,
+                                     waiting, group_behind_root, clients_stay};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -114,7 +114,7 @@ is_busy_with_data(const struct kv_conn *conn)
            (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
            !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
            !server->pause.until_ns && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
-           is_saturated(conn->server);
+           !kv_server_awaits_txn(server) && is_saturated(conn->server);
 }
 
 bool
