@@ -21,8 +21,8 @@ struct reach {
 };
 
 /* A restored or recovered cluster begins with a state from before it existed. */
-static bool
-was_in_use(const struct archive_chain *chain, uint64_t time_ms)
+bool
+start_was_in_use(const struct archive_chain *chain, uint64_t time_ms)
 {
     for (const struct archive_item *item = chain->first; item < chain->end; item++)
         if (item->block.since_ms && item->block.since_ms <= time_ms)
@@ -124,7 +124,7 @@ start_choose(const struct archive *archive, const struct start_wish *wish, struc
             continue;
         out_start->has_other_chains = chain_count++ > 0;
         if ((wish->lineage && memcmp(id->lineage, wish->lineage, sizeof id->lineage) != 0) ||
-            !(wish->is_founded || was_in_use(&chain, wish->time_ms)))
+            !(wish->is_founded || start_was_in_use(&chain, wish->time_ms)))
             continue;
         for (const struct archive_item *base = chain.first; base < chain.end; base++) {
             has_base |= base->block.kind == HISTORY_BASE;

@@ -26,4 +26,7 @@ struct start {
 int start_choose(const struct archive *archive, const struct start_wish *wish,
                  struct start *out_start, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* start_was_in_use - whether @chain is known to have had entries by @time_ms. */
+bool start_was_in_use(const struct archive_chain *chain, uint64_t time_ms);
+
 #endif

@@ -61,6 +61,18 @@ track_pull(struct replaying *replaying, struct track *track)
         track->is_pulled = replaying->has_moved = true;
 }
 
+/* A recovery cannot have lost a transaction that began well after it. That part is only late. A
+ * wrong clock can leave timestamps far ahead, so none counts as later than the moment. */
+static bool
+may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
+{
+    uint64_t begun_ms = id.timestamp / 1000;
+    begun_ms = begun_ms < replaying->result->time_ms ? begun_ms : replaying->result->time_ms;
+    bool is_later = begun_ms > HISTORY_SKEW_MS &&
+                    start_was_in_use(&track->start.chain, begun_ms - HISTORY_SKEW_MS);
+    return track->state == TRACK_AT_END || (track->state == TRACK_AT_TIME && !is_later);
+}
+
 bool
 track_has_prepared(struct replaying *replaying, struct txn_id id,
                    struct txn_participant participant)
@@ -68,8 +80,7 @@ track_has_prepared(struct replaying *replaying, struct txn_id id,
     struct track *track = track_find(replaying, participant.partition);
     if (is_prepared(track, id, participant.record_number))
         return true;
-    if (track && track->was_recovered &&
-        (track->state == TRACK_AT_TIME || track->state == TRACK_AT_END))
+    if (track && track->was_recovered && may_have_lost(replaying, track, id))
         return true;
     track_pull(replaying, track);
     return false;
