@@ -15,7 +15,6 @@
 #include "cluster/history/track.h"
 #include "disk/explain.h"
 #include "replica/control.h"
-#include "replica/session/fence_record.h"
 #include "replica/session/sessions.h"
 #include "skein/file.h"
 
@@ -154,11 +153,9 @@ look_ahead(struct replaying *replaying, struct track *track)
 static uint32_t
 raised_generation(struct bytes command, bool in_session)
 {
-    bool is_fence = in_session && control_is(command) &&
-                    command.count >= SESSIONS_HEAD_BYTES + FENCE_NUMBER_BYTES &&
+    bool is_fence = in_session && control_is(command) && command.count >= SESSIONS_HEAD_BYTES + 4 &&
                     wire_load(command.data + 8, 8) == CONTROL_FENCE;
-    return is_fence ? (uint32_t)wire_load(command.data + SESSIONS_HEAD_BYTES, FENCE_NUMBER_BYTES)
-                    : 0;
+    return is_fence ? (uint32_t)wire_load(command.data + SESSIONS_HEAD_BYTES, 4) : 0;
 }
 
 /* The root's base does not say whether a split before it was completed or aborted (is_abort in
