@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: replies that count, list or change subscribers, connections, scripts and keys cover all
 nodes, as if they were one server."""
+import os
 import signal
 
 from shape import OK, Error, case, expect, until
@@ -131,6 +132,8 @@ def counts_follow_failures(shape):
     expect(client.call("PUBSUB", "NUMSUB", "c"), [b"c", 2])
     shape.processes[node].send_signal(signal.SIGSTOP)
     try:
+        # The signal reaches one thread first, and another could still answer.
+        os.waitid(os.P_PID, shape.processes[node].pid, os.WSTOPPED)
         assert client.call("SCRIPT", "FLUSH").startswith(f"UNKNOWN node {node} has not answered")
         until(lambda: client.call("PUBSUB", "NUMSUB", "c")[1] == 1, "a silent node's subscribers expire")
     finally:
