@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clusters of real skein-etcd processes, and a small gRPC client for them."""
+import os
 import pathlib
 import queue
 import subprocess
@@ -9,6 +10,9 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
+# While no call waits, grpcio handles one event of all its connections in each such interval. With
+# the default of 5 s, clients of stopped nodes keep another from connecting again for a minute.
+os.environ["GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS"] = "10"
 try:
     import grpc
     from google.protobuf import descriptor_pb2, message_factory
