@@ -89,6 +89,8 @@ save(struct sim_operator *admin, struct moment *moment, struct wire_writer *file
         wire_put_raw(file, data, bytes);
         skein_free(data);
     }
+    if (rc == -SKEIN_ENOTFOUND && fetched.trouble[0])
+        snprintf(why + strlen(why), 512 - strlen(why), "; %s", fetched.trouble);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         sim_violation(admin->cluster, SIM_SAFETY, "the history cannot be replayed: %s (%s)", why,
                       skein_error_name(rc));
@@ -162,11 +164,18 @@ void
 operator_undo_after_faults(struct sim_operator *admin)
 {
     uint64_t deadline_ns = skein_deadline_in(HEALED_NS);
-    char why[512];
+    char why[512], reply[OPERATOR_REPLY_BYTES];
+    bool is_held = false;
     while (!undo(admin, (struct moment){MOMENT_LATEST}, why)) {
         /* A wrong clock leaves log times in the future, and a tight budget may hold no base. */
         if (!has_right_clocks(admin->cluster) || sim_plan_has_tight_history(&admin->cluster->plan))
             return;
+        /* On slow disks a fetch can outlast a short window, and the message then names a hold. */
+        if (!is_held && strstr(why, "history hold")) {
+            operator_ask(admin, reply, "SKEIN API hold-history");
+            is_held = true;
+            deadline_ns = skein_deadline_in(HEALED_NS);
+        }
         if (skein_now_ns() > deadline_ns) {
             sim_violation(admin->cluster, SIM_LIVENESS, "the present cannot be restored: %s", why);
             return;
