@@ -203,9 +203,12 @@ static void
 note_reign(const struct oracle_view *view)
 {
     struct reign *reign = &view->known->reigns[view->number - 1];
+    bool awaits_clock = view->reign.term && oracle_lacks_clock(view);
     *reign = (struct reign){0};
     if (view->status.role == RAFT_LEADER)
         *reign = (struct reign){.boot = view->life,
+                                .clocks_known_ns = awaits_clock ? view->reign.clocks_known_ns
+                                                                : view->cluster->world.now_ns,
                                 .term = view->status.hard_state.term,
                                 .commit = view->status.hard_state.commit,
                                 .last_index = view->status.last_index,

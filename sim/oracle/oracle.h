@@ -71,6 +71,7 @@ struct vote {
 /* A leader when it was last looked at. */
 struct reign {
     uint64_t boot, term, commit, last_index, last_term;
+    uint64_t clocks_known_ns; /* when it began, or last knew the clocks of all its voters */
 };
 
 /* The terms of the entries that were seen before the entry of an index, by its own term. */
@@ -163,6 +164,8 @@ void oracle_durability(const struct oracle_view *view);
 void oracle_forgery(const struct oracle_view *view);
 void oracle_calm_note_map(struct sim_cluster *cluster);
 void oracle_calm(const struct oracle_view *view);
+/* oracle_lacks_clock - in a calm run, whether a voter has not yet told this replica its time. */
+bool oracle_lacks_clock(const struct oracle_view *view);
 void oracle_members(const struct oracle_view *view);
 void oracle_learner(const struct oracle_view *view);
 /* oracle_learners_have_no_votes - unless too few other nodes can take them. */

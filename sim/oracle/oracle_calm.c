@@ -61,9 +61,26 @@ waste_of(const struct replica *replica)
     return NULL;
 }
 
+bool
+oracle_lacks_clock(const struct oracle_view *view)
+{
+    const struct raft_config *config = &view->replica->config;
+    for (uint32_t i = 0; view->cluster->plan.calm && i < config->count; i++) {
+        const struct peer *peer = host_peer(view->replica->host, replica_raft_node(config->ids[i]));
+        if (config->roles[i] & RAFT_VOTER && peer && peer->clock_offset_ms == 0)
+            return true;
+    }
+    return false;
+}
+
 void
 oracle_calm(const struct oracle_view *view)
 {
+    /* A new leader holds its writes until it knows the time, so that must not take long. */
+    if (is_watched(view->cluster, view->reign.clocks_known_ns) && oracle_lacks_clock(view) &&
+        view->cluster->world.now_ns - view->reign.clocks_known_ns > DISTURBED_REPLY_NS)
+        oracle_violation(view, "without any fault, node %u leads without knowing a voter's clock",
+                         view->number);
     if (oracle_is_calm(view->cluster) && view->status.role != RAFT_LEADER &&
         view->status.role != RAFT_FOLLOWER)
         oracle_violation(view, "without any fault, node %u campaigns", view->number);

@@ -59,7 +59,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     bool is_due = now_ns >= host->status_msg.next_ns;
     if (host->bootstrap.state == BOOTSTRAP_UNINITIALIZED)
         return;
-    /* A link that has come back must not stand in an operator's way for another second. */
+    /* A link that has come back must not stand in an operator's way for another second, nor a new
+     * peer's unknown clock in that of a new leader's writes. */
     uint32_t digest = reach_digest(host);
     if (!is_due && digest == host->status_msg.reach_digest)
         return;

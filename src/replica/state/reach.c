@@ -42,10 +42,11 @@ reach_digest(struct host *host)
 {
     uint32_t digest = 0;
     _Static_assert(2 * REPLICA_NODES_MAX <= 32, "two bits for each peer");
-    for (uint32_t i = 0; i < host->peer_count && !host->options.is_partition; i++) {
+    for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = &host->peers[i];
-        if (!peer->gone && host->link->ops->connected(host->link, peer->node))
-            digest |= (reach_hears(host, peer->node) ? 3u : 1u) << 2 * i;
+        if (peer->gone || !host->link->ops->connected(host->link, peer->node))
+            continue;
+        digest |= (!host->options.is_partition && reach_hears(host, peer->node) ? 3u : 1u) << 2 * i;
     }
     return digest;
 }

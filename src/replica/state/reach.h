@@ -17,7 +17,8 @@ struct peer;
 bool reach_hears(struct host *host, uint32_t node);
 /* reach_describe - for this node's status message. A partition tells nothing. */
 struct envelope_reach reach_describe(struct host *host);
-/* reach_digest - differs whenever a peer connects, is heard again or falls silent. */
+/* reach_digest - differs whenever a peer is added or connects; outside a partition, also when one
+ * is heard again or falls silent. */
 uint32_t reach_digest(struct host *host);
 
 /* reach_is_cut - whether one of two nodes has said that it does not hear the other. */
