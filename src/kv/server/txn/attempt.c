@@ -176,6 +176,20 @@ take_answers(struct kv_attempt *attempt)
     }
 }
 
+/* Even a query without keys, for the time or the term, waits for a lock on the whole partition. Its
+ * holder may in turn wait for this attempt's locks, so no partition is read without one. */
+static void
+want_read_partitions(struct kv_attempt *attempt)
+{
+    if (!attempt->txn->locks_first || attempt->txn->part_count < 2)
+        return;
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
+        struct kv_sub_batch *sub = attempt->used[i];
+        if (sub->query.count > 0 && sub->txn->lock_count == 0)
+            txn_want(sub->txn, KV_LOCK_NO_KEY, false);
+    }
+}
+
 /* A read needs no heartbeat round if a validation is likely to follow anyway (invariant 4). */
 static bool
 may_skip_confirmation(const struct kv_attempt *attempt)
@@ -205,6 +219,7 @@ read_round(struct kv_attempt *attempt, int (*round)(struct txn *txn), bool skips
 int
 kv_attempt_read(struct kv_attempt *attempt)
 {
+    want_read_partitions(attempt);
     return read_round(attempt, txn_read, may_skip_confirmation(attempt));
 }
 
@@ -489,6 +504,8 @@ check(struct kv_attempt *attempt, bool commits)
             txn_write(sub->txn, txn_view(kv_attempt_writes(attempt, sub)));
     }
     buggify_pause("txn.before_validation");
+    if (!commits)
+        want_read_partitions(attempt);
     int rc = ask(attempt);
     if (rc == 0)
         rc = commits ? txn_prepare(attempt->txn) : txn_read(attempt->txn);

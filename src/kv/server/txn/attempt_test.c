@@ -222,6 +222,28 @@ conflict(void)
 }
 
 static void
+change_x_after_its_read(struct txn_call *last)
+{
+    if (last->partition == 3)
+        change_x_once(last);
+}
+
+/* A script without declared keys asks partition 0 for the time, and later for its term. After a
+ * conflict that partition must be locked too, or these reads could wait with the others locked. */
+static void
+time_under_locks(void)
+{
+    static const char script[] = "eval|redis.call('get', 'y') redis.call('get', 'x')|0";
+    fake.is_bulk = true;
+    fake.after_round = change_x_after_its_read;
+    EXPECT(takes(script, "u0 u2 u3 r0r2r3 L0 L2 L3 r0 u2 u3 L2?L3? r0 "));
+    /* A group locks the contended key first, and then only peeks until it validates. */
+    fake.is_bulk = false;
+    fake.after_round = change_x_after_its_read;
+    EXPECT(answers(script, "$-1") && strstr(fake.rounds, "L0"));
+}
+
+static void
 refuse_validation(struct txn_call *last)
 {
     static const char error[] = "-" KV_REPLY_NO_ROOM "\r\n";
@@ -574,6 +596,7 @@ main(void)
                                      long_scripts,
                                      table_limits,
                                      fetching_ahead,
+                                     time_under_locks,
                                      guard_without_room,
                                      unconfirmed_messages};
     return CLOCK_CASES_RUN(cases, with_partitions);
