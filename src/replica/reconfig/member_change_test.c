@@ -403,6 +403,8 @@ REPLICA_SCENARIO(needed_by_a_stranger, 4)
     test_stop(cluster, away);
     start(cluster, 4);
     test_change(cluster, REPLICA_REPLACE, TEST_NODES(third, 4));
+    /* It fails when it learns of its removal, and would not answer a write relayed to it. */
+    test_stop(cluster, third);
     let_lead_4(cluster);
     uint32_t learner = 6 - away - third;
     struct replica_change demote = test_change_of(cluster, REPLICA_DEMOTE, TEST_NODES(learner));
