@@ -24,6 +24,10 @@ import sys
 import tempfile
 import time
 
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent / "support"))
+from healthy_disk import use_healthy_disk  # noqa: E402
+
 TOP = pathlib.Path(__file__).resolve().parent.parent
 UNSHARE = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
 BLOCK = re.compile(r"(?:^<!-- test: ([^\n]*) -->\n+)?^```(\w*)\n(.*?)^```$", re.M | re.S)
@@ -108,6 +112,7 @@ def main(build, *names):
     if not shutil.which("ip") or subprocess.run([*UNSHARE, "true"], check=False).returncode:
         return 77
     failed = False
+    use_healthy_disk()
     with tempfile.TemporaryDirectory() as scratch:
         environment = install(build, pathlib.Path(scratch, "root"))
         for page in [TOP / name for name in names] or [TOP / "README.md", *TOP.glob("docs/**/*.md")]:

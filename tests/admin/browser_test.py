@@ -18,6 +18,7 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
 from harness import PATIENCE, PIP_PACKAGES, Cluster, Discovered, bearer  # noqa: E402
+from healthy_disk import use_healthy_disk  # noqa: E402
 from peer_tools import require_module  # noqa: E402
 
 if not shutil.which("chromium"):
@@ -27,6 +28,7 @@ from playwright.sync_api import expect, sync_playwright  # noqa: E402
 
 MARKUP = '<img src=x onerror="alert(1)"><b>héllo</b>'
 expect.set_options(timeout=PATIENCE * 1000)
+use_healthy_disk()
 
 
 def shoot(page, name):

@@ -19,6 +19,9 @@ import tempfile
 import threading
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from healthy_disk import use_healthy_disk  # noqa: E402
+
 SKIP = 77
 TOP = pathlib.Path(__file__).resolve().parents[2]
 SECRET = "0123456789abcdef0123456789abcdef"
@@ -417,6 +420,7 @@ def main(scenarios):
             return SKIP
         os.execvp("unshare", [*UNSHARE, sys.executable, *sys.argv])
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    use_healthy_disk()
     with tempfile.TemporaryDirectory() as scratch:
         os.chdir(scratch)
         pathlib.Path("resolv.conf").write_text("nameserver 10.9.0.1\nsearch test\n")

@@ -11,7 +11,11 @@ def status(shape):
 
 
 def await_health(shape, verdict):
-    return until(lambda: (now := status(shape)).get("health") == verdict and now, f"the cluster is {verdict}")
+    try:
+        return until(lambda: (now := status(shape)).get("health") == verdict and now, f"the cluster is {verdict}")
+    except AssertionError:
+        print("problems:", status(shape).get("problems"))
+        raise
 
 
 def setting(shape, node, name):

@@ -15,6 +15,8 @@ import time
 import traceback
 
 sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from healthy_disk import use_healthy_disk  # noqa: E402
 from shape import CASES, SHAPES, Shape  # noqa: E402
 
 
@@ -39,6 +41,7 @@ def main():
     parser.add_argument("prefixes", nargs="*", default=[""])
     options = parser.parse_intermixed_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    use_healthy_disk()
     for path in sorted(pathlib.Path(__file__).parent.glob("*_cases.py")):
         importlib.import_module(path.stem)
     left = [case for case in CASES if case.name.startswith(tuple(options.prefixes)) and
