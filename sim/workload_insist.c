@@ -164,8 +164,8 @@ write_anew(struct insister *self)
     struct sim_cluster *cluster = self->cluster;
     bool is_plain = cluster->plan.upgrade && !sim_transactions_are_on(cluster);
     struct write *write = &self->writes[self->write_count++];
-    *write = (struct write){is_plain ? INCR : (enum kind)transactions_below(KIND_COUNT),
-                            {transactions_below(KEY_COUNT)}};
+    *write = (struct write){is_plain ? INCR : (enum kind)transactions_below(KIND_COUNT)};
+    write->keys[0] = transactions_below(KEY_COUNT);
     write->keys[1] = (write->keys[0] + 1 + transactions_below(KEY_COUNT - 1)) % KEY_COUNT;
     self->sent_counts[write->keys[0]] += write->kind < MSETNX;
     send_copies(self, self->write_count, 1 + transactions_below(COPY_COUNT_MAX),

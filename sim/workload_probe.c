@@ -63,8 +63,8 @@ line_to(struct prober *self, uint32_t node)
     struct line *line = &self->lines[node - 1];
     if (line->connection)
         return line;
-    *line = (struct line){.level = (enum replica_level)transactions_below(REPLICA_STALE + 1),
-                          .stale_ms = bounds_ms[transactions_below(BASE_COUNT_OF(bounds_ms))]};
+    *line = (struct line){.level = (enum replica_level)transactions_below(REPLICA_STALE + 1)};
+    line->stale_ms = bounds_ms[transactions_below(BASE_COUNT_OF(bounds_ms))];
     line->connection = workload_connect_at(self->cluster, node, line->level, line->stale_ms);
     return line;
 }

@@ -133,7 +133,8 @@ draw_key(struct prng *prng, uint64_t spread, uint8_t key[KEY_BYTES_MAX])
         memset(key, 0, count);
         return count;
     case 3:
-        count = 470 * prng_below(prng, 4) + prng_below(prng, 48);
+        count = 470 * prng_below(prng, 4);
+        count += prng_below(prng, 48);
         memset(key, (int)prng_below(prng, 2), count);
         if (number % 2)
             return count;

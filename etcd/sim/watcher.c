@@ -178,10 +178,9 @@ connect_once(struct stream *stream)
                                                    .server_streams = true};
     struct clients *clients = stream->clients;
     void *response;
-    stream->call = skein_rpc_open(
-        clients->channels[skein_random() % clients->node_count], &method,
-        skein_deadline_in((uint64_t)client_draw(100, stream->is_history ? 1500 : 5000) *
-                          CLIENT_MS));
+    uint64_t life_ns = (uint64_t)client_draw(100, stream->is_history ? 1500 : 5000) * CLIENT_MS;
+    stream->call = skein_rpc_open(clients->channels[skein_random() % clients->node_count], &method,
+                                  skein_deadline_in(life_ns));
     for (int64_t id = 1; id <= stream->watch_count; id++)
         create(stream, id);
     if (client_one_in(2))
@@ -213,9 +212,10 @@ static struct watch
 draw_watch(const struct clients *clients)
 {
     int64_t first = client_draw(0, MODEL_KEY_COUNT - 1), omission = client_draw(0, 7);
-    return (struct watch){.filter = {first, client_draw(first, MODEL_KEY_COUNT - 1),
-                                     client_one_in(2), omission == 0, omission == 1},
-                          .next = client_one_in(4) ? 0 : client_draw(1, clients->seen + 5)};
+    int64_t last = client_draw(first, MODEL_KEY_COUNT - 1);
+    struct watch watch = {.filter = {first, last, client_one_in(2), omission == 0, omission == 1}};
+    watch.next = client_one_in(4) ? 0 : client_draw(1, clients->seen + 5);
+    return watch;
 }
 
 void

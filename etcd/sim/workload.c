@@ -13,7 +13,8 @@
 static struct model_op
 draw_op(struct clients *clients, int64_t first, int64_t last, int64_t lease)
 {
-    struct model_op op = {.first = client_draw(first, last), .wants_previous = client_one_in(2)};
+    struct model_op op = {.first = client_draw(first, last)};
+    op.wants_previous = client_one_in(2);
     int64_t choice = client_draw(0, 9);
     op.last = client_one_in(2) ? op.first : client_draw(op.first, last);
     if (choice < 5) {
@@ -40,8 +41,9 @@ draw_txn(struct clients *clients, struct model_txn *txn, int64_t lease)
     const struct model_pair *known = &record->revisions[record->last_revision].pairs[key];
     const int64_t operands[] = {known->version, known->create, known->mod};
     txn->has_compare = true;
-    txn->compare = (struct model_compare){(int)target, (int)client_draw(0, 3), key,
-                                          operands[target] + client_one_in(4)};
+    int result = (int)client_draw(0, 3);
+    txn->compare =
+        (struct model_compare){(int)target, result, key, operands[target] + client_one_in(4)};
     for (size_t branch = 0; branch < 2; branch++) {
         txn->op_counts[branch] = (size_t)client_draw(0, MODEL_BRANCH_COUNT_MAX);
         for (size_t i = 0; i < txn->op_counts[branch]; i++)

@@ -128,8 +128,9 @@ void
 turn_shortage(struct command_client *client)
 {
     struct sim_node *node = &client->cluster->nodes[client->line.node - 1];
+    uint64_t maxmemory_bytes = set_limits(node, NULL) / 32 * (31 + client_below(client, 4));
     struct kv_resources resources = {
-        .maxmemory_bytes = set_limits(node, NULL) / 32 * (31 + client_below(client, 4)),
+        .maxmemory_bytes = maxmemory_bytes,
         .policy = (enum kv_evict_policy)client_below(client, KV_EVICT_POLICY_COUNT)};
     if (!client->cluster->faults_on && !client->may_destroy)
         return;

@@ -285,7 +285,9 @@ change_map(struct sim_operator *admin)
                  numbers[1]);
     } else {
         is_so = is_moved;
-        memcpy(numbers, (uint32_t[]){id, draw_number(admin), draw_number(admin)}, sizeof numbers);
+        numbers[0] = id;
+        numbers[1] = draw_number(admin);
+        numbers[2] = draw_number(admin);
         snprintf(order, sizeof order, "MOVE %u %u %u", id, numbers[1], numbers[2]);
     }
     uint32_t epoch = careless_stored_epoch(admin->cluster);

@@ -116,9 +116,10 @@ clock_main(void *arg)
             continue;
         if (created_count < TAG_COUNT)
             created_count += create_key(cluster, created_count);
-        if (transactions_below(IDLE_ONE_IN) == 0)
-            write_then_read(cluster, transactions_below(TAG_COUNT), transactions_below(TAG_COUNT),
-                            0, 0);
+        if (transactions_below(IDLE_ONE_IN) == 0) {
+            uint32_t far_tag = transactions_below(TAG_COUNT);
+            write_then_read(cluster, transactions_below(TAG_COUNT), far_tag, 0, 0);
+        }
         for (uint32_t i = 0; i < cluster->plan.node_count; i++)
             look_at(&cluster->nodes[i], slots);
     }

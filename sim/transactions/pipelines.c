@@ -365,7 +365,8 @@ check_messages(struct pipeline *pipeline)
 static void
 run_pipeline(struct pipeline *pipeline)
 {
-    uint32_t kinds = 1u << transactions_below(KIND_COUNT) | transactions_below(1u << KIND_COUNT);
+    uint32_t kinds = 1u << transactions_below(KIND_COUNT);
+    kinds |= transactions_below(1u << KIND_COUNT);
     uint32_t db = 0;
     if (pipeline->padding_bytes)
         kinds |= 1u << ECHO;
