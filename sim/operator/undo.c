@@ -176,6 +176,9 @@ operator_undo_after_faults(struct sim_operator *admin)
             is_held = true;
             deadline_ns = skein_deadline_in(HEALED_NS);
         }
+        /* A partition that still awaits its recovery has no present. */
+        if (admin->recovers)
+            deadline_ns = skein_deadline_in(HEALED_NS);
         if (skein_now_ns() > deadline_ns) {
             sim_violation(admin->cluster, SIM_LIVENESS, "the present cannot be restored: %s", why);
             return;
