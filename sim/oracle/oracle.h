@@ -130,6 +130,7 @@ struct sim_oracle {
     uint32_t nodes_that_may_vote;       /* bits by number (oracle_learner.c) */
     uint64_t sample_count;
     uint64_t disturbed_until_ns; /* by a change of the partition map (oracle_calm.c) */
+    uint64_t leaders_digest;     /* of the preferred leaders in that map */
 };
 
 /* One group of a node at this instant. */

@@ -14,17 +14,34 @@
 #define SETTLED_NS (2 * SIM_SECOND)
 /* Shorter than any tick. */
 #define REPLY_NS (15 * SIM_MS)
-/* Transactions across partitions may conflict, and then pause and begin again. */
-#define PARTITIONED_REPLY_NS (60 * SIM_MS)
+/* Transactions across partitions may conflict, and then begin again. One that meets a lock waits
+ * for up to 25 ms first (kv/server/txn/remote_keys.c), and this allows for three such waits. */
+#define PARTITIONED_REPLY_NS (100 * SIM_MS)
 #define DISTURBED_REPLY_NS (400 * SIM_MS)
+
+/* The planner may prefer other leaders in a map that stays settled, and handovers follow. */
+static uint64_t
+digest_preferred_leaders(const struct partition_map *map)
+{
+    uint64_t digest = 0;
+    for (uint32_t i = 0; map && i < map->count; i++)
+        if (partition_at(map, i)->holder_count > 0)
+            digest = digest * 31 + partition_at(map, i)->holders[0].node;
+    return digest;
+}
 
 void
 oracle_calm_note_map(struct sim_cluster *cluster)
 {
-    const struct partition_map *map = cluster->plan.calm ? sim_newest_map(cluster) : NULL;
-    if (cluster->plan.partitions &&
-        (!map || !partition_map_is_settled(map) || sim_operator_may_change_map(cluster)))
-        cluster->oracle->disturbed_until_ns = cluster->world.now_ns + SETTLED_NS;
+    struct sim_oracle *oracle = cluster->oracle;
+    if (!cluster->plan.calm || !cluster->plan.partitions)
+        return;
+    const struct partition_map *map = sim_newest_map(cluster);
+    uint64_t leaders_digest = digest_preferred_leaders(map);
+    if (!map || !partition_map_is_settled(map) || sim_operator_may_change_map(cluster) ||
+        leaders_digest != oracle->leaders_digest)
+        oracle->disturbed_until_ns = cluster->world.now_ns + SETTLED_NS;
+    oracle->leaders_digest = leaders_digest;
 }
 
 static bool
@@ -53,7 +70,8 @@ waste_of(const struct replica *replica)
     if (replica->counters.repairs || replica->counters.scrub_findings ||
         replica->checkpoint.failures)
         return "has trouble with its files";
-    if (replica->relay.active)
+    /* Only the next request clears the flag, which may date from before the first election. */
+    if (replica->relay.active && !list_is_empty(&replica->forwarded))
         return "goes around its leader";
     for (uint32_t i = 0; i < host->peer_count; i++)
         if (replica->views[i].send_refusals)
