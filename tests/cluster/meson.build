@@ -157,7 +157,7 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold'], suite: 'program',
     timeout: 600)
-  foreach case : ['minority', 'large_table']
+  foreach case : ['minority', 'large_table', 'aborted_split']
     test('history/' + case, find_program('undo_test.py'), args: [skein_exe, case],
       suite: ['program', 'long'], timeout: 600)
   endforeach

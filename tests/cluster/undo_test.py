@@ -21,7 +21,7 @@ sys.dont_write_bytecode = True
 from bank_test import ACCOUNTS, KEYS, NODES, Bank, begin_move  # noqa: E402
 from offsite import Place, object_store  # noqa: E402
 from resp_client import Client  # noqa: E402
-from store import ENVIRONMENT, Store, strings_in, until  # noqa: E402
+from store import ENVIRONMENT, Store, slot, strings_in, until  # noqa: E402
 
 SKEIN = os.path.abspath(sys.argv[1])
 SAMPLE = pathlib.Path(__file__).resolve().parent / "history-1.piece"
@@ -253,6 +253,38 @@ def case_minority():
             file.write_bytes(content)
         old = {"a": "old", "b": "old"}
         assert [state(store, file, 3) for file in past] == [old, {"a": "new", "b": "new"}, {"b": "new"}, old]
+
+
+def case_aborted_split():
+    """The root aborts a split, and gets a new base. The partition takes a write before it hears of the abort."""
+    with Store(SKEIN, 1, "--shards", "1", keyed=False) as store:
+        store.ctl("rebalance", "--partitions", 2, "--replicas", 1)
+        store.start(2, "--data-node")
+        store.ctl("attach", f"2={store.peer(2)}")
+        store.ctl("rebalance")
+        partitions = store.settled()["partitions"]
+        parent = next(one for one in partitions if one["voters"] == [2])
+        held_count = sum(one["voters"] == [1] for one in partitions)
+        key = next(f"k{n}" for n in range(1000) if parent["first_slot"] <= slot(f"k{n}") <= parent["last_slot"])
+        assert store.pipeline(2, [f"SET {key} old"]) == ["+OK"]
+        until(lambda: reach(store)["from_ms"], "the history begins")
+        with store.resp(2) as resp:
+            store.processes[2].send_signal(signal.SIGSTOP)
+            store.ctl("split", parent["id"], "--no-wait")
+            until(lambda: store.map()["settled"], "the split is aborted")
+            # The root's history begins again, with a checkpoint that contains the abort.
+            store.api(1, "POST", "log/compact")
+            store.stop(1, signal.SIGTERM)
+            shutil.rmtree(store.dir / "1/history")
+            store.start(1)
+            store.await_ready(1)
+            until(lambda: len(list(store.dir.glob("1/history/*.base"))) > held_count, "node 1 has its bases")
+            moment = now()
+            resp.socket.sendall(f"SET {key} new\r\n".encode())
+            store.processes[2].send_signal(signal.SIGCONT)
+            assert resp.read() == "+OK"
+        store.settled()
+        assert strings_in(save(store, moment)) == {key: "old"}
 
 
 def case_large_table():
