@@ -70,6 +70,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_READ_IGNORES_LOCKS] = "read-ignores-locks",
     [MUTATION_ACK_OF_LAST_INDEX] = "ack-of-last-index",
     [MUTATION_FAILOVER_BREAKS_LEASE] = "failover-breaks-lease",
+    [MUTATION_UNDO_LATE_IS_LOST] = "undo-late-is-lost",
 };
 
 const char *

@@ -77,6 +77,7 @@ enum mutation {
     MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
     MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
     MUTATION_FAILOVER_BREAKS_LEASE, /* a closed connection ends a voter's promise to its leader */
+    MUTATION_UNDO_LATE_IS_LOST,     /* undo takes a recovered partition's late part as lost */
     MUTATION_COUNT
 };
 

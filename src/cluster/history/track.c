@@ -14,6 +14,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/mutation.h"
 #include "disk/explain.h"
 #include "replica/control.h"
 #include "replica/fence.h"
@@ -68,7 +69,7 @@ may_have_lost(const struct replaying *replaying, const struct track *track, stru
 {
     uint64_t begun_ms = id.timestamp / 1000;
     begun_ms = begun_ms < replaying->result->time_ms ? begun_ms : replaying->result->time_ms;
-    bool is_later = begun_ms > HISTORY_SKEW_MS &&
+    bool is_later = begun_ms > HISTORY_SKEW_MS && !mutation_on(MUTATION_UNDO_LATE_IS_LOST) &&
                     start_was_in_use(&track->start.chain, begun_ms - HISTORY_SKEW_MS);
     return track->state == TRACK_AT_END || (track->state == TRACK_AT_TIME && !is_later);
 }
