@@ -261,6 +261,8 @@ def case_aborted_split():
         store.ctl("rebalance", "--partitions", 2, "--replicas", 1)
         store.start(2, "--data-node")
         store.ctl("attach", f"2={store.peer(2)}")
+        store.pipeline(2, ["GET any"])
+        store.settled("node 2 is up", lambda map_: all(one["up"] for one in map_["nodes"]))
         store.ctl("rebalance")
         partitions = store.settled()["partitions"]
         parent = next(one for one in partitions if one["voters"] == [2])
