@@ -111,9 +111,17 @@ def full_disk(nodes, store, value_bytes):
         system("umount --lazy data-1")
 
 
+def has_history():
+    """An empty file takes no room, so it need not give way."""
+    try:
+        return any(file.stat().st_size for file in os.scandir("data-1/history"))
+    except FileNotFoundError:  # a file has just been deleted
+        return True
+
+
 def is_refused_without_history(nodes):
     replies = nodes.pipeline(1, [f"SET {os.urandom(8).hex()} {'v' * 10000}" for _ in range(10)])
-    return all(reply.startswith("-NOSPACE") for reply in replies) and not os.listdir("data-1/history")
+    return all(reply.startswith("-NOSPACE") for reply in replies) and not has_history()
 
 
 def history_gives_way(nodes):
@@ -143,7 +151,7 @@ def a_service_gives_way(nodes):
         until("there is a base", lambda: list(pathlib.Path("data-1").glob("history/*base")))
         system("fallocate --length 64M data-1/other")
         # By its own period, the node would look at its history only after a minute.
-        until("the history is gone", lambda: not os.listdir("data-1/history"), 40)
+        until("the history is gone", lambda: not has_history(), 40)
         assert node.poll() is None
     finally:
         system("umount --lazy data-1")
