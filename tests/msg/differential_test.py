@@ -37,6 +37,9 @@ WAIT = harness.PATIENCE_SECONDS * (4 if LONG else 1)
 # quick heartbeats, with a timeout that a busy machine cannot reach.
 PAUSE = 17 if LONG else 0.5
 HEARTBEATS = {} if LONG else {"heartbeat": 0.1, "heartbeat_timeout": WAIT}
+# By default these send no heartbeats, like libzmq's here: one that crosses the sender's close makes
+# its kernel discard the last messages. A busy machine would let that happen with quick ones.
+RECEIVERS = ("pull", "sub", "xsub")
 JOB_COUNT = 20000 if LONG else 3000
 FILLER = bytes(1000)
 
@@ -83,7 +86,7 @@ class Skein:
             prefix_topics=True,
             routing_id=name,
             overflow="block" if "pub" in kind else "drop-oldest",
-            **HEARTBEATS,
+            **({} if kind in RECEIVERS else HEARTBEATS),
         )
         if prefix is not None:
             self.socket.subscribe(prefix)
