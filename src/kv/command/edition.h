@@ -18,12 +18,13 @@
  *   5  0.3.0   what Redis 7.4 adds; the users of ACL SETUSER; transactions across partitions
  *   6  0.4.0   what Redis 8 and Valkey 9 add
  *   7  0.5.0   shared batches; a transaction is tried at its LOCK; XADD IDMP, XNACK and INCREX
+ *   8  0.6.0   bounds on the work of reads in a transaction
  *
  * A new command names the next edition in its row, and the server refuses it (NOTYET) until every
  * node reads that edition. kv/compat/commands.h says how to change a released command.
  */
 
-#define KV_EDITION 7u
+#define KV_EDITION 8u
 #define KV_EDITION_REDIS_8 6u
 #define KV_EDITION_WEIGH 7u   /* KV_INTERNAL_WEIGH */
 #define KV_EDITION_TIMED 7u   /* a leader discards any batch that takes too long */

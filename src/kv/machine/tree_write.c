@@ -236,7 +236,7 @@ set_root(struct kv_object *object, struct kv_arg page)
 static void
 save_root(struct kv_object *object, struct kv_arg page, enum cut cut)
 {
-    struct tree_entry only;
+    struct tree_entry only = {0};
     struct kv_arg unused;
     struct bytes child;
     bool is_leaf = object->height == 0;
