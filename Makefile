@@ -55,7 +55,7 @@ pins: build deps-test deps-fuzz  ## run 2,000 seeds, and pin one for each mark a
 
 instructions: configure-tests  ## record the instructions per operation that the gate allows
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein examples/http_server tests/refuse_io_uring
-	@tests/instructions_test.py $(BUILD) --record
+	@tests/instructions/instructions_test.py $(BUILD) --record
 
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))

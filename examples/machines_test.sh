@@ -11,8 +11,8 @@ cleanup() {
 }
 trap cleanup EXIT
 
-# shellcheck source=tests/ports.bash
-. "${BASH_SOURCE%/*}/../tests/ports.bash"
+# shellcheck source=tests/harness/ports.bash
+. "${BASH_SOURCE%/*}/../tests/harness/ports.bash"
 reserve_ports
 
 faults=0

@@ -44,10 +44,12 @@ if build_tests
     subdir('rpc')
   endif
 
-  test('docs', find_program('docs_test.py'), suite: 'unsanitized')
-  test('manual', find_program('manual_test.py'), args: meson.project_build_root(),
+  test('harness', find_program('harness/harness_test.py'), args: skein_exe,
+    suite: ['program', 'unsanitized'], timeout: 300)
+  test('docs', find_program('docs/docs_test.py'), suite: 'unsanitized')
+  test('manual', find_program('docs/manual_test.py'), args: meson.project_build_root(),
     depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 900)
-  test('layers', find_program('layers_test.sh'), args: files('../tools/check-layers'),
+  test('layers', find_program('tools/layers_test.sh'), args: files('../tools/check-layers'),
     suite: 'unsanitized')
 
   # Every option has a reader, and the check would notice one that has none.
@@ -56,61 +58,61 @@ if build_tests
       suite: ['long', 'unsanitized'], timeout: 900)
   endforeach
 
-  refuse_io_uring = executable('refuse_io_uring', 'refuse_io_uring.c')
+  refuse_io_uring = executable('refuse_io_uring', 'cli/refuse_io_uring.c')
   if have_http2 and have_msg
-    test('instructions', find_program('instructions_test.py'), args: meson.project_build_root(),
+    test('instructions', find_program('instructions/instructions_test.py'), args: meson.project_build_root(),
       depends: [skein_exe, refuse_io_uring, http_examples['http_server']],
       suite: ['program', 'long', 'unsanitized'], timeout: 900)
   endif
 
   # The program. Each row is a name, a script, its arguments after the program, and suites.
   foreach t : [
-      ['man', 'man_test.sh', [meson.project_source_root() / 'docs/man'], []],
-      ['reference', 'reference_test.sh', [meson.project_source_root() / 'docs'], ['unsanitized']],
-      ['backend', 'backend_test.sh', [refuse_io_uring], []],
-      ['dev', 'dev_test.sh', [], []],
-      ['redis_compare', 'redis_compare.sh', [], []],
-      ['aside', 'aside_test.sh', [], ['long']],
-      ['cli', 'cli_test.sh', [], ['long', 'sanitized']],
-      ['copies', 'copies_test.sh', [], ['long']],
-      ['damage', 'damage_test.sh', [], ['long', 'sanitized']],
-      ['members', 'members_test.sh', [], ['long']],
-      ['members_groups', 'members_test.sh', ['4'], ['long']],
-      ['recover', 'recover_test.sh', [], ['long']],
-      ['recover_lmdb', 'recover_test.sh', ['lmdb'], ['long']],
-      ['snapshot', 'snapshot_test.sh', [], ['long']],
-      ['snapshot_groups', 'snapshot_test.sh', ['memory', '4'], ['long']],
-      ['snapshot_lmdb', 'snapshot_test.sh', ['lmdb', '3'], ['long', 'sanitized']],
+      ['man', 'docs/man_test.sh', [meson.project_source_root() / 'docs/man'], []],
+      ['reference', 'docs/reference_test.sh', [meson.project_source_root() / 'docs'], ['unsanitized']],
+      ['backend', 'cli/backend_test.sh', [refuse_io_uring], []],
+      ['dev', 'cli/dev_test.sh', [], []],
+      ['redis_compare', 'kv/redis_compare.sh', [], []],
+      ['aside', 'replica/aside_test.sh', [], ['long']],
+      ['cli', 'cli/cli_test.sh', [], ['long', 'sanitized']],
+      ['copies', 'replica/copies_test.sh', [], ['long']],
+      ['damage', 'replica/damage_test.sh', [], ['long', 'sanitized']],
+      ['members', 'replica/members_test.sh', [], ['long']],
+      ['members_groups', 'replica/members_test.sh', ['4'], ['long']],
+      ['recover', 'replica/recover_test.sh', [], ['long']],
+      ['recover_lmdb', 'replica/recover_test.sh', ['lmdb'], ['long']],
+      ['snapshot', 'replica/snapshot_test.sh', [], ['long']],
+      ['snapshot_groups', 'replica/snapshot_test.sh', ['memory', '4'], ['long']],
+      ['snapshot_lmdb', 'replica/snapshot_test.sh', ['lmdb', '3'], ['long', 'sanitized']],
     ]
     test(t[0], bash, args: [files(t[1]), skein_exe] + t[2], suite: ['program'] + t[3], timeout: 300)
   endforeach
   foreach t : [
-      ['redis_types', 'redis_types.py', ['1', '1000'], []],
-      ['redis_types_resp3_lmdb', 'redis_types.py', ['6', '3000'], ['long']],
-      ['redis_types_partitions', 'redis_types.py', ['5', '2500', '--partitions', '8', '--shards', '2'], ['long', 'sanitized']],
-      ['redis_script_kill', 'redis_script_kill.py', [], ['long', 'sanitized']],
-      ['redis_script_kill_partitions', 'redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['long']],
-      ['redis_long_work', 'redis_long_work.py', [], ['long', 'unsanitized']],
-      ['redis_long_work_partitions', 'redis_long_work.py', ['--partitions', '4'], ['soak']],
-      ['redis_current', 'redis_current.py', ['1', '8000'], ['long', 'sanitized']],
-      ['redis_current_partitions', 'redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['long']],
-      ['redis_current_soak', 'redis_current.py', ['4', '25000'], ['soak']],
-      ['redis_states', 'redis_states.py', [], ['long']],
-      ['redis_states_partitions', 'redis_states.py', ['--partitions', '4', '--shards', '2'], ['soak']],
-      ['redis_limits', 'redis_limits.py', [], ['long', 'sanitized']],
-      ['redis_follow', 'redis_follow.py', [], ['long', 'sanitized']],
-      ['redis_follow_celery', 'redis_follow_celery.py', [], ['soak']],
-      ['redis_discovery', 'redis_discovery.py', [], ['long', 'sanitized']],
-      ['redis_operators', 'redis_operators.py', [], ['long', 'sanitized']],
-      ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
-      ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],
-      ['redis_queue_drill', 'redis_queue_drill.py', ['20'], ['soak']],
-      ['redis_queue_drill_lmdb', 'redis_queue_drill.py', ['20', '--store', 'lmdb'], ['soak']],
+      ['redis_types', 'kv/redis_types.py', ['1', '1000'], []],
+      ['redis_types_resp3_lmdb', 'kv/redis_types.py', ['6', '3000'], ['long']],
+      ['redis_types_partitions', 'kv/redis_types.py', ['5', '2500', '--partitions', '8', '--shards', '2'], ['long', 'sanitized']],
+      ['redis_script_kill', 'kv/redis_script_kill.py', [], ['long', 'sanitized']],
+      ['redis_script_kill_partitions', 'kv/redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['long']],
+      ['redis_long_work', 'kv/redis_long_work.py', [], ['long', 'unsanitized']],
+      ['redis_long_work_partitions', 'kv/redis_long_work.py', ['--partitions', '4'], ['soak']],
+      ['redis_current', 'kv/redis_current.py', ['1', '8000'], ['long', 'sanitized']],
+      ['redis_current_partitions', 'kv/redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['long']],
+      ['redis_current_soak', 'kv/redis_current.py', ['4', '25000'], ['soak']],
+      ['redis_states', 'kv/redis_states.py', [], ['long']],
+      ['redis_states_partitions', 'kv/redis_states.py', ['--partitions', '4', '--shards', '2'], ['soak']],
+      ['redis_limits', 'kv/redis_limits.py', [], ['long', 'sanitized']],
+      ['redis_follow', 'kv/redis_follow.py', [], ['long', 'sanitized']],
+      ['redis_follow_celery', 'kv/redis_follow_celery.py', [], ['soak']],
+      ['redis_discovery', 'kv/redis_discovery.py', [], ['long', 'sanitized']],
+      ['redis_operators', 'kv/redis_operators.py', [], ['long', 'sanitized']],
+      ['redis_eviction', 'kv/redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
+      ['redis_eviction_all', 'kv/redis_eviction.py', [], ['soak']],
+      ['redis_queue_drill', 'kv/redis_queue_drill.py', ['20'], ['soak']],
+      ['redis_queue_drill_lmdb', 'kv/redis_queue_drill.py', ['20', '--store', 'lmdb'], ['soak']],
     ]
     test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 600)
   endforeach
   if have_redis
-    redis_workload = executable('redis_workload', 'redis_workload.c', dependencies: sim)
+    redis_workload = executable('redis_workload', 'kv/redis_workload.c', dependencies: sim)
     moves = 'master,replica,refusals,lacking,cluster_queue,cluster_changes,cluster_commands'
     moves += ',large_keys,large_rename,lost_connection,certificates'
     recent_moves = 'differences,cluster_atomic_migration,' + moves
@@ -120,22 +122,22 @@ if build_tests
         ['redis_moves_faults', ['debian:large_keys,lost_connection,certificates'], ['long', 'sanitized']],
         ['redis_moves_all', ['debian:' + moves, 'redis8:' + recent_moves, 'valkey9:' + recent_moves], ['soak']],
       ]
-      test(t[0], find_program('redis_moves.py'), args: [skein_exe, redis_workload] + t[1],
+      test(t[0], find_program('kv/redis_moves.py'), args: [skein_exe, redis_workload] + t[1],
         suite: ['program'] + t[2], timeout: 1200)
     endforeach
   endif
-  test('redis_stack', find_program('redis_stack.py'),
-    args: [skein_exe, shared_module('redis_module', 'redis_module.c', override_options: ['b_sanitize=none'])],
+  test('redis_stack', find_program('kv/redis_stack.py'),
+    args: [skein_exe, shared_module('redis_module', 'kv/redis_module.c', override_options: ['b_sanitize=none'])],
     suite: ['program', 'long'], timeout: 300)
   foreach library : ['redis-py', 'go-redis']
-    test('redis_suites_' + library, find_program('redis_suites.py'), args: [skein_exe, library],
+    test('redis_suites_' + library, find_program('kv/redis_suites.py'), args: [skein_exe, library],
       suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
-    test('redis_suites_' + library + '_partitions', find_program('redis_suites.py'),
+    test('redis_suites_' + library + '_partitions', find_program('kv/redis_suites.py'),
       args: [skein_exe, library, '--partitions', '4'], suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
   endforeach
-  test('redis_tools', find_program('redis_tools.py'), args: [skein_exe], suite: 'program', timeout: 300)
-  test('redis_nodes', find_program('redis_nodes.py'), args: [skein_exe], suite: ['program', 'long'], timeout: 300)
-  test('redis_random', find_program('redis_random.py'), args: [skein_exe, '1', '3000'],
+  test('redis_tools', find_program('kv/redis_tools.py'), args: [skein_exe], suite: 'program', timeout: 300)
+  test('redis_nodes', find_program('kv/redis_nodes.py'), args: [skein_exe], suite: ['program', 'long'], timeout: 300)
+  test('redis_random', find_program('kv/redis_random.py'), args: [skein_exe, '1', '3000'],
     suite: 'program', timeout: 300)
 endif
 if get_option('fuzz')

@@ -32,7 +32,7 @@ def enter(namespace: int) -> None:
 @dataclass
 class Cluster:
     session: Session
-    group: Any  # tests/redis_peer.py's Servers
+    group: Any  # tests/kv/redis_peer.py's Servers
     namespaces: dict[int, int]  # of each node's host, and as 0 that of this process
 
     @contextmanager

@@ -15,7 +15,7 @@ from typing import Any
 
 from .session import ROOT, Failed, Run, Session, cpu_seconds, output
 
-sys.path.insert(0, str(ROOT / "tests"))
+sys.path.insert(0, str(ROOT / "tests/kv"))
 peers: Any = __import__("redis_peer")
 
 VALKEY_PACKAGE = "valkey-server=9.1.0"
@@ -33,7 +33,7 @@ def shape(clients: int, outstanding: int) -> tuple[str, ...]:
 class Server:
     name: str
     session: Session
-    group: Any  # tests/redis_peer.py's Servers
+    group: Any  # tests/kv/redis_peer.py's Servers
     fixed_node: int = 0  # else the clients connect to the leader
 
     def node(self) -> int:

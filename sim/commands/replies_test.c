@@ -37,7 +37,7 @@
 #include "sim/world/heap.h"
 
 #define DIGESTS_PATH SOURCE_DIR "/sim/commands/replies.txt"
-#define SCRIPTS_PATH SOURCE_DIR "/tests/redis_scripts.txt"
+#define SCRIPTS_PATH SOURCE_DIR "/tests/kv/redis_scripts.txt"
 #define BEGIN_MS UINT64_C(1767225600000)
 #define CALL_COUNT 160
 #define EDGE_CALL_COUNT 300

@@ -12,7 +12,7 @@
 #include "testkit/system.h"
 
 /* Blocks of ports lie below the kernel's ephemeral range, so that no outgoing connection takes the
- * port of a service that is down. A lock file keeps other rigs, and tests/ports.bash, out. */
+ * port of a service that is down. A lock file keeps other rigs, and tests/harness, out. */
 #define FIRST_PORT 10000
 #define BLOCK_PORT_COUNT 250
 #define BLOCK_COUNT 40

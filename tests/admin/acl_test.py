@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-sys.path += [str(pathlib.Path(__file__).parents[1]), str(pathlib.Path(__file__).parents[1] / "cluster")]
+sys.path += [str(pathlib.Path(__file__).parents[1] / "kv"), str(pathlib.Path(__file__).parents[1] / "cluster")]
 from harness import Cluster, basic, bearer, until  # noqa: E402
 from redis_peer import OK, Client, Error  # noqa: E402
 from store import Store  # noqa: E402

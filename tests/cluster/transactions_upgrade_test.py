@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kv"))
 from redis_peer import Error, Servers, until  # noqa: E402
 
 KEYS = ("b", "c", "y", "x")  # one in each partition

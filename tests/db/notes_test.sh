@@ -4,8 +4,8 @@
 #   tests/db/notes_test.sh NOTES
 set -u
 here=$(cd "${BASH_SOURCE%/*}" && pwd)
-# shellcheck source=tests/ports.bash
-. "$here/../ports.bash"
+# shellcheck source=tests/harness/ports.bash
+. "$here/../harness/ports.bash"
 "$here/server" postgres >/dev/null || { echo "SKIP: PostgreSQL is not installed"; exit 77; }
 reserve_ports
 folder=$(mktemp -d) service=

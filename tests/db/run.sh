@@ -4,8 +4,8 @@
 #   tests/db/run.sh DB_TEST MAKE_CERTIFICATES|- SUBJECT [ARGUMENT...]
 set -u
 here=$(cd "${BASH_SOURCE%/*}" && pwd)
-# shellcheck source=tests/ports.bash
-. "$here/../ports.bash"
+# shellcheck source=tests/harness/ports.bash
+. "$here/../harness/ports.bash"
 program=$1 certify=$2 subject=$3
 shift 3
 case $subject in

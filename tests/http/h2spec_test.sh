@@ -4,8 +4,8 @@
 # into the cache on first use.
 #   h2spec_test.sh HTTP_SERVER
 set -eu
-# shellcheck source=tests/ports.bash
-. "$(dirname "$0")/../ports.bash"
+# shellcheck source=tests/harness/ports.bash
+. "$(dirname "$0")/../harness/ports.bash"
 export PATH=$PATH:/usr/sbin
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/skein/h2spec-2.2.1
 command -v nghttpd >/dev/null || { echo "SKIP: nghttpd is missing" && exit 77; }

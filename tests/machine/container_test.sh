@@ -6,8 +6,8 @@ set -uo pipefail
 top=$(realpath "${BASH_SOURCE%/*}/../..")
 [ "$(id -u)" -eq 0 ] || { echo "this needs root"; exit 77; }
 "$top/tools/install-deps" machine || exit 1
-# shellcheck source=tests/nodes.bash
-. "$top/tests/nodes.bash"
+# shellcheck source=tests/harness/nodes.bash
+. "$top/tests/harness/nodes.bash"
 export BUILDAH_ISOLATION=chroot
 buildah=(buildah --root "$dir/storage" --runroot "$dir/run" --storage-driver vfs)
 

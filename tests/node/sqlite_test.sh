@@ -9,8 +9,8 @@ dir=$(mktemp -d)
 pid=
 trap '[ -z "$pid" ] || kill -9 "$pid"; rm -rf "$dir"' EXIT
 trap 'echo "FAULT in line $LINENO"; tail "$dir/log"' ERR
-# shellcheck source=tests/ports.bash
-. "${BASH_SOURCE%/*}/../ports.bash"
+# shellcheck source=tests/harness/ports.bash
+. "${BASH_SOURCE%/*}/../harness/ports.bash"
 reserve_ports
 url=http://127.0.0.1:$base
 

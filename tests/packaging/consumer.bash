@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # SPDX-License-Identifier: Apache-2.0
 # Sourced by the tests that use Skein as another project would.
-# shellcheck source=tests/nodes.bash
-. "${BASH_SOURCE%/*}/../nodes.bash"
+# shellcheck source=tests/harness/nodes.bash
+. "${BASH_SOURCE%/*}/../harness/nodes.bash"
 
 # install_from BUILD: installs below the test's folder, and sets `prefix` and the search paths.
 install_from() {

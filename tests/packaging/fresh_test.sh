@@ -5,8 +5,8 @@
 # `make deb` made, after the tree is gone.
 set -uo pipefail
 top=$(realpath "${BASH_SOURCE%/*}/../..")
-# shellcheck source=tests/nodes.bash
-. "$top/tests/nodes.bash"
+# shellcheck source=tests/harness/nodes.bash
+. "$top/tests/harness/nodes.bash"
 run() { "$@" >"$dir/out" 2>&1 || { echo "FAULT: $*"; tail -n 20 "$dir/out"; exit 1; }; }
 
 run make -C "$top" dist BUILD="$dir"

@@ -6,8 +6,8 @@
 set -u
 # shellcheck source=tests/quic/common.bash
 . "$(dirname "$0")/common.bash"
-# shellcheck source=tests/ports.bash
-. "$(dirname "$0")/../ports.bash"
+# shellcheck source=tests/harness/ports.bash
+. "$(dirname "$0")/../harness/ports.bash"
 reserve_ports
 skein=$(realpath "$1") peer=$(realpath "$2") echo=$(realpath "$3") protocol=$(realpath "$4")
 enter_scratch

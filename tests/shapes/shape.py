@@ -12,7 +12,7 @@ import pathlib
 import sys
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path += [str(TESTS), str(TESTS / "cluster")]
+sys.path += [str(TESTS / "kv"), str(TESTS / "cluster")]
 from redis_peer import OK, Client, Error  # noqa: E402
 from store import Store, until  # noqa: E402
 

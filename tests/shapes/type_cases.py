@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the commands of all data types, alone and in transactions, reply as a real server does
-(tests/redis_types.py draws and compares them)."""
+(tests/kv/redis_types.py draws and compares them)."""
 import random
 
 from shape import case

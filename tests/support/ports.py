@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Ports that a test must know beforehand, by the protocol of tests/ports.bash.
+"""Ports that a test must know beforehand, by the protocol of tests/harness/ports.bash.
 
 Binding port 0 and closing the socket is not safe: another program may get the port meanwhile, and a
 child that another thread is starting keeps the socket open until it executes its program.

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: no script escapes its limits, crashes the process or changes what a later one sees, and a
- * follower that applies a script's effects ends up like the leader. tests/redis_tools.py compares
- * the language and its libraries with Redis.
+ * follower that applies a script's effects ends up like the leader. tests/kv/redis_tools.py
+ * compares the language and its libraries with Redis.
  */
 #include <setjmp.h>
 #include <stdarg.h>

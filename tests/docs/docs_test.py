@@ -1,0 +1,34 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: a reader finds every page from the manual's index, and every link leads to a page and heading
+that exist."""
+import pathlib
+import re
+import sys
+
+TOP = pathlib.Path(__file__).resolve().parents[2]
+
+
+def links(page):
+    prose = re.sub(r"`[^`\n]*`|^(?<=\n\n)(    .*\n)+", "", page.read_text(), flags=re.M)
+    for target in re.findall(r"\]\(([^)\s]+)\)", prose):
+        path, _, anchor = target.partition("#")
+        if "://" not in path:
+            yield target, (page.parent / path).resolve() if path else page, anchor
+
+
+def anchors(page):
+    return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
+            for title in re.findall(r"^#+ (.*)", page.read_text(), re.M)}
+
+
+faults = []
+for page in [*TOP.glob("*.md"), *TOP.glob("docs/**/*.md")]:
+    faults += [f"{page.relative_to(TOP)}: {target} does not exist" for target, path, anchor in links(page)
+               if not path.exists() or (anchor and anchor not in anchors(path))]
+for index, pattern in (("docs/README.md", "docs/[slt]*/*.md"), ("docs/README.md", "docs/[a-z]*.md"),
+                       ("docs/design/README.md", "docs/design/0*.md")):
+    listed = {path for _, path, _ in links(TOP / index)}
+    faults += [f"{index} lacks {page.relative_to(TOP)}" for page in TOP.glob(pattern) if page not in listed]
+print(*faults, f"{len(faults)} faults", sep="\n")
+sys.exit(bool(faults))

@@ -1,0 +1,146 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A test's processes, with their folder, ports and logs."""
+import os
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+
+from .disk import use_roomy_disk
+from .ports import reserve_ports
+from .waiting import PATIENCE, until
+
+# These variables are flags. None of the caller's may reach a node, least of all an OTLP endpoint.
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("SKEIN_", "OTEL_"))}
+ENVIRONMENT |= use_roomy_disk()
+LOG_LINES_SHOWN = 30
+
+
+def environment_with(*additions):
+    """A later preloaded library comes before the earlier ones. None removes a variable."""
+    variables = dict(ENVIRONMENT)
+    for more in filter(None, additions):
+        earlier = variables["LD_PRELOAD"]
+        variables |= more
+        if earlier and more.get("LD_PRELOAD"):
+            variables["LD_PRELOAD"] = f"{more['LD_PRELOAD']}:{earlier}"
+    return {name: str(value) for name, value in variables.items() if value is not None}
+
+
+def run(*command, status=0, stdin="", env=None, cwd=None, seconds=2 * PATIENCE):
+    """Runs a program, which must end with `status` unless that is None. `.output` joins both outputs."""
+    done = subprocess.run(list(map(str, command)), capture_output=True, input=stdin, encoding="utf-8",
+                          errors="replace", timeout=seconds, env=environment_with(env), cwd=cwd, check=False)
+    done.output = done.stdout + done.stderr
+    assert status in (None, done.returncode), f"{' '.join(done.args)} ended with {done.returncode}:\n{done.output}"
+    return done
+
+
+class Sandbox:
+    """The folder `dir`, 250 ports from `base`, and `processes` by name, for the length of a `with`.
+
+    A failure prints the end of each log. With KEEP_FAILED=1 it also keeps the folder.
+    """
+
+    def __init__(self, parent=None):
+        self.base, self.lock = reserve_ports()
+        self.dir = pathlib.Path(tempfile.mkdtemp(prefix="skein-test-", dir=parent))
+        self.processes = {}
+
+    def __enter__(self):
+        # Meson ends a test that hangs with SIGTERM. The traceback shows where it hung.
+        if threading.current_thread() is threading.main_thread():
+            signal.signal(signal.SIGTERM, signal.default_int_handler)
+        try:
+            self.set_up()
+        except BaseException:
+            self.close(failed=True)
+            raise
+        return self
+
+    def __exit__(self, failure=None, *_):
+        failed = True
+        try:
+            if not failure:
+                self.tear_down()
+                failed = False
+        finally:
+            self.close(failed)
+
+    def set_up(self):
+        """For a subclass: starts what the test begins with."""
+
+    def tear_down(self):
+        """For a subclass: the last checks of a test that has passed so far."""
+
+    def close(self, failed=False):
+        for process in self.processes.values():
+            process.kill()
+        while self.processes:
+            self.processes.popitem()[1].wait()
+        if failed:
+            for log in sorted(self.dir.glob("*.log")):
+                print(f"---- {log.name}", self.log_end(log.stem), sep="\n", file=sys.stderr)
+        os.close(self.lock)
+        if failed and os.environ.get("KEEP_FAILED"):
+            print(f"kept {self.dir}", file=sys.stderr)
+        else:
+            shutil.rmtree(self.dir, ignore_errors=failed)
+
+    def spawn(self, name, command, env=None, **options):
+        """Starts a process whose outputs are appended to NAME.log. `options` are Popen's."""
+        assert name not in self.processes or self.processes[name].poll() is not None, f"{name} is still running"
+        with open(self.dir / f"{name}.log", "ab") as log:
+            options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log} | options
+            self.processes[name] = subprocess.Popen(list(map(str, command)), env=environment_with(env), **options)
+        return self.processes[name]
+
+    def kill(self, name, how=signal.SIGKILL):
+        """Returns the exit status."""
+        self.processes[name].send_signal(how)
+        return self.await_exit(name, None)
+
+    def stop(self, *names):
+        """The processes must end well on SIGTERM. All get it at once, or a leader would wait for a successor."""
+        for name in names:
+            self.processes[name].terminate()
+        for name in names:
+            self.await_exit(name)
+
+    def await_exit(self, name, status=0):
+        """The process must end by itself, with `status` unless that is None."""
+        actual = self.processes[name].wait(PATIENCE)
+        del self.processes[name]
+        assert status in (None, actual), f"process {name} ended with {actual} instead of {status}"
+        return actual
+
+    def while_running(self, name, condition, what, **options):
+        """As until(), but fails at once if the process ends."""
+        def look():
+            status = self.processes[name].poll()
+            assert status is None, f"process {name} ended with {status} before {what}:\n{self.log_end(name)}"
+            return condition()
+        return until(look, what, **options)
+
+    def log(self, name):
+        return (self.dir / f"{name}.log").read_text(errors="replace")
+
+    def log_end(self, name):
+        return "\n".join(line[:1000] for line in self.log(name).splitlines()[-LOG_LINES_SHOWN:])
+
+    def logged(self, name, pattern):
+        """Waits for the pattern in the log, and returns the match."""
+        def look():
+            has_ended = name not in self.processes or self.processes[name].poll() is not None
+            match = re.search(pattern, self.log(name))
+            assert match or not has_ended, f"process {name} ended without logging {pattern}"
+            return match
+        return until(look, f"process {name} logs {pattern}")
+
+    def memory_mib(self, name, field="VmRSS"):
+        status = pathlib.Path(f"/proc/{self.processes[name].pid}/status").read_text()
+        return int(re.search(field + r":\s*(\d+)", status)[1]) / 1024

@@ -1,0 +1,287 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: no operation needs a tenth more instructions than tests/instructions/instructions.json records.
+
+    tests/instructions/instructions_test.py BUILD [--record] [--profile FOLDER] [OPERATION...]
+
+valgrind counts what a server executes outside the kernel, libraries included, in a short and in a
+long run. The difference leaves out starting and stopping. The two runs are interleaved, and the
+first server is suspended while the second starts. So they last equally long, which also leaves out
+timers. The one client writes a batch at once and waits for all its answers, so the server does the
+same work however the machine schedules it.
+
+Counts depend on the compiler and the C library, so each toolchain has its own. --record (`make
+instructions`) replaces those of this toolchain, and scales the others by the same factors.
+"""
+import argparse
+import json
+import os
+import platform
+import re
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kv"))
+import redis_peer  # noqa: E402
+
+RECORD = Path(__file__).with_name("instructions.json")
+BATCH_COUNT = 32
+SHORT_BATCHES, LONG_BATCHES = 100, 1300
+KEY_COUNT = SHORT_BATCHES * BATCH_COUNT
+# The least and the most that a count may be, relative to the record. One far below it means that
+# the work was not done, or that the record is too old to notice a rise.
+BOUNDS = (0.7, 1.1)
+UNKNOWN_TOOLCHAIN_BOUNDS = (0.5, 1.5)
+
+
+def expect(stream, wanted):
+    got = stream.read(len(wanted))
+    assert got == wanted, f"the server answered {got[:200]!r}"
+
+
+def send_sets(stream, batches):
+    for first in range(0, batches * BATCH_COUNT, BATCH_COUNT):
+        stream.write(b"".join(b"*3\r\n$3\r\nSET\r\n$16\r\nkey:%012d\r\n$20\r\n%s\r\n"
+                              % (n * 7919 % KEY_COUNT, b"v" * 20)
+                              for n in range(first, first + BATCH_COUNT)))
+        stream.flush()
+        expect(stream, b"+OK\r\n" * BATCH_COUNT)
+        yield
+
+
+def send_gets(stream, batches):
+    list(send_sets(stream, SHORT_BATCHES))
+    for first in range(0, batches * BATCH_COUNT, BATCH_COUNT):
+        stream.write(b"".join(b"*2\r\n$3\r\nGET\r\n$16\r\nkey:%012d\r\n" % (n * 7919 % KEY_COUNT)
+                              for n in range(first, first + BATCH_COUNT)))
+        stream.flush()
+        expect(stream, (b"$20\r\n" + b"v" * 20 + b"\r\n") * BATCH_COUNT)
+        yield
+
+
+def send_messages(stream, batches):
+    for first in range(1, batches * BATCH_COUNT, BATCH_COUNT):
+        frames = b"".join(struct.pack(">BBII", 2, 0, n, 64) + bytes(64)
+                          for n in range(first, first + BATCH_COUNT))
+        stream.write(frames)
+        stream.flush()
+        expect(stream, frames)
+        yield
+
+
+def send_http1(stream, batches):
+    for _ in range(batches):
+        stream.write(b"GET / HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\n\r\n" * BATCH_COUNT)
+        stream.flush()
+        for _ in range(BATCH_COUNT):
+            expect(stream, b"HTTP/1.1 200 OK\r\n")
+            while stream.readline() not in (b"\r\n", b""):
+                pass
+            expect(stream, b"hello")
+        yield
+
+
+def send_http2(stream, batches):
+    data, headers, settings, window_update = 0, 1, 4, 8
+
+    def frame(kind, flags, number, payload):
+        return struct.pack(">IBI", len(payload) << 8 | kind, flags, number) + payload
+
+    stream.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(settings, 0, 0, b"")
+                 + frame(window_update, 0, 0, struct.pack(">I", 1 << 30)))
+    request = b"\x82\x86\x84\x01\x09localhost"  # HPACK: GET, http, /, and the authority
+    for first in range(0, batches * BATCH_COUNT, BATCH_COUNT):
+        stream.write(b"".join(frame(headers, 5, 2 * n + 1, request)
+                              for n in range(first, first + BATCH_COUNT)))
+        stream.flush()
+        for _ in range(BATCH_COUNT):
+            kind = None
+            while kind != data:
+                word, flags, _ = struct.unpack(">IBI", stream.read(9))
+                kind, payload = word & 255, stream.read(word >> 8)
+                if kind == settings and not flags:
+                    stream.write(frame(settings, 1, 0, b""))
+            assert payload == b"hello", f"the server answered {payload!r}"
+        yield
+
+
+STORE = ["skein", "serve", "--node", "1", "--peers", "1=127.0.0.1:{peer_port}", "--listen",
+         "127.0.0.1:{port}", "--data", "{folder}/{port}", "--shards", "1", "--segment-bytes", "16M",
+         "--tick-ms", "1000", "--command-timeout-ms", "600000",
+         "--slowlog-us", "600000000"]  # or the count would depend on how busy the machine is
+MESSAGING = ["skein", "msg", "bench", "rep", "--listen", "tcp://127.0.0.1:{port}"]
+HTTP = ["examples/http_server", "{port}"]
+OPERATIONS = {
+    "SET": (STORE, send_sets),
+    "GET": (STORE, send_gets),
+    "message": (MESSAGING, send_messages),
+    "HTTP/1.1": (HTTP, send_http1),
+    "HTTP/2": (HTTP, send_http2),
+}
+
+
+class Run:
+    """A server under valgrind."""
+
+    def __init__(self, options, folder, name, batches, port):
+        self.words, self.send = OPERATIONS[name]
+        self.batches, self.port, self.log = batches, port, folder / f"{port}.log"
+        self.out = (options.profile or folder) / f"{name.replace('/', '')}.{batches}"
+        tool = "callgrind" if options.profile else "cachegrind"
+        cpus = sorted(os.sched_getaffinity(0))
+        # One processor means one shard. Every machine has epoll, and every valgrind knows it.
+        command = ["taskset", "-c", str(cpus[(batches == LONG_BATCHES) % len(cpus)]),
+                   options.build / "tests/refuse_io_uring", "ENOSYS", "valgrind", f"--tool={tool}",
+                   "--cache-sim=no", "--vgdb=no", f"--{tool}-out-file={self.out}",
+                   folder / Path(self.words[0]).name]
+        command += [word.format(port=port, peer_port=port + 1, folder=folder) for word in self.words[1:]]
+        environment = {k: v for k, v in os.environ.items() if not k.startswith(("SKEIN_", "OTEL_"))}
+        with open(self.log, "wb") as log:
+            self.server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                           env=environment)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, failure, *_):
+        self.server.kill()
+        self.server.wait()
+        if failure:
+            print(self.log.read_text(), file=sys.stderr)
+
+    def listens(self):
+        assert self.server.poll() is None, "the server has ended"
+        return "listening" in self.log.read_text()
+
+    def await_start(self):
+        redis_peer.until(self.listens, "the server listens")
+        if self.words is STORE:
+            redis_peer.until(lambda: redis_peer.Client(self.port).call("DEL", "nothing") == 0,
+                             "the node serves")
+
+    def load(self):
+        """Yields after each batch."""
+        with socket.create_connection(("127.0.0.1", self.port), timeout=300) as client:
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with client.makefile("rwb") as stream:
+                yield from self.send(stream, self.batches)
+
+    def instructions(self):
+        self.server.wait(300)
+        return int(re.search(r"^summary: (\d+)", self.out.read_text(), re.MULTILINE)[1])
+
+
+def count_one(options, folder, name, port):
+    with Run(options, folder, name, SHORT_BATCHES, port) as short:
+        short.await_start()
+        short.server.send_signal(signal.SIGSTOP)
+        with Run(options, folder, name, LONG_BATCHES, port + 2) as long:
+            long.await_start()
+            short.server.send_signal(signal.SIGCONT)
+            short_load, long_load = short.load(), long.load()
+            for _ in short_load:
+                for _ in range(LONG_BATCHES // SHORT_BATCHES):
+                    next(long_load)
+            assert not list(long_load)
+            short.server.terminate()
+            long.server.terminate()
+            difference = long.instructions() - short.instructions()
+    return round(difference / ((LONG_BATCHES - SHORT_BATCHES) * BATCH_COUNT))
+
+
+def count_all(options):
+    base, lock = redis_peer.reserve_ports()
+    with tempfile.TemporaryDirectory() as folder:
+        # valgrind reads debug information slowly, and rejects that of a newer compiler.
+        for program in {OPERATIONS[name][0][0] for name in options.operations}:
+            subprocess.run(["objcopy", "--strip-debug", options.build / program,
+                            Path(folder) / Path(program).name], check=True)
+        counts = {name: count_one(options, Path(folder), name, base + 4 * i)
+                  for i, name in enumerate(options.operations)}
+    os.close(lock)
+    return counts
+
+
+def toolchain_of(build):
+    text = subprocess.check_output(["readelf", "-p", ".comment", build / "skein"], text=True)
+    # A program from clang also names the GCC that built the C library's start files.
+    found = re.search(r"(clang) version (\d+)", text) or re.search(r"(GCC): .*\) (\d+)", text)
+    compiler = " ".join(found.groups()) if found else "an unknown compiler"
+    return f"{platform.machine()}, {compiler}, {' '.join(platform.libc_ver())}"
+
+
+def reason_to_skip(build):
+    rows = json.loads((build / "meson-info/intro-buildoptions.json").read_text())
+    value = {row["name"]: row["value"] for row in rows}
+    if (value["optimization"] != "2" or value["b_sanitize"] not in ("none", ["none"], [])
+            or value["b_coverage"] or value["b_lto"] or value["mutations"] or value["portable"]):
+        return "the counts are those of the default build, as `make build` configures it"
+    if not shutil.which("valgrind"):
+        return "valgrind is not installed"
+    if subprocess.run([build / "tests/refuse_io_uring", "ENOSYS", "true"], check=False).returncode:
+        return "this kernel has no seccomp"
+    return None
+
+
+def record(records, toolchain, counts):
+    own = records.setdefault(toolchain, {})
+    for name, count in counts.items():
+        if before := own.get(name):
+            for other in records.values():
+                other[name] = round(other.get(name, before) * count / before)
+        own[name] = count
+    RECORD.write_text(json.dumps(records, indent=2) + "\n")
+    print(f"recorded for {toolchain}: {counts}")
+
+
+def check(records, toolchain, counts):
+    """Returns whether all counts are within their bounds."""
+    least, most = BOUNDS
+    if toolchain not in records:
+        least, most = UNKNOWN_TOOLCHAIN_BOUNDS
+        print(f"{toolchain} has no record, so only a rise to {most} times another's fails")
+    recorded = records.get(toolchain) or next(iter(records.values()))
+    passed = True
+    for name, count in counts.items():
+        ratio = count / recorded[name]
+        verdict = "ok" if least <= ratio <= most else "FAULT"
+        passed &= verdict == "ok"
+        print(f"{verdict:6}{name:9}{count:7,} instructions, {ratio:.3f} of {recorded[name]:,}")
+    if not passed:
+        print("--profile FOLDER writes files for callgrind_annotate. "
+              "If the change is intended, run `make instructions`.")
+    return passed
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("build", type=Path)
+    parser.add_argument("--record", action="store_true")
+    parser.add_argument("--profile", type=Path, metavar="FOLDER", help="keep callgrind's files here")
+    parser.add_argument("operations", nargs="*", default=list(OPERATIONS), metavar="OPERATION",
+                        help=", ".join(OPERATIONS))
+    options = parser.parse_intermixed_args()
+    if set(options.operations) - set(OPERATIONS):
+        parser.error("the operations are " + ", ".join(OPERATIONS))
+    if reason := reason_to_skip(options.build):
+        print(f"skipped: {reason}")
+        return 77
+    if options.profile:
+        options.profile.mkdir(parents=True, exist_ok=True)
+    records, toolchain = json.loads(RECORD.read_text()), toolchain_of(options.build)
+    counts = count_all(options)
+    if options.record:
+        record(records, toolchain, counts)
+        return 0
+    return 0 if check(records, toolchain, counts) else 1
+
+
+sys.exit(main())

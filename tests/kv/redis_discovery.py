@@ -1,0 +1,70 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: clients that detect the mode get one answer, and Sentinel clients find the leader and hear of
+its successor.
+
+    tests/kv/redis_discovery.py SKEIN
+"""
+import sys
+
+from redis_peer import OK, Error, Servers, until
+
+
+def pairs(reply):
+    items = reply[1] if reply[0] == "%" else reply
+    return dict(zip(items[0::2], items[1::2], strict=True))
+
+
+def mode(client):
+    return (client.info("redis_mode"), pairs(client.call("HELLO"))[b"mode"], client.info("cluster_enabled"),
+            isinstance(client.call("CLUSTER", "SLOTS"), Error))
+
+
+def address(servers, node):
+    return [b"127.0.0.1", b"%d" % (servers.base + node)]
+
+
+def sentinels(servers):
+    leader = servers.leader()
+    other = leader % 3 + 1
+    client, listener = servers.client(other, resp3=True), servers.client(other)
+    until(lambda: client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "asked") == address(servers, leader)
+          and len(client.call("SENTINEL", "REPLICAS", "one")) == 2, "the nodes are known")
+    masters = [pairs(master) for master in client.call("SENTINEL", "MASTERS")]
+    assert [master[b"name"] for master in masters] == [b"one", b"two", b"skein"]
+    assert [masters[0][field] for field in (b"ip", b"port", b"flags")] == [*address(servers, leader), b"master"]
+    for subcommand, left_out in (("SLAVES", leader), ("SENTINELS", other)):
+        ports = sorted(int(pairs(node)[b"port"]) - servers.base for node in client.call("SENTINEL", subcommand, "one"))
+        assert ports == [node for node in (1, 2, 3) if node != left_out]
+    assert client.call("SENTINEL", "CKQUORUM", "one")[1].startswith(b"OK ")
+    assert "wrong number" in client.call("SENTINEL", "MASTER")
+
+    listener.call("SUBSCRIBE", "+switch-master")
+    former = servers.client(leader)
+    former.call("PSUBSCRIBE", "*")
+    assert client.call("SENTINEL", "FAILOVER", "one") == f"NOTLEADER node {leader} leads"
+    assert servers.client(leader).call("SENTINEL", "FAILOVER", "one") == OK
+    heard = [listener.reply()[2].split() for _ in range(4)]
+    other = servers.leader()
+    assert heard[3] == [b"asked", *address(servers, leader), *address(servers, other)], heard
+
+    # A node announces only a leader that it has seen alive at one of its periodic looks.
+    until(lambda: former.reply()[3].split() == [b"one", *heard[3][1:]], "the former leader announces its successor")
+    assert servers.client(leader).call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "one") == address(servers, other)
+    servers.kill(other)
+    until(lambda: former.reply()[3].split()[:3] == [b"one", *address(servers, other)], "the failover is announced")
+
+
+def main():
+    for flags, wanted in (([], ("standalone", b"standalone", "1", False)),
+                          (["--redis-mode", "cluster"], ("cluster", b"cluster", "1", False))):
+        with Servers(sys.argv[1], 1, flags) as servers:
+            assert mode(servers.client()) == wanted
+    with Servers(sys.argv[1], 3, ["--redis-mode", "standalone", "--sentinel-names", "one,two"]) as servers:
+        assert mode(servers.client()) == ("standalone", b"standalone", "0", True)
+        sentinels(servers)
+    print("ok")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,72 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: long work of every kind keeps to its limit and costs no election.
+
+    tests/kv/redis_long_work.py SKEIN [--partitions COUNT]
+"""
+import sys
+import time
+from pathlib import Path
+
+from redis_peer import Error, Servers, until
+
+LARGE = "local s = ('1'):rep(30000000) "
+LOOP, BREAK = "while true do ", "do break end "  # Lua compiles this in quadratic time
+RUNAWAYS = (
+    ("EVAL_RO", 'local i, s = 0 while true do i = i + 1 s = i / 7 .. "" end'),
+    ("EVAL_RO", LARGE + "local t = s .. 'x' coroutine.wrap(function() while s < t do end end)()"),
+    ("EVAL_RO", "local f, a, b = table.foreach, {}, {} "
+                "for i = 1, 60 do a, b = {[a] = f, [b] = f}, {[a] = f, [b] = f} end f(a, f)"),
+    ("EVAL_RO", f"for i = 1, 1e9 do loadstring('{LOOP}' .. ('{BREAK}'):rep(75000) .. 'end') end"),
+    ("EVAL_RO", LARGE + "local t = {} for i = 1, 7000 do t[i] = s end return math.max(unpack(t))"),
+    ("EVAL", LARGE + "while true do tonumber(s) end"),
+    ("EVAL", "while true do redis.call('lcs', KEYS[1], KEYS[1], 'len') end"),
+)
+
+
+def terms(servers):
+    """Those of the root, and the campaigns in any partition."""
+    logs = [Path(f"{servers.directory}/{node}.log").read_text() for node in (1, 2, 3)]
+    return [servers.client(node).info("term") for node in (1, 2, 3)], "".join(logs).count(" candidate ")
+
+
+def settled(servers):
+    """Leaders move for a while after a split."""
+    before = terms(servers)
+    time.sleep(3)
+    return terms(servers) == before and before
+
+
+def main():
+    with Servers(sys.argv[1], 3, ["--shards", "1", *sys.argv[2:]]) as servers:
+        client = servers.client(servers.leader() % 3 + 1)
+        until(lambda: client.call("SADD", "set", *range(100)) == 0, "sets can be written")
+        client.call("SET", "text", "ab" * 1000)
+        if "--partitions" in sys.argv:
+            until(lambda: client.info("partitions") == sys.argv[-1], "the keys are partitioned")
+        before = until(lambda: settled(servers), "the leaders stay")
+        for name, script in RUNAWAYS:
+            reply = client.call(name, script, 1, "text")
+            assert isinstance(reply, Error) and "the script was stopped" in reply, reply
+            assert terms(servers) == before, (name, script)
+
+        assert len(client.call("SCRIPT", "LOAD", LOOP + BREAK * 75000 + "end")) == 40
+
+        # Each of these is quick enough to go unannounced.
+        crowd = [servers.client(1) for _ in range(40)]
+        for other in crowd:
+            other.send(("EVAL_RO", "for i = 1, 100000 do local s = i / 7 .. '' end return 1", 0))
+        assert [other.reply() for other in crowd] == [1] * 40
+        lcs = ("LCS", "text", "text", "LEN")
+        client.send(*[lcs] * 12, ("PING",), *[lcs] * 12, ("INCR", "text"))
+        assert [client.reply() for _ in range(26)].count(2000) == 24
+        client.send(("MULTI",), *[lcs] * 12, ("EVAL", "return 7", 1, "text"), ("EXEC",))
+        reply = [client.reply() for _ in range(15)][-1]
+        assert reply == [2000] * 12 + [7], reply
+        assert len(client.call("SRANDMEMBER", "set", -200_000)) == 200_000
+        assert terms(servers) == before
+    print("ok")
+
+
+if __name__ == "__main__":
+    main()
