@@ -91,6 +91,16 @@ usage(const struct flags_command *command, const char *what, const char *why)
     return FLAGS_USAGE;
 }
 
+static const struct skein_config *last_parsed;
+
+bool
+flags_was_given(const char *name)
+{
+    struct skein_config_entry entry;
+    return last_parsed && skein_config_get(last_parsed, name, &entry) == 0 &&
+           entry.source != SKEIN_CONFIG_DEFAULT;
+}
+
 enum flags_outcome
 flags_parse(const struct flags_command *command, int argc, char **argv, void *options,
             char ***out_arguments, int *out_count)
@@ -101,6 +111,7 @@ flags_parse(const struct flags_command *command, int argc, char **argv, void *op
     }
     struct skein_config_schema schema = flags_schema(command);
     struct skein_config *config = open_permanently(&schema);
+    last_parsed = config;
     *out_arguments = argv;
     if (skein_config_load(config, argc, argv, options, out_count) < 0) {
         flags_print_problems(command->name, config);

@@ -64,6 +64,10 @@ enum flags_outcome flags_parse(const struct flags_command *command, int argc, ch
                                void *options, char ***out_arguments,
                                int *out_count) SKEIN_MUST_CHECK;
 
+/* flags_was_given - whether the last flags_parse found @name in the arguments or the environment.
+ */
+bool flags_was_given(const char *name);
+
 /* flags_exit - the exit status of an outcome that is not FLAGS_RUN. */
 int flags_exit(enum flags_outcome outcome);
 

@@ -3,7 +3,7 @@
 app_flag_sources = files('flags.c', 'help.c', 'serve/command.c')
 app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/headroom.c', 'serve/resources.c')
 
-app_sources += files('json.c', 'main.c', 'output.c', 'world.c')
+app_sources += files('json.c', 'main.c', 'output.c', 'progress.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
   'client/nodes_access.c', 'client/context.c')
 app_sources += files('cluster/names.c', 'cluster/restart.c')

@@ -36,6 +36,8 @@ node_replicas_open(struct node_replicas *replicas, const struct replica_options 
     replicas->detector.replace_after_ns = partitions->replace_after_ns;
     replicas->link = is_data_node ? options->link : NULL;
     struct replica_options root = *options;
+    root.progress = replicas->progress =
+        options->progress ? options->progress : progress_board_open();
     root.crash_log = replicas->crash_log = crash_log_open();
     if (partitions->enabled)
         replicas->history = history_keeper_open(&partitions->history, options);
@@ -101,6 +103,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .serve_history = history_keeper_serve,
                                      .history_arg = replicas->history};
     host.replica.history = history_keeper_folder(replicas->history);
+    host.replica.progress = replicas->progress;
     host.replica.crash_log = replicas->crash_log;
     snprintf(host.self.zone, sizeof(host.self.zone), "%s", options->zone ? options->zone : "");
     snprintf(host.self.client, sizeof(host.self.client), "%s", replicas->client);
@@ -174,5 +177,7 @@ node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns)
     if (replicas->lock >= 0)
         skein_close(replicas->lock);
     root_access_deinit(&replicas->access);
+    if (replicas->progress && !replicas->options->progress)
+        progress_board_close(replicas->progress);
     *replicas = (struct node_replicas){.lock = -1};
 }

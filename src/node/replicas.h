@@ -37,9 +37,10 @@ struct node_replicas {
     struct detector detector;
     const struct replica_options *options;
     struct crash_log *crash_log;
-    struct history_keeper *history; /* may be NULL */
-    struct replica_link *link;      /* a data node's, until the host takes it */
-    int lock;                       /* of a data node's directory; else -1 */
+    struct progress_board *progress; /* that of the options, or else its own */
+    struct history_keeper *history;  /* may be NULL */
+    struct replica_link *link;       /* a data node's, until the host takes it */
+    int lock;                        /* of a data node's directory; else -1 */
     char client[REPLICA_PLACE_BYTES];
 };
 

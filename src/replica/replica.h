@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
+#include "disk/progress.h"
 #include "skein/fiber.h"
 #include "raft/raft.h"
 #include "replica/link.h"
@@ -126,6 +127,7 @@ struct replica_options {
     uint32_t partition; /* its number, with is_partition */
     /* The node's (replica/history/folder.h), which outlives the replica; may be NULL. */
     struct history_folder *history;
+    struct progress_board *progress; /* likewise; NULL: the replica has a board of its own */
 };
 
 /* replica_driver_open, replica_driver_close - a driver to share. The second suspends. */
@@ -339,6 +341,12 @@ struct replica_status {
     char waiting_for[128]; /* which nodes to form the cluster, or lost disks; for a person */
 };
 void replica_status(struct replica *replica, struct replica_status *out_status);
+
+/* replica_progress - the node's board of long work; never NULL. */
+struct progress_board *replica_progress(const struct replica *replica);
+/* replica_progress_begin - progress_begin for this Raft group. The task ends before the replica. */
+void replica_progress_begin(const struct replica *replica, struct progress_task *task,
+                            enum progress_kind kind, uint32_t peer);
 
 /* replica_advertise - where this node's clients connect: the others are told, and tell theirs. */
 void replica_advertise(struct replica *replica, const struct skein_addr *client_addr);

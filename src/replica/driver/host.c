@@ -76,6 +76,8 @@ host_create(const struct replica_options *options)
     list_init(&host->busy.ring);
     skein_waitq_init(&host->pause.ended);
     host->options = *options;
+    if (!options->progress)
+        host->options.progress = host->own_progress = progress_board_open();
     host->link = options->link;
     host->data_dir = mem_strdup(options->data_dir);
     host->wal_dir = mem_alloc(strlen(options->data_dir) + 5);
@@ -379,6 +381,7 @@ host_free(struct host *host)
         host_peer_deinit(peer_at(host, i));
     wire_writer_deinit(&host->reply);
     keys_deinit(host);
+    progress_board_close(host->own_progress);
     mem_free(host->ahead.list);
     mem_free(host->groups);
     mem_free(host->wal_dir);

@@ -106,6 +106,7 @@ struct host {
     bool link_started;
     struct skein_scope scope; /* every fiber of the host and its groups */
     int lock;
+    struct progress_board *own_progress; /* NULL if options.progress is the node's */
 
     uint64_t started_ns;
     bool let_in_here; /* into the cluster, by this process */

@@ -172,3 +172,18 @@ backlog_is_long(const struct replica *replica)
 {
     return replica->backlog.logged_bytes > BACKLOG_BYTES_MAX;
 }
+
+struct progress_board *
+replica_progress(const struct replica *replica)
+{
+    return replica->host->options.progress;
+}
+
+void
+replica_progress_begin(const struct replica *replica, struct progress_task *task,
+                       enum progress_kind kind, uint32_t peer)
+{
+    const struct replica_options *options = &replica->host->options;
+    progress_begin(task, options->progress, kind,
+                   options->is_partition ? options->partition : replica->group, peer);
+}
