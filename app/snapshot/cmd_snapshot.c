@@ -13,6 +13,7 @@
 #include "app/history/history.h"
 #include "app/manage/manage.h"
 #include "app/output.h"
+#include "app/progress.h"
 #include "app/snapshot/origin.h"
 #include "app/snapshot/pipe.h"
 #include "app/snapshot/rdb.h"
@@ -37,7 +38,6 @@
 #define PIECE_BYTES ((size_t)256 << 10)
 #define SECOND_NS UINT64_C(1000000000)
 /* Between two lines of a log. */
-#define PROGRESS_NS (10 * SECOND_NS)
 /* A cluster that has a majority has a leader again by then. */
 #define ELECTION_NS (10 * SECOND_NS)
 
@@ -135,43 +135,6 @@ static const struct flags_command snapshot_command = {
 
 /* ---- how far it is, on standard error ---- */
 
-/* On a terminal one line that changes; elsewhere (a log) a line of its own now and then. */
-struct progress {
-    bool on_terminal, shown;
-    uint64_t next_ns;
-};
-
-static void
-show_progress(void *owner, const char *what, uint64_t done_bytes, uint64_t all_bytes)
-{
-    struct progress *progress = owner;
-    uint64_t now_ns = skein_now_ns();
-    if (now_ns < progress->next_ns)
-        return;
-    progress->next_ns = now_ns + (progress->on_terminal ? SECOND_NS / 10 : PROGRESS_NS);
-    progress->shown = true;
-    char all[32] = "";
-    if (all_bytes) /* 0: not known */
-        snprintf(all, sizeof all, " of %" PRIu64, all_bytes >> 20);
-    fprintf(stderr, progress->on_terminal ? "\r%s %" PRIu64 "%s MiB" : "%s %" PRIu64 "%s MiB\n",
-            what, done_bytes >> 20, all);
-}
-
-static struct progress
-progress_begin(void)
-{
-    bool on_terminal = isatty(STDERR_FILENO);
-    uint64_t quiet_ns = on_terminal ? SECOND_NS / 2 : PROGRESS_NS;
-    return (struct progress){.on_terminal = on_terminal, .next_ns = skein_deadline_in(quiet_ns)};
-}
-
-static void
-progress_end(const struct progress *progress)
-{
-    if (progress->shown && progress->on_terminal)
-        fprintf(stderr, "\n");
-}
-
 /* ---- save ---- */
 
 /* Any node with data can send a backup, because it catches up first. The leader has to wait for
@@ -267,7 +230,7 @@ find_source(const struct snapshot_options *options, struct skein_addr *out_addr,
 struct download {
     const struct snapshot_options *options;
     struct skein_stream *stream;
-    struct progress progress;
+    struct progress_bar progress;
     int file;
     uint64_t bytes; /* received so far */
     uint8_t *piece;
@@ -316,7 +279,7 @@ receive_string(struct download *download, bool is_all, char why[512])
             return disk_explain(rc, "cannot write", download->options->path, why);
         download->bytes += (uint64_t)n;
         left -= (uint64_t)n;
-        show_progress(&download->progress, "received", download->bytes, all_bytes);
+        progress_bar_show(&download->progress, "received", download->bytes, all_bytes);
     }
     return 0;
 }
@@ -342,7 +305,7 @@ fetch(const struct snapshot_options *options, const struct skein_addr *addr, con
     const char *command = options->stale ? "*3\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n$5\r\nSTALE\r\n"
                                          : "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
     uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
-    struct download download = {.options = options, .file = -1, .progress = progress_begin()};
+    struct download download = {.options = options, .file = -1, .progress = progress_bar_begin()};
     int rc = nodes_open_stream(&download.stream, addr, deadline_ns);
     if (rc < 0)
         return rc;
@@ -359,7 +322,7 @@ fetch(const struct snapshot_options *options, const struct skein_addr *addr, con
         rc = receive(&download, why);
     if (rc == 0)
         rc = skein_file_sync(download.file, 0);
-    progress_end(&download.progress);
+    progress_bar_clear(&download.progress);
     if (download.file >= 0)
         skein_close(download.file);
     skein_stream_close(download.stream);
@@ -401,20 +364,20 @@ static int
 check_file(const char *path, struct checkpoint_info *out_info, uint32_t *out_group_count,
            char why[512])
 {
-    struct progress progress = progress_begin();
-    struct backup_progress report = {show_progress, &progress};
+    struct progress_bar progress = progress_bar_begin();
+    struct backup_progress report = {progress_bar_show, &progress};
     int rc = backup_verify(path, &report, out_info, out_group_count, why);
-    progress_end(&progress);
+    progress_bar_clear(&progress);
     return rc < 0 ? rc : backup_check_unpartitioned(path, why);
 }
 
 static int
 check_rdb(const char *path, struct kv_import *import, char why[512])
 {
-    struct progress progress = progress_begin();
-    struct backup_progress report = {show_progress, &progress};
+    struct progress_bar progress = progress_bar_begin();
+    struct backup_progress report = {progress_bar_show, &progress};
     int rc = snapshot_check_rdb(path, 1, &report, NULL, import, why);
-    progress_end(&progress);
+    progress_bar_clear(&progress);
     kv_import_close(import); /* the counts remain */
     return rc;
 }
@@ -551,8 +514,8 @@ verify(const struct snapshot_options *options)
     struct checkpoint_info info;
     uint32_t group_count = 0;
     char why[512] = "";
-    struct progress progress = progress_begin();
-    struct backup_progress report = {show_progress, &progress};
+    struct progress_bar progress = progress_bar_begin();
+    struct backup_progress report = {progress_bar_show, &progress};
     struct backup_restore target = {.path = options->path, .progress = &report};
     if (snapshot_is_rdb(options->path))
         return snapshot_import_rdb(&target, 1, false, skipper_of(options), options->json);
@@ -585,8 +548,8 @@ restore(const struct snapshot_options *options)
     struct checkpoint_info info = {0};
     uint32_t group_count = 0;
     char why[512] = "";
-    struct progress progress = progress_begin();
-    struct backup_progress report = {show_progress, &progress};
+    struct progress_bar progress = progress_bar_begin();
+    struct backup_progress report = {progress_bar_show, &progress};
     struct backup_restore target = {options->path, options->data_dir, options->cluster_name,
                                     options->node, &report,           options->reset_clock};
     if (snapshot_is_rdb(options->path))
@@ -600,7 +563,7 @@ restore(const struct snapshot_options *options)
     int rc = backup_check_unpartitioned(options->path, why);
     if (rc == 0)
         rc = backup_restore(&target, &info, &group_count, why);
-    progress_end(&progress);
+    progress_bar_clear(&progress);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
     /* No other program will then open the directory. */
@@ -617,8 +580,8 @@ static int
 load(const struct snapshot_options *options)
 {
     struct kv_import import = {0};
-    struct progress progress = progress_begin();
-    struct backup_progress report = {show_progress, &progress};
+    struct progress_bar progress = progress_bar_begin();
+    struct backup_progress report = {progress_bar_show, &progress};
     struct snapshot_load job = {.path = options->path,
                                 .nodes = &options->nodes,
                                 .timeout_ns = options->timeout_ns,
@@ -640,7 +603,7 @@ load(const struct snapshot_options *options)
                       "machine; use skein snapshot restore",
                       "");
     int rc = snapshot_load(&job, &import, &changes, why);
-    progress_end(&progress);
+    progress_bar_clear(&progress);
     if (rc == 0 && snapshot_looks_up(&job))
         snapshot_print_changes(&job, &import, &changes, options->json);
     else if (rc == 0)
