@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Goal: a binary that is linked to a released shared library keeps running. No function is ever
 # removed or given another type, and if abidiff finds a changed public type, the soname differs.
-#   PREFIX=where/make/install/put/it check-abi.sh
+#   PREFIX=where/make/install/put/it check-abi.sh [RELEASE]
 set -uo pipefail
 here=${BASH_SOURCE%/*}
 command -v abidiff >/dev/null || { echo "abidiff is not installed"; exit 77; }
@@ -33,7 +33,7 @@ same_prototypes() {
 faults=0 compared=0
 fault() { echo "FAULT: $*"; faults=$((faults + 1)); }
 
-for commit in "$here"/*/commit; do
+for commit in "$here"/${1:-*}/commit; do
     release=$(basename "${commit%/*}")
     released=$("$here/../../tools/build-release" "$release") || exit
     if same_prototypes "$released" 2>"$dir/report"; then

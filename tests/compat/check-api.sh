@@ -27,8 +27,10 @@ for source in "$here"/*/programs/*.c; do
     grep -q skein/test/ "$source" && packages+=(skein-test)
     grep -q sqlite3.h "$source" && packages+=(sqlite3)
     port=()
-    [[ $name != 0.1.0-* ]] || port=($((${COMPAT_PORT:-7560} + 10)))
+    [[ $name != 0.[15].0-* ]] || port=($((${COMPAT_PORT:-7560} + 10)))
     mkdir "$dir/$name"
+    # What the program stored with its release.
+    [ ! -e "${source%.c}.tar.xz" ] || tar -xJf "${source%.c}.tar.xz" -C "$dir/$name"
     if ! build "$source" "$dir/program" "${packages[@]}"; then
         fault "$name does not build: $(grep -m 2 -E 'error|undefined' "$dir/out")"
     elif (cd "$dir/$name" && timeout -s KILL 120 ../program "${port[@]}") >"$dir/out" 2>&1; then

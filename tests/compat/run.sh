@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
 # Runs a compatibility check of a build, on free ports. Each release has a folder beside this file.
-#   tests/compat/run.sh BUILD api|data|abi
+#   tests/compat/run.sh BUILD api|data|abi [RELEASE]
 #   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD upgrade-etcd RELEASE [FLAG...]
 #   tests/compat/run.sh BUILD with RELEASE COMMAND...      the release's program is $RELEASED_SKEIN
@@ -13,7 +13,7 @@ export COMPAT_PORT=$base SKEIN=$1/skein
 case $2 in
 api | abi)
     install_from "$1"
-    PREFIX=$prefix bash "$here/check-$2.sh"
+    PREFIX=$prefix bash "$here/check-$2.sh" "${@:3}"
     ;;
 data) bash "$here/check-data.sh" ;;
 upgrade | upgrade-etcd | with)
