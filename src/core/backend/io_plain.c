@@ -116,9 +116,6 @@ plain_open_flags(uint32_t flags)
     out |= flags & SKEIN_FILE_EXCLUSIVE ? O_EXCL : 0;
     out |= flags & SKEIN_FILE_TRUNC ? O_TRUNC : 0;
     out |= flags & SKEIN_FILE_DIRECTORY ? O_DIRECTORY : 0;
-#if HAVE_FALLOCATE /* otherwise the zeros that stand in for fallocate are not aligned */
-    out |= flags & SKEIN_FILE_DIRECT ? O_DIRECT : 0;
-#endif
     return out;
 }
 

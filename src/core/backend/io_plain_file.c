@@ -101,9 +101,10 @@ open_file(const struct backend_op *op)
 {
     int flags = plain_open_flags(op->flags);
     int fd = open(op->path, flags, op->mode);
-    if (fd < 0 && errno == EINVAL && (op->flags & SKEIN_FILE_DIRECT)) /* the file system has none */
-        fd = open(op->path, plain_open_flags(op->flags & ~SKEIN_FILE_DIRECT), op->mode);
-    return fd < 0 ? -errno : fd;
+    if (fd < 0)
+        return -errno;
+    storage_on_opened(op, fd);
+    return fd;
 }
 
 static int

@@ -3,11 +3,20 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdatomic.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/have.h"
 #include "core/backend/io_plain.h"
+
+#if HAVE_PWRITEV2 && defined(STATX_TYPE) && __has_include(<linux/magic.h>)
+#define HAVE_DSYNC_FLAG 1
+#include <linux/magic.h>
+#include <sys/vfs.h>
+#endif
+
+#define DIRECT_ALIGN_BYTES 4096u
 
 int
 storage_sync(int fd, bool data_only)
@@ -21,29 +30,133 @@ storage_sync(int fd, bool data_only)
 #endif
 }
 
-/* What cannot be positioned, such as a pipe, is read and written in order. */
+#ifdef HAVE_DSYNC_FLAG
+
+/* The devices that were judged last, since fstatfs can be slow. 0 is no block device. */
+static _Atomic uint64_t trusted_device, distrusted_device;
+
+bool
+storage_honours_dsync(int fd)
+{
+    struct statx file;
+    struct statfs system;
+    /* Unlike fstat, this never waits for a FUSE daemon or a server. */
+    if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &file) < 0)
+        return false;
+    if (!S_ISREG(file.stx_mode)) /* a pipe cannot be synced, and a block device honours the flag */
+        return true;
+    uint64_t device = (uint64_t)file.stx_dev_major << 32 | file.stx_dev_minor;
+    if (file.stx_dev_major == 0 || device == distrusted_device)
+        return false;
+    if (device == trusted_device)
+        return true;
+    bool is_trusted = fstatfs(fd, &system) == 0 &&
+                      (system.f_type == EXT4_SUPER_MAGIC || system.f_type == XFS_SUPER_MAGIC);
+    atomic_store(is_trusted ? &trusted_device : &distrusted_device, device);
+    return is_trusted;
+}
+
+static int64_t
+write_with_dsync(const struct backend_op *op)
+{
+    ssize_t n = pwritev2(op->handle, op->iov, op->iov_count, (off_t)op->offset, RWF_DSYNC);
+    return n < 0 ? -errno : n;
+}
+
+#else
+
+bool
+storage_honours_dsync(int fd)
+{
+    return false;
+}
+
+static int64_t
+write_with_dsync(const struct backend_op *op)
+{
+    return -ENOSYS;
+}
+
+#endif
+
+bool
+storage_is_refusal(int64_t result)
+{
+    return result == -EOPNOTSUPP || result == -ENOSYS || result == -EINVAL || result == -EPERM;
+}
+
+/* **Returns** whether that changed the descriptor. */
+static bool
+set_direct(int fd, bool is_direct)
+{
+#if HAVE_FALLOCATE /* otherwise the zeros that stand in for fallocate are not aligned */
+    int flags = fcntl(fd, F_GETFL);
+    int wanted = is_direct ? flags | O_DIRECT : flags & ~O_DIRECT;
+    return flags >= 0 && wanted != flags && fcntl(fd, F_SETFL, wanted) == 0;
+#else
+    return false;
+#endif
+}
+
+void
+storage_on_opened(const struct backend_op *op, int fd)
+{
+    if (op->flags & SKEIN_FILE_DIRECT)
+        (void)set_direct(fd, true);
+}
+
+bool
+storage_leave_direct(const struct backend_op *op, int64_t result)
+{
+    if (result != -EINVAL && result != -EOPNOTSUPP)
+        return false;
+    uint64_t bits = op->offset;
+    for (int i = 0; i < op->iov_count; i++)
+        bits |= (uintptr_t)op->iov[i].iov_base | op->iov[i].iov_len;
+    if (bits % DIRECT_ALIGN_BYTES != 0)
+        return false;
+    /* A concurrent transfer may have changed the descriptor already. */
+    (void)set_direct(op->handle, false);
+    return true;
+}
+
+static int64_t
+transfer_at_offset(const struct backend_op *op)
+{
+    off_t offset = (off_t)op->offset;
+    ssize_t n = op->kind == BACKEND_WRITE ? pwritev(op->handle, op->iov, op->iov_count, offset)
+                                          : preadv(op->handle, op->iov, op->iov_count, offset);
+    return n < 0 ? -errno : n;
+}
+
+/* For what cannot be positioned, such as a pipe. */
+static int64_t
+transfer_in_order(const struct backend_op *op)
+{
+    ssize_t n = op->kind == BACKEND_WRITE ? writev(op->handle, op->iov, op->iov_count)
+                                          : readv(op->handle, op->iov, op->iov_count);
+    return n < 0 ? -errno : n;
+}
+
 int64_t
 storage_transfer(const struct backend_op *op)
 {
-    off_t offset = (off_t)op->offset;
-    bool writes = op->kind == BACKEND_WRITE, durable = op->flags & SKEIN_FILE_DSYNC;
+    bool is_durable = op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC);
+    int64_t n;
     if (!backend_op_in_range(op))
         return -EINVAL;
-#if HAVE_PWRITEV2
-    ssize_t n = writes
-                    ? pwritev2(op->handle, op->iov, op->iov_count, offset, durable ? RWF_DSYNC : 0)
-                    : preadv2(op->handle, op->iov, op->iov_count, offset, 0);
-#else
-    ssize_t n = writes ? pwritev(op->handle, op->iov, op->iov_count, offset)
-                       : preadv(op->handle, op->iov, op->iov_count, offset);
-    int rc = writes && durable && n > 0 ? storage_sync(op->handle, true) : 0;
-    if (rc < 0)
-        return rc;
-#endif
-    if (n < 0 && errno == ESPIPE)
-        n = writes ? writev(op->handle, op->iov, op->iov_count)
-                   : readv(op->handle, op->iov, op->iov_count);
-    return n < 0 ? -errno : n;
+    if (is_durable && storage_honours_dsync(op->handle)) {
+        n = write_with_dsync(op);
+        if (n != -ESPIPE && !storage_is_refusal(n))
+            return n;
+    }
+    n = transfer_at_offset(op);
+    if (n == -ESPIPE)
+        return transfer_in_order(op);
+    if (storage_leave_direct(op, n))
+        n = transfer_at_offset(op);
+    int rc = is_durable && n > 0 ? storage_sync(op->handle, true) : 0;
+    return rc < 0 ? rc : n;
 }
 
 #if HAVE_FALLOCATE

@@ -13,4 +13,19 @@ int64_t storage_transfer(const struct backend_op *op);
 /* storage_allocate - a BACKEND_ALLOCATE. */
 int storage_allocate(const struct backend_op *op);
 
+/* ---- what a file system may ignore or refuse; these do not wait for the disk ---- */
+
+/* storage_honours_dsync - whether a write with RWF_DSYNC is known to be durable, as on ext4 and
+ * XFS. Some FUSE file systems accept the flag and ignore it, so all others get a write and a sync.
+ */
+bool storage_honours_dsync(int fd);
+/* storage_is_refusal - whether a write with this result may succeed without RWF_DSYNC. */
+bool storage_is_refusal(int64_t result);
+/* storage_on_opened - turn on O_DIRECT if the BACKEND_OPEN @op asks for it and the file system has
+ * it. An open that is refused for that flag would already have created the file. */
+void storage_on_opened(const struct backend_op *op, int fd);
+/* storage_leave_direct - if @result refuses an aligned transfer, turn O_DIRECT off and return true.
+ * The caller then repeats the transfer once. */
+bool storage_leave_direct(const struct backend_op *op, int64_t result);
+
 #endif

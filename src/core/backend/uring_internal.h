@@ -62,8 +62,10 @@ struct uring_op {
     enum uring_place place;
     bool cancel_asked;
     bool closed;         /* its handle was closed: that is why it was cancelled */
-    bool without_direct; /* open: O_DIRECT was refused */
+    bool without_direct; /* read, write: O_DIRECT was refused */
+    bool without_dsync;  /* durable write: a sync follows it, in place of RWF_DSYNC */
     uint8_t retry_count; /* after the kernel cancelled it unasked */
+    int written_bytes;   /* above 0 while the sync after a write runs */
     socklen_t peer_bytes;
     /* From here on set where they are used. */
     struct msghdr message;

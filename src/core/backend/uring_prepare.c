@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "core/backend/io_plain.h"
+#include "core/backend/io_storage.h"
 #include "core/backend/socket_call.h"
 #include "core/backend/uring_internal.h"
 #include "skein/error.h"
@@ -12,11 +13,10 @@
 /* What the kernel moves in one call, at most; an entry has 32 bits for it. */
 #define TRANSFER_BYTES_MAX 0x7ffff000u
 
-static int
-open_flags(struct backend_op *op)
+static bool
+is_durable_write(const struct backend_op *op)
 {
-    int flags = plain_open_flags(op->flags);
-    return uring_op_of(op)->without_direct ? flags & ~O_DIRECT : flags;
+    return op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC);
 }
 
 static void
@@ -55,8 +55,23 @@ prepare_transfer(struct io_uring_sqe *sqe, struct backend_op *op)
         io_uring_prep_write(sqe, fd, data, count, op->offset);
     else
         io_uring_prep_writev(sqe, fd, op->iov, iov_count, op->offset);
-    if (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC))
+}
+
+static void
+prepare_file_transfer(struct io_uring_sqe *sqe, struct backend_op *op)
+{
+    struct uring_op *mine = uring_op_of(op);
+    if (mine->written_bytes > 0) {
+        io_uring_prep_fsync(sqe, op->handle, IORING_FSYNC_DATASYNC);
+        return;
+    }
+    prepare_transfer(sqe, op);
+    if (!is_durable_write(op) || mine->without_dsync)
+        return;
+    if (storage_honours_dsync(op->handle))
         sqe->rw_flags = RWF_DSYNC;
+    else
+        mine->without_dsync = true;
 }
 
 static int
@@ -76,7 +91,7 @@ static void
 prepare_named(struct io_uring_sqe *sqe, struct backend_op *op)
 {
     if (op->kind == BACKEND_OPEN)
-        io_uring_prep_openat(sqe, AT_FDCWD, op->path, open_flags(op), op->mode);
+        io_uring_prep_openat(sqe, AT_FDCWD, op->path, plain_open_flags(op->flags), op->mode);
     else if (op->kind == BACKEND_RENAME)
         io_uring_prep_renameat(sqe, AT_FDCWD, op->path, AT_FDCWD, op->path2, 0);
     else if (op->kind == BACKEND_UNLINK)
@@ -104,7 +119,7 @@ prepare(struct io_uring_sqe *sqe, struct backend_op *op)
     case BACKEND_WRITE:
         if (!backend_op_in_range(op))
             return -EINVAL;
-        prepare_transfer(sqe, op);
+        prepare_file_transfer(sqe, op);
         break;
     case BACKEND_RECV:
     case BACKEND_SEND:
@@ -181,6 +196,31 @@ finish_connect(struct backend_op *op, int result)
     return result;
 }
 
+/* **Returns** false if the transfer has a further step. A failed sync is never repeated. */
+static bool
+finish_file_transfer(struct backend_op *op, int *result)
+{
+    struct uring_op *mine = uring_op_of(op);
+    if (mine->written_bytes > 0) {
+        if (*result == 0)
+            *result = mine->written_bytes;
+        return true;
+    }
+    if (mine->without_dsync && *result > 0) {
+        mine->written_bytes = *result;
+        return false;
+    }
+    if (is_durable_write(op) && !mine->without_dsync && storage_is_refusal(*result)) {
+        mine->without_dsync = true;
+        return false;
+    }
+    if (!mine->without_direct && storage_leave_direct(op, *result)) {
+        mine->without_direct = true;
+        return false;
+    }
+    return true;
+}
+
 bool
 uring_finish(struct backend_op *op, int result)
 {
@@ -200,11 +240,11 @@ uring_finish(struct backend_op *op, int result)
         }
         result = -EAGAIN;
     }
-    if (op->kind == BACKEND_OPEN && result == -EINVAL && (op->flags & SKEIN_FILE_DIRECT) &&
-        !mine->without_direct) {
-        mine->without_direct = true;
+    if ((op->kind == BACKEND_READ || op->kind == BACKEND_WRITE) &&
+        !finish_file_transfer(op, &result))
         return false;
-    }
+    if (op->kind == BACKEND_OPEN && result >= 0)
+        storage_on_opened(op, result);
     if (op->kind == BACKEND_CONNECT)
         result = finish_connect(op, result);
     if (op->kind == BACKEND_ACCEPT && result >= 0)

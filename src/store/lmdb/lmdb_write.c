@@ -223,6 +223,10 @@ step_work(void *arg)
         rc = lmdb_code(mdb_txn_commit(txn));
     else
         mdb_txn_abort(txn);
+    /* LMDB makes its meta page durable only through O_DSYNC, which a FUSE file system may ignore.
+     */
+    if (rc == 0 && mdb_env_sync(flush->env, 0) != 0)
+        return -EIO;
     return explain_short_write(flush, rc);
 }
 
