@@ -20,6 +20,8 @@
 
 struct kv_sentinel {
     bool is_following;
+    struct kv_place master;   /* as last announced */
+    uint64_t term;            /* in which it was last seen to lead */
     struct wire_writer names; /* each ends with a comma */
     size_t listed_bytes;      /* the configured names come first */
 };
@@ -87,21 +89,32 @@ publish_switch(struct kv_server *server, const struct kv_place *from, const stru
     wire_writer_deinit(&text);
 }
 
+/* This runs before each answer too, so a master that a client was told of is announced however
+ * briefly it leads. A term that this node has missed may have had a leader that another sentinel
+ * named, so the master is then announced even if it is the same as before. */
+static void
+announce_master(struct kv_server *server, const struct kv_places *now)
+{
+    struct kv_sentinel *sentinel = server->sentinel;
+    const struct kv_place *leader = &now->places[0];
+    bool is_first = !sentinel->master.id[0];
+    if (!is_first && (!now->has_leader || !leader->host[0]))
+        return;
+    if (!is_first && (leader->node != sentinel->master.node || now->term > sentinel->term + 1))
+        publish_switch(server, &sentinel->master, leader);
+    sentinel->master = *leader;
+    sentinel->term = now->term;
+}
+
 static void
 follower_main(void *arg)
 {
     struct kv_server *server = arg;
     struct kv_places *now = mem_alloc(sizeof(*now));
-    kv_local_places(server, now);
-    struct kv_place master = now->places[0];
-    while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0) {
-        const struct kv_place *leader = &now->places[0];
+    do {
         kv_local_places(server, now);
-        if (!now->has_leader || !leader->host[0] || strcmp(leader->id, master.id) == 0)
-            continue;
-        publish_switch(server, &master, leader);
-        master = *leader;
-    }
+        announce_master(server, now);
+    } while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0);
     mem_free(now);
 }
 
@@ -142,6 +155,7 @@ look(struct kv_local *local)
     struct skein_addr addr = local->server->ports.addr;
     char text[NET_ADDR_TEXT_BYTES];
     kv_local_places(local->server, shard);
+    announce_master(local->server, shard);
     (void)!skein_socket_local_addr(skein_stream_socket(local->conn->stream), &addr);
     net_addr_format(&addr, text);
     int brackets = text[0] == '[';
