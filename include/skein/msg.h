@@ -259,10 +259,13 @@ struct skein_msg_options {
     uint32_t peer_count_max;
     uint32_t request_count_max; /* outstanding requests or surveys; 65,536 */
 
-    uint64_t timeout_ns;           /* of a request, 5 s; of a survey, 1 s; or SKEIN_NEVER */
-    uint64_t handshake_ns;         /* to connect, run the hook and agree on a dialect; 10 s */
-    uint64_t reconnect_ns_min;     /* 50 ms, doubling after each failure, with jitter */
-    uint64_t reconnect_ns_max;     /* 5 s */
+    uint64_t timeout_ns;       /* of a request, 5 s; of a survey, 1 s; or SKEIN_NEVER */
+    uint64_t handshake_ns;     /* to connect, run the hook and agree on a dialect; 10 s */
+    uint64_t reconnect_ns_min; /* 50 ms, doubling after each failure, with jitter */
+    uint64_t reconnect_ns_max; /* 5 s */
+    /* In the ZeroMQ dialect, a SUB or PULL sends heartbeats only if one of these two is set. A
+     * heartbeat that reaches a libzmq sender while it closes resets the connection, and that can
+     * lose the sender's last messages. */
     uint64_t heartbeat_ns;         /* 5 s; SKEIN_NEVER: no heartbeats and no timeout */
     uint64_t heartbeat_timeout_ns; /* of a silent peer; 3 heartbeats */
     uint64_t linger_ns;            /* of closing; 5 s, which start over with each write */

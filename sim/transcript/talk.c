@@ -204,6 +204,12 @@ close_connection(struct transcript *transcript, const struct transcript_words *w
     transcript_disconnect(connection_of(transcript, words));
 }
 
+static void
+close_sending_side(struct transcript *transcript, const struct transcript_words *words)
+{
+    (void)!skein_stream_shutdown(connection_of(transcript, words)->stream, SKEIN_NEVER);
+}
+
 static int
 reject_first_node(struct skein_stream **stream, const struct skein_addr *addr, uint64_t deadline_ns)
 {
@@ -288,6 +294,7 @@ transcript_talk_together(struct transcript *transcript, const struct transcript_
 
 const struct transcript_verb transcript_talk_verbs[] = {{".@", 2, open_connection},
                                                         {"..", 1, close_connection},
+                                                        {".>.", 1, close_sending_side},
                                                         {".:", 2, call},
                                                         {".>", 2, send_command},
                                                         {".<", 1, receive_reply},

@@ -14,14 +14,17 @@
  *  turn    +-----the brief wait on another shard is over--------> HANDED_OVER, to shard 0
  *
  * Invariants:
- * 1. Only an attempt pops, and only this node makes one, so nothing is popped for a client that is
- *    known to have left. A second fiber reads ahead, because only a read notices a disconnect.
+ * 1. Only an attempt pops, and only this node makes one, so nothing is popped for a waiting client
+ *    that is known to have left. A second fiber reads ahead, because only a read notices a
+ * disconnect.
  * 2. A turn is only a hint. An attempt without one, or a turn that is lost, changes only the order
  *    in which clients are served.
  * 3. The waiter's id is the client's place in the queues. It stays the same through all attempts,
  *    every change of the layout and the handover to shard 0.
  * 4. The timeout counts from the first attempt, and so do the ids after which XREAD reads.
  * 5. A client that has waited outlasts a missing leader, a lock and an overload.
+ * 6. What an attempt has popped is sent, even after the end of the client's input, because a client
+ *    that has closed only its sending side looks like one that has left.
  *
  * For a new blocking command:
  * - Set `blocks` in its row. A new enum kv_blocks needs a case in wanted_by, and count_available in
@@ -45,8 +48,7 @@
 #include "skein/timer.h"
 
 #define MS_NS UINT64_C(1000000)
-/* A first attempt usually ends sooner, and then no read is started. It also lets a client that has
- * closed only its sending side get an immediate reply. */
+/* A first attempt usually ends sooner, and then no read is started. */
 #define WATCH_AFTER_NS (100 * MS_NS)
 #define RETRY_NS (20 * MS_NS)
 #define CANCEL_NS (500 * MS_NS)
@@ -64,6 +66,8 @@ struct kv_block {
     struct kv_slots slots;
     struct keyspace_waiter wanted;
     struct bytes batch; /* of the next attempt */
+    bool is_attempting;
+    bool has_input_ended;
     /* Each of these times is SKEIN_NEVER unless it applies. */
     uint64_t deadline_ns;       /* of the client's timeout */
     uint64_t handover_ns;       /* when the wait on another shard is over */
@@ -214,6 +218,29 @@ return_session(struct kv_blocked *blocked, const struct kv_block_session *sessio
     blocked->sessions[blocked->session_count++] = *session;
 }
 
+/* Invariant 6: learn the outcome of the cancelled attempt @call, without letting it pop now. A
+ * batch that leaves the queues takes the attempt's number in the session. If the number is taken
+ * already, the attempt was applied, and repeating it fetches its reply. */
+static int
+withdraw(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
+{
+    struct kv_server *server = block->conn->server;
+    struct replica_call leave = *call;
+    call->command = bytes_ref(block->batch);
+    build_batch(block, block->wanted.id, NULL, 0);
+    leave.command = block->batch;
+    skein_shield(true);
+    int rc = kv_submit(server, block->slots, &leave, deadline_ns);
+    if (rc == -SKEIN_EINVALID)
+        rc = kv_submit(server, block->slots, call, deadline_ns);
+    else
+        rc = rc == 0 ? -SKEIN_ECANCELED : -SKEIN_EUNKNOWN;
+    skein_shield(false);
+    bytes_unref(&leave.reply);
+    bytes_unref(&call->command);
+    return rc;
+}
+
 /* In a session, an attempt is repeated at the next leader and gets its reply from there. Without
  * one, a leader that died after the commit would take the popped element with it. */
 static int
@@ -238,6 +265,8 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .command = block->batch};
     server->clients.waiting_count++;
     rc = kv_submit(server, block->slots, &call, deadline_ns);
+    if (rc == -SKEIN_ECANCELED && block->has_input_ended)
+        rc = withdraw(block, &call, deadline_ns);
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
@@ -299,7 +328,9 @@ attempt(struct kv_block *block)
     struct bytes reply = {0};
     uint64_t begun_ns = skein_now_ns();
     block->retry_ns = SKEIN_NEVER;
+    block->is_attempting = true;
     int rc = kv_server_is_congested(server) ? -SKEIN_EBUSY : submit(block, &reply);
+    block->is_attempting = false;
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;
     /* Invariant 5. A session that was opened just as its partition split is in only one half. */
@@ -309,6 +340,8 @@ attempt(struct kv_block *block)
         (void)skein_sleep(skein_deadline_in(RETRY_NS));
         return WAITING;
     }
+    if (rc == -SKEIN_ECANCELED && block->has_input_ended)
+        return GIVEN_UP;
     if (rc < 0) {
         kv_conn_fail(conn, rc, block->command->kind == KV_READ);
         return ANSWERED;
@@ -394,7 +427,7 @@ state_now(const struct kv_block *block)
 {
     uint64_t now_ns = skein_now_ns();
     if (now_ns >= block->deadline_ns || block->ending || block->conn->server->stopping ||
-        skein_cancelled())
+        skein_cancelled() || (block->has_input_ended && block->has_waited))
         return GIVEN_UP;
     if (now_ns >= block->handover_ns)
         return HANDED_OVER;
@@ -501,7 +534,7 @@ begin(struct kv_block *block)
     count_as_blocked(block);
 }
 
-static void
+static enum block_state
 serve(struct kv_block *block)
 {
     struct kv_server *server = block->conn->server;
@@ -518,6 +551,23 @@ serve(struct kv_block *block)
     kv_move_leave(server, &move);
     finish(block, state);
     bytes_unref(&block->batch);
+    return state;
+}
+
+/* Whether the running attempt goes on after the end of the input. A first attempt does, as any
+ * other command would, and so does a transaction, which has no session to withdraw it in. Without
+ * a leader, though, the client has probably given up, and a later pop would lose the element. */
+static bool
+outlasts_input(const struct kv_block *block)
+{
+    struct replica *root = block->conn->server->options.replica;
+    struct replica_status status;
+    if (block->has_waited && !(block->is_attempting && is_wide(block)))
+        return false;
+    if (!root || block->conn->migration.current)
+        return true;
+    replica_status(root, &status);
+    return status.leader_node != 0;
 }
 
 /* Invariant 1. */
@@ -532,7 +582,10 @@ read_ahead(void *arg)
     conn->input.is_held_up = true;
     if (conn_input_fill_ahead(conn))
         return;
-    /* This also withdraws an attempt that is still waiting for a leader. */
+    block->has_input_ended = true;
+    while (outlasts_input(block))
+        if (skein_sleep(skein_deadline_in(RETRY_NS)) == -SKEIN_ECANCELED)
+            return;
     skein_scope_cancel(&conn->scope);
 }
 
@@ -561,11 +614,18 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
     }
     skein_assert(!conn->block && conn_buffer_pending(conn) == 0);
     conn->block = &block;
-    serve(&block);
+    enum block_state state = serve(&block);
     conn->block = NULL;
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    return skein_cancelled() ? -SKEIN_ECLOSED : 0;
+    if (!skein_cancelled())
+        return state == GIVEN_UP && block.has_input_ended ? -SKEIN_ECLOSED : 0;
+    if (state == ANSWERED && block.has_input_ended) { /* invariant 6 */
+        skein_shield(true);
+        (void)!conn_output_send(conn);
+        skein_shield(false);
+    }
+    return -SKEIN_ECLOSED;
 }
 
 /* ---- from other fibers ---- */
