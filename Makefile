@@ -69,9 +69,9 @@ coverage: deps-build deps-test  ## the lines and branches that RUNS=200 simulati
 mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which random simulation misses
 	@tools/mutants --count $(MUTANTS) --runs $(RUNS)
 
-soak: configure-tests deps-fuzz deps-soak  ## the long forms: a hunt of SOAK_SECONDS=14400, and every gate; hours
+soak: configure-tests deps-fuzz deps-soak  ## the long forms for SOAK_SECONDS=14400, first those that have waited longest
 	@ninja -C $(BUILD) $(NINJA_QUIET)
-	@BUILD=$(BUILD) tools/soak $(SOAK_SECONDS)
+	@tools/soak --build $(BUILD) $(SOAK_SECONDS)
 
 bench: deps-bench build  ## measure beside the peers and write docs/performance.md (BENCH="--form full", or sections)
 	@bench/run --build $(BUILD) $(BENCH)
@@ -136,8 +136,9 @@ MESON_dev     := --buildtype=debug
 MESON_bench   := --buildtype=release
 MESON_maxperf := --buildtype=release -Db_lto=true
 
-# A test's tier is its meson suite: none for "make test", long for .ci/run, soak for "make soak".
-QUICK      := --no-suite long --no-suite soak
+# A test's tier is its meson suite: none for "make test", long for .ci/run, full for
+# ".ci/run full", and soak for "make soak".
+QUICK      := --no-suite long --no-suite full --no-suite soak
 # Many tests wait for timers and disks, so twice as many run as there are cores.
 export MESON_TESTTHREADS ?= $(shell echo $$(($$(nproc) * 2)))
 MESON_TEST  = meson test -C $(BUILD) --no-rebuild --print-errorlogs

@@ -1,21 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
-# Runs the gate on every change. On main and on a version's tag it then builds the release's files.
+# Runs the gate on every change. Each night, on request and on a version's tag it also runs the full
+# checks. Except for a pull request, it then builds the release's files.
 name: gate
 on:
   push:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
   workflow_dispatch:
 permissions:
   contents: read
 concurrency:
-  group: ${{ github.ref }}
+  group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 jobs:
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 240
     container:
       image: debian:12
       # The tests need io_uring and network namespaces, and something that reaps orphans.
@@ -31,6 +34,8 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+        run: .ci/run full
       - if: github.event_name != 'pull_request'
         run: make release
       - if: github.event_name != 'pull_request'
