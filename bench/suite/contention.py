@@ -20,7 +20,7 @@ MANY_KEYS = ("--keys", "1000000")
 
 @contextmanager
 def partitioned(session: Session, program: str, count: int = 8) -> Iterator[Server]:
-    with peers.Servers(program, 3, ("--shards", "1", "--partitions", str(count)), small=False) as group:
+    with peers.Measured(program, 3, "--shards", "1", "--partitions", str(count)) as group:
         def is_settled() -> bool:
             shown = json.loads(output(program, "cluster", "partitions", "--json", "--connect",
                                       f"127.0.0.1:{group.base + 1}", statuses=(0, 1)) or "{}")

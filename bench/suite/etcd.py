@@ -32,12 +32,12 @@ def etcdctl(group: Any, *words: str) -> str:
 def cluster(session: Session) -> Iterator[Server]:
     program = find_etcd(session)
     session.result.values["version"] = output(program, "--version").split()[2]
-    with peers.Servers("", 0) as group:
+    with peers.Measured("", 0) as group:
         urls = {n: f"http://127.0.0.1:{group.base + n}" for n in (1, 2, 3, 101, 102, 103)}
         for n in 1, 2, 3:
             # It keeps every revision, so its default quota of 2 GiB would fill up.
             group.spawn(n, [
-                program, f"--name=n{n}", f"--data-dir={group.directory}/{n}",
+                program, f"--name=n{n}", f"--data-dir={group.dir}/{n}",
                 f"--listen-client-urls={urls[n]}", f"--advertise-client-urls={urls[n]}",
                 f"--listen-peer-urls={urls[100 + n]}", f"--initial-advertise-peer-urls={urls[100 + n]}",
                 "--initial-cluster=" + ",".join(f"n{m}={urls[100 + m]}" for m in (1, 2, 3)),

@@ -27,10 +27,10 @@ def generator() -> str:
 @contextmanager
 def skein_etcd(session: Session) -> Iterator[Server]:
     program = session.program("etcd/skein-etcd")
-    with peers.Servers("", 0) as group:
+    with peers.Measured("", 0) as group:
         members = ",".join(f"{n}=127.0.0.1:{group.base + 100 + n}" for n in (1, 2, 3))
         for n in 1, 2, 3:
-            group.spawn(n, [program, f"--node={n}", f"--peers={members}", f"--data={group.directory}/{n}",
+            group.spawn(n, [program, f"--node={n}", f"--peers={members}", f"--data={group.dir}/{n}",
                             f"--listen=127.0.0.1:{group.base + n}"])
         peers.until(lambda: "OK" in etcd.etcdctl(group, "put", "ready", "yes"), "skein-etcd serves")
         yield Server("skein-etcd", session, group)

@@ -32,7 +32,7 @@ def enter(namespace: int) -> None:
 @dataclass
 class Cluster:
     session: Session
-    group: Any  # tests/kv/redis_peer.py's Servers
+    group: Any  # a Measured of tests/harness
     namespaces: dict[int, int]  # of each node's host, and as 0 that of this process
 
     @contextmanager
@@ -45,7 +45,7 @@ class Cluster:
             enter(self.namespaces[0])
 
     def netem(self, *words: str) -> list[str]:
-        return [self.group.skein, "netem", words[0], f"--control={self.group.directory}/control", *words[1:]]
+        return [self.group.skein, "netem", words[0], f"--control={self.group.dir}/control", *words[1:]]
 
     def set_round_trip(self, ms: float) -> None:
         output(*self.netem("set", f"all:all delay={ms / 2:g}ms" if ms else "all:all clear"))
@@ -55,11 +55,11 @@ class Cluster:
         with self.beside(node):
             self.group.spawn(node, [self.group.skein, "serve", f"--node={node}", f"--peers={members}",
                                     f"--listen=127.0.0.1:{self.group.base + node}", "--allow-plaintext",
-                                    f"--data={self.group.directory}/{node}", "--shards=1"])
+                                    f"--data={self.group.dir}/{node}", "--shards=1"])
 
     def info(self, node: int, field: str) -> str:
         with self.beside(node), closing(self.group.client(node)) as client:
-            return str(client.info(field))
+            return str(client.field(field))
 
     def leader(self) -> int:
         return int(peers.until(lambda: next((n for n in NODES if self.info(n, "raft_role") == "leader"), 0),
@@ -68,13 +68,13 @@ class Cluster:
     def has_keys(self, node: int, count: int) -> bool:
         """In its own replica."""
         with suppress(OSError), self.beside(node), closing(self.group.client(node)) as client:
-            return bool(client.call("SKEIN", "READ", "STALE", 60_000) == peers.OK and client.call("DBSIZE") == count)
+            return bool(client("SKEIN", "READ", "STALE", 60_000) == peers.OK and client("DBSIZE") == count)
         return False
 
     def refill(self, node: int, key_count: int, data_bytes: int) -> Run:
         """From the start of a node without its directory, until it answers from all its keys."""
         self.group.kill(node)
-        shutil.rmtree(f"{self.group.directory}/{node}")
+        shutil.rmtree(f"{self.group.dir}/{node}")
         began = time.monotonic()
         self.start(node)
         while not self.has_keys(node, key_count):
@@ -108,7 +108,7 @@ class Cluster:
 @contextmanager
 def cluster(session: Session, round_trip_ms: float) -> Iterator[Cluster]:
     """The delay comes before the nodes connect. TCP takes a later rise for congestion."""
-    with peers.Servers(session.program("skein"), 0) as group, ExitStack() as stack:
+    with peers.Measured(session.program("skein"), 0) as group, ExitStack() as stack:
         nodes = Cluster(session, group, {})
 
         def keep_namespace(node: int, pid: int) -> None:
@@ -129,5 +129,5 @@ def cluster(session: Session, round_trip_ms: float) -> Iterator[Cluster]:
             nodes.start(node)
         for node in NODES:
             with nodes.beside(node):
-                group.await_node(node)
+                group.await_ready(node)
         yield nodes

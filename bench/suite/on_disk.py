@@ -95,12 +95,12 @@ def evict(folder: Path) -> int:
 
 
 def measure(name: str, program: str, sets: int, limit_bytes: int) -> Run:
-    with memory_limit(limit_bytes) as limited, peers.Servers("", 0) as group:
-        folder, port, gets = Path(group.directory), group.base + 1, min(sets // 5, 40_000)
+    with memory_limit(limit_bytes) as limited, peers.Measured("", 0) as group:
+        folder, port, gets = Path(group.dir), group.base + 1, min(sets // 5, 40_000)
 
         def start(prefix: list[str], *flags: str) -> int:
             group.spawn(1, [*prefix, *command(name, program, folder, port, limit_bytes if prefix else 0), *flags])
-            group.await_node(1)
+            group.await_ready(1)
             return int(group.processes[1].pid)
 
         def stop() -> int:

@@ -124,7 +124,7 @@ def idle_bytes(server: Server) -> float:
     def open_clients(stack: ExitStack, count: int) -> int:
         for n in range(count):
             client = stack.enter_context(closing(server.group.client(node)))
-            if isinstance(reply := client.call("GET", f"key:{n}"), peers.Error):
+            if isinstance(reply := client("GET", f"key:{n}"), peers.Error):
                 raise Failed(f"{server.name}: {reply}")
         time.sleep(IDLE_SECONDS if server.session.form.is_real else 0)
         return status_bytes(pid, "VmRSS")

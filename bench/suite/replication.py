@@ -31,10 +31,10 @@ ETHERNET_HOST = "192.0.2.1"
 @contextmanager
 def cluster(session: Session, transport: str, *flags: str, host: str = "127.0.0.1") -> Iterator[Server]:
     program = session.program("skein")
-    with peers.Servers(program, 0) as group:
+    with peers.Measured(program, 0) as group:
         members, own_flags = [], {}
         for node in NODES:
-            path, key = f"{group.directory}/{node}.key", ""
+            path, key = f"{group.dir}/{node}.key", ""
             own_flags[node] = ["--allow-plaintext"]
             if transport != "TCP":
                 output(program, "key", "new", path)
@@ -44,9 +44,9 @@ def cluster(session: Session, transport: str, *flags: str, host: str = "127.0.0.
         for node in NODES:
             group.spawn(node, [program, "serve", f"--node={node}", "--peers", ",".join(members),
                                f"--listen=127.0.0.1:{group.base + node}",
-                               f"--data={group.directory}/{node}", *own_flags[node], *flags])
+                               f"--data={group.dir}/{node}", *own_flags[node], *flags])
         for node in NODES:
-            group.await_node(node)
+            group.await_ready(node)
         yield Server(transport, session, group)
 
 
@@ -115,17 +115,17 @@ def wake(server: Server, node: int, subscribes: bool) -> Run:
     delays = []
     with closing(server.group.client(server.node())) as sender, closing(server.group.client(node)) as waiter:
         if subscribes:
-            waiter.call("SUBSCRIBE", "jobs")
+            waiter("SUBSCRIBE", "jobs")
         for _ in range(int(25 * server.session.form.seconds)):
             if not subscribes:
                 waiter.send(("BLPOP", "jobs", 0))
             time.sleep(random.uniform(0.015, 0.035))
             began = time.monotonic()
             sender.send(("PUBLISH" if subscribes else "RPUSH", "jobs", "job"))
-            if (reply := waiter.reply())[-2:] != [b"jobs", b"job"]:
+            if (reply := waiter.read())[-2:] != [b"jobs", b"job"]:
                 raise Failed(f"the waiting client got {reply!r}")
             delays.append(1000 * (time.monotonic() - began))
-            sender.reply()
+            sender.read()
     return {"ms": statistics.median(delays)}
 
 

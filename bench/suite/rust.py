@@ -37,13 +37,13 @@ def skein_node(program: object) -> Callable[[Any, int], list[object]]:
     def words(group: Any, node: int) -> list[object]:
         members = ",".join(f"{n}=127.0.0.1:{group.base + 100 + n}" for n in NODES)
         return [program, f"--node={node}", "--peers", members, f"--listen=127.0.0.1:{group.base + node}",
-                f"--data={group.directory}/{node}", "--shards=1"]
+                f"--data={group.dir}/{node}", "--shards=1"]
     return words
 
 
 def openraft_node(program: object, wait_us: int) -> Callable[[Any, int], list[object]]:
     def words(group: Any, node: int) -> list[object]:
-        return [program, node, f"{group.directory}/{node}", wait_us, f"127.0.0.1:{group.base + node}",
+        return [program, node, f"{group.dir}/{node}", wait_us, f"127.0.0.1:{group.base + node}",
                 *(f"127.0.0.1:{group.base + 100 + n}" for n in NODES)]
     return words
 
@@ -76,7 +76,7 @@ def rust(session: Session) -> None:
     commands = {RUST: skein_node(programs / "skein_counters"), C: skein_node(session.program("bench/bench_counters"))}
     commands |= {name: openraft_node(programs / "openraft_counters", wait) for name, wait in WAIT_US.items()}
     with ExitStack() as stack:
-        groups = {name: stack.enter_context(peers.Servers(programs, 0)) for name in commands}
+        groups = {name: stack.enter_context(peers.Measured(programs, 0)) for name in commands}
         for name, group in groups.items():
             for node in NODES:
                 group.spawn(node, list(map(str, commands[name](group, node))))

@@ -15,8 +15,8 @@ from typing import Any
 
 from .session import ROOT, Failed, Run, Session, cpu_seconds, output
 
-sys.path.insert(0, str(ROOT / "tests/kv"))
-peers: Any = __import__("redis_peer")
+sys.path.insert(0, str(ROOT / "tests"))
+peers: Any = __import__("harness")
 
 VALKEY_PACKAGE = "valkey-server=9.1.0"
 KEYS = 100_000
@@ -33,11 +33,11 @@ def shape(clients: int, outstanding: int) -> tuple[str, ...]:
 class Server:
     name: str
     session: Session
-    group: Any  # tests/kv/redis_peer.py's Servers
+    group: Any  # a Measured of tests/harness
     fixed_node: int = 0  # else the clients connect to the leader
 
     def node(self) -> int:
-        return self.fixed_node or int(self.group.leader())
+        return self.fixed_node or int(self.group.leading())
 
     def pids(self) -> list[int]:
         return [process.pid for process in self.group.processes.values()]
@@ -49,7 +49,7 @@ class Server:
         client = self.group.client(node or self.node())
         client.socket.settimeout(600)
         try:
-            if isinstance(reply := client.call(*words), peers.Error):
+            if isinstance(reply := client(*words), peers.Error):
                 raise Failed(f"{self.name}: {words[0]}: {reply}")
             return reply
         finally:
@@ -77,7 +77,7 @@ class Server:
             numbers = order[first:first + FILL_BATCH_COUNT]
             client.socket.sendall(b"".join(command % n for n in numbers))
             for _ in numbers:
-                if isinstance(reply := client.reply(), peers.Error):
+                if isinstance(reply := client.read(), peers.Error):
                     raise Failed(f"{self.name}: {reply}")
         client.close()
 
@@ -110,7 +110,7 @@ class Server:
 
 @contextmanager
 def skein(session: Session, nodes: int, flags: Sequence[str] = ("--shards", "1")) -> Iterator[Server]:
-    with peers.Servers(session.program("skein"), nodes, flags, small=False) as group:
+    with peers.Measured(session.program("skein"), nodes, *flags) as group:
         yield Server("Skein", session, group)
 
 
@@ -127,14 +127,14 @@ def valkey(session: Session) -> Iterator[Server]:
     program = session.valkey or find_valkey()
     name, _, version = output(program, "--version").split()[:3]
     session.result.values["peer"] = f"{name} {version.removeprefix('v=')}"
-    with peers.Servers("", 0) as group:
+    with peers.Measured("", 0) as group:
         node = group.start_redis(program, "--appendonly", "yes", "--appendfsync", "always")
         yield Server(name, session, group, node)
 
 
 @contextmanager
 def bare(session: Session) -> Iterator[Server]:
-    with peers.Servers("", 0) as group:
+    with peers.Measured("", 0) as group:
         group.spawn("bare", [session.program("bench/bench_http_bare"), str(group.base + 1), "resp"])
-        peers.until(lambda: group.client(1).call("PING") == peers.OK, "the bare loop answers")
+        peers.until(lambda: group.client(1)("PING") == peers.OK, "the bare loop answers")
         yield Server("bare", session, group, 1)

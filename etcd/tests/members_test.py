@@ -11,8 +11,8 @@ import sys
 from nodes import ROOT
 from peer import tool
 
-sys.path.insert(0, str(ROOT / "tests/admin"))
-from harness import ENVIRONMENT, Cluster, until  # noqa: E402
+sys.path.insert(0, str(ROOT / "tests"))
+from harness import ENVIRONMENT, Cluster, until
 
 PROGRAM, SKEIN = sys.argv[1:3]
 CLIENT = tool("etcd/tests/go/build", "autosync")
@@ -41,9 +41,6 @@ class Nodes(Cluster):
         self.error_count += len(errors)
         print(f"{what}: {len(errors)} errors", flush=True)
 
-    def await_end(self, node):
-        assert self.processes.pop(node).wait(120) == 0
-
 
 def give_up_removal(nodes):
     """The leader dies while it waits for node 2, whose drain is held up by half a request."""
@@ -53,7 +50,7 @@ def give_up_removal(nodes):
         with subprocess.Popen([SKEIN, "cluster", "remove", "2", "--connect", nodes.url(1)], env=ENVIRONMENT) as removal:
             until(lambda: "draining clients" in nodes.log(2), "node 2 has its notice")
             removal.kill()
-            nodes.stop(1)
+            nodes.kill(1)
     nodes.start(1)
     until(lambda: "serving clients again" in nodes.log(2), "node 2 stays")
     until(lambda: is_listening(nodes.base + 2), "node 2 takes clients")
@@ -70,7 +67,7 @@ def change(nodes):
     nodes.expect("stepdown", 1, 2, 3)
     for node in 1, 2, 3:
         nodes.ctl("can-stop", node, "--wait")
-        nodes.stop(node, signal.SIGTERM)
+        nodes.kill(node, signal.SIGTERM)
         nodes.start(node)
         nodes.await_ready(node)
     nodes.expect("a rolling restart", 1, 2, 3)
@@ -84,17 +81,14 @@ def change(nodes):
     nodes.ctl("promote", 3, "--wait")
     nodes.ctl("transfer", 4)
     nodes.ctl("remove", 4, "--wait")
-    nodes.await_end(4)
+    nodes.await_exit(4)
     nodes.expect("the leader is removed", 1, 2, 3)
     nodes.start(5, "--join", "--store=lmdb")
     nodes.ctl("replace", 3, f"5={nodes.peer(5)}", "--wait")
-    nodes.await_end(3)
+    nodes.await_exit(3)
     nodes.expect("replace", 1, 2, 5)
     ticket = nodes.ctl("invite", f"6=127.0.0.1:{nodes.base + 106}").split()[-1]
-    with open(nodes.dir / "6.log", "w") as log:
-        nodes.processes[6] = subprocess.Popen(
-            [PROGRAM, f"--ticket={ticket}", f"--data={nodes.dir}/6", f"--listen=127.0.0.1:{nodes.base + 6}",
-             *nodes.http_flags(6), "--segment-bytes=1M", *nodes.flags], stderr=log, env=ENVIRONMENT)
+    nodes.start(6, f"--ticket={ticket}")
     nodes.expect("a ticket", 1, 2, 5, 6)
     nodes.start(7, "--join", "--witness")
     nodes.ctl("add", f"7={nodes.peer(7)}", "--wait")
@@ -105,13 +99,13 @@ def change(nodes):
     nodes.expect("verify, a backup and a setting", 1, 2, 5, 6)
     give_up_removal(nodes)
     nodes.expect("a removal is given up", 1, 2, 5, 6, may_fail=True)
-    nodes.stop(6)
+    nodes.kill(6)
     nodes.expect("a crash", 1, 2, 5, 6, may_fail=True)
     nodes.ctl("remove", 6, "--wait")
     nodes.expect("a dead member is removed", 1, 2, 5)
 
 
-with Nodes(SKEIN, 3, "--election-ticks=30") as cluster, subprocess.Popen(
+with Nodes(SKEIN, 3, "--election-ticks=30", keyed=True) as cluster, subprocess.Popen(
         [CLIENT, f"http://127.0.0.1:{cluster.base + 1}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
     cluster.client, cluster.error_count = client, 0
     change(cluster)

@@ -10,16 +10,16 @@ import base64
 import contextlib
 import http.client
 import json
+import pathlib
 import queue
-import signal
 import socket
 import subprocess
 import sys
 import threading
 import urllib.parse
 
-sys.dont_write_bytecode = True
-from harness import ENVIRONMENT, PATIENCE, Cluster, basic, bearer, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, PATIENCE, Cluster, basic, bearer, until
 
 SKEIN = sys.argv[1]
 PATIENT = ["--election-ticks", "30"]  # so that a busy machine causes no elections
@@ -109,7 +109,7 @@ def keys_are_those_of_resp(cluster):
         for key in ["plain", "a//b/./c", "<b>é ?#%+&"]:
             path = f"keys/{urllib.parse.quote(key)}"
             cluster.api(1, "PUT", path, bytes(range(256)))
-            assert resp("GET", key) == bytes(range(256)).decode("latin-1")
+            assert resp("GET", key) == bytes(range(256)).decode(errors="surrogateescape")
             assert resp("SET", key, "") == "+OK" and cluster.api(1, "GET", path) == b""
             cluster.api(1, "DELETE", path)
             assert cluster.http(1, "GET", f"/api/v1/{path}").status == 404
@@ -210,13 +210,13 @@ def the_commands_use_both_paths(cluster):
 
 
 def node():
-    with Cluster(SKEIN, 1, "--tick-ms", "20") as cluster:
+    with Cluster(SKEIN, 1, "--tick-ms", "20", keyed=True) as cluster:
         for check in [bad_requests_are_explained, keys_are_those_of_resp, foreign_pages_are_kept_out,
                       events_reach_every_path, tokens_end_and_are_audited,
                       the_log_shows_metadata_and_shrinks, the_commands_use_both_paths]:
             check(cluster)
         cluster.api(1, "PUT", 'keys/k?origin=a%22b&priority=low', "v")
-        assert cluster.stop(1, signal.SIGTERM) == 0
+        cluster.stop(1)
         assert 'origin="a\\"b" correlation_id="" priority=low' in cluster.run(
             "log", "inspect", cluster.dir / "1").stdout
         listed = json.loads(cluster.run("log", "inspect", cluster.dir / "1", "--entries",
@@ -252,8 +252,7 @@ def any_node_changes_leaders_and_members(cluster, token):
     has_event(cluster, 1, "member.added", 4)
     cluster.run("cluster", *via, "transfer", "4", "--wait")
     cluster.api(1, "DELETE", "members/4")
-    assert cluster.processes[4].wait(PATIENCE) == 0
-    del cluster.processes[4]
+    cluster.await_exit(4, status=0)
     has_event(cluster, 2, "member.removed", 4)
     until(lambda: "remove-member node=4" in json.dumps(cluster.api(2, "GET", "audit")), "it is audited")
 
@@ -263,7 +262,7 @@ def a_failure_shows_and_events_go_on(cluster):
     with command_events("--connect", ",".join(cluster.url(n) for n in (1, 2, 3)),
                         "--types", "app") as stream:
         assert next(stream)["message"] == "0"
-        cluster.stop(1)
+        cluster.kill(1)
         until(lambda: not {1, None} & leaders(cluster, 2), "others lead")
         for number in "123":
             publish(cluster, 3, number)
@@ -274,14 +273,14 @@ def a_failure_shows_and_events_go_on(cluster):
                    view["members"][2]["memory_bytes"] and view, "node 2 shows the figures of node 3")
     assert status["members"][0]["state"] == "unreachable"
     assert status["members"][2]["url"] == cluster.url(3)
-    cluster.stop(3)
+    cluster.kill(3)
     until(lambda: cluster.http(2, "GET", "/readyz").status == 503, "the last node is not ready")
     until(lambda: cluster.api(2, "GET", "cluster")["health"] == "unavailable", "it says so")
     assert cluster.http(2, "GET", "/healthz").status == 200
 
 
 def several():
-    with Cluster(SKEIN, 3, "--groups", "2", *PATIENT) as cluster:
+    with Cluster(SKEIN, 3, "--groups", "2", *PATIENT, keyed=True) as cluster:
         token = cluster.api(1, "POST", "access/tokens", {"name": "ops", "role": "admin"})["token"]
         any_node_changes_leaders_and_members(cluster, token)
         a_failure_shows_and_events_go_on(cluster)
@@ -289,7 +288,7 @@ def several():
 
 def witnessed():
     """A witness shows the cluster and follows the anonymous role, and sends the rest elsewhere."""
-    with Cluster(SKEIN, 3, *PATIENT, node_flags={3: ["--witness"]}) as cluster:
+    with Cluster(SKEIN, 3, *PATIENT, node_flags={3: ["--witness"]}, keyed=True) as cluster:
         until(lambda: cluster.api(3, "GET", "cluster")["members"][2]["role"] == "witness", "it shows")
         assert cluster.http(3, "GET", "/api/v1/keys/k").json["error"] == "witness"
         for heir in 1, 2:
@@ -305,7 +304,7 @@ def witnessed():
 
 def guarded():
     """Passwords close HTTP too, and roles survive restarts, with the state on disk."""
-    with Cluster(SKEIN, 1, "--requirepass", "s3cret", "--store", "lmdb", keyed=False) as cluster:
+    with Cluster(SKEIN, 1, "--requirepass", "s3cret", "--store", "lmdb") as cluster:
         admin = basic("default", "s3cret")
         for headers in {}, basic("default", "wrong"):
             assert cluster.http(1, "GET", "/api/v1/cluster", None, headers).status == 401
@@ -322,7 +321,7 @@ def guarded():
                               f"valid_seconds={seconds}").stdout.strip() for seconds in (1, 3600)]
         cluster.api(1, "POST", "log/compact", None, admin)
         cluster.api(1, "PUT", "keys/k?origin=test", "v", admin)
-        cluster.stop(1)
+        cluster.kill(1)
         cluster.start(1)
         cluster.await_ready(1)
         (cluster.dir / "token").write_text(f"\ufeff{tokens[1]}\r\n")

@@ -15,20 +15,17 @@ import sys
 import threading
 import urllib.parse
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from harness import PATIENCE, PIP_PACKAGES, Cluster, Discovered, bearer  # noqa: E402
-from healthy_disk import use_healthy_disk  # noqa: E402
-from peer_tools import require_module  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, Cluster, Discovered, bearer
+from harness.peer_tools import ADMIN_PACKAGES, require_module
 
 if not shutil.which("chromium"):
     sys.exit(77)
-require_module("playwright", *PIP_PACKAGES)
-from playwright.sync_api import expect, sync_playwright  # noqa: E402
+require_module("playwright", *ADMIN_PACKAGES)
+from playwright.sync_api import expect, sync_playwright
 
 MARKUP = '<img src=x onerror="alert(1)"><b>héllo</b>'
 expect.set_options(timeout=PATIENCE * 1000)
-use_healthy_disk()
 
 
 def shoot(page, name):
@@ -134,7 +131,7 @@ def standbys_moves_and_slow_commands(browser):
 
 
 def a_data_node_has_the_dashboard(browser):
-    with Cluster(sys.argv[1], 1, "--partitions", "2", "--replicas", "1") as cluster:
+    with Cluster(sys.argv[1], 1, "--partitions", "2", "--replicas", "1", keyed=True) as cluster:
         page = browser.new_page()
         page.goto(cluster.url(1))
         expect(page.locator("#map-state")).to_contain_text("settled")
@@ -154,7 +151,7 @@ class Service(Cluster):
 
 
 def a_service_has_only_the_overview(browser):
-    with Service(sys.argv[1], 1) as cluster:
+    with Service(sys.argv[1], 1, keyed=True) as cluster:
         page = browser.new_page()
         page.goto(cluster.url(1))
         expect(page.locator("#leader")).to_have_text("node 1")
@@ -169,7 +166,7 @@ with sync_playwright() as playwright:
     a_data_node_has_the_dashboard(playwright.chromium.launch(executable_path=shutil.which("chromium")))
     standbys_moves_and_slow_commands(playwright.chromium.launch(executable_path=shutil.which("chromium")))
 
-with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwright() as playwright:
+with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>", keyed=True) as cluster, sync_playwright() as playwright:
     browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
     a_foreign_page_changes_nothing(cluster, browser)
 
@@ -212,18 +209,18 @@ with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwr
     expect(page.locator("#value")).to_be_hidden()
     page.get_by_role("link", name="Overview").click()
 
-    cluster.stop(leader)
+    cluster.kill(leader)
     expect(page.locator("#problems")).to_contain_text(f"node {leader} has not answered")
     successor = cluster.leader(others[0], bearer(observer))
     assert successor != leader
     expect(page.locator("#leader")).to_have_text(f"node {successor}")
     expect(page.locator("#verdict")).to_have_text("Degraded")
     shoot(page, "degraded")
-    cluster.stop(others[0])
+    cluster.kill(others[0])
     expect(page.locator("#verdict")).to_have_text("Unavailable")
     expect(page.locator("#up")).to_have_text("1 of 3")
     shoot(page, "unavailable")
-    cluster.stop(others[1])
+    cluster.kill(others[1])
     expect(page.locator("#verdict")).to_have_text("No node answers")
 
     assert [kind for kind, _ in asked].count("document") == 1 and not errors, errors

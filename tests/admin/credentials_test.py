@@ -15,10 +15,10 @@ import tempfile
 import time
 import urllib.request
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Cluster, basic, bearer, until
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "cluster"))
-from store import Store
+from harness.store import Store
 
 SKEIN = os.path.abspath(sys.argv[1])
 HTTP_SERVER = os.path.abspath(sys.argv[2])
@@ -96,7 +96,7 @@ class Secure(Cluster):
     """One node whose client port and HTTP port have TLS."""
 
     def __init__(self):
-        super().__init__(SKEIN, 1, keyed=False)
+        super().__init__(SKEIN, 1)
         self.tls_port, self.metrics_port, self.http_port = self.base + 50, self.base + 51, self.base + 201
         self.flags = ["--tls-listen", f"127.0.0.1:{self.tls_port}", "--metrics", f"127.0.0.1:{self.metrics_port}",
                       *(f"--{flag}=live.pem" for flag in ("tls-cert", "tls-key", "http-tls-cert", "http-tls-key")),
@@ -105,16 +105,13 @@ class Secure(Cluster):
     def http(self, node, method, path, body=None, headers=None):
         raise AssertionError("the port has TLS")
 
-    def await_ready(self, node):
-        until(lambda: presented(self.http_port), "the node serves")
+    def is_ready(self, node):
+        return presented(self.http_port)
 
     def problems(self):
         connection = http.client.HTTPSConnection("127.0.0.1", self.http_port, timeout=PATIENCE, context=context())
         connection.request("GET", "/api/v1/cluster", headers=basic("default", "right"))
         return connection.getresponse().read().decode()
-
-    def await_log(self, pattern):
-        until(lambda: re.search(pattern, self.log(1)), f"the log has {pattern}")
 
     def await_presented(self, name):
         for port in (self.tls_port, self.http_port):
@@ -181,7 +178,7 @@ def certificates():
         for count, (text, why) in enumerate(rows, 1):
             write("live.pem", text)
             for port in ("client", "HTTP"):
-                node.await_log(f"cannot reload.* port={port} .*{why}")
+                node.logged(1, f"cannot reload.* port={port} .*{why}")
             node.await_presented("good")
             assert metric(node.metrics_port, "skein_kv_access_reload_failures_total") == 2 * count
         until(lambda: all(f"{port} port keeps its old" in node.problems() for port in ("client", "HTTP")),
@@ -191,16 +188,16 @@ def certificates():
         write("crl.pem", revocation_list(-60))
         write("live.pem", issue("renewed", -80 * DAY, 3 * DAY))
         node.await_presented("renewed")
-        node.await_log("cannot reload.*revocation list")
+        node.logged(1, "cannot reload.*revocation list")
         for port in ("client", "HTTP"):
-            node.await_log(f'credentials expire soon.* port={port} what="certificate"')
+            node.logged(1, f'credentials expire soon.* port={port} what="certificate"')
             until(lambda port=port: f"certificate of the {port} port expires" in node.problems(), "a warning")
         assert node.client_is_admitted()
         write("live.pem", expired)
         openssl("ca", "-config", "ca.cnf", "-revoke", "client.pem")
         write("crl.pem", revocation_list(DAY))
         until(lambda: not node.client_is_admitted(), "the revocation applies")
-        node.await_log('credentials expire soon.* what="revocation list"')
+        node.logged(1, 'credentials expire soon.* what="revocation list"')
         node.await_presented("renewed")
 
     issue("client", -DAY, 90 * DAY)
@@ -209,7 +206,7 @@ def certificates():
     node.flags.remove("--tls-crl=crl.pem")
     with node:
         write("trusted.pem", old_authority)
-        node.await_log("cannot reload.*every authority")
+        node.logged(1, "cannot reload.*every authority")
         assert node.client_is_admitted()
         if shutil.which("curl"):  # HTTP/2 has no Connection header with which to end the guessing
             url = f"https://127.0.0.1:{node.http_port}/api/v1/cluster"
@@ -227,7 +224,7 @@ def log_in(cluster, *words):
 def users():
     write("users", "guest read-write pass\n")
     write("password", "first\n")
-    with Cluster(SKEIN, 1, "--users-file=users", "--requirepass-file=password", keyed=False) as cluster:
+    with Cluster(SKEIN, 1, "--users-file=users", "--requirepass-file=password") as cluster:
         write("users", "guest pass\n")
         write("password", "second\n")
         until(lambda: log_in(cluster, "second"), "a bad file does not hold up the other")
@@ -240,16 +237,16 @@ def users():
         assert log_in(cluster, "second")
 
     write("users", "token:ci admin pass\nkey:ops admin pass\ncert:web admin pass\n")
-    with Cluster(SKEIN, 1, "--users-file=users", keyed=False) as cluster:
+    with Cluster(SKEIN, 1, "--users-file=users") as cluster:
         for name in ("token:ci", "key:ops", "cert:web"):
             assert not log_in(cluster, name, "pass") and re.search(f"ignoring a user.*{name}", cluster.log(1))
         assert not log_in(cluster, "default", "anything")
 
     write("users", "root admin pass\n")
-    with Cluster(SKEIN, 1, "--users-file=users", keyed=False) as cluster, cluster.resp(1) as session:
+    with Cluster(SKEIN, 1, "--users-file=users") as cluster, cluster.resp(1) as session:
         assert session("AUTH", "root", "pass") == "+OK"
         write("users", "")
-        assert session.read() == ""
+        assert session.is_closed()
         with cluster.resp(1) as resp:  # a node without users must not become an open one
             assert resp("GET", "k").startswith("-NOAUTH") and resp("AUTH", "default", "x").startswith("-WRONGPASS")
         for headers in ({}, basic("root", "pass")):
@@ -260,7 +257,7 @@ def users():
 
 def logins():
     right = basic("default", "right")
-    with Cluster(SKEIN, 1, "--requirepass=right") as cluster:
+    with Cluster(SKEIN, 1, "--requirepass=right", keyed=True) as cluster:
         def failures():
             return metric(cluster.base + 201, "skein_kv_auth_failures_total", right)
 
@@ -295,7 +292,7 @@ def logins():
 
 
 def audits():
-    with Store(SKEIN, 3, "--shards", "1", "--partitions", "2", node_flags={3: ["--witness"]}) as store:
+    with Store(SKEIN, 3, "--shards", "1", "--partitions", "2", node_flags={3: ["--witness"]}, keyed=True) as store:
         store.settled()
         store.start(4, "--data-node")
         store.ctl("attach", f"4={store.peer(4)}")

@@ -6,6 +6,7 @@ slow commands, versions, certificates and standbys are reported; q quits skein t
     insight_test.py SKEIN GROUP...
 """
 import os
+import pathlib
 import pty
 import select
 import signal
@@ -14,8 +15,8 @@ import sys
 import termios
 import urllib.parse
 
-sys.dont_write_bytecode = True
-from harness import ENVIRONMENT, PATIENCE, Cluster, Discovered, basic, bearer, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, PATIENCE, Cluster, Discovered, basic, bearer, until
 
 SKEIN = sys.argv[1]
 
@@ -111,7 +112,7 @@ def q_quits_top(cluster):
 
 
 def open_node():
-    with Cluster(SKEIN, 1, "--slowlog-us", "0") as cluster:
+    with Cluster(SKEIN, 1, "--slowlog-us", "0", keyed=True) as cluster:
         with cluster.resp(1) as resp:
             resp("SET", "secret-key", "secret-value")
         slow = until(lambda: cluster.api(1, "GET", "slow-commands")["commands"], "a command is slow")[0]
@@ -124,12 +125,12 @@ def open_node():
                                 if one["command"] == "EVAL"], "the script is slow")[0]
         assert script["apply_us"] > 1000, "a script's time is not the disk's"
         q_quits_top(cluster)
-    with Cluster(SKEIN, 1) as cluster:
+    with Cluster(SKEIN, 1, keyed=True) as cluster:
         browse(cluster)
 
 
 def guarded_node():
-    cluster = Cluster(SKEIN, 1, keyed=False)
+    cluster = Cluster(SKEIN, 1)
     (cluster.dir / "users").write_text("boss admin b\nreader read-only r\n")
     pem = cluster.dir / "tls.pem"
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=a", "-days", "90",
@@ -159,7 +160,7 @@ def standbys():
         cluster.start(2)
         [standby] = until(lambda: cluster.api(1, "GET", "cluster")["standbys"], "the standby is listed")
         assert standby["address"] == cluster.gossip(2) and not standby["witness"]
-        assert cluster.stop(2, signal.SIGTERM) == 0
+        cluster.stop(2)
         until(lambda: not cluster.api(1, "GET", "cluster")["standbys"], "the standby is gone")
 
 

@@ -10,16 +10,15 @@ import pathlib
 import re
 import sys
 
-sys.dont_write_bytecode = True
-sys.path.append(str(pathlib.Path(__file__).parents[1] / "cluster"))
-from harness import Cluster, until  # noqa: E402
-from store import Store  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, until
+from harness.store import Store
 
 SKEIN = sys.argv[1]
 
 
 def defaults():
-    cluster = Cluster(SKEIN, 0)
+    cluster = Cluster(SKEIN, 0, keyed=True)
     with cluster:
         stated = dict(re.findall(r"^  --([a-z0-9-]+) .*, default ([^,\]]+)", cluster.run("serve", "--help").stdout, re.M))
         shown = cluster.run("config", "show", "--node", 1, "--peers", "1=127.0.0.1:7101", "--data", cluster.dir / "1")
@@ -33,7 +32,7 @@ def defaults():
 
 
 def slips(store):
-    for at in (store.connect(), store.url(2)):
+    for at in (store.address(), store.url(2)):
         store.refused("node 99 is no member", "stepdown", 99, at=at)
         store.refused("no effect without --discover", "set", "voters", 5, at=at)
     store.refused("skein cluster stepdown NODE", "stepdown", "--node", 2)
@@ -45,7 +44,7 @@ def joining(store):
     """It starts before it is added, and the leader is not listed."""
     store.start(4, "--join")
     until(lambda: "does not know this node yet" in store.log(4), "the members have turned node 4 away")
-    store.ctl("add", f"4={store.peer(4)}", "--learner", "--wait", at=store.connect([2]))
+    store.ctl("add", f"4={store.peer(4)}", "--learner", "--wait", at=store.address(2))
     members = json.loads(store.ctl("members", "--json").stdout)["members"]
     assert [member["role"] for member in members] == ["voter", "voter", "witness", "learner"], members
     assert not re.search(r"^\S+ error ", store.log(4), re.M), store.log(4)
@@ -58,7 +57,7 @@ def closed(store):
         assert resp("ACL", "SETUSER", "default", ">other") == "+OK"
     until(lambda: store.http(3, "GET", "/api/v1/cluster").status == 401, "the witness has heard of it")
     for login in (["--user", "ops", "--password", "secret"], ["--password", "other"]):
-        for at in (store.connect([3, 2, 1]), ",".join(map(store.url, (3, 2, 1)))):
+        for at in (store.address(3, 2, 1), ",".join(map(store.url, (3, 2, 1)))):
             for words in (["members"], ["promote", 2, "--wait"], ["partitions"], ["can-stop", 4], ["stepdown", 4],
                           ["set", "slowlog-entries", 9]):
                 done = store.ctl(*words, *login, at=at)
@@ -70,25 +69,25 @@ def closed(store):
 
 def tools():
     with Store(SKEIN, 3, "--shards", "1", "--election-ticks", "100", "--partitions", "2", "--replicas", "0",
-               node_flags={3: ["--witness"]}) as store:
+               node_flags={3: ["--witness"]}, keyed=True) as store:
         store.settled()
         store.ctl("transfer", 1, "--wait")
         slips(store)
         for node in (2, 3):
             until(lambda node=node: store.info(node)["leader"] == "1", "it knows the leader")
-            status = store.run("status", "--connect", store.connect([node]), "--timeout-ms", 30000, check=False)
+            status = store.run("status", "--connect", store.address(node), "--timeout-ms", 30000, check=False)
             assert status.returncode == 1 and "no node at --connect leads; node 1 does" in status.stderr, status
         for words in (["partitions"], ["drain", 2], ["stepdown", 2]):
-            store.refused("the node is a witness", *words, at=store.connect([3]))
+            store.refused("the node is a witness", *words, at=store.address(3))
         # A flag that only spells out its default does not contradict the map.
         store.ctl("rebalance", "--replicas", 2)
         assert "fewer copies than --read-replicas" in store.ctl("rebalance", "--read-replicas", 1).stdout
         store.ctl("rebalance", "--read-replicas", 0)
         joining(store)
-        assert "--replicas 0" not in store.run("status", "--connect", store.connect(), check=False).stdout
+        assert "--replicas 0" not in store.run("status", "--connect", store.address(), check=False).stdout
         closed(store)
         for node in list(store.processes):
-            store.stop(node)
+            store.kill(node)
 
 
 for case in sys.argv[2:]:

@@ -8,12 +8,13 @@ understand each other.
 """
 import json
 import os
+import pathlib
 import re
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from harness import ENVIRONMENT, Cluster, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, Cluster, until
 
 SKEIN = sys.argv[1]
 PATIENT = ["--timeout-ms", 60000]
@@ -62,7 +63,7 @@ def outcome(cluster, connect, name, operation, fields):
 
 def rows():
     """The rows come from the node, so a new one is tried without a change here."""
-    with Cluster(SKEIN, 1) as cluster:
+    with Cluster(SKEIN, 1, keyed=True) as cluster:
         document = cluster.http(1, "GET", "/openapi.json").json
         table = {one["operationId"]: one
                  for methods in document["paths"].values() for one in methods.values()}
@@ -154,7 +155,7 @@ def ask_leader(cluster, command):
 
 
 def replies():
-    with Cluster(SKEIN, 2, keyed=False) as cluster:
+    with Cluster(SKEIN, 2) as cluster:
         for command, reply in REPLIES.items():
             assert ask_leader(cluster, command) == reply, (command, ask_leader(cluster, command))
         until(lambda: re.fullmatch(MEMBERS % 1, ask(cluster, 1, "MEMBERS")), "MEMBERS is as released")
@@ -228,11 +229,11 @@ def manage(run):
 class FirstRelease(Cluster):
     """The first release has neither --http nor keys."""
 
-    def http_flags(self, node):
-        return []
+    def __init__(self, skein, count):
+        super().__init__(skein, count, http=False)
 
-    def await_ready(self, node):
-        until(lambda: re.search("leader:[1-9]", ask(self, node, "MEMBERS")), f"node {node} is led")
+    def is_ready(self, node):
+        return re.search("leader:[1-9]", ask(self, node, "MEMBERS"))
 
 
 def release():
@@ -240,7 +241,7 @@ def release():
     is_first = "rebalance" not in runner(old)("cluster", "--help").stdout
     for served in (old, SKEIN):
         kind = FirstRelease if is_first and served == old else Cluster
-        with kind(served, 3, keyed=False) as cluster:
+        with kind(served, 3) as cluster:
             connect = ",".join(f"127.0.0.1:{cluster.base + node}" for node in (1, 2, 3))
             runs = [runner(program, "--connect", connect) for program in (old, SKEIN)]
             manage(runs[served == old])
@@ -275,7 +276,7 @@ def partitions(runs):
 
 def actions():
     """The same actions give the same output on every path."""
-    with Cluster(SKEIN, 3, "--groups", "2") as cluster:
+    with Cluster(SKEIN, 3, "--groups", "2", keyed=True) as cluster:
         token = cluster.api(1, "POST", "access/tokens", {"name": "t", "role": "admin"})["token"]
         runs = []
         for path in paths(cluster):
@@ -296,7 +297,7 @@ class Service(Cluster):
 
 def service():
     """A service of skein/node.h has no RESP port, and the command line needs none."""
-    with Service(SKEIN, 3) as cluster:
+    with Service(SKEIN, 3, keyed=True) as cluster:
         token = cluster.api(1, "POST", "access/tokens", {"name": "t", "role": "admin"})["token"]
         runs = [runner(SKEIN, "--connect", ",".join(paths(cluster, node)[path] for node in (1, 2, 3)),
                        "--token", token) for path in ("http", "quic")]

@@ -9,11 +9,9 @@ import pathlib
 import sys
 import urllib.parse
 
-sys.dont_write_bytecode = True
-sys.path += [str(pathlib.Path(__file__).parents[1] / "kv"), str(pathlib.Path(__file__).parents[1] / "cluster")]
-from harness import Cluster, basic, bearer, until  # noqa: E402
-from redis_peer import OK, Client  # noqa: E402
-from store import Store  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Cluster, basic, bearer, exact, until
+from harness.store import Store
 
 SKEIN = sys.argv[1]
 EVERYTHING = ("~*", "&*", "+@all")
@@ -84,9 +82,9 @@ def rules_against(admin, command):
     """By its name, by the name of its whole command, and by each of its categories."""
     words = command.lower().split()
     name = "|".join(words[:2]) if words[0] in ("skein", "config", "acl") else words[0]
-    categories = [one.decode() for one in admin.call("ACL", "CAT")] + ["observer", "monitor", "member-manager"]
+    categories = [one.decode() for one in admin("ACL", "CAT")] + ["observer", "monitor", "member-manager"]
     return [f"-{name}", f"-{words[0]}",
-            *(f"-@{one}" for one in categories if name.encode() in admin.call("ACL", "CAT", one))]
+            *(f"-@{one}" for one in categories if name.encode() in admin("ACL", "CAT", one))]
 
 
 class Routes:
@@ -101,7 +99,7 @@ class Routes:
     def add_user(self, admin, name, *rules):
         """The same rules for a password, a token and a key."""
         for user in (name, f"token:{name}", f"key:{name}"):
-            assert admin.call("ACL", "SETUSER", user, "on", ">secret", *EVERYTHING, *rules) == OK
+            assert admin("ACL", "SETUSER", user, "on", ">secret", *EVERYTHING, *rules) == OK
         self.tokens[name] = self.cluster.api(1, "POST", "access/tokens", {"name": name, "role": "admin"})["token"]
         self.cluster.api(1, "PUT", f"access/grants/{self.cluster.key(name)}", {"name": name, "role": "admin"})
 
@@ -149,16 +147,16 @@ class Routes:
 def denials():
     """Nodes 1 and 2 are full members, 3 is a witness, 4 a data node and 5 a learner."""
     with Store(SKEIN, 3, "--shards", "1", "--partitions", "2", "--election-ticks", "100",
-               node_flags={3: ["--witness"]}) as store:
+               node_flags={3: ["--witness"]}, keyed=True) as store:
         store.settled()
         store.start(4, "--data-node")
         store.start(5, "--join")
         store.ctl("attach", f"4={store.peer(4)}")
         store.ctl("learner", f"5={store.peer(5)}", "--wait")
-        admin, routes = Client(store.base + 1), Routes(store)
+        admin, routes = store.client(1, form=exact), Routes(store)
         listed = {form[0] for form in FORMS} | set(BY_ROLE)
         assert routes.table.keys() == listed, routes.table.keys() ^ listed
-        assert admin.call("SET", "k", "v") == OK
+        assert admin("SET", "k", "v") == OK
 
         rules = {command: rules_against(admin, command) for command in {form[2] for form in FORMS}}
         users = {rule: f"u{i}" for i, rule in enumerate(sorted({rule for some in rules.values() for rule in some}))}
@@ -172,7 +170,7 @@ def denials():
         count = 0
         for place, form in enumerate(FORMS):
             for rule in dict.fromkeys(rules[form[2]]):
-                assert admin.call("ACL", "DRYRUN", users[rule], *form[2].split()) != OK, (rule, form)
+                assert admin("ACL", "DRYRUN", users[rule], *form[2].split()) != OK, (rule, form)
                 # For the wider rules, and for QUIC, where a call costs a process, the nodes take turns.
                 is_exact = rule == rules[form[2]][0]
                 for node in (1, 2, 3, 4, 5) if is_exact else ((1, 2, 4, 5)[(place + len(rule)) % 4],):
@@ -182,9 +180,9 @@ def denials():
                         count += 1
 
         # Only now, because these rules also bind the requests above that set up the users.
-        assert admin.call("AUTH", "root", "secret") == OK
+        assert admin("AUTH", "root", "secret") == OK
         for rule in sorted({some[0] for some in rules.values()}):
-            assert admin.call("ACL", "SETUSER", "default", "+@all", rule) == OK
+            assert admin("ACL", "SETUSER", "default", "+@all", rule) == OK
             for form in (form for form in FORMS if rules[form[2]][0] == rule):
                 for node in (1, 2, 3, 4, 5):
                     until(lambda node=node, form=form: "allowed" not in routes.outcomes(node, form, None, False).values(),
@@ -195,10 +193,10 @@ def denials():
 
 def permissions():
     """A rule denies no more than its own command, and what contains that."""
-    with Cluster(SKEIN, 1) as cluster:
-        admin, routes = Client(cluster.base + 1), Routes(cluster)
+    with Cluster(SKEIN, 1, keyed=True) as cluster:
+        admin, routes = cluster.client(1, form=exact), Routes(cluster)
         routes.add_user(admin, "most", "-lpush")
-        assert admin.call("SET", "k", "v") == OK
+        assert admin("SET", "k", "v") == OK
         for form in FORMS:
             refused = {route for route, outcome in routes.outcomes(1, form, "most", True).items() if outcome != "allowed"}
             assert all(form[0].startswith("browse") and "API" in route for route in refused), (form, refused)
@@ -213,9 +211,9 @@ def permissions():
 
         # LEARNER of a voter is a demotion.
         routes.add_user(admin, "keeper", "-skein|demote")
-        keeper = Client(cluster.base + 1)
-        assert keeper.call("AUTH", "keeper", "secret") == OK
-        assert "NOPERM" in repr(keeper.call("SKEIN", "LEARNER", f"1={cluster.peer(1)}"))
+        keeper = cluster.client(1, form=exact)
+        assert keeper("AUTH", "keeper", "secret") == OK
+        assert "NOPERM" in repr(keeper("SKEIN", "LEARNER", f"1={cluster.peer(1)}"))
         for node, outcome in (1, "denied"), (9, "allowed"):
             change = {"action": "learner", "nodes": f"{node}=no address"}
             assert routes.http(1, "change-members", change, basic("keeper", "secret")) == outcome

@@ -5,11 +5,12 @@
     roles_test.py SKEIN
 """
 import concurrent.futures
+import pathlib
 import sys
 import urllib.parse
 
-sys.dont_write_bytecode = True
-from harness import Cluster, bearer  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, bearer
 
 ROLES = ["none", "observer", "monitor", "member-manager", "admin"]
 KEY = "ab" * 32
@@ -178,7 +179,7 @@ def try_resp(cluster, role, token):
         assert subcommands <= {command.split()[1] for command in COMMANDS if "SKEIN" in command}
 
 
-with Cluster(sys.argv[1], 1) as cluster:
+with Cluster(sys.argv[1], 1, keyed=True) as cluster:
     paths = cluster.http(1, "GET", "/openapi.json").json["paths"]
     routes = {operation["operationId"]: (method.upper(), path)
               for path, methods in paths.items() for method, operation in methods.items()}

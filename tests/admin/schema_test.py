@@ -4,28 +4,21 @@
 
     schema_test.py SKEIN [SCHEMATHESIS OPTION...]
 """
-import os
 import pathlib
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from harness import PIP_PACKAGES, Cluster  # noqa: E402
-from peer_tools import require_module  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, enter_namespaces
+from harness.peer_tools import ADMIN_PACKAGES, require_module
 
-require_module("schemathesis", *PIP_PACKAGES)
+require_module("schemathesis", *ADMIN_PACKAGES)
 
 # The node may dial a generated address, so it runs in a network namespace of its own.
-if not os.environ.get("IN_TEST_NAMESPACE"):
-    if subprocess.run(["unshare", "-rn", "ip", "link", "set", "lo", "up"], check=False).returncode:
-        sys.exit(77)
-    os.environ["IN_TEST_NAMESPACE"] = "1"
-    os.execvp("unshare", ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "-",
-                          sys.executable, *sys.argv])
+enter_namespaces()
 
 # The password makes the checks of authentication meaningful.
-with Cluster(sys.argv[1], 1, "--requirepass", "s3cret", keyed=False) as cluster:
+with Cluster(sys.argv[1], 1, "--requirepass", "s3cret") as cluster:
     done = subprocess.run(
         [sys.executable, "-c", "from schemathesis.cli import schemathesis; schemathesis()", "run",
          f"{cluster.url(1)}/openapi.json", "--checks", "all", "--auth", "default:s3cret",

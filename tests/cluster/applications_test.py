@@ -14,12 +14,12 @@ import signal
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.peer_tools import require_module
+from harness.store import Store
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-from peer_tools import require_module  # noqa: E402
-from resp_client import Client  # noqa: E402
-from store import Store, until  # noqa: E402
 
 require_module("saq", "celery[redis]==5.5.3", "rq==2.12.0", "saq==0.26.4", "dramatiq==2.2.1",
                "channels-redis==4.3.0")
@@ -90,11 +90,11 @@ end
 def work_off(store, worker, producer):
     """The worker and the producer use different nodes."""
     def options(node):
-        url = f"redis://{store.connect([node])}/0"
+        url = f"redis://{store.address(node)}/0"
         return {"cwd": store.dir, "env": os.environ | {"REDIS_URL": url, "RQ_REDIS_URL": url,
                                                        "PYTHONDONTWRITEBYTECODE": "1"}}
     log = store.dir / "worker.log"
-    with Client(store, 3) as client, log.open("w") as output:
+    with store.client(3) as client, log.open("w") as output:
         process = subprocess.Popen(worker, stdout=output, stderr=output, start_new_session=True, **options(1))
         try:
             subprocess.run(producer, check=True, timeout=300, **options(2))
@@ -122,7 +122,7 @@ def sidekiq(store):
 
 async def channels(store):
     from channels_redis.core import RedisChannelLayer
-    sender, *receivers = [RedisChannelLayer([f"redis://{store.connect([node])}"]) for node in (1, 2, 3, 1, 2)]
+    sender, *receivers = [RedisChannelLayer([f"redis://{store.address(node)}"]) for node in (1, 2, 3, 1, 2)]
     names = [await layer.new_channel() for layer in receivers]
     for layer, name in zip(receivers, names):
         await layer.group_add("room", name)
@@ -134,7 +134,7 @@ async def channels(store):
         await layer.flush()
 
 
-with Store(sys.argv[1], 3, "--partitions", "8", "--shards", "2", keyed=False) as cluster:
+with Store(sys.argv[1], 3, "--partitions", "8", "--shards", "2") as cluster:
     cluster.settled(condition=lambda now: len(now["partitions"]) >= 8)
     chosen = sys.argv[2:] or [*PROGRAMS, "channels", "sidekiq"]
     for application in chosen:

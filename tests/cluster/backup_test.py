@@ -16,9 +16,9 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error, encode  # noqa: E402
-from store import Store, strings_in, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, encode, until
+from harness.store import Store, strings_in
 
 SKEIN = sys.argv[1]
 SAMPLE = pathlib.Path(__file__).with_name("backup_sample.rdb")
@@ -32,7 +32,7 @@ CALM = ("--election-ticks", "60")
 def commands(size):
     """Keys of every type in two databases. The collections have `size` elements."""
     items = [f"item-{i:040}" for i in range(size)]
-    result = [("FUNCTION", "LOAD", LIBRARY), ("SET", "binary\0\xff", "\r\n\0"), ("SET", "", ""),
+    result = [("FUNCTION", "LOAD", LIBRARY), ("SET", b"binary\0\xff", "\r\n\0"), ("SET", "", ""),
               ("RPUSH", "list", *items, "same", "same"), ("SADD", "set", *items),
               ("HSET", "hash", *(word for item in items for word in (item, item[::-1]))),
               ("ZADD", "zset", "-inf", "low", *(word for i, item in enumerate(items) for word in (i / 3, item))),
@@ -44,7 +44,7 @@ def commands(size):
 
 
 def write(store, node, size):
-    with Client(store, node) as client:
+    with store.client(node) as client:
         errors = [reply for reply in client.pipeline(commands(size)) if isinstance(reply, Error)]
         assert not errors, errors[:3]
 
@@ -63,7 +63,7 @@ def value_of(client, key):
 
 def content(store, node):
     result = {}
-    with Client(store, node) as client:
+    with store.client(node) as client:
         assert client("FCALL echo 1 key-7 hello") == "hello"
         for db in (0, 15):
             client("SELECT", db)
@@ -85,7 +85,7 @@ def refused(store, status, why, *words):
 
 
 def restored(path, count, *flags, options=()):
-    store = Store(SKEIN, count, *flags, keyed=False)
+    store = Store(SKEIN, count, *flags)
     store.run("snapshot", "restore", path, "--data", store.dir / "1", *options)
     return store
 
@@ -108,15 +108,15 @@ def crc64(data):
 
 
 def new_sample():
-    with Store(SKEIN, 3, *PARTITIONED, keyed=False) as store:
+    with Store(SKEIN, 3, *PARTITIONED) as store:
         store.settled()
         write(store, 1, 4)
         add_token(store)
-        snapshot(store, "save", SAMPLE, "--connect", store.connect())
+        snapshot(store, "save", SAMPLE, "--connect", store.address())
 
 
 def sample():
-    with Store(SKEIN, 1, keyed=False) as store:
+    with Store(SKEIN, 1) as store:
         write(store, 1, 4)
         wanted, data, bad = content(store, 1), SAMPLE.read_bytes(), store.dir / "bad"
         assert snapshot(store, "verify", SAMPLE) == {
@@ -126,20 +126,20 @@ def sample():
             bad.write_bytes(damaged)
             refused(store, 2, "damaged or incomplete", "verify", bad)
             refused(store, 2, "nothing was imported", "restore", bad, "--data", store.dir / "new")
-            refused(store, 2, "nothing was loaded", "load", bad, "--replace", "--connect", store.connect())
+            refused(store, 2, "nothing was loaded", "load", bad, "--replace", "--connect", store.address())
         newer = data[:-8].replace(b"skein-backup\x011", b"skein-backup\x012")
         bad.write_bytes(newer + crc64(newer))
         refused(store, 1, "use a newer one", "verify", bad)
         assert not (store.dir / "new").exists()
 
-        refused(store, 1, "give --replace", "load", SAMPLE, "--connect", store.connect())
+        refused(store, 1, "give --replace", "load", SAMPLE, "--connect", store.address())
         store.pipeline(1, ["SET list string", "RPUSH key-1 list", "FUNCTION FLUSH"])
-        snapshot(store, "load", SAMPLE, "--replace", "--connect", store.connect())
+        snapshot(store, "load", SAMPLE, "--replace", "--connect", store.address())
         same(content(store, 1), wanted)
-        assert "index" in snapshot(store, "save", store.dir / "plain", "--connect", store.connect())
-        refused(store, 1, "give --replace", "load", store.dir / "plain", "--connect", store.connect())
+        assert "index" in snapshot(store, "save", store.dir / "plain", "--connect", store.address())
+        refused(store, 1, "give --replace", "load", store.dir / "plain", "--connect", store.address())
         store.pipeline(1, ["FLUSHALL", "FUNCTION FLUSH"])
-        snapshot(store, "load", store.dir / "plain", "--connect", store.connect())
+        snapshot(store, "load", store.dir / "plain", "--connect", store.address())
         same(content(store, 1), wanted)
     with restored(SAMPLE, 1, "--store", "lmdb", "--groups", "2", options=("--groups", 2)) as store:
         same(content(store, 1), wanted)
@@ -149,7 +149,7 @@ def sample():
 def put_back(store, path, wanted):
     """After some damage, each form of load changes what its dry run has counted, and no more."""
     def load(*words, **counts):
-        words, before = ("load", path, "--connect", store.connect(), *words), content(store, 1)
+        words, before = ("load", path, "--connect", store.address(), *words), content(store, 1)
         dry = snapshot(store, *words, "--dry-run")
         same(content(store, 1), before)
         assert {name: dry[name] for name in ("added", "replaced", "kept", "identical") if dry[name]} == counts, dry
@@ -158,7 +158,7 @@ def put_back(store, path, wanted):
 
     store.pipeline(1, ["DEL key-1 key-2 list stream hash empty", "SET key-10 new", "PEXPIRE key-11 9999999",
                        "DEL key-12", "RPUSH key-12 type", "SET key-new 1", "SADD set more", "SELECT 15", "DEL key-1"])
-    refused(store, 1, "for 3 of the selected", "load", path, "--match", "key-1*", "--connect", store.connect())
+    refused(store, 1, "for 3 of the selected", "load", path, "--match", "key-1*", "--connect", store.address())
     assert not load("--match", "absent")
     assert load("--match", "key-?", "--db", 0, added=2, identical=8) == {(0, "key-1"), (0, "key-2")}
     assert load("--db", 15, "--keep", added=1, kept=19) == {(15, "key-1")}
@@ -173,20 +173,20 @@ def put_back(store, path, wanted):
 
 def selective():
     """Each format of backup goes into each kind of cluster. The first set is too large for one command."""
-    with Store(SKEIN, 1, "--groups", "2", "--shards", "1", keyed=False) as store, \
-            Store(SKEIN, 1, "--partitions", "2", "--shards", "1", keyed=False) as divided:
+    with Store(SKEIN, 1, "--groups", "2", "--shards", "1") as store, \
+            Store(SKEIN, 1, "--partitions", "2", "--shards", "1") as divided:
         divided.settled()
         for words in (("load", SAMPLE, "--keep", "--replace"), ("load", SAMPLE, "--db", 16),
                       ("restore", SAMPLE, "--data", store.dir / "new", "--dry-run")):
             refused(store, 64, words[-1] if words[-1] != 16 else "--db", *words)
         write(store, 1, 4)
-        with Client(store, 1) as client:
+        with store.client(1) as client:
             client("SADD", "set", *(f"{i:01000}" for i in range(300)))
             client("RPUSH", "list", *(f"{i:01000}" for i in range(300)))
         wanted = content(store, 1)
-        snapshot(store, "save", store.dir / "groups", "--connect", store.connect())
-        snapshot(store, "load", store.dir / "groups", "--keep", "--connect", divided.connect())
-        snapshot(store, "save", store.dir / "partitions", "--connect", divided.connect())
+        snapshot(store, "save", store.dir / "groups", "--connect", store.address())
+        snapshot(store, "load", store.dir / "groups", "--keep", "--connect", divided.address())
+        snapshot(store, "save", store.dir / "partitions", "--connect", divided.address())
         put_back(divided, store.dir / "groups", wanted)
         put_back(store, store.dir / "partitions", wanted)
 
@@ -201,7 +201,7 @@ def routes(store, key_count):
     """Every way to a backup has every key. Returns the data node's file."""
     for node in (2, 4):
         path = store.dir / f"backup-{node}"
-        said = snapshot(store, "save", path, "--connect", store.connect([node]))
+        said = snapshot(store, "save", path, "--connect", store.address(node))
         assert said["keys"] == key_count and said["partitions"] >= 4 and said["libraries"] == 1, said
     assert snapshot(store, "save", store.dir / "api", "--connect", store.url(3))["keys"] == key_count
     if shutil.which("redis-cli"):
@@ -223,7 +223,7 @@ def attach(store, node):
 
 
 def whole():
-    with Store(SKEIN, 3, *PARTITIONED, *CALM, keyed=False) as store:
+    with Store(SKEIN, 3, *PARTITIONED, *CALM) as store:
         store.settled()
         write(store, 1, 7000)
         token, wanted = add_token(store), content(store, 2)
@@ -232,9 +232,9 @@ def whole():
         store.stop_all()
         with restored(path, 2, "--partitions", "2", "--redirect", options=["--without-keys"]) as new:
             new.settled()
-            new.run("snapshot", "load", path, "--connect", new.connect(), "--token", token)
+            new.run("snapshot", "load", path, "--connect", new.address(), "--token", token)
             assert token_names(new) == ["kept"]
-            snapshot(new, "save", store.dir / "again", "--connect", new.connect())
+            snapshot(new, "save", store.dir / "again", "--connect", new.address())
             new.stop_all()
         with restored(store.dir / "again", 1) as new:
             same(content(new, 1), wanted)
@@ -259,7 +259,7 @@ class Writer(threading.Thread):
 
     def check_backup(self, node, filler):
         before, path = self.acknowledged, self.store.dir / "backup"
-        self.store.run("snapshot", "save", path, "--connect", self.store.connect([node] if node else None))
+        self.store.run("snapshot", "save", path, "--connect", self.store.address(*([node] if node else [])))
         if not path.read_bytes().startswith(b"REDIS"):
             return
         keys = strings_in(path)
@@ -271,7 +271,7 @@ class Writer(threading.Thread):
 
 def moving(*flags):
     filler, counts = 30000, []
-    with Store(SKEIN, 3, "--groups", "2", "--shards", "2", "--snapshot-bytes-per-second", "8M", *flags, keyed=False) as store:
+    with Store(SKEIN, 3, "--groups", "2", "--shards", "2", "--snapshot-bytes-per-second", "8M", *flags) as store:
         store.fill(filler)
         writer = Writer(store)
         writer.start()
@@ -304,11 +304,11 @@ def open_files(store, node):
 
 def failures():
     filler = 20000
-    with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", "--snapshot-bytes-per-second", "400K", keyed=False) as store:
+    with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", "--snapshot-bytes-per-second", "400K") as store:
         store.settled()
         store.fill(filler)
         path = store.dir / "backup"
-        with Client(store, 1) as client:
+        with store.client(1) as client:
             assert client("CONFIG SET command-timeout-ms 3000") == "OK"
             client.socket.sendall(encode("SKEIN SNAPSHOT"))
             assert client.read().startswith("PIECES")
@@ -316,7 +316,7 @@ def failures():
         until(lambda: not open_files(store, 1), "the backup of a client that left has ended")
 
         def begin():
-            return subprocess.Popen([SKEIN, "snapshot", "save", path, "--connect", store.connect([1])],
+            return subprocess.Popen([SKEIN, "snapshot", "save", path, "--connect", store.address(1)],
                                     stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True)
 
         def sent(node):
@@ -324,21 +324,21 @@ def failures():
                 "\nskein_replica_snapshot_sent_bytes_total ")[1].split()[0])
         before, begun, saving = sent(1), time.monotonic(), begin()
         until(lambda: sent(1) > before + 500000, "the first partition is being sent")
-        store.stop(2)
+        store.kill(2)
         assert saving.wait(120) == 0, saving.stderr.read()
         print(f"{path.stat().st_size} bytes at a limit of 400K/s: {time.monotonic() - begun:.1f} s")
         assert len(strings_in(path)) == filler and sent(1) - before > 0.99 * path.stat().st_size
         path.rename(store.dir / "kept")
 
-        store.stop(3)
+        store.kill(3)
         saving = begin()
         assert saving.wait(120) == 1 and "is unavailable" in saving.stderr.read()
         assert not list(store.dir.glob("backup*"))
-        with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", keyed=False) as new:
+        with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3") as new:
             new.settled()
-            with subprocess.Popen([SKEIN, "snapshot", "load", store.dir / "kept", "--connect", new.connect()]) as loading:
+            with subprocess.Popen([SKEIN, "snapshot", "load", store.dir / "kept", "--connect", new.address()]) as loading:
                 until(lambda: int(new.info(2)["keys_expiring"]), "the load has begun")
-                new.stop(1)
+                new.kill(1)
             assert loading.returncode == 0
             new.check_filler(2, filler)
 

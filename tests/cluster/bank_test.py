@@ -6,15 +6,16 @@ backup while nodes are killed and partitions move. Every acknowledged transfer c
     bank_test.py SKEIN KILLS MOVES [FLAG of the nodes ...]
 """
 import collections
+import pathlib
 import random
 import sys
 import threading
 import time
 import traceback
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error  # noqa: E402
-from store import Store, strings_in, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, until
+from harness.store import Store, strings_in
 
 NODES = [1, 2, 3, 4]
 TELLERS = 4
@@ -59,7 +60,7 @@ class Bank:
     def repeat(self, job, *arguments):
         while self.running:
             try:
-                with Client(self.store, random.choice(NODES)) as client:
+                with self.store.client(random.choice(NODES)) as client:
                     for _ in range(20):
                         if not self.running or not job(client, *arguments):
                             break
@@ -110,7 +111,7 @@ class Bank:
 
     def back_up(self, _):
         least, path = list(self.acknowledged), self.store.dir / "backup"
-        at = self.store.connect([random.choice(NODES)])
+        at = self.store.address(random.choice(NODES))
         if self.store.run("snapshot", "save", path, "--connect", at, check=False).returncode == 0:
             keys = strings_in(path)
             self.check("a backup", [keys.get(key) for key in KEYS], least)
@@ -143,8 +144,7 @@ def begin_move(store):
 
 def main(skein, kills, moves, *flags):
     kills, moves, moved = int(kills), int(moves), 0
-    with Store(skein, len(NODES), "--partitions", "8", "--replicas", "3", "--shards", "1", *flags,
-               keyed=False) as store:
+    with Store(skein, len(NODES), "--partitions", "8", "--replicas", "3", "--shards", "1", *flags) as store:
         store.settled(condition=lambda now: len(now["partitions"]) >= 8)
         with Bank(store) as bank:
             for turn in range(1, kills + 1):
@@ -153,14 +153,14 @@ def main(skein, kills, moves, *flags):
                     begin_move(store)
                     moved += 1
                 victim = random.choice(NODES)
-                store.stop(victim)
+                store.kill(victim)
                 if turn % 2:  # the others finish its transactions without it
                     bank.await_progress()
                 store.start(victim)
                 store.await_ready(victim)
                 store.settled()
             bank.await_progress()
-        with Client(store, 1) as client:
+        with store.client(1) as client:
             until(lambda: bank.audit(client), "the last audit is answered")
         print(f"{kills} kills, {moved} moves: {sum(bank.acknowledged)} transfers; the sum held in "
               f"{bank.counts['a read']} reads and {bank.counts['a backup']} backups")

@@ -11,15 +11,15 @@ import shutil
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from peer_tools import require_module  # noqa: E402
-from store import Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.peer_tools import require_module
+from harness.store import Store, slot
 
 if not shutil.which("npm") or not shutil.which("redis-cli"):
     sys.exit(77)
 require_module("redis", "redis==8.2.1")
-from redis.cluster import RedisCluster  # noqa: E402
+from redis.cluster import RedisCluster
 
 IOREDIS = "ioredis@6.2.0"
 FOLDER = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache"), "skein", IOREDIS)
@@ -65,7 +65,7 @@ if not (FOLDER / "node_modules/ioredis").exists():
     output("npm", "install", "--prefix", FOLDER, "--no-audit", "--no-fund", "--ignore-scripts", IOREDIS)
 
 for flags in ([], ["--redirect"]):
-    with Store(sys.argv[1], 4, "--replicas", "3", "--shards", "1", *flags, keyed=False) as store:
+    with Store(sys.argv[1], 4, "--replicas", "3", "--shards", "1", *flags) as store:
         store.settled()
         client = RedisCluster("127.0.0.1", store.base + 1)
         until(lambda: has_the_map(client, store), "redis-py knows the leaders")  # noqa: B023

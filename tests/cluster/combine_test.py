@@ -7,14 +7,15 @@ client's errors, aborted transaction or disconnect changes nothing for the other
 """
 import contextlib
 import itertools
+import pathlib
 import signal
 import socket
 import struct
 import sys
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error  # noqa: E402
-from store import SLOTS, Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, until
+from harness.store import SLOTS, Store, slot
 
 PARTS, CLIENTS, ROUNDS = 4, 32, 6
 TAGS = [next(f"{{{i}}}" for i in itertools.count() if slot(str(i)) * PARTS // SLOTS == part) for part in range(PARTS)]
@@ -30,7 +31,7 @@ def forwarded(store, node):
 
 
 def connect(stack, store, node, *commands):
-    client = stack.enter_context(Client(store, node))
+    client = stack.enter_context(store.client(node))
     assert not any(isinstance(reply, Error) for reply in client.pipeline([*commands, "PING"]))
     return client
 
@@ -55,7 +56,7 @@ def one_round(store, node, number):
                     garbling.socket.sendall(b"*1\r\n$x\r\n")
                     for one in leaving:
                         one.send(*increments("leaving", 1))
-                        one.__exit__()
+                        one.close()
         finally:
             store.processes[node].send_signal(signal.SIGCONT)
         for i, client in enumerate(steady):
@@ -69,8 +70,8 @@ def one_round(store, node, number):
 
 
 def main():
-    with Store(sys.argv[1], 2, "--groups", str(PARTS), "--shards", "1", "--election-ticks", "60", keyed=False) as store:
-        with Client(store, 1) as client:
+    with Store(sys.argv[1], 2, "--groups", str(PARTS), "--shards", "1", "--election-ticks", "60") as store:
+        with store.client(1) as client:
             for tag in TAGS:
                 until(lambda tag=tag: not isinstance(client(f"RPUSH {tag}list x"), Error), "each group serves")
         counts = []
@@ -80,7 +81,7 @@ def main():
             # By themselves, each client would send one request to each leader on the other node.
             return len(counts) >= ROUNDS and any(0 < count < CLIENTS for count in counts)
         until(is_combined, "writes are combined")
-        with Client(store, 1) as client:
+        with store.client(1) as client:
             assert client("EXISTS", *(f"{tag}never" for tag in TAGS)) == 0
         store.stop_all()
     print("ok", counts)

@@ -13,9 +13,9 @@ import pathlib
 import signal
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "admin"))
-from harness import PATIENCE, bearer  # noqa: E402
-from store import Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, bearer, until
+from harness.store import Store
 
 SKEIN = sys.argv[1]
 SMALL = ["--shards", "1", "--partitions", "2"]
@@ -98,7 +98,7 @@ def check_events(store):
 
 
 def check_changes(store):
-    for at in (store.url(DATA), store.connect([DATA])):
+    for at in (store.url(DATA), store.address(DATA)):
         heir = store.leader() % 3 + 1
         store.ctl("transfer", heir, "--wait", at=at)
         store.refused("is a data node", "add", f"{DATA}={store.peer(DATA)}", at=at)
@@ -148,7 +148,7 @@ def check_rights(store):
 
 
 def case_management():
-    with Store(SKEIN, 3, *SMALL, "--replicas", "2") as store:
+    with Store(SKEIN, 3, *SMALL, "--replicas", "2", keyed=True) as store:
         attach(store)
         for check in (check_every_read, check_reports, check_own_operations, check_events, check_changes):
             check(store)
@@ -158,7 +158,7 @@ def case_management():
         until(lambda: store.api(1, "GET", "partitions", headers=boss)["settled"], "nothing moves")
         await_ready(store)
         for node in (1, 2, 3):
-            store.stop(node)
+            store.kill(node)
         store.api(DATA, "GET", "metrics", headers=boss)
         assert store.http(DATA, "GET", "/readyz").status == 200
 
@@ -173,26 +173,26 @@ def case_keys():
         assert store.pipeline(DATA, [f"SET key-{i} {value}" for i in range(20)]) == ["+OK"] * 20
         assert store.pipeline(1, [f"GET key-{i}" for i in range(20)]) == [value] * 20
 
-    with Store(SKEIN, 1, *SMALL, "--replicas", "2") as store:
+    with Store(SKEIN, 1, *SMALL, "--replicas", "2", keyed=True) as store:
         attach(store)
         write("first")
         store.keys["first"] = store.key(DATA)
         os.replace(store.key_file(DATA), store.key_file("first"))
-        store.stop(DATA, signal.SIGTERM)
+        store.kill(DATA, signal.SIGTERM)
         restart("second", "--previous-key", store.key_file("first"))
         write("second")
-        store.stop(DATA)
+        store.kill(DATA)
         store.start(DATA, "--data-node")
         write("again")
 
-        store.stop(DATA)
+        store.kill(DATA)
         refusals = store.log(1).count("its key is not the listed one")
         restart("first")
         until(lambda: store.log(1).count("its key is not the listed one") > refusals, "the old key is refused")
         assert until(lambda: store.http(DATA, "GET", "/readyz"), "it answers").status == 503
 
         # A lost key is replaced from outside.
-        store.stop(DATA)
+        store.kill(DATA)
         store.keys[DATA] = store.key("third")
         store.ctl("attach", f"{DATA}={store.peer(DATA)}", "--no-wait")
         restart("third")
@@ -201,10 +201,10 @@ def case_keys():
 
 def case_gone():
     """Without --discover, the flag replaces replicas and leaves the members alone."""
-    with Store(SKEIN, 3, *SMALL, "--replicas", "3", "--replace-after-ms", "5s", keyed=False) as store:
+    with Store(SKEIN, 3, *SMALL, "--replicas", "3", "--replace-after-ms", "5s") as store:
         attach(store)
         store.fill(50)
-        store.stop(3)
+        store.kill(3)
         until(lambda: not any(3 in one["voters"] + one["leaving"] for one in store.map()["partitions"]),
               "node 3 holds nothing")
         assert len(store.api(1, "GET", "members")["members"]) == 3
@@ -213,7 +213,7 @@ def case_gone():
 
 def case_upgrade():
     old = os.environ.get("RELEASED_SKEIN") or sys.exit(77)
-    with Store(old, 3, *SMALL, "--replicas", "2") as store:
+    with Store(old, 3, *SMALL, "--replicas", "2", keyed=True) as store:
         store.skein = SKEIN
         attach(store)
         store.fill(50)
@@ -223,11 +223,11 @@ def case_upgrade():
         store.ctl("split", next(one["id"] for one in before if one["voters"][0] == DATA))
         store.settled("it has split", lambda now: len(now["partitions"]) > len(before))
         until(lambda: status(store, DATA, "config") == 200, "the anonymous role is known")
-        until(lambda: store.connect([1]) in store.http(DATA, "GET", "/api/v1/cluster").json["message"],
+        until(lambda: store.address(1) in store.http(DATA, "GET", "/api/v1/cluster").json["message"],
               "it names the members")
-        store.ctl("undrain", 1, at=store.connect([DATA]))
+        store.ctl("undrain", 1, at=store.address(DATA))
         for node in (1, 2, 3):
-            store.stop(node, signal.SIGTERM)
+            store.kill(node, signal.SIGTERM)
             store.start(node)
             store.await_ready(node)
             assert len(store.api(DATA, "GET", "members")["members"]) == 3

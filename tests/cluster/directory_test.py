@@ -5,12 +5,13 @@ cover its partitions, and its files are private."""
 import hashlib
 import json
 import os
+import pathlib
 import shutil
-import signal
-import subprocess
 import sys
 
-from store import Store, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import Store
 
 # The record of data node 2 of the cluster "skein", in format version 1.
 OWNER_SAMPLE = "534b45494e4f574e01000000080000006759964c030200736b65696e"
@@ -77,9 +78,9 @@ def a_discovered_node_needs_its_flags(store):
     flags = ["serve", "--data", folder, "--listen", client, "--shards", "1", "--segment-bytes", "1M",
              "--discover", f"seeds:{gossip}", "--gossip", gossip, "--expect", "1",
              "--secret-file", store.dir / "secret"]
-    store.processes[9] = subprocess.Popen([store.skein, *flags], stderr=subprocess.DEVNULL)
+    store.spawn(9, [store.skein, *flags])
     until(lambda: store.run("set", "k", "v", "--connect", client, check=False).returncode == 0, "it serves")
-    assert store.stop(9, signal.SIGTERM) == 0
+    store.stop(9)
     refused(store, folder, "started with --discover", "serve", *serve_flags(store, folder, 1))
     refused(store, folder, 'of cluster "skein"', *flags, "--cluster", "other")
 
@@ -121,16 +122,15 @@ def verify_covers_partitions(store):
 
 def main():
     os.umask(0o022)
-    with Store(sys.argv[1], 1, "--shards", "1", "--store", KIND, "--replicas", "1", "--partitions", "4",
-               keyed=False) as store:
+    with Store(sys.argv[1], 1, "--shards", "1", "--store", KIND, "--replicas", "1", "--partitions", "4") as store:
         store.fill(200)
         store.ctl("rebalance")
         store.start(2, *DATA_NODE)
         store.ctl("attach", f"2={store.peer(2)}")
         store.settled("node 2 has replicas", lambda _: len(replicas(store.dir / "2")) > 0)
-        store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
+        store.run("snapshot", "save", store.dir / "backup", "--connect", store.address())
         for node in (2, 1):
-            assert store.stop(node, signal.SIGTERM) == 0
+            store.stop(node)
             folder = store.dir / str(node)
             assert not [path for path in [folder, *folder.rglob("*")] if path.stat().st_mode & 0o077]
         owner = store.dir / "2" / "partitions" / "owner"

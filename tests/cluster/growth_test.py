@@ -6,13 +6,15 @@ holds about its share, no acknowledged write is lost, and the history is lineari
     growth_test.py SKEIN [--kill N] [--keys N] [--rounds N] [--shards N] [--pause-max SECONDS]
 """
 import argparse
+import pathlib
 import random
 import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-from store import Load, Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import Load, Store
 
 parser = argparse.ArgumentParser()
 parser.add_argument("skein")
@@ -54,7 +56,7 @@ class Killer(threading.Thread):
         if busy:
             node = random.choice(busy)
             self.victims.append(node)
-            assert self.store.stop(node) == -9
+            assert self.store.kill(node) == -9
             self.store.start(node, *["--join"] * (node > 3))
             self.store.await_ready(node)
 
@@ -91,14 +93,14 @@ def shrink(store, load, old):
             store.ctl("drain", node)
     check_shares(store, load.nodes, [1, 2, 3])
     load.nodes, load.phase = [1, 2, 3], "removing members"
-    store.ctl("remove", *old, "--wait", at=store.connect([1, 2, 3, *old]))
+    store.ctl("remove", *old, "--wait", at=store.address(1, 2, 3, *old))
     for node in old:
         store.await_exit(node)
     store.settled("three nodes are left", lambda now: len(now["nodes"]) == 3)
     return killer.victims
 
 
-with Store(options.skein, 3, "--replicas", "3", "--shards", options.shards, keyed=False) as store:
+with Store(options.skein, 3, "--replicas", "3", "--shards", options.shards) as store:
     store.settled()
     store.fill(options.keys)
     if options.kill:  # leaves time to kill during a move

@@ -12,8 +12,9 @@ import sys
 import tempfile
 import time
 
-sys.dont_write_bytecode = True
-from store import SLOTS, Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import SLOTS, Store, slot
 
 
 def info(store, *sections):
@@ -48,7 +49,7 @@ def gives_memory_back(store):
 
 def like_the_root(config):
     config.write_text("checkpoint-interval-ms = 0\n")
-    with Store(sys.argv[1], 1, "--partitions", "2", "--shards", "2", "--config", config, keyed=False) as store:
+    with Store(sys.argv[1], 1, "--partitions", "2", "--shards", "2", "--config", config) as store:
         store.settled("there are two partitions", lambda now: len(now["partitions"]) == 2)
         before = int(info(store)["log_write_bytes"])
         assert set(store.pipeline(1, [f"SET {i} {i:01000}" for i in range(100)])) == {"+OK"}
@@ -69,7 +70,7 @@ def like_the_root(config):
 
 
 def split_by_size():
-    with Store(sys.argv[1], 3, "--partitions", "2", "--shards", "1", "--split-bytes", "300K", keyed=False) as store:
+    with Store(sys.argv[1], 3, "--partitions", "2", "--shards", "1", "--split-bytes", "300K") as store:
         store.settled("there are two partitions", lambda now: len(now["partitions"]) == 2)
         keys = list(itertools.islice((key for key in map(str, itertools.count()) if slot(key) < SLOTS // 2), 400))
         assert set(store.pipeline(1, [f"SET {key} {key:01000}" for key in keys])) == {"+OK"}

@@ -6,12 +6,13 @@ its node has fallen too far behind, with partitions and without.
     messages_test.py SKEIN
 """
 import contextlib
+import pathlib
 import signal
 import sys
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error  # noqa: E402
-from store import Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, until
+from harness.store import Store
 
 SKEIN = sys.argv[1]
 PUBLISH = "local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'news', n) return n"
@@ -28,14 +29,14 @@ def standing_still(store, node):
 
 def served(store, node, *words):
     def attempt():
-        with Client(store, node) as client:
+        with store.client(node) as client:
             reply = client(*words)
         return not isinstance(reply, Error) and [reply]
     return until(attempt, f"node {node} serves {words[0]}")[0]
 
 
 def subscribe(stack, store, node):
-    listener = stack.enter_context(Client(store, node))
+    listener = stack.enter_context(store.client(node))
     assert listener("CONFIG SET notify-keyspace-events E$") == "OK"
     listener.send("SUBSCRIBE news __keyevent@0__:incrby")
     assert [listener.read()[2] for _ in range(2)] == [1, 2]
@@ -51,7 +52,7 @@ def check_closed(store, node, listener):
 
 
 def with_partitions():
-    with Store(SKEIN, 3, "--shards", "2", keyed=False) as store, contextlib.ExitStack() as stack:
+    with Store(SKEIN, 3, "--shards", "2") as store, contextlib.ExitStack() as stack:
         store.ctl("rebalance", "--partitions", 2, "--replicas", 3)
         store.ctl("attach", f"4={store.peer(4)}", "--no-wait")
         store.start(4, "--data-node")
@@ -67,7 +68,7 @@ def with_partitions():
         with standing_still(store, 4):
             for node in (1, 2):
                 publish(node)
-                store.stop(node)
+                store.kill(node)
                 publish(3)
                 store.start(node)
                 store.await_ready(node)
@@ -88,7 +89,7 @@ def with_partitions():
 
 def without_partitions():
     flags = ("--checkpoint-log-bytes", "64K", "--keep-log-bytes", "4K", "--catchup-log-bytes", "64K")
-    with Store(SKEIN, 3, *flags, keyed=False) as store, contextlib.ExitStack() as stack:
+    with Store(SKEIN, 3, *flags) as store, contextlib.ExitStack() as stack:
         listener = subscribe(stack, store, 3)
         with standing_still(store, 3):
             # More than the sockets and the leader's queue to the node hold.

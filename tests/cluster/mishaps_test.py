@@ -7,17 +7,18 @@ node stops serving, and partitioning changes no result.
 
 The case `upgrade` needs the program of release 0.2.0 in $RELEASED_SKEIN.
 """
-import http.client
 import json
 import os
+import pathlib
 import shutil
 import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-sys.dont_write_bytecode = True
-from store import Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import Store, slot
 
 SKEIN, KEYS = sys.argv[1], 200
 SMALL = ["--shards", "1"]
@@ -42,7 +43,7 @@ def directories(store, node, pattern="*"):
 
 
 def empty(store, node):
-    store.stop(node)
+    store.kill(node)
     shutil.rmtree(store.dir / str(node))
 
 
@@ -66,15 +67,6 @@ def await_no(store, node, why, at=None):
     until(lambda: why in store.ctl("can-stop", node, at=at, check=False).stderr, f"can-stop says: {why}")
 
 
-def probe(port):
-    connection = http.client.HTTPConnection("127.0.0.1", port, 10)
-    try:
-        connection.request("GET", "/readyz")
-        return connection.getresponse().status
-    finally:
-        connection.close()
-
-
 def await_checkpoints(store, nodes, pattern):
     """Then the log is cut, and a new replica needs the snapshot."""
     for node in nodes:
@@ -84,17 +76,17 @@ def await_checkpoints(store, nodes, pattern):
 
 def case_best_replica():
     """Of three replicas one is lost, one emptied and one complete."""
-    with Store(SKEIN, 1, "--replicas", "3", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "3", *SMALL) as store:
         for node in (2, 3):
             attach(store, node)
         one = store.settled("there are three voters", lambda now: all(
             len(one["voters"]) == 3 for one in now["partitions"]))["partitions"][0]["id"]
         store.fill(KEYS)
         until(lambda: states(store.map(), 3) == {"current"}, "node 3 has the keys")
-        store.stop(2)
-        store.stop(3)
+        store.kill(2)
+        store.kill(3)
         # The member loses its replica, but not the map.
-        store.stop(1, signal.SIGTERM)
+        store.kill(1, signal.SIGTERM)
         for name in directories(store, 1):
             shutil.rmtree(store.dir / "1" / "partitions" / name)
         store.start(1)
@@ -123,8 +115,8 @@ def case_best_replica():
 
         # The quarantined copy is the last one.
         for node in (2, 3):
-            store.stop(node)
-        store.stop(1, signal.SIGTERM)
+            store.kill(node)
+        store.kill(1, signal.SIGTERM)
         for node in (1, 2):
             for name in set(directories(store, node)) - {f"{old[0]}.quarantined"}:
                 shutil.rmtree(store.dir / str(node) / "partitions" / name)
@@ -138,7 +130,7 @@ def case_best_replica():
 
 def case_settled_means_voting():
     """Each member is emptied as soon as the map has settled with all nodes up."""
-    with Store(SKEIN, 3, "--partitions", "2", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 3, "--partitions", "2", *SMALL) as store:
         store.settled()
         store.fill(KEYS)
         for node in (3, 1, 2):
@@ -151,11 +143,11 @@ def case_settled_means_voting():
 
 def case_overlapping_saves():
     """Saves to one file do not disturb each other. A lost partition is not passed over in silence."""
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
         attach(store, 2)
         store.fill(KEYS)
         file = store.dir / "backup"
-        at_once(lambda _: store.run("snapshot", "save", file, "--connect", store.connect()), range(3))
+        at_once(lambda _: store.run("snapshot", "save", file, "--connect", store.address()), range(3))
         store.run("snapshot", "verify", file)
         assert not list(store.dir.glob("*.part"))
         empty(store, 2)
@@ -167,7 +159,7 @@ def case_overlapping_saves():
 
 def case_too_few_nodes():
     """A map that has settled with fewer copies than were asked for says so."""
-    with Store(SKEIN, 1, "--replicas", "2", "--partitions", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "2", "--partitions", "1", *SMALL) as store:
         store.settled()
         assert "fewer copies than --replicas" in store.ctl("rebalance").stdout
         until(lambda: "too few replicas" in store.ctl("partitions").stdout, "it is shown")
@@ -178,9 +170,9 @@ def case_too_few_nodes():
 
 def case_outdated_root():
     """The root is recovered from a member that never heard of the nodes with the newest replicas."""
-    with Store(SKEIN, 3, "--partitions", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 3, "--partitions", "1", *SMALL) as store:
         store.settled()
-        store.stop(1, signal.SIGTERM)
+        store.kill(1, signal.SIGTERM)
         for node in (4, 5):
             attach(store, node)
         for _ in range(10):
@@ -188,7 +180,7 @@ def case_outdated_root():
         newest = store.settled("all five have a replica", lambda now: len(now["partitions"][0]["voters"]) == 5)
         assert set(store.pipeline(2, [f"SET filler-{i} {i:0100}" for i in range(KEYS)])) == {"+OK"}
         for node in (2, 3, 4, 5):
-            store.stop(node)
+            store.kill(node)
         held = directories(store, 4)
         store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss")
         store.start(1)
@@ -209,17 +201,17 @@ def case_outdated_root():
 
 def case_empty_beside_old_copy():
     """A recovery without data neither uses an unlisted copy nor deletes it."""
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
         attach(store, 2)
         store.fill(KEYS)
         one = next(one for one in store.settled()["partitions"] if one["voters"] == [1])
         name, = (name for name in directories(store, 1) if name.startswith(f"{one['id']}-"))
-        store.stop(1, signal.SIGTERM)
+        store.kill(1, signal.SIGTERM)
         shutil.copytree(store.dir / "1" / "partitions" / name, store.dir / "copy")
         store.start(1)
         store.ctl("drain", 1)
         until(lambda: not directories(store, 1), "the moved replicas are deleted")
-        store.stop(2)
+        store.kill(2)
         (store.dir / "copy").rename(store.dir / "1" / "partitions" / name)
         shown = store.ctl("recover-partition", one["id"], "empty", "--accept-loss").stdout
         assert "unlisted" in shown and store.info(1)["keys"] == "0", shown
@@ -228,7 +220,7 @@ def case_empty_beside_old_copy():
 
 def case_emptied_node():
     """While an emptied node copies its partitions, everything says so."""
-    with Store(SKEIN, 3, "--partitions", "1", *SMALL, *NO_LOG, keyed=False) as store:
+    with Store(SKEIN, 3, "--partitions", "1", *SMALL, *NO_LOG) as store:
         store.settled()
         store.fill(5000)
         await_checkpoints(store, (2, 3), "partitions/*/*.skc")
@@ -244,7 +236,7 @@ def case_emptied_node():
         assert not now["settled"] and lagging["lag_entries"] > 0, now
         until(lambda: "1:empty" in store.ctl("partitions").stdout, "the table says so")
         until(lambda: "node 1 has not caught up: 1 of its 2" in
-              store.run("status", "--connect", store.connect()).stdout, "status says so")
+              store.run("status", "--connect", store.address()).stdout, "status says so")
         assert store.http(1, "GET", "/readyz").status == 503
         until(lambda: "replicas have caught up" in json.dumps(store.api(2, "GET", "cluster")), "the dashboard says so")
         for at in (None, store.url(3)):
@@ -260,9 +252,9 @@ def case_emptied_node():
 
 def case_lagging_member():
     """Without partitions: a member that needs a snapshot knows its leader, but is not ready."""
-    with Store(SKEIN, 3, "--groups", "2", *SMALL, *NO_LOG, "--snapshot-bytes-per-second", "1K") as store:
+    with Store(SKEIN, 3, "--groups", "2", *SMALL, *NO_LOG, "--snapshot-bytes-per-second", "1K", keyed=True) as store:
         store.ctl("can-stop", 3, "--wait")
-        store.stop(3, signal.SIGTERM)
+        store.kill(3, signal.SIGTERM)
         await_no(store, 1, "node 3 does not answer")
         store.ctl("can-stop", 3, "--wait")
         store.fill(10000)
@@ -273,7 +265,7 @@ def case_lagging_member():
         store.await_ready(3)
         await_no(store, 1, "node 3 is behind")
         assert store.http(3, "GET", "/readyz").status == 503
-        row = until(lambda: (row := json.loads(store.run("status", "--json", "--connect", store.connect()).stdout)
+        row = until(lambda: (row := json.loads(store.run("status", "--json", "--connect", store.address()).stdout)
                              ["nodes"][2]).get("replicas") and row, "status has the replicas")
         assert row["replicas_current"] < row["replicas"] == 2 and row["lag_entries"] > 0, row
         for node in (1, 2):
@@ -283,26 +275,26 @@ def case_lagging_member():
 
 
 def case_witness():
-    with Store(SKEIN, 3, *SMALL, keyed=False, node_flags={3: ["--witness"]}) as store:
+    with Store(SKEIN, 3, *SMALL, node_flags={3: ["--witness"]}) as store:
         for node in (1, 2, 3):
-            store.ctl("can-stop", node, "--wait", at=store.connect([3, 2, 1]))
-        store.stop(3)
+            store.ctl("can-stop", node, "--wait", at=store.address(3, 2, 1))
+        store.kill(3)
         await_no(store, 1, "node 3 does not answer")
 
 
 def case_lost_node():
     """With keys: the only node with replicas is given up, and then it returns."""
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=True) as store:
         attach(store, 2)
         store.ctl("drain", 1)
         until(lambda: not directories(store, 1), "the moved replicas are deleted")
-        until(lambda: probe(store.base + 202) == 200, "the data node is ready")
+        until(lambda: store.http(2, "GET", "/readyz").status == 200, "the data node is ready")
         await_no(store, 2, "too few voters")
         store.ctl("undrain", 1, "--no-wait")
         assert call(store, 1, "FUNCTION", "LOAD", LIBRARY) == "shop"
         assert store.pipeline(1, [f"SET key-{i} old" for i in range(40)]) == ["+OK"] * 40
         store.settled()
-        store.stop(2)
+        store.kill(2)
         held = directories(store, 2)
         at_once(lambda one: store.ctl("recover-partition", one["id"], "empty", "--accept-loss"),
                 [one for one in store.map()["partitions"] if one["voters"] == [2]])
@@ -314,10 +306,10 @@ def case_lost_node():
         assert "was removed from the cluster" in store.log(2) and set(held) >= set(directories(store, 2)) != set()
 
         # It remembers that, also when it cannot ask.
-        store.stop(1, signal.SIGTERM)
+        store.kill(1, signal.SIGTERM)
         store.start(2, "--data-node", "--command-timeout-ms", "4000")
         replies = until(lambda: call(store, 2, "MGET", *(f"key-{i}" for i in range(40))), "it answers")
-        assert replies.startswith("-NOLEADER") and probe(store.base + 202) == 503, replies
+        assert replies.startswith("-NOLEADER") and store.http(2, "GET", "/readyz").status == 503, replies
         store.start(1)
         store.await_exit(2)
         # A removed node ends at the first refusal, so it is attached before it starts.
@@ -329,7 +321,7 @@ def case_lost_node():
 
 def case_all_partitions_lost():
     """No partition is left that has the functions."""
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
         attach(store, 2)
         store.ctl("drain", 1)
         assert call(store, 2, "FUNCTION", "LOAD", LIBRARY) == "shop"
@@ -342,11 +334,11 @@ def case_all_partitions_lost():
             assert store.pipeline(1, [f"FCALL touch 1 {key}"]) == [":1"]
             with store.resp(1) as resp:
                 assert resp("WATCH", key) == "+OK" and call(store, 1, "SET", key, 1) == "+OK"
-                assert [resp(*words.split()) for words in ("MULTI", f"DEL {key}", "EXEC")][2] == "", "WATCH missed it"
+                assert [resp(*words.split()) for words in ("MULTI", f"DEL {key}", "EXEC")][2] == "*-1", "WATCH missed it"
 
 
 def case_move_to_lost_node():
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL, *NO_LOG, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, *NO_LOG) as store:
         store.settled()
         store.fill(5000)
         await_checkpoints(store, [1], "partitions/*/*.skc")
@@ -355,7 +347,7 @@ def case_move_to_lost_node():
         store.ctl("rebalance", "--bytes-per-second", "1K")
         store.ctl("undrain", 2, "--no-wait")
         until(lambda: any(one["leaving"] for one in store.map()["partitions"]), "a partition moves")
-        store.stop(2)
+        store.kill(2)
         until(lambda: not store.map()["nodes"][1]["up"], "node 2 is down")
         store.refused("is down", "move", store.map()["partitions"][0]["id"], 1, 2)
         store.ctl("drain", 2)
@@ -366,32 +358,32 @@ def case_move_to_lost_node():
 
 def case_missed_move():
     """A replica that has missed a move forms a majority with the new one, which it does not know."""
-    with Store(SKEIN, 1, "--replicas", "3", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "3", *SMALL) as store:
         for node in (2, 3):
             attach(store, node)
         key = next(key for key in map(str, range(99999)) if slot(key) == 0)
         assert store.pipeline(1, [f"SET {key} kept"]) == ["+OK"]
-        store.stop(3)
+        store.kill(3)
         store.start(4, "--data-node")
         store.ctl("attach", f"4={store.peer(4)}", "--no-wait")
         until(lambda: store.map()["nodes"][-1]["state"] == "active", "node 4 has reported")
         store.ctl("drain", 1, "--no-wait")
         until(lambda: not any(name.startswith("1-") for name in directories(store, 1)), "partition 1 has moved")
-        store.stop(2)
+        store.kill(2)
         store.start(3, "--data-node")
         assert store.pipeline(1, [f"GET {key}"]) == ["kept"]
 
 
 def case_slow_replacement():
     """While a replacement waits for its new node, the old one is given a partition's only copy."""
-    with Store(SKEIN, 3, "--replicas", "1", *SMALL, keyed=False) as store, ThreadPoolExecutor() as pool:
+    with Store(SKEIN, 3, "--replicas", "1", *SMALL) as store, ThreadPoolExecutor() as pool:
         store.settled()
         store.fill(KEYS)
         old = store.leader() % 3 + 1
         store.ctl("drain", old)
         until(lambda: not directories(store, old), "its replicas are deleted")
         replaced = pool.submit(store.ctl, "replace", old, f"4={store.peer(4)}", "--wait", check=False)
-        until(lambda: any("waits for node 4" in store.ctl("members", at=store.connect([node])).stdout
+        until(lambda: any("waits for node 4" in store.ctl("members", at=store.address(node)).stdout
                           for node in (1, 2, 3)), "the change has begun")
         store.ctl("undrain", old)
         assert not directories(store, old), "the planner has used it"
@@ -404,14 +396,14 @@ def case_slow_replacement():
 
 def case_new_members():
     """While a data node is down, the root's only member is replaced."""
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
         attach(store, 5)
         store.ctl("drain", 1)
         store.fill(KEYS)
-        store.stop(5, signal.SIGTERM)
+        store.kill(5, signal.SIGTERM)
         store.start(2, "--join")
         store.ctl("add", f"2={store.peer(2)}", "--wait")
-        store.ctl("remove", 1, "--wait", at=store.connect([1, 2]))
+        store.ctl("remove", 1, "--wait", at=store.address(1, 2))
         store.await_exit(1)
         store.count = 2
         store.start(5, "--data-node")
@@ -420,7 +412,7 @@ def case_new_members():
 
 def case_same_results():
     """A read that outlasts the command timeout, WATCH across a split, and a load's check."""
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
         store.settled()
         assert set(store.pipeline(1, [f"SADD set {' '.join(map(str, range(i, i + 500)))}"
                                       for i in range(0, 5000, 500)])) == {":500"}
@@ -430,7 +422,7 @@ def case_same_results():
             assert store.pipeline(1, ["SET a 1"]) == ["+OK"]
             attach(store, 2, "--redirect")
             store.ctl("drain", 1)
-            assert [changed(*words.split()) for words in ("MULTI", "INCR a", "EXEC")][2] == ""
+            assert [changed(*words.split()) for words in ("MULTI", "INCR a", "EXEC")][2] == "*-1"
             assert [unchanged(*words.split()) for words in ("MULTI", "INCR b", "EXEC")][2] == ":2"
         assert slot("b") < slot("c") < slot("a")
         replies = store.pipeline(1, ["MULTI", "MSET a 5 b 5", "EXPIRE c 100", "EXEC", "GET a"])
@@ -442,25 +434,24 @@ def case_same_results():
             assert len(call(store, 1, "SUNION", *["set"] * copies).split()) == 5000
             seconds = time.monotonic() - begun
             copies = int(copies * min(10, 3.5 / seconds)) + 1
-        store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
-        store.stop(1, signal.SIGTERM)
+        store.run("snapshot", "save", store.dir / "backup", "--connect", store.address())
+        store.kill(1, signal.SIGTERM)
         store.start(1, "--redirect")
         store.await_ready(1)
         assert store.pipeline(1, ["DBSIZE"]) == [":0"]
-        loaded = store.run("snapshot", "load", store.dir / "backup", "--connect", store.connect(), check=False)
+        loaded = store.run("snapshot", "load", store.dir / "backup", "--connect", store.address(), check=False)
         assert loaded.returncode and "the cluster has keys" in loaded.stderr, loaded
 
 
 def await_failure(store, node, why):
-    until(lambda: store.processes[node].poll() is not None, f"node {node} exits")
-    assert store.processes.pop(node).returncode == 1
+    store.await_exit(node, status=1)
     assert why in store.log(node).splitlines()[-1], store.log(node)
 
 
 def case_deleted_directory():
     """Its memory is the last copy, so the node refuses writes and stays up for a backup."""
     for flags in ([], ["--partitions", "2"]):
-        with Store(SKEIN, 1, *flags, *SMALL, keyed=False) as store:
+        with Store(SKEIN, 1, *flags, *SMALL) as store:
             if flags:
                 store.settled()
             store.fill(KEYS)
@@ -470,7 +461,7 @@ def case_deleted_directory():
             assert "the data directory was deleted" in store.log(1)
             assert {one["state"] for one in store.map()["replicas"]} == {"empty"}
             (store.dir / "1").mkdir()
-            store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
+            store.run("snapshot", "save", store.dir / "backup", "--connect", store.address())
             empty(store, 1)
             store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
             store.start(1)
@@ -479,9 +470,9 @@ def case_deleted_directory():
 
 def case_other_key():
     """A member exits with a key that the others do not list, and serves once they do."""
-    with Store(SKEIN, 3, *SMALL) as store:
+    with Store(SKEIN, 3, *SMALL, keyed=True) as store:
         store.fill(KEYS)
-        store.stop(3)
+        store.kill(3)
         store.keyed = False
         store.start(3)
         await_failure(store, 3, "key for node 3")
@@ -497,11 +488,11 @@ def case_other_key():
 
 def case_data_node_yields():
     """Node 1 has lost its disk and founded a second cluster while the others were down."""
-    with Store(SKEIN, 3, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 3, *SMALL) as store:
         store.fill(KEYS)
         until(lambda: all(store.info(node)["keys_expiring"] == str(KEYS) for node in (2, 3)), "copies")
-        store.stop(2)
-        store.stop(3)
+        store.kill(2)
+        store.kill(3)
         empty(store, 1)
         store.count = 1
         store.start(1, "--replicas", "1")
@@ -518,16 +509,16 @@ def case_data_node_yields():
 
 
 def case_data_node_copied_or_left_behind():
-    with Store(SKEIN, 1, "--replicas", "1", *SMALL) as store:
+    with Store(SKEIN, 1, "--replicas", "1", *SMALL, keyed=True) as store:
         attach(store, 2)
         store.fill(KEYS)
-        store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect())
-        store.stop(2, signal.SIGTERM)
+        store.run("snapshot", "save", store.dir / "backup", "--connect", store.address())
+        store.kill(2, signal.SIGTERM)
         shutil.copytree(store.dir / "2", store.dir / "3")
         store.start(2, "--data-node")
         store.check_filler(2, KEYS)
         copy = store.run("serve", "--node", 2, "--data-node", "--data", store.dir / "3", *SMALL,
-                         "--key", store.key_file(2), "--listen", store.connect([3]), "--peers",
+                         "--key", store.key_file(2), "--listen", store.address(3), "--peers",
                          f"1={store.peer(1)},2={store.key(2)}@127.0.0.1:{store.base + 103}", check=False)
         assert copy.returncode == 1 and "is a copy" in copy.stderr, copy
         held = directories(store, 2)
@@ -543,7 +534,7 @@ def case_data_node_copied_or_left_behind():
 
 
 def case_withdrawn_add():
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         store.ctl("add", f"2={store.peer(2)}")
         until(lambda: store.ctl("remove", 2, "--wait", check=False).returncode == 0, "it is withdrawn")
         assert "waits for node 2" not in store.ctl("members").stdout
@@ -552,7 +543,7 @@ def case_withdrawn_add():
 
 def case_upgrade():
     """Release 0.2.0 reports no replicas, and still counts when it has caught up."""
-    with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--partitions", "2", *SMALL) as store:
+    with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--partitions", "2", *SMALL, keyed=True) as store:
         store.settled()
         store.fill(KEYS)
         store.skein = SKEIN
@@ -560,7 +551,7 @@ def case_upgrade():
         for node in (1, 2, 3):
             if node > 1:
                 store.ctl("can-stop", node, "--wait")
-            assert store.stop(node, signal.SIGTERM) == 0
+            store.stop(node)
             store.start(node)
             store.await_ready(node)
             store.check_filler(node, KEYS)

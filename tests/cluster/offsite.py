@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 
-from store import ENVIRONMENT, PATIENCE, until
+from harness import ENVIRONMENT, PATIENCE, until
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
 SCRIPT = TOP / "packaging/skein-backup"
@@ -51,7 +51,7 @@ class Place:
         subprocess.run(["age-keygen", "-o", key], check=True, capture_output=True)
         self.variables = {
             "PATH": f"{os.path.dirname(os.path.abspath(store.skein))}:{ENVIRONMENT['PATH']}", "HOME": store.dir,
-            "TMPDIR": self.temporary, "SKEIN_CONNECT": store.connect(), "BACKUP_TO": self.folder,
+            "TMPDIR": self.temporary, "SKEIN_CONNECT": store.address(), "BACKUP_TO": self.folder,
             "BACKUP_IDENTITY": key, "BACKUP_RECIPIENTS": subprocess.check_output(["age-keygen", "-y", key]), **variables}
 
     def run(self, *words, status=0, says="", **variables):

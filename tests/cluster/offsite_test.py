@@ -7,15 +7,17 @@ cluster without a majority can be saved and recovered.
 """
 import gzip
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
-from offsite import TOP, serve_s3  # noqa: E402
-from store import ENVIRONMENT, Store, slot, strings_in, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, until
+from offsite import TOP, serve_s3
+from harness.store import Store, slot, strings_in
 
 SKEIN, KEYS = os.path.abspath(sys.argv[1]), 100
 SMALL = ["--shards", "1"]
@@ -28,7 +30,7 @@ def shell(store, command, status=0, says="", stdin=b"", **variables):
     done = subprocess.run(
         ["bash", "-o", "pipefail", "-c", command], cwd=store.dir, input=stdin, capture_output=True,
         check=False, timeout=200, env={"PATH": path, "HOME": store.dir, "TMPDIR": store.dir / "tmp",
-                                       "SKEIN_CONNECT": store.connect(), **variables})
+                                       "SKEIN_CONNECT": store.address(), **variables})
     assert done.returncode == status and says in done.stderr.decode(), (command, done.returncode, done.stderr)
     assert not list((store.dir / "tmp").iterdir()), f"{command} leaves a temporary file"
     return done.stdout
@@ -37,7 +39,7 @@ def shell(store, command, status=0, says="", stdin=b"", **variables):
 def restore(store, source, **variables):
     """Replaces the cluster with one node that has the backup, and checks its keys."""
     for node in list(store.processes):
-        store.stop(node)
+        store.kill(node)
     shutil.rmtree(store.dir / "1")
     shell(store, f"{source} | skein snapshot restore - --data 1", **variables)
     store.count = 1
@@ -47,7 +49,7 @@ def restore(store, source, **variables):
 
 def case_pipes():
     for layout in ([], ["--partitions", "2"]):
-        with Store(SKEIN, 1, *SMALL, *layout, keyed=False) as store:
+        with Store(SKEIN, 1, *SMALL, *layout) as store:
             if layout:
                 store.settled()
             store.fill(KEYS)
@@ -57,7 +59,7 @@ def case_pipes():
             shell(store, "skein snapshot restore - --data cut", 2, "/dev/stdin", backup[:len(backup) // 2])
             assert not (store.dir / "cut/identity").exists()
             assert not shell(store, "TMPDIR=absent skein snapshot save -", 1, "set TMPDIR")
-            assert not shell(store, f"skein snapshot save - --connect {store.connect([9])}", 1, "no node answers")
+            assert not shell(store, f"skein snapshot save - --connect {store.address(9)}", 1, "no node answers")
             shell(store, "skein snapshot save - >/dev/full", 73, "No space")
             shell(store, f"skein snapshot verify <(skein snapshot save - --connect {store.url(1)})")
             store.pipeline(1, ["FLUSHALL"])
@@ -70,7 +72,7 @@ def case_owner():
     """Root's offline commands leave no file that the directory's owner cannot use."""
     if os.geteuid() != 0:
         sys.exit(77)
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         shell(store, "skein snapshot save saved && install -d -o 65534 -g 65534 new restored && "
                      "ln -s ../saved restored/link")
         for command in ("cluster init --data new", "snapshot restore saved --data restored",
@@ -83,7 +85,7 @@ def case_owner():
 def case_recipe():
     if not shutil.which("rclone") or not shutil.which("age"):
         sys.exit(77)
-    with Store(SKEIN, 1, *SMALL, "--partitions", "2", keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL, "--partitions", "2") as store:
         store.settled()
         store.fill(KEYS)
         port, folder = store.base + 50, store.dir / "s3/bucket/my cluster"
@@ -115,7 +117,7 @@ def case_recipe():
         with serve_s3(store.dir / "s3", port, "--read-only"):
             fails(1, "was not stored")
         with serve_s3(store.dir / "s3", port):
-            fails(1, "no backup was saved", SKEIN_CONNECT=store.connect([9]))
+            fails(1, "no backup was saved", SKEIN_CONNECT=store.address(9))
             # It must not try to create a bucket, because the usual key is refused that.
             fails(1, "was not stored", BACKUP_TO="far:absent/folder")
             store.refused("NAME SECONDS", "record-backup", "earlier", "1h")
@@ -138,7 +140,7 @@ def case_cut_upload():
     """Half an upload to a remote file system is not taken for a backup, and is removed later."""
     if not shutil.which("rclone"):
         sys.exit(77)
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         store.fill(5000)
         remote = {"BACKUP_TO": ":local:far"}
         shell(store, """mkdir far; set -m; TMPDIR=. RCLONE_BWLIMIT=1k skein-backup &
@@ -157,31 +159,31 @@ def case_cut_upload():
 def case_stale():
     """Of five nodes two are left, and the one that is named first lags."""
     for layout in (["--groups", "2"], ["--partitions", "3"]):
-        with Store(SKEIN, 5, *SMALL, *layout, keyed=False) as store:
+        with Store(SKEIN, 5, *SMALL, *layout) as store:
             if "--partitions" in layout:
                 store.settled()
-            store.stop(2, signal.SIGTERM)
+            store.kill(2, signal.SIGTERM)
             store.fill(KEYS)
             store.await_copies([1], KEYS)
             for node in (3, 4, 5):
-                store.stop(node)
+                store.kill(node)
             store.start(2, "--command-timeout-ms", "2000")
             until(lambda: store.info(2), "node 2 is back")
-            shell(store, f"skein snapshot save never --timeout-ms 300 --connect {store.connect([2])}", 1)
+            shell(store, f"skein snapshot save never --timeout-ms 300 --connect {store.address(2)}", 1)
             shell(store, f"skein snapshot save never --stale --connect {store.url(1)}", 64, "client addresses")
             if "--partitions" in layout:
                 until(lambda: any(one["node"] == 1 and one["last_index"]
-                                  for one in store.map(store.connect([2]))["replicas"]), "it reaches node 1")
-                shell(store, f"skein snapshot save lagging --stale --connect {store.connect([2])}")
+                                  for one in store.map(store.address(2))["replicas"]), "it reaches node 1")
+                shell(store, f"skein snapshot save lagging --stale --connect {store.address(2)}")
                 assert len(strings_in(store.dir / "lagging")) == KEYS
-            shell(store, f"skein snapshot save saved --stale --connect {store.connect([2, 3, 1])}",
+            shell(store, f"skein snapshot save saved --stale --connect {store.address(2, 3, 1)}",
                   says="may lack acknowledged writes")
             restore(store, "cat saved")
 
 
 def case_recover_all():
     """Only a learner is left, and it has lost its replica of one partition."""
-    with Store(SKEIN, 1, *SMALL, "--partitions", "6", keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL, "--partitions", "6") as store:
         store.settled()
         store.fill(KEYS)
         store.start(2, "--join")
@@ -189,13 +191,13 @@ def case_recover_all():
         store.await_copies([2], KEYS)
         lost = store.settled()["partitions"][0]
         assert "0 had no leader" in store.ctl("recover-partition", "all", "--accept-loss").stdout
-        store.stop(1)
-        store.stop(2)
+        store.kill(1)
+        store.kill(2)
         store.run("cluster", "recover", "--data", store.dir / "2", "--accept-loss")
         [replica] = (store.dir / "2/partitions").glob(f"{lost['id']}-*")
         shutil.rmtree(replica)
         store.start(2, "--join")
-        at = store.connect([2])
+        at = store.address(2)
         store.refused("without a leader: 6", "recover-partition", "all", at=at)
         store.refused("1 of 6 partitions were not", "recover-partition", "all", "--accept-loss", at=at)
         store.ctl("recover-partition", lost["id"], "empty", "--accept-loss", at=at)

@@ -6,13 +6,14 @@
 """
 import contextlib
 import os
+import pathlib
 import shutil
 import signal
 import sys
 
-sys.dont_write_bytecode = True
-from sites import Discovery, FixedPeers, Tickets  # noqa: E402
-from store import until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from sites import Discovery, FixedPeers, Tickets
 
 MET = "met another cluster of the same name"
 YIELDED = "has met an older cluster"
@@ -34,7 +35,7 @@ def await_report(site, nodes):
 
 
 def start_alone(site, *flags):
-    site.serve(1, "--node", 1, "--peers", f"1={site.address(1)}", *flags)
+    site.serve(1, "--node", 1, "--peers", f"1={site.place(1)}", *flags)
 
 
 def meet_the_founder(site, start, start_others):
@@ -86,7 +87,7 @@ def emptied_plaintext_founder():
 def unproven_claim():
     """With keys, a node that has no ticket of this node's key is reported and stops nothing."""
     with opened(Tickets) as site:
-        peers = f"1={site.key(1)}@{site.address(1)},2={site.key(2)}@{site.address(2)}"
+        peers = f"1={site.key(1)}@{site.place(1)},2={site.key(2)}@{site.place(2)}"
         site.run("cluster", "init", "--data", site.data(2), "--node", 2)
         site.run("cluster", "init", "--data", site.data(1))
         site.start(1, "--join")
@@ -106,7 +107,7 @@ def restored_beside():
         for node in site.members:
             site.start(node)
         site.write(1, "key", "old")
-        site.run("snapshot", "save", site.dir / "backup", "--connect", site.connect())
+        site.run("snapshot", "save", site.dir / "backup", "--connect", site.address())
         site.kill_all()
         for node in (1, 2):
             site.empty(node)
@@ -148,7 +149,7 @@ def gossip_meeting():
         for node in (4, 5, 6):
             site.start(node, seeds=(4, 5, 6))
         site.write(4, "lock", "new")
-        site.stop(6)
+        site.kill(6)
         site.start(6, seeds=range(1, 7))
         await_report(site, [1, 2, 3])
         for node in (4, 5, 6):
@@ -220,8 +221,8 @@ def backup_through_witness():
             site.start(node, "--groups", 3, *["--witness"] * (node == 3))
         site.fill(50)
         site.pipeline(1, ["SELECT 5", "SET other database", "SELECT 0"])
-        site.run("snapshot", "save", site.dir / "backup", "--connect", site.connect([3]))
-        load = ["snapshot", "load", site.dir / "backup", "--connect", site.connect([2])]
+        site.run("snapshot", "save", site.dir / "backup", "--connect", site.address(3))
+        load = ["snapshot", "load", site.dir / "backup", "--connect", site.address(2)]
         assert "--replace" in site.run(*load, check=False).stderr
         site.pipeline(1, ["FLUSHALL"])
         assert "keys 51," in site.run(*load).stdout

@@ -8,12 +8,14 @@ The case `release` needs the program of a release without partitions in $RELEASE
 """
 import json
 import os
+import pathlib
 import signal
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from store import SLOTS, Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import SLOTS, Store, slot
 
 SKEIN, KEYS = sys.argv[1], 2000
 OTHER_TYPES = {"HSET hash f v": ("HGET hash f", "v"), "ZADD zset 1.5 m": ("ZSCORE zset m", "1.5"),
@@ -40,7 +42,7 @@ def check(store, node):
 
 def restart(store, *flags):
     nodes = list(store.processes)
-    assert not any([store.stop(node, signal.SIGTERM) for node in nodes])
+    assert not any([store.kill(node, signal.SIGTERM) for node in nodes])
     for node in nodes:
         store.start(node, *flags)
     for node in nodes:
@@ -60,7 +62,7 @@ def partition_and_check(store):
 
 
 def grow(*flags):
-    with Store(SKEIN, 3, *flags, keyed=False, node_flags={n: ["--shards", "2"] for n in (1, 2, 3)}) as store:
+    with Store(SKEIN, 3, *flags, node_flags={n: ["--shards", "2"] for n in (1, 2, 3)}) as store:
         write(store)
         partition_and_check(store)
         restart(store, "--shards", "3")
@@ -83,13 +85,12 @@ def case_lmdb():
 
 def case_release():
     for groups in ("1", "4"):
-        with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--groups", groups,
-                   keyed=False) as store:
+        with Store(os.environ.get("RELEASED_SKEIN") or sys.exit(77), 3, "--groups", groups) as store:
             store.fill(KEYS)
             store.skein = SKEIN
             store.refused("upgrade all nodes", "rebalance")
             for node in (1, 2, 3):
-                assert store.stop(node, signal.SIGTERM) == 0
+                store.stop(node)
                 store.start(node)
                 store.await_ready(node)
                 if node == 2:
@@ -133,7 +134,7 @@ def check_refusals(store, at):
 
 def case_commands():
     """With keys: a data node, every action, over RESP and HTTP."""
-    with Store(SKEIN, 3, "--shards", "1") as store:
+    with Store(SKEIN, 3, "--shards", "1", keyed=True) as store:
         write(store)
         for words in (["drain", 1], ["split", 0], ["attach", f"20={store.peer(20)}"]):
             store.refused("not partitioned", *words)
@@ -154,7 +155,7 @@ def case_commands():
         store.settled("node 20 has a share", lambda now: now["nodes"][-1]["slots"] > SLOTS / 4)
         store.await_copies([1, 2, 3, 20], 2 * KEYS, lambda counts: counts[20] > KEYS / 5)
         check(store, 20)
-        data_node = store.connect([20])
+        data_node = store.address(20)
         with store.resp(20) as resp:
             until(lambda: resp("SKEIN", "UNDRAIN", 1) == "+STARTED", "the data node forwards a change")
             assert resp("SKEIN", "LEADER") == "$-1" and "db0:keys=" in resp("INFO", "everything")
@@ -176,7 +177,7 @@ def case_commands():
         store.refused("too few nodes", "drain", 2)
         store.ctl("undrain", 3)
         store.ctl("detach", 20)
-        store.stop(20)
+        store.kill(20)
         now = store.settled("node 20 is forgotten", lambda now: len(now["nodes"]) == 3)
         check(store, 1)
         until(lambda: f"skein_kv_partitions {len(now['partitions'])}\n" in
@@ -188,7 +189,7 @@ def case_commands():
 def case_zones():
     """Two nodes in each of two zones; then a read replica; then a node fails."""
     zones = {node: ["--zone", "ab"[node > 2]] for node in range(1, 5)}
-    with Store(SKEIN, 4, "--replicas", "2", "--shards", "1", keyed=False, node_flags=zones) as store:
+    with Store(SKEIN, 4, "--replicas", "2", "--shards", "1", node_flags=zones) as store:
         store.settled()
         write(store)
         now = store.settled("the replicas are in different zones", lambda now: all(
@@ -200,7 +201,7 @@ def case_zones():
         store.await_copies([1, 2, 3, 4], 4 * KEYS)
         reader = next(one for one in now["partitions"] if one["last_slot"] >= slot("forever"))["readers"][0]
         assert store.pipeline(reader, ["READONLY", "GET forever"]) == ["+OK", "v"]
-        store.stop(4)
+        store.kill(4)
         store.settled("node 4 is down", lambda now: not now["nodes"][3]["up"])
         check(store, 1)
         until(lambda: "fail" in store.pipeline(2, ["CLUSTER NODES"])[0].splitlines()[3], "node 4 has failed")
@@ -208,13 +209,13 @@ def case_zones():
 
 def case_recover():
     """Two replicas each, so a lost node takes the majority of its partitions with it."""
-    with Store(SKEIN, 3, "--replicas", "2", "--shards", "1", keyed=False) as store:
+    with Store(SKEIN, 3, "--replicas", "2", "--shards", "1") as store:
         store.settled()
         write(store)
         store.await_copies([1, 2, 3], 2 * KEYS)
         ranges = store.settled()["partitions"]
         store.refused("needs no recovery", "recover-partition", ranges[0]["id"], "empty", "--accept-loss")
-        store.stop(3)
+        store.kill(3)
         until(lambda: "in the map have no leader" in json.dumps(store.api(1, "GET", "cluster")), "it is noticed")
         for at, one in enumerate(one for one in ranges if 3 in one["voters"]):
             store.ctl("recover-partition", one["id"], min(one["voters"]), "--accept-loss",
@@ -227,13 +228,13 @@ def case_recover():
 
 def case_recover_root():
     """Two of three nodes are lost, so the root is recovered first and then each partition."""
-    with Store(SKEIN, 3, "--partitions", "2", "--shards", "1", keyed=False) as store:
+    with Store(SKEIN, 3, "--partitions", "2", "--shards", "1") as store:
         store.settled()
         write(store)
         store.await_copies([1, 2, 3], 3 * KEYS)
         check(store, 1)
         for node in (3, 2, 1):
-            store.stop(node)
+            store.kill(node)
         store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss")
         store.start(1)
         store.await_ready(1)
@@ -245,13 +246,13 @@ def case_recover_root():
 
 def case_keep_partitions():
     """Members 3 and 4 are lost. Member 2 keeps its replicas through the recovery of the root."""
-    with Store(SKEIN, 4, "--replicas", "3", "--shards", "1", "--store", "lmdb", keyed=False) as store:
+    with Store(SKEIN, 4, "--replicas", "3", "--shards", "1", "--store", "lmdb") as store:
         store.settled()
         write(store)
         ranges = store.settled()["partitions"]
         store.await_copies([1, 2, 3, 4], 3 * KEYS)
         for node in (1, 2, 3, 4):
-            store.stop(node)
+            store.kill(node)
         said = store.run("cluster", "recover", "--data", store.dir / "1", "--accept-loss").stdout
         assert 'KEEP ITS FOLDER "partitions"' in said, said
         (store.dir / "2").rename(store.dir / "old")
@@ -270,7 +271,7 @@ def case_keep_partitions():
 
 
 def case_witness():
-    with Store(SKEIN, 3, "--partitions", "2", keyed=False, node_flags={3: ["--witness"]}) as store:
+    with Store(SKEIN, 3, "--partitions", "2", node_flags={3: ["--witness"]}) as store:
         now = store.settled()
         assert all(sorted(one["voters"]) == [1, 2] for one in now["partitions"]), now
         write(store)
@@ -285,7 +286,7 @@ def case_plaintext():
         subprocess.run(["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "-", sys.executable,
                         sys.argv[0], SKEIN, "plaintext"], env=os.environ | {"IN_TEST_NAMESPACE": "1"}, check=True)
         return
-    with Store(SKEIN, 1, "--partitions", "1", keyed=False) as store:
+    with Store(SKEIN, 1, "--partitions", "1") as store:
         store.settled()
         for at in (None, store.url(1)):
             store.refused("not loopback", "attach", "20=192.0.2.1:7101", at=at)

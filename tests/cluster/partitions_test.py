@@ -5,17 +5,14 @@
 usage: partitions_test.py EXAMPLE SKEIN plaintext|keys
 """
 import contextlib
-import os
 import pathlib
 import random
 import socket
-import subprocess
 import sys
-import tempfile
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "support"))
-from serve_node import free_port, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, until
 
 COUNTERS = 40
 
@@ -29,34 +26,26 @@ def ask(port, line):
     return None
 
 
-class Cluster:
-    def __init__(self, example, skein, folder, keyed):
-        self.example, self.folder, self.processes = example, folder, {}
-        self.ports = {n: free_port() for n in (1, 2, 3, 4)}
-        self.addresses = {n: f"127.0.0.1:{free_port()}" for n in self.ports}
-        self.keys = {n: subprocess.check_output([skein, "key", "new", f"{folder}/{n}.key"],
-                                                text=True).strip() for n in self.ports if keyed}
-        self.peers = ",".join(f"{n}={self.keys[n] + '@' if keyed else ''}{self.addresses[n]}"
-                              for n in (1, 2, 3))
+class Counters(Cluster):
+    def __init__(self, example, skein, keyed):
+        super().__init__(skein, 3, keyed=keyed, started=False, graceful=False)
+        self.example, self.ports = example, {n: self.base + n for n in (1, 2, 3, 4)}
 
     def start(self, n):
-        keys = {"KEY_FILE": f"{self.folder}/{n}.key", "ADMIT": self.keys[4]} if self.keys else {}
-        self.processes[n] = subprocess.Popen(
-            [self.example, str(n), self.peers, f"{self.folder}/{n}", str(self.ports[n])]
-            + [self.addresses[n]] * (n == 4), env={**os.environ, **keys})
+        keys = {"KEY_FILE": self.key_file(n), "ADMIT": self.key(4)} if self.keyed else {}
+        own_address = [self.peer(n).split("@")[-1]] if n == 4 else []
+        self.spawn(n, [self.example, n, self.peers(1, 2, 3), self.data(n), self.ports[n], *own_address], keys)
 
     def kill_all(self):
-        for process in self.processes.values():
-            process.kill()
-        for process in self.processes.values():
-            process.wait()
+        for n in self.running():
+            self.kill(n)
 
     def settles(self, what, condition):
         def holds():
             assert all(process.poll() is None for process in self.processes.values())
             state, *partitions = (ask(self.ports[1], "map") or "unknown").split()
             return state == "settled" and condition([p.split(",") for p in partitions])
-        until(what, holds, 240)
+        until(holds, what, 240)
 
 
 class Writer(threading.Thread):
@@ -81,33 +70,29 @@ def exercise(cluster):
     cluster.settles("the first map", lambda partitions: partitions)
     writer = Writer(cluster)
     writer.start()
-    until("a write to every counter", lambda: all(writer.highest), 240)
+    until(lambda: all(writer.highest), "a write to every counter", 240)
     cluster.start(4)
     cluster.settles("equal shares", lambda partitions: len(partitions) == 8 and all(
         sum(str(n) in nodes for nodes in partitions) == 6 for n in cluster.ports))
     cluster.kill_all()
     for n in cluster.ports:
         cluster.start(n)
-    until("the request to drain", lambda: ask(cluster.ports[2], "drain 4") == "OK")
+    until(lambda: ask(cluster.ports[2], "drain 4") == "OK", "the request to drain")
     cluster.settles("an empty node 4", lambda partitions: all(
         sorted(nodes) == ["1", "2", "3"] for nodes in partitions))
     writer.stop.set()
     writer.join()
     assert not writer.repeats, writer.repeats
     for key in range(COUNTERS):
-        value = int(until("a read", lambda key=key: ask(cluster.ports[4], f"get {key}")))
+        value = int(until(lambda key=key: ask(cluster.ports[4], f"get {key}"), "a read"))
         assert writer.highest[key] <= value <= writer.sent[key], (key, value)
-    until("node 4 to delete its replicas", lambda: not any(
-        path.is_dir() for path in pathlib.Path(cluster.folder, "4", "partitions").iterdir()))
+    until(lambda: not any(
+        path.is_dir() for path in pathlib.Path(cluster.dir, "4", "partitions").iterdir()), "node 4 to delete its replicas")
 
 
 def main():
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = Cluster(sys.argv[1], sys.argv[2], folder, sys.argv[3] == "keys")
-        try:
-            exercise(cluster)
-        finally:
-            cluster.kill_all()
+    with Counters(sys.argv[1], sys.argv[2], sys.argv[3] == "keys") as cluster:
+        exercise(cluster)
 
 
 if __name__ == "__main__":

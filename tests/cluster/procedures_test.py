@@ -15,17 +15,17 @@ import os
 import pathlib
 import random
 import re
-import socket
 import ssl
 import subprocess
 import sys
 import threading
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Client, Error, until
 import guide_test
 import serve_test
-from resp_client import Client, Error
-from serve_test import TOP, Node, name_server, until
+from serve_test import TOP, Node, name_server
 
 MACHINES = range(1, 10)
 ADMIN = pathlib.Path("skein-admin")
@@ -73,12 +73,10 @@ class App(Client):
     """An application, which has the newest password and trusts only the cluster's authority."""
 
     def __init__(self, node):
-        plain = socket.create_connection((f"10.9.0.{10 + node}", 7001), 20)
-        self.socket = ssl.create_default_context(cafile=ADMIN / "ca.pem").wrap_socket(
-            plain, server_hostname=f"db{node}")
-        self.file = self.socket.makefile("rb")
+        super().__init__(7001, host=f"10.9.0.{10 + node}", seconds=20, tls_name=f"db{node}",
+                         tls=ssl.create_default_context(cafile=ADMIN / "ca.pem"))
         if self("AUTH", "app", (ADMIN / "app.password").read_text().strip()) != "OK":
-            self.__exit__()
+            self.close()
             raise ConnectionRefusedError(f"db{node} does not have the password yet")
 
 
@@ -117,7 +115,7 @@ class Load:
                         step(apps[node], chance.choice(pairs), node)
                     except OSError:
                         if node in apps:
-                            apps.pop(node).__exit__()
+                            apps.pop(node).close()
                     except Exception as fault:  # it would end only this thread
                         self.faults.append(fault)
 
@@ -146,13 +144,13 @@ class Load:
 
     def progress(self):
         goal = self.count + 10
-        until("the clients write", lambda: self.faults or self.count >= goal)
+        until(lambda: self.faults or self.count >= goal, "the clients write")
         assert not self.faults, self.faults
 
     def on(self, node):
         """The counters in the node's own replicas, which are at least as new as this call."""
-        return {key: int(until(f"db{node} has {key}", lambda key=key: ask(
-            node, "SKEIN READ FOLLOWER", ["MGET", key]))[0] or 0) for key in KEYS}
+        return {key: int(until(lambda key=key: ask(
+            node, "SKEIN READ FOLLOWER", ["MGET", key]), f"db{node} has {key}")[0] or 0) for key in KEYS}
 
     def acknowledged(self):
         return {key: self.least[pair] for pair in PAIRS for key in pair}
@@ -164,13 +162,13 @@ class Load:
         yield
         with self.locks[0], self.locks[1]:
             node = self.cluster.voters[0]
-            values = dict(zip(KEYS, until("a read", lambda: ask(node, ["MGET", *KEYS]))))
+            values = dict(zip(KEYS, until(lambda: ask(node, ["MGET", *KEYS]), "a read")))
             for pair in PAIRS:
                 left, right = (int(values[key] or 0) for key in pair)
                 assert kept[pair[0]] <= left <= self.most[pair] and kept[pair[1]] <= right <= self.most[pair] \
                     and (left == right or not is_atomic), (pair, left, right, kept, self.most[pair])
                 if left != right:
-                    until("a repair", lambda pair=pair, left=left: ask(node, ["SET", pair[1], left]))
+                    until(lambda pair=pair, left=left: ask(node, ["SET", pair[1], left]), "a repair")
                 self.least[pair] = left
             self.may_lose, self.written = False, time.monotonic()
 
@@ -183,10 +181,10 @@ class Cluster:
         self.voters, self.learners, self.unused, self.is_partitioned = [1, 2, 3], [], list(MACHINES[3:]), False
         guide("Start")
         guide("Start", 1)
-        until("all have joined", lambda: "tolerated: 1" in shell("skein status", check=False))
+        until(lambda: "tolerated: 1" in shell("skein status", check=False), "all have joined")
         guide("Connect")
         self.set_up_backups()
-        until("the keys", lambda: ask(1, *(["SET", key, value] for key, value in BULK.items())))
+        until(lambda: ask(1, *(["SET", key, value] for key, value in BULK.items())), "the keys")
         self.load = Load(self, seed)
 
     def set_up_backups(self):
@@ -201,10 +199,10 @@ class Cluster:
         members = json.loads(shell("skein cluster members --json"))["members"]
         assert {member["node"]: member["role"] for member in members} == wanted, members
         assert re.findall(r"^\d+", (ADMIN / "peers").read_text(), re.M) == list(map(str, sorted(wanted)))
-        until("the cluster is healthy", lambda: "health: ok" in shell("skein status", check=False))
+        until(lambda: "health: ok" in shell("skein status", check=False), "the cluster is healthy")
         assert self.map()["partitioned"] == self.is_partitioned
         for node in self.nodes():
-            assert until(f"db{node} reads", lambda node=node: ask(node, ["MGET", *BULK])) == list(BULK.values())
+            assert until(lambda node=node: ask(node, ["MGET", *BULK]), f"db{node} reads") == list(BULK.values())
         self.load.progress()
 
     def map(self):
@@ -256,7 +254,7 @@ class Cluster:
         self.lose([node])
         shell(f"rsync -rc {node}.* root@db{node}:/etc/skein/\n"
               f"ssh root@db{node} systemctl enable --now skein@{node}")
-        until(f"db{node} is back", lambda: "health: ok" in shell("skein status", check=False))
+        until(lambda: "health: ok" in shell("skein status", check=False), f"db{node} is back")
 
     def partition(self):
         shell(PARTITION)
@@ -282,7 +280,7 @@ class Cluster:
         def has_caught_up():
             lags = re.findall(r"the copy on node \d+ is at most (\d+) s", shell("skein status", check=False))
             return len(lags) == len(self.learners) and max(map(int, lags)) < time.monotonic() - begun - 5
-        until("the copy has the writes", has_caught_up)
+        until(has_caught_up, "the copy has the writes")
         machines = {(4, 5, 6): self.learners, 4: self.learners[0]}
         with self.load.losing(kept, is_atomic=not self.is_partitioned):
             self.lose(self.voters)

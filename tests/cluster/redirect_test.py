@@ -5,11 +5,12 @@ that partition moves, and is served after ASKING. Other clients are never redire
 
     redirect_test.py SKEIN
 """
+import pathlib
 import sys
 
-sys.dont_write_bytecode = True
-from resp_client import Client  # noqa: E402
-from store import Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import Store, slot
 
 KEY = "key"
 
@@ -19,7 +20,7 @@ def owner(now):
 
 
 def ask(store, node, *commands):
-    with Client(store, node) as client:
+    with store.client(node) as client:
         assert client("CLIENT CAPA redirect") == "OK"
         return client.pipeline(commands)
 
@@ -28,12 +29,12 @@ def redirects(store, word):
     """False if the leader changed meanwhile."""
     leader = owner(store.map())["leader"]
     other = leader % 3 + 1
-    redirection = f"{word} {slot(KEY)} {store.connect([leader])}"
+    redirection = f"{word} {slot(KEY)} {store.address(leader)}"
     return leader and ask(store, leader, f"GET {KEY}") == ["value"] and ask(
         store, other, f"GET {KEY}", "ASKING", f"GET {KEY}", f"GET {KEY}") == [redirection, "OK", "value", redirection]
 
 
-with Store(sys.argv[1], 3, "--replicas", "2", "--shards", "1", keyed=False) as store:
+with Store(sys.argv[1], 3, "--replicas", "2", "--shards", "1") as store:
     store.settled()
     store.pipeline(1, [f"SET {KEY} value"])
     until(lambda: redirects(store, "MOVED"), "MOVED names the leader")

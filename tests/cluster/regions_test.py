@@ -11,9 +11,11 @@ import subprocess
 import sys
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
 import guide_test
 import serve_test
-from serve_test import SKIP, TOP, processes, skein, until
+from serve_test import SKIP, TOP, skein
 
 HOSTS = ["west.1", "west.2", "west.3", "east.4", "east.5", "east.6", "admin"]
 CONTROL = ["--control", "/run/netem"]
@@ -40,8 +42,8 @@ def link(setting):
 
 def start_hosts():
     def start(*words):
-        processes.append(subprocess.Popen([skein, "netem", *words], stdout=subprocess.PIPE, text=True))
-        return processes[-1].stdout.readline().strip()
+        process = serve_test.sandbox.spawn(words[1], [skein, "netem", *words], stdout=subprocess.PIPE, text=True)
+        return process.stdout.readline().strip()
 
     serve_test.sh("mount -t proc none /proc")  # hosts are found by process id
     if not start("run", "--hosts", ",".join(HOSTS), "--link", "west:east delay=40ms", *CONTROL):
@@ -62,11 +64,11 @@ def app(node, *words, password="app.password"):
 
 
 def write(node, value):
-    until(f"db{node} writes", lambda: app(node, "MSET", *(f"{key} {value}" for key in KEYS)) == ["OK"])
+    until(lambda: app(node, "MSET", *(f"{key} {value}" for key in KEYS)) == ["OK"], f"db{node} writes")
 
 
 def expect(node, value, **login):
-    until(f"db{node} has {value}", lambda: app(node, "MGET", *KEYS, **login) == [value] * len(KEYS))
+    until(lambda: app(node, "MGET", *KEYS, **login) == [value] * len(KEYS), f"db{node} has {value}")
 
 
 def lag(node):
@@ -79,7 +81,7 @@ def await_copies(*nodes):
     """Until the lag says that they have everything that was written before this call."""
     begun = time.monotonic()
     for node in nodes:
-        until(f"db{node} is current", lambda node=node: time.monotonic() - begun >= lag(node) > 0)
+        until(lambda node=node: time.monotonic() - begun >= lag(node) > 0, f"db{node} is current")
 
 
 def life(partitioned):
@@ -87,14 +89,14 @@ def life(partitioned):
     start_hosts()
     for block in blocks("secure-cluster.md")[:2]:
         shell(block)
-    until("all have joined", lambda: "tolerated: 1" in shell("skein status", check=False))
+    until(lambda: "tolerated: 1" in shell("skein status", check=False), "all have joined")
     if partitioned:
         shell("skein cluster rebalance --partitions 4 --replicas 3")
     write(1, "first")
     shell(add)
     await_copies(4, 5, 6)
     assert lag(1) == 0
-    until("status has the lag", lambda: re.search(r"copy on node 5 is at most \d+ s", shell(status, False)))
+    until(lambda: re.search(r"copy on node 5 is at most \d+ s", shell(status, False)), "status has the lag")
 
     # After the move, the second region needs nothing from the first.
     shell(move)
@@ -112,7 +114,7 @@ def life(partitioned):
     link("partition=on")
     write(1, "lost")
     lost = time.monotonic()
-    until("the lag grows", lambda: lag(4) > 4)
+    until(lambda: lag(4) > 4, "the lag grows")
     assert time.monotonic() - lost <= lag(4)
     assert "copy on node 4 is at most" in shell("skein status --connect db4:7001", check=False)
     shell(save)
@@ -121,7 +123,7 @@ def life(partitioned):
 
     # The first region returns. It neither stops the new cluster nor takes its applications.
     link("partition=off")
-    until("the two have met", lambda: "does not have the listed key" in pathlib.Path("n1/log").read_text())
+    until(lambda: "does not have the listed key" in pathlib.Path("n1/log").read_text(), "the two have met")
     assert "NOAUTH" in app(1, "SET", "astray", "1")
     expect(1, "lost", password="../before-*/app.password")
     write(4, "new")

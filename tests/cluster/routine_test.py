@@ -5,12 +5,13 @@
     routine_test.py SKEIN peers|tickets|discovery whole|partitioned [STEP...]
 """
 import os
+import pathlib
 import sys
 import time
 
-sys.dont_write_bytecode = True
-from sites import KEY_COUNT, LIBRARY, Discovery, FixedPeers, Tickets  # noqa: E402
-from store import until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from sites import KEY_COUNT, LIBRARY, Discovery, FixedPeers, Tickets
 
 
 class Routine:
@@ -47,7 +48,7 @@ class Routine:
 
     def backup(self):
         for node in self.site.members:
-            self.site.run("snapshot", "save", self.file, "--connect", self.site.connect([node]))
+            self.site.run("snapshot", "save", self.file, "--connect", self.site.address(node))
         self.saved_marks = list(self.marks)
 
     def replace(self):
@@ -78,10 +79,10 @@ class Routine:
         site = self.site
 
         def start():
-            peers = ",".join(f"{n}={site.address(n)}" for n in (*site.members, 9))
+            peers = ",".join(f"{n}={site.place(n)}" for n in (*site.members, 9))
             site.serve(9, "--node", 9, "--peers", peers, "--data-node")
         start()
-        site.ctl("attach", f"9={site.address(9)}")
+        site.ctl("attach", f"9={site.place(9)}")
         site.await_copies([*site.members, 9], 3 * KEY_COUNT, lambda counts: counts[9])
         site.settled()
         site.kill_all()
@@ -105,7 +106,7 @@ class Routine:
         site.create()
         site.found()
         site.await_voters()
-        site.run("snapshot", "load", self.file, "--connect", site.connect([2]))
+        site.run("snapshot", "load", self.file, "--connect", site.address(2))
         self.marks = list(self.saved_marks)
 
 

@@ -11,16 +11,13 @@ import json
 import os
 import pathlib
 import shutil
-import signal
-import socket
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from healthy_disk import use_healthy_disk  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Client, Sandbox, enter_namespaces, need, until
 
 SKIP = 77
 TOP = pathlib.Path(__file__).resolve().parents[2]
@@ -28,34 +25,12 @@ SECRET = "0123456789abcdef0123456789abcdef"
 OPEN = ["--listen", "0.0.0.0:7001", "--allow-plaintext", "--allow-unauthenticated"]
 SMALL = ["--segment-bytes", "1M", "--disk-reserve-bytes", "0"]
 SEEDS = "seeds:10.9.0.11:7301,10.9.0.12:7301,10.9.0.13:7301"
-UNSHARE = ["unshare", "--user", "--map-root-user", "--net", "--mount", "--pid", "--fork",
-           "--kill-child"]
 
-processes = []
+sandbox = None  # main() makes it
 
 
 def sh(command):
     subprocess.run(command.split(), check=True)
-
-
-def until(what, condition):
-    deadline = time.monotonic() + 120
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.1)
-    return value
-
-
-def read_reply(stream):
-    line = stream.readline()
-    if not line:
-        raise ConnectionError
-    kind, text = line[:1], line[1:-2].decode()
-    if kind == b"*":
-        return [read_reply(stream) for _ in range(int(text))]
-    if kind == b"$":
-        return None if text == "-1" else stream.read(int(text) + 2)[:-2].decode()
-    return "-" + text if kind == b"-" else text
 
 
 class Node:
@@ -64,6 +39,7 @@ class Node:
         self.program = program or [skein, "serve", *OPEN, *SMALL]
         self.dir = pathlib.Path(self.name)
         self.dir.mkdir()
+        pathlib.Path(f"{self.name}.log").symlink_to(self.dir / "log")
         (self.dir / "secret").write_bytes(secret.encode())
         sh(f"ip netns add {self.name}")
         sh(f"ip link add v{self.name} master lan up type veth peer name eth netns {self.name}")
@@ -75,15 +51,11 @@ class Node:
         self.start()
 
     def start(self):
-        with open(self.dir / "log", "ab") as log:
-            self.process = subprocess.Popen(
-                ["nsenter", f"--net=/run/netns/{self.name}", *self.program, *self.arguments],
-                cwd=self.dir, stdout=log, stderr=log)
-        processes.append(self.process)
+        command = ["nsenter", f"--net=/run/netns/{self.name}", *self.program, *self.arguments]
+        self.process = sandbox.spawn(self.name, command, cwd=self.dir)
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
+        sandbox.kill(self.name)
 
     def move(self, ip):
         sh(f"ip -n {self.name} address flush dev eth")
@@ -95,11 +67,9 @@ class Node:
 
     def call(self, *words):
         """The reply, or an empty text if the node is not there."""
-        request = f"*{len(words)}\r\n" + "".join(f"${len(w)}\r\n{w}\r\n" for w in words)
         try:
-            with socket.create_connection((self.ip, 7001), timeout=10) as connection:
-                connection.sendall(request.encode())
-                return read_reply(connection.makefile("rb"))
+            with Client(7001, host=self.ip, seconds=10) as client:
+                return client(*words)
         except OSError:
             return ""
 
@@ -135,22 +105,19 @@ class Writer(threading.Thread):
 
     def progress(self, count=20):
         goal = len(self.keys) + count
-        until("writes", lambda: len(self.keys) >= goal)
+        until(lambda: len(self.keys) >= goal, "writes")
 
     def check(self, node):
         """The node's own copy must have every acknowledged write."""
         self.stopped = True
         self.join()
         def ask():
-            with socket.create_connection((node.ip, 7001), timeout=60) as connection:
-                stream = connection.makefile("rb")
-                connection.sendall(b"SKEIN READ FOLLOWER\r\n")
-                assert read_reply(stream) == "OK"
-                connection.sendall("".join(f"GET {key}\r\n" for key in self.keys).encode())
-                replies = [read_reply(stream) for _ in self.keys]
+            with Client(7001, host=node.ip) as client:
+                assert client("SKEIN READ FOLLOWER") == "OK"
+                replies = client.pipeline([f"GET {key}" for key in self.keys])
             assert None not in replies, "an acknowledged write is lost"
             return set(replies) == {self.value}
-        until("reads", lambda: node.call("PING") and ask())
+        until(lambda: node.call("PING") and ask(), "reads")
         print(f"{len(self.keys)} acknowledged writes, none lost")
 
 
@@ -159,29 +126,25 @@ def discover(source, *more):
 
 
 def await_roles(asked, wanted):
-    until(f"roles {wanted}", lambda: asked.roles() == wanted)
+    until(lambda: asked.roles() == wanted, f"roles {wanted}")
 
 
 def await_cluster(nodes):
     for count, node in enumerate(nodes, 1):
-        until("a write", lambda node=node, n=count: node.call("SET", f"formed{n}", "1") == "OK")
-    assert until("a read", lambda: nodes[0].call("GET", f"formed{len(nodes)}") == "1")
+        until(lambda node=node, n=count: node.call("SET", f"formed{n}", "1") == "OK", "a write")
+    assert until(lambda: nodes[0].call("GET", f"formed{len(nodes)}") == "1", "a read")
     await_roles(nodes[0], {node.ip: "voter" for node in nodes})
     print(f"{len(nodes)} nodes formed one cluster")
 
 
 def leader_of(nodes):
-    return until("a leader", lambda: next((node for node in nodes if node.leads()), None))
+    return until(lambda: next((node for node in nodes if node.leads()), None), "a leader")
 
 
 def name_server(*records):
-    if not shutil.which("dnsmasq"):
-        sys.exit(SKIP)
-    processes.append(subprocess.Popen(
-        ["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
-         "--local=/test/", "--listen-address=10.9.0.1", "--bind-interfaces", *records],
-        stderr=subprocess.DEVNULL))
-    return processes[-1]
+    need("dnsmasq")
+    return sandbox.spawn("dnsmasq", ["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts",
+                                     "--local=/test/", "--listen-address=10.9.0.1", "--bind-interfaces", *records])
 
 
 def test_dns():
@@ -193,7 +156,7 @@ def test_dns():
              Node(3, arguments, secret="\ufeff" + SECRET + "\r\n")]
     await_cluster(nodes)
     standby = Node(4, arguments)
-    until("the standby", lambda: "standing by" in standby.log())
+    until(lambda: "standing by" in standby.log(), "the standby")
     writer = Writer([*nodes, standby])
     writer.progress()
     dead = leader_of(nodes)
@@ -224,22 +187,22 @@ def test_mdns():
 
     peer = zeroconf.Zeroconf(interfaces=["10.9.0.1"])
     zeroconf.ServiceBrowser(peer, service, handlers=[on_change])
-    until("zeroconf's browser", lambda: len(names) == 3)
-    infos = [until(name, lambda name=name: peer.get_service_info(service, name)) for name in names]
+    until(lambda: len(names) == 3, "zeroconf's browser")
+    infos = [until(lambda name=name: peer.get_service_info(service, name), name) for name in names]
     assert {info.parsed_addresses()[0] for info in infos} == {node.ip for node in nodes}
     assert all(info.port == 7301 and info.properties[b"cluster"] == b"skein" for info in infos)
     print("zeroconf sees", *sorted(names))
     nodes[0].process.terminate()
     assert nodes[0].process.wait() == 0
-    until("the goodbye", lambda: len(names) == 2)
+    until(lambda: len(names) == 2, "the goodbye")
     peer.close()
 
 
 def test_seeds():
     nodes = [Node(i, discover(SEEDS)) for i in (1, 2, 3)]
     await_cluster(nodes)
-    until("the leader's address",
-          lambda: f"leader_addr:{leader_of(nodes).ip}:7001" in nodes[0].call("INFO"))
+    until(lambda: f"leader_addr:{leader_of(nodes).ip}:7001" in nodes[0].call("INFO"),
+          "the leader's address")
 
 
 def test_moving():
@@ -259,7 +222,7 @@ def test_moving():
     name_server(*records(20))
     for node in nodes:
         node.start()
-    assert until("the data", lambda: nodes[0].call("GET", "formed3") == "1")
+    assert until(lambda: nodes[0].call("GET", "formed3") == "1", "the data")
     await_cluster(nodes)
 
 
@@ -272,7 +235,7 @@ def test_stuck():
     for rule in ("to 10.9.0.0/24 ipproto udp sport 7101", "to 10.9.0.0/24 ipproto udp dport 7101"):
         sh(f"ip -n {blocked.name} rule add {rule} blackhole")
     healthy = Node(5, arguments)
-    until("the spares", lambda: all("standing by" in node.log() for node in (blocked, healthy)))
+    until(lambda: all("standing by" in node.log() for node in (blocked, healthy)), "the spares")
     nodes[2].kill()
     await_roles(nodes[0], {node.ip: "voter" for node in (nodes[0], nodes[1], healthy)})
     assert "serve identity" in blocked.log()
@@ -304,7 +267,7 @@ def test_return():
 def survive_each_failure(nodes, witness):
     data = [node for node in nodes if node is not witness]
     await_roles(data[0], {node.ip: "witness" if node is witness else "voter" for node in nodes})
-    assert until("the witness", lambda: witness.call("GET", "a")).startswith("-WITNESS")
+    assert until(lambda: witness.call("GET", "a"), "the witness").startswith("WITNESS")
     assert len(witness.call("SENTINEL", "MYID")) == 40
     writer = Writer(data, "a secret value " * 100)
     for role in ("witness", "leader", "follower", "leader"):
@@ -315,7 +278,7 @@ def survive_each_failure(nodes, witness):
         writer.progress(200 if victim is witness else 20)
         victim.start()
         if victim is not witness:
-            until("its return", lambda victim=victim: victim.call("SET", "back", "1") == "OK")
+            until(lambda victim=victim: victim.call("SET", "back", "1") == "OK", "its return")
         time.sleep(2)  # the leader relies on a node again once that has kept up for a round
         print(f"writes went on without the {role}")
     writer.check(data[0])
@@ -353,7 +316,7 @@ def test_witness_by_hand():
     shutil.rmtree(witness.dir / "data")
     witness.arguments.append("--witness")
     witness.start()
-    until("the new disk", lambda: '"was admitted"' in witness.log())
+    until(lambda: '"was admitted"' in witness.log(), "the new disk")
     await_roles(nodes[0], {nodes[0].ip: "voter", nodes[1].ip: "voter", witness.ip: "witness"})
 
 
@@ -377,10 +340,10 @@ def test_example():
     program = [os.path.join(os.path.dirname(skein), "examples/cluster_hello")]
     nodes = [Node(i, [name, "0.0.0.0:7301", "seeds:10.9.0.11"], program=program)
              for i, name in enumerate(["alice", "bob", "carol"], 1)]
-    until("the greetings", lambda: all(node.log().count("delivered") == 2 for node in nodes))
+    until(lambda: all(node.log().count("delivered") == 2 for node in nodes), "the greetings")
     assert "received: hello from carol" in nodes[1].log()
     nodes[0].kill()
-    until("the failure", lambda: "alice failed" in nodes[2].log())
+    until(lambda: "alice failed" in nodes[2].log(), "the failure")
 
 
 def read_deployment(name):
@@ -409,38 +372,24 @@ def test_compose():
     service = read_deployment("compose.yaml")["services"]["db1"]
     assert service["restart"] in ("always", "unless-stopped")
     for node in deployed(3, service["command"]):
-        until("the health check",
-              lambda node=node: succeeds(node, skein, *service["healthcheck"]["test"][2:]))
+        until(lambda node=node: succeeds(node, skein, *service["healthcheck"]["test"][2:]),
+              "the health check")
 
 
 def main(scenarios):
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    if os.getpid() != 1:
-        if not shutil.which("ip") or subprocess.run([*UNSHARE, "true"], check=False).returncode:
-            return SKIP
-        os.execvp("unshare", [*UNSHARE, sys.executable, *sys.argv])
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    use_healthy_disk()
-    with tempfile.TemporaryDirectory() as scratch:
-        os.chdir(scratch)
+    global sandbox
+    enter_namespaces(processes=True)
+    with Sandbox() as sandbox:
+        os.chdir(sandbox.dir)
         pathlib.Path("resolv.conf").write_text("nameserver 10.9.0.1\nsearch test\n")
         try:
             for command in ("mount --bind resolv.conf /etc/resolv.conf", "mount -t tmpfs none /run",
-                            "ip link set lo up", "ip link add lan up type bridge mcast_snooping 0",
+                            "ip link add lan up type bridge mcast_snooping 0",
                             "ip address add 10.9.0.1/24 dev lan"):
                 sh(command)
         except subprocess.CalledProcessError:
             return SKIP
-        try:
-            scenarios["test_" + sys.argv[2]]()
-        except Exception:
-            for log in sorted(pathlib.Path().glob("*/log")):
-                print(f"---- {log}", *log.read_text().splitlines()[-40:], sep="\n")
-            raise
-        finally:
-            for process in processes:
-                process.kill()
-                process.wait()
+        scenarios["test_" + sys.argv[2]]()
     return 0
 
 

@@ -19,15 +19,12 @@ import signal
 import ssl
 import subprocess
 import sys
-import tempfile
-import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from ports import free_port  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, Sandbox, free_port, until
 
 SKEIN = os.path.abspath(sys.argv[1])
 PRELOAD = os.path.abspath(sys.argv[-1])
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SKEIN_")}
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 # node.sh FOLDER NODE: what systemd would do for a restart.
 NODE = """set -e
@@ -60,13 +57,6 @@ def read(path):
 
 def contents(folder):
     return {path: path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
-
-
-def until(what, condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.1)
 
 
 # ---- without a cluster ----
@@ -313,7 +303,7 @@ def failures():
     # An interrupted run ends its command, and leaves no reservation.
     run = subprocess.Popen([SKEIN, "cluster", "restart", "kill $(cat ../$NODE.pid); touch ../begun; exec sleep 200", "3"],
                            cwd="admin", env=ENVIRONMENT)
-    until("the command runs", lambda: os.path.exists("begun"))
+    until(lambda: os.path.exists("begun"), "the command runs")
     run.send_signal(signal.SIGINT)
     assert run.wait(100) == 1
     output, order = restart(RESTART, "127.0.0.3", "--json")
@@ -340,8 +330,8 @@ def attach():
     advice = skein("setup", "add", "100=127.0.0.100", "--set", "data-node=yes", cwd="admin")
     start(100)
     skein(*advice.splitlines()[-1].split()[1:], cwd="admin")
-    until("it serves", lambda: "hello" in skein("get", "greeting", "--connect", re.search(
-        "ADVERTISE=(.*)", read("admin/100.env"))[1], cwd="admin", status=None))
+    until(lambda: "hello" in skein("get", "greeting", "--connect", re.search(
+        "ADVERTISE=(.*)", read("admin/100.env"))[1], cwd="admin", status=None), "it serves")
 
 
 def found(program):
@@ -354,7 +344,7 @@ def found(program):
     subprocess.run([program, "cluster", "init", "--data", "data1"], env=ENVIRONMENT, check=True)
     for node in (1, 2, 3):
         start(node, program)
-    until("all have joined", lambda: "tolerated: 1" in skein("status", cwd="admin", status=None))
+    until(lambda: "tolerated: 1" in skein("status", cwd="admin", status=None), "all have joined")
     return ports
 
 
@@ -380,21 +370,17 @@ def test_cluster():
 def main():
     if not shutil.which("openssl") or not shutil.which("flock"):
         return 77
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with tempfile.TemporaryDirectory() as scratch:
-        os.chdir(scratch)
+    with Sandbox() as sandbox:
+        os.chdir(sandbox.dir)
         try:
             globals()["test_" + sys.argv[2]]()
-        except Exception:
-            for log in sorted(pathlib.Path().glob("*.log")):
-                print(f"---- {log}", *log.read_text().splitlines()[-15:], sep="\n")
-            raise
         finally:
             # A node holds its directory's lock for as long as it runs.
             for file in pathlib.Path().glob("*.pid"):
                 lock = f"data{file.stem}/LOCK"
                 if subprocess.run(["flock", "--nonblock", lock, "true"], check=False).returncode:
                     os.kill(int(file.read_text()), signal.SIGKILL)
+                    subprocess.run(["flock", lock, "true"], check=False)
     return 0
 
 

@@ -8,15 +8,16 @@ node, and a node that cannot use them says what to do.
 import contextlib
 import itertools
 import os
+import pathlib
 import shutil
 import signal
 import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-from resp_client import Client  # noqa: E402
-from store import PATIENCE, Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import Store
 
 SKEIN = sys.argv[1]
 # The identity of a replica that shares its log, in format version 2.
@@ -36,7 +37,7 @@ class Writer(threading.Thread):
     def run(self):
         serials = itertools.count()
         while self.running:
-            with contextlib.suppress(OSError), Client(self.store, 1) as client:
+            with contextlib.suppress(OSError), self.store.client(1) as client:
                 keys = [f"key-{next(serials)}" for _ in range(16)]
                 client.send(*(("SET", key, key) for key in keys))
                 self.acknowledged.extend(key for key in keys if client.read() == "OK")
@@ -78,40 +79,36 @@ def refused_start(store, node, *flags):
     """What the node logs before it exits with 1."""
     before = len(store.log(node))
     store.start(node, *flags)
-    assert store.processes[node].wait(PATIENCE) == 1
-    del store.processes[node]
+    store.await_exit(node, status=1)
     return store.log(node)[before:]
 
 
 def shard_count():
     """The number of shards changes after stops and kills, and the starts are killed too."""
     for kind in ("memory", "lmdb"):
-        with Store(SKEIN, 1, "--store", kind, "--partitions", "4", keyed=False,
+        with Store(SKEIN, 1, "--store", kind, "--partitions", "4",
                    node_flags={1: ["--shards", "1"]}) as store:
             await_partitions(store, 4)
             writer = Writer(store)
             for count, how in (("2", signal.SIGKILL), ("3", signal.SIGTERM), ("1", signal.SIGKILL)):
                 writer.await_more()
-                assert store.stop(1, how) in (0, -signal.SIGKILL)
+                assert store.kill(1, how) in (0, -signal.SIGKILL)
                 before = references(store)
                 store.start(1, "--shards", count)
-                deadline = time.monotonic() + PATIENCE
-                while references(store) == before:
-                    assert time.monotonic() < deadline, "no log is moved"
-                    time.sleep(0.001)
-                assert store.stop(1) == -signal.SIGKILL
+                until(lambda before=before: references(store) != before, "a log is moved", pause_max=0.001)
+                assert store.kill(1) == -signal.SIGKILL
                 store.start(1, "--shards", count)
                 writer.await_more()
                 until(lambda count=count: len(list(folder(store).glob("log.?"))) == int(count),
                       "each shard has a log")
             writer.check()
-            assert store.stop(1, signal.SIGTERM) == 0
+            store.stop(1)
             store.run("log", "verify", store.dir / "1")
 
 
 def only_replica():
     """A replica that was moved here, and so has joined, is kept while its log is away or old."""
-    with Store(SKEIN, 1, "--shards", "1", "--partitions", "2", "--replicas", "1", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "1", "--partitions", "2", "--replicas", "1") as store:
         await_partitions(store, 2)
         store.fill(100)
         store.start(2, "--data-node")
@@ -121,7 +118,7 @@ def only_replica():
         store.settled("node 2 has all replicas",
                       lambda now: all(one["voters"] == [2] and not one["leaving"] for one in now["partitions"]))
         await_saved_map(store, 2)
-        assert store.stop(2, signal.SIGTERM) == 0
+        store.stop(2)
         log, away = folder(store, 2) / "log.0", store.dir / "away"
         log.rename(away)
         said = refused_start(store, 2, "--data-node")
@@ -140,7 +137,7 @@ def only_replica():
         store.start(2, "--data-node")
         store.check_filler(1, 100)
         assert store.pipeline(1, ["SET late 1"]) == ["+OK"]
-        store.stop(2)
+        store.kill(2)
         log.rename(away)
         older.rename(log)
         assert f"{log} is an older copy" in refused_start(store, 2, "--data-node")
@@ -159,21 +156,21 @@ def await_saved_map(store, node):
 
 def returned_replica():
     """A directory that returns after it was replaced is named, and the advice works."""
-    with Store(SKEIN, 3, "--shards", "1", "--partitions", "2", "--replicas", "3", keyed=False) as store:
+    with Store(SKEIN, 3, "--shards", "1", "--partitions", "2", "--replicas", "3") as store:
         await_partitions(store, 2)
         store.fill(100)
-        assert store.stop(1, signal.SIGTERM) == 0
+        store.stop(1)
         replica, away = replicas(store)[0], store.dir / "away"
         replica.rename(away)
         store.start(1)
         store.await_copies([1], 100)
         store.ctl("can-stop", 2, "--wait")
-        assert store.stop(1, signal.SIGTERM) == 0
+        store.stop(1)
         shutil.rmtree(replica)
         away.rename(replica)
         store.start(1)
         until(lambda: f"has taken the place of {replica}: stop the node, move" in store.log(1), "it says so")
-        assert store.stop(1, signal.SIGTERM) == 0
+        store.stop(1)
         replica.rename(away)
         store.start(1)
         store.await_copies([1], 100)
@@ -182,9 +179,9 @@ def returned_replica():
 
 
 def identity_sample():
-    with Store(SKEIN, 1, "--shards", "1", "--partitions", "2", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "1", "--partitions", "2") as store:
         await_partitions(store, 2)
-        assert store.stop(1, signal.SIGTERM) == 0
+        store.stop(1)
         for replica in replicas(store):
             assert (replica / "identity").read_bytes()[:12] == bytes.fromhex(IDENTITY_SAMPLE)[:12]
         (replicas(store)[0] / "identity").write_bytes(bytes.fromhex(IDENTITY_SAMPLE))
@@ -194,16 +191,16 @@ def identity_sample():
 def downgrade():
     """Version 0.2.0 does not take the logs for lost."""
     released = os.environ["RELEASED_SKEIN"]
-    with Store(released, 3, "--shards", "1", "--partitions", "2", "--replicas", "3", keyed=False) as store:
+    with Store(released, 3, "--shards", "1", "--partitions", "2", "--replicas", "3") as store:
         await_partitions(store, 2)
         store.fill(100)
         store.await_copies([1], 100)
-        assert store.stop(1, signal.SIGTERM) == 0
+        store.stop(1)
         store.skein = SKEIN
         store.start(1)
         until(lambda: len(references(store)) == 2, "the logs have moved")
         store.await_copies([1], 100)
-        assert store.stop(1, signal.SIGTERM) == 0
+        store.stop(1)
         store.skein = released
         assert "has format version 2" in refused_start(store, 1)
         assert not list(folder(store).rglob("*.damaged"))

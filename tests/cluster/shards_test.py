@@ -8,6 +8,7 @@ that manage clients still reach them there. One node runs without partitions, an
 import contextlib
 import hashlib
 import itertools
+import pathlib
 import re
 import shutil
 import socket
@@ -15,9 +16,9 @@ import ssl
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error  # noqa: E402
-from store import Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, until
+from harness.store import Store
 
 SKEIN = sys.argv[1]
 CLIENT_COUNT = 12
@@ -42,8 +43,8 @@ class Crowd:
     """Clients that send together, which keeps the first shard busy enough to migrate them."""
 
     def __init__(self, stack, store, *log_in):
-        self.store, self.admin = store, stack.enter_context(Client(store, 1))
-        self.clients = [stack.enter_context(Client(store, 1)) for _ in range(CLIENT_COUNT)]
+        self.store, self.admin = store, stack.enter_context(store.client(1))
+        self.clients = [stack.enter_context(store.client(1)) for _ in range(CLIENT_COUNT)]
         same(self.admin("FLUSHALL"), "OK")
         self.ids = [client.pipeline([*log_in, "CLIENT ID"])[-1] for client in self.clients]
 
@@ -91,7 +92,7 @@ def check_transactions(stack, store):
 
 
 def check_rules(stack, store):
-    with Client(store, 1) as admin:
+    with store.client(1) as admin:
         same(admin("ACL SETUSER worker reset on nopass +@all ~*"), "OK")
     crowd = Crowd(stack, store, "AUTH worker any")
     crowd.warm()
@@ -146,7 +147,7 @@ def check_blocking(stack, store):
 def check_monitor(stack, store):
     crowd = Crowd(stack, store)
     crowd.warm()
-    with Client(store, 1) as monitor:
+    with store.client(1) as monitor:
         same(monitor("MONITOR"), "OK")
         crowd.check(["OK"], "MULTI", "SET #seen v", "EXEC")
         same(sum("seen" in monitor.read() for _ in range(3 * CLIENT_COUNT)), CLIENT_COUNT)
@@ -159,8 +160,8 @@ def subscribe(stack, connect, count, channel, *log_in):
 
 
 def check_subscribers(stack, store, connect=None):
-    connect = connect or (lambda: Client(store, 1))
-    admin, before = stack.enter_context(Client(store, 1)), metric(store, "connections_lent_total")
+    connect = connect or (lambda: store.client(1))
+    admin, before = stack.enter_context(store.client(1)), metric(store, "connections_lent_total")
     listeners, ids = subscribe(stack, connect, 40, "news")
     until(lambda: metric(store, "connections_lent_total") >= before + 12, "subscribers are migrated")
     same([admin("PUBSUB NUMSUB news"), admin("CLIENT LIST").count("flags=P")], [["news", 40], 40])
@@ -176,7 +177,7 @@ def check_subscribers(stack, store, connect=None):
     same(admin.pipeline([f"CLIENT KILL ID {id}" for id in ids[34:]]), [1] * 6)
     assert all(map(is_closed, listeners[34:]))
     for listener in listeners[28:34]:
-        listener.__exit__()
+        listener.close()
     until(lambda: admin("PUBSUB NUMSUB news")[1] == 28, "the subscribers that left are gone")
 
     same(admin("ACL SETUSER reader on nopass +@all &secret"), "OK")
@@ -194,7 +195,7 @@ def check_subscribers(stack, store, connect=None):
 
 
 def main():
-    with Store(SKEIN, 1, "--shards", "3", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "3") as store:
         for is_partitioned in (False, True):
             if is_partitioned:
                 store.ctl("rebalance", "--partitions", 3, "--replicas", 1)
@@ -203,7 +204,7 @@ def main():
                 with contextlib.ExitStack() as stack:
                     check(stack, store)
         with contextlib.ExitStack() as stack:
-            listeners, _ = subscribe(stack, lambda: Client(store, 1), 24, "news")
+            listeners, _ = subscribe(stack, lambda: store.client(1), 24, "news")
             crowd = Crowd(stack, store)
             crowd.warm()
             for client in crowd.clients:
@@ -226,8 +227,8 @@ class TlsStore(Store):
 def main_with_tls():
     if not shutil.which("openssl"):
         sys.exit(77)
-    with TlsStore(SKEIN, 1, "--shards", "3", keyed=False) as store, contextlib.ExitStack() as stack:
-        check_subscribers(stack, store, lambda: Client(store, 2, store.tls))
+    with TlsStore(SKEIN, 1, "--shards", "3") as store, contextlib.ExitStack() as stack:
+        check_subscribers(stack, store, lambda: store.client(2, tls=store.tls))
         store.stop_all()
 
 

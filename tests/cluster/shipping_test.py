@@ -7,15 +7,17 @@
 import datetime
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
 import sys
 import time
 
-sys.dont_write_bytecode = True
-from offsite import Place, object_store  # noqa: E402
-from store import Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from offsite import Place, object_store
+from harness.store import Store
 
 SKEIN = os.path.abspath(sys.argv[1])
 SMALL = ["--shards", "1"]
@@ -44,7 +46,7 @@ def age(place, days):
 
 
 def case_pieces():
-    with Store(SKEIN, 1, *SMALL, "--partitions", "2", keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL, "--partitions", "2") as store:
         store.settled()
         place = Place(store)
         place.run("ship", status=64, says="at least 5", BACKUP_MAX_LOSS_SECONDS="4")
@@ -59,7 +61,7 @@ def case_pieces():
             place.run("ship", "once", says="continuing")
         start, one, two, end = place.pieces()
         assert not any(b"value-" in piece.read_bytes() for piece in place.pieces())
-        store.stop(1)
+        store.kill(1)
         assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
         assert b"value-end" in place.run("fetch")
         place.run("fetch", "--at=latest", "--into", store.dir / "pieces")
@@ -92,14 +94,14 @@ def case_pieces():
 
 
 def case_timelines():
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_RECIPIENTS="")
         place.run("ship", "once", says="NOT encrypted")
         before = mark(store, "value-old")
         mistake = mark(store, "value-bad")
         place.run("ship", "once")
         first = place.pieces()
-        store.stop(1)
+        store.kill(1)
         (store.dir / "1").rename(store.dir / "original")
         (store.dir / "backup").write_bytes(place.run("fetch", "--at", before))
         store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
@@ -112,7 +114,7 @@ def case_timelines():
 
         # The first cluster returns, and continues its own timeline.
         [second] = [piece for piece in place.pieces() if piece not in first and ".log" in piece.name]
-        store.stop(1)
+        store.kill(1)
         shutil.rmtree(store.dir / "1")
         (store.dir / "original").rename(store.dir / "1")
         store.start(1)
@@ -135,7 +137,7 @@ def case_timelines():
 
 
 def case_retention():
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, KEEP_DAYS="3", KEEP_COUNT="1")
 
         def kinds():
@@ -159,12 +161,12 @@ def case_retention():
 
 def case_stall():
     """While the bucket hangs, the nodes drop their history. One node is down throughout."""
-    with Store(SKEIN, 3, *SMALL, keyed=False) as store, object_store(store) as (remote, server):
-        place = Place(store, **remote, SKEIN_CONNECT=store.connect([3, 1, 2]), BACKUP_MAX_LOSS_SECONDS="5")
+    with Store(SKEIN, 3, *SMALL) as store, object_store(store) as (remote, server):
+        place = Place(store, **remote, SKEIN_CONNECT=store.address(3, 1, 2), BACKUP_MAX_LOSS_SECONDS="5")
 
         def problems():
             return [one["code"] for one in store.api(1, "GET", "cluster")["problems"]]
-        store.stop(3, signal.SIGTERM)
+        store.kill(3, signal.SIGTERM)
         with place.shipping():
             shipped = mark(store, "value-one")
             place.await_time(shipped)
@@ -177,7 +179,7 @@ def case_stall():
             until(lambda: "shipping_lag" in problems(), "the lag is a problem")
             lost = mark(store, "value-two")
             store.fill(100)
-            assert "node 3" in store.run("history", "erase", "--yes", "--connect", store.connect([1]), check=False).stderr
+            assert "node 3" in store.run("history", "erase", "--yes", "--connect", store.address(1), check=False).stderr
             server.send_signal(signal.SIGCONT)
             until(lambda: "shipping_gap" in problems() and "shipping_lag" not in problems(), "the gap is reported")
             place.await_time(mark(store, "value-end"))
@@ -188,7 +190,7 @@ def case_stall():
 
 def case_two():
     """A shipper notices what another has stored, and continues after that."""
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_MAX_LOSS_SECONDS="5")
         moments = {}
         with place.shipping():
@@ -205,7 +207,7 @@ def case_two():
 
 
 def case_rclone_variables():
-    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+    with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_TO=f":local:{store.dir}/place", RCLONE_PROGRESS="true", RCLONE_EXCLUDE="*",
                       RCLONE_IGNORE_EXISTING="true", RCLONE_MAX_SIZE="1B", RCLONE_CSV="true", RCLONE_HEAD="1",
                       RCLONE_LOG_FILE="/dev/stdout")

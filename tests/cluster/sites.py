@@ -2,10 +2,9 @@
 """The three kinds of cluster, each operated as the manual says, behind one interface."""
 import json
 import shutil
-import signal
-import subprocess
 
-from store import ENVIRONMENT, PATIENCE, Store, until
+from harness import until
+from harness.store import Store
 
 KEY_COUNT = 200
 LIBRARY = "#!lua name=site\nredis.register_function('echo', function(keys, args) return args[1] end)"
@@ -20,28 +19,20 @@ class Site(Store):
         self.partitioned, self.members = partitioned, []
         self.places = {node: node for node in range(1, 10)}
 
-    def connect(self, nodes=None):
-        return super().connect(nodes or sorted(self.processes))
+    def address(self, *nodes):
+        return super().address(*(nodes or sorted(self.processes)))
 
-    def address(self, node):
+    def place(self, node):
         return f"127.0.0.1:{self.base + 100 + self.places[node]}"
 
-    def data(self, node):
-        return self.dir / str(node)
+    def defaults(self, node):
+        return super().defaults(node) | {"--node": None, "--peers": None, "--command-timeout-ms": None, "--shards": 1}
 
     def serve(self, node, *flags):
-        with open(self.dir / f"{node}.log", "ab") as log:
-            self.processes[node] = subprocess.Popen(
-                [self.skein, "serve", "--data", self.data(node), "--listen", self.connect([node]),
-                 "--http", str(self.base + 200 + node),
-                 "--segment-bytes", "1M", "--shards", "1", *self.flags, *map(str, flags)], stderr=log, env=ENVIRONMENT)
-
-    def ask(self, node, *words):
-        with self.resp(node) as resp:
-            return resp(*words)
+        super().start(node, *flags)
 
     def write(self, node, key, value):
-        until(lambda: self.ask(node, "SET", key, value) == "+OK", f"node {node} writes")
+        until(lambda: self.ask(node, "SET", key, value) == "OK", f"node {node} writes")
 
     def expect(self, node, key, value):
         until(lambda: self.ask(node, "GET", key) == value, f"node {node} has {key}")
@@ -56,16 +47,16 @@ class Site(Store):
         return {member["node"]: (member["role"], member["address"]) for member in members}
 
     def await_voters(self):
-        until(lambda: self.roster() == {self.number(node): ("voter", self.address(node))
+        until(lambda: self.roster() == {self.number(node): ("voter", self.place(node))
                                         for node in self.members}, f"{self.members} are the voters")
 
     def await_failure(self, node, why):
-        assert self.processes[node].wait(PATIENCE) == 1 and why in self.log(node), (node, why)
-        del self.processes[node]
+        self.await_exit(node, status=1)
+        assert why in self.log(node), (node, why)
 
     def empty(self, node):
         if node in self.processes:
-            self.stop(node)
+            self.kill(node)
         shutil.rmtree(self.data(node), ignore_errors=True)
 
     def lose_everything(self):
@@ -78,7 +69,7 @@ class Site(Store):
 
     def kill_all(self):
         for node in list(self.processes):
-            self.stop(node, signal.SIGKILL)
+            self.kill(node)
 
     def create(self):
         """What is done once before the first start."""
@@ -103,24 +94,24 @@ class Site(Store):
     def restart_elsewhere(self):
         for node in self.members:
             self.start(node)
-        self.ctl("add", *(f"{node}={self.address(node)}" for node in self.members), "--wait")
+        self.ctl("add", *(f"{node}={self.place(node)}" for node in self.members), "--wait")
 
 
 class FixedPeers(Site):
     def start(self, node, *flags):
-        peers = ",".join(f"{n}={self.address(n)}" for n in self.members)
+        peers = ",".join(f"{n}={self.place(n)}" for n in self.members)
         self.serve(node, "--node", node, "--peers", peers, *flags)
 
     def grow(self, node):
         self.members.append(node)
         self.start(node, "--join")
-        self.ctl("add", f"{node}={self.address(node)}", "--wait")
+        self.ctl("add", f"{node}={self.place(node)}", "--wait")
 
 
 class Tickets(Site):
     def start(self, node, *flags):
         self.key(node)
-        self.serve(node, "--node", node, "--peers", f"{node}={self.address(node)}", "--key",
+        self.serve(node, "--node", node, "--peers", f"{node}={self.place(node)}", "--key",
                    self.key_file(node), *flags)
 
     def create(self):
@@ -133,7 +124,7 @@ class Tickets(Site):
         self.grow(3)
 
     def grow(self, node):
-        ticket = self.ctl("invite", f"{node}={self.address(node)}").stdout
+        ticket = self.ctl("invite", f"{node}={self.place(node)}").stdout
         (self.dir / f"{node}.ticket").write_text(ticket)
         self.members.append(node)
         self.serve(node, "--ticket-file", self.dir / f"{node}.ticket")
@@ -148,11 +139,11 @@ class Tickets(Site):
     def restart_elsewhere(self):
         files = {n: self.data(n) / "node.key" if (self.data(n) / "node.key").exists() else self.key_file(n)
                  for n in self.members}
-        peers = ",".join(f"{n}={self.run('key', 'show', files[n]).stdout.strip()}@{self.address(n)}"
+        peers = ",".join(f"{n}={self.run('key', 'show', files[n]).stdout.strip()}@{self.place(n)}"
                          for n in self.members)
         for node in self.members:
             self.serve(node, "--node", node, "--peers", peers, "--key", files[node], "--join")
-        self.ctl("add", *(f"{node}={self.address(node)}" for node in self.members), "--wait")
+        self.ctl("add", *(f"{node}={self.place(node)}" for node in self.members), "--wait")
 
 
 class Discovery(Site):
@@ -164,7 +155,7 @@ class Discovery(Site):
             (self.dir / "secret").write_text("0123456789abcdef" * 2)
         self.serve(node, "--discover", "seeds:" + ",".join(map(self.gossip, seeds)), "--expect", 3,
                    "--secret-file", self.dir / "secret", "--gossip", self.gossip(node),
-                   "--peer-listen", self.address(node), *flags)
+                   "--peer-listen", self.place(node), *flags)
 
     def grow(self, node):
         self.members.append(node)

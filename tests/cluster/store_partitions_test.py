@@ -8,13 +8,14 @@ and a move, as they do on one Raft group.
 import concurrent.futures
 import contextlib
 import itertools
+import pathlib
 import sys
 import threading
 import urllib.parse
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error  # noqa: E402
-from store import SLOTS, Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, until
+from harness.store import SLOTS, Store, slot
 
 SKEIN = sys.argv[1]
 # No election may put a write in doubt on a busy machine.
@@ -94,7 +95,7 @@ def await_blocked(client, count):
 
 
 def check_blocking(store, node, other):
-    with Client(store, node) as client, Client(store, node) as reader, Client(store, node) as looker:
+    with store.client(node) as client, store.client(node) as reader, store.client(node) as looker:
         client.send(f"BLPOP {HIGH}none {HIGH}queue 0")
         reader.send(f"XREAD BLOCK 0 STREAMS {LOW}stream $")
         await_blocked(looker, 2)
@@ -109,7 +110,7 @@ def check_blocking(store, node, other):
 
 
 def subscribe(stack, store):
-    listeners = [stack.enter_context(Client(store, node)) for node in store.processes]
+    listeners = [stack.enter_context(store.client(node)) for node in store.processes]
     for listener in listeners:
         same(listener("CONFIG SET notify-keyspace-events Esx"), "OK")
         listener.send("SUBSCRIBE news __keyevent@0__:expired __keyevent@0__:sadd")
@@ -142,7 +143,7 @@ def check_roles(client):
 def check_all(store, nodes):
     everyone = list(store.processes)
     for node in nodes:
-        with Client(store, node) as client, Client(store, everyone[everyone.index(node) - 1]) as other:
+        with store.client(node) as client, store.client(everyone[everyone.index(node) - 1]) as other:
             check_roles(client)
             check_many_keys(client)
             check_transactions(client, other)
@@ -222,7 +223,7 @@ def across(store, change):
     nodes = list(store.processes)
     with contextlib.ExitStack() as stack:
         def connect(n):
-            return stack.enter_context(Client(store, nodes[n % len(nodes)]))
+            return stack.enter_context(store.client(nodes[n % len(nodes)]))
         client, watcher, spoilt = connect(0), connect(1), connect(2)
         client.pipeline(["FLUSHALL", ("FUNCTION", "LOAD", "REPLACE", LIBRARY)])
         session = client("SKEIN SESSION OPEN")
@@ -260,7 +261,7 @@ def split_and_move(store):
 def check_busy(store):
     """Enough pipelining clients that some are served by the second shard."""
     with contextlib.ExitStack() as stack:
-        admin, *clients = [stack.enter_context(Client(store, 1)) for _ in range(13)]
+        admin, *clients = [stack.enter_context(store.client(1)) for _ in range(13)]
         ids = [client.pipeline(["CLIENT ID", f"CLIENT SETNAME busy{n}", f"SELECT {n % 3}"])[0] for n, client in enumerate(clients)]
         admin("FLUSHALL")
         before, rounds = admin.info("commandstats").get("cmdstat_incrby", "calls=0,"), 0
@@ -293,7 +294,7 @@ def check_long_reply(store):
     """Longer than a message between nodes, through nodes that lead, follow or lack the key."""
     value = "v" * (1 << 20)
     for node in store.processes:
-        with Client(store, node) as client:
+        with store.client(node) as client:
             same(client.pipeline(["CONFIG SET reply-bytes-max 80mb", ("SET", "long", value)]), ["OK", "OK"])
             while isinstance(reply := client("MGET", *["long"] * 66), Error) and reply.startswith("NOLEADER"):
                 continue  # A busy machine may take longer than a command's timeout.
@@ -321,20 +322,20 @@ def check_replicas(store):
         return True
     attempts = itertools.count()
     until(attempt, "the replicas show their metadata and metrics")
-    with Client(store, 4) as client:
+    with store.client(4) as client:
         same(client("MGET", *TAGS), ["v"] * 16)
 
 
 def check_backup(store):
     """backup_test.py compares the contents."""
-    with Client(store, 1) as client:
+    with store.client(1) as client:
         client.pipeline(["FLUSHALL", *(f"SET {tag}saved v" for tag in TAGS)])
-    said = store.run("snapshot", "save", store.dir / "backup", "--connect", store.connect([4])).stdout
+    said = store.run("snapshot", "save", store.dir / "backup", "--connect", store.address(4)).stdout
     assert f"keys {len(TAGS)}," in said and "functions 1" in said, said
 
 
 def info_of(store, node):
-    with Client(store, node) as client:
+    with store.client(node) as client:
         return client.info("stats")
 
 
@@ -343,10 +344,10 @@ def check_memory(store):
 
     def configure(*words):
         for node in store.processes:
-            with Client(store, node) as client:
+            with store.client(node) as client:
                 same(client("CONFIG", "SET", *words), "OK")
     configure("maxmemory", "4mb")
-    with Client(store, 1) as client, Client(store, 2) as other:
+    with store.client(1) as client, store.client(2) as other:
         refusal = next(reply for i in range(3000) if (reply := client("SET", f"big-{i}", value)) != "OK")
         fails(refusal, "OOM")
         same(other("GET big-0"), value)
@@ -360,7 +361,7 @@ def check_memory(store):
 
 
 def main():
-    with Store(SKEIN, 3, *FLAGS, *sys.argv[2:], keyed=False) as store:
+    with Store(SKEIN, 3, *FLAGS, *sys.argv[2:]) as store:
         check_busy(store)
         across(store, lambda: store.ctl("rebalance", "--partitions", 3, "--replicas", 2))
         store.ctl("attach", f"4={store.peer(4)}", "--no-wait")

@@ -6,11 +6,12 @@ does, end with a clear error beyond their limits, and are refused under --redire
     transactions_test.py SKEIN [FLAG...]
 """
 import itertools
+import pathlib
 import sys
 
-sys.dont_write_bytecode = True
-from resp_client import Client, Error  # noqa: E402
-from store import SLOTS, Store, slot, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, until
+from harness.store import SLOTS, Store, slot
 
 FLAGS = ("--shards", "1", "--election-ticks", "60", *sys.argv[2:])
 A, B, C = [next(f"{{{i}}}" for i in itertools.count() if slot(str(i)) * 3 // SLOTS == part) for part in range(3)]
@@ -73,7 +74,7 @@ def check_limits(store, client):
     copies = "for i = 1, 6 do redis.call('copy', KEYS[1], KEYS[2] .. i) end"
     fails(client(*script(copies, f"{A}big", f"{B}copy")), "too much across partitions")
     assert client(f"EXISTS {B}copy1") == 0
-    with Client(store, 1) as other:
+    with store.client(1) as other:
         client.send(script(f"redis.call('set', '{A}x', 1) redis.call('set', '{B}x', 1) while true do end"))
         until(lambda: other("SCRIPT KILL") == "OK", "the script can be killed")
     reply = client.read()
@@ -89,15 +90,15 @@ def check_redirect(client):
 
 
 def main():
-    with Store(sys.argv[1], 1, *FLAGS, keyed=False) as store, Client(store, 1) as client:
+    with Store(sys.argv[1], 1, *FLAGS) as store, store.client(1) as client:
         wanted = client.pipeline(COLLECTIONS)
         assert not any(isinstance(reply, Error) for reply in wanted), wanted
-    with Store(sys.argv[1], 1, *FLAGS, "--groups", "3", keyed=False) as store, Client(store, 1) as client:
+    with Store(sys.argv[1], 1, *FLAGS, "--groups", "3") as store, store.client(1) as client:
         for command, got, reply in zip(COLLECTIONS, client.pipeline(COLLECTIONS), wanted):
             assert got == reply, (str(command)[:200], str(got)[:200], str(reply)[:200])
         check_cost(client)
         check_limits(store, client)
-    with Store(sys.argv[1], 1, *FLAGS, "--groups", "3", "--redirect", keyed=False) as store, Client(store, 1) as client:
+    with Store(sys.argv[1], 1, *FLAGS, "--groups", "3", "--redirect") as store, store.client(1) as client:
         check_redirect(client)
     print("ok")
 

@@ -11,9 +11,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kv"))
-from redis_peer import Error, Servers, until  # noqa: E402
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from harness import Error, Servers, until
 
 KEYS = ("b", "c", "y", "x")  # one in each partition
 SCRIPT = "local r = {} for i, key in ipairs(ARGV) do r[i] = redis.call('incr', key) end return r"
@@ -23,7 +22,7 @@ CALLS = ([("EVAL", SCRIPT, 1, "x", *KEYS)], [("MULTI",), *(("INCR", key) for key
 
 def run(client, commands):
     client.send(*commands)
-    return [client.reply() for _ in commands][-1]
+    return [client.read() for _ in commands][-1]
 
 
 def work(client):
@@ -42,17 +41,17 @@ def work(client):
 def main():
     new, old = sys.argv[1], os.environ["RELEASED_SKEIN"]
     counts = []
-    with Servers(old, 3, ("--shards", "1", "--partitions", "4")) as servers, ThreadPoolExecutor(6) as pool:
-        until(lambda: len({row[1] for row in servers.client().call("SKEIN", "SLOT", *KEYS)}) == 4
+    with Servers(old, 3, "--shards", "1", "--partitions", "4") as servers, ThreadPoolExecutor(6) as pool:
+        until(lambda: len({row[1] for row in servers.client()("SKEIN", "SLOT", *KEYS)}) == 4
               and isinstance(run(servers.client(), CALLS[0]), list), "there are transactions")
         servers.skein = new
         for node in 1, 2, 3:
             servers.kill(node)
             servers.start(node)
-            servers.await_node(node)
+            servers.await_ready(node)
             for own in pool.map(work, [servers.client(n) for n in (1, 2, 3) * 2]):
                 counts += own
-        assert len(set(counts)) == len(counts) and int(servers.client().call("GET", "x")) >= max(counts)
+        assert len(set(counts)) == len(counts) and int(servers.client()("GET", "x")) >= max(counts)
     print("ok")
 
 

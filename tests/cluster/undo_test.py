@@ -17,18 +17,18 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
-from bank_test import ACCOUNTS, KEYS, NODES, Bank, begin_move  # noqa: E402
-from offsite import Place, object_store  # noqa: E402
-from resp_client import Client  # noqa: E402
-from store import ENVIRONMENT, Store, slot, strings_in, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, until
+from bank_test import ACCOUNTS, KEYS, NODES, Bank, begin_move
+from offsite import Place, object_store
+from harness.store import Store, slot, strings_in
 
 SKEIN = os.path.abspath(sys.argv[1])
 SAMPLE = pathlib.Path(__file__).resolve().parent / "history-1.piece"
 
 
 def skein(store, *words, status=0, says=""):
-    done = store.run(*words, "--connect", store.connect(list(store.processes)), check=False)
+    done = store.run(*words, "--connect", store.address(*store.processes), check=False)
     assert done.returncode == status and says in done.stdout + done.stderr, done
     return done.stdout
 
@@ -55,7 +55,7 @@ def reach(store):
 
 def state(store, backup, node=1):
     """The strings of any kind of backup. It replaces the keys of the cluster."""
-    with Client(store, node) as client:
+    with store.client(node) as client:
         assert client("FLUSHALL") == "OK"
         skein(store, "snapshot", "load", backup)
         return {key: client("GET", key) for key in client.scan()}
@@ -73,17 +73,17 @@ def run_bank(store):
                 change()
                 least = list(bank.acknowledged)
                 moments.append((least, now(), list(bank.possible)))
-            store.stop(victim := random.choice(NODES))
+            store.kill(victim := random.choice(NODES))
             bank.await_progress()
             store.start(victim)
             store.await_ready(victim)
             store.settled(condition=lambda map_, count=count: len(map_["partitions"]) >= count)
         bank.await_progress()
-    with Client(store, 1) as client:
+    with store.client(1) as client:
         until(lambda: bank.audit(client), "the last audit is answered")
         balances = dict(zip(KEYS, client("MGET", *KEYS)))
         assert client("FLUSHALL") == "OK"
-    store.stop(4)
+    store.kill(4)
     flush, *_ = listed(store, "--deletions")
     assert strings_in(save(store, f"before {flush['id']}")) == balances
     bank.check("the undo", list(balances.values()), bank.acknowledged)
@@ -99,27 +99,27 @@ def run_bank(store):
 def case_bank():
     if not shutil.which("rclone") or not shutil.which("age"):
         sys.exit(77)
-    with Store(SKEIN, len(NODES), "--partitions", "6", "--replicas", "3", "--shards", "1", keyed=False) as store:
+    with Store(SKEIN, len(NODES), "--partitions", "6", "--replicas", "3", "--shards", "1") as store:
         store.settled(condition=lambda map_: len(map_["partitions"]) >= 6)
         with object_store(store) as (remote, _):
-            place = Place(store, **remote, SKEIN_CONNECT=store.connect(NODES), BACKUP_MAX_LOSS_SECONDS="5")
+            place = Place(store, **remote, SKEIN_CONNECT=store.address(*NODES), BACKUP_MAX_LOSS_SECONDS="5")
             with place.shipping():
                 moment, balances = run_bank(store)
                 place.await_time(now())
             assert b"gap" not in place.run("times")
             for node in NODES:
                 if node in store.processes:
-                    store.stop(node)
+                    store.kill(node)
                 shutil.rmtree(store.dir / str(node))
             (store.dir / "shipped").write_bytes(place.run("fetch", "--at", moment))
-        with Store(SKEIN, 0, "--shards", "1", keyed=False) as new:
+        with Store(SKEIN, 0, "--shards", "1") as new:
             new.run("snapshot", "restore", store.dir / "shipped", "--data", new.dir / "1")
             new.start(1)
             assert new.pipeline(1, [f"GET {key}" for key in balances]) == list(balances.values())
 
 
 def wrong_writes(*flags):
-    with Store(SKEIN, 1, "--shards", "1", *flags, keyed=False) as store, Client(store, 1) as client:
+    with Store(SKEIN, 1, "--shards", "1", *flags) as store, store.client(1) as client:
         until(lambda: reach(store)["from_ms"], "the history begins")
         client("MSET greeting hello other 1")
         client("DEL greeting")
@@ -145,7 +145,7 @@ def case_wrong_writes():
 
 
 def case_limits():
-    with Store(SKEIN, 1, "--shards", "1", "--groups", "2", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "1", "--groups", "2") as store:
         store.pipeline(1, ["SET secret classified"])
         until(lambda: "history: reaches back" in skein(store, "status"), "the status shows the history")
         early = now()
@@ -166,7 +166,7 @@ def case_limits():
                 assert resp("SKEIN", "API", "read-history", "stale=true").startswith("-NOPERM")
 
         skein(store, "history", "hold")
-        store.stop(1)
+        store.kill(1)
         store.start(1, "--history-ms", "200")
         store.await_ready(1)
         store.pipeline(1, ["SET later 1"])
@@ -174,7 +174,7 @@ def case_limits():
         skein(store, "history", "release")
         until(lambda: (reach(store)["from_ms"] or 0) > float(early[1:]) * 1000, "the history expires")
 
-        store.stop(1)
+        store.kill(1)
         store.start(1, "--history-disk-bytes", "2M")
         store.await_ready(1)
         store.pipeline(1, [f"SET filler {n:010000}" for n in range(600)] + ["SET secret classified", "DEL secret"])
@@ -186,7 +186,7 @@ def case_limits():
         assert not any(b"classified" in file.read_bytes() for file in (store.dir / "1/history").glob("0*"))
         backup, before_restore = save(store, now()), now()
 
-        store.stop(1, signal.SIGTERM)
+        store.kill(1, signal.SIGTERM)
         shutil.rmtree(store.dir / "1")
         store.run("snapshot", "restore", backup, "--data", store.dir / "1")
         store.start(1)
@@ -198,12 +198,12 @@ def case_limits():
 
 def case_long_hold():
     """The end of a hold of three hours leaves the last hour."""
-    with Store(SKEIN, 1, "--shards", "1", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "1") as store:
         until(lambda: reach(store)["from_ms"], "the history begins")
         skein(store, "history", "hold")
         store.pipeline(1, ["SET key held"])
         save(store, moment := now())
-        store.stop(1, signal.SIGTERM)
+        store.kill(1, signal.SIGTERM)
         for log in (store.dir / "1/history").glob("*.log"):
             os.utime(log, (time.time() - 3 * 3600,) * 2)
         store.start(1)
@@ -217,7 +217,7 @@ def case_long_hold():
 
 def case_minority():
     """One node of three hangs, and then a second one goes."""
-    with Store(SKEIN, 3, "--shards", "1", "--groups", "2", keyed=False) as store:
+    with Store(SKEIN, 3, "--shards", "1", "--groups", "2") as store:
         until(lambda: reach(store)["from_ms"], "the history begins")
         store.pipeline(3, ["SET a old", "SET b old"])
         early = now()
@@ -227,12 +227,12 @@ def case_minority():
         # A shipper's two commands get past the first node, with less time than they would wait for it.
         store.processes[1].send_signal(signal.SIGSTOP)
         for words in (["history", "export", store.dir / "piece"], ["cluster", "record-shipping", 0]):
-            for nodes in (store.connect(), ",".join(map(store.url, (1, 2, 3)))):
+            for nodes in (store.address(), ",".join(map(store.url, (1, 2, 3)))):
                 until(lambda words=words, nodes=nodes: store.run(
                     *words, "--connect", nodes, "--timeout-ms", 1900, check=False).returncode == 0, "it is passed over")
-        store.stop(1)
-        store.stop(2)
-        found = store.run("history", "list", "--json", "--connect", store.connect())
+        store.kill(1)
+        store.kill(2)
+        found = store.run("history", "list", "--json", "--connect", store.address())
         *_, deletion = json.loads(found.stdout)["writes"]
         assert deletion["command"] == "DEL" and re.search("may be missing.*complete only up to", found.stderr), found
         skein(store, "history", "hold", status=1, says="yes")
@@ -244,7 +244,7 @@ def case_minority():
         assert refused.returncode == 1 and "recover" in refused.stderr, refused
 
         # The history outlasts a recovery, as that message says.
-        store.stop(3, signal.SIGTERM)
+        store.kill(3, signal.SIGTERM)
         store.run("cluster", "recover", "--data", store.dir / "3", "--accept-loss")
         store.start(3)
         store.await_ready(3)
@@ -257,7 +257,7 @@ def case_minority():
 
 def case_aborted_split():
     """The root aborts a split, and gets a new base. The partition takes a write before it hears of the abort."""
-    with Store(SKEIN, 1, "--shards", "1", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "1") as store:
         store.ctl("rebalance", "--partitions", 2, "--replicas", 1)
         store.start(2, "--data-node")
         store.ctl("attach", f"2={store.peer(2)}")
@@ -276,7 +276,7 @@ def case_aborted_split():
             until(lambda: store.map()["settled"], "the split is aborted")
             # The root's history begins again, with a checkpoint that contains the abort.
             store.api(1, "POST", "log/compact")
-            store.stop(1, signal.SIGTERM)
+            store.kill(1, signal.SIGTERM)
             shutil.rmtree(store.dir / "1/history")
             store.start(1)
             store.await_ready(1)
@@ -291,11 +291,9 @@ def case_aborted_split():
 
 def case_large_table():
     """A table that is too large for the nodes' own history is still exported. A hole stands for its size."""
-    with Store(SKEIN, 1, "--shards", "1", "--store", "lmdb", keyed=False) as store:
+    with Store(SKEIN, 1, "--shards", "1", "--store", "lmdb") as store:
         store.pipeline(1, ["SET key first"])
-        store.stop(1, signal.SIGTERM)
-        if shutil.disk_usage(store.dir).free < 4 << 30:
-            sys.exit(77)
+        store.kill(1, signal.SIGTERM)
         [table] = (store.dir / "1").glob("*/data.mdb")
         os.truncate(table, 1100 << 20)
         store.start(1)
@@ -318,7 +316,7 @@ def case_upgrade():
     """Every moment since the first node was upgraded can be restored, also while the others are old."""
     keys = [f"key-{n}" for n in range(8)]
     for flags in (["--groups", "2", "--store", "lmdb"], ["--partitions", "3"]):
-        with Store(os.environ["RELEASED_SKEIN"], 3, "--shards", "1", *flags, keyed=False) as store:
+        with Store(os.environ["RELEASED_SKEIN"], 3, "--shards", "1", *flags) as store:
             if "--partitions" in flags:
                 store.settled(condition=lambda map_: len(map_["partitions"]) >= 3)
 
@@ -330,10 +328,10 @@ def case_upgrade():
             store.skein, moments, files = SKEIN, [], []
             skein(store, "history", "list", status=1, says="a version without history")
             for node in (3, 2, 1):
-                assert store.stop(node, signal.SIGTERM) == 0
+                store.stop(node)
                 store.start(node)
                 store.await_ready(node)
-                until(lambda node=node: json.loads(store.run("history", "--json", "--connect", store.connect([node]))
+                until(lambda node=node: json.loads(store.run("history", "--json", "--connect", store.address(node))
                                                    .stdout)["from_ms"], "the history begins")
                 moments.append(write(node % 3 + 1, f"with-{node}"))
                 store.processes = dict(sorted(store.processes.items()))  # so that an old node is asked first
@@ -347,7 +345,7 @@ def case_upgrade():
             assert [state(store, file) for file in files] == [wanted for _, wanted in moments[:3]]
             assert [state(store, save(store, at)) for at, _ in moments] == [wanted for _, wanted in moments]
             # A node records again what it applies at its start, so an earlier moment may be there.
-            done = store.run("snapshot", "save", store.dir / "past", "--at", too_early, "--connect", store.connect(),
+            done = store.run("snapshot", "save", store.dir / "past", "--at", too_early, "--connect", store.address(),
                              check=False)
             assert "does not reach back" in done.stderr or set(state(store, store.dir / "past").values()) == {"old", "kept"}
 
@@ -376,8 +374,8 @@ def case_packed():
     draw = random.Random(1)
     values = {f"k{n}": draw.randbytes(size).hex() if n % 5 else "abcd" * size
               for n, size in enumerate([3, 3000, 40_000, 300_000] * 12)}
-    with Store(SKEIN, 1, "--shards", "1", keyed=False) as store:
-        with Client(store, 1) as client:
+    with Store(SKEIN, 1, "--shards", "1") as store:
+        with store.client(1) as client:
             for key, value in values.items():
                 assert client("SET", key, value) == "OK"
         assert state(store, save(store, "latest")) == values
@@ -389,7 +387,7 @@ def case_packed():
 
 def case_sample():
     """The piece has two partitions, and two MSETs across them."""
-    with Store(SKEIN, 0, keyed=False) as store:
+    with Store(SKEIN, 0) as store:
         def replay(piece, moment):
             return store.run("snapshot", "save", store.dir / "past", "--history", piece, "--at", moment, check=False)
         last = json.loads(store.run("history", "list", "--json", "--history", SAMPLE).stdout)["writes"][-1]

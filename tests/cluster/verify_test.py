@@ -6,11 +6,13 @@ node's memory or table file, and the node is repaired without a restart.
     verify_test.py SKEIN memory|table
 """
 import json
+import pathlib
 import re
 import sys
 
-sys.dont_write_bytecode = True
-from store import Load, Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from harness.store import Load, Store
 
 SKEIN = sys.argv[1]
 VALUE, CHANGED = "a value to be changed", "A value to be changed"
@@ -70,7 +72,7 @@ def prepare(store):
 
 
 def memory():
-    with Store(SKEIN, 3, "--shards=2", "--partitions=2", "--replicas=3", keyed=False,
+    with Store(SKEIN, 3, "--shards=2", "--partitions=2", "--replicas=3",
                node_flags={3: ["--store=lmdb"]}) as store:
         store.settled()
         prepare(store)
@@ -83,7 +85,7 @@ def memory():
 
 
 def table():
-    with Store(SKEIN, 3, "--shards=1", "--store=lmdb", keyed=False) as store:
+    with Store(SKEIN, 3, "--shards=1", "--store=lmdb") as store:
         prepare(store)
         for node in (2, 3):
             store.api(node, "POST", "snapshot")
@@ -92,7 +94,7 @@ def table():
         assert read_on(store, 2) == [VALUE] * 4
 
         # The write is in the log, so the node meets the damage at every start.
-        store.stop(3)
+        store.kill(3)
         change_in_tables(store.dir / "3")
         assert store.pipeline(1, ["APPEND key-0 !"]) == [f":{len(VALUE) + 1}"]
         store.start(3)

@@ -20,24 +20,22 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import urllib.parse
 
 import yaml
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, enter_namespaces, need, skip, until
 from chart import CHART, TOP, etcd_beside, run
 
-sys.path.insert(0, str(TOP / "tests/admin"))
-import harness  # noqa: E402
-from harness import Cluster, until  # noqa: E402
 
-harness.PATIENCE = 150  # a quiet cluster renews its verdict once a minute
+VERDICT_SECONDS = 150  # a quiet cluster renews its verdict once a minute
 GROUPS = {group["name"]: group["rules"] for group in yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())["groups"]}
 RULES = GROUPS["skein"]
 PROMETHEUS = 9  # it has the HTTP port of this node
 DISK_BYTES = 256 << 20
-UNSHARE = ["unshare", "--user", "--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child",
-           "--mount-proc"]
 
 
 def seconds(text):
@@ -60,7 +58,7 @@ class Drill(Cluster):
 
     def restart(self, node, *flags, program=None):
         if node in self.processes:
-            self.stop(node, signal.SIGTERM)
+            self.kill(node, signal.SIGTERM)
         self.program = program
         self.start(node, *flags)
         self.await_ready(node)
@@ -94,7 +92,8 @@ class Drill(Cluster):
                 ["prometheus", "--config.file=config", "--storage.tsdb.path=tsdb",
                  f"--web.listen-address={self.url(PROMETHEUS)[7:]}"], cwd=self.dir, stderr=log) as process:
             try:
-                until(lambda: self.query(f"sum(up) == {self.count} and max(skein_cluster_health) == 0"), "all are scraped")
+                until(lambda: self.query(f"sum(up) == {self.count} and max(skein_cluster_health) == 0"), "all are scraped",
+                      VERDICT_SECONDS)
                 yield
                 assert not re.search("Evaluating rule failed|Expanding alert template failed", self.log("prometheus"))
             finally:
@@ -107,11 +106,16 @@ class Drill(Cluster):
         return {one["metric"]["alertname"].removeprefix("Skein") for one in self.query(expression)}
 
     def await_alerts(self, what, condition, meanwhile=lambda: None):
-        deadline = time.monotonic() + harness.PATIENCE
-        while not condition(firing := self.alerts()):
-            assert time.monotonic() < deadline, f"expected {what}, but these fire: {firing}"
+        def look():
+            if condition(self.alerts()):
+                return True
             meanwhile()
-            time.sleep(0.3)
+            time.sleep(0.2)
+            return False
+        try:
+            until(look, what, VERDICT_SECONDS)
+        except AssertionError as error:
+            raise AssertionError(f"these fire: {self.alerts()}") from error
 
     @contextlib.contextmanager
     def fault(self, *names):
@@ -156,12 +160,12 @@ def dashboard(drill):
 def rolling_restart(drill):
     for node in (3, 2, 1):
         drill.ctl("can-stop", node, "--wait")
-        drill.stop(node, signal.SIGTERM)
+        drill.kill(node, signal.SIGTERM)
         until(lambda: drill.query("up == 0"), "Prometheus misses the node")
         drill.restart(node)
         until(lambda: not drill.query("up == 0"), "Prometheus finds the node")
         drill.work()
-    until(lambda: drill.work() or not drill.alerts('ALERTS{copy="paced"}'), "no alert is pending")
+    until(lambda: drill.work() or not drill.alerts('ALERTS{copy="paced"}'), "no alert is pending", VERDICT_SECONDS)
     assert "NodeDown" in drill.alerts('max_over_time(ALERTS{copy="paced", alertstate="pending"}[1h])')
     fired = drill.alerts('max_over_time(ALERTS{copy="paced", alertstate="firing"}[1h])')
     assert not fired, fired
@@ -170,15 +174,15 @@ def rolling_restart(drill):
 
 def lost_nodes(drill):
     with drill.fault("NodeDown", "NoRedundancy", "CopiesMissing", "Degraded") as fires:
-        drill.stop(3)
+        drill.kill(3)
         fires()
         drill.await_alerts("no critical alert", {"Unavailable", "Down"}.isdisjoint)
         with drill.fault("Unavailable", "CommandsFailing") as fires:
             assert drill.send("CONFIG", "SET", "command-timeout-ms", 200) == "+OK"
-            drill.stop(2)
+            drill.kill(2)
             fires(lambda: drill.send("SET", "a", 1))
             with drill.fault("Down") as fires:
-                drill.stop(1)
+                drill.kill(1)
                 fires()
                 for node in (1, 2, 3):
                     drill.start(node)
@@ -212,7 +216,7 @@ def bad_clients(drill):
         fires(lambda: [drill.send("AUTH", "app", "wrong") for _ in range(10)])
     with drill.fault("ClientsRefused") as fires, drill.resp(1) as only:
         assert only("CONFIG", "SET", "maxclients", 1) == "+OK"
-        fires(lambda: drill.resp(1).__exit__())
+        fires(lambda: drill.resp(1).close())
         only("CONFIG", "SET", "maxclients", 100)
 
 
@@ -291,7 +295,7 @@ def pausing_leaders(drill):
 
 def crash_loop(drill):
     def crash():
-        drill.stop(3)
+        drill.kill(3)
         drill.restart(3)
         time.sleep(1.5)  # long enough to be scraped
     with drill.fault("NodeRestarting") as fires:
@@ -300,7 +304,7 @@ def crash_loop(drill):
 
 def corruption(drill):
     """It needs a node of its own, whose hour between two scrubs takes seconds."""
-    with Drill(drill.skein, 1, keyed=False) as single, single.watched():
+    with Drill(drill.skein, 1) as single, single.watched():
         with single.fault("Corruption") as fires:
             single.work()
             single.api(1, "POST", "snapshot")
@@ -310,12 +314,12 @@ def corruption(drill):
                 file.seek(20)
                 file.write(b"rot")
             fires()
-        single.stop(1)  # by its clock, a graceful shutdown would time out
+        single.kill(1)  # by its clock, a graceful shutdown would time out
     drill.fired |= single.fired
 
 
 def damaged_value(drill):
-    with Drill(drill.skein, 3, "--shards=1", "--store=lmdb") as trio, trio.watched():
+    with Drill(drill.skein, 3, "--shards=1", "--store=lmdb", keyed=True) as trio, trio.watched():
         with trio.fault("ReplicasDiffer") as fires:
             trio.send("SET", "key", "a value that rots")
             trio.ctl("verify")
@@ -329,11 +333,11 @@ def damaged_value(drill):
 
 
 def isolated_learner(drill):
-    with Drill(drill.skein, 2, "--shards=1") as pair:
+    with Drill(drill.skein, 2, "--shards=1", keyed=True) as pair:
         pair.ctl("demote", 2, "--wait")
         with pair.watched(), pair.fault("CopyLagging") as fires:
             until(lambda: pair.query("skein_copy_lag_seconds > 0"), "the lag is known")
-            pair.stop(1)
+            pair.kill(1)
             fires()
             pair.restart(1)
     drill.fired |= pair.fired
@@ -341,7 +345,7 @@ def isolated_learner(drill):
 
 def unfinished_upgrade(drill):
     """It needs a cluster that has never had only this version."""
-    old = Drill(drill.skein, 3, "--shards=1")
+    old = Drill(drill.skein, 3, "--shards=1", keyed=True)
     old.program = [os.environ["RELEASED_SKEIN"]]
     with old:
         old.restart(1)
@@ -415,10 +419,10 @@ def slow_writes(drill):
 def lost_etcd_nodes(drill):
     with drill.fault("NodeDown", "NoRedundancy", "Degraded") as fires:
         drill.ctl("set", "command-timeout-ms", 2000)
-        drill.stop(3)
+        drill.kill(3)
         fires()
         with drill.fault("Unavailable", "EtcdCallsFailing") as fires:
-            drill.stop(2)
+            drill.kill(2)
             fires(drill.put)
             for node in (2, 3):
                 drill.start(node)
@@ -428,7 +432,7 @@ def expiring_etcd_certificate(drill):
     """Prometheus then has to use the management port."""
     files = [f"--tls-cert={drill.dir}/tls.crt", f"--tls-key={drill.dir}/tls.key"]
     issue(drill, 3)
-    single = EtcdDrill(drill.skein, 1, *files, keyed=False)
+    single = EtcdDrill(drill.skein, 1, *files)
     single.target = lambda node: single.url(node)[7:]
     with single, single.watched():
         single.await_alerts("CertificateExpiring", {"CertificateExpiring"}.issubset)
@@ -440,7 +444,7 @@ def expiring_etcd_certificate(drill):
 def etcd(skein):
     assert re.findall(r"^\| `(Skein\w+)`", (TOP / "docs/etcd.md").read_text(), re.M) == [
         rule["alert"] for rule in GROUPS["skein-etcd"]]
-    with EtcdDrill(skein, 3, "--election-ticks=30") as drill:
+    with EtcdDrill(skein, 3, "--election-ticks=30", keyed=True) as drill:
         with drill.watched():
             for step in first_backup, etcd_dashboard, full_quota, slow_writes, wrong_passwords, lost_etcd_nodes:
                 step(drill)
@@ -455,21 +459,19 @@ WHOLE = [*SHORT, old_backup, bad_clients, full_disk, failing_checkpoint, pausing
 
 
 def main(skein, *names):
-    if os.getpid() != 1:
-        if not shutil.which("prometheus") or subprocess.run([*UNSHARE, "true"], check=False).returncode:
-            return 77
-        os.execvp("unshare", [*UNSHARE, sys.executable, *sys.argv])
+    need("prometheus")
+    enter_namespaces(processes=True)
+    if subprocess.run(["mount", "-t", "proc", "none", "/proc"], check=False).returncode:
+        skip("this user may not mount /proc")
     manual = (TOP / "docs/store/monitoring.md").read_text()
     assert re.findall(r"^\| `(Skein\w+)`", manual, re.M) == [rule["alert"] for rule in RULES]
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    run("ip", "link", "set", "lo", "up")
     # The machine's own disk may be full or slow enough for an alert.
     run("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", "/run")
-    harness.tempfile.tempdir = "/run"
+    tempfile.tempdir = "/run"
     if names[0] == "etcd":
         return etcd(pathlib.Path(skein).absolute())
     steps = {"short": SHORT, "whole": WHOLE}.get(names[0]) or [globals()[name] for name in names]
-    with Drill(pathlib.Path(skein).absolute(), 3, "--shards=2", "--partitions=2") as drill, drill.watched():
+    with Drill(pathlib.Path(skein).absolute(), 3, "--shards=2", "--partitions=2", keyed=True) as drill, drill.watched():
         for step in steps:
             step(drill)
     assert steps != WHOLE or {f"Skein{name}" for name in drill.fired} == {rule["alert"] for rule in RULES}

@@ -18,11 +18,13 @@ import sys
 import time
 
 import yaml
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ROOMY_DISK, until
 from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, etcd_beside, run
 
 sys.path.insert(0, str(TOP / "tests/cluster"))
-import serve_test  # noqa: E402
-from serve_test import SMALL, Node, name_server, skein, until  # noqa: E402
+import serve_test
+from serve_test import SMALL, Node, name_server, skein
 
 HELM = conda(HELM_4) / "helm"
 SECRETS = pathlib.Path("/run/secrets/skein")
@@ -87,7 +89,7 @@ class Release:
         self.values, self.pods, self.machines, self.terminating = values, {}, {}, set()
         self.dns = name_server(f"--addn-hosts={os.getcwd()}/hosts")
         self.path = f"{os.path.dirname(skein)}:{TOP}/packaging:{os.environ['PATH']}"
-        until("DNS", lambda: ":0035 " in pathlib.Path("/proc/net/udp").read_text())
+        until(lambda: ":0035 " in pathlib.Path("/proc/net/udp").read_text(), "DNS")
         SECRETS.mkdir(parents=True)
         (SECRETS / "cluster").write_text(serve_test.SECRET)
         (SECRETS / "password").write_text("sesame")
@@ -104,12 +106,13 @@ class Release:
         self.dns.send_signal(signal.SIGHUP)
 
     def env(self, container):
-        return ["env", "-i", f"PATH={self.path}", *(
+        return ["env", "-i", f"PATH={self.path}", *map("=".join, ROOMY_DISK.items()), *(
             f"{one['name']}={one.get('value', '')}" for one in container["env"]), f"HOME={os.getcwd()}"]
 
     def start(self, i):
         if i not in self.machines:
             self.machines[i] = Node(i, [], program=["true"])
+            self.machines[i].process.wait()
         pod = self.pods[i] = self.machines[i]
         self.terminating.discard(i)
         self.publish()
@@ -155,8 +158,8 @@ class Release:
         for pod in self.pods.values():
             for probe in (self.container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")):
                 url = f"{probe['scheme']}://{pod.ip}:7201{probe['path']}"
-                until(url, lambda url=url, pod=pod: self.supervise() and serve_test.succeeds(
-                    pod, "curl", "-fk", "--noproxy", "*", url))
+                until(lambda url=url, pod=pod: self.supervise() and serve_test.succeeds(
+                    pod, "curl", "-fk", "--noproxy", "*", url), url)
 
     def job(self, workload, **options):
         [container] = pod_of(workload)["containers"]
@@ -166,7 +169,7 @@ class Release:
         for one in self.objects.values():
             if event in one["metadata"].get("annotations", {}).get("helm.sh/hook", ""):
                 job = self.job(one)
-                until(event, lambda job=job: self.supervise() and job.poll() is not None)
+                until(lambda job=job: self.supervise() and job.poll() is not None, event)
                 assert job.returncode == 0
 
     def apply(self, verb="upgrade", **values):
@@ -194,7 +197,7 @@ class Release:
             cluster = json.loads(self.skein("api", "get-cluster"))
             roles = sorted(one["role"] for one in cluster["members"])
             return cluster["health"] == "ok" and roles == ["learner"] * learners + ["voter"] * voters
-        until(f"{voters} voters and {learners} learners", is_so)
+        until(is_so, f"{voters} voters and {learners} learners")
         assert [self.skein("get", f"key{i}") for i in range(8)] == list("01234567")
 
 
@@ -266,8 +269,8 @@ def test_lost_volumes():
         release.lose(i)
         shutil.rmtree(release.machines[i].dir / "skein-node")
 
-    until("the survivor has every key", lambda: "keys=8," in run(
-        "redis-cli", "-h", release.pods[2].ip, "-p", "7001", "-a", "sesame", input="SKEIN READ FOLLOWER\nGET key7\nINFO\n"))
+    until(lambda: "keys=8," in run(
+        "redis-cli", "-h", release.pods[2].ip, "-p", "7001", "-a", "sesame", input="SKEIN READ FOLLOWER\nGET key7\nINFO\n"), "the survivor has every key")
     lose_volume(0)
     lose_volume(1)
     run(*release.inside(2), "sh", "-ec", 'kubectl() { shift 3; "$@"; }\n' + commands("After the loss of most volumes"))
@@ -282,7 +285,7 @@ def test_lost_volumes():
     lose_volume(0)
     (release.machines[0].dir / "log").unlink()
     release.start(0)
-    until("it waits", lambda: release.pods[0].log().count("waiting until skein-1") > 1)
+    until(lambda: release.pods[0].log().count("waiting until skein-1") > 1, "it waits")
     release.start(1)
     release.start(2)
     release.await_ready()
@@ -296,11 +299,11 @@ def test_history():
     await_line(shipper, "shipping timeline")
     release.fill()
     moment = f"@{time.time() + 0.01:.3f}"
-    until("the moment has passed", lambda: time.time() > float(moment[1:]) + 0.01)
+    until(lambda: time.time() > float(moment[1:]) + 0.01, "the moment has passed")
     release.skein("del", "key3")
     [container] = pod_of(release.objects["Deployment/skein-ship"])["containers"]
-    until("it is shipped", lambda: subprocess.run([*release.env(container), "skein-backup", "fetch", "--at", moment],
-                                                  capture_output=True, check=False).returncode == 0)
+    until(lambda: subprocess.run([*release.env(container), "skein-backup", "fetch", "--at", moment],
+                                                  capture_output=True, check=False).returncode == 0, "it is shipped")
     shipper.terminate()
     assert shipper.wait(120) == 143
     release.lose(0)
@@ -325,8 +328,8 @@ def test_etcd():
 
     def await_members(count):
         wanted = [[f"https://skein-{i}.skein-peers.default.svc:2379"] for i in range(count)]
-        until("the member list", lambda: wanted == sorted(
-            member.get("clientURLs", []) for member in call("cluster/member/list")["members"]))
+        until(lambda: wanted == sorted(
+            member.get("clientURLs", []) for member in call("cluster/member/list")["members"]), "the member list")
 
     assert subprocess.run([*curl, "https://skein:2379/version"], check=False).returncode != 0
     call("kv/put", key="a2V5")
@@ -356,7 +359,7 @@ def test_regrowth():
     [release.container] = pod_of(release.objects["StatefulSet/skein"])["containers"]
     for i in (1, 2):
         release.start(i)
-        until("it runs", lambda i=i: release.pods[i].call("PING"))
+        until(lambda i=i: release.pods[i].call("PING"), "it runs")
     job = release.job(release.objects["Job/skein-finish"], stderr=subprocess.PIPE)
     await_line(job, "waiting until skein-1")
     release.await_ready()

@@ -16,11 +16,14 @@ import shutil
 import signal
 import ssl
 import subprocess
+import sys
 import tarfile
 import threading
 import time
 import urllib.request
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, until
 from chart import HELM_4, TOP, conda, run
 
 KUBERNETES = [f"kubernetes-{part}=1.34.3" for part in ("server", "node", "client")]
@@ -39,18 +42,13 @@ def start(*argv):
         processes[name] = subprocess.Popen(argv, stdout=log, stderr=log)
 
 
-def until(what, condition):
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        try:
-            if result := condition():
-                return result
-        except OSError as error:
-            result = error
-        assert time.monotonic() < deadline, f"gave up waiting for {what}: {result}"
+def patiently(condition, what):
+    """An emulated machine is slow, and each look costs it time."""
+    def look():
         for name, process in list(processes.items()):  # serve_dns gets here in another thread
             assert process.poll() is None, f"{name} has exited"
-        time.sleep(1)
+        return condition()
+    return until(look, what, PATIENCE, pause_max=1)
 
 
 def get(path):
@@ -82,8 +80,9 @@ def start_store_node(program, node):
     with open(f"store-{node}.log", "a") as log:
         processes[f"store-{node}"] = subprocess.Popen(
             [program, f"--node={node}", "--peers=" + ",".join(f"{n}=127.0.0.1:{2380 + 10 * n}" for n in STORE_NODES),
-             f"--data=store-{node}", f"--listen=127.0.0.1:{2379 + 10 * node}", "--preset=production"], stderr=log)
-    until(f"node {node} of the store", lambda: len(processes) < len(STORE_NODES) or ask_store(node, "readyz"))
+             f"--data=store-{node}", f"--listen=127.0.0.1:{2379 + 10 * node}", "--preset=production"], stderr=log,
+            env=ENVIRONMENT)
+    patiently(lambda: len(processes) < len(STORE_NODES) or ask_store(node, "readyz"), f"node {node} of the store")
 
 
 def ask_store(node, path):
@@ -111,11 +110,11 @@ def start_control_plane(skein_etcd=None):
           "--service-account-signing-key-file=api.key", "--service-cluster-ip-range=10.96.0.0/24",
           "--kubelet-preferred-address-types=InternalIP", "--disable-admission-plugins=TaintNodesByCondition",
           "--enable-priority-and-fairness=false")
-    until("the API server", lambda: get("api/v1/namespaces/default/services/kubernetes"))
+    patiently(lambda: get("api/v1/namespaces/default/services/kubernetes"), "the API server")
     client = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"]
     start("kube-controller-manager", *client, f"--controllers={CONTROLLERS}")
     start("kube-scheduler", *client)
-    until("the controllers", lambda: get("api/v1/namespaces/default/serviceaccounts/default"))
+    patiently(lambda: get("api/v1/namespaces/default/serviceaccounts/default"), "the controllers")
     run("kubectl", "label", "namespace", "default", "pod-security.kubernetes.io/enforce=restricted",
         "pod-security.kubernetes.io/warn=restricted")
 
@@ -140,7 +139,7 @@ def serve_dns():
     known = None
     while True:
         time.sleep(2)
-        records = until("the Services", lambda: sorted(dns_records()))
+        records = patiently(lambda: sorted(dns_records()), "the Services")
         if records != known:
             known = records
             pathlib.Path("hosts").write_text("".join(f"{ip} {name}.default.svc.cluster.local\n" for ip, name in known))
@@ -177,6 +176,6 @@ def start_machine(image):
         "capacity": {"storage": "50Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": f"/disks/{i}"},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [
             {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}]}}}} for i in range(24)))
-    until("the kubelet", lambda: any(one["type"] == "Ready" and one["status"] == "True"
-                                     for one in get("api/v1/nodes/guest")["status"]["conditions"]))
+    patiently(lambda: any(one["type"] == "Ready" and one["status"] == "True"
+                                     for one in get("api/v1/nodes/guest")["status"]["conditions"]), "the kubelet")
     threading.Thread(target=serve_dns, daemon=True).start()

@@ -28,7 +28,7 @@ import time
 import control_plane
 import yaml
 from chart import CHART, EVERYTHING, HELM_3, HELM_4, TOP, commands, conda, run
-from control_plane import GUEST, HOST, NODE_PORT, PATIENCE, apply, get, until
+from control_plane import GUEST, HOST, NODE_PORT, PATIENCE, apply, get, patiently
 
 # One slow machine runs all pods.
 SLOW = {"tick-ms": 500, "shards": 1, "log-level": "info,stall=off", "segment-bytes": "1M", "command-timeout-ms": "60s",
@@ -71,7 +71,7 @@ def secret():
 
 def uninstall(helm="helm"):
     run(helm, "uninstall", "skein")
-    until("the pods' end", lambda: not pods())
+    patiently(lambda: not pods(), "the pods' end")
     assert identities("persistentvolumeclaims") and secret()
     kubectl("delete", "persistentvolumeclaims,jobs", "--all")
 
@@ -89,14 +89,14 @@ def apply_released(name):
     container["args"] += [f"--{option}={value}" for option, value in SLOW.items()]
     container["startupProbe"]["timeoutSeconds"] = 5
     apply(*objects)
-    until("the manifest's pods", lambda: len(pods()) == 3)
+    patiently(lambda: len(pods()) == 3, "the manifest's pods")
 
 
 def move_to_chart(values):
     VALUES.write_text(json.dumps(BASE | {"auth": {"existingSecret": "skein"}} | values))
     before = identities("persistentvolumeclaims"), identities("services"), secret()
     shell(commands("From the Kubernetes manifests", TOP / "docs/store/upgrades.md"))
-    until("their adoption", lambda: all("ownerReferences" in pod["metadata"] for pod in pods().values()))
+    patiently(lambda: all("ownerReferences" in pod["metadata"] for pod in pods().values()), "their adoption")
     assert before == (identities("persistentvolumeclaims"), identities("services"), secret())
 
 
@@ -120,10 +120,10 @@ def both_helms():
     for helm in (conda(HELM_3) / "helm", "helm"):
         VALUES.write_text(json.dumps({"image": BASE["image"]}))
         upgrade(helm=helm)
-        until("three pods", lambda: len(pods()) == 3)
+        patiently(lambda: len(pods()) == 3, "three pods")
         first = secret()
         upgrade("--no-hooks", helm=helm, **EVERYTHING)
-        until("five pods", lambda: len(pods()) == 5)
+        patiently(lambda: len(pods()) == 5, "five pods")
         run(helm, "rollback", "skein", "--no-hooks")
         kubectl("delete", "statefulset", "skein", "--cascade=orphan")
         upgrade("--no-hooks", helm=helm, persistence={"size": "20Gi"})
@@ -161,7 +161,7 @@ def ask(line):
     def attempt():
         with client() as call:
             return call(line)
-    return until(line[:40], attempt)
+    return patiently(attempt, line[:40])
 
 
 def written():
@@ -190,7 +190,7 @@ def writing():
 
 def await_writes(count):
     goal = len(written()) + count
-    until("writes", lambda: len(written()) >= goal)
+    patiently(lambda: len(written()) >= goal, "writes")
 
 
 def expect_voters(count):
@@ -198,7 +198,7 @@ def expect_voters(count):
         cluster = json.loads(ask("SKEIN API get-cluster"))
         return cluster["health"] == "ok" and [one["role"] for one in cluster["members"]] == ["voter"] * count
     kubectl("rollout", "status", "statefulset/skein")
-    until(f"{count} healthy voters", is_so)
+    patiently(is_so, f"{count} healthy voters")
     keys = written()
     assert ask("EXISTS " + " ".join(keys)) == str(len(keys)), "an acknowledged write is lost"
     print(f"{count} voters have all {len(keys)} acknowledged writes", flush=True)
@@ -216,7 +216,7 @@ def ask_etcd(method, request):
             ["curl", "--silent", "--fail", "--max-time", "90", "--cacert", "ca.crt", "--cert", "tls.crt", "--key", "tls.key",
              "--resolve", f"skein:{NODE_PORT}:{GUEST}", "--data", json.dumps(request),
              f"https://skein:{NODE_PORT}/v3/kv/{method}"], stdout=subprocess.PIPE, check=False).stdout
-    return json.loads(until(method, attempt))
+    return json.loads(patiently(attempt, method))
 
 
 def etcd_release():
@@ -250,7 +250,7 @@ def restart_with_a_pod_down():
         kubectl("cordon", "guest")
         kubectl("delete", "pod", "skein-0")
         upgrade("--no-hooks", config=SLOW | {"join": True})
-        until("the rolling update", lambda: "deletionTimestamp" in pods()["skein-2"]["metadata"])
+        patiently(lambda: "deletionTimestamp" in pods()["skein-2"]["metadata"], "the rolling update")
         await_writes(15)  # each needs the vote of skein-2
         assert "deletionTimestamp" in pods()["skein-2"]["metadata"]
         kubectl("uncordon", "guest")
@@ -261,8 +261,8 @@ def scale():
     before = identities("pods")
     with writing():
         upgrade(replicas=4, partitions={"count": 2})
-        until("the new pod's share", lambda: sum(
-            node["replicas"] > 0 for node in json.loads(ask("SKEIN API list-partitions"))["nodes"]) == 4)
+        patiently(lambda: sum(
+            node["replicas"] > 0 for node in json.loads(ask("SKEIN API list-partitions"))["nodes"]) == 4, "the new pod's share")
         expect_voters(4)
         upgrade(replicas=3)
         expect_voters(3)
@@ -302,11 +302,11 @@ def run_pod(name, has_kubelet):
         "containers": [{"name": "pause", "image": "localhost/pause:1", "securityContext": {
             "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}}]}}
     # A write that was on its way to the killed node fails, as with etcd.
-    until(f"{name} is stored", lambda: not subprocess.run(
-        ["kubectl", "apply", "--validate=false", "-f-"], input=json.dumps(pod), text=True, check=False).returncode)
-    until(f"{name} is scheduled", lambda: get(f"api/v1/namespaces/default/pods/{name}")["spec"].get("nodeName"))
+    patiently(lambda: not subprocess.run(
+        ["kubectl", "apply", "--validate=false", "-f-"], input=json.dumps(pod), text=True, check=False).returncode, f"{name} is stored")
+    patiently(lambda: get(f"api/v1/namespaces/default/pods/{name}")["spec"].get("nodeName"), f"{name} is scheduled")
     if has_kubelet:
-        until(f"{name} runs", lambda: get(f"api/v1/namespaces/default/pods/{name}")["status"]["phase"] == "Running")
+        patiently(lambda: get(f"api/v1/namespaces/default/pods/{name}")["status"]["phase"] == "Running", f"{name} runs")
 
 
 def store_leader():
@@ -322,7 +322,7 @@ def killed_store():
     remaining = list(control_plane.STORE_NODES)
     while remaining:
         # The leader goes first. In a fixed order, elections on a busy machine could spare it each time.
-        leader = until("the store's leader", store_leader)
+        leader = patiently(store_leader, "the store's leader")
         node = leader if leader in remaining else remaining[0]
         remaining.remove(node)
         process = control_plane.processes.pop(f"store-{node}")

@@ -24,9 +24,8 @@ import sys
 import tempfile
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from healthy_disk import use_healthy_disk  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ROOMY_DISK
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
 UNSHARE = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
@@ -105,14 +104,13 @@ def install(build, root):
     packages = next(root.rglob("skein.pc")).parent
     return {"PATH": f"{prefix}/bin:{os.environ['PATH']}", "PREFIX": prefix, "TOP": TOP,
             "PKG_CONFIG_PATH": packages, "LD_LIBRARY_PATH": packages.parent,
-            "SKEIN_SEGMENT_BYTES": "1M"}
+            "SKEIN_SEGMENT_BYTES": "1M", **ROOMY_DISK}
 
 
 def main(build, *names):
     if not shutil.which("ip") or subprocess.run([*UNSHARE, "true"], check=False).returncode:
         return 77
     failed = False
-    use_healthy_disk()
     with tempfile.TemporaryDirectory() as scratch:
         environment = install(build, pathlib.Path(scratch, "root"))
         for page in [TOP / name for name in names] or [TOP / "README.md", *TOP.glob("docs/**/*.md")]:

@@ -15,10 +15,11 @@ from .cluster import Cluster, Discovered
 from .disk import Disk
 from .ports import free_port, reserve_ports
 from .resp import OK, Client, Error, encode, exact, flat, plain
-from .sandbox import ENVIRONMENT, Sandbox, run
+from .sandbox import ENVIRONMENT, ROOMY_DISK, Sandbox, run
+from .servers import Measured, Servers
 from .waiting import PATIENCE, until
 from .web import Answer, basic, bearer
 
-__all__ = ["ENVIRONMENT", "OK", "PATIENCE", "Answer", "Client", "Cluster", "Discovered", "Disk", "Error", "Sandbox",
-           "basic", "bearer", "encode", "enter_namespaces", "exact", "flat", "free_port", "need", "plain",
-           "reserve_ports", "run", "run_cases", "skip", "until"]
+__all__ = ["ENVIRONMENT", "OK", "PATIENCE", "ROOMY_DISK", "Answer", "Client", "Cluster", "Discovered", "Disk", "Error",
+           "Measured", "Sandbox", "Servers", "basic", "bearer", "encode", "enter_namespaces", "exact", "flat",
+           "free_port", "need", "plain", "reserve_ports", "run", "run_cases", "skip", "until"]

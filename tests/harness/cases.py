@@ -19,11 +19,19 @@ def need(*programs):
             skip(f"{program} is not installed")
 
 
-def enter_namespaces():
-    """Starts the script again with a network and mounts of its own, or skips it where that is not allowed."""
+def enter_namespaces(processes=False):
+    """Starts the script again with a network and mounts of its own, or skips it where that is not allowed.
+
+    With `processes` it also has its own users and process ids, and its end stops all that it started.
+    """
     if "IN_NAMESPACES" not in os.environ:
+        os.environ["PATH"] += ":/usr/sbin:/sbin"
         need("ip", "unshare")
-        unshare = ["unshare", "--net", "--mount", *(["--map-root-user"] if os.getuid() else [])]
+        unshare = ["unshare", "--net", "--mount"]
+        if processes or os.getuid():
+            unshare += ["--map-root-user"]
+        if processes:
+            unshare += ["--pid", "--fork", "--kill-child"]
         if subprocess.run([*unshare, "true"], check=False).returncode:
             skip("this user may not create namespaces")
         os.execvpe(unshare[0], [*unshare, sys.executable, *sys.argv], os.environ | {"IN_NAMESPACES": "1"})

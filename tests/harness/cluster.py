@@ -91,6 +91,8 @@ class Cluster(Sandbox):
     def command(self, node, *flags, program=None):
         given = [str(word) for word in (*self.flags, *flags)]
         names = {word.split("=")[0] for word in given}
+        if names & {"--discover", "--ticket", "--ticket-file"}:  # the node then learns these by itself
+            names |= {"--node", "--peers", "--key"}
         usual = [str(word) for name, value in self.defaults(node).items()
                  if name not in names and value is not None for word in (name, value)]
         return [*(program or self.server()), *usual, *given]

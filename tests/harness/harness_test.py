@@ -20,7 +20,7 @@ raises = unittest.TestCase().assertRaisesRegex
 
 
 def failures_are_reported_and_leave_nothing():
-    with raises(AssertionError, "until it is there.*FileNotFound"):
+    with raises(AssertionError, "for: it is there.*FileNotFound"):
         until(lambda: open("/no/such/file"), "it is there", seconds=0)
     with raises(AssertionError, "(?s)process 1 ended.*no-such-flag"), Cluster(SKEIN, 1, "--no-such-flag"):
         pass

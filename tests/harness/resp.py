@@ -63,12 +63,13 @@ def encode(command):
 class Client:
     """client("SET", "a", 1) and client("SET a 1") return the reply. `tls` is an ssl.SSLContext."""
 
-    def __init__(self, port, resp3=False, *, host="127.0.0.1", tls=None, form=plain, seconds=PATIENCE):
+    def __init__(self, port, resp3=False, *, host="127.0.0.1", tls=None, tls_name="localhost", form=plain,
+                 seconds=PATIENCE):
         self.form = form
         self.socket = socket.create_connection((host, port), seconds)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
+            self.socket = tls.wrap_socket(self.socket, server_hostname=tls_name)
         self.file = self.socket.makefile("rb")
         if resp3:
             self("HELLO", 3)
@@ -126,6 +127,9 @@ class Client:
         """The fields of INFO, as texts."""
         self.send(["INFO", *sections])
         return dict(line.split(":", 1) for line in self.read(plain).split("\r\n") if ":" in line and line[0] != "#")
+
+    def field(self, name):
+        return self.info("everything")[name]
 
     def scan(self, *options):
         """The keys of a whole SCAN."""

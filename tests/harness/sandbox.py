@@ -14,21 +14,25 @@ from .disk import use_roomy_disk
 from .ports import reserve_ports
 from .waiting import PATIENCE, until
 
-# These variables are flags. None of the caller's may reach a node, least of all an OTLP endpoint.
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("SKEIN_", "OTEL_"))}
-ENVIRONMENT |= use_roomy_disk()
+# The variables that a test adds where it builds the environment of a node from nothing.
+ROOMY_DISK = use_roomy_disk()
 LOG_LINES_SHOWN = 30
 
 
 def environment_with(*additions):
     """A later preloaded library comes before the earlier ones. None removes a variable."""
-    variables = dict(ENVIRONMENT)
+    # These variables are flags. None of the caller's may reach a node, least of all an OTLP endpoint.
+    variables = {name: value for name, value in os.environ.items() if not name.startswith(("SKEIN_", "OTEL_"))}
+    variables |= ROOMY_DISK
     for more in filter(None, additions):
         earlier = variables["LD_PRELOAD"]
         variables |= more
         if earlier and more.get("LD_PRELOAD"):
             variables["LD_PRELOAD"] = f"{more['LD_PRELOAD']}:{earlier}"
     return {name: str(value) for name, value in variables.items() if value is not None}
+
+
+ENVIRONMENT = environment_with()
 
 
 def run(*command, status=0, stdin="", env=None, cwd=None, seconds=2 * PATIENCE):
@@ -83,7 +87,7 @@ class Sandbox:
         while self.processes:
             self.processes.popitem()[1].wait()
         if failed:
-            for log in sorted(self.dir.glob("*.log")):
+            for log in sorted(filter(pathlib.Path.is_file, self.dir.glob("*.log"))):
                 print(f"---- {log.name}", self.log_end(log.stem), sep="\n", file=sys.stderr)
         os.close(self.lock)
         if failed and os.environ.get("KEEP_FAILED"):
@@ -91,12 +95,15 @@ class Sandbox:
         else:
             shutil.rmtree(self.dir, ignore_errors=failed)
 
+    def environment(self, more):
+        return environment_with(more)
+
     def spawn(self, name, command, env=None, **options):
         """Starts a process whose outputs are appended to NAME.log. `options` are Popen's."""
         assert name not in self.processes or self.processes[name].poll() is not None, f"{name} is still running"
         with open(self.dir / f"{name}.log", "ab") as log:
             options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log} | options
-            self.processes[name] = subprocess.Popen(list(map(str, command)), env=environment_with(env), **options)
+            self.processes[name] = subprocess.Popen(list(map(str, command)), env=self.environment(env), **options)
         return self.processes[name]
 
     def kill(self, name, how=signal.SIGKILL):

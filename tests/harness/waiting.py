@@ -7,12 +7,12 @@ import time
 PATIENCE = 120
 
 
-def until(condition, what, seconds=PATIENCE, ignoring=()):
-    """Waits for a true result of `condition`, and returns it. `what` completes "waiting until".
+def until(condition, what, seconds=PATIENCE, ignoring=(), pause_max=0.1):
+    """Waits for a true result of `condition`, and returns it. `what` names it in a failure.
 
     A connection or a file that is not there yet counts as false, as do the exceptions `ignoring`.
     """
-    deadline, pause = time.monotonic() + seconds, 0.01
+    deadline, pause = time.monotonic() + seconds, min(0.01, pause_max)
     while True:
         try:
             if result := condition():
@@ -20,6 +20,6 @@ def until(condition, what, seconds=PATIENCE, ignoring=()):
         except (OSError, http.client.HTTPException, *ignoring) as error:
             result = error
         if time.monotonic() >= deadline:
-            raise AssertionError(f"gave up waiting until {what}; the last result was {result!r}")
+            raise AssertionError(f"gave up waiting for: {what}; the last result was {result!r}")
         time.sleep(pause)
-        pause = min(pause * 1.2, 0.05)
+        pause = min(pause * 1.2, pause_max)

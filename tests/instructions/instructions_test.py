@@ -27,9 +27,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "kv"))
-import redis_peer  # noqa: E402
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, Client, reserve_ports, until
 
 RECORD = Path(__file__).with_name("instructions.json")
 BATCH_COUNT = 32
@@ -142,10 +141,9 @@ class Run:
                    "--cache-sim=no", "--vgdb=no", f"--{tool}-out-file={self.out}",
                    folder / Path(self.words[0]).name]
         command += [word.format(port=port, peer_port=port + 1, folder=folder) for word in self.words[1:]]
-        environment = {k: v for k, v in os.environ.items() if not k.startswith(("SKEIN_", "OTEL_"))}
         with open(self.log, "wb") as log:
             self.server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                           env=environment)
+                                           env=ENVIRONMENT)
 
     def __enter__(self):
         return self
@@ -161,10 +159,9 @@ class Run:
         return "listening" in self.log.read_text()
 
     def await_start(self):
-        redis_peer.until(self.listens, "the server listens")
+        until(self.listens, "the server listens")
         if self.words is STORE:
-            redis_peer.until(lambda: redis_peer.Client(self.port).call("DEL", "nothing") == 0,
-                             "the node serves")
+            until(lambda: Client(self.port)("DEL", "nothing") == 0, "the node serves")
 
     def load(self):
         """Yields after each batch."""
@@ -197,7 +194,7 @@ def count_one(options, folder, name, port):
 
 
 def count_all(options):
-    base, lock = redis_peer.reserve_ports()
+    base, lock = reserve_ports()
     with tempfile.TemporaryDirectory() as folder:
         # valgrind reads debug information slowly, and rejects that of a newer compiler.
         for program in {OPERATIONS[name][0][0] for name in options.operations}:

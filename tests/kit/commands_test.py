@@ -16,8 +16,8 @@ import sys
 import tempfile
 from xml.etree import ElementTree
 
-sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "support"))
-from serving import serving
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness.serving import serving
 
 SKEIN = os.path.abspath(sys.argv[1])
 ODD = '<script>"&]]></pre>'

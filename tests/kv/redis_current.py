@@ -11,14 +11,15 @@ An even seed uses RESP3. The flags are the node's. With any, events are not comp
 of different partitions have no order.
 """
 import os
+import pathlib
 import random
 import re
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from redis_peer import Error, Servers, until  # noqa: E402
-from support.peer_tools import TOOLS  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, Servers, until
+from harness.peer_tools import TOOLS
 
 PACKAGES = {"valkey-server": "9.1.0", "redis-server": "8.8.0"}
 
@@ -230,17 +231,17 @@ def comparable(words, reply):
 class Side:
     def __init__(self, name, servers, number, resp3, has_events):
         self.name, self.client, self.listener = name, servers.client(number, resp3), None
-        self.syntaxes = list(syntaxes(servers.client(number).call("COMMAND", "DOCS")))
+        self.syntaxes = list(syntaxes(servers.client(number)("COMMAND", "DOCS")))
         self.names = {name.split("|")[0] for name, _, _ in self.syntaxes}
         if has_events:
-            self.client.call("CONFIG", "SET", "notify-keyspace-events", "EAn")
+            self.client("CONFIG", "SET", "notify-keyspace-events", "EAn")
             self.listener = servers.client(number)
-            self.listener.call("PSUBSCRIBE", "*")
+            self.listener("PSUBSCRIBE", "*")
 
     def run(self, commands):
         self.client.send(*commands, ["PUBLISH", "end", ""])
-        replies, events = [self.client.reply() for _ in range(len(commands) + 1)], []
-        while self.listener and (message := self.listener.reply())[2] != b"end":
+        replies, events = [self.client.read() for _ in range(len(commands) + 1)], []
+        while self.listener and (message := self.listener.read())[2] != b"end":
             events.append(b" ".join(message[2:]).decode().removeprefix("__keyevent@"))
         return replies[:-1], events
 
@@ -297,19 +298,17 @@ def main():
     seed = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     count = int(sys.argv[3]) if len(sys.argv) > 3 else 3000
     flags, reports = sys.argv[4:], {}
-    with Servers(sys.argv[1], 1, flags) as servers:
+    with Servers(sys.argv[1], 1, *flags) as servers:
         if "--partitions" in flags:
             # A split would abort a WATCH, and a node counts as settled before it has a map.
-            until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client().call("SKEIN", "PARTITIONS")),
+            until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client()("SKEIN", "PARTITIONS")),
                   "the map has settled")
         sides = [Side("skein", servers, 1, seed % 2 == 0, not flags)]
         for number, (name, version) in enumerate(PACKAGES.items(), 200):
             made = subprocess.run([TOOLS / "conda-env", f"{name}={version}"], stdout=subprocess.PIPE, text=True)
             if made.returncode != 0:
                 return made.returncode
-            servers.spawn(name, [f"{made.stdout.strip()}/{name}", "--port", str(servers.base + number), "--hz", "200",
-                                 "--bind", "127.0.0.1", "--save", "", "--dir", servers.directory])
-            until(lambda number=number: servers.client(number).call("PING"), f"{name} answers")
+            servers.start_redis(f"{made.stdout.strip()}/{name}", "--hz", 200, number=number, name=name)
             sides.append(Side(name, servers, number, seed % 2 == 0, not flags))
         for kind, report in compare(random.Random(seed), count, sides[0], sides[1:]):
             reports.setdefault(kind, []).append(report)

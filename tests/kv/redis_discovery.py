@@ -5,9 +5,11 @@ its successor.
 
     tests/kv/redis_discovery.py SKEIN
 """
+import pathlib
 import sys
 
-from redis_peer import OK, Error, Servers, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Error, Servers, until
 
 
 def pairs(reply):
@@ -16,8 +18,8 @@ def pairs(reply):
 
 
 def mode(client):
-    return (client.info("redis_mode"), pairs(client.call("HELLO"))[b"mode"], client.info("cluster_enabled"),
-            isinstance(client.call("CLUSTER", "SLOTS"), Error))
+    return (client.field("redis_mode"), pairs(client("HELLO"))[b"mode"], client.field("cluster_enabled"),
+            isinstance(client("CLUSTER", "SLOTS"), Error))
 
 
 def address(servers, node):
@@ -25,42 +27,42 @@ def address(servers, node):
 
 
 def sentinels(servers):
-    leader = servers.leader()
+    leader = servers.leading()
     other = leader % 3 + 1
     client, listener = servers.client(other, resp3=True), servers.client(other)
-    until(lambda: client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "asked") == address(servers, leader)
-          and len(client.call("SENTINEL", "REPLICAS", "one")) == 2, "the nodes are known")
-    masters = [pairs(master) for master in client.call("SENTINEL", "MASTERS")]
+    until(lambda: client("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "asked") == address(servers, leader)
+          and len(client("SENTINEL", "REPLICAS", "one")) == 2, "the nodes are known")
+    masters = [pairs(master) for master in client("SENTINEL", "MASTERS")]
     assert [master[b"name"] for master in masters] == [b"one", b"two", b"skein"]
     assert [masters[0][field] for field in (b"ip", b"port", b"flags")] == [*address(servers, leader), b"master"]
     for subcommand, left_out in (("SLAVES", leader), ("SENTINELS", other)):
-        ports = sorted(int(pairs(node)[b"port"]) - servers.base for node in client.call("SENTINEL", subcommand, "one"))
+        ports = sorted(int(pairs(node)[b"port"]) - servers.base for node in client("SENTINEL", subcommand, "one"))
         assert ports == [node for node in (1, 2, 3) if node != left_out]
-    assert client.call("SENTINEL", "CKQUORUM", "one")[1].startswith(b"OK ")
-    assert "wrong number" in client.call("SENTINEL", "MASTER")
+    assert client("SENTINEL", "CKQUORUM", "one")[1].startswith(b"OK ")
+    assert "wrong number" in client("SENTINEL", "MASTER")
 
-    listener.call("SUBSCRIBE", "+switch-master")
+    listener("SUBSCRIBE", "+switch-master")
     former = servers.client(leader)
-    former.call("PSUBSCRIBE", "*")
-    assert client.call("SENTINEL", "FAILOVER", "one") == f"NOTLEADER node {leader} leads"
-    assert servers.client(leader).call("SENTINEL", "FAILOVER", "one") == OK
-    heard = [listener.reply()[2].split() for _ in range(4)]
-    other = servers.leader()
+    former("PSUBSCRIBE", "*")
+    assert client("SENTINEL", "FAILOVER", "one") == f"NOTLEADER node {leader} leads"
+    assert servers.client(leader)("SENTINEL", "FAILOVER", "one") == OK
+    heard = [listener.read()[2].split() for _ in range(4)]
+    other = servers.leading()
     assert heard[3] == [b"asked", *address(servers, leader), *address(servers, other)], heard
 
     # A node announces only a leader that it has seen alive at one of its periodic looks.
-    until(lambda: former.reply()[3].split() == [b"one", *heard[3][1:]], "the former leader announces its successor")
-    assert servers.client(leader).call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "one") == address(servers, other)
+    until(lambda: former.read()[3].split() == [b"one", *heard[3][1:]], "the former leader announces its successor")
+    assert servers.client(leader)("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "one") == address(servers, other)
     servers.kill(other)
-    until(lambda: former.reply()[3].split()[:3] == [b"one", *address(servers, other)], "the failover is announced")
+    until(lambda: former.read()[3].split()[:3] == [b"one", *address(servers, other)], "the failover is announced")
 
 
 def main():
     for flags, wanted in (([], ("standalone", b"standalone", "1", False)),
                           (["--redis-mode", "cluster"], ("cluster", b"cluster", "1", False))):
-        with Servers(sys.argv[1], 1, flags) as servers:
+        with Servers(sys.argv[1], 1, *flags) as servers:
             assert mode(servers.client()) == wanted
-    with Servers(sys.argv[1], 3, ["--redis-mode", "standalone", "--sentinel-names", "one,two"]) as servers:
+    with Servers(sys.argv[1], 3, "--redis-mode", "standalone", "--sentinel-names", "one,two") as servers:
         assert mode(servers.client()) == ("standalone", b"standalone", "0", True)
         sentinels(servers)
     print("ok")

@@ -8,10 +8,11 @@ keeps the keys that the policy protects, and removes the same keys on every node
 On a busy machine eviction can fall behind for a moment. So the short form, which names its policies,
 repeats writes that get OOM; the long form accepts none.
 """
+import pathlib
 import sys
 
-sys.dont_write_bytecode = True
-from redis_peer import OK, Error, Servers, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Error, Servers, until
 
 LIMIT = 2 << 20
 VALUE = "v" * 2000
@@ -19,7 +20,7 @@ VALUE = "v" * 2000
 
 def pipeline(client, commands):
     client.send(*commands)
-    return [client.reply() for _ in commands]
+    return [client.read() for _ in commands]
 
 
 def is_accepted(client, writes, policy):
@@ -29,8 +30,8 @@ def is_accepted(client, writes, policy):
 
 
 def check(servers, policy):
-    client = servers.client(servers.leader() % 3 + 1)
-    assert client.call("SELECT", 5) == OK
+    client = servers.client(servers.leading() % 3 + 1)
+    assert client("SELECT", 5) == OK
     kept = [f"kept:{i}" for i in range(20)]
     expiry = {"volatile-ttl": ["EX", 90000]}.get(policy, [])
     pipeline(client, [["SET", key, VALUE, *expiry] for key in kept])
@@ -40,7 +41,7 @@ def check(servers, policy):
         until(lambda writes=writes: is_accepted(client, writes, policy), "eviction has made room")
         pipeline(client, [["STRLEN", key] for key in kept * 3])
     if policy != "allkeys-random":
-        assert client.call("EXISTS", *kept) == len(kept), f"{policy} evicted a protected key"
+        assert client("EXISTS", *kept) == len(kept), f"{policy} evicted a protected key"
 
     def agreed_keys():
         """Eviction may still be going on between the reads."""
@@ -52,7 +53,7 @@ def check(servers, policy):
 def main():
     for policy in sys.argv[2:] or ("allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-ttl"):
         flags = ["--maxmemory", str(LIMIT), "--maxmemory-policy", policy, "--election-ticks", "30"]
-        with Servers(sys.argv[1], 3, flags) as servers:
+        with Servers(sys.argv[1], 3, *flags) as servers:
             check(servers, policy)
             if policy.startswith("volatile"):
                 replies = pipeline(servers.client(1), [["SET", i, VALUE] for i in range(1500)])

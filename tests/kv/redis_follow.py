@@ -5,7 +5,7 @@ through its own kills and the leader's, and exits from a cut-over only with both
 
     tests/kv/redis_follow.py SKEIN [SERVER]
 """
-import os
+import pathlib
 import random
 import re
 import shutil
@@ -13,12 +13,11 @@ import subprocess
 import sys
 import threading
 
-sys.dont_write_bytecode = True
-from redis_peer import OK, Client, Error, Servers, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, OK, Error, Servers, until
 
 SERVER = shutil.which(sys.argv[2] if len(sys.argv) > 2 else "redis-server") or sys.exit(77)
 REDIS = 200
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SKEIN_")}
 READS = {b"string": ["GET"], b"list": ["LRANGE", 0, -1], b"set": ["SMEMBERS"], b"hash": ["HGETALL"],
          b"zset": ["ZRANGE", 0, -1], b"stream": ["XRANGE", "-", "+"]}
 
@@ -26,7 +25,7 @@ READS = {b"string": ["GET"], b"list": ["LRANGE", 0, -1], b"set": ["SMEMBERS"], b
 def command(servers, *flags, source=None):
     nodes = ",".join(f"127.0.0.1:{servers.base + node}" for node in range(1, servers.count + 1))
     return [servers.skein, "follow", "--source", source or f"redis://127.0.0.1:{servers.base + REDIS}",
-            "--connect", nodes, "--temporary-dir", servers.directory, *flags]
+            "--connect", nodes, "--temporary-dir", servers.dir, *flags]
 
 
 def run(servers, *flags, status=0, says="", source=None):
@@ -37,14 +36,14 @@ def run(servers, *flags, status=0, says="", source=None):
 
 
 def field(client, name):
-    return re.search(rf"\n{name}:(\w+)", client.call("INFO").decode())[1]
+    return re.search(rf"\n{name}:(\w+)", client("INFO").decode())[1]
 
 
 def await_caught_up(servers):
     offset = int(field(servers.client(REDIS), "master_repl_offset"))
 
     def look():
-        marker = servers.client(1).call("GET", "skein:follow")
+        marker = servers.client(1)("GET", "skein:follow")
         found = isinstance(marker, bytes) and re.fullmatch(rb"1 [0-9a-f]{40} (\d+) \d+ [0-9a-f]{16}", marker)
         return found and int(found[1]) >= offset
     until(look, "the cluster has caught up")
@@ -59,14 +58,14 @@ def follow_and_stop(servers, *flags):
 def content(client):
     result = {}
     for db in range(16):
-        client.call("SELECT", db)
-        for key in set(client.call("KEYS", "*")) - {b"skein:follow"}:
-            kind = client.call("TYPE", key)[1]
-            value = client.call(READS[kind][0], key, *READS[kind][1:])
+        client("SELECT", db)
+        for key in set(client("KEYS", "*")) - {b"skein:follow"}:
+            kind = client("TYPE", key)[1]
+            value = client(READS[kind][0], key, *READS[kind][1:])
             value = set(value) if kind == b"set" else set(zip(value[::2], value[1::2])) if kind == b"hash" else value
             # Redis caches the count in a HyperLogLog's head.
             value = value[16:] if key == b"visitors" else value
-            result[db, key] = (value, client.call("PEXPIRETIME", key) > 0)
+            result[db, key] = (value, client("PEXPIRETIME", key) > 0)
     return result
 
 
@@ -80,7 +79,7 @@ class Writer(threading.Thread):
 
     def __init__(self, servers):
         super().__init__(daemon=True)
-        self.client, self.rounds, self.running = Client(servers.base + REDIS), 0, True
+        self.client, self.rounds, self.running = servers.client(REDIS), 0, True
         self.start()
 
     def run(self):
@@ -97,7 +96,7 @@ class Writer(threading.Thread):
                 ("EVAL", "return redis.call('rpoplpush', KEYS[1], KEYS[2])", 2, "queue", "done"), ("PUBLISH", "news", n)]
             self.client.send(*commands)
             for _ in commands:
-                self.client.reply()
+                self.client.read()
             self.rounds += 1
             threading.Event().wait(0.003)
 
@@ -111,25 +110,25 @@ def refusals(servers):
     run(servers, status=1, says="--source", source=f"redis://127.0.0.1:{servers.base + 201}")
     run(servers, status=1, says="malformed", source="db:6379")
     run(servers, status=1, says="is a Skein node", source=f"redis://127.0.0.1:{servers.base + 1}")
-    redis.call("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@all", "-psync")
+    redis("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@all", "-psync")
     run(servers, status=1, says="allow PSYNC", source=f"redis://reader:secret@127.0.0.1:{servers.base + REDIS}")
-    node.call("SET", "mine", 1)
+    node("SET", "mine", 1)
     run(servers, status=1, says="--replace")
-    assert node.call("GET", "mine") == b"1"
-    redis.call("SET", "theirs", 1)
+    assert node("GET", "mine") == b"1"
+    redis("SET", "theirs", 1)
     follow_and_stop(servers, "--replace")
     assert_equal(servers)
 
-    redis.call("SET", "big\x1b", "x" * (3 << 20))
+    redis("SET", "big\x1b", "x" * (3 << 20))
     run(servers, status=1, says='SET "big\\x1b" was not applied')
-    redis.call("DEL", "big\x1b")
-    node.call("DEL", "skein:follow")
+    redis("DEL", "big\x1b")
+    node("DEL", "skein:follow")
     follow_and_stop(servers, "--replace")
 
 
 def exactly_once(servers):
     redis, writer = servers.client(REDIS), Writer(servers)
-    redis.call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('one', function() return 1 end)")
+    redis("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('one', function() return 1 end)")
     copies = field(redis, "sync_full")
     servers.spawn("follow", command(servers))
     for step in range(9):
@@ -140,23 +139,23 @@ def exactly_once(servers):
             writer.await_progress()
             servers.spawn("follow", command(servers))
         elif step % 3 == 1:
-            leader = until(lambda: next((n for n in (1, 2, 3) if servers.client(n).info("raft_role") == "leader"), 0),
+            leader = until(lambda: next((n for n in (1, 2, 3) if servers.client(n).field("raft_role") == "leader"), 0),
                            "a node leads")
             servers.kill(leader)
             servers.start(leader)
         else:
-            redis.call("CLIENT", "KILL", "TYPE", "replica")
-            redis.call("SWAPDB", 0, 3)
+            redis("CLIENT", "KILL", "TYPE", "replica")
+            redis("SWAPDB", 0, 3)
     writer.running = False
     writer.join()
     await_caught_up(servers)
     assert_equal(servers)
     assert field(redis, "sync_full") == copies, "it copied everything again"
-    assert servers.client(2).call("FCALL", "one", 0) == 1
+    assert servers.client(2)("FCALL", "one", 0) == 1
 
     # Of two followers, one stops.
     servers.spawn("second", command(servers))
-    until(lambda: redis.call("INCR", "count") and
+    until(lambda: redis("INCR", "count") and
           1 in (servers.processes["follow"].poll(), servers.processes["second"].poll()), "a follower stops")
     servers.kill("second"), servers.kill("follow")
     follow_and_stop(servers)
@@ -166,44 +165,44 @@ def exactly_once(servers):
 def a_late_transaction(servers):
     """A killed follower's last transaction arrives after its successor has read the marker."""
     redis, node = servers.client(REDIS), servers.client(1)
-    redis.call("CONFIG", "SET", "repl-ping-replica-period", 1000)  # which would move the marker
+    redis("CONFIG", "SET", "repl-ping-replica-period", 1000)  # which would move the marker
     follow_and_stop(servers)
     resumed = field(redis, "sync_partial_ok")
     servers.spawn("follow", command(servers))
     until(lambda: field(redis, "sync_partial_ok") != resumed, "it has read the marker")
-    node.call("SET", "skein:follow", node.call("GET", "skein:follow")[:-16] + b"0" * 16)
-    redis.call("INCR", "late")
+    node("SET", "skein:follow", node("GET", "skein:follow")[:-16] + b"0" * 16)
+    redis("INCR", "late")
     await_caught_up(servers)
     servers.kill("follow")
-    redis.call("CONFIG", "SET", "repl-ping-replica-period", 10)
+    redis("CONFIG", "SET", "repl-ping-replica-period", 10)
     assert_equal(servers)
 
 
 def lost_history(servers):
     redis = servers.client(REDIS)
-    redis.call("CONFIG", "SET", "repl-backlog-size", 16384, "repl-diskless-sync", "no")
+    redis("CONFIG", "SET", "repl-backlog-size", 16384, "repl-diskless-sync", "no")
     for i in range(300):
-        redis.call("APPEND", f"log{i % 3}", "x" * 4000)
+        redis("APPEND", f"log{i % 3}", "x" * 4000)
     copies = int(field(redis, "sync_full"))
     follow_and_stop(servers)
     assert int(field(redis, "sync_full")) == copies + 1
     assert_equal(servers)
-    redis.call("CONFIG", "SET", "repl-backlog-size", "64mb")
+    redis("CONFIG", "SET", "repl-backlog-size", "64mb")
 
 
 def cut_over(servers):
     redis, node = servers.client(REDIS), servers.client(1)
-    redis.call("PFADD", "visitors", *range(500)), redis.call("PFCOUNT", "visitors")
+    redis("PFADD", "visitors", *range(500)), redis("PFCOUNT", "visitors")
     for key in ("value", "expiry", "missing"):
-        redis.call("RPUSH", key, "a", "b")
-    redis.call("SET", "session", "alive", "EX", 9000)
+        redis("RPUSH", key, "a", "b")
+    redis("SET", "session", "alive", "EX", 9000)
     follow_and_stop(servers)
-    node.call("LSET", "value", 0, "c"), node.call("EXPIRE", "expiry", 9000), node.call("DEL", "missing")
-    node.call("SET", "extra", 1)
+    node("LSET", "value", 0, "c"), node("EXPIRE", "expiry", 9000), node("DEL", "missing")
+    node("SET", "extra", 1)
     # As if the copy had lagged until the key expired.
-    node.call("PEXPIRE", "session", 1)
-    until(lambda: not node.call("EXISTS", "session"), "the session has expired")
-    redis.call("EXPIRE", "session", 9000)
+    node("PEXPIRE", "session", 1)
+    until(lambda: not node("EXISTS", "session"), "the session has expired")
+    redis("EXPIRE", "session", 9000)
     writer = Writer(servers)
     writer.await_progress()
     said = run(servers, "--cut-over", says="both sides are equal")
@@ -212,9 +211,9 @@ def cut_over(servers):
     # also copy the two streams.
     assert 5 <= int(re.search(r"(\d+) keys copied again", said)[1]) <= 6 + 4 * 2, said
     assert_equal(servers)
-    assert node.call("EXISTS", "skein:follow") == 0
+    assert node("EXISTS", "skein:follow") == 0
     writer.running = False
-    assert redis.call("CLIENT", "UNPAUSE") == OK
+    assert redis("CLIENT", "UNPAUSE") == OK
     writer.join()
     run(servers, "--cut-over", status=1, says="--replace")
 
@@ -224,19 +223,19 @@ def unsafe_cut_overs(servers):
     source = f"redis://mover:secret@127.0.0.1:{servers.base + REDIS}"
     rights = "~* +@read +select +psync +replconf +info +client|pause +client|unpause +pubsub|numsub".split()
     rights.append("+function|list")
-    redis.call("FLUSHALL"), redis.call("SET", "key", 1)
+    redis("FLUSHALL"), redis("SET", "key", 1)
     follow_and_stop(servers, "--replace")
     for lacking, says in (("-select", "refuses SELECT"), ("-type", "refuses TYPE"), ("-pubsub", "allow PUBSUB"),
                           ("-function", "refuses FUNCTION"), ("-getrange", "refuses GETRANGE")):
-        assert redis.call("ACL", "SETUSER", "mover", "reset", "on", ">secret", *rights, lacking) == OK
+        assert redis("ACL", "SETUSER", "mover", "reset", "on", ">secret", *rights, lacking) == OK
         run(servers, "--cut-over", status=1, says=says, source=source)
-    redis.call("ACL", "SETUSER", "mover", *rights)
-    sentinel = Client(servers.base + REDIS)
-    sentinel.call("SUBSCRIBE", "__sentinel__:hello")
+    redis("ACL", "SETUSER", "mover", *rights)
+    sentinel = servers.client(REDIS)
+    sentinel("SUBSCRIBE", "__sentinel__:hello")
     run(servers, "--cut-over", status=1, says="Sentinels watch the source", source=source)
-    assert redis.call("SET", "unpaused", 1) == OK
+    assert redis("SET", "unpaused", 1) == OK
     run(servers, "--cut-over", "--failover-stopped", says="equal: 2 comparisons", source=source)
-    assert redis.call("CLIENT", "UNPAUSE") == OK
+    assert redis("CLIENT", "UNPAUSE") == OK
 
 
 def restarted_source(servers):
@@ -246,41 +245,37 @@ def restarted_source(servers):
     servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--dbfilename", "other.rdb")
     run(servers, status=1, says="the cluster keeps its copy")
     assert content(servers.client(1)) == wanted
-    servers.client(REDIS).call("SET", "only", 1)
+    servers.client(REDIS)("SET", "only", 1)
     run(servers, "--replace", "--cut-over", "--writers-stopped")
     assert_equal(servers)
-    assert not isinstance(servers.client(REDIS).call("SET", "unpaused", 1), Error)
+    assert not isinstance(servers.client(REDIS)("SET", "unpaused", 1), Error)
 
 
 def partitioned(servers):
     servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
-    until(lambda: len(servers.client(1).call("CLUSTER", "SLOTS")) > 1, "the cluster has partitions")
+    until(lambda: len(servers.client(1)("CLUSTER", "SLOTS")) > 1, "the cluster has partitions")
     redis, writer = servers.client(REDIS), Writer(servers)
-    redis.call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('one', function() return 1 end)")
+    redis("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('one', function() return 1 end)")
     for _ in range(3):
         writer.await_progress()
         follow_and_stop(servers)
-        redis.call("SWAPDB", 0, 3)
+        redis("SWAPDB", 0, 3)
     writer.running = False
     writer.join()
     said = run(servers, "--cut-over")
     assert re.search(r" [012] keys copied again", said), said  # only the two streams, as above
     assert_equal(servers)
-    assert servers.client(1).call("FCALL", "one", 0) == 1
+    assert servers.client(1)("FCALL", "one", 0) == 1
 
 
 def main():
-    with Servers(sys.argv[1], 3, ["--shards", "1", "--value-bytes-max", "1M", "--command-bytes-max", "2M"]) as servers:
+    with Servers(sys.argv[1], 3, "--shards", "1", "--value-bytes-max", "1M", "--command-bytes-max", "2M") as servers:
         servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
         for check in (refusals, exactly_once, a_late_transaction, lost_history, cut_over, unsafe_cut_overs,
                       restarted_source):
-            try:
-                check(servers)
-            except AssertionError:
-                subprocess.run(["tail", "-n", "20", f"{servers.directory}/follow.log"], check=False)
-                raise
+            check(servers)
             print("ok", check.__name__, flush=True)
-    with Servers(sys.argv[1], 1, ["--shards", "1", "--partitions", "4"]) as servers:
+    with Servers(sys.argv[1], 1, "--shards", "1", "--partitions", "4") as servers:
         partitioned(servers)
 
 

@@ -14,13 +14,12 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from peer_tools import require_module  # noqa: E402
-from redis_peer import Servers, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Servers, until
+from harness.peer_tools import require_module
 
 require_module("celery", "celery[redis]==5.5.3")
-from celery import Celery  # noqa: E402
+from celery import Celery
 
 app = Celery("move")
 # A job whose delivery is cut off by the switch is delivered again, as after any lost connection.
@@ -77,7 +76,7 @@ def move(servers):
     proxy = Proxy(servers.base + servers.start_redis("redis-server", "--repl-diskless-sync-delay", "0",
                                                      "--repl-backlog-size", "64mb"))
     app.conf.broker_url = url = f"redis://127.0.0.1:{proxy.listener.getsockname()[1]}/0"
-    done, sent, stop = pathlib.Path(servers.directory, "done"), [], threading.Event()
+    done, sent, stop = pathlib.Path(servers.dir, "done"), [], threading.Event()
     done.touch()
 
     def produce():
@@ -105,7 +104,7 @@ def move(servers):
     await_jobs()
     servers.kill("follow")
     subprocess.run([*follow, "--cut-over"], check=True, timeout=120)
-    backlog = servers.client(2).call("LLEN", "celery")
+    backlog = servers.client(2)("LLEN", "celery")
     proxy.switch(servers.base + 2)
     servers.kill("redis")
     await_jobs()
@@ -126,5 +125,5 @@ if sys.argv[1] == "worker":
     app.worker_main(["worker", "--pool", "solo", "--without-mingle", "--without-gossip"])
 else:
     os.environ["C_FORCE_ROOT"] = "1"
-    with Servers(sys.argv[1], 3, ["--shards", "1"]) as cluster:
+    with Servers(sys.argv[1], 3, "--shards", "1") as cluster:
         move(cluster)

@@ -5,11 +5,13 @@ so before it writes.
 
     tests/kv/redis_limits.py SKEIN
 """
+import pathlib
 import struct
 import subprocess
 import sys
 
-from redis_peer import OK, Servers
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Servers
 
 
 def string(data):
@@ -18,7 +20,7 @@ def string(data):
 
 def load(servers, *records):
     """A checksum of zero is not checked."""
-    path = f"{servers.directory}/dump.rdb"
+    path = f"{servers.dir}/dump.rdb"
     with open(path, "wb") as file:
         file.write(b"REDIS0009\xfe\0\0" + string(b"first") + string(b"1") + b"".join(records) + b"\xff" + bytes(8))
     return subprocess.run([servers.skein, "snapshot", "load", path, "--connect", f"127.0.0.1:{servers.base + 1}"],
@@ -30,24 +32,24 @@ def large_string(servers):
     value = bytes(range(251)) * 70_000
     done = load(servers, b"\xfc" + struct.pack("<Q", 2**42) + b"\0" + string(b"large") + string(value))
     assert done.returncode == 0, done.stderr
-    assert client.call("GET", "large") == value and client.call("PEXPIRETIME", "large") == 2**42
-    if int(client.info("value_bytes_max")) > 70_000_000:  # unless memory is limited
-        assert client.call("SETBIT", "filter", 560_000_000, 1) == 0
-        assert client.call("BITPOS", "filter", 1, 69_999_000) == 560_000_000
-    assert client.call("FLUSHALL") == OK
+    assert client("GET", "large") == value and client("PEXPIRETIME", "large") == 2**42
+    if int(client.field("value_bytes_max")) > 70_000_000:  # unless memory is limited
+        assert client("SETBIT", "filter", 560_000_000, 1) == 0
+        assert client("BITPOS", "filter", 1, 69_999_000) == 560_000_000
+    assert client("FLUSHALL") == OK
 
 
 def many_watched(servers):
     client, other = servers.client(), servers.client()
     keys = [f"w{i}" for i in range(5000)]
     for changes, wanted in ((False, [1]), (True, ("*", None))):
-        assert client.call("WATCH", *keys) == OK
+        assert client("WATCH", *keys) == OK
         if changes:
-            other.call("SET", keys[4321], 1)
-        assert client.call("WATCH", *keys[4000:]) == OK
+            other("SET", keys[4321], 1)
+        assert client("WATCH", *keys[4000:]) == OK
         client.send(("MULTI",), ("INCR", "n"), ("EXEC",))
-        assert [client.reply() for _ in range(3)][2] == wanted
-    assert "at most 262144 keys" in client.call("WATCH", *range(262_145))
+        assert [client.read() for _ in range(3)][2] == wanted
+    assert "at most 262144 keys" in client("WATCH", *range(262_145))
 
 
 def refusals(servers):
@@ -59,7 +61,7 @@ def refusals(servers):
             (filler, ("--maxmemory",))):
         done = load(servers, *records)
         assert done.returncode != 0 and all(word in done.stderr for word in words), done.stderr
-        assert servers.client().call("DBSIZE") == 0
+        assert servers.client()("DBSIZE") == 0
     assert load(servers, b"\1" + string(b"list") + b"\2" + 2 * string(bytes(60_000))).returncode == 0
 
 
@@ -67,7 +69,7 @@ def main():
     with Servers(sys.argv[1]) as servers:
         large_string(servers)
         many_watched(servers)
-    with Servers(sys.argv[1], 1, ["--value-bytes-max", "100000", "--key-bytes-max", "100", "--maxmemory", "3M"]) as servers:
+    with Servers(sys.argv[1], 1, "--value-bytes-max", "100000", "--key-bytes-max", "100", "--maxmemory", "3M") as servers:
         refusals(servers)
     print("ok")
 

@@ -8,7 +8,8 @@ import sys
 import time
 from pathlib import Path
 
-from redis_peer import Error, Servers, until
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from harness import Error, Servers, until
 
 LARGE = "local s = ('1'):rep(30000000) "
 LOOP, BREAK = "while true do ", "do break end "  # Lua compiles this in quadratic time
@@ -26,8 +27,8 @@ RUNAWAYS = (
 
 def terms(servers):
     """Those of the root, and the campaigns in any partition."""
-    logs = [Path(f"{servers.directory}/{node}.log").read_text() for node in (1, 2, 3)]
-    return [servers.client(node).info("term") for node in (1, 2, 3)], "".join(logs).count(" candidate ")
+    logs = [Path(f"{servers.dir}/{node}.log").read_text() for node in (1, 2, 3)]
+    return [servers.client(node).field("term") for node in (1, 2, 3)], "".join(logs).count(" candidate ")
 
 
 def settled(servers):
@@ -38,32 +39,32 @@ def settled(servers):
 
 
 def main():
-    with Servers(sys.argv[1], 3, ["--shards", "1", *sys.argv[2:]]) as servers:
-        client = servers.client(servers.leader() % 3 + 1)
-        until(lambda: client.call("SADD", "set", *range(100)) == 0, "sets can be written")
-        client.call("SET", "text", "ab" * 1000)
+    with Servers(sys.argv[1], 3, "--shards", "1", *sys.argv[2:]) as servers:
+        client = servers.client(servers.leading() % 3 + 1)
+        until(lambda: client("SADD", "set", *range(100)) == 0, "sets can be written")
+        client("SET", "text", "ab" * 1000)
         if "--partitions" in sys.argv:
-            until(lambda: client.info("partitions") == sys.argv[-1], "the keys are partitioned")
+            until(lambda: client.field("partitions") == sys.argv[-1], "the keys are partitioned")
         before = until(lambda: settled(servers), "the leaders stay")
         for name, script in RUNAWAYS:
-            reply = client.call(name, script, 1, "text")
+            reply = client(name, script, 1, "text")
             assert isinstance(reply, Error) and "the script was stopped" in reply, reply
             assert terms(servers) == before, (name, script)
 
-        assert len(client.call("SCRIPT", "LOAD", LOOP + BREAK * 75000 + "end")) == 40
+        assert len(client("SCRIPT", "LOAD", LOOP + BREAK * 75000 + "end")) == 40
 
         # Each of these is quick enough to go unannounced.
         crowd = [servers.client(1) for _ in range(40)]
         for other in crowd:
             other.send(("EVAL_RO", "for i = 1, 100000 do local s = i / 7 .. '' end return 1", 0))
-        assert [other.reply() for other in crowd] == [1] * 40
+        assert [other.read() for other in crowd] == [1] * 40
         lcs = ("LCS", "text", "text", "LEN")
         client.send(*[lcs] * 12, ("PING",), *[lcs] * 12, ("INCR", "text"))
-        assert [client.reply() for _ in range(26)].count(2000) == 24
+        assert [client.read() for _ in range(26)].count(2000) == 24
         client.send(("MULTI",), *[lcs] * 12, ("EVAL", "return 7", 1, "text"), ("EXEC",))
-        reply = [client.reply() for _ in range(15)][-1]
+        reply = [client.read() for _ in range(15)][-1]
         assert reply == [2000] * 12 + [7], reply
-        assert len(client.call("SRANDMEMBER", "set", -200_000)) == 200_000
+        assert len(client("SRANDMEMBER", "set", -200_000)) == 200_000
         assert terms(servers) == before
     print("ok")
 

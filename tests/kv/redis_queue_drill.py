@@ -11,12 +11,13 @@ Redis loses a job whose reply is cut off: each missing job needs a connection th
 """
 import collections
 import itertools
+import pathlib
 import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-from redis_peer import OK, Error, Servers, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Error, Servers, until
 
 QUEUES = ("moved", "popped", "stream")
 
@@ -32,14 +33,14 @@ class Drill:
         job = b"%d" % next(self.numbers)
         self.sent[queue].append(job)
         words = ["XADD", queue, "*", "job", job] if queue == "stream" else ["RPUSH", queue, job]
-        if not isinstance(client.call(*words), Error):
+        if not isinstance(client(*words), Error):
             self.acknowledged[queue].append(job)
         time.sleep(0.004)
 
     def consume(self, client, queue):
         words = {"moved": "BLMOVE moved held LEFT RIGHT 0.2", "popped": "BLPOP popped 0.2",
                  "stream": "XREADGROUP GROUP g c COUNT 1 BLOCK 200 STREAMS stream >"}[queue]
-        reply = client.call(*words.split())
+        reply = client(*words.split())
         if isinstance(reply, Error):
             raise ConnectionError(reply)
         if reply == ("*", None):
@@ -47,11 +48,11 @@ class Drill:
         if queue == "stream":
             entry_id, (_, job) = reply[0][1][0]
             self.done[queue].append(job)
-            client.call("XACK", queue, "g", entry_id)
+            client("XACK", queue, "g", entry_id)
         else:
             self.done[queue].append(reply if queue == "moved" else reply[1])
         if queue == "moved":
-            client.call("LREM", "held", 1, reply)
+            client("LREM", "held", 1, reply)
 
     def work(self, step, queue, node):
         client = None
@@ -77,9 +78,9 @@ class Drill:
         until(lambda: all(len(self.done[q]) > before[q] + 20 for q in QUEUES), "jobs are done")
 
     def judge(self, client):
-        pending = client.call("XPENDING", "stream", "g", "-", "+", 10**6)
-        held = {"moved": client.call("LRANGE", "held", 0, -1), "popped": [],
-                "stream": [client.call("XRANGE", "stream", row[0], row[0])[0][1][1] for row in pending]}
+        pending = client("XPENDING", "stream", "g", "-", "+", 10**6)
+        held = {"moved": client("LRANGE", "held", 0, -1), "popped": [],
+                "stream": [client("XRANGE", "stream", row[0], row[0])[0][1][1] for row in pending]}
         for queue in QUEUES:
             done = set(self.done[queue])
             missing = set(self.acknowledged[queue]) - done - set(held[queue])
@@ -92,24 +93,24 @@ class Drill:
 
 
 def is_drained(client):
-    group = client.call("XINFO", "GROUPS", "stream")[0]
-    return client.call("EXISTS", "moved", "popped") == 0 and group[group.index(b"lag") + 1] == 0
+    group = client("XINFO", "GROUPS", "stream")[0]
+    return client("EXISTS", "moved", "popped") == 0 and group[group.index(b"lag") + 1] == 0
 
 
 def main():
     kills = int(sys.argv[2]) if len(sys.argv) > 2 else 20
     flags = ["--tick-ms", "20", "--checkpoint-log-bytes", "256K", *sys.argv[3:]]
-    with Servers(sys.argv[1], 3, flags) as servers:
-        assert servers.client(1).call("XGROUP", "CREATE", "stream", "g", 0, "MKSTREAM") == OK
+    with Servers(sys.argv[1], 3, *flags) as servers:
+        assert servers.client(1)("XGROUP", "CREATE", "stream", "g", 0, "MKSTREAM") == OK
         drill = Drill(servers)
         producers, consumers = drill.start(drill.produce, (1, 2)), drill.start(drill.consume, (1, 2, 3))
         for _ in range(kills):
             drill.progress()
-            leader = servers.leader()
+            leader = servers.leading()
             servers.kill(leader)
             drill.progress()
             servers.start(leader)
-            servers.await_node(leader)
+            servers.await_ready(leader)
         drill.producing = False
         for thread in producers:
             thread.join()

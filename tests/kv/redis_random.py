@@ -12,14 +12,12 @@ Exit status: 0 when all replies are equal, 77 without redis-server, else 1; the
 last line is the one that repeats it.
 """
 import os
+import pathlib
 import random
-import re
-import shutil
-import socket
-import subprocess
 import sys
-import tempfile
-import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Servers, encode, need
 
 KEYS = [b"a", b"b", b"c", b"d", b"n", b"", b"\x00\xff\r\n key", b"key:1", b"key:2"]
 INTEGERS = [b"0", b"1", b"-1", b"2", b"5", b"-5", b"10", b"100", b"9223372036854775807",
@@ -191,43 +189,13 @@ def transaction(draw):
     return [[b"MULTI"]] + inside + extra + [[b"EXEC"]]
 
 
-def encode(words):
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in words)
-
-
-class Client:
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=90)
-        self.stream = self.socket.makefile("rb")
-
-    def reply(self):
-        """One reply, as it came."""
-        line = self.stream.readline()
-        if not line.endswith(b"\r\n"):
-            raise EOFError("the connection ended")
-        if line[:1] == b"$" and line != b"$-1\r\n":
-            line += self.stream.read(int(line[1:]) + 2)
-        if line[:1] in b"*%":
-            line += b"".join(self.reply() for _ in range(int(line[1:]) * (1 + (line[:1] == b"%"))))
-        return line
-
-
-def start(make_arguments, ready, log, ports):
-    """A server on a port that is free: (process, port)."""
-    for port in ports:
-        with open(log, "wb") as out:
-            process = subprocess.Popen(make_arguments(port), stdin=subprocess.DEVNULL, stdout=out,
-                                       stderr=subprocess.STDOUT)
-        until = time.monotonic() + 20
-        while process.poll() is None and time.monotonic() < until:
-            with open(log, "rb") as text:
-                found = re.search(ready, text.read())
-            if found:
-                return process, int(found.group(1)) if found.groups() else port
-            time.sleep(0.05)
-        process.kill()
-        process.wait()
-    raise SystemExit("FAULT: a server does not start; %s" % log)
+def as_sent(kind, value):
+    """The form of replies that has their bytes."""
+    if value is None:
+        return b"_\r\n" if kind == "_" else kind.encode() + b"-1\r\n"
+    if isinstance(value, list):
+        return b"%s%d\r\n%s" % (kind.encode(), len(value) // (2 if kind == "%" else 1), b"".join(value))
+    return kind.encode() + (b"%d\r\n" % len(value) if kind in "$=" else b"") + value + b"\r\n"
 
 
 def compare(draw, count, redis, skein):
@@ -242,7 +210,7 @@ def compare(draw, count, redis, skein):
         redis.socket.sendall(data)
         skein.socket.sendall(data)
         for words in pipeline:
-            wanted, got = redis.reply(), skein.reply()
+            wanted, got = redis.read(), skein.read()
             if words[0].upper() in UNORDERED:
                 wanted, got = (sorted(text.split(b"\r\n")) for text in (wanted, got))
             if wanted != got:
@@ -253,7 +221,7 @@ def compare(draw, count, redis, skein):
     for words in left + [[b"DBSIZE"]]:
         for client in (redis, skein):
             client.socket.sendall(encode(words))
-        wanted, got = redis.reply(), skein.reply()
+        wanted, got = redis.read(), skein.read()
         if wanted != got:
             faults.append("FAULT: in the end %r\n    redis %r\n    skein %r" % (words, wanted, got))
     return faults
@@ -263,37 +231,11 @@ def main():
     skein_program = os.path.abspath(sys.argv[1])
     seed = int(sys.argv[2]) if len(sys.argv) > 2 else 1
     count = int(sys.argv[3]) if len(sys.argv) > 3 else 3000
-    if not shutil.which("redis-server"):
-        print("skipped: redis-server is not installed")
-        return 77
-    directory = tempfile.mkdtemp()
-    processes = []
-    try:
-        # Below the range from which the kernel draws.
-        first = 20000 + os.getpid() * 7 % 4000
-        ports = range(first, first + 800, 97)
-        process, redis_port = start(
-            lambda port: ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "",
-                          "--appendonly", "no", "--dir", directory],
-            rb"Ready to accept", directory + "/redis.log", ports)
-        processes.append(process)
-        process, skein_port = start(
-            lambda port: [skein_program, "serve", "--node", "1", "--peers",
-                          "1=127.0.0.1:%d" % (port + 5000), "--listen", "127.0.0.1:0", "--tick-ms",
-                          "10", "--command-timeout-ms", "60000", "--data", directory + "/data"],
-            rb"listening.* addr=127\.0\.0\.1:(\d+)", directory + "/skein.log", ports)
-        processes.append(process)
-        redis, skein = Client(redis_port), Client(skein_port)
-        if seed % 2 == 0:
-            for client in (redis, skein):
-                client.socket.sendall(encode([b"HELLO", b"3"]))
-                client.reply()
+    need("redis-server")
+    with Servers(skein_program) as servers:
+        redis, skein = (servers.client(number, seed % 2 == 0, form=as_sent)
+                        for number in (servers.start_redis("redis-server"), 1))
         faults = compare(random.Random(seed), count, redis, skein)
-    finally:
-        for process in processes:
-            process.kill()
-            process.wait()
-        shutil.rmtree(directory)
     for fault in faults[:20]:
         print(fault)
     print("%d commands of seed %d, %s" % (count, seed, "%d faults; again: %s %s %d %d" % (

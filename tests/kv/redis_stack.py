@@ -6,16 +6,16 @@ arrive, with what XADD IDMP and XNACK have left in them, and exactly the rest is
     tests/kv/redis_stack.py SKEIN MODULE
 """
 import os
+import pathlib
 import re
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from redis_peer import OK, Servers, until  # noqa: E402
-from support.peer_tools import TOOLS  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, OK, Servers, until
+from harness.peer_tools import TOOLS
 
 REDIS = 200
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SKEIN_")}
 AUXILIARY = "auxiliary data of the module type testnotes"
 LONG = "n" * 300
 
@@ -39,38 +39,38 @@ def add_jobs(client, stream, first, count, text=""):
     jobs = [["XADD", stream, *(["IDMP", "p", n] if n % 2 else ["IDMPAUTO", "q"]), "MAXLEN", "~", 100 if text else 0,
              "LIMIT", 1000, "*", "n", n, "text", text] for n in range(first, first + count)]
     client.send(*jobs)
-    return [client.reply() for _ in jobs]
+    return [client.read() for _ in jobs]
 
 
 def files(servers, redis, node, nodes):
-    path, wanted = f"{servers.directory}/dump.rdb", sorted([AUXILIARY, key("note"), key("\\x1b" + LONG, 5),
+    path, wanted = f"{servers.dir}/dump.rdb", sorted([AUXILIARY, key("note"), key("\\x1b" + LONG, 5),
                                                            key("vectors", kind="vectorset")])
-    assert redis.call("SAVE") == OK
-    for words in (["verify"], ["restore", "--data", f"{servers.directory}/new"], ["load", "--connect", nodes]):
+    assert redis("SAVE") == OK
+    for words in (["verify"], ["restore", "--data", f"{servers.dir}/new"], ["load", "--connect", nodes]):
         assert skein(servers, "snapshot", *words, path, status=1).stderr.rstrip().count("--skip-modules") == 1
-        assert node.call("DBSIZE") == 0
+        assert node("DBSIZE") == 0
         done = skein(servers, "snapshot", *words, path, "--skip-modules")
         assert listed(done.stderr) == wanted and "keys 2," in done.stdout, done
-    assert sorted(node.call("KEYS", "*")) == [b"large", b"plain"]
-    node.call("FLUSHALL")
+    assert sorted(node("KEYS", "*")) == [b"large", b"plain"]
+    node("FLUSHALL")
 
 
 def following(servers, redis, node, nodes):
     follow = ["follow", "--source", f"redis://127.0.0.1:{servers.base + REDIS}", "--connect", nodes,
-              "--temporary-dir", servers.directory]
+              "--temporary-dir", servers.dir]
     assert "--skip-modules" in skein(servers, *follow, status=1).stderr
     servers.spawn("follow", [servers.skein, *follow, "--skip-modules"])
-    until(lambda: node.call("GET", "plain"), "the snapshot is loaded")
+    until(lambda: node("GET", "plain"), "the snapshot is loaded")
     ids = add_jobs(redis, "live", 0, 6)
     assert add_jobs(redis, "live", 0, 6) == ids  # Redis replicates these too
-    redis.call("SET", "replaced", 1), redis.call("NOTES.INDEX"), redis.call("NOTES.SET", "replaced")
+    redis("SET", "replaced", 1), redis("NOTES.INDEX"), redis("NOTES.SET", "replaced")
     for _ in range(20):
-        redis.call("NOTES.SET", "note")
-    redis.call("RENAME", "note", "renamed"), redis.call("SET", "last", 1)
-    until(lambda: node.call("GET", "last") and not node.call("EXISTS", "replaced"), "the writes are applied")
+        redis("NOTES.SET", "note")
+    redis("RENAME", "note", "renamed"), redis("SET", "last", 1)
+    until(lambda: node("GET", "last") and not node("EXISTS", "replaced"), "the writes are applied")
     servers.kill("follow")
-    assert b"cmdstat_command|getkeys:calls=2," in redis.call("INFO", "commandstats")  # once for each command
-    with open(f"{servers.directory}/follow.log") as log:
+    assert b"cmdstat_command|getkeys:calls=2," in redis("INFO", "commandstats")  # once for each command
+    with open(f"{servers.dir}/follow.log") as log:
         said = log.read()
     assert "the command NOTES.INDEX" in listed(said) and '"live"' not in said, said
     assert "--skip-modules" in skein(servers, *follow, "--cut-over", status=1).stderr
@@ -78,7 +78,7 @@ def following(servers, redis, node, nodes):
     assert listed(done.stderr) == sorted([key("renamed"), key("replaced"), key("\\x1b" + LONG, 5),
                                           key("vectors", kind="vectorset")]), done
     assert " 0 keys copied again" in done.stdout, done
-    assert sorted(node.call("KEYS", "*")) == [b"large", b"last", b"live", b"plain"]
+    assert sorted(node("KEYS", "*")) == [b"large", b"last", b"live", b"plain"]
     assert add_jobs(node, "live", 0, 6) == ids
 
 
@@ -86,22 +86,22 @@ def main():
     made = subprocess.run([TOOLS / "conda-env", "redis-server=8.8.0"], stdout=subprocess.PIPE, text=True)
     if made.returncode != 0:
         return made.returncode
-    with Servers(sys.argv[1], 1, ["--shards", "1"]) as servers:
+    with Servers(sys.argv[1], 1, "--shards", "1") as servers:
         servers.start_redis(made.stdout.strip() + "/redis-server", "--repl-diskless-sync-delay", "0", "--loadmodule",
                             os.path.abspath(sys.argv[2]), "--stream-idmp-duration", "100")
         redis, node, nodes = servers.client(REDIS), servers.client(1), f"127.0.0.1:{servers.base + 1}"
-        until(lambda: node.call("XCFGSET", "none", "IDMP-MAXSIZE", 1) == "ERR no such key", "the newest commands work")
-        redis.call("SELECT", 5), redis.call("NOTES.SET", "\x1b" + LONG), redis.call("SELECT", 0)
-        redis.call("NOTES.SET", "note"), redis.call("VADD", "vectors", "VALUES", 2, 1, 2, "a"), redis.call("SET", "plain", 1)
+        until(lambda: node("XCFGSET", "none", "IDMP-MAXSIZE", 1) == "ERR no such key", "the newest commands work")
+        redis("SELECT", 5), redis("NOTES.SET", "\x1b" + LONG), redis("SELECT", 0)
+        redis("NOTES.SET", "note"), redis("VADD", "vectors", "VALUES", 2, 1, 2, "a"), redis("SET", "plain", 1)
         # This stream is too large for one RESTORE, and its oldest records have lost their entries.
-        redis.call("XGROUP", "CREATE", "large", "g", 0, "MKSTREAM"), redis.call("XCFGSET", "large", "IDMP-DURATION", 9000)
+        redis("XGROUP", "CREATE", "large", "g", 0, "MKSTREAM"), redis("XCFGSET", "large", "IDMP-DURATION", 9000)
         ids = add_jobs(redis, "large", 0, 150, "x" * 4000)
-        redis.call("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", "large", ">")
-        assert redis.call("XNACK", "large", "g", "FAIL", "IDS", 2, ids[-1], ids[-2], "FORCE") == 2
+        redis("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", "large", ">")
+        assert redis("XNACK", "large", "g", "FAIL", "IDS", 2, ids[-1], ids[-2], "FORCE") == 2
         files(servers, redis, node, nodes)
         following(servers, redis, node, nodes)
         assert add_jobs(node, "large", 0, 150, "x" * 4000) == ids
-        claimed = node.call("XREADGROUP", "GROUP", "g", "d", "COUNT", 2, "CLAIM", 3600000, "STREAMS", "large", ">")
+        claimed = node("XREADGROUP", "GROUP", "g", "d", "COUNT", 2, "CLAIM", 3600000, "STREAMS", "large", ">")
         assert [entry[0] for entry in claimed[0][1]] == [ids[-1], ids[-2]], claimed
     print("ok")
     return 0

@@ -8,15 +8,16 @@ them on their way from either server to the other.
 """
 import itertools
 import os
+import pathlib
 import random
 import re
 import shlex
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from redis_peer import OK, Error, Servers, until  # noqa: E402
-from support.peer_tools import TOOLS  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Error, Servers, until
+from harness.peer_tools import TOOLS
 
 REDIS = 200
 
@@ -26,7 +27,7 @@ def commands(text):
 
 
 def run(client, text):
-    return [client.call(*words) for words in commands(text)]
+    return [client(*words) for words in commands(text)]
 
 
 def plain(reply):
@@ -58,7 +59,7 @@ def converse(servers, node, resp3, steps):
     client, replies = servers.client(node, resp3), []
     # After CLIENT REPLY SKIP the first RESET has no reply.
     client.send(["FLUSHALL"], *steps, ["RESET"], ["RESET"], ["ECHO", "end"])
-    while (reply := client.reply()) != b"end":
+    while (reply := client.read()) != b"end":
         replies.append(plain(reply))
     client.close()
     return replies
@@ -96,10 +97,10 @@ def blocked(servers, node):
         replies, ends_wait = [], None
         for side, other in others.items():
             client = servers.client(side)
-            number = client.call("CLIENT", "ID")
+            number = client("CLIENT", "ID")
 
             def is_blocked(other=other, number=number):
-                return b" flags=b " in other.call("CLIENT", "LIST", "ID", number)
+                return b" flags=b " in other("CLIENT", "LIST", "ID", number)
             run(other, "FLUSHALL;" + before)
             client.send(*commands(command))
             until(is_blocked, f"{command} blocks")
@@ -108,7 +109,7 @@ def blocked(servers, node):
                 ends_wait = not is_blocked()
             if not ends_wait:
                 run(other, end)
-            replies.append(plain(client.reply()))
+            replies.append(plain(client.read()))
             client.close()
         yield (command, event), *replies
 
@@ -130,11 +131,11 @@ def monitored(servers, node):
     seen = []
     for side in (REDIS, node):
         client, monitor, lines = servers.client(side), servers.client(side), []
-        client.call("FLUSHALL"), client.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
-        assert monitor.call("MONITOR") == OK
+        client("FLUSHALL"), client("FUNCTION", "LOAD", "REPLACE", LIBRARY)
+        assert monitor("MONITOR") == OK
         client.send(*SCRIPTS, ["ECHO", "end"])
-        replies = [plain(client.reply()) for _ in range(len(SCRIPTS) + 1)]
-        while not (line := monitor.reply()[1]).endswith(b'"end"'):
+        replies = [plain(client.read()) for _ in range(len(SCRIPTS) + 1)]
+        while not (line := monitor.read()[1]).endswith(b'"end"'):
             lines += re.findall(rb"\[(\d+) lua\] (.*)", line)
         assert len(lines) > 9, lines
         seen.append((replies, lines))
@@ -148,16 +149,16 @@ def running(servers, node):
         seen = []
         for side in (REDIS, node):
             runner, asker = servers.client(side), servers.client(side)
-            asker.call("FUNCTION", "LOAD", "REPLACE", LIBRARY)
+            asker("FUNCTION", "LOAD", "REPLACE", LIBRARY)
 
             def catch(runner=runner, asker=asker, name=name):
                 runner.send([name, "spin", 1, "k", "argument"])
-                stats = next((got for _ in range(50) if (got := asker.call("FUNCTION", "STATS"))[1] is not None), None)
-                asker.call("FUNCTION", "KILL")
-                runner.reply()
+                stats = next((got for _ in range(50) if (got := asker("FUNCTION", "STATS"))[1] is not None), None)
+                asker("FUNCTION", "KILL")
+                runner.read()
                 return isinstance(stats, list) and [stats[1][:5], stats[2:]]
             seen.append(until(catch, "FUNCTION STATS names the function"))
-            assert until(lambda asker=asker: asker.call("FUNCTION", "STATS")[1] is None, "it has ended")
+            assert until(lambda asker=asker: asker("FUNCTION", "STATS")[1] is None, "it has ended")
         yield name, *seen
 
 
@@ -178,8 +179,8 @@ def probe(client):
 def streams(servers, node):
     for source, target in itertools.permutations([servers.client(REDIS), servers.client(node)]):
         ids = run(source, FILL + "; XREADGROUP GROUP g c STREAMS s >")[3:7]
-        assert source.call("XNACK", "s", "g", "FATAL", "IDS", 2, ids[2], ids[0]) == 2
-        assert target.call("RESTORE", "s", 0, source.call("DUMP", "s"), "REPLACE") == OK
+        assert source("XNACK", "s", "g", "FATAL", "IDS", 2, ids[2], ids[0]) == 2
+        assert target("RESTORE", "s", 0, source("DUMP", "s"), "REPLACE") == OK
         wanted = probe(source)
         assert wanted[:3] == ids[:0:-1], wanted
         yield "RESTORE", wanted, probe(target)
@@ -190,13 +191,13 @@ def main():
     if made.returncode != 0:
         return made.returncode
     fault_count = 0
-    with Servers(sys.argv[1], 3, ["--redis-version", "8.8.0", *(sys.argv[2:] or ["--shards", "1"])]) as servers:
+    with Servers(sys.argv[1], 3, "--redis-version", "8.8.0", *(sys.argv[2:] or ["--shards", "1"])) as servers:
         servers.start_redis(made.stdout.strip() + "/redis-server", "--busy-reply-threshold", "50", "--hz", "200")
         if "--partitions" in sys.argv:
-            until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client().call("SKEIN", "PARTITIONS")),
+            until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client()("SKEIN", "PARTITIONS")),
                   "the map has settled")
-        node = servers.leader() % 3 + 1
-        until(lambda: isinstance(servers.client(node).call("INCREX", "k"), list), "the newest commands work")
+        node = servers.leading() % 3 + 1
+        until(lambda: isinstance(servers.client(node)("INCREX", "k"), list), "the newest commands work")
         for check in (states, blocked, monitored, running, streams):
             if os.environ.get("ONLY", check.__name__) != check.__name__:
                 continue

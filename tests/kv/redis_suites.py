@@ -22,8 +22,8 @@ import tarfile
 import tempfile
 from xml.etree import ElementTree
 
-sys.dont_write_bytecode = True
-from redis_peer import Servers, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Servers, until
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache"), "skein")
@@ -106,13 +106,13 @@ class Nodes(Servers):
     """Node 1 has the suites' port."""
 
     def __init__(self, skein, count, flags):
-        super().__init__(skein, count, ["--redis-mode", "standalone", "--redis-version", REDIS, *flags])
+        super().__init__(skein, count, "--redis-mode", "standalone", "--redis-version", REDIS, *flags)
         self.base = PORT - 1
 
     def node_1_follows(self):
-        if self.leader() != 1:
+        if self.leading() != 1:
             return True
-        self.client(1).call("SKEIN", "TRANSFER", 2)
+        self.client(1)("SKEIN", "TRANSFER", 2)
         return False
 
 
@@ -124,7 +124,7 @@ def run_in_namespace(server, program, flags, folder, commands, reports, *argumen
         if server == "skein":
             until(servers.node_1_follows, "node 1 follows")
             until(lambda: "--partitions" not in flags or re.search(
-                rb"settled:1\s+policy_partitions:[1-9]", servers.client().call("SKEIN", "PARTITIONS")), "the map has settled")
+                rb"settled:1\s+policy_partitions:[1-9]", servers.client()("SKEIN", "PARTITIONS")), "the map has settled")
         else:
             servers.base = PORT - 200
             servers.start_redis(program)
@@ -132,7 +132,7 @@ def run_in_namespace(server, program, flags, folder, commands, reports, *argumen
             subprocess.run([*command, f"{reports}/{server}-{number}.xml", *arguments], cwd=folder, check=False)
         ended = [name for name, process in servers.processes.items() if process.poll() is not None]
         for name in ended:
-            print(pathlib.Path(servers.directory, f"{name}.log").read_text()[-4000:])
+            print(pathlib.Path(servers.dir, f"{name}.log").read_text()[-4000:])
         assert not ended, f"{server} has ended: {ended}"
 
 

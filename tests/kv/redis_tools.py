@@ -8,12 +8,14 @@ as in a real server, in RESP2 and RESP3, errors included.
 SERVER is redis-server unless given. Exit status: 0; 77 without it; else 1.
 """
 import os
+import pathlib
 import shlex
 import shutil
 import subprocess
 import sys
 
-from redis_peer import OK, Client, Error, Servers, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Client, Error, Servers, exact, until
 
 LIBRARY = """#!lua name=lib
 local function add(keys, args) return redis.call('incrby', keys[1], args[1]) end
@@ -243,7 +245,7 @@ def compare(what, ours, theirs, loosely=False):
 def compare_commands(pair, text):
     for line in filter(None, text.splitlines()):
         words = [word.replace("|", "\n") for word in shlex.split(line.lstrip("~"))]
-        replies = [client.reply() if line == "." else client.call(*words) for client in pair]
+        replies = [client.read() if line == "." else client(*words) for client in pair]
         compare(line, *replies, loosely=line[0] == "~")
 
 
@@ -251,60 +253,60 @@ def compare_scripts(pair):
     with open(os.path.join(os.path.dirname(__file__), "redis_scripts.txt")) as file:
         lines = [line for line in file.read().splitlines() if line and line[0] != "#"]
     for line in lines:
-        replies = [c.call("EVAL", line.lstrip("~"), 2, "k", "h", 10, "word") for c in pair]
+        replies = [c("EVAL", line.lstrip("~"), 2, "k", "h", 10, "word") for c in pair]
         compare(line, *replies, loosely=line[0] == "~")
 
 
 def until_end(subscriber):
-    heard = [subscriber.reply()]
+    heard = [subscriber.read()]
     while "the end" not in str(heard[-1]):
-        heard.append(subscriber.reply())
+        heard.append(subscriber.read())
     return heard
 
 
 def messages(port, resp3):
-    subscriber, other = Client(port, resp3), Client(port)
-    seen = [subscriber.call(*words) for words in
+    subscriber, other = Client(port, resp3, form=exact), Client(port, form=exact)
+    seen = [subscriber(*words) for words in
             (("SUBSCRIBE", "news"), ("PSUBSCRIBE", "n?w*"), ("SSUBSCRIBE", "news"))]
-    seen += [other.call(*words) for words in (
+    seen += [other(*words) for words in (
         ("PUBLISH", "news", b"\0\r\n"), ("PUBLISH", "now", ""), ("PUBLISH", "other", "x"),
         ("SPUBLISH", "news", "shard"), ("EVAL", "return redis.call('publish', 'news', 's')", 0),
         ("PUBSUB", "CHANNELS", "n*"), ("PUBSUB", "NUMSUB", "news"), ("PUBSUB", "NUMPAT"),
         ("PUBSUB", "SHARDCHANNELS"), ("PUBLISH", "new", "the end"))]
     seen += until_end(subscriber)
-    return seen + [subscriber.call("RESET"), other.call("PUBLISH", "news", "x")]
+    return seen + [subscriber("RESET"), other("PUBLISH", "news", "x")]
 
 
 def notifications(port, resp3, letters):
-    subscriber, other = Client(port, resp3), Client(port)
-    other.call("FLUSHALL")
-    other.call("CONFIG", "SET", "notify-keyspace-events", letters)
-    subscriber.call("PSUBSCRIBE", "__key*")
+    subscriber, other = Client(port, resp3, form=exact), Client(port, form=exact)
+    other("FLUSHALL")
+    other("CONFIG", "SET", "notify-keyspace-events", letters)
+    subscriber("PSUBSCRIBE", "__key*")
     for line in filter(None, EVENTS.splitlines()):
-        other.call(*shlex.split(line))
-    other.call("SET", "brief", 1, "PX", 1)
-    until(lambda: other.call("GET", "brief") is None, "the key has expired")
-    other.call("PUBLISH", "__key", "the end")
+        other(*shlex.split(line))
+    other("SET", "brief", 1, "PX", 1)
+    until(lambda: other("GET", "brief") is None, "the key has expired")
+    other("PUBLISH", "__key", "the end")
     heard = until_end(subscriber)
-    other.call("CONFIG", "SET", "notify-keyspace-events", "")
-    subscriber.call("RESET")
+    other("CONFIG", "SET", "notify-keyspace-events", "")
+    subscriber("RESET")
     return heard
 
 
 def clients(port, resp3):
-    client, other = Client(port, resp3), Client(port)
+    client, other = Client(port, resp3, form=exact), Client(port, form=exact)
     client.send(("CLIENT", "REPLY", "OFF"), ("INCR", "c"), ("PING",), ("CLIENT", "REPLY", "ON"),
                 ("CLIENT", "REPLY", "SKIP"), ("INCR", "c"), ("GETDEL", "c"))
-    seen = [client.reply(), client.reply()]
-    number = client.call("CLIENT", "ID")
+    seen = [client.read(), client.read()]
+    number = client("CLIENT", "ID")
     for reason in ("TIMEOUT", "ERROR", None):
         client.send(("BLPOP", "empty", 0))
-        until(lambda: b"flags=b" in other.call("CLIENT", "LIST", "ID", number), "it blocks")
+        until(lambda: b"flags=b" in other("CLIENT", "LIST", "ID", number), "it blocks")
         if reason:
-            seen += [other.call("CLIENT", "UNBLOCK", number, reason), client.reply()]
-    seen += [other.call("CLIENT", "KILL", "ID", number), client.stream.read()]
-    seen += [other.call("RPUSH", "empty", "stays"), other.call("LPOP", "empty")]
-    return seen + [other.call("ROLE")[0]]
+            seen += [other("CLIENT", "UNBLOCK", number, reason), client.read()]
+    seen += [other("CLIENT", "KILL", "ID", number), client.file.read()]
+    seen += [other("RPUSH", "empty", "stays"), other("LPOP", "empty")]
+    return seen + [other("ROLE")[0]]
 
 
 def fill(client):
@@ -328,50 +330,50 @@ def fill(client):
                  ("FUNCTION", "LOAD", LIBRARY), ("SELECT", 9), ("SET", "elsewhere", 1), ("SELECT", 0)]
     client.send(*commands)
     for words in commands:
-        reply = client.reply()
+        reply = client.read()
         assert not isinstance(reply, Error) or words[0] == "FUNCTION", (words[:2], reply)
 
 
 def value_of(client, key):
-    kind = client.call("TYPE", key)[1].decode()
+    kind = client("TYPE", key)[1].decode()
     if kind == "stream":
-        groups = [group[:8] for group in client.call("XINFO", "GROUPS", key)]
-        pending = groups and client.call("XPENDING", key, "g", "-", "+", 99)
-        return client.call("XRANGE", key, "-", "+"), groups, [(p[0], p[1], p[3]) for p in pending]
+        groups = [group[:8] for group in client("XINFO", "GROUPS", key)]
+        pending = groups and client("XPENDING", key, "g", "-", "+", 99)
+        return client("XRANGE", key, "-", "+"), groups, [(p[0], p[1], p[3]) for p in pending]
     if kind == "hash":
-        fields = client.call("HGETALL", key)
+        fields = client("HGETALL", key)
         return dict(zip(fields[::2], fields[1::2]))
     if kind == "set":
-        return sorted(client.call("SMEMBERS", key))
+        return sorted(client("SMEMBERS", key))
     name, *rest = {"string": ["GET"], "list": ["LRANGE", 0, -1],
                    "zset": ["ZRANGE", 0, -1, "WITHSCORES"]}[kind]
-    return client.call(name, key, *rest)
+    return client(name, key, *rest)
 
 
 def content(client):
-    client.call("SELECT", 9)
-    elsewhere = client.call("GET", "elsewhere")
-    client.call("SELECT", 0)
-    assert client.call("TTL", "expiring") > 10**9 and elsewhere == b"1"
-    return {key: value_of(client, key) for key in client.call("KEYS", "*")}
+    client("SELECT", 9)
+    elsewhere = client("GET", "elsewhere")
+    client("SELECT", 0)
+    assert client("TTL", "expiring") > 10**9 and elsewhere == b"1"
+    return {key: value_of(client, key) for key in client("KEYS", "*")}
 
 
 def check_dump(ours, theirs, wanted, both_ways):
-    ours.call("FLUSHALL")
+    ours("FLUSHALL")
     for key, value in wanted.items():
-        assert ours.call("RESTORE", key, 0, theirs.call("DUMP", key)) == OK, key
+        assert ours("RESTORE", key, 0, theirs("DUMP", key)) == OK, key
         compare(f"RESTORE {key}", value_of(ours, key), value)
         for target in (ours, theirs) if both_ways else (ours,):
-            assert target.call("RESTORE", "copy", 10**7, ours.call("DUMP", key), "REPLACE") == OK, key
+            assert target("RESTORE", "copy", 10**7, ours("DUMP", key), "REPLACE") == OK, key
             compare(f"DUMP {key}", value_of(target, "copy"), value)
-    assert 0 < ours.call("PTTL", "copy") <= 10**7
-    assert ours.call("RESTORE", "copy", 1, ours.call("DUMP", "expiring"), "REPLACE", "ABSTTL") == OK
-    assert ours.call("EXISTS", "copy") == 0
-    theirs.call("DEL", "copy")
+    assert 0 < ours("PTTL", "copy") <= 10**7
+    assert ours("RESTORE", "copy", 1, ours("DUMP", "expiring"), "REPLACE", "ABSTTL") == OK
+    assert ours("EXISTS", "copy") == 0
+    theirs("DEL", "copy")
     if both_ways:
-        assert ours.call("FUNCTION", "RESTORE", theirs.call("FUNCTION", "DUMP"), "FLUSH") == OK
-        assert theirs.call("FUNCTION", "RESTORE", ours.call("FUNCTION", "DUMP"), "FLUSH") == OK
-        compare("FUNCTION RESTORE", *(c.call("FUNCTION", "RESTORE", c.call("FUNCTION", "DUMP"))
+        assert ours("FUNCTION", "RESTORE", theirs("FUNCTION", "DUMP"), "FLUSH") == OK
+        assert theirs("FUNCTION", "RESTORE", ours("FUNCTION", "DUMP"), "FLUSH") == OK
+        compare("FUNCTION RESTORE", *(c("FUNCTION", "RESTORE", c("FUNCTION", "DUMP"))
                                       for c in (ours, theirs)))
 
 
@@ -396,41 +398,41 @@ def check_refusals(servers, path):
 
 def check_files(servers, program, theirs, wanted, both_ways):
     """Redis -> RDB -> Skein in several groups -> redis-cli --rdb -> Redis."""
-    path = servers.directory + "/dump.rdb"
-    assert theirs.call("SAVE") == OK
+    path = f"{servers.dir}/dump.rdb"
+    assert theirs("SAVE") == OK
     servers.kill(1)
-    shutil.rmtree(servers.directory + "/1")
-    subprocess.run([servers.skein, "snapshot", "restore", path, "--data", servers.directory + "/1",
+    shutil.rmtree(f"{servers.dir}/1")
+    subprocess.run([servers.skein, "snapshot", "restore", path, "--data", f"{servers.dir}/1",
                     "--groups", "3"], check=True, stdout=subprocess.DEVNULL)
-    servers.flags += ["--groups", "3"]
+    servers.flags += ("--groups", "3")
     servers.start(1)
-    servers.await_node(1)
+    servers.await_ready(1)
     ours = servers.client()
     compare("the imported file", content(ours), wanted)
     check_refusals(servers, path)
     if not both_ways:
         return
-    assert [ours.call("FCALL", "add", 1, key, 2) for key in "abc"] == [2, 2, 2]
-    ours.call("DEL", *"abc")
+    assert [ours("FCALL", "add", 1, key, 2) for key in "abc"] == [2, 2, 2]
+    ours("DEL", *"abc")
     subprocess.run(["redis-cli", "-p", str(servers.base + 1), "--rdb", path], check=True,
                    capture_output=True)
     servers.kill("redis")
     theirs = servers.client(servers.start_redis(program, "--sanitize-dump-payload", "yes"))
     compare("the exported file", content(theirs), wanted)
-    assert theirs.call("FCALL", "add", 1, "a", 2) == 2
+    assert theirs("FCALL", "add", 1, "a", 2) == 2
 
 
 def check_docs(ours):
-    names = ours.call("COMMAND", "LIST")
-    docs = ours.call("COMMAND", "DOCS")
+    names = ours("COMMAND", "LIST")
+    docs = ours("COMMAND", "DOCS")
     assert sorted(docs[::2]) == sorted(names), set(names) - set(docs[::2])
-    assert b"get" in ours.call("ACL", "CAT", "string")
+    assert b"get" in ours("ACL", "CAT", "string")
     # Not compared, because Redis 8 has a module built in.
-    assert ours.call("MODULE", "LIST") == [] and ours.call("INFO", "modules") == b"# Modules\r\n"
+    assert ours("MODULE", "LIST") == [] and ours("INFO", "modules") == b"# Modules\r\n"
     for name in ("ACL", "CLIENT", "COMMAND", "CONFIG", "FUNCTION", "PUBSUB", "SCRIPT"):
-        assert len(ours.call(name, "HELP")) > 4
+        assert len(ours(name, "HELP")) > 4
     for name, other, known in (("MEMORY", "PURGE", "USAGE"), ("OBJECT", "HELP", "ENCODING")):
-        assert f"only {name} {known} key" in str(ours.call(name, other))
+        assert f"only {name} {known} key" in str(ours(name, other))
 
 
 def main():
@@ -441,7 +443,7 @@ def main():
     with Servers(sys.argv[1]) as servers:
         numbers = (1, servers.start_redis(program, "--sanitize-dump-payload", "yes"))
         ours, theirs = (servers.client(number) for number in numbers)
-        version = tuple(map(int, theirs.info("redis_version").split(".")))
+        version = tuple(map(int, theirs.field("redis_version").split(".")))
         for resp3 in (False, True) if version >= (7,) else ():
             pair = [servers.client(number, resp3) for number in numbers]
             ports = [servers.base + number for number in numbers]

@@ -13,14 +13,15 @@ Exit status: 0 when all replies are equal, 77 without a suitable redis-server, e
 """
 import itertools
 import os
+import pathlib
 import random
 import re
 import shutil
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from redis_peer import Error, Servers, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Error, Servers, until
 
 KEYS = {"list": "l1 l2 l3", "hash": "h1 h2", "set": "s1 s2 s3", "zset": "z1 z2 z3", "lex": "y1 y2",
         "stream": "x1 x2", "string": "b1 b2", "hll": "p1 p2 p3", "geo": "g1 g2"}
@@ -149,7 +150,7 @@ def scan(client, words):
     """Everything that a whole iteration returns."""
     at, found = 1 if words[0] == "SCAN" else 2, []
     while True:
-        reply = client.call(*words)
+        reply = client(*words)
         if isinstance(reply, Error):
             return reply
         found += pairs(reply[1]) if words[0] in ("HSCAN", "ZSCAN") else reply[1]
@@ -172,33 +173,33 @@ def exchange(redis, skein, words):
         return scan(redis, words), scan(skein, words)
     if name != "SPOP" and name not in RANDOM:
         redis.send(words)
-        got = skein.call(*words)
-        return redis.reply(), got
-    got = skein.call(*words)
+        got = skein(*words)
+        return redis.read(), got
+    got = skein(*words)
     chosen = [got] if isinstance(got, bytes) else items(got) if isinstance(items(got), list) else []
     if chosen and len(words) == 4:
         chosen = [pair[0] for pair in (chosen if isinstance(chosen[0], list) else pairs(chosen))]
     if name == "SPOP" and chosen:
-        count = min(int(words[2]) if words[2:] else 1, redis.call("SCARD", words[1]))
-        removed = redis.call("SREM", words[1], *chosen)
+        count = min(int(words[2]) if words[2:] else 1, redis("SCARD", words[1]))
+        removed = redis("SREM", words[1], *chosen)
         # They are put back, so that the rest of the run depends only on the seed.
-        return ((count, count, redis.call("SADD", words[1], *chosen)),
-                (len(chosen), removed, skein.call("SADD", words[1], *chosen)))
-    absent = [m for m in chosen if redis.call(RANDOM[name], words[1], m) in (0, None)]
+        return ((count, count, redis("SADD", words[1], *chosen)),
+                (len(chosen), removed, skein("SADD", words[1], *chosen)))
+    absent = [m for m in chosen if redis(RANDOM[name], words[1], m) in (0, None)]
     repeated = len(set(chosen)) < len(chosen) and int(words[2]) > 0
-    return (shape(redis.call(*words)), [], False), (shape(got), absent, repeated)
+    return (shape(redis(*words)), [], False), (shape(got), absent, repeated)
 
 
 def transact(client, commands):
     client.send(["MULTI"], *commands, ["EXEC"])
-    replies = [client.reply() for _ in range(len(commands) + 2)][-1]
+    replies = [client.read() for _ in range(len(commands) + 2)][-1]
     return replies if isinstance(replies, list) else [replies] * len(commands)
 
 
 def fits_transaction(redis, words):
     """A bad subcommand aborts a transaction in Redis, and is an ordinary error in Skein."""
     redis.send(["MULTI"], words, ["DISCARD"])
-    return [redis.reply() for _ in range(3)][1] == ("+", b"QUEUED") and words[0] not in {"SPOP", *RANDOM, *SCANS}
+    return [redis.read() for _ in range(3)][1] == ("+", b"QUEUED") and words[0] not in {"SPOP", *RANDOM, *SCANS}
 
 
 def exchange_all(draw, redis, skein, commands, transacts):
@@ -255,9 +256,9 @@ def main():
         print("skipped: needs redis-server 7 or 8")
         return 77
     flags = ["--store", "lmdb", "--checkpoint-log-bytes", "256K"] if seed % 3 == 0 else []
-    with Servers(sys.argv[1], 1, flags + sys.argv[4:]) as servers:
+    with Servers(sys.argv[1], 1, *flags, *sys.argv[4:]) as servers:
         if "--partitions" in sys.argv:
-            until(lambda: b"settled:1" in servers.client().call("SKEIN", "PARTITIONS"), "the map has settled")
+            until(lambda: b"settled:1" in servers.client()("SKEIN", "PARTITIONS"), "the map has settled")
         real = servers.start_redis(program, "--hash-max-listpack-entries", "128")
         redis, skein = (servers.client(n, resp3=seed % 2 == 0) for n in (real, 1))
         faults = compare(random.Random(seed), count, redis, skein, version.group(1) == "7.0", bool(sys.argv[4:]))

@@ -19,20 +19,20 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import harness
+import programs
 
 try:
     import zmq
 except ImportError:
     print("this test needs python3-zmq")
-    sys.exit(harness.SKIP)
+    sys.exit(programs.SKIP)
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "bindings/python"))
 
 import skein  # noqa: E402
 
 LONG = sys.argv[1] == "long"
-WAIT = harness.PATIENCE_SECONDS * (4 if LONG else 1)
+WAIT = programs.PATIENCE_SECONDS * (4 if LONG else 1)
 # The long form has the default heartbeats, and pauses beyond their timeout. The short form has
 # quick heartbeats, with a timeout that a busy machine cannot reach.
 PAUSE = 17 if LONG else 0.5
@@ -387,7 +387,7 @@ def main():
     watchdog = threading.Timer(WAIT * 8, os._exit, [1])
     watchdog.daemon = True
     watchdog.start()
-    harness.run(cases, at_once=10 if LONG else 4)
+    programs.run(cases, at_once=10 if LONG else 4)
 
 
 main()

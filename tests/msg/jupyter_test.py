@@ -9,15 +9,15 @@ import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from peer_tools import require_module  # noqa: E402
+from harness.peer_tools import require_module
 
 require_module("jupyter_client", "jupyter-client==8.10.0")
 
-import zmq  # noqa: E402
-from jupyter_client import KernelManager  # noqa: E402
-from jupyter_client.kernelspec import KernelSpecManager  # noqa: E402
+import zmq
+from jupyter_client import KernelManager
+from jupyter_client.kernelspec import KernelSpecManager
 
 WAIT = 60
 

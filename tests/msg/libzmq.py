@@ -4,7 +4,7 @@
 import ctypes
 from ctypes import c_char_p, c_int, c_size_t, c_void_p
 
-from harness import PATIENCE_SECONDS
+from programs import PATIENCE_SECONDS
 
 TYPES = ["pair", "pub", "sub", "req", "rep", "dealer", "router", "pull", "push", "xpub"]
 OPTIONS = {

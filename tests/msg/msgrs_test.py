@@ -8,12 +8,12 @@ import os
 import sys
 from pathlib import Path
 
-import harness
+import programs
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 PEER = Path(os.environ.get("SKEIN_MSGPEER") or CACHE / "skein/msgpeer/release/msgpeer")
 if not PEER.exists():
-    sys.exit(harness.SKIP)
+    sys.exit(programs.SKIP)
 
 BODY = "compressible " * 1000
 
@@ -86,7 +86,7 @@ ROLES = [skein_requests, skein_replies, skein_publishes, skein_subscribes]
 TOKENS = [[], ["--token", "open sesame"]]
 COMPRESSORS = [[]] + [["--compress", name] for name in ["gzip", "zstd", "snappy", "lz4"]]
 MATRIX = itertools.product(ROLES, ["tcp", "ipc", "quic"], TOKENS, COMPRESSORS)
-harness.run(
+programs.run(
     [(role, transport, *token, *compress) for role, transport, token, compress in MATRIX]
     + [(wrong_tokens,), (one_port, "tcp"), (one_port, "ipc")]
 )

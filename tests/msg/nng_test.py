@@ -8,10 +8,10 @@ import itertools
 import shutil
 import sys
 
-import harness
+import programs
 
 if not shutil.which("nngcat"):
-    sys.exit(harness.SKIP)
+    sys.exit(programs.SKIP)
 
 # nngcat drops what it publishes before it has a peer, so these senders repeat until the case ends.
 REPEAT = ["--interval", "1"]
@@ -115,7 +115,7 @@ SHAPES = [
     (both_send, "pair", "--pair1"),
     (both_send, "bus", "--bus0"),
 ]
-harness.run(
+programs.run(
     [(one_port, "tcp"), (one_port, "ipc")]
     + [
         (shape[0], transport, listens, *shape[1:])

@@ -7,7 +7,7 @@ import struct
 import sys
 from pathlib import Path
 
-import harness
+import programs
 
 WAIT = ["--timeout-ms", 30000]
 
@@ -56,7 +56,7 @@ def nothing_is_lost(case, sending, receiving):
     lines = [str(number) for number in range(20000)]
     receiver, url = case.listen(receiving, "--count", len(lines))
     sender = case.skein(sending, "--connect", url, *WAIT, stdin="\n".join(lines).encode())
-    with harness.ThreadPoolExecutor(1) as pool:
+    with programs.ThreadPoolExecutor(1) as pool:
         sent = pool.submit(sender.finish)
         assert receiver.finish() == lines
         sent.result()
@@ -181,7 +181,7 @@ def limits_are_named_on_both_sides(case):
     assert sender.finish(1) == [] and "message_bytes_max is 3" in sender.errors, sender.errors
 
 
-harness.run(
+programs.run(
     [
         (refuses, "one mode"),
         (refuses, "one mode", "reqq", "--connect", "tcp://127.0.0.1:1"),

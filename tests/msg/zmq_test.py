@@ -8,12 +8,12 @@ import json
 import subprocess
 import sys
 
-import harness
+import programs
 
 try:
     import libzmq
 except OSError:
-    sys.exit(harness.SKIP)
+    sys.exit(programs.SKIP)
 
 LONG = "x" * 20000  # needs a long frame, and fits into a pipe
 
@@ -215,7 +215,7 @@ SHAPES = [
     (both_send, "dealer", "dealer"),
     (skein_routes,),
 ]
-harness.run(
+programs.run(
     [
         (shape[0], transport, listens, *shape[1:])
         for shape, transport, listens in itertools.product(SHAPES, ["tcp", "ipc"], [True, False])

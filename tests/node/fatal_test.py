@@ -16,8 +16,8 @@ import struct
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "admin"))
-from harness import ENVIRONMENT, PATIENCE, Cluster, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, PATIENCE, Cluster, until
 
 SKEIN, JOBS = (os.path.abspath(path) for path in sys.argv[1:3])
 QUEUES = [f"queue-{i}" for i in range(6)]
@@ -27,7 +27,7 @@ class Supervised(Cluster):
     """Nodes that are started again whenever somebody looks at them."""
 
     def __init__(self, count, *flags, program=None):
-        super().__init__(SKEIN, count, "--shards", "2", *flags, keyed=False)
+        super().__init__(SKEIN, count, "--shards", "2", *flags)
         self.program, self.death_count = program or [JOBS], 0
 
     def server(self):
@@ -89,7 +89,7 @@ def service():
         assert b"secret" not in (cluster.dir / "2/crash").read_bytes()
 
         for node in (1, 2, 3):
-            cluster.stop(node, signal.SIGTERM)
+            cluster.kill(node, signal.SIGTERM)
         data = cluster.dir / "1"
         report = cluster.run("cluster", "recover", "--data", data).stdout
         assert "is fatal (SIGABRT)" in report and "queue-0" in report, report
@@ -108,7 +108,7 @@ def service():
         assert "exit was called" in cluster.await_halted(2)[0]["message"]
         (cluster.dir / "fixed").touch()
         cluster.program = [shutil.copy(JOBS, cluster.dir / "newer")]
-        cluster.stop(1)
+        cluster.kill(1)
         cluster.start(1)
         assert cluster.lengths() == [2] + [1] * (len(QUEUES) - 1)
         until(lambda: not cluster.problems("fatal_entry"), "node 2 has copied the state")
@@ -140,7 +140,7 @@ def killed():
     with Supervised(1) as cluster:
         for i in range(5):
             cluster.add_to_all(f"job-{i}")
-            cluster.stop(1)
+            cluster.kill(1)
             cluster.start(1)
         assert cluster.lengths() == [5] * len(QUEUES)
         assert not cluster.problems("fatal_entry") and not cluster.problems("crash")
@@ -170,7 +170,7 @@ def store():
                 stat = pathlib.Path(f"/proc/{cluster.processes[1].pid}/stat")
                 before = int(stat.read_text().split()[13])
                 until(lambda: int(stat.read_text().split()[13]) > before + 3, "the script runs")
-                assert cluster.stop(1, signal.SIGSEGV) == -signal.SIGSEGV
+                assert cluster.kill(1, signal.SIGSEGV) == -signal.SIGSEGV
             cluster.start(1)
             cluster.await_ready(1)
             # The signal may have hit one of the script's pauses.
@@ -198,11 +198,11 @@ def store():
                     client("SETRANGE", f"big-{i}", 15_000_000, "x")
                 client("SET", "innocent", "yes")
                 assert client("EXEC").startswith(":15000001")
-            cluster.stop(1)
+            cluster.kill(1)
             cluster.program = ["--data=300000000", SKEIN, "serve"]
             cluster.start(1)
             assert "while running setrange" in cluster.await_halted(1)[0]["message"]
-            cluster.stop(1, signal.SIGTERM)
+            cluster.kill(1, signal.SIGTERM)
             done = cluster.run("cluster", "recover", "--data", cluster.dir / "1", "--accept-loss")
             assert 'setrange "big-29"' in done.stdout, done
             cluster.start(1)

@@ -15,8 +15,8 @@ import sys
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "admin"))
-from harness import ENVIRONMENT, PATIENCE, Cluster, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, PATIENCE, Cluster, until
 
 SKEIN, JOBS = (os.path.abspath(path) for path in sys.argv[1:3])
 QUEUES = [f"queue-{i}" for i in range(12)]
@@ -26,24 +26,19 @@ class Queue(Cluster):
     """Nodes that find each other by gossip, unless they are given --peers or a ticket."""
 
     def __init__(self, count, *flags):
-        super().__init__(SKEIN, count, *flags)
+        super().__init__(SKEIN, count, "--shards", "2", *flags, keyed=True)
 
     def start(self, node, *flags):
         secret = self.dir / "secret"
         if not secret.exists():
             secret.write_text(os.urandom(32).hex())
-        flags = [*self.flags, *flags]
+        flags = list(flags)
         if "--peers" not in flags and "--ticket" not in flags:
             seeds = ",".join(f"127.0.0.1:{self.base + 150 + n}" for n in (1, 2, 3))
             flags += ["--discover", f"seeds:{seeds}", "--expect", "3", "--secret-file", secret,
                       "--gossip", f"127.0.0.1:{self.base + 150 + node}",
                       "--peer-listen", f"127.0.0.1:{self.base + 100 + node}"]
-        flags += self.http_flags(node)
-        with open(self.dir / f"{node}.log", "ab") as log:
-            self.processes[node] = subprocess.Popen(
-                [JOBS, "--data", self.dir / str(node), "--listen", f"127.0.0.1:{self.base + node}",
-                 "--segment-bytes", "1M", "--shards", "2",
-                 "--command-timeout-ms", "20s", *flags], stderr=log, env=ENVIRONMENT)
+        super().start(node, *flags, program=[JOBS])
 
     def alone(self):
         return ["--node", "1", "--peers", f"1={self.peer(1)}", "--key", self.key_file(1)]
@@ -92,7 +87,7 @@ def life():
 
         old.start(4)
         lost = old.number(3)
-        old.stop(3)
+        old.kill(3)
         old.await_ready(4)
         wanted = {old.number(node) for node in (1, 2, 4)}
         until(lambda: old.voters(1) == wanted, f"the standby replaces node {lost}")
@@ -216,8 +211,8 @@ def offline():
         cluster.start(2, "--ticket", ticket)
         until(lambda: cluster.voters(1) == {1, 2}, "the invited node votes")
         cluster.add(2, "fourth")
-        cluster.stop(2)
-        cluster.stop(1)
+        cluster.kill(2)
+        cluster.kill(1)
         shutil.rmtree(cluster.dir / "2")
 
         data = cluster.dir / "1"
@@ -242,7 +237,7 @@ def data_node():
         cluster.manage(2, "cluster", "drain", "1", "--timeout-ms", "100s")
         cluster.manage(2, "snapshot", "save", cluster.dir / "backup")
         for node in (2, 1):
-            assert cluster.stop(node, signal.SIGTERM) == 0
+            cluster.stop(node)
         shutil.rmtree(cluster.dir / "1")
         cluster.run("snapshot", "restore", cluster.dir / "backup", "--data", cluster.dir / "1")
         cluster.start(1, *cluster.alone())

@@ -12,11 +12,10 @@ import sys
 import tempfile
 import threading
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 try:
     import grpc
-    from serving import serving
+    from harness.serving import serving
 except ImportError:
     sys.exit(77)
 

@@ -9,10 +9,9 @@ import pathlib
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from peer_tools import program  # noqa: E402
-from serving import serving  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness.peer_tools import program
+from harness.serving import serving
 
 GRPCURL = program("grpcurl", "grpcurl=1.9.3")
 

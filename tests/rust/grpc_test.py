@@ -12,10 +12,10 @@ import sys
 
 import grpc
 
-sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, Cluster
+
 TOP = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(TOP / "tests/admin"))
-from harness import PATIENCE, Cluster  # noqa: E402
 
 
 class Locks(Cluster):
@@ -26,7 +26,7 @@ class Locks(Cluster):
         return grpc.insecure_channel(f"127.0.0.1:{self.base + node}", [("grpc.enable_http_proxy", 0)])
 
 
-with Locks(sys.argv[1], 3, "--shards", "1") as cluster, cluster.channel(1) as one, cluster.channel(2) as two:
+with Locks(sys.argv[1], 3, "--shards", "1", keyed=True) as cluster, cluster.channel(1) as one, cluster.channel(2) as two:
     subprocess.run(["protoc", "-I", TOP / "bindings/rust/examples/src/bin/locks", "locks.proto",
                     f"--python_out={cluster.dir}"], check=True)
     sys.path.insert(0, str(cluster.dir))

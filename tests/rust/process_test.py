@@ -13,16 +13,15 @@ import socket
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "admin"))
-from harness import ENVIRONMENT, PATIENCE, Cluster, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, PATIENCE, Cluster, until
 
 SKEIN, PROGRAM = (os.path.abspath(path) for path in sys.argv[1:3])
 
 
 class Words(Cluster):
     def __init__(self, count, *flags, variables=()):
-        super().__init__(SKEIN, count, *flags, keyed=False)
+        super().__init__(SKEIN, count, *flags)
         self.program, self.variables = PROGRAM, variables
 
     def server(self):
@@ -31,7 +30,7 @@ class Words(Cluster):
     def upgrade(self, node):
         if self.program == PROGRAM:
             self.program = shutil.copy(PROGRAM, self.dir / "newer")
-        self.stop(node)
+        self.kill(node)
         self.start(node)
 
     def ask(self, node, line):
@@ -74,7 +73,7 @@ def life():
     with Words(1, "--farewell", "yes", variables=["WORDS_TRACED=1", "WORDS_COLOUR=blue"]) as cluster:
         assert cluster.ask(1, "calls") == "()"
         assert cluster.ask(1, "option colour") == 'Some("blue")'
-        assert cluster.stop(1, signal.SIGTERM) == 0
+        cluster.stop(1)
         lines = cluster.log(1).splitlines()
         assert any(line.startswith("traced INFO skein message=") and 'module="serve"' in line for line in lines)
         assert not any(" info serve " in line for line in lines), lines
@@ -100,7 +99,7 @@ def fatal_entries():
         cluster.upgrade(1)
         assert cluster.count_of(1, "panic") == cluster.count_of(1, "first") == "Ok(1)"
         assert "stack overflow" in cluster.halt_with("overflow")
-        assert cluster.stop(1, signal.SIGTERM) == 0
+        cluster.stop(1)
         subprocess.run([cluster.program, "recover", cluster.dir / "1", "--accept-loss"], check=True,
                        capture_output=True, env=ENVIRONMENT, timeout=PATIENCE)
         cluster.start(1)

@@ -16,10 +16,10 @@ import sys
 import tempfile
 import threading
 
-sys.dont_write_bytecode = True
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, Cluster, until
+
 TOP = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(TOP / "tests/admin"))
-from harness import PATIENCE, Cluster, until  # noqa: E402
 
 SKEIN, PROGRAMS = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
 RUST = TOP / "bindings/rust"
@@ -67,7 +67,7 @@ def build_from_git(folder):
 
 class Counters(Cluster):
     def __init__(self, program, count, node_flags=None):
-        super().__init__(SKEIN, count, "--shards", "1", keyed=False, node_flags=node_flags)
+        super().__init__(SKEIN, count, "--shards", "1", node_flags=node_flags)
         self.program = program
 
     def server(self):
@@ -119,24 +119,24 @@ def survive(program, other_program, folder):
         writer.start()
         writer.progress()
         leader = cluster.leader()
-        cluster.stop(leader)
+        cluster.kill(leader)
         writer.progress()
         restart(leader)
 
         for node in (1, 2, 3):
-            cluster.stop(node)
+            cluster.kill(node)
         for node in (1, 2, 3):
             cluster.start(node, *cluster.node_flags.get(node, []))
         writer.progress()
 
-        cluster.stop(3)
+        cluster.kill(3)
         shutil.rmtree(cluster.dir / "3")
         restart(3)
         until(lambda: [member["role"] for member in cluster.api(1, "GET", "cluster")["members"]] == ["voter"] * 3,
               "the wiped node votes again")
         until(lambda: cluster.run("cluster", "can-stop", "1", "--connect", cluster.url(2), check=False).returncode == 0,
               "the others can go on without node 1")
-        cluster.stop(1)
+        cluster.kill(1)
         writer.progress()
         writer.stopping.set()
         writer.join()

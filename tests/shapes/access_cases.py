@@ -7,9 +7,9 @@ from shape import OK, Error, case, expect, until
 
 
 def user(shape, number, name, *rules):
-    expect(shape.client(1).call("ACL", "SETUSER", name, "reset", "on", ">pw", *rules), OK)
+    expect(shape.client(1)("ACL", "SETUSER", name, "reset", "on", ">pw", *rules), OK)
     client = shape.client(number)
-    until(lambda: client.call("AUTH", name, "pw") == OK, f"{name} logs in")
+    until(lambda: client("AUTH", name, "pw") == OK, f"{name} logs in")
     return client
 
 
@@ -18,11 +18,11 @@ def is_refused(reply):
 
 
 def audit_log(client):
-    return client.call("SKEIN", "API", "list-audit", "last=100").decode()
+    return client("SKEIN", "API", "list-audit", "last=100").decode()
 
 
 def new_token(client, name, role):
-    return json.loads(client.call("SKEIN", "API", "create-token", f"name={name}", f"role={role}"))
+    return json.loads(client("SKEIN", "API", "create-token", f"name={name}", f"role={role}"))
 
 
 @case(sampled=True)
@@ -31,25 +31,25 @@ def aliases_share_their_guard(shape):
     routes = [failover, ("SKEIN", "TRANSFER"), ("SKEIN", "API", "step-down"), ("SYNC",), ("SKEIN", "SNAPSHOT"),
               ("SAVE",), ("SKEIN", "API", "take-snapshot")]
     most = user(shape, 2, "most", "~*", "&*", "+@all", "-skein|transfer")
-    expect([route for route in routes[:3] if not is_refused(most.call(*route))], [])
+    expect([route for route in routes[:3] if not is_refused(most(*route))], [])
     admin = user(shape, 1, "ops", "~*", "&*", "+@all")
     apps = [user(shape, number, "app", "~app:*", "+@all") for number in (1, 2, 3)]
-    admin.call("SKEIN", "API", "set-anonymous", "role=observer")
+    admin("SKEIN", "API", "set-anonymous", "role=observer")
     try:
         anonymous = [shape.client(number) for number in (1, 2, 3)]
-        until(lambda: all(is_refused(client.call("CONFIG", "RESETSTAT")) for client in anonymous), "all nodes know")
+        until(lambda: all(is_refused(client("CONFIG", "RESETSTAT")) for client in anonymous), "all nodes know")
         for client in apps + anonymous:
-            expect([route for route in routes if not is_refused(client.call(*route))], [])
+            expect([route for route in routes if not is_refused(client(*route))], [])
     finally:
-        admin.call("SKEIN", "API", "set-anonymous", "role=admin")
-        until(lambda: not any(is_refused(shape.client_at(node).call("CONFIG", "RESETSTAT")) for node in shape.nodes),
+        admin("SKEIN", "API", "set-anonymous", "role=admin")
+        until(lambda: not any(is_refused(shape.client_at(node)("CONFIG", "RESETSTAT")) for node in shape.nodes),
               "the cluster is open again")
 
 
 @case(nodes_min=3)
 def a_failover_is_audited(shape):
     leader = shape.leader()
-    until(lambda: shape.client_at(leader).call("SENTINEL", "FAILOVER", "mymaster") == OK, "the leader steps down")
+    until(lambda: shape.client_at(leader)("SENTINEL", "FAILOVER", "mymaster") == OK, "the leader steps down")
     until(lambda: all(shape.leader(node) != leader for node in shape.voters), "another node leads")
     until(lambda: "SENTINEL arguments=FAILOVER" in audit_log(shape.client(1)), "the audit log has it")
 
@@ -60,7 +60,7 @@ def a_flush_in_a_script_is_audited(shape):
         return sum(shape.log(node).count("script: FLUSHDB") for node in shape.nodes)
     for key in "abcd":
         before = count()
-        expect(shape.client(3).call("EVAL", "return redis.call('flushdb')", 1, key), OK)
+        expect(shape.client(3)("EVAL", "return redis.call('flushdb')", 1, key), OK)
         until(lambda before=before: count() > before, "the flush is logged")
 
 
@@ -68,16 +68,16 @@ def a_flush_in_a_script_is_audited(shape):
 def only_readers_see_names(shape):
     rules = ("~own:*", "&*", "+@all", "(~push:* +lpush)", "(%W~write:* +@all)", "(~hash:* +@hash)", "(~len:* +strlen)")
     client, tracker = user(shape, 2, "mixed", *rules), user(shape, 3, "mixed", *rules)
-    tracker.call("HELLO", 3)
-    expect(tracker.call("CLIENT", "TRACKING", "ON", "BCAST"), OK)
-    shape.client(1).call("MSET", "push:1", 1, "write:1", 1, "other", 1)
-    expect(client.call("RANDOMKEY"), None)
+    tracker("HELLO", 3)
+    expect(tracker("CLIENT", "TRACKING", "ON", "BCAST"), OK)
+    shape.client(1)("MSET", "push:1", 1, "write:1", 1, "other", 1)
+    expect(client("RANDOMKEY"), None)
     tracker.send(["PING"])
-    while (push := tracker.reply())[0] == ">":
+    while (push := tracker.read())[0] == ">":
         expect(push[1][1], None)
-    shape.client(1).call("MSET", "own:1", 1, "hash:1", 1, "len:1", 1)
-    for names in (client.call("KEYS", "*"), client.call("SCAN", 0, "COUNT", 1000)[1],
-                  client.call("EVAL", "return redis.call('keys', '*')", 0)):
+    shape.client(1)("MSET", "own:1", 1, "hash:1", 1, "len:1", 1)
+    for names in (client("KEYS", "*"), client("SCAN", 0, "COUNT", 1000)[1],
+                  client("EVAL", "return redis.call('keys', '*')", 0)):
         expect(sorted(names), [b"hash:1", b"len:1", b"own:1"])
 
 
@@ -85,8 +85,8 @@ def only_readers_see_names(shape):
 def slips_leak_no_secret(shape):
     client, monitor = shape.client(3), shape.client(3)
     token = new_token(client, "slip", "observer")["token"]
-    expect(client.call("CONFIG", "SET", "slowlog-log-slower-than", 0), OK)
-    monitor.call("MONITOR")
+    expect(client("CONFIG", "SET", "slowlog-log-slower-than", 0), OK)
+    monitor("MONITOR")
     for slip in ("ACL SETUSER >hunter2 on", "ACL SETUSER ann>hunter2 on", "ACL SETUSER ann on hunter2",
                  "ACL SETUSER ann on > hunter2", "ACL SETUSER hunter2 ann", "ACL SETUSER ann on ~*>hunter2",
                  "ACL DELUSER ann hunter2", "ACL hunter2", "AUTH hunter2 ann", "CONFIG SET hunter2 requirepass",
@@ -94,13 +94,13 @@ def slips_leak_no_secret(shape):
                  "SENTINEL SET mymaster auth-pass hunter2", f"ACL SETUSER token:{token} on",
                  f"SKEIN API revoke-token id={token}", f"SKEIN REMOVE {token}", f"SKEIN API invite node={token}",
                  'SKEIN API update-config settings={"requirepas":"hunter2"}'):
-        client.call(*slip.split())
-    assert "empty" in client.call("ACL", "SETUSER", "ann", "on", ">")
-    client.call("CONFIG", "SET", "slowlog-log-slower-than", 10000)
-    client.call("ECHO", "end")
-    texts = [repr(client.call(*words)) for words in (("SLOWLOG", "GET", 100), ("ACL", "LOG"), ("ACL", "USERS"))]
+        client(*slip.split())
+    assert "empty" in client("ACL", "SETUSER", "ann", "on", ">")
+    client("CONFIG", "SET", "slowlog-log-slower-than", 10000)
+    client("ECHO", "end")
+    texts = [repr(client(*words)) for words in (("SLOWLOG", "GET", 100), ("ACL", "LOG"), ("ACL", "USERS"))]
     while '"end"' not in texts[-1]:
-        texts.append(monitor.reply()[1].decode())
+        texts.append(monitor.read()[1].decode())
     until(lambda: "DELUSER ann" in audit_log(client), "the audit log has the changes")
     texts += [audit_log(client), *(line for node in shape.nodes for line in shape.log(node).splitlines())]
     expect([text for text in texts if "hunter2" in text or token[-128:-100] in text], [])
@@ -110,8 +110,8 @@ def slips_leak_no_secret(shape):
 def deleting_rules_widens_no_token(shape):
     admin, client = shape.client(3), shape.client(2)
     token = new_token(admin, "ci", "admin")
-    expect(admin.call("ACL", "SETUSER", "token:ci", "on", "~ci:*", "+@read"), OK)
-    assert "would have the role admin" in admin.call("ACL", "DELUSER", "token:ci")
-    until(lambda: client.call("AUTH", token["token"]) == OK and is_refused(client.call("GET", "k")), "the rules hold")
-    admin.call("SKEIN", "API", "revoke-token", f"id={token['id']}")
-    expect(admin.call("ACL", "DELUSER", "token:ci"), 1)
+    expect(admin("ACL", "SETUSER", "token:ci", "on", "~ci:*", "+@read"), OK)
+    assert "would have the role admin" in admin("ACL", "DELUSER", "token:ci")
+    until(lambda: client("AUTH", token["token"]) == OK and is_refused(client("GET", "k")), "the rules hold")
+    admin("SKEIN", "API", "revoke-token", f"id={token['id']}")
+    expect(admin("ACL", "DELUSER", "token:ci"), 1)

@@ -11,8 +11,7 @@ import shutil
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
-from shape import Shape, until  # noqa: E402
+from shape import Shape, until
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache"), "skein", "shape-libraries")
@@ -63,7 +62,7 @@ def check(shape, programs, rows, stack):
             running.append(process)
         else:
             process.kill()
-    shape.stop(1)
+    shape.kill(1)
     shape.await_serving(shape.node_of(2))
     for process in running:
         until(lambda: says(process, "ok"), f"{process.args} fails over")  # noqa: B023

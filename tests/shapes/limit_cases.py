@@ -8,7 +8,7 @@ SMALL = ("--value-bytes-max", "400K", "--reply-bytes-max", "1M", "--query-bytes-
 
 def pipeline(client, *commands):
     client.send(*commands)
-    return [client.reply() for _ in commands]
+    return [client.read() for _ in commands]
 
 
 def transact(client, *commands):
@@ -22,7 +22,7 @@ def expect_error(reply, *words):
 @case(flags=SMALL, sampled=True)
 def cached_scripts_cost_nothing(shape):
     client = shape.client(2)
-    shas = [client.call("SCRIPT", "LOAD", f"--{n:030000}\nreturn {{{n}, redis.call('incr', KEYS[1])}}") for n in (0, 1)]
+    shas = [client("SCRIPT", "LOAD", f"--{n:030000}\nreturn {{{n}, redis.call('incr', KEYS[1])}}") for n in (0, 1)]
     for keys in (["{t}a", "{t}b"], ["a", "b"]):
         calls = [["EVALSHA", shas[n % 2], 1, keys[n % 2]] for n in range(2000)]
         expect(transact(client, *calls), [[n % 2, n // 2 + 1] for n in range(2000)])
@@ -40,19 +40,19 @@ def transactions_are_refused_whole(shape):
         replies = pipeline(client, ["MULTI"], ["INCR", "a"], words, ["EXEC"])
         expect_error(replies[2], flag)
         expect_error(replies[3], "EXECABORT")
-    expect(client.call("DBSIZE"), 0)
+    expect(client("DBSIZE"), 0)
     expect(transact(client, ["EVAL", "return {err = 'EXECABORT mine'}", 0], ["INCR", "a"]), ["EXECABORT mine", 1])
 
 
 @case(flags=SMALL, sampled=True)
 def pipelines_share_no_limit(shape):
     client, value = shape.client(2), b"v" * 300000
-    expect(client.call("MSET", "a", value, "b", 1), OK)
+    expect(client("MSET", "a", value, "b", 1), OK)
     replies = pipeline(client, ["INCR", "b"], *[["GET", "a"], ["GET", "b"]] * 8)
     assert replies == [2, *[value, b"2"] * 8]
     assert pipeline(client, *[["MGET", "a", "b"]] * 8) == [[value, b"2"]] * 8
     for key, other, first in (("{a}1", "a", "PING"), ("{a}2", "b", "PING"), ("{a}3", "a", "WATCH")):
-        client.call(first, "a")
+        client(first, "a")
         script = ["EVAL", "return {redis.call('incr', KEYS[1]), ('v'):rep(300000)}", 2, key, other]
         assert pipeline(client, *[script] * 8) == [[n + 1, value] for n in range(8)], key
 
@@ -60,25 +60,25 @@ def pipelines_share_no_limit(shape):
 @case(flags=SMALL, sampled=True, destructive=True)
 def scripts_drain_a_full_store(shape):
     client, early = shape.client(1), shape.client(1)
-    expect(client.call("RPUSH", "a", *range(9)), 9)
-    expect(client.call("FUNCTION", "LOAD", """#!lua name=queue
+    expect(client("RPUSH", "a", *range(9)), 9)
+    expect(client("FUNCTION", "LOAD", """#!lua name=queue
         local function add(keys) return redis.call('rpush', keys[2], 0) end
         redis.register_function('add', add)
         redis.register_function{function_name = 'force', callback = add, flags = {'allow-oom'}}"""), b"queue")
     pipeline(early, ["MULTI"], ["LPOP", "a"], ["SET", "k", "v"])
-    expect(client.call("CONFIG", "SET", "maxmemory", 1), OK)
-    until(lambda: isinstance(client.call("SET", "probe", 1), Error), "the memory is short")
-    expect_error(early.call("EXEC"), "EXECABORT", "OOM")
+    expect(client("CONFIG", "SET", "maxmemory", 1), OK)
+    until(lambda: isinstance(client("SET", "probe", 1), Error), "the memory is short")
+    expect_error(early("EXEC"), "EXECABORT", "OOM")
     for other in ("{a}b", "b"):
         def script(text, other=other):
             return ["EVAL", text, 2, "a", other]
         push = "return redis.call('rpush', KEYS[2], 0)"
-        expect_error(client.call(*script("redis.call('publish', 'c', 1) " + push)), "OOM")
-        expect(client.call(*script("redis.call('lpop', KEYS[1]) " + push)), 1)
-        expect(client.call(*script("#!lua flags=allow-oom\n" + push)), 2)
-        expect(client.call("FCALL", "force", 2, "a", other), 3)
-        expect(client.call(*script("#!lua flags=no-writes\nreturn redis.call('llen', KEYS[2])")), 3)
-        expect_error(client.call("FCALL", "add", 2, "a", other), "OOM")
+        expect_error(client(*script("redis.call('publish', 'c', 1) " + push)), "OOM")
+        expect(client(*script("redis.call('lpop', KEYS[1]) " + push)), 1)
+        expect(client(*script("#!lua flags=allow-oom\n" + push)), 2)
+        expect(client("FCALL", "force", 2, "a", other), 3)
+        expect(client(*script("#!lua flags=no-writes\nreturn redis.call('llen', KEYS[2])")), 3)
+        expect_error(client("FCALL", "add", 2, "a", other), "OOM")
         expect_error(transact(client, ["LPOP", "a"], script("#!lua\nreturn 1")), "EXECABORT", "OOM")
         expect(transact(client, ["LLEN", other], script("return redis.call('del', KEYS[2])")), [3, 1])
-    expect(client.call("LLEN", "a"), 7)
+    expect(client("LLEN", "a"), 7)

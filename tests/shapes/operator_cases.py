@@ -6,7 +6,7 @@ from shape import OK, case, expect, until
 
 
 def status(shape):
-    done = shape.run("status", "--json", "--connect", shape.connect(shape.nodes), check=False)
+    done = shape.run("status", "--json", "--connect", shape.address(*shape.nodes), check=False)
     return json.loads(done.stdout) | {"exit": done.returncode}
 
 
@@ -19,7 +19,7 @@ def await_health(shape, verdict):
 
 
 def setting(shape, node, name):
-    return shape.client_at(node).call("CONFIG", "GET", name)[1]
+    return shape.client_at(node)("CONFIG", "GET", name)[1]
 
 
 def groups(shape):
@@ -34,7 +34,7 @@ def a_setting_is_in_force_everywhere_when_done(shape):
     shape.refused("is not", "set", "maxmemory", "lots")
     shape.refused("restart each node", "set", "tick-ms", "20")
     shape.refused("takes NAME VALUE", "set", "maxmemory")
-    done = shape.ctl("set", "slowlog-us", "-1", at=shape.connect([shape.node_of(3)]))
+    done = shape.ctl("set", "slowlog-us", "-1", at=shape.address(shape.node_of(3)))
     expect(done.stdout, "done: slowlog-us is -1 on every node\n")
     expect({setting(shape, node, "slowlog-log-slower-than") for node in shape.nodes}, {b"-1"})
     assert ["slowlog-us", "-1"] in [line.split() for line in shape.ctl("settings").stdout.splitlines()]
@@ -80,8 +80,7 @@ def leadership_and_votes_move_in_every_group(shape):
 def status_waits_for_an_election(shape):
     await_health(shape, "ok")
     leader = groups(shape)[0][0]
-    shape.processes[leader].kill()
-    shape.processes.pop(leader).wait()
+    shape.kill(leader)
     expect(status(shape)["exit"], 0)
 
 
@@ -93,15 +92,14 @@ def status_fails_only_when_keys_are_unavailable(shape):
         shape.processes[node].terminate()
         shape.await_exit(node)
         expect(await_health(shape, "degraded")["exit"], 0)
-        expect(shape.client().call("MSET", "a", 1, "b", 2, "c", 3), OK)
+        expect(shape.client()("MSET", "a", 1, "b", 2, "c", 3), OK)
         shape.start(node)
         shape.await_serving(node)
         expect(setting(shape, node, "maxmemory"), b"1073741824")
     await_health(shape, "ok")
     # With partitions, these are one member and the data node, so the members keep their majority.
     for node in max(sorted(voters, reverse=True) for _, voters in groups(shape))[:2]:
-        shape.processes[node].kill()
-        shape.processes.pop(node).wait()
+        shape.kill(node)
     now = await_health(shape, "unavailable")
     expect(now["exit"], 1)
     assert "recover" in now["problems"][0]["fix"], now

@@ -9,15 +9,12 @@ It runs the cases of the files *_cases.py, or those whose name FILE.FUNCTION beg
 import argparse
 import importlib
 import pathlib
-import signal
 import sys
 import time
 import traceback
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from healthy_disk import use_healthy_disk  # noqa: E402
-from shape import CASES, SHAPES, Shape  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from shape import CASES, SHAPES, Shape
 
 
 def passes(case, shape):
@@ -40,8 +37,6 @@ def main():
     parser.add_argument("--sample", action="store_true")
     parser.add_argument("prefixes", nargs="*", default=[""])
     options = parser.parse_intermixed_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    use_healthy_disk()
     for path in sorted(pathlib.Path(__file__).parent.glob("*_cases.py")):
         importlib.import_module(path.stem)
     left = [case for case in CASES if case.name.startswith(tuple(options.prefixes)) and

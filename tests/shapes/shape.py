@@ -11,10 +11,9 @@ import collections
 import pathlib
 import sys
 
-TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path += [str(TESTS / "kv"), str(TESTS / "cluster")]
-from redis_peer import OK, Client, Error  # noqa: E402
-from store import Store, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import OK, Client, Error, exact, until
+from harness.store import Store
 
 __all__ = ["CASES", "OK", "SHAPES", "Client", "Error", "Shape", "case", "expect", "until"]
 
@@ -53,28 +52,17 @@ class Shape(Store):
         # A long election timeout keeps the leaders in place on a busy machine.
         timing = ("--tick-ms", "10") if name == "single" else ("--election-ticks", "30")
         mode = () if "--redis-mode" in flags else ("--redis-mode", "standalone")
-        super().__init__(skein, len(self.voters), "--shards", "2", *timing, *mode, *flags, keyed=False)
+        super().__init__(skein, len(self.voters), "--shards", "2", *timing, *mode, *flags)
 
-    def __enter__(self):
-        super().__enter__()
-        try:
-            if self.name == "partitioned":
-                self.partition()
-            for node in self.nodes:
-                self.await_serving(node)
-        except BaseException as error:
-            self.__exit__(type(error))
-            raise
-        return self
+    def set_up(self):
+        super().set_up()
+        if self.name == "partitioned":
+            self.partition()
+        self.await_serving(*self.nodes)
 
-    def __exit__(self, failure, *_):
+    def tear_down(self):
         self.close_clients()
-        for process in self.processes.values():
-            process.terminate()
-        if not failure:
-            for node in list(self.processes):
-                self.await_exit(node)
-        super().__exit__(failure)
+        super().tear_down()
 
     def start(self, node, *flags):
         role = {LEARNER: ["--join"], DATA_NODE: ["--data-node"]}.get(node, []) if node in self.nodes else []
@@ -89,11 +77,10 @@ class Shape(Store):
         self.ctl("rebalance")
         self.settled()
 
-    def await_serving(self, node):
-        def serves():
-            with self.resp(node) as resp:
-                return resp("HTTL", "nothing", "FIELDS", 1, "f") == ":-2" and resp("DBSIZE")[:1] == ":"
-        until(serves, f"node {node} serves all keys with the newer commands")
+    def serves(self, node):
+        """All keys, and with the newer commands."""
+        with self.resp(node) as resp:
+            return resp("HTTL", "nothing", "FIELDS", 1, "f") == ":-2" and resp("DBSIZE")[:1] == ":"
 
     def node_of(self, number):
         return SHAPES[self.name][number - 1]
@@ -106,7 +93,7 @@ class Shape(Store):
         return self.client_at(self.node_of(number), resp3)
 
     def client_at(self, node, resp3=False):
-        self.clients.append(Client(self.base + node, resp3))
+        self.clients.append(Client(self.base + node, resp3, form=exact))
         return self.clients[-1]
 
     def close_clients(self):
@@ -114,5 +101,5 @@ class Shape(Store):
             self.clients.pop().close()
 
     def reset(self):
-        expect(self.client().call("FLUSHALL"), OK)
+        expect(self.client()("FLUSHALL"), OK)
         self.close_clients()

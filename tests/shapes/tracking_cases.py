@@ -6,6 +6,7 @@ import random
 import signal
 import threading
 
+from harness import exact
 from shape import OK, Client, Error, case, until
 
 PONG = ("+", b"PONG")
@@ -17,12 +18,12 @@ class Tracker(Client):
 
     def __init__(self, shape, node, *options):
         self.heard = []
-        super().__init__(shape.port(node), resp3=True)
+        super().__init__(shape.port(node), resp3=True, form=exact)
         shape.clients.append(self)
         assert self.ask("CLIENT", "TRACKING", "ON", *options) == OK
 
     def answer(self):
-        while isinstance(reply := self.reply(), tuple) and reply[0] == ">":
+        while isinstance(reply := self.read(), tuple) and reply[0] == ">":
             kind, keys = reply[1]
             self.heard += (keys or [None]) if kind == b"invalidate" else [kind]
         return reply
@@ -69,18 +70,18 @@ def default_mode(shape, node, writer):
     tracker.ask("MGET", "a", "b", "c")
     tracker.ask("EVAL_RO", "return redis.call('hget', KEYS[1], 'f')", 1, "h")
     for words in (("MSET", "a", 1, "b", 1, "unread", 1), ("SET", "a", 2), ("HSET", "h", "f", 1)):
-        writer.call(*words)
+        writer(*words)
     expect(tracker, b"a", b"b", b"h")
     assert tracker.ask("SET", "c", 1) == OK
     tracker.send(("ECHO", "next"))
     assert tracker.answer() == b"next" and tracker.heard
     expect(tracker, b"c")
     tracker.ask("GET", "b")
-    writer.call("PEXPIRE", "b", 1)
-    assert tracker.reply()[1][1] in ([b"b"], None)
+    writer("PEXPIRE", "b", 1)
+    assert tracker.read()[1][1] in ([b"b"], None)
     tracker.ask("GET", "a")
     assert tracker.ask("CLIENT", "TRACKING", "OFF") == OK
-    writer.call("DEL", "a")
+    writer("DEL", "a")
     assert b"a" not in tracker.take()
 
 
@@ -93,7 +94,7 @@ def choices(shape, node, writer):
     other = Tracker(shape, node, "OPTOUT")
     for words in (("CLIENT", "CACHING", "NO"), ("GET", "a"), ("GET", "c")):
         other.ask(*words)
-    writer.call("MSET", "a", 1, "b", 1, "c", 1)
+    writer("MSET", "a", 1, "b", 1, "c", 1)
     expect(tracker, b"b")
     expect(other, b"c")
     assert "only valid" in other.ask("CLIENT", "CACHING", "YES")
@@ -109,26 +110,26 @@ def broadcasts(shape, node, writer):
     for words in (("SET", "u:own", 1), ("MSET", "u:x", 1, "v:y", 1), ("EVAL", "redis.call('del', KEYS[1])", 1, "u:x"),
                   ("MULTI",), ("SET", "u:own", 2), ("EXEC",)):
         assert not isinstance(tracker.ask(*words), Error)
-    writer.call("MSET", "u:1", 1, "v:1", 1, "w:1", 1)
+    writer("MSET", "u:1", 1, "v:1", 1, "w:1", 1)
     expect(tracker, b"u:1", b"v:1")
 
 
 @through_each_node
 def redirection(shape, node, writer):
     listener = shape.client(node)
-    target = listener.call("CLIENT", "ID")
-    listener.call("SUBSCRIBE", "__redis__:invalidate")
+    target = listener("CLIENT", "ID")
+    listener("SUBSCRIBE", "__redis__:invalidate")
     tracker = Tracker(shape, node, "REDIRECT", target)
     assert tracker.ask("CLIENT", "GETREDIR") == target
     tracker.ask("MGET", "a", "b")
-    writer.call("SET", "a", 3)
-    until(lambda: listener.reply() == [b"message", b"__redis__:invalidate", [b"a"]], "the target hears")
-    writer.call("FLUSHALL")
-    assert listener.reply()[2] is None
+    writer("SET", "a", 3)
+    until(lambda: listener.read() == [b"message", b"__redis__:invalidate", [b"a"]], "the target hears")
+    writer("FLUSHALL")
+    assert listener.read()[2] is None
     listener.close()
     until(lambda: b"broken_redirect" in tracker.ask("CLIENT", "TRACKINGINFO")[1][1][1], "the target is gone")
     tracker.ask("GET", "a")
-    writer.call("SET", "a", 4)
+    writer("SET", "a", 4)
     assert b"tracking-redir-broken" in tracker.take()
     assert "does not exist" in tracker.ask("CLIENT", "TRACKING", "ON", "REDIRECT", target)
 
@@ -139,9 +140,9 @@ def eviction(shape, node, writer):
     keys = [b"%060000d" % i for i in range(100)]
     for key in keys:
         tracker.ask("EXISTS", key)
-    assert int(shape.client(node).info("tracking_total_items")) < len(keys)
+    assert int(shape.client(node).field("tracking_total_items")) < len(keys)
     for key in keys:
-        writer.call("SET", key, 1)
+        writer("SET", key, 1)
     expect(tracker, *keys)
 
 
@@ -153,7 +154,7 @@ def races(shape, node, writer):
     def write():
         while not done.is_set():
             key = b"r%d" % random.randrange(8)
-            if isinstance(count := writer.call("INCR", key), int):
+            if isinstance(count := writer("INCR", key), int):
                 written[key] = count
 
     def drop(keys):
@@ -178,11 +179,11 @@ def races(shape, node, writer):
 
 @through_each_node
 def one_flush(shape, node, writer):
-    writer.call("MSET", *"a1b1c1d1")
+    writer("MSET", *"a1b1c1d1")
     tracker = Tracker(shape, node)
     tracker.ask("MGET", *"abcd")
     tracker.take()
-    writer.call("FLUSHALL")
+    writer("FLUSHALL")
     heard = tracker.take()
     assert heard, "the flush was not reported before the reply to PING"
     if heard + tracker.take() != [None]:
@@ -196,7 +197,7 @@ def cut_off(shape):
     for process in others:
         process.send_signal(signal.SIGSTOP)
     try:
-        assert tracker.reply() == (">", [b"invalidate", None])
+        assert tracker.read() == (">", [b"invalidate", None])
     finally:
         for process in others:
             process.send_signal(signal.SIGCONT)

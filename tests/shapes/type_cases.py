@@ -3,20 +3,19 @@
 (tests/kv/redis_types.py draws and compares them)."""
 import random
 
+from harness import Servers
+from kv import redis_types
 from shape import case
-
-import redis_types  # isort: skip
-from redis_peer import Servers  # isort: skip
 
 
 @case
 def replies_are_those_of_redis(shape):
     with Servers(shape.skein, 0) as real:
         place = real.start_redis("redis-server", "--hash-max-listpack-entries", "128")
-        is_old = real.client(place).info("redis_version").startswith("7.0.")
+        is_old = real.client(place).field("redis_version").startswith("7.0.")
         for number in (2, 3):
             clients = real.client(place, number == 2), shape.client(number, number == 2)
             for client in clients:
-                client.call("FLUSHALL")
+                client("FLUSHALL")
             faults = redis_types.compare(random.Random(number), 600, *clients, is_old, True)
             assert not faults, "\n".join(faults[:10])

@@ -16,11 +16,11 @@ HARMLESS = ["INCR b", "MGET a b", "MSETNX a 2 b 2", "DEL absent b", "COPY a b RE
 
 
 def commits_after(watcher, other, commands, target):
-    expect(watcher.call("WATCH", "a", "absent", "list"), OK)
+    expect(watcher("WATCH", "a", "absent", "list"), OK)
     for command in commands.split(";"):
-        assert not isinstance(reply := other.call(*command.split()), Error), (command, reply)
+        assert not isinstance(reply := other(*command.split()), Error), (command, reply)
     watcher.send(["MULTI"], ["SET", target, 1], ["EXEC"])
-    reply = [watcher.reply() for _ in range(3)][2]
+    reply = [watcher.read() for _ in range(3)][2]
     assert reply in ([OK], ("*", None)), reply
     return reply == [OK]
 
@@ -31,7 +31,7 @@ def every_write_is_noticed(shape):
     for n, commands in enumerate(WRITES + HARMLESS + TRANSIENT * (shape.name != "partitioned")):
         watcher, other = shape.client(n % 3 + 1), shape.client((n + 1) % 3 + 1)
         for words in (["FLUSHALL"], ["MSET", "a", 1, "b", 1], ["RPUSH", "list", "x"]):
-            other.call(*words)
+            other(*words)
         if commits_after(watcher, other, commands, "ab"[n % 2]) != (commands in HARMLESS):
             wrong.append(commands)
     expect(wrong, [])

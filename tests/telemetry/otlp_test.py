@@ -21,7 +21,8 @@ import time
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-import peer_tools
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import peer_tools
 from serve_node import cluster, run_tests, until
 
 peer_tools.require_module("opentelemetry", "opentelemetry-proto==1.27.0", "grpcio==1.66.2")

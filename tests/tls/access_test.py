@@ -11,7 +11,7 @@ import pathlib
 import shutil
 import sys
 
-from harness import Client, Node, client_context, expect, need, run, until, workspace
+from fixture import Client, Node, client_context, expect, need, run, until, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 USERS = ("\ufeff# name rights password\r\nviewer\tread-only  two words \r\n\r\n"

@@ -10,7 +10,7 @@ import shutil
 import signal
 import sys
 
-from harness import background, expect, need, run, until, workspace
+from fixture import background, expect, need, run, until, workspace
 
 SKEIN, MAKE_CERTIFICATES, ECHO, MUTUAL = (os.path.abspath(path) for path in sys.argv[1:5])
 ANY_PORT, READY = "127.0.0.1:0", r"listening on port (\d+)\n"

@@ -12,7 +12,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Client, Node, client_context, until, workspace
+from fixture import Client, Node, client_context, until, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 CLIENT_COUNT = 12

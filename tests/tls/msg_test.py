@@ -9,7 +9,7 @@ import os
 import pathlib
 import sys
 
-from harness import background, expect, free_port, need, run, until, workspace
+from fixture import background, expect, free_port, need, run, until, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache")

@@ -13,7 +13,7 @@ import ssl
 import sys
 import time
 
-from harness import PATIENCE, Client, Node, client_context, expect, need, run, until, workspace
+from fixture import PATIENCE, Client, Node, client_context, expect, need, run, until, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 STALLED, PENDING_MAX, BUDGET_MIB, LIMIT_MIB = 10000, 1024, 128, 400

@@ -11,10 +11,9 @@ import subprocess
 import sys
 import tempfile
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from peer_tools import program  # noqa: E402
-from serving import serving  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness.peer_tools import program
+from harness.serving import serving
 
 WSTEST = program("wstest", "python=2.7", "pip", "--", "autobahntestsuite==25.10.1")
 

@@ -8,15 +8,14 @@ import pathlib
 import shutil
 import sys
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
-from peer_tools import require_module  # noqa: E402
-from serving import serving  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness.peer_tools import require_module
+from harness.serving import serving
 
 if not shutil.which("chromium"):
     sys.exit(77)
 require_module("playwright", "playwright==1.66.1")
-from playwright.sync_api import sync_playwright  # noqa: E402
+from playwright.sync_api import sync_playwright
 
 MARKUP = "<b>héllo</b> <script>alert(1)</script>"
 with serving(sys.argv[1]) as address, sync_playwright() as playwright:

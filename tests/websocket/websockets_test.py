@@ -14,11 +14,10 @@ import subprocess
 import sys
 import tempfile
 
-sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "support"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 try:
     import websockets
-    from serving import serving
+    from harness.serving import serving
 except ImportError:
     sys.exit(77)
 

@@ -12,8 +12,8 @@ import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from ports import free_port  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import free_port
 
 PATIENCE_SECONDS = int(os.environ.get("SKEIN_TEST_PATIENCE_SECONDS", "60"))
 SKIP = 77

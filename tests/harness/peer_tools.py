@@ -8,6 +8,8 @@ import subprocess
 import sys
 
 TOOLS = pathlib.Path(__file__).resolve().parents[2] / "tools"
+# The tests of the management API and its dashboard share one environment.
+ADMIN_PACKAGES = ["schemathesis==4.32.5", "playwright==1.66.1"]
 
 
 def program(name, *conda_packages):

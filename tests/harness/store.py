@@ -1,18 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """A partitioned store of real processes, and clients that record what they see."""
 import binascii
+import contextlib
 import itertools
 import json
 import os
-import pathlib
 import random
-import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "admin"))
-from harness import ENVIRONMENT, PATIENCE, Cluster, until  # noqa: E402
+from .cluster import Cluster
+from .waiting import until
 
 SLOTS = 16384
 NOT_APPLIED = ("-NOLEADER", "-BUSY", "-STOPPING", "-TRYAGAIN")
@@ -44,13 +42,6 @@ def strings_in(path):
 
 
 class Store(Cluster):
-    def connect(self, nodes=None):
-        return ",".join(f"127.0.0.1:{self.base + node}" for node in nodes or [1, 2, 3][:self.count])
-
-    def ctl(self, *words, at=None, check=True):
-        return self.run("cluster", *words, "--connect", at or self.connect(), "--timeout-ms", 110000,
-                        check=check)
-
     def refused(self, why, *words, at=None):
         done = self.ctl(*words, at=at, check=False)
         assert done.returncode != 0 and why in done.stderr, (words, done.returncode, done.stderr)
@@ -65,47 +56,28 @@ class Store(Cluster):
                     all(one["leader"] for one in now["partitions"]) and condition(now) and now)
         return until(look, what)
 
-    def info(self, node):
-        with self.resp(node) as resp:
-            return dict(line.split(":", 1) for line in resp("INFO", "skein").split("\r\n") if ":" in line)
+    def info(self, node, section="skein"):
+        return super().info(node, section)
 
-    def start(self, node, *flags):
-        peers = ",".join(f"{n}={self.peer(n)}" for n in sorted({*range(1, self.count + 1), node}))
-        has_api = self.skein != os.environ.get("RELEASED_SKEIN")
-        with open(self.dir / f"{node}.log", "ab") as log:
-            self.processes[node] = subprocess.Popen(
-                [self.skein, "serve", "--node", str(node), "--peers", peers, "--data", self.dir / str(node),
-                 "--listen", self.connect([node]), "--segment-bytes", "1M",
-                 *["--command-timeout-ms", "20000"] * ("--command-timeout-ms" not in flags),
-                 *["--http", str(self.base + 200 + node)] * has_api,
-                 *["--key", self.key_file(node)] * self.keyed, *self.flags, *flags], stderr=log, env=ENVIRONMENT)
+    def defaults(self, node):
+        is_released = self.skein == os.environ.get("RELEASED_SKEIN")
+        return super().defaults(node) | ({"--http": None} if is_released else {})
 
-    def await_ready(self, node):
-        until(lambda: self.info(node).get("leader", "0") != "0", f"node {node} knows the leader")
-
-    def await_exit(self, node):
-        assert self.processes[node].wait(PATIENCE) == 0
-        del self.processes[node]
-
-    def stop_all(self):
-        """At once, because each node would wait for a successor that is gone."""
-        for process in self.processes.values():
-            process.terminate()
-        for node in list(self.processes):
-            self.await_exit(node)
+    def is_ready(self, node):
+        """It knows the leader. Its replicas may still be catching up."""
+        return self.info(node).get("leader", "0") != "0"
 
     def pipeline(self, node, commands):
         """The replies. A command that was not applied, or is in doubt, is repeated."""
         replies, left = [None] * len(commands), list(range(len(commands)))
 
         def attempt():
-            with self.resp(node) as resp:
+            with contextlib.suppress(ConnectionError), self.resp(node) as resp:
                 for at in range(0, len(left), 500):
-                    some = left[at:at + 500]
-                    resp.socket.sendall("".join(f"{commands[i]}\r\n" for i in some).encode())
-                    for i in some:
+                    resp.send(*(commands[i] for i in left[at:at + 500]))
+                    for i in left[at:at + 500]:
                         replies[i] = resp.read()
-            left[:] = [i for i in left if not replies[i] or replies[i].startswith((*NOT_APPLIED, "-UNKNOWN"))]
+            left[:] = [i for i in left if replies[i] is None or replies[i].startswith((*NOT_APPLIED, "-UNKNOWN"))]
             return not left
         until(attempt, f"node {node} serves")
         return replies
@@ -204,12 +176,12 @@ class Load:
                         break
                 except OSError:
                     pass
-                resp = resp and resp.__exit__()
+                resp = resp and resp.close()
                 time.sleep(0.01)
             with self.lock:
                 self.longest = max(self.longest, (time.monotonic() - begun, self.phase))
             if serial % 50 == 0 or node not in self.nodes:
-                resp = resp and resp.__exit__()
+                resp = resp and resp.close()
             time.sleep(0.01)
 
     def check(self):
