@@ -298,6 +298,23 @@ is_dropped_learner(const struct replica *replica, uint64_t since_ns)
     return replica->config.count > 0;
 }
 
+/* Whether this node is a learner that a voter has addressed since @since_ns. The voters that refuse
+ * it may then only lag: a leader can apply an admission and fail before they learn of its commit.
+ */
+static bool
+is_accepted_learner(const struct replica *replica, uint64_t since_ns)
+{
+    if (!raft_config_is(&replica->config, replica->host->raft_id, RAFT_LEARNER))
+        return false;
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        uint64_t id = id_at(&replica->config, i);
+        const struct peer *peer = host_peer(replica->host, replica_raft_node(id));
+        if (raft_config_is(&replica->config, id, RAFT_VOTER) && peer && peer->heard_ns > since_ns)
+            return true;
+    }
+    return false;
+}
+
 /* Whether this node has missed its own removal. It never decides so just after a start, because its
  * peers may not know yet that it was admitted. */
 static bool
@@ -315,6 +332,8 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
     /* Only a witness is dropped by the first group while it still votes in another. */
     if (is_unlisted(replica->host) && (replica->group == 0 || !witness_is_self(replica)))
         return true;
+    if (is_accepted_learner(replica, now_ns - lonely_ns))
+        return false;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct peer *peer = peer_at(replica->host, i);
         /* The configuration of a node that joins may be long outdated. */

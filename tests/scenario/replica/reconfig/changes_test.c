@@ -660,6 +660,21 @@ REPLICA_SCENARIO(forgotten, 3)
     EXPECT_HAS(fixture_why, "most others do not know it any more");
 }
 
+/* The voters that refuse a learner may not have applied its admission yet. */
+REPLICA_SCENARIO(refused_learner, 4)
+{
+    fixture_start_led_by(cluster, 1);
+    BEGIN(DEMOTE, 4);
+    sleep_ms(LONELY_MS);
+    test_cut(cluster, 2);
+    test_cut(cluster, 3);
+    be_refused(fixture_replica(cluster, 4), 2, 3, 4 * LONELY_MS);
+    EXPECT(!fixture_has_failed(cluster, 4));
+    test_cut(cluster, 1);
+    be_refused(fixture_replica(cluster, 4), 2, 3, 4 * LONELY_MS);
+    EXPECT(fixture_has_failed(cluster, 4));
+}
+
 static void
 on_closed(void *is_closed, int status, struct bytes reply, const struct trace_stages *stages)
 {
