@@ -139,8 +139,13 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
         partition_map_unref(map);
         return;
     }
+    /* A connection tells a node that was just attached that it is no longer refused. */
+    for (uint32_t i = 0; shard->map && shard->index == 0 && i < map->node_count; i++)
+        if (!partition_map_node(shard->map, map->nodes[i].peer.node))
+            (void)mesh_connected(shard, map->nodes[i].peer.node);
     partition_map_unref(shard->map);
     shard->map = map;
+    mesh_redial(shard, 0);
     part_replicas_follow_map(shard);
     skein_wake_all(&shard->map_changed);
     if (options->hooks->on_map)

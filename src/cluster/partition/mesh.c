@@ -23,6 +23,7 @@ queue_init(struct mesh_queue *queue, struct partition_shard *shard, uint32_t tar
 {
     *queue = (struct mesh_queue){.shard = shard, .target = target};
     skein_waitq_init(&queue->wake);
+    skein_waitq_init(&queue->redial);
 }
 
 int
@@ -98,6 +99,20 @@ mesh_peer(struct partition_shard *shard, uint32_t node)
     queue_init(&peer->queues[1], shard, node);
     list_push_back(bucket, &peer->link);
     return peer;
+}
+
+void
+mesh_redial(struct partition_shard *shard, uint32_t node)
+{
+    for (uint32_t i = 0; i < MESH_BUCKETS; i++) {
+        list_for_each (link, &shard->mesh.peers[i]) {
+            struct mesh_queue *queues = LIST_ENTRY(link, struct mesh_peer, link)->queues;
+            if (node != 0 && queues[0].target != node)
+                continue;
+            skein_wake_all(&queues[0].redial);
+            skein_wake_all(&queues[1].redial);
+        }
+    }
 }
 
 static void

@@ -60,6 +60,7 @@ struct mesh_queue {
     struct wire_writer frames;
     size_t writing_bytes;
     struct skein_waitq wake;
+    struct skein_waitq redial; /* ends the pause after a failed attempt to connect */
     bool running, up;
     bool has_failed; /* the last attempt to connect */
     uint64_t failing_since_ns, wanted_ns;
@@ -136,6 +137,9 @@ void mesh_on_heard(struct partition_shard *shard, uint32_t node);
 /* ---- mesh_dial.c ---- */
 /* mesh_on_place - a MESH_PLACE of @from. @is_hop: another shard has passed it on. */
 void mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct bytes message);
+/* mesh_redial - connect to @node, or with 0 to every node, without waiting out the back-off. A node
+ * that was refused until its admission would otherwise hold its first clients for that long. */
+void mesh_redial(struct partition_shard *shard, uint32_t node);
 /* mesh_dial - the fiber of a queue for a node (arg). */
 void mesh_dial(void *arg);
 /* mesh_finds_twin - whether a process runs as this node of the map @map_id at @place. Suspends. */

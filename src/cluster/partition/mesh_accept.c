@@ -162,8 +162,10 @@ inbound_main(void *arg)
     struct skein_endpoint source;
     if (rc == 0 && skein_net_peer(in->handle, &source) == 0)
         mesh_peer(in->shard, in->node)->source = source.addr;
-    if (rc == 0)
+    if (rc == 0) {
+        mesh_redial(in->shard, in->node);
         read_frames(in, stream);
+    }
     skein_stream_close(stream);
     mem_free(in);
 }

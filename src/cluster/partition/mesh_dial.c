@@ -356,7 +356,7 @@ mesh_dial(void *arg)
         queue->stream = NULL;
         wire_writer_deinit(&queue->frames);
         backoff_ns = rc == 0 ? BACKOFF_NS_MIN : backoff_doubled(backoff_ns, 1, BACKOFF_NS_MAX);
-    } while (skein_sleep(skein_deadline_in(backoff_ns)) == 0 &&
+    } while (skein_wait(&queue->redial, skein_deadline_in(backoff_ns)) != -SKEIN_ECANCELED &&
              skein_now_ns() - queue->wanted_ns < UNWANTED_NS);
     queue->running = false;
 }
