@@ -127,13 +127,6 @@ sim_commands_close(struct sim_cluster *cluster)
 
 #define SIM_MEMORY_BYTES (UINT64_C(8) << 30)
 
-static int
-measure_disk(const char *data_dir, struct kv_disk_space *out_space)
-{
-    out_space->free_bytes = SIM_FREE_BYTES;
-    return 0;
-}
-
 /* It is plenty, because the oracles do not know which command would find no room. */
 static uint64_t
 measure_headroom(void)
@@ -148,7 +141,7 @@ sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
     if (!cluster->plan.commands)
         return;
     options->tap = sim_reference_tap(cluster->commands->reference, host);
-    options->resources.measure_disk = measure_disk;
+    options->resources.is_watched = true;
     /* Under a memory limit the leader tries some batches first (kv/machine/trial.h). */
     if (cluster->plan.seed % 4 == 3) {
         options->resources.process_bytes_max = SIM_MEMORY_BYTES;

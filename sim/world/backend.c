@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "base/arena.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
 #include "skein/error.h"
@@ -150,7 +151,8 @@ is_quick(const struct backend_op *op)
     if (op->kind == BACKEND_OPEN)
         return (op->flags & (SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC)) == 0;
     return op->kind == BACKEND_RECV || op->kind == BACKEND_SEND || op->kind == BACKEND_CLOSE ||
-           op->kind == BACKEND_STAT || op->kind == BACKEND_LIST || op->kind == BACKEND_UNLINK;
+           op->kind == BACKEND_STAT || op->kind == BACKEND_LIST || op->kind == BACKEND_UNLINK ||
+           op->kind == BACKEND_SPACE;
 }
 
 /* One in WAITS_ONE_IN suspends its fiber all the same: others may run in between. */
@@ -248,6 +250,14 @@ file_release(struct backend *base, const void *user)
     mem_arena_set_current(arena);
 }
 
+static uint64_t
+memory(struct backend *base, uint64_t *out_limit_bytes)
+{
+    const struct sim_host *host = backend_of(base)->host;
+    *out_limit_bytes = host->memory_bytes_max;
+    return arena_used_bytes(host->arena);
+}
+
 static const struct backend_ops ops = {.name = "sim",
                                        .virtual_time = true,
                                        .now_ns = now_ns,
@@ -260,7 +270,8 @@ static const struct backend_ops ops = {.name = "sim",
                                        .wait = wait_never,
                                        .wake = wake,
                                        .file_acquire = file_acquire,
-                                       .file_release = file_release};
+                                       .file_release = file_release,
+                                       .memory = memory};
 
 void
 sim_backend_init(struct sim_backend *backend, struct sim_host *host, unsigned shard)

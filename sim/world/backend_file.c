@@ -231,6 +231,8 @@ sim_file_perform(struct sim_op *sop)
         return -EROFS;
     if (op->kind >= BACKEND_WATCH_OPEN)
         return perform_on_watch(sop);
+    if (op->kind == BACKEND_SPACE)
+        return sim_disk_space(disk, op->path, op->space);
     int rc = intercept(sop);
     if (rc < 0)
         return rc;
@@ -240,6 +242,8 @@ sim_file_perform(struct sim_op *sop)
         return sim_disk_stat(disk, op->path, op->stat);
     if (op->kind == BACKEND_RENAME)
         return sim_disk_rename(disk, op->path, op->path2);
+    if (op->kind == BACKEND_LINK)
+        return sim_disk_link(disk, op->path, op->path2);
     if (op->kind == BACKEND_UNLINK)
         return sim_disk_unlink(disk, op->path, (op->flags & SKEIN_FILE_DIRECTORY) != 0);
     if (op->kind == BACKEND_MKDIR)
@@ -255,8 +259,8 @@ sim_file_cut(struct sim_op *sop)
     struct sim_world *world = sop->host->world;
     struct backend_op *op = sop->op;
     if (op->kind == BACKEND_READ || op->kind == BACKEND_LIST || op->kind == BACKEND_STAT ||
-        op->kind == BACKEND_LOCK || op->kind == BACKEND_OPEN || op->kind >= BACKEND_ALIGNMENT ||
-        !sop->host->disk)
+        op->kind == BACKEND_LOCK || op->kind == BACKEND_OPEN ||
+        (op->kind >= BACKEND_ALIGNMENT && op->kind != BACKEND_LINK) || !sop->host->disk)
         return;
     struct sim_handle *file = sim_handle_get(&sop->host->backend, op->handle, SIM_HANDLE_FILE);
     if (op->kind == BACKEND_WRITE) {

@@ -311,8 +311,7 @@ sim_disk_write(struct sim_disk *disk, struct sim_inode *inode, const struct iove
         return 0;
     disk->stats.writes++;
     uint64_t end = offset + bytes;
-    if (disk->faults.capacity_bytes > 0 && end > inode->size_bytes &&
-        sim_disk_used_bytes(disk) + (end - inode->size_bytes) > disk->faults.capacity_bytes) {
+    if (end > inode->size_bytes && disk_lacks_room(disk, end - inode->size_bytes)) {
         disk->stats.full_errors++;
         return -ENOSPC;
     }
@@ -387,8 +386,7 @@ sim_disk_resize(struct sim_disk *disk, struct sim_inode *inode, uint64_t bytes, 
     if (inode->is_directory)
         return -EISDIR;
     if (bytes > inode->size_bytes) {
-        if (disk->faults.capacity_bytes > 0 &&
-            sim_disk_used_bytes(disk) + bytes - inode->size_bytes > disk->faults.capacity_bytes) {
+        if (disk_lacks_room(disk, bytes - inode->size_bytes)) {
             disk->stats.full_errors++;
             return -ENOSPC;
         }

@@ -47,7 +47,8 @@ struct sim_disk_faults {
     uint32_t torn_per_mille; /* of the unsynced blocks that a crash leaves: only some sectors */
     bool is_hung;            /* an operation that begins now takes an hour */
     uint32_t slow_factor;    /* 1: as it is */
-    uint64_t capacity_bytes; /* 0: unlimited */
+    uint64_t capacity_bytes; /* at which writes fail without warning; 0: unlimited */
+    uint64_t size_bytes;     /* that it reports, and that its files cannot exceed; 0: untold */
     /* Sees every operation first, and returns the error with which it fails, or 0. May be NULL. */
     int (*intercept)(void *owner, const struct backend_op *op);
     /* How much longer an operation takes, in nanoseconds. May be NULL. */
@@ -68,6 +69,8 @@ void sim_disk_close(struct sim_disk *disk);
 struct sim_disk_faults *sim_disk_faults(struct sim_disk *disk);
 const struct sim_disk_stats *sim_disk_stats(const struct sim_disk *disk);
 uint64_t sim_disk_used_bytes(const struct sim_disk *disk);
+/* sim_disk_file_bytes - the sizes of all files that have a name, including LMDB's. */
+uint64_t sim_disk_file_bytes(const struct sim_disk *disk);
 /* sim_disk_wipe - an empty disk, durably. Only while its host is down. */
 void sim_disk_wipe(struct sim_disk *disk);
 /* sim_disk_process_died - handles and locks are gone; @power_loss: and what was not synced is
@@ -114,6 +117,8 @@ void sim_disk_sync_failed(struct sim_disk *disk, struct sim_inode *inode, uint64
 int sim_disk_resize(struct sim_disk *disk, struct sim_inode *inode, uint64_t bytes, bool shrink);
 int sim_disk_stat(struct sim_disk *disk, const char *path, struct skein_stat *out_stat);
 int sim_disk_rename(struct sim_disk *disk, const char *from, const char *to);
+int sim_disk_link(struct sim_disk *disk, const char *from, const char *to);
+int sim_disk_space(struct sim_disk *disk, const char *path, struct backend_space *out_space);
 int sim_disk_unlink(struct sim_disk *disk, const char *path, bool directory);
 int sim_disk_mkdir(struct sim_disk *disk, const char *path);
 /* sim_disk_list - names in byte order, allocated in @arena. */

@@ -24,6 +24,7 @@ struct sim_entry {
 struct sim_inode {
     uint64_t number;
     uint32_t refs; /* names, undo records and handles */
+    uint32_t name_count;
     bool is_directory, locked;
     uint64_t size_bytes, synced_size_bytes, size_stamp;
     uint64_t modified_ns; /* wall time */
@@ -56,6 +57,9 @@ struct sim_disk {
     struct sim_disk_faults faults;
     struct sim_disk_stats stats;
 };
+
+/* disk_lacks_room - whether the files cannot grow by @bytes. */
+bool disk_lacks_room(const struct sim_disk *disk, uint64_t bytes);
 
 struct sim_inode *inode_new(struct sim_disk *disk, bool is_directory);
 void inode_unref(struct sim_disk *disk, struct sim_inode *inode);

@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/inotify.h>
+#include <sys/stat.h>
 
+#include "base/amount.h"
 #include "base/wire.h"
 #include "sim/world/disk_internal.h"
 
@@ -45,8 +47,10 @@ entry_set(struct sim_disk *disk, struct sim_inode *directory, const char *name,
 {
     bool found;
     size_t slot = entry_slot(directory, name, &found);
-    if (inode)
+    if (inode) {
         inode->refs++;
+        inode->name_count++;
+    }
     if (found) {
         struct sim_entry *entry = &directory->entries[slot];
         struct sim_inode *old = entry->inode;
@@ -57,6 +61,7 @@ entry_set(struct sim_disk *disk, struct sim_inode *directory, const char *name,
             directory->entry_count--;
             memmove(entry, entry + 1, (directory->entry_count - slot) * sizeof(*entry));
         }
+        old->name_count--;
         inode_unref(disk, old);
         return;
     }
@@ -195,8 +200,7 @@ sim_disk_lookup(struct sim_disk *disk, const char *path, uint32_t flags,
     if (!inode && !(flags & SKEIN_FILE_CREATE))
         return -ENOENT;
     if (!inode) {
-        if (disk->faults.capacity_bytes > 0 &&
-            sim_disk_used_bytes(disk) + SIM_BLOCK_BYTES > disk->faults.capacity_bytes) {
+        if (disk_lacks_room(disk, SIM_BLOCK_BYTES)) {
             disk->stats.full_errors++;
             return -ENOSPC;
         }
@@ -261,6 +265,61 @@ sim_disk_rename(struct sim_disk *disk, const char *from, const char *to)
     sim_watch_tell(disk, inode, IN_MOVE_SELF);
     inode_unref(disk, inode);
     return 0;
+}
+
+int
+sim_disk_link(struct sim_disk *disk, const char *from, const char *to)
+{
+    struct sim_inode *inode, *directory;
+    char name[NAME_BYTES_MAX + 1];
+    int rc = resolve(disk, from, &inode);
+    if (rc < 0 || (rc = resolve_parent(disk, to, &directory, name)) < 0)
+        return rc;
+    if (inode->is_directory)
+        return -EPERM;
+    if (!name[0] || entry_get(directory, name))
+        return -EEXIST;
+    change_name(disk, directory, name, inode, false);
+    watch_name(disk, directory, name, IN_CREATE, 0);
+    return 0;
+}
+
+static uint64_t
+bytes_below(const struct sim_inode *inode) /* NOLINT(misc-no-recursion) */
+{
+    struct stat file;
+    uint64_t bytes = inode->size_bytes;
+    if (inode->memory_file > 0 && fstat(inode->memory_file, &file) == 0)
+        bytes = (uint64_t)file.st_size;
+    for (size_t i = 0; i < inode->entry_count; i++)
+        bytes += bytes_below(inode->entries[i].inode) / inode->entries[i].inode->name_count;
+    return bytes;
+}
+
+uint64_t
+sim_disk_file_bytes(const struct sim_disk *disk)
+{
+    return bytes_below(disk->root);
+}
+
+bool
+disk_lacks_room(const struct sim_disk *disk, uint64_t bytes)
+{
+    const struct sim_disk_faults *faults = &disk->faults;
+    return (faults->capacity_bytes && sim_disk_used_bytes(disk) + bytes > faults->capacity_bytes) ||
+           (faults->size_bytes && sim_disk_file_bytes(disk) + bytes > faults->size_bytes);
+}
+
+int
+sim_disk_space(struct sim_disk *disk, const char *path, struct backend_space *out_space)
+{
+    struct sim_inode *inode;
+    int rc = resolve(disk, path, &inode);
+    *out_space = (struct backend_space){.total_bytes = disk->faults.size_bytes,
+                                        .link_count = rc == 0 ? inode->name_count : 0};
+    if (out_space->total_bytes)
+        out_space->free_bytes = amount_less(out_space->total_bytes, sim_disk_file_bytes(disk));
+    return disk->world->on_space ? disk->world->on_space(path, out_space, rc) : rc;
 }
 
 int

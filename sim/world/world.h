@@ -135,9 +135,10 @@ struct sim_host {
      * nothing that it does until then leaves it. */
     bool dying;
     struct sim_event exhausted_event;
-    size_t arena_bytes_max;   /* high-water mark, sampled */
-    size_t leaked_bytes;      /* what the last life that ended by itself had not freed */
-    size_t leaked_file_count; /* or closed; sockets count too */
+    uint64_t memory_bytes_max; /* the limit that its process is told of; 0: none */
+    size_t arena_bytes_max;    /* high-water mark, sampled */
+    size_t leaked_bytes;       /* what the last life that ended by itself had not freed */
+    size_t leaked_file_count;  /* or closed; sockets count too */
     /* Of its first shard, when chaos_on; the others have its seed. The world's shuffle turns it on.
      */
     struct skein_chaos chaos;
@@ -169,6 +170,8 @@ struct sim_world {
     /* Called when a durable write of @host was submitted that will take @latency_ns; may be NULL.
      */
     void (*on_write)(struct sim_host *host, uint64_t latency_ns);
+    /* May change what any disk says of its space, and returns the result. May be NULL. */
+    int (*on_space)(const char *path, struct backend_space *space, int result);
 };
 
 /* sim_world_open - a world without hosts. @trace: borrowed or NULL. */

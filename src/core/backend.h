@@ -98,6 +98,8 @@ enum backend_op_kind {
     BACKEND_ALIGNMENT,    /* handle -> alignment */
     BACKEND_SEND_FILE,    /* handle: a socket, source, offset, bytes -> how many were sent */
     BACKEND_MAP,          /* handle, offset, bytes, flags (SKEIN_FILE_RDWR) -> iov[0].iov_base */
+    BACKEND_SPACE,        /* path -> space */
+    BACKEND_LINK,         /* path, path2: a second name for the file; -EEXIST if that is taken */
     BACKEND_WATCH_OPEN,   /* -> handle, to be polled for events */
     BACKEND_WATCH_ADD,    /* handle, path, flags (SKEIN_WATCH_...) -> the watch's number */
     BACKEND_WATCH_REMOVE, /* handle, offset: the watch's number */
@@ -130,6 +132,12 @@ enum backend_op_kind {
 struct backend_passage {
     size_t held_bytes; /* taken, and not given yet */
     int ends[2];       /* valid while something is held */
+};
+
+/* Of a file or directory, and of the file system that it is on. */
+struct backend_space {
+    uint64_t free_bytes, total_bytes; /* total_bytes is 0 if the file system does not count */
+    uint64_t link_count;              /* the names that the file has */
 };
 
 struct backend_op {
@@ -165,6 +173,7 @@ struct backend_op {
     struct skein_names *names;
     struct skein_file_alignment *alignment;
     struct backend_passage *passage;
+    struct backend_space *space;
     int64_t (*work)(void *arg);
     void *work_arg;
 };
@@ -244,6 +253,9 @@ struct backend_ops {
     int (*file_acquire)(struct backend *backend, const char *path, void (*abandon)(void *user),
                         void *user);
     void (*file_release)(struct backend *backend, const void *user);
+    /* Only in the simulator, in place of the kernel's count (core/process/headroom.h): the memory
+     * that the process uses, and its limit, which is 0 if there is none. */
+    uint64_t (*memory)(struct backend *backend, uint64_t *out_limit_bytes);
 };
 
 /* Every implementation begins with this. */

@@ -104,7 +104,7 @@ open_server(struct kv_node *node, char out_why[512])
     server.acl_cache = node->acl_cache =
         kv_acl_cache_open(&node->replicas.access, options->replica.data_dir);
     server.long_reads = &node->long_reads;
-    server.shortage = options->resources.measure_disk ? &node->shortage : NULL;
+    server.shortage = options->resources.is_watched ? &node->shortage : NULL;
     int rc = server.shortage
                  ? kv_shortage_start(server.shortage, node->replicas.root, node->shards,
                                      &options->replica, &options->resources, &node->expirer_scope)
@@ -235,7 +235,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     skein_scope_init(&node->expirer_scope);
     rc = node_replicas_open(&node->replicas, &node->options.replica, partitions, out_why);
     node->options.replica.machine_config = NULL;
-    node->options.resources.history = node->replicas.history;
+    node->options.resources.account = node->replicas.account;
     if (rc == 0 && partitions->enabled)
         node->shards = kv_shards_create(&node->options, &machine);
     if (node->replicas.root)
@@ -267,7 +267,7 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     node->server->pubsub.event_mask = server->event_mask;
     (void)kv_follower_start(node->server);
     node->expirer.timer.command_timeout_ns = options->command_timeout_ns;
-    if (node->options.resources.measure_disk)
+    if (node->options.resources.is_watched)
         kv_shortage_set_limits(&node->shortage, &options->resources);
     struct replica_options fitted = options->replica;
     kv_resources_fit(&node->options.resources, &fitted);

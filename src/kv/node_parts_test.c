@@ -21,6 +21,7 @@
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
 #include "replica/snapshot/backup.h"
+#include "skein/file.h"
 #include "skein/log.h"
 
 static void
@@ -50,18 +51,6 @@ wrong_options_body(struct fixture *f)
     CHECK(&f->check, strstr(why, "the limits of keys") != NULL);
 }
 
-static uint8_t expected_folders;
-static bool is_deleted;
-
-static int
-measure_disk(const char *data_dir, struct kv_disk_space *out_space)
-{
-    expected_folders = out_space->folders;
-    out_space->folders = is_deleted ? 0 : out_space->folders;
-    out_space->free_bytes = UINT64_C(1) << 28;
-    return 0;
-}
-
 static void
 note_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark)
 {
@@ -82,7 +71,7 @@ check_tap(struct fixture *f)
 static void
 equip(struct fixture *f, struct kv_node_options *options)
 {
-    options->resources.measure_disk = measure_disk;
+    options->resources.is_watched = true;
     options->resources.process_bytes_max = UINT64_C(1) << 27;
     options->resources.policy = KV_EVICT_ALLKEYS_LRU;
     kv_admin_init(&f->admin, options);
@@ -111,8 +100,6 @@ parts_body(struct fixture *f)
     CHECK(&f->check,
           machine->scripting->now_ns && machine->keys.usage && server->options.long_reads);
     expect(f, "SET k v", "+OK");
-    server->options.shortage->measure(server->options.shortage);
-    CHECK(&f->check, expected_folders & KV_FOLDER_LOG);
     f->options.command_timeout_ns++;
     kv_node_update(f->node, &f->options);
     CHECK(&f->check, server->options.command_timeout_ns == f->options.command_timeout_ns);
@@ -184,9 +171,13 @@ partitions_body(struct fixture *f)
     kv_node_update(f->node, &f->options);
     CHECK(&f->check, atomic_load(&shards->event_mask) == 1);
     CHECK(&f->check, shards->host->update.keep_log_bytes < f->options.replica.keep_log_bytes);
-    is_deleted = true;
-    shortage->measure(shortage);
-    is_deleted = false;
+    char log[4200], moved[4200];
+    snprintf(log, sizeof log, "%.4000s/wal", f->data);
+    snprintf(moved, sizeof moved, "%.4000s/moved", f->data);
+    CHECK(&f->check, skein_file_rename(log, moved) == 0);
+    for (uint64_t end_ns = soon(); !shortage->own && skein_now_ns() < end_ns;)
+        (void)!skein_sleep(skein_deadline_in(1000000));
+    CHECK(&f->check, skein_file_rename(moved, log) == 0);
     CHECK(&f->check, atomic_load(&shards->host->has_lost_files));
     stop(f);
 }

@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/shortage.h"
 
+#include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 
-#include "cluster/history/keeper.h"
+#include "base/amount.h"
 #include "core/housekeeping.h"
+#include "core/io/space.h"
+#include "disk/account.h"
 #include "kv/group/group_stats.h"
 #include "kv/partition/shards.h"
 #include "obs/log.h"
@@ -15,7 +19,7 @@
 #define MS_NS UINT64_C(1000000)
 /* A follower sees writes only as they are applied, so it must look often when little room is left.
  */
-#define NEAR_BYTES (512 * MIB)
+#define NEAR_BYTES ACCOUNT_NEAR_BYTES
 #define LOOK_NEAR_NS (10 * MS_NS)
 #define LOOK_NS (100 * MS_NS)
 #define LOOK_IDLE_DISK_NS (1000 * MS_NS)
@@ -23,27 +27,11 @@
 /* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
 #define SHRUNK_BYTES_MIN (32 * MIB)
 #define TRIM_BYTES_PER_MS (2 * MIB)
-#define CHECKPOINT_BYTES_PER_KEY 16u
 /* A peer's report is taken to lack what this node has applied in the last one or two of these. */
 #define LAG_NS (500 * MS_NS)
 
-static uint64_t
-smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t
-larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
-static uint64_t
-less(uint64_t a, uint64_t b)
-{
-    return a > b ? a - b : 0;
-}
+/* NOLINTNEXTLINE(misc-redundant-expression) */
+_Static_assert(KV_LIMIT_AUTO == ACCOUNT_RESERVE_AUTO, "the setting is passed on as it is");
 
 static uint32_t
 group_count(const struct kv_shortage *shortage)
@@ -59,18 +47,18 @@ kv_resources_fit(const struct kv_resources *resources, struct replica_options *r
     if (resources->process_bytes_max == 0)
         return;
     uint64_t eighth = resources->process_bytes_max / 8;
-    replica->checkpoint_log_bytes = smaller(replica->checkpoint_log_bytes, eighth / 2);
-    replica->keep_log_bytes = smaller(replica->keep_log_bytes, eighth / 4);
-    replica->catchup_log_bytes = smaller(replica->catchup_log_bytes, eighth);
+    replica->checkpoint_log_bytes = amount_min(replica->checkpoint_log_bytes, eighth / 2);
+    replica->keep_log_bytes = amount_min(replica->keep_log_bytes, eighth / 4);
+    replica->catchup_log_bytes = amount_min(replica->catchup_log_bytes, eighth);
     if (eighth > replica->command_bytes_max)
-        replica->pending_bytes_max = smaller(replica->pending_bytes_max, eighth);
+        replica->pending_bytes_max = amount_min(replica->pending_bytes_max, eighth);
 }
 
 uint32_t
 kv_resources_clients_max(const struct kv_resources *resources, uint32_t group_count)
 {
     uint32_t count = resources->descriptor_count;
-    return count ? count - (uint32_t)smaller(count / 2, 256 + 8 * group_count) : UINT32_MAX;
+    return count ? count - (uint32_t)amount_min(count / 2, 256 + 8 * group_count) : UINT32_MAX;
 }
 
 /* Beside the data, memory holds the log since the last checkpoint (up to a quarter of a large data
@@ -79,7 +67,7 @@ static uint64_t
 default_maxmemory(uint64_t process_bytes_max, const struct replica_options *options)
 {
     uint64_t fixed = 32 * MIB + 2 * options->checkpoint_log_bytes + options->keep_log_bytes;
-    uint64_t bytes = less(process_bytes_max, fixed) / 2;
+    uint64_t bytes = amount_less(process_bytes_max, fixed) / 2;
     return bytes > process_bytes_max / 8 ? bytes : process_bytes_max / 8;
 }
 
@@ -87,13 +75,11 @@ void
 kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources)
 {
     shortage->maxmemory_bytes = resources->maxmemory_bytes;
-    shortage->disk_reserve_bytes = resources->disk_reserve_bytes;
     if (shortage->maxmemory_bytes == KV_LIMIT_AUTO)
         shortage->maxmemory_bytes =
             default_maxmemory(shortage->resources.process_bytes_max, shortage->options);
-    /* The log allocates a whole segment at a time. */
-    if (shortage->disk_reserve_bytes == KV_LIMIT_AUTO)
-        shortage->disk_reserve_bytes = 16 * MIB + shortage->options->segment_bytes;
+    account_set_reserve(shortage->resources.account, resources->disk_reserve_bytes);
+    shortage->disk_reserve_bytes = account_disk(shortage->resources.account).reserve_bytes;
     shortage->allowance_bytes = 0;
     shortage->policy = resources->policy;
     for (uint32_t i = 0; i < group_count(shortage); i++)
@@ -145,7 +131,7 @@ static uint64_t
 room_for_changes(struct kv_room *room, const struct kv_machine_stats *stats)
 {
     uint64_t bytes = kv_room_own(room);
-    return stats->on_disk ? less(bytes, stats->disk.active_bytes) / 3 * 2 : bytes;
+    return stats->on_disk ? amount_less(bytes, stats->disk.active_bytes) / 3 * 2 : bytes;
 }
 
 /* Each change of the result costs a message to every peer. A witness applies no command. */
@@ -173,14 +159,14 @@ exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats
         peers_bytes = kv_relay_room(shortage->shards, memory->reported_bytes);
     if (shortage->replica) {
         replica_report_room(shortage->replica, memory->reported_bytes);
-        peers_bytes = smaller(peers_bytes, replica_peer_room(shortage->replica));
+        peers_bytes = amount_min(peers_bytes, replica_peer_room(shortage->replica));
     }
     struct partition_shard *partitions =
         shortage->shards ? shortage->shards->of[0]->partitions : NULL;
     room->has_several_leaders =
         group_count(shortage) > 1 || (partitions && partition_shard_map(partitions));
     if (stats->on_disk && memory->reported_bytes)
-        peers_bytes = smaller(peers_bytes, memory->reported_bytes);
+        peers_bytes = amount_min(peers_bytes, memory->reported_bytes);
     memory->least_bytes = 0;
     if (!room->process_bytes_max && peers_bytes == UINT64_MAX) {
         room->is_limited = false;
@@ -191,8 +177,9 @@ exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats
         memory->peak_bytes = 0;
         memory->period_end_ns = now_ns + LAG_NS;
     }
-    memory->peak_bytes = larger(memory->peak_bytes, kv_room_own(room));
-    room->surplus_bytes = less(larger(memory->peak_bytes, memory->earlier_peak_bytes), peers_bytes);
+    memory->peak_bytes = amount_max(memory->peak_bytes, kv_room_own(room));
+    room->surplus_bytes =
+        amount_less(amount_max(memory->peak_bytes, memory->earlier_peak_bytes), peers_bytes);
     room->is_limited = true;
     memory->least_bytes = kv_room_least(room);
 }
@@ -210,46 +197,10 @@ process_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
     return bytes;
 }
 
-static uint64_t
-checkpoint_bytes_of(const struct kv_machine_stats *stats)
+static struct account_disk
+disk_of(const struct kv_shortage *shortage)
 {
-    return stats->table.data_bytes + stats->table.key_count * CHECKPOINT_BYTES_PER_KEY;
-}
-
-static uint64_t
-disk_room(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
-{
-    const struct store_disk_stats *table = &stats->disk;
-    if (shortage->has_lost_files)
-        return 0;
-    if (shortage->disk_reserve_bytes == 0)
-        return UINT64_MAX;
-    if (stats->on_disk) {
-        /* LMDB copies each page that it changes, and reuses it two transactions later. A small
-         * change in the log may cost a page. Free pages in the file are used first. */
-        uint64_t copied = smaller(table->tree_bytes, 64 * shortage->options->checkpoint_log_bytes);
-        uint64_t wanted = 2 * copied + 2 * (table->active_bytes + table->frozen_bytes);
-        uint64_t spare = less(table->file_bytes, table->used_bytes);
-        uint64_t free_bytes = shortage->space.free_bytes;
-        /* Those pages are of no use to the log, so half of the reserve must be really free. */
-        if (free_bytes < shortage->disk_reserve_bytes / 2)
-            return 0;
-        return less(free_bytes + spare, wanted + shortage->disk_reserve_bytes);
-    }
-    /* The log is cut only when the next checkpoint is complete, beside the last one. */
-    uint64_t needed = less(checkpoint_bytes_of(stats), shortage->space.checkpoint_bytes);
-    return less(shortage->space.free_bytes, needed + shortage->disk_reserve_bytes);
-}
-
-/* The free space below which history goes. It leaves a second reserve, for what is written until it
- * has gone. */
-static uint64_t
-disk_needed(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
-{
-    struct kv_shortage roomy = *shortage;
-    roomy.space.free_bytes = UINT64_MAX / 4;
-    roomy.has_lost_files = false;
-    return less(roomy.space.free_bytes, disk_room(&roomy, stats)) + shortage->disk_reserve_bytes;
+    return account_disk(shortage->resources.account);
 }
 
 static void
@@ -271,7 +222,7 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
         obs_log(OBS_WARN, "kv", "disk space is short: refusing writes that add data",
                 "free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64
                 " fix=\"delete keys, or make room for the reserve and the next checkpoint\"",
-                shortage->space.free_bytes, shortage->disk_reserve_bytes);
+                disk_of(shortage).free_bytes, shortage->disk_reserve_bytes);
     if (shortage->own && !own)
         obs_log(OBS_INFO, "kv", "there is room for writes again", NULL);
 }
@@ -287,21 +238,20 @@ judge(struct kv_shortage *shortage)
     if (stats.table.memory_bytes > shortage->highest_memory_bytes)
         shortage->highest_memory_bytes = stats.table.memory_bytes;
     shortage->evicts = limited && shortage->policy != KV_EVICT_NONE;
-    /* Eviction frees nothing that a checkpoint in progress still holds, so that does not count. */
-    if (shortage->evicts && stats.table.snapshot_count > 0)
-        shortage->memory_bytes = smaller(shortage->memory_bytes, stats.table.current_bytes);
+    /* What only a checkpoint or a backup holds counts against the process's room instead. */
+    if (limited && stats.table.snapshot_count > 0)
+        shortage->memory_bytes = amount_min(shortage->memory_bytes, stats.table.current_bytes);
     uint64_t memory_room =
-        limited ? less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
-    memory_room = smaller(memory_room, process_room(shortage, &stats));
-    shortage->disk_room_bytes = disk_room(shortage, &stats);
-    shortage->disk_needed_bytes = disk_needed(shortage, &stats);
+        limited ? amount_less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
+    memory_room = amount_min(memory_room, process_room(shortage, &stats));
+    shortage->disk_room_bytes = shortage->has_lost_files ? 0 : disk_of(shortage).room_bytes;
     uint8_t own =
         (memory_room ? 0 : KV_SHORT_OF_MEMORY) | (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
     log_change(shortage, own);
     shortage->own = own;
     exchange_with_peers(shortage);
     /* A byte that is written takes room in the log and in the data, with their overheads. */
-    uint64_t room = smaller(memory_room, shortage->disk_room_bytes);
+    uint64_t room = amount_min(memory_room, shortage->disk_room_bytes);
     shortage->allowance_bytes = shortage->peers ? 0 : room / 4;
     if (shortage->shards)
         shortage->shards->room_bytes = room;
@@ -327,33 +277,29 @@ static uint8_t
 expected_folders(const struct kv_shortage *shortage)
 {
     struct replica_status status = {0};
-    if (shortage->replica && !(shortage->space.folders & KV_FOLDER_LOG))
+    if (shortage->replica && !(shortage->folders & KV_FOLDER_LOG))
         replica_status(shortage->replica, &status);
-    return shortage->space.folders | (status.raft.last_index ? KV_FOLDER_LOG : 0);
+    return shortage->folders | (status.raft.last_index ? KV_FOLDER_LOG : 0);
+}
+
+/* Any other error than its absence is for writes to find out. */
+static bool
+has_folder(const struct kv_shortage *shortage, const char *name)
+{
+    char path[4200];
+    snprintf(path, sizeof path, "%.4000s/%s", shortage->options->data_dir, name);
+    return file_space(path, &(struct backend_space){0}) != -ENOENT;
 }
 
 static void
-measure_disk(struct kv_shortage *shortage)
+check_folders(struct kv_shortage *shortage)
 {
-    if (shortage->measuring) {
-        (void)!skein_wait(&shortage->measured, SKEIN_NEVER);
-        return;
-    }
     uint8_t expected = expected_folders(shortage);
-    struct kv_disk_space space = {.folders = expected};
-    shortage->measuring = true;
-    /* If the file system cannot say, writes find out. */
-    int rc = shortage->resources.measure_disk(shortage->options->data_dir, &space);
-    if (rc == 0 && history_give_way(shortage->resources.history, shortage->disk_needed_bytes,
-                                    space.free_bytes))
-        rc = shortage->resources.measure_disk(shortage->options->data_dir, &space);
-    if (rc < 0)
-        space = (struct kv_disk_space){.free_bytes = UINT64_MAX / 2, .folders = space.folders};
-    if ((expected & ~space.folders) && !shortage->has_lost_files)
+    shortage->folders_ns = skein_now_ns();
+    shortage->folders = has_folder(shortage, "wal") ? KV_FOLDER_LOG : 0;
+    shortage->folders |= has_folder(shortage, "partitions") ? KV_FOLDER_PARTITIONS : 0;
+    if ((expected & ~shortage->folders) && !shortage->has_lost_files)
         note_lost_files(shortage);
-    shortage->space = space;
-    shortage->measuring = false;
-    skein_wake_all(&shortage->measured);
 }
 
 /* Frees a little of what deleted data holds. Returns whether there is more. */
@@ -381,8 +327,8 @@ static void
 measure(struct kv_shortage *shortage)
 {
     reclaim_all(shortage);
-    if (shortage->disk_room_bytes < NEAR_BYTES && !shortage->own && !shortage->peers)
-        measure_disk(shortage);
+    if (disk_of(shortage).room_bytes < NEAR_BYTES && !shortage->own && !shortage->peers)
+        account_measure(shortage->resources.account);
     (void)judge(shortage);
 }
 
@@ -402,12 +348,6 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     bool due = has_shrunk(&shortage->peak_data_bytes, stats->table.data_bytes);
     /* LMDB frees a bounded number of pages in each transaction. */
     uint64_t state = 1 + stats->commands_total + stats->disk.used_bytes;
-    /* The file that held the deleted data is kept for reuse, until the next checkpoint shortens it.
-     */
-    uint64_t kept_bytes = shortage->space.checkpoint_bytes;
-    uint64_t slack_bytes = shortage->own & KV_SHORT_OF_DISK ? MIB : SHRUNK_BYTES_MIN;
-    due |= !stats->on_disk && kept_bytes != shortage->compacted_kept_bytes &&
-           kept_bytes > 2 * checkpoint_bytes_of(stats) + slack_bytes;
     /* A checkpoint also frees the log's memory, and a table's unwritten changes. */
     if (!(shortage->own & KV_SHORT_OF_DISK) && !shortage->memory.is_exhausted)
         shortage->compacted_state = 0;
@@ -419,7 +359,6 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     if (!due || shortage->has_lost_files || now_ns - shortage->compacted_ns < COMPACT_GAP_NS)
         return;
     shortage->compacted_state = state;
-    shortage->compacted_kept_bytes = kept_bytes;
     shortage->compacted_ns = now_ns;
     shortage->part_replicas_want_checkpoint = true;
     shortage->peak_data_bytes = stats->table.data_bytes;
@@ -459,7 +398,7 @@ static void
 watch(void *arg)
 {
     struct kv_shortage *shortage = arg;
-    uint64_t pause_ns = LOOK_NS, disk_ns = 0;
+    uint64_t pause_ns = LOOK_NS;
     while (skein_sleep(housekeeping_deadline(pause_ns)) == 0) {
         reclaim_all(shortage);
         struct kv_machine_stats stats = stats_of(shortage);
@@ -468,10 +407,11 @@ watch(void *arg)
         shortage->commands_total = stats.commands_total;
         compact(shortage, &stats, now_ns);
         trim(shortage, &stats, now_ns);
-        if (busy || shortage->own || now_ns - disk_ns >= LOOK_IDLE_DISK_NS) {
-            disk_ns = now_ns;
-            measure_disk(shortage);
-        }
+        if (now_ns - shortage->folders_ns > (busy ? LOOK_NS : LOOK_IDLE_DISK_NS) - LOOK_NEAR_NS)
+            check_folders(shortage);
+        /* A shortage begins only when the history and held logs have given way. */
+        if (shortage->disk_room_bytes && disk_of(shortage).room_bytes == 0)
+            account_measure(shortage->resources.account);
         pause_ns = judge(shortage) < NEAR_BYTES && busy ? LOOK_NEAR_NS : LOOK_NS;
     }
 }
@@ -481,6 +421,12 @@ read_short(const void *object)
 {
     const struct kv_shortage *shortage = object;
     return shortage->own | shortage->peers;
+}
+
+static int64_t
+read_free(const void *shortage)
+{
+    return (int64_t)disk_of(shortage).free_bytes;
 }
 
 static const struct skein_metric rows[] = {
@@ -494,7 +440,7 @@ static const struct skein_metric rows[] = {
      "What large writes may still take of the voter with the least memory; 0 if none has a limit.",
      SKEIN_GAUGE, offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
     {"skein_kv_disk_free_bytes", "Free space on the file system of the data directory.",
-     SKEIN_GAUGE, offsetof(struct kv_shortage, space.free_bytes), sizeof(uint64_t)},
+     SKEIN_GAUGE, .read = read_free},
 };
 
 int
@@ -508,9 +454,8 @@ kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct 
                                      .options = options,
                                      .resources = *resources,
                                      .memory.room = resources->room};
-    skein_waitq_init(&shortage->measured);
     kv_shortage_set_limits(shortage, resources);
-    measure_disk(shortage);
+    check_folders(shortage);
     (void)judge(shortage);
     (void)!skein_metrics_add(skein_shard_metrics(), shortage, rows, BASE_COUNT_OF(rows), NULL, 0);
     return skein_spawn(scope, "shortage", watch, shortage, SKEIN_STACK_SMALL);

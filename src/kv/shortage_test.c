@@ -8,7 +8,9 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <cmocka.h>
+#include <string.h>
 
+#include "disk/account.h"
 #include "kv/shortage.h"
 #include "skein/metrics.h"
 #include "tests/support/check.h"
@@ -20,12 +22,12 @@
 #define EXPECT(condition) CHECK(&check, condition)
 
 static struct check check;
+static struct account *account;
 static struct kv_shortage shortage;
 static struct kv_machine_stats *const data = &shortage.part_replica_stats;
 static struct {
-    struct kv_disk_space space;
+    uint64_t free_bytes;
     int status;
-    uint64_t delay_ns;
     uint32_t look_count, trim_count;
 } machine;
 
@@ -35,14 +37,13 @@ pause_ms(uint64_t ms)
     (void)!skein_sleep(skein_deadline_in(ms * MS_NS));
 }
 
-static int
-measure_disk(const char *data_dir, struct kv_disk_space *out_space)
+static bool
+answer_space(struct backend *backend, struct backend_op *op)
 {
-    machine.look_count++;
-    if (machine.delay_ns)
-        (void)!skein_sleep(skein_deadline_in(machine.delay_ns));
-    *out_space = machine.space;
-    return machine.status;
+    machine.look_count += strcmp(op->path, "data") == 0;
+    *op->space = (struct backend_space){machine.free_bytes, UINT64_C(1) << 41};
+    op->result = machine.status;
+    return true;
 }
 
 static void
@@ -55,7 +56,8 @@ trim_heap(void)
 static uint64_t
 disk_room(uint64_t free_bytes)
 {
-    shortage.space.free_bytes = machine.space.free_bytes = free_bytes;
+    machine.free_bytes = free_bytes;
+    account_refresh(account);
     shortage.measure(&shortage);
     EXPECT(shortage.own == (shortage.disk_room_bytes ? 0 : KV_SHORT_OF_DISK));
     return shortage.disk_room_bytes;
@@ -73,9 +75,8 @@ memory_limit(void)
     data->table = (struct store_stats){.memory_bytes = 1000, .current_bytes = 200};
     data->table.snapshot_count = 1;
     shortage.measure(&shortage);
-    EXPECT(shortage.own == KV_SHORT_OF_MEMORY && shortage.allowance_bytes == 0);
-
-    /* Eviction cannot free what only a checkpoint holds. */
+    /* What only a checkpoint holds neither refuses a write nor evicts a key. */
+    EXPECT(shortage.own == 0 && shortage.allowance_bytes == 200);
     limits.policy = KV_EVICT_NONE + 1;
     kv_shortage_set_limits(&shortage, &limits);
     shortage.measure(&shortage);
@@ -91,20 +92,25 @@ memory_limit(void)
 static void
 disk_limit(void)
 {
-    data->table = (struct store_stats){.data_bytes = 1000, .key_count = 10};
+    struct account_entry needed = {0}, reusable = {0};
+    account_post(account, ACCOUNT_NEEDED, &needed, 1160);
     EXPECT(disk_room(RESERVE_BYTES + 1161) == 1);
     EXPECT(disk_room(RESERVE_BYTES + 1160) == 0);
-    shortage.space.checkpoint_bytes = machine.space.checkpoint_bytes = 1100;
-    EXPECT(disk_room(RESERVE_BYTES + 61) == 1);
+    account_post(account, ACCOUNT_NEEDED, &needed, 0);
 
     /* LMDB's free pages count, but half of the reserve must be free for the log. */
-    data->on_disk = true;
-    data->disk =
-        (struct store_disk_stats){.tree_bytes = 100, .active_bytes = 20, .frozen_bytes = 3};
-    EXPECT(disk_room(RESERVE_BYTES + 247) == 1);
-    data->disk.file_bytes = RESERVE_BYTES + 246;
+    account_post(account, ACCOUNT_REUSABLE, &reusable, RESERVE_BYTES);
     EXPECT(disk_room(RESERVE_BYTES / 2) == RESERVE_BYTES / 2);
     EXPECT(disk_room(RESERVE_BYTES / 2 - 1) == 0);
+    account_post(account, ACCOUNT_REUSABLE, &reusable, 0);
+}
+
+static bool
+give_way_slowly(void *arg)
+{
+    pause_ms(1);
+    machine.free_bytes += MIB;
+    return true;
 }
 
 static void
@@ -121,7 +127,8 @@ count_looks(bool is_busy)
     uint32_t before = 0;
     for (uint32_t ms = 0; ms < 1200; ms++) {
         before = ms == 200 ? machine.look_count : before;
-        data->commands_total += is_busy;
+        if (is_busy)
+            account_post(account, ACCOUNT_NEEDED, &(struct account_entry){0}, 0);
         pause_ms(1);
     }
     return machine.look_count - before;
@@ -143,22 +150,22 @@ looks_at_the_disk(void)
     pause_ms(20000);
     EXPECT(machine.look_count == before + 20);
 
-    /* Clients that find little room share one look, and all wait for it. */
+    /* Clients that find little room share one look, and all wait for what gives way. */
     before = machine.look_count;
-    machine.space.free_bytes = RESERVE_BYTES + MIB;
-    machine.delay_ns = 1000;
+    machine.free_bytes = RESERVE_BYTES;
+    account_on_tight(account, give_way_slowly, NULL);
     skein_scope_init(&scope);
     for (int i = 0; i < 3; i++)
         EXPECT(skein_spawn(&scope, "client", measure_main, NULL, SKEIN_STACK_LARGE) == 0);
     skein_scope_join(&scope);
-    machine.delay_ns = 0;
-    EXPECT(machine.look_count == before + 1);
+    account_on_tight(account, NULL, NULL);
+    EXPECT(machine.look_count == before + 2);
     (void)disk_room(0);
     EXPECT(count_looks(false) == 10);
 
     /* If the file system cannot tell, no write is refused. */
     machine.status = -1;
-    pause_ms(100);
+    pause_ms(200);
     EXPECT(shortage.own == 0);
 }
 
@@ -192,12 +199,6 @@ deleted_data(void)
     EXPECT(!compacts_within(400) && machine.trim_count == 1 && compacts_within(100));
     EXPECT(!compacts_within(400) && machine.trim_count == 1);
     EXPECT(!compacts_within(100) && machine.trim_count == 2);
-
-    /* A spare file that is far too long is shortened, and that is tried once. */
-    machine.space.checkpoint_bytes = 34 * MIB;
-    EXPECT(!compacts_within(2000));
-    machine.space.checkpoint_bytes++;
-    EXPECT(compacts_within(2000) && !compacts_within(2000));
 }
 
 static void
@@ -223,12 +224,14 @@ full_disk(void)
 static int
 node_main(void *body)
 {
-    const struct replica_options options = {.segment_bytes = 4 * MIB, .checkpoint_log_bytes = MIB};
+    const struct replica_options options = {.data_dir = "data", .checkpoint_log_bytes = MIB};
+    account = account_open(options.data_dir, 4 * MIB);
     const struct kv_resources resources = {
-        .disk_reserve_bytes = KV_LIMIT_AUTO, .measure_disk = measure_disk, .trim_heap = trim_heap};
+        .disk_reserve_bytes = KV_LIMIT_AUTO, .account = account, .trim_heap = trim_heap};
     struct skein_scope scope;
-    machine = (__typeof__(machine)){.space.free_bytes = UINT64_C(1) << 40};
+    machine = (__typeof__(machine)){.free_bytes = UINT64_C(1) << 40};
     skein_scope_init(&scope);
+    EXPECT(account_start(account) == 0);
     EXPECT(kv_shortage_start(&shortage, NULL, NULL, &options, &resources, &scope) == 0);
     EXPECT(shortage.allowance_bytes > 0 && shortage.disk_reserve_bytes == RESERVE_BYTES);
     (void)!skein_sleep(skein_deadline_in(MS_NS / 2)); /* between two looks from now on */
@@ -236,6 +239,7 @@ node_main(void *body)
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_metrics_remove(skein_shard_metrics(), &shortage);
+    account_close(account);
     return 0;
 }
 
@@ -245,7 +249,10 @@ watching(void **state)
     static void (*bodies[])(void) = {memory_limit, disk_limit, looks_at_the_disk, deleted_data,
                                      full_disk};
     struct clock_world world;
+    struct backend_ops ops = clock_world_ops;
+    ops.try_now = answer_space;
     clock_world_open(&world);
+    world.base.ops = &ops;
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
         assert_int_equal(
             clock_world_run(&world, (struct skein_shard_options){0}, node_main, (void *)&bodies[i]),

@@ -8,6 +8,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/owner.h"
 #include "core/housekeeping.h"
+#include "disk/account.h"
 #include "disk/crash_log.h"
 #include "net/addr.h"
 #include "skein/shard.h"
@@ -39,13 +40,16 @@ node_replicas_open(struct node_replicas *replicas, const struct replica_options 
     root.progress = replicas->progress =
         options->progress ? options->progress : progress_board_open();
     root.crash_log = replicas->crash_log = crash_log_open();
+    root.account = replicas->account = account_open(options->data_dir, options->segment_bytes);
     if (partitions->enabled)
-        replicas->history = history_keeper_open(&partitions->history, options);
+        replicas->history = history_keeper_open(&partitions->history, options, root.account);
     root.history = history_keeper_folder(replicas->history);
     int rc = is_data_node ? (replicas->lock = partition_lock_directory(options, out_why))
                           : replica_open(&replicas->root, &root, out_why);
     if (is_data_node && rc >= 0)
         crash_log_attach(replicas->crash_log, options->data_dir, true);
+    if (rc >= 0 && (rc = account_start(replicas->account)) < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
     root_access_init(&replicas->access, replicas->root);
     replicas->access.history = replicas->history;
     return rc < 0 ? rc : 0;
@@ -104,6 +108,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .history_arg = replicas->history};
     host.replica.history = history_keeper_folder(replicas->history);
     host.replica.progress = replicas->progress;
+    host.replica.account = replicas->account;
     host.replica.crash_log = replicas->crash_log;
     snprintf(host.self.zone, sizeof(host.self.zone), "%s", options->zone ? options->zone : "");
     snprintf(host.self.client, sizeof(host.self.client), "%s", replicas->client);
@@ -171,6 +176,7 @@ node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns)
     if (replicas->root)
         replica_stop(replicas->root, deadline_ns);
     crash_log_close(replicas->crash_log);
+    account_close(replicas->account); /* its fiber may be waiting for the keeper */
     history_keeper_close(replicas->history);
     if (replicas->link)
         replicas->link->ops->stop(replicas->link);

@@ -36,6 +36,7 @@ struct node_replicas {
     struct root_access access;
     struct detector detector;
     const struct replica_options *options;
+    struct account *account;
     struct crash_log *crash_log;
     struct progress_board *progress; /* that of the options, or else its own */
     struct history_keeper *history;  /* may be NULL */

@@ -20,6 +20,7 @@ enum digest_state {
     DIGEST_DONE,
     DIGEST_DAMAGED, /* the state cannot be read */
     DIGEST_QUARANTINED,
+    DIGEST_PARTIAL, /* a range is done, and there are more rows */
     DIGEST_STATE_END
 };
 
@@ -27,6 +28,7 @@ struct digest_result {
     enum digest_state state;
     uint64_t hash;    /* with DIGEST_DONE */
     uint16_t edition; /* the newest that this node's state machine knows */
+    uint32_t range;   /* the number of the last range that has begun */
 };
 
 /* A mark of digest_mark_odd lasts this long. */
@@ -40,6 +42,13 @@ bool digest_is_offered(const struct replica *replica);
  * shown that it knows digests; as replica_submit. */
 int digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t deadline_ns,
                  uint64_t *out_index) SKEIN_MUST_CHECK;
+
+/* digest_begin_range - the same for about half a second's rows of a table, so that no old version
+ * is kept for long. Range 0 sets *@index, and the others continue that digest once every replica's
+ * result is DIGEST_PARTIAL. A call for those may be repeated. Before every member knows ranges,
+ * range 0 is the whole state. */
+int digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint32_t range,
+                       uint64_t deadline_ns, uint64_t *index) SKEIN_MUST_CHECK;
 
 /* digest_result - of the digest at @index. A digest that nobody asks about is given up. */
 struct digest_result digest_result(struct replica *replica, uint64_t index);

@@ -35,6 +35,8 @@ struct replica_edition {
 
 struct log_timer_ops;
 struct replica;
+struct store_size;
+struct table_range;
 struct txn_locks;
 
 struct replica_command {
@@ -60,6 +62,7 @@ struct replica_command {
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
 struct replica_sink {
     int (*write)(struct replica_sink *sink, const void *data, size_t count);
+    struct table_range *range; /* only for a digest: the rows to write; NULL: all */
 };
 struct replica_source {
     /* exactly @count bytes; -SKEIN_EEOF: none left; -SKEIN_ECORRUPT: damaged (the caller reports
@@ -178,6 +181,8 @@ struct replica_machine_ops {
      * storage (replica/digest.h). It may overlap snapshot_save. A machine that has it is repaired
      * from a peer when its failure is -SKEIN_ECORRUPT, so its snapshot_load must end a failure. */
     int (*digest)(void *machine, struct replica_sink *sink);
+    /* measure - add the machine's tables to @size, after any entry. False: it has none. */
+    bool (*measure)(void *machine, struct store_size *size);
     /* has_room - whether the node has the memory to pass on a long reply. If not, a read ends with
      * -SKEIN_EBUSY and a write with -SKEIN_EUNKNOWN. */
     bool (*has_room)(void *machine, uint64_t reply_bytes);

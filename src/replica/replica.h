@@ -46,6 +46,7 @@ replica_raft_node(uint64_t raft_id)
 #define REPLICA_GROUPS_MAX 4096u
 #define REPLICA_RANK_MAX 4u
 
+struct account;
 struct crash_log;
 struct driver;
 struct history_folder;
@@ -127,6 +128,7 @@ struct replica_options {
     uint32_t partition; /* its number, with is_partition */
     /* The node's (replica/history/folder.h), which outlives the replica; may be NULL. */
     struct history_folder *history;
+    struct account *account;         /* likewise (disk/account.h) */
     struct progress_board *progress; /* likewise; NULL: the replica has a board of its own */
 };
 

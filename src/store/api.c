@@ -7,8 +7,10 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "core/fiber/running.h"
 #include "core/process/plugin.h"
 #include "core/why.h"
+#include "skein/fiber.h"
 #include "store/lmdb/lmdb_table.h"
 
 /* NOLINTBEGIN(misc-redundant-expression) */
@@ -24,11 +26,23 @@ struct skein_table_cursor {
     uint64_t version;
 };
 
+static const struct skein_local collector;
+
+void
+store_collect(struct skein_list *tables)
+{
+    if (fiber_is_running())
+        skein_local_set(&collector, tables);
+}
+
 struct skein_table *
 store_publish(struct store_table *store)
 {
     struct skein_table *table = mem_alloc(sizeof(*table));
     *table = (struct skein_table){.shard = skein_shard_current(), .store = store};
+    struct skein_list *tables = fiber_is_running() ? skein_local_get(&collector) : NULL;
+    if (tables)
+        list_push_back(tables, &table->link);
     OBJECT_OPEN(table);
     return table;
 }
@@ -100,6 +114,7 @@ skein_table_close(struct skein_table *table)
         table->store->ops->snapshot_release(table->snapshot);
         table->origin->user_count--;
     } else {
+        list_remove(&table->link);
         table->store->ops->close(table->store);
     }
     OBJECT_CLOSE(table);

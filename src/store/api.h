@@ -2,6 +2,7 @@
 #ifndef STORE_API_H
 #define STORE_API_H
 
+#include "base/list.h"
 #include "core/owner.h"
 #include "skein/table.h"
 #include "store/table.h"
@@ -24,6 +25,7 @@ struct skein_table {
     uint64_t version;    /* rises with everything that invalidates a cursor */
     bool is_persisting;
     struct table_guard *guard; /* may be NULL */
+    struct skein_list link;    /* in a list of store_collect */
     /* Only in a snapshot. */
     struct skein_table *origin;
     struct store_snapshot *snapshot;
@@ -35,6 +37,10 @@ struct skein_table {
     (OWNER_CHECK((table)->shard),    \
      USAGE_REQUIRE(!(table)->origin, \
                    "the table is a snapshot; pass the table that it was taken of"))
+
+/* store_collect - add the tables that this fiber opens to @tables, or end that with NULL. A table
+ * leaves the list when it is closed. */
+void store_collect(struct skein_list *tables);
 
 /* store_publish - the public object of @store, which it takes over. */
 struct skein_table *store_publish(struct store_table *store);

@@ -2,12 +2,12 @@
 /* What a node tells the others about itself each second, so that any node can show them all. */
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/crashes.h"
 #include "cluster/admin/resources.h"
+#include "core/io/space.h"
 #include "obs/metric.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
@@ -127,7 +127,7 @@ admin_use_resources(const struct admin_resources *fixed)
     fixed_resources = fixed;
 }
 
-/* On a helper thread, because statvfs may wait for the disk. */
+/* On a helper thread, because it reads a file. */
 static int64_t
 measure_resources(void *arg)
 {
@@ -137,7 +137,6 @@ measure_resources(void *arg)
         return 0;
     }
     int64_t page_bytes = sysconf(_SC_PAGESIZE);
-    struct statvfs disk;
     char line[128];
     FILE *statm = fopen("/proc/self/statm", "re");
     if (statm && fgets(line, sizeof(line), statm))
@@ -145,10 +144,6 @@ measure_resources(void *arg)
     if (statm)
         fclose(statm);
     resources->memory_total_bytes = sysconf(_SC_PHYS_PAGES) * page_bytes;
-    if (statvfs(resources->data_dir, &disk) == 0 && disk.f_blocks > 0) {
-        resources->disk_free_bytes = (int64_t)(disk.f_bavail * disk.f_frsize);
-        resources->disk_total_bytes = (int64_t)(disk.f_blocks * disk.f_frsize);
-    }
     return 0;
 }
 
@@ -158,6 +153,12 @@ measure_main(void *arg)
     struct admin_meter *meter = arg;
     struct admin_resources resources = meter->resources;
     (void)!skein_work(measure_resources, &resources);
+    /* A replica of skein/replica.h has a management API but no account, so this asks for itself. */
+    struct backend_space space;
+    if (!fixed_resources && file_space(resources.data_dir, &space) == 0 && space.total_bytes > 0) {
+        resources.disk_free_bytes = (int64_t)space.free_bytes;
+        resources.disk_total_bytes = (int64_t)space.total_bytes;
+    }
     meter->resources = resources;
     skein_wake_all(&meter->measured);
 }

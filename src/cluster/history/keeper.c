@@ -7,8 +7,8 @@
  */
 #include <errno.h>
 #include <inttypes.h>
-#include <sys/statvfs.h>
 
+#include "base/amount.h"
 #include "cluster/history/keeper_internal.h"
 #include "core/backend.h"
 #include "core/housekeeping.h"
@@ -25,10 +25,6 @@
 #define AWAIT_NS (3000 * HISTORY_MS_NS)
 /* Until then the node may not know its map, and so which partitions it has. */
 #define SETTLE_NS (5000 * HISTORY_MS_NS)
-/* The log waits twice as long for room before it fails. */
-#define MEASURE_NS (1000 * HISTORY_MS_NS)
-#define SIZE_NS (2000 * HISTORY_MS_NS)
-#define DEPTH_MAX 4u
 #define FILE_BYTES_MIN (4 * KIB)
 #define FILE_BYTES_MAX (64 * MIB)
 /* Of a file system that does not tell, such as the simulator's. */
@@ -194,93 +190,19 @@ order_bases(struct history_keeper *keeper, const struct history_files *files)
 
 /* ---- looking at the folder ---- */
 
-/* On a helper thread, because statvfs may wait for the disk. */
-static int64_t
-measure_free(void *dir)
-{
-    struct statvfs disk;
-    if (statvfs(dir, &disk) != 0 || disk.f_blocks == 0)
-        return ASSUMED_FREE_BYTES;
-    return (int64_t)(disk.f_bavail * disk.f_frsize);
-}
-
-/* Subtracts the sizes of the files in @dir, without the history, from *@left_bytes, down to 0. */
-static void
-count_files(const char *dir, uint32_t depth, uint64_t *left_bytes) /* NOLINT(misc-no-recursion) */
-{
-    struct skein_names names = {0};
-    (void)!skein_file_list(dir, &names);
-    for (size_t i = 0; i<names.count && * left_bytes> 0; i++) {
-        struct skein_stat stat = {0};
-        char *path = history_path(dir, names.names[i]);
-        (void)!skein_file_stat(path, &stat);
-        if (!stat.is_directory)
-            *left_bytes -= clamp(stat.size_bytes, 0, *left_bytes);
-        else if (depth < DEPTH_MAX && strcmp(names.names[i], HISTORY_FOLDER_NAME) != 0)
-            count_files(path, depth + 1, left_bytes);
-        mem_free(path);
-    }
-    skein_names_deinit(&names);
-}
-
-/* The next checkpoints are no larger than the last ones with the log. A table on disk copies the
- * pages that the log has changed, twice, and a small change may cost a page. */
-static void
-size_state(struct history_keeper *keeper)
-{
-    uint64_t bytes_max = 128 * keeper->replica->checkpoint_log_bytes, left_bytes = bytes_max;
-    if (keeper->sized_ns && skein_now_ns() - keeper->sized_ns < SIZE_NS)
-        return;
-    count_files(keeper->replica->data_dir, 0, &left_bytes);
-    keeper->state_bytes = bytes_max - left_bytes;
-    keeper->sized_ns = skein_now_ns();
-}
-
-/* Without a word from the service, the log needs two segments, and the state room for a copy. */
-static uint64_t
-floor_bytes(const struct history_keeper *keeper)
-{
-    uint64_t segments_bytes = 2 * (keeper->replica->segment_bytes + 16 * MIB);
-    if (keeper->needed_bytes)
-        return keeper->needed_bytes + keeper->needed_bytes / 8;
-    return segments_bytes + clamp(keeper->state_bytes, 2 * keeper->base_bytes, UINT64_MAX);
-}
-
-/* A service that calls history_give_way watches the disk itself. */
-static bool
-watches_disk(const struct history_keeper *keeper)
-{
-    return keeper->needed_bytes == 0 && !is_simulated();
-}
-
-/* Checkpoints, tables and other programs fill the disk too, while the history hardly grows. */
-static bool
-is_in_the_way(struct history_keeper *keeper)
-{
-    bool is_busy = keeper->folder.written_bytes != keeper->looked_written_bytes;
-    if (!watches_disk(keeper) || (!is_busy && (keeper->kept_bytes == 0 ||
-                                               skein_now_ns() - keeper->measured_ns < MEASURE_NS)))
-        return false;
-    keeper->measured_ns = skein_now_ns();
-    return (uint64_t)skein_work(measure_free, (void *)keeper->replica->data_dir) <
-           floor_bytes(keeper);
-}
-
 static void
 plan(struct history_keeper *keeper, const struct history_files *files)
 {
-    uint64_t free_bytes = ASSUMED_FREE_BYTES, bytes = 0;
-    if (watches_disk(keeper) && keeper->options.window_ms > 0)
-        size_state(keeper);
-    if (!is_simulated())
-        free_bytes = (uint64_t)skein_work(measure_free, (void *)keeper->replica->data_dir);
+    account_refresh(keeper->account);
+    const struct account_disk disk = account_disk(keeper->account);
+    uint64_t free_bytes = disk.total_bytes ? disk.free_bytes : ASSUMED_FREE_BYTES, bytes = 0;
     keeper->base_bytes = 0;
     for (struct history_shelf shelf = {0}; history_shelf_next(files, &shelf);) {
         bytes += shelf.bytes;
         keeper->base_bytes += shelf.newest_base ? shelf.newest_base->bytes : 0;
     }
     uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / HISTORY_MS_NS;
-    uint64_t room_bytes = all_bytes > floor_bytes(keeper) ? all_bytes - floor_bytes(keeper) : 0;
+    uint64_t room_bytes = amount_less(all_bytes, disk.floor_bytes + disk.floor_bytes / 8);
     uint64_t budget = keeper->options.budget_bytes ? keeper->options.budget_bytes : all_bytes / 4;
     uint64_t last_held_ms = keeper->held_since_ms ? now_ms : keeper->retention.last_held_ms;
     if (now_ms >= keeper->held_until_ms)
@@ -350,6 +272,9 @@ look(struct history_keeper *keeper)
         plan(keeper, &files);
         keeper->kept_bytes = retention_doom(&keeper->retention, &files);
         delete_doomed(keeper, &files);
+        /* The newest bases may be links to checkpoints, and then free nothing. */
+        account_post(keeper->account, ACCOUNT_HISTORY, &keeper->posted,
+                     amount_less(keeper->kept_bytes, keeper->base_bytes));
         steer_recorders(keeper);
         if (keeper->folder.is_on && may_order)
             order_bases(keeper, &files);
@@ -384,7 +309,7 @@ keeper_main(void *arg)
     (void)!skein_file_unlink(temporary, 0);
     mem_free(temporary);
     while (!skein_cancelled()) {
-        if (is_due(keeper) || is_in_the_way(keeper))
+        if (is_due(keeper))
             look(keeper);
         if (!keeper->wants_look)
             (void)!skein_wait(&keeper->wake, housekeeping_deadline(TURN_NS));
@@ -402,15 +327,13 @@ keeper_await_look(struct history_keeper *keeper)
         continue;
 }
 
-bool
-history_give_way(struct history_keeper *keeper, uint64_t needed_bytes, uint64_t free_bytes)
+static bool
+give_way(void *arg)
 {
-    if (!keeper)
-        return false;
-    keeper->needed_bytes = needed_bytes;
+    struct history_keeper *keeper = arg;
     bool has_files =
         keeper->kept_bytes > 0 || keeper->folder.written_bytes != keeper->looked_written_bytes;
-    if (free_bytes >= needed_bytes || !has_files || !keeper->host)
+    if (!has_files || !keeper->host)
         return false;
     keeper_await_look(keeper);
     return true;
@@ -467,13 +390,15 @@ history_keeper_update(struct history_keeper *keeper, const struct history_option
 }
 
 struct history_keeper *
-history_keeper_open(const struct history_options *options, const struct replica_options *replica)
+history_keeper_open(const struct history_options *options, const struct replica_options *replica,
+                    struct account *account)
 {
     if (is_simulated() && options->budget_bytes == 0)
         return NULL;
     struct history_keeper *keeper = mem_zalloc(sizeof *keeper);
     const char *data_dir = replica->data_dir;
     keeper->replica = replica;
+    keeper->account = account;
     keeper->folder.dir = history_path(data_dir, HISTORY_FOLDER_NAME);
     history_keeper_update(keeper, options);
     /* The entries that a start applies again must not wait for the first look. */
@@ -509,6 +434,7 @@ history_keeper_start(struct history_keeper *keeper, struct replica *root,
         return 0;
     keeper->root = root;
     keeper->host = host;
+    account_on_tight(keeper->account, give_way, keeper);
     keeper->started_ns = skein_now_ns();
     (void)!skein_metrics_add(skein_shard_metrics(), keeper, &metric, 1, NULL, 0);
     return skein_spawn(&keeper->scope, "history-keeper", keeper_main, keeper, SKEIN_STACK_LARGE);
@@ -523,6 +449,7 @@ history_keeper_stop(struct history_keeper *keeper)
     skein_scope_cancel(&keeper->scope);
     skein_scope_join(&keeper->scope);
     skein_metrics_remove(skein_shard_metrics(), keeper);
+    account_post(keeper->account, ACCOUNT_HISTORY, &keeper->posted, 0);
     keeper->host = NULL;
     skein_wake_all(&keeper->looked);
 }

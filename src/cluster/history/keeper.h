@@ -21,9 +21,10 @@ struct history_options {
 };
 
 /* history_keeper_open - suspends. @replica is borrowed until the keeper is closed. **Returns** NULL
- * for a simulated node without a budget. The functions up to history_give_way accept that. */
+ * for a simulated node without a budget. The functions up to history_keeper_close accept that. */
 struct history_keeper *history_keeper_open(const struct history_options *options,
-                                           const struct replica_options *replica);
+                                           const struct replica_options *replica,
+                                           struct account *account);
 /* history_keeper_folder - for replica_options.history. */
 struct history_folder *history_keeper_folder(struct history_keeper *keeper);
 /* history_keeper_start - @root is NULL on a data node. **Returns** as skein_spawn. */
@@ -33,10 +34,6 @@ int history_keeper_start(struct history_keeper *keeper, struct replica *root,
 void history_keeper_update(struct history_keeper *keeper, const struct history_options *options);
 void history_keeper_stop(struct history_keeper *keeper);
 void history_keeper_close(struct history_keeper *keeper);
-
-/* history_give_way - from now on, leave @needed_bytes of the disk free. If only @free_bytes are, it
- * suspends until files are deleted. @keeper may be NULL. **Returns** whether it has waited. */
-bool history_give_way(struct history_keeper *keeper, uint64_t needed_bytes, uint64_t free_bytes);
 
 /* history_keeper_call - pass @request to the node that it names, or to all (serve.c). Suspends.
  * **Returns** 0; -SKEIN_ENOTFOUND if the file is gone; as partition_call_all. */

@@ -5,6 +5,7 @@
 #include "cluster/history/keeper.h"
 #include "cluster/history/retention.h"
 #include "cluster/partition/node.h"
+#include "disk/account.h"
 
 /* What keeper.c and serve.c share. */
 
@@ -14,6 +15,8 @@ struct history_keeper {
     struct history_folder folder;
     struct history_options options;
     const struct replica_options *replica;
+    struct account *account;
+    struct account_entry posted;
     struct replica *root;
     struct partition_host *host; /* NULL unless the keeper runs */
     struct skein_scope scope;
@@ -26,8 +29,6 @@ struct history_keeper {
     struct skein_waitq wake, looked;
     struct retention retention; /* as of the last one */
     uint64_t kept_bytes, base_bytes;
-    uint64_t needed_bytes; /* free, as the service has said; 0 if it says nothing */
-    uint64_t state_bytes, sized_ns, measured_ns; /* for such a service, as of those times */
     uint64_t held_since_ms, held_until_ms;
     uint32_t erasing_count;
 

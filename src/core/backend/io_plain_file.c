@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "base/mem.h"
@@ -97,6 +98,21 @@ read_stat(const struct backend_op *op, struct skein_stat *out)
 }
 
 static int
+read_space(const char *path, struct backend_space *out)
+{
+    struct stat file;
+    struct statvfs disk;
+    if (stat(path, &file) < 0)
+        return -errno;
+    *out = (struct backend_space){.link_count = file.st_nlink};
+    if (statvfs(path, &disk) == 0) {
+        out->free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+        out->total_bytes = (uint64_t)disk.f_blocks * disk.f_frsize;
+    }
+    return 0;
+}
+
+static int
 open_file(const struct backend_op *op)
 {
     int flags = plain_open_flags(op->flags);
@@ -146,6 +162,10 @@ run_once(struct backend_op *op)
         return plain_send_file(op);
     case BACKEND_MAP:
         return plain_map(op);
+    case BACKEND_SPACE:
+        return read_space(op->path, op->space);
+    case BACKEND_LINK:
+        return zero_or_errno(link(op->path, op->path2));
     case BACKEND_WATCH_ADD:
         return plain_watch_add(op);
     case BACKEND_WORK:

@@ -155,7 +155,8 @@ is_for_helpers(enum backend_op_kind kind)
 {
     return kind == BACKEND_LIST || kind == BACKEND_STAT || kind == BACKEND_TRUNCATE ||
            kind == BACKEND_WORK || kind == BACKEND_ALIGNMENT || kind == BACKEND_SEND_FILE ||
-           kind == BACKEND_MAP || kind == BACKEND_WATCH_ADD;
+           kind == BACKEND_MAP || kind == BACKEND_SPACE || kind == BACKEND_LINK ||
+           kind == BACKEND_WATCH_ADD;
 }
 
 static int64_t

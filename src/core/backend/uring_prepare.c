@@ -161,6 +161,8 @@ prepare(struct io_uring_sqe *sqe, struct backend_op *op)
     case BACKEND_RELEASE:
     case BACKEND_SPLICE:
     case BACKEND_ALIGNMENT:
+    case BACKEND_SPACE:
+    case BACKEND_LINK:
     case BACKEND_SEND_FILE:
     case BACKEND_MAP:
     case BACKEND_WATCH_OPEN:

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
+#include "core/fiber/running.h"
 #include "core/sched/internal.h"
 
 struct fiber_local {
@@ -55,4 +56,10 @@ fiber_locals_destroy(struct skein_fiber *fiber)
             local.key->destroy(local.value);
     }
     fiber->shield_depth--;
+}
+
+bool
+fiber_is_running(void)
+{
+    return shard_current && shard_current->running;
 }

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/io/await.h"
+#include "core/io/space.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/error.h"
@@ -293,6 +294,20 @@ int
 skein_file_rename(const char *from, const char *to)
 {
     struct backend_op op = {.kind = BACKEND_RENAME, .path = from, .path2 = to};
+    return (int)file_op(&op);
+}
+
+int
+file_link(const char *from, const char *to)
+{
+    struct backend_op op = {.kind = BACKEND_LINK, .path = from, .path2 = to};
+    return (int)file_op(&op);
+}
+
+int
+file_space(const char *path, struct backend_space *out_space)
+{
+    struct backend_op op = {.kind = BACKEND_SPACE, .path = path, .space = out_space};
     return (int)file_op(&op);
 }
 

@@ -131,6 +131,9 @@ struct checkpoint_gently {
 /* checkpoint_prune - delete all but the newest @keep_count files (at least one), and any partly
  * received file that is not newer. If @gently is NULL, they are deleted at once. */
 int checkpoint_prune(const char *dir, uint32_t keep_count, const struct checkpoint_gently *gently);
+/* checkpoint_spare_bytes - the size of the file that is kept for overwriting, or 0. */
+uint64_t checkpoint_spare_bytes(const char *dir);
+void checkpoint_remove_spare(const char *dir, const struct checkpoint_gently *gently);
 
 /*
  * ---- receiving a checkpoint from a peer ----

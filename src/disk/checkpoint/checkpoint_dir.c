@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/decimal.h"
+#include "core/io/space.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
 #include "disk/pace.h"
@@ -172,6 +173,10 @@ retire(const char *dir, const char *path, const struct checkpoint_gently *gently
 {
     char spare[CHECKPOINT_PATH_BYTES];
     struct skein_stat stat;
+    struct backend_space space;
+    /* A file with another name, such as a base of the history, must keep its bytes. */
+    if (file_space(path, &space) < 0 || space.link_count != 1)
+        return skein_file_unlink(path, 0);
     if (skein_file_stat(path, &stat) < 0 || stat.size_bytes > SPARE_BYTES_MAX)
         return remove_gently(path, gently);
     if (stat.size_bytes < (gently->spare_bytes_min ? gently->spare_bytes_min : SPARE_BYTES_MIN))
@@ -253,6 +258,25 @@ checkpoint_prune(const char *dir, uint32_t keep_count, const struct checkpoint_g
                               .gently = gently,
                               .unsynced = true};
     return sweep(dir, &keep, &newest);
+}
+
+uint64_t
+checkpoint_spare_bytes(const char *dir)
+{
+    char path[CHECKPOINT_PATH_BYTES];
+    struct skein_stat stat;
+    checkpoint_spare_path(dir, path);
+    return skein_file_stat(path, &stat) == 0 ? stat.size_bytes : 0;
+}
+
+void
+checkpoint_remove_spare(const char *dir, const struct checkpoint_gently *gently)
+{
+    char path[CHECKPOINT_PATH_BYTES];
+    checkpoint_spare_path(dir, path);
+    /* Until its rename is durable, a crash could bring it back as a truncated checkpoint. */
+    if (skein_file_sync_directory(dir) == 0)
+        (void)remove_gently(path, gently);
 }
 
 int

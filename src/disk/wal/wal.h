@@ -150,6 +150,10 @@ void wal_hold(struct wal *wal, uint32_t group, uint64_t index);
 int wal_read(struct wal *wal, uint32_t group, uint64_t from,
              struct wal_group_recovery *out_run) SKEIN_MUST_CHECK;
 
+/* wal_free_space - the disk is nearly full, so for some seconds the log keeps no file for recycling
+ * and deletes without pauses. **Returns** whether it still has such files to delete. */
+bool wal_free_space(struct wal *wal);
+
 /* wal_forget_damaged - remove the *.damaged files that a repair left in @dir. */
 int wal_forget_damaged(const char *dir) SKEIN_MUST_CHECK;
 

@@ -26,6 +26,7 @@
 #include "skein/shard.h"
 
 #define FILL_BYTES (256u << 10)
+#define TIGHT_NS UINT64_C(5000000000)
 
 /* A deleted segment that is still open, so that its blocks can be freed in steps. */
 struct remains {
@@ -276,6 +277,30 @@ spare_due(const struct wal *wal)
     return wal->latched == 0 && wal->spare.handle < 0 && wal->spare.error == 0;
 }
 
+static bool
+is_tight(const struct wal *wal)
+{
+    return wal->spare.tight_until_ns && skein_now_ns() < wal->spare.tight_until_ns;
+}
+
+bool
+wal_free_space(struct wal *wal)
+{
+    bool has_files = wal->latched == 0 && (wal->spare.free_count > 0 || oldest_unneeded(wal));
+    wal->spare.tight_until_ns = skein_deadline_in(TIGHT_NS);
+    if (has_files)
+        skein_wake_all(&wal->keeper.wake);
+    return has_files;
+}
+
+static void
+free_remove(struct wal *wal)
+{
+    char path[WAL_PATH_BYTES];
+    wal_path(wal, wal->spare.free_numbers[--wal->spare.free_count], ".free", path);
+    leftover_remove(path);
+}
+
 /* Checks for work before it waits, because a wake-up is lost while the keeper does I/O. */
 static void
 keeper_wait(struct wal *wal)
@@ -293,7 +318,8 @@ remains_shrink(struct wal *wal, struct remains *remains)
 {
     remains->pace.step_begun_ns = skein_now_ns();
     remains->bytes -= remains->bytes < DISK_PACE_FREE_BYTES ? remains->bytes : DISK_PACE_FREE_BYTES;
-    if (remains->bytes == 0 || skein_file_truncate(remains->handle, remains->bytes) < 0) {
+    if (remains->bytes == 0 || is_tight(wal) ||
+        skein_file_truncate(remains->handle, remains->bytes) < 0) {
         wal_handle_close(&remains->handle);
         wal->spare.error = 0;
         return;
@@ -322,6 +348,8 @@ wal_keeper(void *arg)
             skein_wake_all(&wal->spare.prepared);
         } else if (remains.handle >= 0) {
             remains_shrink(wal, &remains);
+        } else if (wal->spare.free_count > 0 && is_tight(wal)) {
+            free_remove(wal);
         } else if (wal->latched == 0 && oldest_unneeded(wal) && oldest_remove(wal, &remains) == 0) {
             wal->spare.error = 0;
         } else if (wal->latched == 0 && wal_move_due(wal)) {

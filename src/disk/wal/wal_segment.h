@@ -35,6 +35,7 @@ struct wal_spare {
     struct skein_waitq prepared;
     uint32_t free_numbers[WAL_FREE_MAX]; /* the files <number>.wal.free, which can be recycled */
     uint32_t free_count;
+    uint64_t tight_until_ns; /* wal_free_space */
 };
 
 /* wal_free_note - keep the file <@number>.wal.free for recycling, or delete it if it has the wrong

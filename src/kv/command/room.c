@@ -2,10 +2,9 @@
 #include "kv/command/room.h"
 
 #include "base/assert.h"
+#include "core/process/headroom.h"
 #include "skein/shard.h"
 
-#define MIB (UINT64_C(1) << 20)
-#define RESERVE_BYTES_MAX (512 * MIB)
 /* A shard cannot fill more than a few megabytes in this time. */
 #define FRESH_NS UINT64_C(1000000)
 /* A node holds an entry in its log, and again while it sends, receives or writes it. */
@@ -17,18 +16,11 @@ less(uint64_t a, uint64_t b)
     return a > b ? a - b : 0;
 }
 
-uint64_t
-kv_room_reserve_bytes(uint64_t process_bytes_max)
-{
-    uint64_t sixth = process_bytes_max / 6;
-    return sixth < RESERVE_BYTES_MAX ? sixth : RESERVE_BYTES_MAX;
-}
-
 void
 kv_room_init(struct kv_room *room, uint64_t process_bytes_max, uint64_t (*measure_headroom)(void))
 {
     *room = (struct kv_room){.process_bytes_max = process_bytes_max,
-                             .reserve_bytes = kv_room_reserve_bytes(process_bytes_max),
+                             .reserve_bytes = headroom_reserve_bytes(process_bytes_max),
                              .measure_headroom = measure_headroom,
                              .is_limited = process_bytes_max && measure_headroom};
 }

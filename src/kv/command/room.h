@@ -37,7 +37,6 @@ struct kv_room {
     atomic_bool has_several_leaders; /* which admit writes without knowing of each other */
 };
 
-uint64_t kv_room_reserve_bytes(uint64_t process_bytes_max);
 /* kv_room_init - @measure_headroom may be NULL, and nothing is then refused. */
 void kv_room_init(struct kv_room *room, uint64_t process_bytes_max,
                   uint64_t (*measure_headroom)(void));

@@ -14,6 +14,7 @@
 #include "skein/error.h"
 #include "skein/file.h"
 #include "store/lmdb/lmdb_table.h"
+#include "store/size.h"
 
 static const char *const store_names[] = {[KV_STORE_MEMORY] = "memory", [KV_STORE_LMDB] = "lmdb"};
 
@@ -148,6 +149,13 @@ machine_failure(void *opaque, char out_why[512])
               : 0;
 }
 
+static bool
+measure(void *opaque, struct store_size *size)
+{
+    store_size_add(size, kv_machine_of(opaque)->keys.table);
+    return true;
+}
+
 const struct replica_machine_ops kv_machine_ops = {
     .name = "kv",
     .head_bytes = KV_BATCH_LIMITS_BYTES,
@@ -160,6 +168,7 @@ const struct replica_machine_ops kv_machine_ops = {
     .close = kv_machine_close,
     .failure = machine_failure,
     .digest = kv_machine_digest,
+    .measure = measure,
     .has_room = kv_machine_has_room,
     .resolver = &kv_machine_resolver,
     .txn_edition = KV_EDITION_TXN,
@@ -182,6 +191,7 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .close = kv_machine_close,
     .failure = machine_failure,
     .digest = kv_machine_digest,
+    .measure = measure,
     .has_room = kv_machine_has_room,
     .resolver = &kv_machine_resolver,
     .txn_edition = KV_EDITION_TXN,

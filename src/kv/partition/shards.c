@@ -150,7 +150,7 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     shards->feed_bytes_max =
         (share_bytes && share_bytes < FEED_BYTES_MAX ? share_bytes : FEED_BYTES_MAX) /
         shards->count;
-    shards->room_bytes = options->resources.measure_disk ? 0 : UINT64_MAX;
+    shards->room_bytes = options->resources.is_watched ? 0 : UINT64_MAX;
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
     atomic_store(&shards->event_mask, options->server.event_mask);
     skein_scope_init(&shards->scope);

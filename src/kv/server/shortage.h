@@ -27,14 +27,6 @@ enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2 }; /* sent to peers */
 
 enum { KV_FOLDER_LOG = 1, KV_FOLDER_PARTITIONS = 2 };
 
-struct kv_disk_space {
-    uint64_t free_bytes;       /* including log segments that wait to be recycled */
-    uint64_t checkpoint_bytes; /* of files that the next checkpoints will be written into */
-    uint8_t folders;           /* KV_FOLDER_* that the data directory has */
-};
-
-struct history_keeper;
-
 struct kv_process {
     uint64_t id, resident_bytes, system_memory_bytes;
     uint64_t user_us, system_us;
@@ -43,16 +35,15 @@ struct kv_process {
 
 /* What a program knows of its machine. The simulator's nodes leave it zeroed. */
 struct kv_resources {
-    uint64_t maxmemory_bytes;       /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
-    enum kv_evict_policy policy;    /* what happens near that limit */
-    uint64_t disk_reserve_bytes;    /* 0: the disk is not watched; or KV_LIMIT_AUTO */
-    uint64_t process_bytes_max;     /* the cgroup's or the process's memory limit; 0: none */
-    struct history_keeper *history; /* kv_node_open sets it; may be NULL */
-    struct kv_room *room;           /* kv_node_open sets it; may be NULL */
-    uint32_t descriptor_count;      /* that the process may open; 0: plenty */
-    /* Measures the data directory's file system. Suspends. NULL: nothing is watched.
-     * It sets `folders` even if it fails, or else leaves that as it is. */
-    int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
+    uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
+    enum kv_evict_policy policy; /* what happens near that limit */
+    uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
+    uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
+    uint64_t machine_bytes;      /* bounds the room in place of that; 0: unknown */
+    struct account *account;     /* kv_node_open sets it */
+    struct kv_room *room;        /* kv_node_open sets it; may be NULL */
+    uint32_t descriptor_count;   /* that the process may open; 0: plenty */
+    bool is_watched;             /* otherwise no write is refused for room */
     /* How much more memory the process can take (kv/command/room.h). May be NULL. */
     uint64_t (*measure_headroom)(void);
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
@@ -99,15 +90,13 @@ struct kv_shortage {
     struct kv_resources resources;
     struct kv_room_watch memory;
     bool has_lost_files; /* a folder was deleted under the running node; only a restart ends it */
-    struct kv_disk_space space;
-    uint64_t disk_needed_bytes; /* with less free space, there is no room */
-    bool measuring;
-    struct skein_waitq measured;
+    uint8_t folders;     /* KV_FOLDER_* that the data directory had, as of folders_ns */
+    uint64_t folders_ns;
     uint64_t commands_total;    /* applied, at the last look */
     uint64_t peak_data_bytes;   /* since the last checkpoint that was asked for */
     uint64_t peak_memory_bytes; /* since the heap was last trimmed */
     uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
-    uint64_t compacted_kept_bytes, compacted_ns;
+    uint64_t compacted_ns;
 };
 
 #endif

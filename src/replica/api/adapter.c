@@ -16,6 +16,7 @@
 #include "replica/state/replica.h"
 #include "skein/file.h"
 #include "store/api.h"
+#include "store/size.h"
 
 #define COMPLAINT_GAP_MS 10000
 
@@ -177,15 +178,36 @@ open_user(const struct adapter *adapter, const char *group_dir, void **out_user)
     return adapter->user.open(out_user, adapter->config);
 }
 
+/* A table may outlive the machine that has opened it. */
+static void
+free_adapted(struct adapted *adapted)
+{
+    while (list_pop_front(&adapted->tables))
+        continue;
+    mem_free(adapted);
+}
+
+static bool
+adapter_measure(void *machine, struct store_size *size)
+{
+    struct adapted *adapted = machine;
+    list_for_each (link, &adapted->tables)
+        store_size_add(size, LIST_ENTRY(link, struct skein_table, link)->store);
+    return !list_is_empty(&adapted->tables);
+}
+
 static int
 adapter_open(void **out_machine, const char *dir, void *config)
 {
     struct adapted *adapted = mem_alloc(sizeof *adapted);
     *adapted = (struct adapted){.adapter = config, .timer_ms = UINT64_MAX};
     skein_waitq_init(&adapted->changed);
+    list_init(&adapted->tables);
+    store_collect(&adapted->tables);
     int rc = open_user(config, dir, &adapted->user);
+    store_collect(NULL);
     if (rc < 0)
-        mem_free(adapted);
+        free_adapted(adapted);
     else
         *out_machine = adapted;
     return rc;
@@ -202,7 +224,7 @@ adapter_close(void *machine)
 {
     struct adapted *adapted = machine;
     adapted->adapter->user.close(adapted->user);
-    mem_free(adapted);
+    free_adapted(adapted);
 }
 
 /* ---- commands and snapshots ---- */
@@ -451,6 +473,7 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                                         .edition = ops->edition,
                                         .open = adapter_open,
                                         .attach = adapter_attach,
+                                        .measure = adapter_measure,
                                         .apply = adapter_apply,
                                         .query = adapter_query,
                                         .snapshot_save = adapter_save,

@@ -2,6 +2,7 @@
 #ifndef REPLICA_ADAPTER_H
 #define REPLICA_ADAPTER_H
 
+#include "base/list.h"
 #include "replica/replica.h"
 #include "skein/machine.h"
 
@@ -36,6 +37,7 @@ struct adapted {
     struct adapter *adapter;
     void *user;
     const struct replica *replica; /* NULL in tests of the machine alone */
+    struct skein_list tables;      /* that the user's machine opened with itself */
     uint64_t change_count;
     struct skein_waitq changed;
     struct skein_waitq *alarm;  /* of replica/log_timer.h */

@@ -117,6 +117,7 @@ take_over(struct replica *replica, const struct checkpoint_info *info, const str
     log_clock_see(&replica->clock, info->time_ms, skein_now_ns());
     /* Wake transaction recovery, because the loaded state may hold locks. */
     skein_wake_all(&replica->parking.begun);
+    room_post(replica);
 }
 
 static void

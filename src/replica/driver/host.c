@@ -104,6 +104,7 @@ host_create(const struct replica_options *options)
     driver_init_host(host);
     skein_waitq_init(&host->requests.idle_wake);
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
+    list_init(&host->room.pins);
     list_init(&host->checkpoints.due);
     skein_waitq_init(&host->checkpoints.wake);
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)

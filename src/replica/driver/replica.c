@@ -81,6 +81,7 @@ replica_destroy(struct replica *replica)
     backlog_drop(replica);
     fatal_deinit(replica);
     recorder_deinit(replica);
+    room_withdraw(replica);
     raft_close(replica->raft);
     if (replica->machine)
         replica->host->options.machine_ops->close(replica->machine);

@@ -12,6 +12,7 @@
 #include "replica/driver/round.h"
 #include "replica/membership/indexes.h"
 #include "replica/propose/propose.h"
+#include "replica/propose/write_limit.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
@@ -162,6 +163,7 @@ tick(struct host *host, uint64_t now_ns)
     forward_long_expire(host);
     beat_tick(host, now_ns);
     former_tick(host, now_ns);
+    write_limit_tick(host, now_ns);
     status_msg_tick(host, now_ns);
     pending_change_tick(host, now_ns);
     hint_tick(host, now_ns);

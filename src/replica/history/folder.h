@@ -47,7 +47,7 @@ struct history_base_order {
     uint64_t bytes_max;
 };
 
-/* history_store_base - copy a checkpoint to the folder, and if there is no fitting one, write it
+/* history_store_base - link a checkpoint into the folder, and if there is no fitting one, write it
  * first. Only one replica of a node may do that at a time. **Returns** 0; -SKEIN_ETOOBIG;
  * -SKEIN_EAGAIN if the replica has no state now, or none that is newer; as replica_backup. */
 int history_store_base(struct replica *replica,

@@ -39,6 +39,7 @@ tell(struct host *host, const struct peer *peer)
     status_msg.shortage = host->status_msg.shortage;
     status_msg.room_bytes = host->status_msg.room_bytes;
     memcpy(status_msg.client_host, host->status_msg.client_host, sizeof status_msg.client_host);
+    status_msg.write_rate = host->room.own_rate;
     status_msg.reach = reach_describe(host);
     twin_tell(host, peer, &status_msg);
     foreign_cluster_claim(host, &status_msg.claim);
@@ -113,6 +114,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->reach = status_msg.reach;
     peer->shortage = status_msg.shortage;
     peer->room_bytes = status_msg.room_bytes;
+    peer->write_rate = status_msg.write_rate;
     peer->load = status_msg.load;
     peer->status_msg_ns = skein_now_ns();
     reach_note_met(host, peer);
@@ -215,6 +217,19 @@ replica_peer_room(struct replica *replica)
         const struct peer *peer = peer_at(host, i);
         if (peer->room_bytes && peer->room_bytes < least && is_live_voter(host, peer, now_ns))
             least = peer->room_bytes;
+    }
+    return least;
+}
+
+uint64_t
+status_msg_write_rate(const struct host *host, uint64_t now_ns)
+{
+    uint64_t least = host->room.own_rate;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = peer_at(host, i);
+        if (peer->write_rate && (least == 0 || peer->write_rate < least) &&
+            is_live_voter(host, peer, now_ns))
+            least = peer->write_rate;
     }
     return least;
 }

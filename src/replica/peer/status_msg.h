@@ -27,6 +27,8 @@
 struct host;
 struct replica;
 
+/* status_msg_write_rate - the lowest that this node or a live voter asks for; 0: none does. */
+uint64_t status_msg_write_rate(const struct host *host, uint64_t now_ns);
 /* status_msg_tick - tell the others when it is time. */
 void status_msg_tick(struct host *host, uint64_t now_ns);
 

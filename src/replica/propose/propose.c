@@ -5,6 +5,7 @@
 #include "replica/control/internal.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/propose/propose.h"
+#include "replica/propose/write_limit.h"
 #include "replica/request/forward.h"
 #include "replica/request/group_commit.h"
 #include "replica/request/parking.h"
@@ -146,6 +147,8 @@ propose_entry(struct replica *replica, uint64_t now_ns)
     size_t bytes;
     uint32_t count = fence_admits_writes(replica) ? measure(replica, &bytes) : 0;
     if (count == 0 || is_early(replica, count, bytes, now_ns))
+        return 0;
+    if (!write_limit_admits(replica, bytes, now_ns))
         return 0;
     uint32_t resolved_count = resolve_count(replica, count);
     struct bytes data = resolved_count ? resolve_build(replica, resolved_count, &count)

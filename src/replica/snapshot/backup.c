@@ -70,7 +70,8 @@ replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline
             sometimes("backup.file_replaced_while_opening");
             continue; /* a newer checkpoint replaced it during the open */
         }
-        replica->checkpoint.wanted = true;
+        /* A file that is being written may do, and then no second one is needed. */
+        replica->checkpoint.wanted |= replica->room.file.index < wanted;
         checkpoint_signal(replica);
         rc = skein_wait(&replica->checkpoint.ended, deadline_ns);
         if (rc < 0)

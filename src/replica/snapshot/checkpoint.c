@@ -13,7 +13,9 @@
  * - The log is compacted only up to a checkpoint that is durable.
  * - A Raft group writes one checkpoint at a time, and begins none while it loads a snapshot.
  */
+#include "base/amount.h"
 #include "base/mutation.h"
+#include "replica/history/folder.h"
 #include "replica/snapshot/checkpoint.h"
 #include "base/sometimes.h"
 #include "replica/history/recorder.h"
@@ -31,6 +33,10 @@
 
 /* A checkpoint pauses after this many bytes, to share the shard and the disk. */
 #define PIECE_BYTES ((uint64_t)256 << 10)
+#define FREEING_NS (20 * UINT64_C(1000000))
+#define FREEING_TURNS_MAX 100u
+/* A spare file may be twice as long as the state, and this much more. */
+#define SPARE_SLACK_BYTES (UINT64_C(1) << 20)
 #define RETRY_NS (1000 * UINT64_C(1000000))
 
 struct save_sink {
@@ -42,6 +48,7 @@ struct save_sink {
     uint64_t since_pause_bytes;
     uint64_t written_bytes;
     struct checkpoint_pace pace;
+    struct replica_pin pin;
 };
 
 static int
@@ -86,7 +93,10 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
         save->since_pause_bytes = 0;
         uint64_t pause_ns =
             checkpoint_pace_write_ns(&save->pace, save->written_bytes, skein_now_ns());
-        (void)!pause_for(&save->pace, pause_ns);
+        save->replica->room.file.written_bytes = save->written_bytes;
+        room_post(save->replica);
+        pin_look(&save->pin, save->written_bytes);
+        (void)!pause_for(&save->pace, pin_is_urgent(&save->pin) ? 0 : pause_ns);
     }
     /* Keep persisting during a long write, or newly applied changes would pile up in memory. */
     if (rc == 0 && persist_is_machines(save->replica) && checkpoint_is_time(save->replica))
@@ -142,9 +152,48 @@ prune(struct replica *replica)
     checkpoint_pace_init(&pace, replica, skein_now_ns());
     const struct checkpoint_gently gently = {pause_removal, &pace,
                                              host->options.checkpoint_spare_bytes_min};
+    /* Or a crash could bring back a base that was deleted, after its bytes have been reused. */
+    if (host->options.history)
+        (void)!skein_file_sync_directory(host->options.history->dir);
     /* A file that is being read may be unlinked, but must not be truncated or recycled. */
     bool is_read = host->sends.active > 0 || host->checkpoints.backups_open > 0;
     (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, is_read ? NULL : &gently);
+    uint64_t spare_bytes = checkpoint_spare_bytes(replica->dir);
+    if (spare_bytes > 2 * replica->checkpoint.file_bytes + SPARE_SLACK_BYTES)
+        checkpoint_remove_spare(replica->dir, &gently);
+    else
+        replica->room.spare_file_bytes = spare_bytes;
+}
+
+/* Tells the account of the file, and of the older file and the log that it replaces. */
+static void
+begin_file(struct replica *replica)
+{
+    const struct replica_checkpoint *checkpoint = &replica->checkpoint;
+    const struct replica_options *options = &replica->host->options;
+    struct replica_room *room = &replica->room;
+    room->file.index = replica->applied_index;
+    room->file.bytes = room->state_bytes;
+    room->file.written_bytes = 0;
+    room->file.freed_bytes =
+        checkpoint->file_bytes + checkpoint->log_bytes - checkpoint->covered_log_bytes;
+    if (options->checkpoints_kept > 1 &&
+        replica->counters.checkpoints_taken < options->checkpoints_kept)
+        room->file.freed_bytes -= checkpoint->file_bytes;
+}
+
+/* The next checkpoint's room is claimed only once the log has been freed, or writes would be
+ * refused in between. */
+static void
+end_file(struct replica *replica)
+{
+    struct host *host = replica->host;
+    for (uint32_t i = 0; i < FREEING_TURNS_MAX && checkpoint_lacks_room(replica); i++) {
+        bool has_more = wal_free_space(host->wal);
+        if (skein_sleep(skein_deadline_in(FREEING_NS)) < 0 || !has_more)
+            break;
+    }
+    replica->room.file.index = 0;
 }
 
 static void
@@ -210,7 +259,15 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     if (mutation_on(MUTATION_LOG_CUT_EARLY))
         wal_compact(replica->host->wal, replica->log_group, out_snapshot->index,
                     out_snapshot->term);
+    pin_begin(&sink.pin, replica, "checkpoint");
+    sink.pin.is_checkpoint = true;
+    begin_file(replica);
     int rc = save(replica, &sink);
+    pin_end(&sink.pin);
+    struct replica_room *room = &replica->room;
+    if (rc == 0 && room->is_measured)
+        room->other_bytes = amount_less(sink.written_bytes + room->other_bytes, room->file.bytes);
+    room->file.bytes = room->spare_file_bytes = 0;
     if (rc == 0)
         replica->checkpoint.file_bytes = sink.written_bytes;
     else
@@ -293,6 +350,9 @@ take_turn(struct replica *replica)
 {
     replica->checkpoint.busy = true;
     int rc = take(replica);
+    if (replica->room.file.index)
+        end_file(replica);
+    room_post(replica);
     /* A failure is not fatal, because the log still has every entry. */
     if (!replica->host->ending && replica->quarantine.cause == QUARANTINE_NONE)
         note_outcome(replica, rc);
@@ -357,6 +417,7 @@ void
 checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes)
 {
     checkpoint_note_log(replica, index, bytes);
+    room_post(replica);
     if (due(replica))
         checkpoint_signal(replica);
     else if (replica->host->options.checkpoint_interval_ns &&

@@ -29,6 +29,8 @@ void checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t b
 /* checkpoint_is_time - whether a checkpoint is due, by the log's size or age or at the machine's
  * request. */
 bool checkpoint_is_time(const struct replica *replica);
+/* checkpoint_lacks_room - whether the disk would be tight with one more file of the state. */
+bool checkpoint_lacks_room(const struct replica *replica);
 /* checkpoint_interval_end_ns - when a checkpoint is due by time alone, or SKEIN_NEVER. */
 uint64_t checkpoint_interval_end_ns(const struct replica *replica);
 /* How fast one checkpoint is written and its predecessor is removed. */

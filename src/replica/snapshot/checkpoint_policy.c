@@ -2,6 +2,7 @@
 /* When a checkpoint is due, how fast it is written, and how much of the log is kept. */
 #include <string.h>
 
+#include "base/amount.h"
 #include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/snapshot/checkpoint.h"
@@ -18,6 +19,11 @@
 /* A state above this size waits until the log has grown by a quarter of the state. That limits
  * write amplification to four. */
 #define LARGE_BYTES (UINT64_C(256) << 20)
+
+/* A lower checkpoint_log_bytes asks for a short log, at least while the state is not large. */
+#define DEFAULT_LOG_BYTES (UINT64_C(64) << 20)
+/* A start replays at most so many times checkpoint_log_bytes, or as much as it loads. */
+#define REPLAY_FACTOR 32u
 
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
 #define SHARE_BYTES_MIN (UINT64_C(256) << 10)
@@ -50,6 +56,59 @@ growth_wanted(const struct replica *replica)
     return is_large && file / 4 > least ? file / 4 : least;
 }
 
+/* What a checkpoint would free on the disk, after @log_bytes since the last. */
+static uint64_t
+obsolete_bytes(const struct replica *replica, uint64_t log_bytes)
+{
+    if (persist_is_machines(replica) || !replica->room.is_measured)
+        return log_bytes;
+    return amount_less(replica->checkpoint.file_bytes + log_bytes, replica->room.state_bytes);
+}
+
+/* A checkpoint of a log that is mostly live data would only move that data. */
+static bool
+can_wait(const struct replica *replica, uint64_t log_bytes)
+{
+    const struct replica_options *options = &replica->host->options;
+    uint64_t least = options->checkpoint_log_bytes, file_bytes = replica->checkpoint.file_bytes;
+    struct raft_status status;
+    if (persist_is_machines(replica) || !replica->room.is_measured || !options->account ||
+        (least < DEFAULT_LOG_BYTES / options->group_count && file_bytes <= LARGE_BYTES))
+        return false;
+    /* Only a checkpoint frees the entries that stay in memory (drop_replicated). */
+    raft_status(replica->raft, &status);
+    if (status.log_bytes >=
+            share_of(replica->host, options->keep_log_bytes) + growth_wanted(replica) ||
+        options->log)
+        return false;
+    /* A start has the whole log in memory, beside the state. */
+    if (log_bytes >= amount_max(REPLAY_FACTOR * least, file_bytes) ||
+        log_bytes >= room_share_of(replica, account_memory_room(options->account)) / 2)
+        return false;
+    return obsolete_bytes(replica, log_bytes) < replica->room.state_bytes / 2;
+}
+
+/* It is due early once the obsolete bytes have taken half of the room that there was for them. Less
+ * than a segment of the log frees nothing. */
+static bool
+is_log_long(const struct replica *replica)
+{
+    const struct replica_options *options = &replica->host->options;
+    uint64_t log_bytes = replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes;
+    if (log_bytes >= growth_wanted(replica) && !can_wait(replica, log_bytes))
+        return true;
+    uint64_t bytes = amount_min(obsolete_bytes(replica, log_bytes), log_bytes);
+    return bytes >= options->segment_bytes &&
+           bytes >= room_share_of(replica, account_disk(options->account).slack_bytes);
+}
+
+bool
+checkpoint_lacks_room(const struct replica *replica)
+{
+    const struct account_disk disk = account_disk(replica->host->options.account);
+    return disk.free_bytes < disk.floor_bytes + replica->room.state_bytes;
+}
+
 bool
 checkpoint_is_time(const struct replica *replica)
 {
@@ -58,8 +117,7 @@ checkpoint_is_time(const struct replica *replica)
         return true;
     if (replica->applied_index <= replica->checkpoint.index)
         return false;
-    if (replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes >=
-        growth_wanted(replica))
+    if (is_log_long(replica))
         return true;
     uint64_t from = replica->checkpoint.index;
     if (from < replica->checkpoint.persisted_index)
@@ -144,6 +202,8 @@ checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns)
 {
     const struct replica *replica = pace->replica;
     uint64_t pause_ns = disk_pace_pause_ns(&pace->disk, log_write_count(replica), now_ns);
+    if (checkpoint_lacks_room(replica))
+        return 0;
     return checkpoint_is_time(replica) ? pause_ns / DISK_PACE_FACTOR : pause_ns;
 }
 

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies a checkpoint into the folder of history. It gets its name only once it is durable. The
- * replica's own file cannot serve, because it is recycled, and leaves the node with the replica. */
+/* Gives a checkpoint a second name in the folder of history, and then it is neither recycled nor
+ * truncated (checkpoint_prune). Where there are no hard links it is copied, and the copy gets its
+ * name only once it is durable. */
 #include <errno.h>
 
+#include "core/io/space.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "replica/history/folder.h"
 #include "replica/history/recorder.h"
@@ -51,20 +53,48 @@ may_fit(const struct replica *replica, const struct history_base_order *order, u
 }
 
 static int
-copy(const struct history_folder *folder, const struct replica_backup_file *file, int target,
-     struct history_name *name)
+read_time(const struct replica_backup_file *file, uint64_t *out_time_ms)
 {
     struct checkpoint_info *info = mem_alloc(sizeof *info);
-    uint8_t *piece = mem_try_alloc(PIECE_BYTES);
+    uint8_t *unit = mem_alloc(CHECKPOINT_UNIT_BYTES);
     uint32_t seed, version;
+    ssize_t got = skein_file_pread(file->handle, unit, CHECKPOINT_UNIT_BYTES, 0);
+    int rc = got < 0 ? (int)got : -SKEIN_ECORRUPT;
+    if (got == CHECKPOINT_UNIT_BYTES &&
+        (rc = checkpoint_header_decode(unit, info, &seed, &version)) == 0)
+        *out_time_ms = info->time_ms;
+    mem_free(unit);
+    mem_free(info);
+    return rc;
+}
+
+/* The checkpoint is open as a backup, so it is not recycled before it has the new name. */
+static int
+link_checkpoint(const struct replica *replica, const struct history_name *name)
+{
+    const struct history_folder *folder = replica->host->options.history;
+    char from[CHECKPOINT_PATH_BYTES];
+    char *path = history_name_path(folder->dir, name);
+    skein_assert(replica->host->checkpoints.backups_open > 0);
+    checkpoint_path(replica->dir, name->index, from, sizeof from);
+    int rc = skein_file_mkdir(folder->dir, 0700);
+    if (rc == 0 || rc == -EEXIST)
+        rc = folder->is_on ? file_link(from, path) : -SKEIN_ECLOSED;
+    if (rc == 0) /* a name that is lost leaves a gap, like any other failure */
+        (void)!skein_file_sync_directory(folder->dir);
+    mem_free(path);
+    return rc;
+}
+
+static int
+copy(const struct history_folder *folder, const struct replica_backup_file *file, int target)
+{
+    uint8_t *piece = mem_try_alloc(PIECE_BYTES);
     int rc = piece ? 0 : -SKEIN_ENOMEM;
     for (uint64_t at = 0, count = 1; rc == 0 && at < file->bytes; count++) {
         ssize_t got = skein_file_pread(file->handle, piece, PIECE_BYTES, at);
-        if (got <= 0 || (at == 0 && got < CHECKPOINT_UNIT_BYTES))
+        if (got <= 0)
             rc = got < 0 ? (int)got : -SKEIN_ECORRUPT;
-        if (rc == 0 && at == 0 &&
-            (rc = checkpoint_header_decode(piece, info, &seed, &version)) == 0)
-            name->time_ms = info->time_ms;
         if (rc == 0)
             rc = skein_file_pwrite(target, piece, (size_t)got, at, 0);
         at += rc == 0 ? (uint64_t)got : 0;
@@ -76,20 +106,19 @@ copy(const struct history_folder *folder, const struct replica_backup_file *file
             rc = -SKEIN_ECLOSED;
     }
     mem_free(piece);
-    mem_free(info);
     return rc;
 }
 
 static int
 store(const struct history_folder *folder, const struct replica_backup_file *file,
-      struct history_name *name)
+      const struct history_name *name)
 {
     char *temporary = history_path(folder->dir, HISTORY_TEMPORARY_NAME);
     int rc = skein_file_mkdir(folder->dir, 0700), target = -1;
     if (rc == 0 || rc == -EEXIST)
         rc = target = skein_file_open(temporary,
                                       SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (rc >= 0 && (rc = copy(folder, file, target, name)) == 0)
+    if (rc >= 0 && (rc = copy(folder, file, target)) == 0)
         rc = skein_file_sync(target, 0);
     char *path = history_name_path(folder->dir, name);
     if (rc == 0)
@@ -124,7 +153,9 @@ store_checkpoint(struct replica *replica, const struct history_base_order *order
     if (!order->is_lent && !order->has_base && replica->fence.least_generation > 0 &&
         file.index == replica->recorder.run)
         name->kind = HISTORY_FILE_FIRST_BASE;
-    rc = file.bytes > order->bytes_max ? -SKEIN_ETOOBIG : store(folder, &file, name);
+    rc = file.bytes > order->bytes_max ? -SKEIN_ETOOBIG : read_time(&file, &name->time_ms);
+    if (rc == 0 && link_checkpoint(replica, name) < 0)
+        rc = store(folder, &file, name);
     replica_backup_close(replica, &file);
     return rc;
 }

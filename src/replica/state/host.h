@@ -13,6 +13,7 @@
 #include "replica/state/members.h"
 #include "replica/state/peers.h"
 #include "replica/state/requests.h"
+#include "replica/state/room.h"
 #include "replica/state/snapshots.h"
 #include "replica/state/throttle.h"
 #include "replica/state/trusted_time.h"
@@ -78,6 +79,7 @@ struct peer {
     struct reach_met met;         /* likewise */
     uint8_t shortage;             /* as it last reported: replica_report_shortage */
     uint64_t room_bytes;          /* and replica_report_room */
+    uint64_t write_rate;          /* and propose/write_limit.h */
     uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */
     uint64_t token;               /* as an origin: what its process gave us; 0: none */
     struct wire_writer appends;   /* the cores' appends to it, under construction */
@@ -155,6 +157,7 @@ struct host {
     struct host_forwarding forwarding;
 
     struct host_checkpoints checkpoints;
+    struct host_room room;
     struct host_sends sends;
     struct throttle snapshot_throttle;
 

@@ -128,6 +128,7 @@ struct replica {
     struct replica_checkpoint checkpoint;
     struct snapshot_receive receive;
 
+    struct replica_room room;
     struct recorder recorder;
     struct digest_job digest;
     struct quarantine quarantine;

@@ -201,12 +201,13 @@ struct envelope_status_msg {
     uint64_t load;                  /* balance.h; UINT64_MAX: not told */
     struct replica_edition edition; /* that the sender reads */
     /* twin.h; each 0: not told */
-    uint64_t process;   /* the sender */
-    uint64_t named;     /* whom the addressee's last status message was for */
-    uint64_t addressee; /* the process that this is for */
-    uint64_t first;     /* ... and that one was there before it and lives; 0: none */
-    uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */
-    uint8_t shortage;   /* the resources that the sender is short of, one bit each */
+    uint64_t process;    /* the sender */
+    uint64_t named;      /* whom the addressee's last status message was for */
+    uint64_t addressee;  /* the process that this is for */
+    uint64_t first;      /* ... and that one was there before it and lives; 0: none */
+    uint64_t wall_ms;    /* the sender's clock (trusted_time.h); 0: not reported */
+    uint64_t write_rate; /* replica/propose/write_limit.h; 0: any */
+    uint8_t shortage;    /* the resources that the sender is short of, one bit each */
     char client_host[REPLICA_HOST_BYTES]; /* replaces the address of client; or empty */
     struct link_claim claim;              /* from version 6 on */
     struct envelope_reach reach;

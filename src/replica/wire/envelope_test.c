@@ -188,11 +188,11 @@ test_status_msg(void **state)
     assert_int_equal(back.first, 78);
     assert_memory_equal(back.client.ip, status_msg.client.ip, sizeof status_msg.client.ip);
     check_whole(&out);
-    out.data[1] = 9; /* a later one has something behind it, which is skipped */
+    out.data[1] = 99; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.data[1] = 1; /* the first one ends with the port */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 69; /* the third one with the edition */
+    out.count -= 77; /* the third one with the edition */
     out.data[1] = 3;
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);
@@ -252,8 +252,12 @@ test_status_msg_sample(void **state)
     wire_put_raw(&out, "\x01\x02\0\0\0\0\0\0", 8);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_int_equal(status_msg.room_bytes, 513);
+    out.data[1] = 10; /* version 10 adds the rate of writes */
+    wire_put_raw(&out, "\x02\x02\0\0\0\0\0\0", 8);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_int_equal(status_msg.write_rate, 514);
     out.data[1] = 7;
-    out.count -= 8;
+    out.count -= 16;
     check_whole(&out);
     out.data[out.count - 26] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef STORE_SIZE_H
+#define STORE_SIZE_H
+
+#include "base/amount.h"
+#include "store/table.h"
+
+/* What the tables of a state machine take, for its node's account of disk and memory. */
+struct store_size {
+    uint64_t stream_bytes;     /* a little more than table_stream_save would write */
+    uint64_t old_memory_bytes; /* memory that the current versions do not need */
+    /* Of tables on disk. */
+    uint64_t changed_bytes; /* in memory, and not written yet */
+    uint64_t tree_bytes;
+    uint64_t unused_bytes; /* free pages, and those that only snapshots need */
+    uint64_t flush_count;
+};
+
+#define STORE_SIZE_BYTES_PER_KEY 16u
+
+static inline void
+store_size_add(struct store_size *size, struct store_table *table)
+{
+    struct store_stats stats;
+    struct store_disk_stats disk = {0};
+    table->ops->stats(table, &stats);
+    if (table->ops->disk)
+        table->ops->disk->stats(table, &disk);
+    uint64_t changed_bytes = disk.active_bytes + disk.frozen_bytes;
+    size->stream_bytes += stats.data_bytes + stats.key_count * STORE_SIZE_BYTES_PER_KEY;
+    size->old_memory_bytes += amount_less(stats.memory_bytes, stats.current_bytes + changed_bytes);
+    size->changed_bytes += changed_bytes;
+    size->tree_bytes += disk.tree_bytes;
+    size->unused_bytes += amount_less(disk.file_bytes, disk.used_bytes);
+    size->flush_count += disk.flush_total;
+}
+
+#endif
