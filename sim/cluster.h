@@ -190,6 +190,8 @@ struct sim_node {
     bool replaced;    /* its disk was wiped, and the cluster has not taken the new one in yet */
     bool lone;        /* it was emptied, and is by mistake told of no other node */
     bool is_misnamed; /* a careless operator has given it a wrong key */
+    /* Its process is of a build that cannot load checkpoints at its start. */
+    bool is_wrong_build;
     uint64_t last_boot;
     uint64_t exits, crashes, refusals;
     char data_dir[16];

@@ -318,6 +318,28 @@ run_tool(struct sim_node *node)
 }
 
 static int
+refuse_state(void *machine, struct replica_source *source)
+{
+    return -SKEIN_ECORRUPT;
+}
+
+/* In some runs, an operator now and then starts a build whose state has another type. The node must
+ * keep its directory for the next start. */
+static void
+choose_build(struct sim_node *node, struct kv_node_options *options,
+             struct replica_machine_ops *out_machine)
+{
+    const struct sim_cluster *cluster = node->cluster;
+    node->is_wrong_build = cluster->plan.seed % 8 == 5 && cluster->faults_on && node->crashes > 0 &&
+                           (node->crashes + node->exits) % 3 == 1 &&
+                           options->store == KV_STORE_MEMORY;
+    *out_machine = kv_machine_ops;
+    out_machine->snapshot_load = refuse_state;
+    if (node->is_wrong_build)
+        options->replica.machine_ops = out_machine;
+}
+
+static int
 node_main(void *arg)
 {
     struct sim_node *node = arg;
@@ -325,9 +347,11 @@ node_main(void *arg)
     struct kv_node_options options;
     struct sim_groups *groups = NULL;
     struct kv_admin api = {0};
+    struct replica_machine_ops machine;
     if (node->tool)
         return run_tool(node);
     sim_node_options(node, &options);
+    choose_build(node, &options, &machine);
     if (is_managed(&node->cluster->plan))
         kv_admin_init(&api, &options);
     int rc = node->cluster->plan.discovery
@@ -335,6 +359,7 @@ node_main(void *arg)
                  : 0;
     if (rc == 0)
         rc = sim_node_open(node, &options, process.reconciler, &process.kv);
+    machine.snapshot_load = kv_machine_ops.snapshot_load;
     if (rc == 0)
         rc = sim_groups_serve(&groups, &options, kv_node_replica(process.kv), node->why);
     if (rc == 0 && is_managed(&node->cluster->plan))
@@ -411,8 +436,10 @@ process_ended(struct sim_node *node, int code)
         sim_members_removed(node);
         return;
     }
-    /* It starts once the operator has corrected its key. */
-    if (is_refusal(code) && !(node->is_misnamed && strstr(node->why, "key for node"))) {
+    /* It starts once the operator has corrected its key or its build. */
+    bool is_corrected = (node->is_misnamed && strstr(node->why, "key for node")) ||
+                        (node->is_wrong_build && code == -SKEIN_EFORMAT);
+    if (is_refusal(code) && !is_corrected) {
         node->refusals++;
         /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum
          * (docs/design/0005-membership-of-disks.md), which yields. */

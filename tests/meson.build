@@ -98,6 +98,7 @@ if build_tests
       ['redis_current_partitions', 'kv/redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['long']],
       ['redis_current_soak', 'kv/redis_current.py', ['4', '25000'], ['soak']],
       ['redis_states', 'kv/redis_states.py', [], ['long']],
+      ['put_back', 'replica/put_back_test.py', [], ['long']],
       ['redis_states_partitions', 'kv/redis_states.py', ['--partitions', '4', '--shards', '2'], ['soak']],
       ['redis_limits', 'kv/redis_limits.py', [], ['long', 'sanitized']],
       ['redis_follow', 'kv/redis_follow.py', [], ['long', 'sanitized']],

@@ -79,7 +79,7 @@ int cluster_failed(const struct cluster *cluster);
 /* ---- the actions, which return the exit status ---- */
 
 typedef int cluster_action_fn(struct cluster *cluster);
-cluster_action_fn cluster_init, cluster_recover; /* on the directory of a stopped node */
+cluster_action_fn cluster_init, cluster_recover, cluster_put_back; /* on a node's directory */
 cluster_action_fn cluster_show, cluster_change_members, cluster_invite, cluster_transfer;
 cluster_action_fn cluster_show_map, cluster_change_map, cluster_recover_all, cluster_can_stop;
 cluster_action_fn cluster_show_settings, cluster_change_setting, cluster_verify;

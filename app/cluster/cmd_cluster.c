@@ -43,7 +43,8 @@ static const struct flags_row rows[] = {
      "Make the change even if a majority of the new voters is unreachable. No acknowledged write "
      "is lost, but the cluster is unavailable until a majority is up. In a partitioned cluster, "
      "also remove a member that a partition needs, which may lose its keys. rebalance: partition "
-     "two nodes and a witness, which then survive no failure.",
+     "two nodes and a witness, which then survive no failure. put-back: accept a successor that "
+     "has asked to be admitted, if no leader has reached it.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
@@ -51,7 +52,7 @@ static const struct flags_row rows[] = {
      "The nodes to ask, separated by commas: client addresses, or http://, https:// or quic:// "
      "addresses of the management API.",
      nodes_parse, FLAGS_FIELD(struct cluster_options, nodes)},
-    {"data", "DIR", NULL, "recover and init: the data directory of a stopped node.",
+    {"data", "DIR", NULL, "recover, put-back and init: the data directory of a stopped node.",
      flags_parse_text, FLAGS_FIELD(struct cluster_options, data_dir)},
     {"node", "N", "1", "init: the first node's number.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, node), 1, 65535},
@@ -145,6 +146,7 @@ static const struct flags_command cluster_command = {
         "detach NODE                  forget a data node that has been drained\n"
         "\nAfter a lost majority, or at an entry that crashes the nodes:\n"
         "retry-entry [GROUP]          let halted replicas apply their fatal entry again\n"
+        "put-back --data DIR          undo the quarantine of a stopped node's state\n"
         "recover --data DIR           after permanently losing a majority, create a new\n"
         "                             cluster from one node's data (needs --accept-loss)\n"
         "recover-partition PARTITION [NODE|empty]\n"
@@ -179,6 +181,7 @@ static const struct action {
 } actions[] = {
     {"init", NULL, cluster_init, "no node"},
     {"recover", NULL, cluster_recover, "no node"},
+    {"put-back", NULL, cluster_put_back, "no node"},
     {"verify", NULL, cluster_verify, "no argument"},
     {"members", "members", NULL, "no node"},
     {"partitions", "partitions", NULL, "no argument"},
@@ -430,8 +433,8 @@ flags_fit(const struct cluster *cluster)
     bool recovers_partition = strcmp(cluster->action, "recover-partition") == 0;
     if (needs_data != has_data ||
         (cluster->options.accept_loss && !recovers && !recovers_partition)) {
-        fprintf(stderr,
-                "skein cluster: recover needs --data DIR, as init does, and nothing else has it\n");
+        fprintf(stderr, "skein cluster: recover needs --data DIR, as init and put-back do, and "
+                        "nothing else has it\n");
         return false;
     }
     if (cluster->options.reserve && strcmp(cluster->action, "can-stop") != 0 &&
@@ -501,11 +504,12 @@ run_job(struct job *job)
     return status;
 }
 
-/* init and recover work on a directory, and need no context. */
+/* init, recover and put-back work on a directory, and need no context. */
 static bool
 apply_context(struct nodes *nodes, char **words, int count)
 {
-    nodes->has_sought_context = strcmp(words[0], "init") == 0 || strcmp(words[0], "recover") == 0;
+    nodes->has_sought_context = strcmp(words[0], "init") == 0 || strcmp(words[0], "recover") == 0 ||
+                                strcmp(words[0], "put-back") == 0;
     return nodes_use_context("cluster", nodes) == 0 &&
            (!nodes->folder || cluster_resolve_names(nodes->folder, words, count));
 }

@@ -12,6 +12,7 @@
 #include "cluster/partition/owner.h"
 #include "kv/machine/machine.h"
 #include "node/machine.h"
+#include "node/put_back.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/replica.h"
 #include "replica/recovery/quorum_rescue.h"
@@ -309,4 +310,11 @@ cluster_recover(struct cluster *cluster)
     }
     rescue_report_deinit(&report);
     return rc < 0 ? 1 : 0;
+}
+
+int
+cluster_put_back(struct cluster *cluster)
+{
+    return node_put_back("skein cluster", cluster->options.data_dir, cluster->options.force,
+                         cluster->options.json);
 }

@@ -79,7 +79,7 @@ struct skein_node_options {
  * skein_node_main - a complete program that runs one node, as `skein serve` does. It answers
  * --help, starts the runtime, logs to standard error, exports telemetry, reloads its file on
  * SIGHUP, and stops gracefully on SIGTERM or SIGINT. "PROGRAM recover DIR --accept-loss" runs
- * skein_node_recover.
+ * skein_node_recover, and "PROGRAM put-back DIR" undoes the quarantine of a damaged directory.
  * **Runs on** the main thread, before any other exists. **Returns** the exit status: 0; 1 after a
  * failure; 64 for a bad command line.
  */

@@ -195,7 +195,8 @@ size_t skein_replica_option_rows(struct skein_option *out_rows, size_t offset);
 
 /*
  * skein_replica_open - lock and read the data directory, and start the node. It suspends until the
- * directory is read; there may be no leader yet.
+ * directory is read; there may be no leader yet. With a damaged directory it also waits, for up to
+ * 30 election timeouts, until a majority serves without this node, and only then sets it aside.
  * @options: borrowed for the call, except machine and machine_config, which must outlive the node.
  * @out_why: on failure, one line with the place, the cause and the fix.
  * **Returns** 0; -SKEIN_EINVALID for a bad option; -SKEIN_EBUSY if another process uses the

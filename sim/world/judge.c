@@ -542,6 +542,30 @@ on_abort(struct sim_judge *judge, const struct audit_event *event)
     check_outcome(judge, event, slot, is_retry ? "made again" : "aborted");
 }
 
+/* ---- damaged replicas ---- */
+
+/* A barrier needs a round of heartbeats, which the damaged replica does not hear. */
+static void
+on_damage(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct judge_group *group = group_of(judge, &event->replica);
+    struct judge_slot *found = get(judge, BEGUN, fold(group->key, event->replica.node));
+    uint32_t count = 0;
+    if (event->kind == AUDIT_DAMAGE) {
+        found->begun.at_ns = *judge->now_ns;
+        return;
+    }
+    for (uint32_t i = 0; i < LISTENERS_MAX; i++)
+        count += group->heartbeats[i].at_ns >= found->begun.at_ns;
+    /* After a recovery, the barrier is that of another Raft cluster. */
+    if (count < group->voter_count / 2 && group->voters_since_ns < found->begun.at_ns &&
+        !judge->may_have_lost)
+        complain(judge, event,
+                 "a replica was quarantined although only %u followers among %u voters had heard a "
+                 "leader since its damage was found",
+                 count, group->voter_count);
+}
+
 /* ---- events ---- */
 
 static void
@@ -584,6 +608,10 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
     case AUDIT_ABORT:
     case AUDIT_RETRY:
         on_abort(judge, event);
+        break;
+    case AUDIT_DAMAGE:
+    case AUDIT_QUARANTINE:
+        on_damage(judge, event);
         break;
     case AUDIT_DOUBT:
     case AUDIT_SHORTCUT:

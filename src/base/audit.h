@@ -30,6 +30,9 @@ enum audit_kind {
     AUDIT_ABORT,    /* it has dropped a record that was not committed */
     AUDIT_RETRY,    /* a coordinator takes an attempt for not applied, and makes another */
     AUDIT_SHORTCUT, /* a machine has answered a write without executing it */
+
+    AUDIT_DAMAGE,     /* a replica finds that its directory is damaged */
+    AUDIT_QUARANTINE, /* it gives that directory up */
 };
 
 enum audit_promise {

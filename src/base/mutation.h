@@ -75,6 +75,8 @@ enum mutation {
     MUTATION_DEPOSED_READ_BELIEVED, /* a transaction believes a deposed leader's read */
     MUTATION_ABSENT_KEY_UNCHECKED,  /* a read without locks misses a key that came and went */
     MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
+    MUTATION_UNREADABLE_IS_DAMAGE,  /* a state that the machine refuses counts as corrupt */
+    MUTATION_QUARANTINE_UNPROVEN,   /* a damaged replica is quarantined without a barrier */
     MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
     MUTATION_FAILOVER_BREAKS_LEASE, /* a closed connection ends a voter's promise to its leader */
     MUTATION_UNDO_LATE_IS_LOST,     /* undo takes a recovered partition's late part as lost */

@@ -8,10 +8,12 @@
 #include "base/crc32c.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "skein/memory.h"
 #include "disk/explain.h"
 #include "skein/error.h"
 
 /* magic 8 | version 4 | bytes 4 | crc32c of all the rest 4 | data */
+#define ANY_VERSION_BYTES_MAX ((size_t)16 << 20)
 #define HEAD_BYTES 20u
 #define PATH_BYTES 512u
 
@@ -84,7 +86,7 @@ file_check(const char *path, const uint8_t *file, uint64_t bytes, const char mag
     if (found != version) {
         snprintf(out_why, 512,
                  "the file %.300s has format version %u, this program reads version %u: use the "
-                 "program that wrote it, or start with an empty data directory",
+                 "program that wrote it",
                  path, found, version);
         return -SKEIN_EFORMAT;
     }
@@ -106,6 +108,21 @@ file_read(const char *path, size_t bytes_max, uint8_t *file, size_t *out_bytes)
     return 0;
 }
 
+/* Another version of the format may be longer than this one's limit. */
+static int
+judge_long_file(const char *path, const char magic[8], uint32_t version, char out_why[512])
+{
+    void *file = NULL;
+    size_t bytes = 0;
+    int rc = skein_file_load(path, ANY_VERSION_BYTES_MAX, &file, &bytes);
+    if (rc < 0 && rc != -SKEIN_ETOOBIG)
+        return disk_explain(rc, "cannot read", path, out_why);
+    if (rc == 0)
+        rc = file_check(path, file, bytes, magic, version, out_why);
+    skein_free(file);
+    return rc == -SKEIN_EFORMAT ? rc : file_check(path, NULL, 0, magic, version, out_why);
+}
+
 int
 smallfile_read(const char *dir, const char *name, const char magic[8], uint32_t version,
                size_t count_max, struct bytes *out_data, char out_why[512])
@@ -119,7 +136,7 @@ smallfile_read(const char *dir, const char *name, const char magic[8], uint32_t 
     if (rc < 0)
         disk_explain(rc, "cannot read", path, out_why);
     else if (bytes > HEAD_BYTES + count_max)
-        rc = file_check(path, file, 0, magic, version, out_why);
+        rc = judge_long_file(path, magic, version, out_why);
     else
         rc = file_check(path, file, bytes, magic, version, out_why);
     if (rc == 0)

@@ -229,8 +229,9 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
         .edition_max = (uint8_t)options->replica.edition_max.machine,
         .tap = options->tap,
         .out_why = out_why};
-    node->options.replica.machine_ops =
-        options->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops;
+    if (!options->replica.machine_ops) /* the simulator may bring another build's */
+        node->options.replica.machine_ops =
+            options->store == KV_STORE_LMDB ? &kv_machine_disk_ops : &kv_machine_ops;
     node->options.replica.machine_config = &machine;
     skein_scope_init(&node->expirer_scope);
     rc = node_replicas_open(&node->replicas, &node->options.replica, partitions, out_why);

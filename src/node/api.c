@@ -10,6 +10,7 @@
 #include "config/rows.h"
 #include "node/help.h"
 #include "node/owner.h"
+#include "node/put_back.h"
 #include "node/process.h"
 #include "node/runtime.h"
 #include "node/service.h"
@@ -401,6 +402,33 @@ recover(struct skein_node *user, const struct skein_machine_extras *extras, cons
     return node_restore_owner(program, recovery.dir, status);
 }
 
+struct put_back_command {
+    const char *program, *dir;
+    bool force;
+};
+
+static int
+put_back_main(void *arg)
+{
+    const struct put_back_command *command = arg;
+    return node_put_back(command->program, command->dir, command->force, false);
+}
+
+static int
+put_back(const struct skein_node *user, const char *program, int argc, char **argv)
+{
+    struct skein_backend_choice choice;
+    bool force = argc == 2 && strcmp(argv[1], "--force") == 0;
+    if (argc != 1 + force || argv[0][0] == '-') {
+        fprintf(stderr, "usage: %s put-back DIR [--force]\n", program);
+        return EX_USAGE;
+    }
+    struct put_back_command command = {program, argv[0], force};
+    int status =
+        node_run_shards(program, 1, user->node.settings->backend, &choice, put_back_main, &command);
+    return node_restore_owner(program, command.dir, status);
+}
+
 struct replay_command {
     struct skein_node *user;
     const char *program, *history, *path;
@@ -466,8 +494,9 @@ print_help(const char *program, const struct skein_config_schema *schema, enum h
            "       %s --discover SOURCES --expect N --secret-file FILE [OPTION...]\n"
            "       %s --ticket TICKET [OPTION...]\n"
            "       %s recover DIR --accept-loss [OPTION...]\n"
+           "       %s put-back DIR [--force]\n"
            "       %s replay HISTORY BACKUP --at TIME [OPTION...]\n",
-           program, program, program, program, program);
+           program, program, program, program, program, program);
     help_print_options(schema, &layout, request, stdout);
     return 0;
 }
@@ -501,6 +530,8 @@ skein_node_main_with(const struct skein_node_options *options,
         status = print_help(program, &schema, help);
     else if (argc > 1 && strcmp(argv[1], "recover") == 0)
         status = recover(user, extras, program, argc - 2, argv + 2);
+    else if (argc > 1 && strcmp(argv[1], "put-back") == 0)
+        status = put_back(user, program, argc - 2, argv + 2);
     else if (argc > 1 && strcmp(argv[1], "replay") == 0)
         status = replay(user, program, argc - 2, argv + 2);
     else if (load(user, argc - 1, argv + 1) == 0)

@@ -93,6 +93,7 @@ await_assignment(struct node *node, void (*on_standby)(void), char out_why[512])
 int
 node_find_place(struct node *node, void (*on_standby)(void), char out_why[512])
 {
+    node->on_standby = on_standby;
     int rc = node_keys_load(node, out_why);
     if (rc == 0 && node->settings->names.count > 0)
         rc = await_names(node, out_why);
@@ -228,9 +229,22 @@ watch_cluster(void *arg)
     end_with(arg, node_discovery_run(arg, why), why);
 }
 
+/* A node with a damaged directory waits for the others for as long as they take to start. */
+static bool
+keeps_waiting(void *arg)
+{
+    struct node *node = arg;
+    if (node->on_standby)
+        node->on_standby();
+    node->on_standby = NULL;
+    return !node->is_interrupted;
+}
+
 int
 node_start(struct node *node, char out_why[512])
 {
+    node->settings->replica.keeps_waiting = keeps_waiting;
+    node->settings->replica.waiting_arg = node;
     skein_config_on_change(node->settings->config, apply_change, node);
     cluster_settings_load(node->settings->config, node->settings->replica.data_dir);
     int rc = open_link(node->settings, out_why);

@@ -59,6 +59,7 @@ struct node {
     struct skein_admin *admin;
 
     struct node_scrape *scrape; /* NULL without a port for metrics alone */
+    void (*on_standby)(void);   /* of node_find_place; a damaged node may wait as long */
     struct skein_scope watch;
     struct skein_waitq ended;
     bool is_open, is_interrupted, has_ended, is_stopping;

@@ -214,8 +214,8 @@ static const struct skein_option common_rows[] = {
      skein_option_switch, FIELD(replica.witness)},
     {"refuse-damaged", NULL, NULL,
      "Refuse to start if the data directory has corruption that peers cannot repair in place. By "
-     "default, if there are other voters, the node quarantines its state as *.damaged (delete "
-     "those files later) and rejoins as a new replica.",
+     "default, once a majority serves without it, the node quarantines its state as *.damaged "
+     "and rejoins as a new replica.",
      skein_option_switch, FIELD(replica.refuse_damaged),
      .notes = "It does so only once, until you delete those files."},
     {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",

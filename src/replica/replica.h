@@ -61,9 +61,12 @@ struct replica_options {
     const struct replica_peer *peers; /* every node of the cluster, this one included */
     uint32_t peer_count;              /* 1 to REPLICA_NODES_MAX */
     /* A data directory whose damage cannot be repaired (docs/design/0007-repair.md) is refused.
-     * Else it is quarantined when the cluster has other voters, and the node comes back with a new
-     * disk. */
+     * Else it is quarantined once a majority serves without it, and the node comes back with a new
+     * disk. The owner of a partition's replica sets this until it has that proof itself. */
     bool refuse_damaged;
+    /* Polled while replica_open waits for that majority. NULL: it waits 30 election timeouts. */
+    bool (*keeps_waiting)(void *arg);
+    void *waiting_arg;
     bool join; /* a new directory waits to be admitted, and founds no cluster with others */
     /* This node votes but holds no data, never leads and refuses all requests with -EOPNOTSUPP. It
      * is fixed when the directory is made (replica/membership/witness.h). */

@@ -280,8 +280,13 @@ open_folder(struct partition_host *host, char out_why[512])
 {
     struct partition_map *map = NULL;
     char why[512];
-    bool has_map = partition_saved_map(host->root_dir, &map, why) == 0;
-    int rc = has_map && !host->options.root ? admission_check(host, map, out_why) : 0;
+    int found = partition_saved_map(host->root_dir, &map, why);
+    /* A missing or corrupt map is fetched again. Another version's map must not be replaced. */
+    if (found == -SKEIN_EFORMAT) {
+        memcpy(out_why, why, sizeof why);
+        return found;
+    }
+    int rc = found == 0 && !host->options.root ? admission_check(host, map, out_why) : 0;
     if (rc == 0)
         rc = shard_logs_open(host, map, out_why);
     partition_map_unref(map);

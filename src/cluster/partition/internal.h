@@ -68,6 +68,7 @@ struct part_replica {
     /* If it started as the child of a split, the generation of that split's fence; else 0. */
     uint32_t fence_generation;
     bool is_unfenced; /* its replica is known to have lacked that fence when it was closed */
+    bool is_corrupt;  /* its directory was, at the last attempt to open it */
     bool awaits_room; /* it has logged that the disk is full */
     struct currency currency;
 };
@@ -83,6 +84,7 @@ struct partition_shard {
     struct partition_map *fixed_map;
     struct skein_waitq map_changed;
     bool stopping;
+    bool is_judging_log; /* a fiber is in damage_replace_log */
     uint64_t stop_deadline_ns;
     struct skein_list part_replicas, part_replicas_by_id[PARTITION_CALL_BUCKETS];
     struct skein_scope part_replica_fibers;
@@ -325,7 +327,7 @@ bool part_replica_dir_is_unlisted(const struct partition_host *host, struct part
 
 enum part_replica_content {
     PART_REPLICA_NOTHING, /* it never joined its Raft cluster */
-    PART_REPLICA_FOREIGN, /* it is another node's */
+    PART_REPLICA_FOREIGN, /* it is another node's, or another version's */
     PART_REPLICA_DATA     /* it has data, or is unreadable (then its lineage is 0) */
 };
 enum part_replica_content part_replica_dir_content(const struct partition_host *host,
@@ -340,14 +342,27 @@ void part_replica_dir_drop_copy(struct part_replica *part_replica);
 /* part_replica_dir_remove - delete @dir. After a failure, part_replicas_sweep finishes the work at
  * the next start. */
 void part_replica_dir_remove(const char *dir);
-/* part_replica_dir_quarantine_corrupt - move a corrupt directory away if other nodes can replace
- * it.
+/* part_replica_dir_check_replaceable - whether the map and the options let other nodes replace a
+ * corrupt directory. **Returns** 0, or -SKEIN_ECORRUPT with the fix appended to @why. */
+int part_replica_dir_check_replaceable(const struct part_replica *part_replica,
+                                       char why[512]) SKEIN_MUST_CHECK;
+/* part_replica_dir_quarantine_corrupt - after damage_await_barrier, move the whole directory away.
  * **Returns** 0, or an error with the fix appended to @why. */
 int part_replica_dir_quarantine_corrupt(struct part_replica *part_replica,
                                         char why[512]) SKEIN_MUST_CHECK;
 /* part_replica_dir_recover - make the closed partition replica's directory a cluster of one. If it
  * has no data, the best unlisted directory of the partition takes its place, if there is one. */
 int part_replica_dir_recover(struct part_replica *part_replica) SKEIN_MUST_CHECK;
+
+/* ---- damage.c; all of these suspend ---- */
+/* damage_is_known - whether the replica of @dir has found it corrupt. Runs on shard 0. */
+bool damage_is_known(struct partition_host *host, const struct part_replica_dir *dir);
+/* damage_await_barrier - wait until a majority serves without the closed, corrupt @part_replica.
+ * **Returns** false if it is unlisted, its partition is recovered or the node stops before that. */
+bool damage_await_barrier(struct part_replica *part_replica, const char *why);
+/* damage_replace_log - quarantine the shard's log if it is corrupt, and all its partitions pass a
+ * barrier now. **Returns** 0, also if it stays, or -errno. */
+int damage_replace_log(struct part_replica *part_replica, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- shard_log.c ---- */
 /* shard_logs_open - on shard 0, before any partition replica. @map is the saved one, or NULL.

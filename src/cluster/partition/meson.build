@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 partition_lib = static_library('skein_partition',
-  'agent.c', 'api.c', 'api_map.c', 'api_table.c', 'api_transaction.c', 'call.c', 'part_replica.c', 'part_replica_dir.c', 'part_replica_lead.c', 'shard_log.c', 'change.c',
+  'agent.c', 'api.c', 'api_map.c', 'api_table.c', 'api_transaction.c', 'call.c', 'part_replica.c', 'part_replica_dir.c', 'part_replica_lead.c', 'shard_log.c', 'damage.c', 'change.c',
   'controller.c', 'directory.c', 'halted.c', 'host.c', 'map.c', 'map_codec.c', 'mesh.c', 'mesh_accept.c',
   'mesh_dial.c', 'mesh_probe.c', 'operator.c', 'owner.c', 'map_status.c',
   'replica_reports.c', 'local_report.c', 'verify_call.c', 'retire.c', 'admission.c', 'succession.c',

@@ -123,7 +123,7 @@ part_replicas_update(struct partition_shard *shard, const struct replica_options
 
 static int
 open_replica(struct part_replica *part_replica, const struct partition *partition, bool is_founder,
-             char out_why[512])
+             bool is_dispensable, char out_why[512])
 {
     const struct partition_options *given = &part_replica->shard->host->options;
     struct replica_options options = part_replica->shard->part_replica_options;
@@ -141,9 +141,7 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
     options.cluster_name = name;
     options.data_dir = part_replica->dir;
     options.join = !(is_founder && partition->recovering);
-    /* Log repair drops corrupt entries and fetches them from peers. Forbid it if the map shows no
-     * other voter. */
-    options.refuse_damaged |= !partition_has_other_voters(partition, part_replica->shard->node);
+    options.refuse_damaged = !is_dispensable;
     options.no_metrics = true;
     options.is_partition = true;
     options.partition = part_replica->id;
@@ -174,6 +172,7 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
     part_replica->opened_ns = skein_now_ns();
     part_replica->currency.proven_ns = 0;
     part_replica->is_unfenced = false;
+    part_replica->is_corrupt = rc == -SKEIN_ECORRUPT;
     return rc;
 }
 
@@ -187,9 +186,10 @@ awaits_recovery(const struct part_replica *part_replica)
            part_replica->recovered_generation != partition->generation;
 }
 
-/* Opens the replica if there is, or should be, one. **Returns** 0 also if there is none yet. */
+/* Opens the replica if there is, or should be, one. If it @is_dispensable, a corrupt state is
+ * quarantined. **Returns** 0 also if there is none yet. */
 static int
-try_to_open(struct part_replica *part_replica, char out_why[512])
+open_if_listed(struct part_replica *part_replica, bool is_dispensable, char out_why[512])
 {
     struct identity identity;
     int found = identity_read(part_replica->dir, &identity, out_why);
@@ -204,7 +204,23 @@ try_to_open(struct part_replica *part_replica, char out_why[512])
     if (found < 0 && found != -ENOENT && found != -SKEIN_ECORRUPT)
         return found;
     bool is_founder = partition->recovering || (found == 0 && identity.state == BOOTSTRAP_MEMBER);
-    int rc = open_replica(part_replica, partition, is_founder, out_why);
+    return open_replica(part_replica, partition, is_founder, is_dispensable, out_why);
+}
+
+/* **Returns** 0 also if the replica stays closed for now. */
+static int
+try_to_open(struct part_replica *part_replica, char out_why[512])
+{
+    int rc = damage_replace_log(part_replica, out_why);
+    if (rc < 0 || wal_shared_is_damaged(part_replica->shard->part_replica_options.log))
+        return rc;
+    rc = open_if_listed(part_replica, false, out_why);
+    if (rc != -SKEIN_ECORRUPT)
+        return rc;
+    rc = part_replica_dir_check_replaceable(part_replica, out_why);
+    if (rc < 0 || !damage_await_barrier(part_replica, out_why))
+        return rc;
+    rc = open_if_listed(part_replica, true, out_why);
     return rc == -SKEIN_ECORRUPT ? part_replica_dir_quarantine_corrupt(part_replica, out_why) : rc;
 }
 

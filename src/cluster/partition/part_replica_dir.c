@@ -135,7 +135,7 @@ part_replica_dir_content(const struct partition_host *host, const char *dir, uin
     int rc = identity_read(dir, &identity, why);
     snprintf(log, sizeof log, "%.4000s/wal", dir);
     *out_lineage = rc == 0 ? wire_load(identity.map.cluster, 8) : 0;
-    if (rc == 0 && identity.node != host->options.replica.node)
+    if (rc == -SKEIN_EFORMAT || (rc == 0 && identity.node != host->options.replica.node))
         return PART_REPLICA_FOREIGN;
     if (rc == 0)
         return identity.state == BOOTSTRAP_UNINITIALIZED ? PART_REPLICA_NOTHING : PART_REPLICA_DATA;
@@ -152,8 +152,15 @@ note_position(struct replica_report *replica_report, uint64_t term, uint64_t ind
     replica_report->last_index = index;
 }
 
+/* **Returns** @rc if it says nothing about the directory's content, else 0. */
+static int
+obstacle_of(int rc)
+{
+    return rc == -SKEIN_EFORMAT ? -EOPNOTSUPP : shortage_of(rc); /* EFORMAT means an older node */
+}
+
 /* Reads the last index and term of a closed directory. It takes no lock, so the replica may open
- * meanwhile. **Returns** 0, even for corrupt files, or the shortage that cut the reading short. */
+ * meanwhile. **Returns** 0, even for corrupt files, or the obstacle that cut the reading short. */
 static int
 read_position(const struct partition_host *host, const char *dir,
               struct replica_report *replica_report)
@@ -164,13 +171,13 @@ read_position(const struct partition_host *host, const char *dir,
     char path[PATH_BYTES], why[512];
     int rc = identity_read(dir, &identity, why);
     if (rc < 0)
-        return shortage_of(rc);
+        return obstacle_of(rc);
     if (identity.node != host->options.replica.node || identity.state == BOOTSTRAP_UNINITIALIZED)
         return 0;
     replica_report->lineage = wire_load(identity.map.cluster, 8);
     snprintf(path, sizeof path, "%.4000s/wal", dir);
     rc = wal_inspect(path, &log, why);
-    int shortage = shortage_of(rc);
+    int obstacle = obstacle_of(rc);
     if (rc == 0 && log.log.group_count > 0) {
         const struct wal_group_recovery *group = &log.log.groups[0];
         note_position(replica_report, group->start_term, group->start_index);
@@ -181,7 +188,7 @@ read_position(const struct partition_host *host, const char *dir,
     wal_inspect_deinit(&log);
     /* A checkpoint that was just received or recovered is ahead of the log. */
     if ((rc = skein_file_list(dir, &names)) < 0)
-        return shortage_of(rc);
+        return obstacle_of(rc);
     for (size_t i = 0; i < names.count; i++) {
         const char *suffix = strrchr(names.names[i], '.');
         struct checkpoint_reader *reader;
@@ -190,14 +197,14 @@ read_position(const struct partition_host *host, const char *dir,
         if (!suffix || strcmp(suffix, ".skc") != 0)
             continue;
         rc = checkpoint_open(&reader, path, identity.map.cluster, &info, why);
-        shortage = shortage ? shortage : shortage_of(rc);
+        obstacle = obstacle ? obstacle : obstacle_of(rc);
         if (rc < 0)
             continue;
         note_position(replica_report, info.snapshot.term, info.snapshot.index);
         checkpoint_close(reader);
     }
     skein_names_deinit(&names);
-    return shortage;
+    return obstacle;
 }
 
 static bool
@@ -230,7 +237,8 @@ part_replica_dirs_describe(struct partition_host *host, uint32_t partition,
             replica_report->state = REPLICA_REPORT_UNLISTED;
         else
             replica_report->state = REPLICA_REPORT_CLOSED;
-        if (partition != REPLICA_REPORTS_ALL)
+        /* A recovery must not choose a replica that it cannot load. */
+        if (partition != REPLICA_REPORTS_ALL && !damage_is_known(host, dir))
             rc = read_position(host, dir->path, replica_report);
     }
     part_replica_dirs_deinit(&dirs);
@@ -307,39 +315,59 @@ part_replica_dir_drop_copy(struct part_replica *part_replica)
     int rc = part_replica->is_unfenced ? 0 : rescue(part_replica, false, &report, why);
     if (rc == -SKEIN_ENOTFOUND || (rc == 0 && report.generation < part_replica->fence_generation))
         part_replica_dir_remove(part_replica->dir);
-    else if (rc != -SKEIN_EBUSY && !skein_cancelled()) /* if busy, split.c removes it */
+    /* If it is busy, split.c removes it. */
+    else if (rc != -SKEIN_EBUSY && rc != -SKEIN_EFORMAT && !skein_cancelled())
         part_replica_dir_quarantine(part_replica->shard->host, part_replica->id, part_replica->dir,
                                     "its split was aborted in the last step");
     rescue_report_deinit(&report);
+}
+
+static int
+explain_corrupt(const struct part_replica *part_replica, const char *fix, char why[512])
+{
+    char quoted[600];
+    obs_quote(quoted, sizeof quoted, why, strlen(why));
+    snprintf(why, 512, "%.150s: partition %u is corrupt (%.200s); %s", part_replica->dir,
+             part_replica->id, quoted, fix);
+    return -SKEIN_ECORRUPT;
+}
+
+int
+part_replica_dir_check_replaceable(const struct part_replica *part_replica, char why[512])
+{
+    const struct partition *partition =
+        part_replica_partition(part_replica, part_replica->shard->map);
+    if (partition && !partition_has_other_voters(partition, part_replica->shard->node))
+        return explain_corrupt(part_replica,
+                               "no other node has it; put missing files back, or give up its keys: "
+                               "move the directory away and recover it",
+                               why);
+    if (part_replica->shard->host->options.replica.refuse_damaged)
+        return explain_corrupt(part_replica, "move the directory away to get a new copy", why);
+    return 0;
 }
 
 int
 part_replica_dir_quarantine_corrupt(struct part_replica *part_replica, char why[512])
 {
     const struct partition_host *host = part_replica->shard->host;
-    char renamed[PATH_BYTES], quoted[600];
+    char renamed[PATH_BYTES], log[PATH_BYTES], quoted[600];
     struct skein_stat stat;
     snprintf(renamed, sizeof renamed, "%.4000s.damaged", part_replica->dir);
+    if (skein_file_stat(renamed, &stat) == 0)
+        return explain_corrupt(
+            part_replica,
+            "it was corrupt before; check the disk, and remove the copy named *.damaged", why);
     obs_quote(quoted, sizeof quoted, why, strlen(why));
-    const struct partition *partition =
-        part_replica_partition(part_replica, part_replica->shard->map);
-    const char *fix = NULL;
-    if (partition && !partition_has_other_voters(partition, part_replica->shard->node))
-        fix = "no other node has it; put missing files back, or give up its keys: move the "
-              "directory away and recover it";
-    else if (host->options.replica.refuse_damaged)
-        fix = "move the directory away to get a new copy";
-    else if (skein_file_stat(renamed, &stat) == 0)
-        fix = "it was corrupt before; check the disk, and remove the copy named *.damaged";
-    if (fix) {
-        snprintf(why, 512, "%.150s: partition %u is corrupt (%.200s); %s", part_replica->dir,
-                 part_replica->id, quoted, fix);
-        return -SKEIN_ECORRUPT;
-    }
+    /* The directory takes its entries along, so that it can be put back. */
+    snprintf(log, sizeof log, "%.4000s/wal", part_replica->dir);
+    int rc = wal_shared_export(part_replica->shard->part_replica_options.log, log, why);
+    if (rc < 0)
+        return rc;
     sometimes("partition.corrupt_replica_replaced");
     obs_log(OBS_ERROR, "partition", "corrupt replica quarantined; the others will replace it",
             "node=%u partition=%u why=%s", part_replica->shard->node, part_replica->id, quoted);
-    int rc = skein_file_rename(part_replica->dir, renamed);
+    rc = skein_file_rename(part_replica->dir, renamed);
     return rc < 0 ? rc : skein_file_sync_directory(host->data_dir);
 }
 
@@ -353,14 +381,15 @@ adopt_unlisted(struct part_replica *part_replica)
     struct part_replica_dirs dirs;
     const char *path = NULL;
     /* A directory that could not be examined must not pass for an empty one. */
-    int rc = read_position(host, part_replica->dir, &own);
+    int rc = part_replica->is_corrupt ? 0 : read_position(host, part_replica->dir, &own);
     if (rc < 0 || own.last_index > 0)
         return own.last_index > 0 ? 0 : rc;
     rc = part_replica_dirs_list(host, &dirs);
     for (size_t i = 0; i < dirs.count && rc == 0; i++) {
         const struct part_replica_dir *dir = &dirs.list[i];
         struct replica_report other = {0};
-        if (dir->id == part_replica->id && dir->kind <= PART_REPLICA_DIR_QUARANTINED)
+        bool is_own = dir->kind == PART_REPLICA_DIR_PLAIN && dir->since == part_replica->since;
+        if (dir->id == part_replica->id && dir->kind <= PART_REPLICA_DIR_QUARANTINED && !is_own)
             rc = read_position(host, dir->path, &other);
         if (replica_reports_better(&other, path ? &best : NULL)) {
             best = other;
@@ -375,8 +404,10 @@ adopt_unlisted(struct part_replica *part_replica)
     else if (path)
         part_replica_dir_quarantine(host, part_replica->id, part_replica->dir,
                                     "no entry of it can be read");
-    if (path && (rc = skein_file_rename(path, part_replica->dir)) == 0)
+    if (path && (rc = skein_file_rename(path, part_replica->dir)) == 0) {
+        part_replica->is_corrupt = false;
         rc = skein_file_sync_directory(host->data_dir);
+    }
     part_replica_dirs_deinit(&dirs);
     return rc;
 }
@@ -386,9 +417,9 @@ part_replica_dir_recover(struct part_replica *part_replica)
 {
     struct rescue_report report = {0};
     char why[512] = "", quoted[600], log[PATH_BYTES];
-    int rc = part_replica_partition(part_replica, part_replica->shard->map)->starts_empty
-                 ? 0
-                 : adopt_unlisted(part_replica);
+    bool starts_empty =
+        part_replica_partition(part_replica, part_replica->shard->map)->starts_empty;
+    int rc = starts_empty ? 0 : adopt_unlisted(part_replica);
     if (rc < 0)
         (void)disk_explain(rc, "cannot choose among the copies of", part_replica->dir, why);
     /* If the disk was full when the directory was closed, its entries are still in the shard's
@@ -401,6 +432,10 @@ part_replica_dir_recover(struct part_replica *part_replica)
     if (rc == 0)
         rescue_log_lost_writes(&report);
     rescue_report_deinit(&report);
+    /* The operator has given up its keys. The next attempt finds no directory. */
+    if (rc == -SKEIN_ECORRUPT && starts_empty)
+        part_replica_dir_quarantine(part_replica->shard->host, part_replica->id, part_replica->dir,
+                                    "it is corrupt, and the partition starts empty");
     /* A directory that never joined opens as it is, and founds an empty partition. */
     bool is_empty = rc == -SKEIN_ENOTFOUND;
     if (rc < 0 && !is_empty) {

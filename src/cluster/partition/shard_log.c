@@ -29,7 +29,7 @@ is_listed_on(const struct opening *opening, const struct part_replica_dir *dir, 
            partition_shard_of(opening->host, partition->lane) == number;
 }
 
-/* A corrupt log is given up only if other nodes can replace every replica that it may have. */
+/* Whether the map lists other voters for every replica, so that damage.c may find a proof. */
 static bool
 is_replaceable(const struct opening *opening)
 {

@@ -166,6 +166,8 @@ move_state(const struct reconciler *reconciler, const char *to_dir)
         rc = skein_file_rename(from, to);
     }
     skein_names_deinit(&names);
+    if (rc == 0)
+        rc = skein_file_sync_directory(to_dir);
     return rc == 0 ? skein_file_sync_directory(dir) : rc;
 }
 

@@ -149,7 +149,7 @@ explain_segment(const struct wal *wal, uint32_t number, int code, uint32_t versi
         snprintf(out_why, 512,
                  "the log segment %.300s has format version %u, this program reads versions %u to "
                  "%u: use "
-                 "the program that wrote it, or start with an empty data directory",
+                 "the program that wrote it",
                  path, version, WAL_FORMAT_VERSION_MIN, WAL_FORMAT_VERSION);
     else if (code == -SKEIN_EIDENTITY)
         snprintf(

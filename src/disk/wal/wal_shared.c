@@ -47,6 +47,7 @@ struct wal_shared {
     char *folder;
     char dir[WAL_LONG_PATH_BYTES];
     struct wal *wal; /* NULL until there is a log */
+    char *damage;    /* why the log is corrupt, until it is quarantined; else NULL */
     struct skein_scope scope;
     struct skein_mutex existence; /* held while the log is created or deleted */
     struct member *members;       /* may move while a fiber is suspended */
@@ -115,7 +116,7 @@ open_log(struct wal_shared *shared, char out_why[512])
 }
 
 static int
-quarantine(struct wal_shared *shared, char why[512])
+note_damage(struct wal_shared *shared, char why[512])
 {
     char renamed[WAL_LONG_PATH_BYTES], quoted[600];
     struct skein_stat stat;
@@ -126,13 +127,43 @@ quarantine(struct wal_shared *shared, char why[512])
                  quoted, renamed);
         return -SKEIN_ECORRUPT;
     }
+    obs_log(OBS_ERROR, "wal", "the corrupt log is kept until its partitions serve without it",
+            "why=%s", quoted);
+    shared->damage = mem_strdup(quoted);
+    return 0;
+}
+
+bool
+wal_shared_is_damaged(const struct wal_shared *shared)
+{
+    return shared->damage != NULL;
+}
+
+bool
+wal_shared_may_hold(const struct wal_shared *shared, const char *dir)
+{
+    struct wal_reference reference = {0};
+    int rc = wal_reference_read(dir, &reference, (char[512]){0});
+    return rc == 0 ? reference.number == shared->options.number : rc != -ENOENT;
+}
+
+int
+wal_shared_quarantine(struct wal_shared *shared, char out_why[512])
+{
+    char renamed[WAL_LONG_PATH_BYTES];
+    skein_assert(shared->damage && !shared->wal);
+    wal_shared_path(shared->folder, shared->options.number, ".damaged", renamed);
     sometimes("wal.shared_log_quarantined");
     obs_log(OBS_ERROR, "wal", "corrupt log quarantined; other nodes will replace its replicas",
-            "why=%s", quoted);
+            "why=%s", shared->damage);
     int rc = skein_file_rename(shared->dir, renamed);
-    if (rc == 0)
+    if (rc == 0 || rc == -ENOENT) /* an earlier call may have failed to sync */
         rc = skein_file_sync_directory(shared->folder);
-    return rc < 0 ? disk_explain(rc, "cannot quarantine", shared->dir, why) : 0;
+    if (rc < 0)
+        return disk_explain(rc, "cannot quarantine", shared->dir, out_why);
+    mem_free(shared->damage);
+    shared->damage = NULL;
+    return 0;
 }
 
 int
@@ -149,7 +180,7 @@ wal_shared_open(struct wal_shared **out_shared, const struct wal_shared_options 
     skein_mutex_init(&shared->existence);
     int rc = skein_file_stat(shared->dir, &stat) == -ENOENT ? 0 : open_log(shared, out_why);
     if (rc == -SKEIN_ECORRUPT && options->may_quarantine)
-        rc = quarantine(shared, out_why);
+        rc = note_damage(shared, out_why);
     if (rc < 0)
         wal_shared_close(shared);
     else
@@ -205,6 +236,7 @@ wal_shared_close(struct wal_shared *shared)
     }
     if (shared->wal)
         close_log(shared);
+    mem_free(shared->damage);
     mem_free(shared->members);
     mem_free(shared->folder);
     mem_free(shared);
@@ -445,6 +477,7 @@ wal_shared_join(struct wal_shared *shared, const struct wal_options *own, struct
                 uint32_t *out_group, struct wal_recovery *out_recovery, char out_why[512])
 {
     struct wal_reference reference = {0};
+    skein_assert(!shared->damage);
     skein_shield(true);
     int rc = find_or_import(shared, own, &reference, out_why);
     if (rc == 0)

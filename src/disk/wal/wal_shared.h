@@ -30,8 +30,8 @@ struct wal_shared_options {
     uint32_t number;
     uint32_t member_count_max; /* the most replicas that share the log; segments are sized to fit */
     uint64_t segment_bytes, scrub_period_ns;
-    /* A corrupt log is renamed to log.<number>.damaged, unless that exists, and its members find
-     * their logs gone. Otherwise it is refused. */
+    /* A corrupt log opens without members and awaits wal_shared_quarantine, unless
+     * log.<number>.damaged exists. Otherwise it is refused. */
     bool may_quarantine;
 };
 
@@ -39,6 +39,14 @@ struct wal_shared_options {
  * **Returns** as wal_open. */
 int wal_shared_open(struct wal_shared **out_shared, const struct wal_shared_options *options,
                     char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_shared_is_damaged - whether the log is corrupt, so that no replica may join. It does not
+ * suspend. */
+bool wal_shared_is_damaged(const struct wal_shared *shared);
+/* wal_shared_may_hold - whether the reference in @dir names this log, or is unreadable. */
+bool wal_shared_may_hold(const struct wal_shared *shared, const char *dir);
+/* wal_shared_quarantine - rename the corrupt log to log.<number>.damaged. Its members then find
+ * their logs gone. */
+int wal_shared_quarantine(struct wal_shared *shared, char out_why[512]) SKEIN_MUST_CHECK;
 /* wal_shared_keep - after opening, claim the entries that @dir refers to, if this log has them.
  * With @stays they remain until the replica joins; otherwise they are exported. */
 int wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays,

@@ -105,6 +105,8 @@ start(uint32_t number, bool stay)
 {
     struct wal_shared *shared;
     assert_int_equal(open_shared(&shared, number, true), 0);
+    if (wal_shared_is_damaged(shared))
+        assert_int_equal(wal_shared_quarantine(shared, why), 0);
     for (unsigned id = 1; id <= 3; id++)
         assert_int_equal(wal_shared_keep(shared, options_of(id).dir, stay, why), 0);
     assert_int_equal(wal_shared_sweep(shared, why), 0);

@@ -49,10 +49,10 @@ read_note(struct store_table *table, struct keyspace *keys, struct bytes *out_re
     keys->expired_total = wire_get_u64(&in);
     keys->command_count = wire_get_u64(&in);
     keys->dbs[0].expiring_count = wire_get_u64(&in);
-    if (in.failed || (version == NOTE_VERSION && !kv_keyspace_restore(keys, &in)))
-        rc = -SKEIN_ECORRUPT;
-    else if (version != NOTE_VERSION && !kv_plain_is_trimmed(version))
+    if (note.count > 0 && version != NOTE_VERSION && !kv_plain_is_trimmed(version))
         rc = -SKEIN_EFORMAT;
+    else if (in.failed || (version == NOTE_VERSION && !kv_keyspace_restore(keys, &in)))
+        rc = -SKEIN_ECORRUPT;
     else
         *out_rest = bytes_slice(note, note.count - wire_left(&in), wire_left(&in));
     bytes_unref(&note);

@@ -285,9 +285,7 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
 {
     const char *machine = host->options.machine_ops->name;
     bool unnamed = false;
-    int rc = host_lock(host, out_why);
-    if (rc == 0)
-        rc = machine_name_check(host->data_dir, machine, &unnamed, out_why);
+    int rc = machine_name_check(host->data_dir, machine, &unnamed, out_why);
     if (rc == 0)
         rc = rescue_check(host->data_dir, out_why);
     if (rc == 0)
@@ -398,7 +396,6 @@ own_log(struct host *host)
     char why[512];
     if (!host->options.log)
         return true;
-    recover_close_log(host);
     return wal_shared_export(host->options.log, host->wal_dir, why) == 0;
 }
 
@@ -415,6 +412,53 @@ explain_listen(const struct replica_options *options, int rc, char out_why[512])
                  : "");
 }
 
+static int
+start_link(struct host *host, char out_why[512])
+{
+    int rc = host->link_started ? 0 : host->link->ops->start(host->link, &host->handler);
+    host->link_started = rc == 0;
+    if (rc < 0)
+        explain_listen(&host->options, rc, out_why);
+    return rc;
+}
+
+/* Drops all that @host has read. The new host keeps the link and the directory's lock. */
+static struct host *
+recreate(struct host *host, const struct replica_options *options)
+{
+    int lock = host->lock;
+    host->link = NULL;
+    host->lock = -1;
+    skein_shield(true);
+    host_free(host);
+    skein_shield(false);
+    host = host_create(options);
+    host->lock = lock;
+    return host;
+}
+
+/* Quarantines the state of @damaged once the others can do without it, and opens an empty one. */
+static int
+replace_damaged(struct host *host, const struct identity *damaged, const uint32_t *nodes,
+                char why[512])
+{
+    if (!host->options.is_partition) {
+        /* This identity is only for asking. It is never stored, and never applies for admission. */
+        identity_draw(&host->identity, damaged->name, damaged->node);
+        host->identity.let_in_index = damaged->let_in_index;
+        bootstrap_init(&host->bootstrap, damaged->name, damaged->node, host->identity.incarnation,
+                       nodes, host->options.peer_count);
+        int rc = start_link(host, why);
+        if (rc < 0)
+            return rc;
+        if (aside_await_barrier(host, damaged, why) < 0)
+            return -SKEIN_ECORRUPT;
+    }
+    if (!own_log(host) || aside_take(host, damaged, why) < 0)
+        return -SKEIN_ECORRUPT;
+    return open_directory(host, damaged->name, nodes, why);
+}
+
 int
 replica_open(struct replica **out_replica, const struct replica_options *options, char out_why[512])
 {
@@ -427,21 +471,16 @@ replica_open(struct replica **out_replica, const struct replica_options *options
         return rc;
     }
     struct host *host = host_create(options);
-    rc = open_directory(host, options->cluster_name, nodes, out_why);
-    if (rc == -SKEIN_ECORRUPT && own_log(host) && aside_take(host, out_why) == 0) {
-        host->link = NULL; /* the next one's */
-        skein_shield(true);
-        host_free(host);
-        skein_shield(false);
-        host = host_create(options);
+    rc = host_lock(host, out_why);
+    if (rc == 0)
         rc = open_directory(host, options->cluster_name, nodes, out_why);
+    if (rc == -SKEIN_ECORRUPT && aside_check(host, out_why) == 0) {
+        const struct identity damaged = host->identity;
+        host = recreate(host, options);
+        rc = replace_damaged(host, &damaged, nodes, out_why);
     }
-    if (rc == 0) {
-        rc = host->link->ops->start(host->link, &host->handler);
-        host->link_started = rc == 0;
-        if (rc < 0)
-            explain_listen(options, rc, out_why);
-    }
+    if (rc == 0)
+        rc = start_link(host, out_why);
     if (rc == 0) {
         members_sync_peers(host);
         rc = start_fibers(host, out_why);

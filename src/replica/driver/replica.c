@@ -57,11 +57,12 @@ replica_open_machine(struct replica *replica, char out_why[512])
     const struct replica_options *options = &replica->host->options;
     int rc = sessions_open(&replica->sessions);
     struct why_collector reason;
+    out_why[0] = '\0'; /* the store's machine explains its failures here */
     why_collect(&reason);
     if (rc == 0)
         rc = options->machine_ops->open(&replica->machine, replica->dir, options->machine_config);
     why_collect(NULL);
-    if (rc < 0)
+    if (rc < 0 && !out_why[0])
         snprintf(out_why, 512, "%.150s: the state machine cannot be opened: %.320s", replica->dir,
                  why_collected(&reason, rc));
     if (rc == 0 && options->machine_ops->attach)

@@ -78,6 +78,9 @@ find_end(const char *path, uint64_t first_index)
         next_index += block.count;
     }
     int rc = skein_file_sync(handle, SKEIN_FILE_DATA_ONLY);
+    /* Another version's file is not empty. */
+    if (next_index == first_index && history_read_head(handle, 0, &block) == -SKEIN_EFORMAT)
+        rc = -SKEIN_EFORMAT;
     skein_close(handle);
     if (rc == 0 && next_index == first_index) /* its successor would have the same index */
         rc = skein_file_unlink(path, 0);

@@ -92,28 +92,42 @@ identity_decode(struct wire_reader *in, struct identity *out_identity)
     return 0;
 }
 
-int
-identity_read(const char *dir, struct identity *out_identity, char out_why[512])
+static int
+read_as(const char *dir, const char *name, struct identity *out_identity, char out_why[512])
 {
     struct bytes data = {0};
-    int rc = smallfile_read(dir, IDENTITY_NAME, magic, IDENTITY_VERSION, IDENTITY_BYTES_MAX, &data,
-                            out_why);
+    int rc = smallfile_read(dir, name, magic, IDENTITY_VERSION, IDENTITY_BYTES_MAX, &data, out_why);
     bool shares_log = rc == -SKEIN_EFORMAT;
     if (shares_log)
-        rc = smallfile_read(dir, IDENTITY_NAME, magic, IDENTITY_VERSION_SHARED, IDENTITY_BYTES_MAX,
-                            &data, out_why);
+        rc = smallfile_read(dir, name, magic, IDENTITY_VERSION_SHARED, IDENTITY_BYTES_MAX, &data,
+                            out_why);
     if (rc < 0)
         return rc;
     struct wire_reader in = wire_reader_of(data.data, data.count);
     rc = identity_decode(&in, out_identity);
+    /* Its checksum is good, and later releases may add fields. */
     if (rc < 0)
-        snprintf(out_why, 512,
-                 "%.300s/" IDENTITY_NAME ": its content contradicts itself at byte %zu", dir,
-                 (size_t)(in.at - data.data));
+        snprintf(
+            out_why, 512,
+            "%.300s/%s is intact, but this program cannot read it at byte %zu: use the program "
+            "that wrote it",
+            dir, name, (size_t)(in.at - data.data));
     else
         out_identity->shares_log = shares_log;
     bytes_unref(&data);
-    return rc;
+    return rc < 0 ? -SKEIN_EFORMAT : 0;
+}
+
+int
+identity_read(const char *dir, struct identity *out_identity, char out_why[512])
+{
+    return read_as(dir, IDENTITY_NAME, out_identity, out_why);
+}
+
+int
+identity_read_aside(const char *dir, struct identity *out_identity, char out_why[512])
+{
+    return read_as(dir, IDENTITY_NAME ".damaged", out_identity, out_why);
 }
 
 int

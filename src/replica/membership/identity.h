@@ -43,6 +43,9 @@ int identity_write_aside(const char *dir, const struct identity *identity) SKEIN
  * 512 bytes. */
 int identity_read(const char *dir, struct identity *out_identity,
                   char out_why[512]) SKEIN_MUST_CHECK;
+/* identity_read_aside - the same, from the file identity.damaged. */
+int identity_read_aside(const char *dir, struct identity *out_identity,
+                        char out_why[512]) SKEIN_MUST_CHECK;
 /* identity_decode - parse the identity file's content. **Returns** 0 or -SKEIN_ECORRUPT. */
 int identity_decode(struct wire_reader *in, struct identity *out_identity) SKEIN_MUST_CHECK;
 /* identity_check - whether the node of @options, with any number if that is 0, may use the

@@ -9,11 +9,13 @@
 #include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/apply/fatal.h"
+#include "replica/audit.h"
+#include "replica/recovery/put_back.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
+#include "skein/shard.h"
 
-#define SUFFIX ".damaged"
 #define REMEDY_ANEW                                                                               \
     "nothing was changed; move the data directory away and start the node again: the others let " \
     "it in anew and give it their state"
@@ -29,13 +31,6 @@ aside_is_state(const struct replica_machine_ops *ops, const char *name)
            (ops->directory && strcmp(name, ops->directory) == 0);
 }
 
-static bool
-is_aside(const char *name)
-{
-    size_t bytes = strlen(name), suffix = strlen(SUFFIX);
-    return bytes > suffix && strcmp(name + bytes - suffix, SUFFIX) == 0;
-}
-
 /* Judges by the identity and the checkpoints, because the log is unreadable. */
 static bool
 has_other_voters(const struct host *host)
@@ -43,7 +38,7 @@ has_other_voters(const struct host *host)
     bool others = host->identity.map.count > 1 || host->identity.state == BOOTSTRAP_JOINING;
     for (uint32_t i = 0; i < host->group_count; i++)
         others |= raft_config_count(&host->groups[i]->config, RAFT_VOTER | RAFT_OUTGOING) > 1;
-    return others;
+    return others && (host->options.is_partition || host->options.peer_count > 1);
 }
 
 static int
@@ -61,7 +56,11 @@ move(const struct host *host, const char *name)
 {
     char from[4200], to[4200];
     snprintf(from, sizeof from, "%.4000s/%.150s", host->data_dir, name);
-    snprintf(to, sizeof to, "%.4000s/%.150s" SUFFIX, host->data_dir, name);
+    snprintf(to, sizeof to, "%.4000s/%.150s" ASIDE_SUFFIX, host->data_dir, name);
+    /* The start that resumes an interrupted quarantine has created an empty table. */
+    if (skein_file_stat(to, &(struct skein_stat){0}) == 0)
+        snprintf(to, sizeof to, "%.4000s/%08x.%.150s" ASIDE_SUFFIX, host->data_dir,
+                 (unsigned)skein_random(), name);
     return skein_file_rename(from, to);
 }
 
@@ -75,7 +74,7 @@ move_all(const struct host *host, const struct skein_names *names)
         rc = 0;
     for (size_t i = 0; i < names->count && rc == 0; i++) {
         const char *name = names->names[i];
-        if (strcmp(name, "wal") != 0 && !is_aside(name) &&
+        if (strcmp(name, "wal") != 0 && !aside_has_suffix(name) &&
             aside_is_state(host->options.machine_ops, name))
             rc = move(host, name);
     }
@@ -83,46 +82,79 @@ move_all(const struct host *host, const struct skein_names *names)
 }
 
 static int
-become_new(struct host *host, const struct skein_names *names)
+become_new(const struct host *host, const struct identity *damaged)
 {
+    struct skein_names names = {0};
     struct identity next;
-    int rc = identity_write_aside(host->data_dir, &host->identity);
+    int rc = skein_file_list(host->data_dir, &names);
     if (rc == 0)
-        rc = move_all(host, names);
-    identity_draw(&next, host->identity.name, host->identity.node);
+        rc = identity_write_aside(host->data_dir, damaged);
+    if (rc == 0)
+        rc = move_all(host, &names);
+    skein_names_deinit(&names);
+    identity_draw(&next, damaged->name, damaged->node);
     if (host->options.witness)
         identity_make_witness(&next);
-    next.group_count = host->identity.group_count;
+    next.group_count = damaged->group_count;
     next.rejoined = true;
     return rc == 0 ? identity_write(host->data_dir, &next) : rc;
 }
 
-int
-aside_take(struct host *host, char why[512])
+static void
+tell_simulator(const struct host *host, const struct identity *damaged, enum audit_kind kind)
+{
+    for (uint32_t i = 0; audit_is_on() && i < host->group_count; i++) {
+        struct audit_event event = {kind, audit_replica_of(host->groups[i])};
+        event.replica.cluster = audit_hash(damaged->map.cluster, sizeof damaged->map.cluster);
+        (void)audit_hook(&event);
+    }
+}
+
+/* The files of two quarantines must not mix, or they could not be put back. */
+static int
+check_first_time(const struct host *host, char why[512])
 {
     struct skein_names names = {0};
+    struct identity earlier;
     bool done_before = false;
+    if (identity_read_aside(host->data_dir, &earlier, (char[512]){0}) == 0 &&
+        earlier.incarnation == host->identity.incarnation)
+        return 0; /* a crash has interrupted this quarantine */
+    int rc = skein_file_list(host->data_dir, &names);
+    for (size_t i = 0; rc == 0 && i < names.count; i++)
+        done_before |= aside_has_suffix(names.names[i]);
+    skein_names_deinit(&names);
+    if (!done_before)
+        return rc;
+    return refuse(host, why, "it was done before",
+                  "look at the disk, and remove the *" ASIDE_SUFFIX
+                  " of that time if the cluster is healthy without this node");
+}
+
+int
+aside_check(const struct host *host, char why[512])
+{
     if (host->identity.node == 0 || host->identity.state == BOOTSTRAP_UNINITIALIZED)
         return refuse(host, why, "its members are not known", REMEDY_EITHER);
+    /* A partition's replica finds the same damage again after its barrier. */
+    if (!host->options.is_partition || host->options.refuse_damaged)
+        tell_simulator(host, &host->identity, AUDIT_DAMAGE);
     if (!has_other_voters(host))
         return refuse(host, why, "no other voter is known to have the data", REMEDY_EITHER);
     if (host->options.refuse_damaged)
         return refuse(host, why, "--refuse-damaged", REMEDY_ANEW);
-    int rc = skein_file_list(host->data_dir, &names);
-    if (rc < 0)
-        return rc;
-    for (size_t i = 0; i < names.count; i++)
-        done_before |= host->identity.rejoined && is_aside(names.names[i]);
-    if (done_before) {
-        skein_names_deinit(&names);
-        return refuse(host, why, "it was done before",
-                      "look at the disk, and remove the *" SUFFIX " of that time");
-    }
+    return check_first_time(host, why);
+}
+
+int
+aside_take(const struct host *host, const struct identity *damaged, const char why[512])
+{
+    skein_assert(host->lock >= 0 && !host->groups[0]->raft && !host->groups[0]->machine);
+    tell_simulator(host, damaged, AUDIT_QUARANTINE);
     obs_log(OBS_ERROR, "replica", "the damaged directory is quarantined; this node joins anew",
             "node=%u raft_id=%" PRIx64 " why=\"%.400s\"", host->options.node,
-            bootstrap_raft_id(host->identity.node, host->identity.incarnation), why);
-    rc = become_new(host, &names);
-    skein_names_deinit(&names);
+            bootstrap_raft_id(damaged->node, damaged->incarnation), why);
+    int rc = become_new(host, damaged);
     if (rc < 0)
         obs_log(OBS_ERROR, "replica", "it cannot be quarantined", "node=%u error=%s",
                 host->options.node, skein_error_name(rc));

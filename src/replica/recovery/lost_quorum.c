@@ -62,7 +62,7 @@ lost_quorum_note(struct host *host, uint64_t applicant)
     host->lost_quorum_said = true;
     obs_log(OBS_ERROR, "replica", "a majority of the voters has lost its disks: nothing is served",
             "node=%u waiting_for=\"%s\" remedy=\"stop those nodes and put their directories back "
-            "(what was quarantined as *.damaged, too); if that cannot be, stop all and use skein "
+            "(skein cluster put-back, if quarantined); if that cannot be, stop all and use skein "
             "cluster recover\"",
             host->options.node, text);
 }

@@ -9,6 +9,7 @@
 
 #include "disk/explain.h"
 #include "replica/recovery/aside.h"
+#include "replica/recovery/put_back.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
@@ -37,7 +38,17 @@ look_for(const char *dir, const char *name)
 int
 rescue_check(const char *data_dir, char out_why[512])
 {
-    int rc = look_for(data_dir, RESCUE_NAME);
+    int rc = look_for(data_dir, PUT_BACK_NAME);
+    if (rc > 0) {
+        snprintf(
+            out_why, 512,
+            "%.300s: its quarantined state is only partly put back; run skein cluster put-back "
+            "again",
+            data_dir);
+        return -SKEIN_EIDENTITY;
+    }
+    if (rc == 0)
+        rc = look_for(data_dir, RESCUE_NAME);
     if (rc <= 0)
         return rc < 0 ? disk_explain(rc, "cannot look into", data_dir, out_why) : 0;
     snprintf(

@@ -8,6 +8,7 @@
 #include "replica/apply/fatal.h"
 #include "replica/apply/load.h"
 #include "replica/reconfig/members.h"
+#include "replica/recovery/put_back.h"
 #include "replica/recovery/scrub.h"
 #include "replica/recovery/startup.h"
 #include "replica/snapshot/persist.h"
@@ -25,6 +26,33 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+
+/* A state machine cannot tell damage from another version's state, so the checksums decide why the
+ * checkpoint at @path has failed to load with @code. */
+static int
+judge_failed_load(const struct replica *replica, const char *path, int code, char why[512])
+{
+    char damage[512];
+    bool is_about_content =
+        code == -SKEIN_ECORRUPT || code == -SKEIN_EFORMAT || code == -SKEIN_EEOF;
+    if (!is_about_content || replica->host->failure < 0 ||
+        mutation_on(MUTATION_UNREADABLE_IS_DAMAGE))
+        return code;
+    int rc = checkpoint_verify_newest(replica->dir, damage);
+    if (rc < 0 && rc != code)
+        memcpy(why, damage, sizeof damage);
+    if (rc < 0)
+        return rc;
+    if (code != -SKEIN_ECORRUPT)
+        return code;
+    snprintf(
+        why, 512,
+        "%.250s is intact, but the state machine does not take its state; nothing was changed; "
+        "run the version that wrote it, or one whose snapshot_load reads exactly what that "
+        "snapshot_save wrote",
+        path);
+    return -SKEIN_EFORMAT;
+}
 
 int
 recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, char out_why[512])
@@ -56,9 +84,10 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
         return rc;
     }
     rc = load_at_start(replica, path, &info, out_why);
-    if (rc == 0)
-        *out_snapshot = info.snapshot;
-    return rc;
+    if (rc < 0)
+        return judge_failed_load(replica, path, rc, out_why);
+    *out_snapshot = info.snapshot;
+    return 0;
 }
 
 /* A node that has lost its log has forgotten its votes, and must not continue under its Raft id. */
@@ -69,6 +98,8 @@ check_log_exists(struct host *host, char out_why[512])
     if (!host->identity.log_begun)
         return 0;
     int rc = skein_file_list(host->wal_dir, &names);
+    if (rc < 0 && rc != -ENOENT && rc != -ENOTDIR && rc != -EIO)
+        return disk_explain(rc, "cannot list", host->wal_dir, out_why);
     bool found = false; /* *.wal.free files do not count */
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         const char *end = strrchr(names.names[i], '.');
@@ -173,11 +204,30 @@ uncommitted_bytes_max(const struct host *host)
     return share > 1u << 20 ? share : 1u << 20;
 }
 
+/* Another version of the program has kept the state on disk, and this one keeps it in memory. */
+static bool
+has_unread_table(const struct replica *replica)
+{
+    char path[4200];
+    struct skein_stat stat;
+    snprintf(path, sizeof path, "%.4000s/" ASIDE_TABLE_NAME, replica->dir);
+    return !persist_is_machines(replica) && !witness_is_self(replica) &&
+           skein_file_stat(path, &stat) == 0;
+}
+
 /* The log begins where the checkpoint ends, or before. */
 static int
 check_start(const struct replica *replica, const struct wal_group_recovery *log,
             const struct raft_snapshot *snapshot, char out_why[512])
 {
+    if (log->start_index > snapshot->index && has_unread_table(replica)) {
+        snprintf(out_why, 512,
+                 "%.250s: the state is in the folder " ASIDE_TABLE_NAME
+                 ", which this program does not "
+                 "read; nothing was changed; run the version that wrote it",
+                 replica->dir);
+        return -SKEIN_EFORMAT;
+    }
     if (log->start_index > snapshot->index) {
         snprintf(out_why, 512,
                  "%.250s: the log begins behind index %" PRIu64 " and the newest checkpoint is at "

@@ -84,7 +84,8 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
         struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
         skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
         request->timing.committed_ns = now_ns;
-        /* An empty query only waits for this node to catch up. */
+        /* An empty query only waits for this node to catch up. A read's generation must not be
+         * compared earlier: recovery/aside_barrier.c takes this refusal for a passed barrier. */
         if (request->generation != generation && request->command.count > 0 &&
             !mutation_on(MUTATION_STALE_MAP)) {
             request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);

@@ -111,6 +111,7 @@ struct opening {
     struct lmdb_table *table;
     struct lmdb_record record;
     const char *what; /* that failed */
+    bool is_foreign;
 };
 
 static void
@@ -239,6 +240,9 @@ open_work(void *arg)
     int rc = lock(opening->table);
     if (rc < 0)
         return rc;
+    opening->is_foreign = !opening->table->simulator && lmdb_format_is_foreign(opening->table->dir);
+    if (opening->is_foreign)
+        return -SKEIN_EFORMAT;
     opening->what = "cannot open the table";
     rc = map(opening->table);
     if (rc < 0)
@@ -276,7 +280,9 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
     struct opening *opening = mem_zalloc(sizeof(*opening));
     opening->table = table;
     rc = (int)skein_work(open_work, opening);
-    if (rc < 0) {
+    if (opening->is_foreign) {
+        lmdb_format_explain(table->dir, out_why);
+    } else if (rc < 0) {
         disk_explain(rc, opening->what, table->dir, out_why);
     } else if (!table->read_only) {
         rc = skein_file_sync_directory(table->dir);

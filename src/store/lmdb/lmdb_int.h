@@ -217,6 +217,12 @@ int lmdb_map_grow(struct lmdb_table *table) SKEIN_MUST_CHECK;
 /* lmdb_open_simulated - in place of mdb_env_open, and with its result. */
 int lmdb_open_simulated(struct lmdb_table *table, unsigned flags) SKEIN_MUST_CHECK;
 
+/* ---- lmdb_format.c, on any thread ---- */
+/* lmdb_format_is_foreign - whether @dir has a sound file that this LMDB cannot read. It blocks, and
+ * writes nothing. */
+bool lmdb_format_is_foreign(const char *dir);
+void lmdb_format_explain(const char *dir, char out_why[512]);
+
 /* ---- lmdb_length.c, on any thread ---- */
 /* lmdb_length_check - a file of @file_bytes has all its pages; the process would end at the first
  * read behind its end. -SKEIN_ECORRUPT: it was cut. */

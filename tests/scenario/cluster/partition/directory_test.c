@@ -190,6 +190,26 @@ PARTITION_SCENARIO(quarantine_once, {0}, SKEIN_PARTITION_RANGES)
     increment_all();
 }
 
+/* The map lists other voters, but that is no proof that they have the data. */
+PARTITION_SCENARIO(quarantine_needs_a_majority, {0}, SKEIN_PARTITION_RANGES)
+{
+    (void)settle(ROOT_COUNT);
+    uint32_t id = t.all[0].id, since = since_of(2);
+    set_running(2, false);
+    set_running(3, false);
+    t.nodes[2].damage = DAMAGE_CORRUPT;
+    set_running(2, true);
+    sleep_ms(10000);
+    EXPECT(logged_count("is kept until a majority") == 1 && logged_count("quarantined") == 0);
+    set_running(2, false);
+    set_running(2, true);
+    set_running(3, true);
+    while (!can_stop(3))
+        sleep_ms(50);
+    EXPECT(exists(2, path_of(id, since, ".damaged")));
+    increment_all();
+}
+
 /* The only voter is to move to a node that is down, and that node is then drained. */
 PARTITION_SCENARIO(call_a_move_off, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {

@@ -183,6 +183,24 @@ await_replicas(void)
     increment_all();
 }
 
+PARTITION_SCENARIO(recover_beside_corrupt_logs, {0}, SKEIN_PARTITION_RANGES)
+{
+    char path[256];
+    (void)settle(ROOT_COUNT);
+    sleep_ms(1000);
+    for (uint32_t number = 2; number <= 3; number++) {
+        set_running(number, false);
+        blank_the_log(number, path);
+    }
+    set_running(2, true);
+    set_running(3, true);
+    sleep_ms(10000);
+    EXPECT(find_names(2, "data/partitions", ".damaged", path) == 0);
+    EXPECT(recover_from(t.all[0].id, 1) == 0);
+    (void)settle(ROOT_COUNT);
+    await_replicas();
+}
+
 PARTITION_SCENARIO(replace_logs, {0}, SKEIN_PARTITION_RANGES)
 {
     char path[256];
@@ -190,9 +208,15 @@ PARTITION_SCENARIO(replace_logs, {0}, SKEIN_PARTITION_RANGES)
     uint32_t id = t.all[0].id, since = since_of(2);
     set_running(2, false);
     blank_the_log(2, path);
+    /* The log stays for as long as its partition has no majority without it. */
+    set_running(3, false);
     set_running(2, true);
-    EXPECT(find_names(2, "data/partitions", ".damaged", path) >= 1);
+    sleep_ms(10000);
+    EXPECT(find_names(2, "data/partitions", ".damaged", path) == 0);
+    EXPECT(!exists(2, path_of(id, since, "/wal.damaged")));
+    set_running(3, true);
     await_replicas();
+    EXPECT(find_names(2, "data/partitions", ".damaged", path) >= 1);
 
     /* A directory that was quarantined takes its log with it. */
     set_running(2, false);

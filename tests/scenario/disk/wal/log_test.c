@@ -379,12 +379,13 @@ REPLICA_SCENARIO(wrong_directories, 1)
                                                .may_quarantine = true};
     struct wal_shared *shared;
     test_copy("/test/old", "/test/log.0/00000099.wal");
+    EXPECT(wal_shared_open(&shared, &options, fixture_why) == 0);
+    EXPECT(wal_shared_is_damaged(shared) && !test_exists("/test/log.0.damaged"));
     fixture_break(BACKEND_SYNC, "/test", -EIO);
-    EXPECT(wal_shared_open(&shared, &options, fixture_why) == -EIO);
+    EXPECT(wal_shared_quarantine(shared, fixture_why) == -EIO);
     EXPECT_HAS(fixture_why, "cannot quarantine /test/log.0");
     fixture_break(BACKEND_SYNC, "", 0);
-    EXPECT(skein_file_rename("/test/log.0.damaged", "/test/log.0") == 0);
-    EXPECT(wal_shared_open(&shared, &options, fixture_why) == 0);
+    EXPECT(wal_shared_quarantine(shared, fixture_why) == 0);
     EXPECT_DURABLE("/test/log.0.damaged/0000000");
     EXPECT(visit(shared, 1, false) == -SKEIN_ECORRUPT);
     EXPECT_HAS(fixture_why, "/test/1/wal: the log is gone from log.0");

@@ -107,7 +107,8 @@ REPLICA_SCENARIO(directory, 1)
         test_remove(fixture_path(1, states[i]));
     }
     EXPECT(identity_write(fixture_path(1, ""), &(struct identity){.name = "x"}) == 0);
-    REFUSES((void)o, -SKEIN_ECORRUPT, "identity: its content contradicts itself at byte 16");
+    REFUSES((void)o, -SKEIN_EFORMAT,
+            "identity is intact, but this program cannot read it at byte 16");
     test_remove(fixture_path(1, "identity"));
     REFUSES(cluster->machine_ops[0].open = open_nothing, -SKEIN_ENOMEM,
             "/test/1: the state machine cannot be opened");
@@ -214,8 +215,8 @@ REPLICA_SCENARIO(foreign_checkpoint, 1)
     fixture_checkpoint(cluster, 1);
     snprintf(path, sizeof path, "%s", fixture_checkpoint_path(cluster, 1));
     test_stop(cluster, 1);
-    REFUSES(cluster->machine_ops[0].snapshot_load = load_too_little, -SKEIN_ECORRUPT,
-            "more content than was wanted (the machine's state");
+    REFUSES(cluster->machine_ops[0].snapshot_load = load_too_little, -SKEIN_EFORMAT,
+            ".skc is intact, but the state machine does not take its state");
     REFUSES(cluster->machine_ops[0].snapshot_load = load_never, -SKEIN_EFORMAT,
             ".skc: the state machine does not take its state");
     REFUSES(o.edition_max.machine = 2, -SKEIN_EFORMAT, "this one reads them up to 5.2");
@@ -226,7 +227,7 @@ REPLICA_SCENARIO(foreign_checkpoint, 1)
     info.note[0] = 0xff;
     EXPECT(checkpoint_create(&writer, fixture_path(1, ""), &info) == 0);
     EXPECT(checkpoint_commit(writer) == 0);
-    REFUSES((void)o, -SKEIN_ECORRUPT, ".skc: its list of nodes makes no sense");
+    REFUSES((void)o, -SKEIN_EFORMAT, ".skc is intact, but");
 
     uint8_t header[4096];
     int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
