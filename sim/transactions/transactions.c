@@ -162,6 +162,8 @@ sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
     if (plan->calm)
         return;
     int rc = skein_spawn(scope, "pipelines", pipelines_main, cluster, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn(scope, "abandoned", abandoned_main, cluster, SKEIN_STACK_SMALL);
     skein_assert(rc == 0);
     if (!plan->transactions || (!plan->partitions && !(plan->upkeep && plan->group_count > 1)))
         return;

@@ -19,6 +19,7 @@
  *   jobs.c      scripts that run in groups
  *   order.c     pipelines, whose pushes and partitions must keep their order
  *   crowd.c     short pipelines of several clients, which their node combines
+ *   abandoned.c writes that follow an UNKNOWN on the same connection
  *   pipelines.c deep pipelines of everything that may share a commit; in every plan
  *
  * workload_bank.c and workload_queue.c spread their keys too.
@@ -126,6 +127,7 @@ void flicker_main(void *arg);
 void clock_main(void *arg);
 void order_main(void *arg);
 void crowd_main(void *arg);
+void abandoned_main(void *arg);
 void pipelines_main(void *arg);
 
 void appends_turn(struct workload_call *call);

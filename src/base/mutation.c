@@ -31,6 +31,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_READ_OWN_STATE] = "read-own-state",
     [MUTATION_DEDUPE_FORGOTTEN] = "dedupe-forgotten",
     [MUTATION_FORWARD_RESENT] = "forward-resent",
+    [MUTATION_ABANDONED_OVERTAKES] = "abandoned-overtakes",
     [MUTATION_CARRY_FORGOTTEN] = "carry-forgotten",
     [MUTATION_CHECKPOINT_UNSYNCED] = "checkpoint-unsynced",
     [MUTATION_LOCAL_CLOCK] = "local-clock",

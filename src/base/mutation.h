@@ -37,6 +37,7 @@ enum mutation {
     MUTATION_READ_OWN_STATE,      /* a follower answers reads out of its own state */
     MUTATION_DEDUPE_FORGOTTEN,    /* a repeated hand-over of a write is executed again */
     MUTATION_FORWARD_RESENT,      /* a write of unknown outcome is handed on once more */
+    MUTATION_ABANDONED_OVERTAKES, /* a leader appends a write whatever its stamp says */
     MUTATION_CARRY_FORGOTTEN,     /* term and vote are not carried into a new segment */
     MUTATION_CHECKPOINT_UNSYNCED, /* a checkpoint gets its name before it is durable */
     MUTATION_LOCAL_CLOCK, /* keys expire by each node's own clock instead of the log's time */

@@ -63,7 +63,7 @@ kv_machine_sources += files('machine/exec/exec_txn.c', 'machine/locking.c', 'mac
 kv_server_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'server/txn/execute.c', 'server/txn/remote.c',
   'server/txn/remote_keys.c', 'server/txn/remote_pages.c', 'server/txn/remote_emit.c',
   'server/txn/contention.c', 'server/txn/explain.c', 'server/txn/request.c',
-  'server/txn/forecast.c', 'server/txn/forward.c', 'server/txn/large.c',
+  'server/barrier.c', 'server/txn/forecast.c', 'server/txn/forward.c', 'server/txn/large.c',
   'server/conn/turn_order.c')
 
 # As LMDB, these are for the program alone.

@@ -50,6 +50,8 @@ struct account;
 struct crash_log;
 struct driver;
 struct history_folder;
+struct order_origin;
+struct order_stamp;
 struct replica;
 struct skein_waitq;
 struct trace_stages;
@@ -132,6 +134,8 @@ struct replica_options {
     /* The node's (replica/history/folder.h), which outlives the replica; may be NULL. */
     struct history_folder *history;
     struct account *account;         /* likewise (disk/account.h) */
+    /* The node's (replica/order.h), which outlives the replica; NULL: it has its own. */
+    struct order_origin *origin;
     struct progress_board *progress; /* likewise; NULL: the replica has a board of its own */
 };
 
@@ -184,12 +188,11 @@ enum replica_kind {
  *   -SKEIN_ENOLEADER: no leader before the deadline, or leadership was lost and another entry took
  *     the place: not applied, will not be;
  *   -SKEIN_EUNKNOWN: a write was handed to the log or the leader and its outcome is not known
- *     (deadline, connection or leadership lost): may have been or may yet be applied; a read never
- *     gives this;
- *   -SKEIN_EBUSY: pending_bytes_max, or replica_refuse_long_replies: not applied;
- *   -SKEIN_ETOOBIG: not applied; -SKEIN_ELATCHED: the disk of this node failed, not applied;
- *   -SKEIN_ECANCELED: the fiber was cancelled (a write's outcome is unknown);
- *   -SKEIN_ECLOSED: stopping, not applied.
+ *     (deadline, connection or leadership lost): may have been or may yet be applied, but not after
+ * a later write of this node (replica/order.h); a read never gives this; -SKEIN_EBUSY:
+ * pending_bytes_max, or replica_refuse_long_replies: not applied; -SKEIN_ETOOBIG: not applied;
+ * -SKEIN_ELATCHED: the disk of this node failed, not applied; -SKEIN_ECANCELED: the fiber was
+ * cancelled (a write's outcome is unknown); -SKEIN_ECLOSED: stopping, not applied.
  * **Runs on** the replica's shard, in a fiber, suspends.
  */
 int replica_submit(struct replica *replica, enum replica_kind kind, struct bytes command,
@@ -286,6 +289,9 @@ struct replica_call {
     /* Set, never cleared: an earlier copy of this write in a session may still be applied. A reply
      * with which the leader refuses it then speaks only of the last copy. */
     bool is_doubtful;
+    /* Of a write whose caller waits on another shard or node, and else NULL. Such a write can end
+     * with -SKEIN_ESTALE (replica/order.h). */
+    const struct order_stamp *stamp;
 };
 /*
  * replica_submit_all - several commands at once, and wait for all of them. They are executed

@@ -517,6 +517,13 @@ partition_shard_map(struct partition_shard *shard)
     return the_fake->map;
 }
 
+/* No write stays on its way to these partitions. */
+bool
+kv_barrier_is_passed(struct kv_server *any)
+{
+    return true;
+}
+
 bool
 partition_is_removed(const struct partition_shard *shard)
 {

@@ -7,6 +7,7 @@
 #include "replica/audit.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
 #include "skein/timer.h"
 
@@ -30,10 +31,13 @@ struct attempt {
     uint64_t id, sent_ns, until_ns;
     struct trace_stages *stages; /* the caller's, if it watches them */
     uint32_t node;               /* in ATTEMPT_NONE, the one whose answer to a probe it waits for */
-    uint32_t count;
-    bool doubtful;  /* an earlier attempt may have been applied */
-    bool is_linked; /* in shard->calls */
-    bool is_long;   /* the other side has said that it is still working */
+    uint32_t count, lane;
+    const struct skein_trace_context *trace; /* the caller's, or NULL */
+    struct order_stamp stamp;                /* as of its last message */
+    bool is_stamped;                         /* that message has carried it */
+    bool doubtful;                           /* an earlier attempt may have been applied */
+    bool is_linked;                          /* in shard->calls */
+    bool is_long;                            /* the other side has said that it is still working */
     struct skein_waitq answered;
     struct {
         struct bytes_buf *buf;
@@ -72,9 +76,17 @@ hint_of(const struct partition_shard *shard, uint32_t partition)
     return shard->hints[at].partition == partition ? shard->hints[at].leader : 0;
 }
 
+static uint64_t
+term_of(const struct partition_shard *shard, uint32_t partition)
+{
+    uint32_t at = partition % PARTITION_HINT_COUNT;
+    return shard->hints[at].partition == partition ? shard->hints[at].term : 0;
+}
+
 static void
 set_hint(struct partition_shard *shard, uint32_t partition, uint32_t leader)
 {
+    shard->hints[partition % PARTITION_HINT_COUNT].term = term_of(shard, partition);
     shard->hints[partition % PARTITION_HINT_COUNT].partition = partition;
     shard->hints[partition % PARTITION_HINT_COUNT].leader = leader;
 }
@@ -241,27 +253,31 @@ call_is_long(const struct partition_shard *shard, const struct replica_call *cal
 
 /* ---- one attempt ---- */
 
-/* It leaves the attempt in ATTEMPT_NONE if the chosen node must first answer a probe. */
-static void
-send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
+static struct order_origin *
+origin_of(const struct partition_shard *shard)
+{
+    return shard->host->options.replica.origin;
+}
+
+static bool
+needs_stamp(const struct partition_call *call)
+{
+    return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_WRITE;
+}
+
+/* Sends the call to the attempt's node. It does not suspend, and returns as mesh_send. */
+static int
+transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
     const struct partition_call *outer = attempt->call;
     const struct replica_call *call = &outer->call;
-    struct choices choices;
-    const struct skein_trace_context *trace = trace_may_be_on() ? skein_trace_current() : NULL;
-    uint8_t head[CALL_HEAD_BYTES + sizeof *trace];
-    list_choices(shard, outer, &choices);
-    attempt->node = choose(shard, &choices, attempt, now_ns);
-    bool is_only_attempt = !is_repeatable(outer) || (outer->op == PARTITION_SERVE && !outer->node);
-    if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
-        return;
-    if (!attempt->is_linked)
-        attempt->id = ++shard->last_call_id;
+    uint8_t head[CALL_HEAD_BYTES + ORDER_STAMP_BYTES + sizeof *attempt->trace];
+    size_t head_bytes = CALL_HEAD_BYTES;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
     wire_store(head, attempt->id, 8);
     wire_store(head + 8, shard->index, 2);
-    head[10] = (uint8_t)(outer->op | (trace ? CALL_TRACED : 0));
+    head[10] = (uint8_t)(outer->op | (attempt->trace ? CALL_TRACED : 0));
     head[11] = (uint8_t)call->kind;
     head[12] = call->is_unconfirmed ? CALL_UNCONFIRMED : (uint8_t)call->level;
     wire_store(head + 13, call->generation, 4);
@@ -269,14 +285,42 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     wire_store(head + 25, call->session, 8);
     wire_store(head + 33, call->sequence, 8);
     wire_store(head + 41, left_ns - left_ns / 8, 8);
-    if (trace)
-        memcpy(head + CALL_HEAD_BYTES, trace, sizeof *trace);
+    attempt->stamp = order_stamp_of(origin_of(shard), term_of(shard, outer->partition));
+    attempt->is_stamped = needs_stamp(outer) && (attempt->node == shard->node ||
+                                                 mesh_peer(shard, attempt->node)->takes_stamps);
+    if (attempt->is_stamped) {
+        head[10] |= CALL_STAMPED;
+        order_store_stamp(head + head_bytes, attempt->stamp);
+        head_bytes += ORDER_STAMP_BYTES;
+    } else if (needs_stamp(outer)) {
+        wire_store(head + 17, CALL_OFFERS_STAMP, 8);
+    }
+    if (attempt->trace) {
+        memcpy(head + head_bytes, attempt->trace, sizeof *attempt->trace);
+        head_bytes += sizeof *attempt->trace;
+    }
+    struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
+    return mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), call->command,
+                     false);
+}
+
+/* It leaves the attempt in ATTEMPT_NONE if the chosen node must first answer a probe. */
+static void
+send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
+{
+    const struct partition_call *outer = attempt->call;
+    struct choices choices;
+    list_choices(shard, outer, &choices);
+    attempt->node = choose(shard, &choices, attempt, now_ns);
+    bool is_only_attempt = !is_repeatable(outer) || (outer->op == PARTITION_SERVE && !outer->node);
+    if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
+        return;
+    if (!attempt->is_linked)
+        attempt->id = ++shard->last_call_id;
+    attempt->lane = choices.lane;
+    attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
-    struct mesh_head to = {MESH_CALL, shard->node, choices.lane, outer->partition};
-    int rc = attempt->node ? mesh_send(shard, attempt->node, &to,
-                                       bytes_borrow(head, trace ? sizeof head : CALL_HEAD_BYTES),
-                                       call->command, false)
-                           : -SKEIN_ENOLEADER;
+    int rc = attempt->node ? transmit(shard, attempt, now_ns) : -SKEIN_ENOLEADER;
     attempt->call->call.status = rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc;
     attempt->state = rc < 0 ? ATTEMPT_ANSWERED : ATTEMPT_SENT;
     if (rc == 0 && !attempt->is_linked)
@@ -372,6 +416,22 @@ find_attempt(struct partition_shard *shard, struct bytes body)
     return NULL;
 }
 
+/* A write was refused for its stamp, or for the lack of one. It goes again at once, because the
+ * next round begins only when all other calls of this one have ended. */
+static void
+renew_stamp(struct partition_shard *shard, struct attempt *attempt, struct bytes body)
+{
+    struct wire_reader in =
+        wire_reader_of(body.data + REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
+    uint64_t term = wire_get_u64(&in), now_ns = skein_now_ns();
+    shard->hints[attempt->call->partition % PARTITION_HINT_COUNT].term = term;
+    if (attempt->node != shard->node)
+        mesh_peer(shard, attempt->node)->takes_stamps = true;
+    bool helps = !attempt->is_stamped || order_can_renew(origin_of(shard), attempt->stamp, term);
+    if (!helps || now_ns >= attempt->until_ns || transmit(shard, attempt, now_ns) < 0)
+        answer(attempt, -SKEIN_ENOLEADER);
+}
+
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
@@ -388,6 +448,10 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     set_hint(shard, attempt->call->partition, leader);
+    if (status == -SKEIN_ESTALE && needs_stamp(attempt->call)) {
+        renew_stamp(shard, attempt, body);
+        return;
+    }
     if (status == 0 && leader != 0 && leader != head->from && head->from != shard->node)
         shard->relay_node = head->from;
     if (status == 0)
@@ -483,6 +547,16 @@ may_wait_again(const struct attempt *attempt, uint64_t deadline_ns)
     uint64_t now_ns = skein_now_ns();
     return attempt->call->call.session && now_ns - attempt->sent_ns >= ATTEMPT_NS / 4 &&
            attempt->until_ns < deadline_ns && now_ns + ATTEMPT_NS < deadline_ns;
+}
+
+/* Whether a copy of a write may still be on its way. A local replica looks after what it has
+ * forwarded, and the requests of a transaction may come late. */
+static bool
+is_abandoned(const struct attempt *attempt)
+{
+    const struct replica_call *call = &attempt->call->call;
+    return (attempt->doubtful || call->status == -SKEIN_ECANCELED) && attempt->stamp.origin &&
+           call->kind == REPLICA_WRITE && call->session != TXN_SESSION;
 }
 
 /* Decides whether the attempt's status is the call's. */
@@ -647,8 +721,11 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     while (count > 0 && run_round(shard, attempts, count, &deadline_ns))
         if (backoff_sleep(&backoff, deadline_ns) < 0)
             break;
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         unlink_attempt(&attempts[i]);
+        if (is_abandoned(&attempts[i]))
+            order_abandon(origin_of(shard), attempts[i].stamp);
+    }
     if (audit_is_on())
         audit_calls(calls, count, true);
     if (count > 1 && buggify("routing.reply_lost"))

@@ -333,6 +333,9 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
     host->listen_addr = link_tcp_listen_addr(options->link);
     succession_init(host);
     host->stops = (struct stop_watch){.process = skein_random() | 1, .started_ns = skein_now_ns()};
+    host->own_origin.id = host->stops.process;
+    host->options.replica.origin =
+        options->root ? order_origin_of(options->root) : &host->own_origin;
     if (options->root) {
         host->options.self.peer = part_replica_peer(options->replica.node);
         host->options.self.flags |= PARTITION_NODE_ROOT;

@@ -12,6 +12,7 @@
 #include "cluster/partition/router.h"
 #include "cluster/partition/succession.h"
 #include "replica/fence.h"
+#include "replica/order.h"
 #include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
 #include "skein/call.h"
@@ -98,6 +99,7 @@ struct partition_shard {
     uint64_t reported_ns; /* when its partitions were last measured for the root */
     struct {
         uint32_t partition, leader;
+        uint64_t term; /* for stamps, as the last refusal has named it */
     } hints[PARTITION_HINT_COUNT];
 };
 
@@ -127,6 +129,7 @@ struct partition_host {
     atomic_int failure;
     char why[512];
     _Atomic uint64_t snapshot_clock_ns; /* for replica_pace */
+    struct order_origin own_origin;     /* options.replica.origin, unless there is a root */
     /* The rest belongs to shard 0. */
     struct link_guest guest;
     struct replica_link_handler link_handler;
@@ -418,6 +421,11 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 #define CALL_HEAD_BYTES 49u
 /* This bit of the op says that a struct skein_trace_context precedes the command. */
 #define CALL_TRACED 0x80u
+/* This one says that a stamp (replica/order.h) precedes both. Release 0.5.0 drops such a call, but
+ * ignores a write's stale_ns. So a caller first sets that to CALL_OFFERS_STAMP, and a node that
+ * takes stamps asks for one with -SKEIN_ESTALE. The reply with that error is a u64 term. */
+#define CALL_STAMPED 0x40u
+#define CALL_OFFERS_STAMP UINT64_C(0x706d617473)
 #define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
 /* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
  */

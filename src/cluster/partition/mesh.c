@@ -426,6 +426,7 @@ mesh_on_lost(struct partition_shard *shard, uint32_t node)
 {
     /* It may come back at once as another process, which has not had its chance to answer. */
     mesh_peer(shard, node)->asked_ns = 0;
+    mesh_peer(shard, node)->takes_stamps = false;
     skein_wake_all(&shard->mesh.answered);
     call_on_lost(shard, node);
     list_for_each (link, &shard->part_replicas) {

@@ -20,6 +20,8 @@ struct served {
     uint32_t from, from_shard;
     uint64_t id, deadline_ns;
     struct partition_call call;
+    struct order_stamp stamp;
+    bool offers_stamp;
     bool is_traced;
     struct skein_trace_context trace;
     struct trace_stages stages;
@@ -51,7 +53,7 @@ send_pieces(const struct served *served, struct mesh_head to, struct bytes body)
 static void
 reply(const struct served *served, int status, struct bytes body)
 {
-    const struct replica *replica = served->replica;
+    struct replica *replica = served->replica;
     struct mesh_head to = {MESH_REPLY, served->shard->node, served->from_shard,
                            served->call.partition};
     uint8_t head[REPLY_HEAD_BYTES];
@@ -63,13 +65,20 @@ reply(const struct served *served, int status, struct bytes body)
     }
     if (status == -SKEIN_ECANCELED)
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED;
+    uint8_t term[8];
+    if (status == -SKEIN_ESTALE && is_write && replica) {
+        wire_store(term, order_term(replica), sizeof term);
+        body = bytes_borrow(term, sizeof term);
+    } else if (status != 0) {
+        body = (struct bytes){0};
+    }
     wire_store(head, served->id, 8);
     wire_store(head + 8, (uint64_t)-status, 2);
     wire_store(head + 10, replica ? replica_leader(replica) : 0, 2);
     for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
         wire_store(head + REPLY_STAGES_AT + 4 * i, served->stages.ns[i] / 1000, 4);
-    int rc = mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head),
-                       status == 0 ? body : (struct bytes){0}, false);
+    int rc =
+        mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head), body, false);
     /* Without room for the body, the caller still need not wait for its deadline. */
     if (rc == -SKEIN_EAGAIN && status == 0 && served->call.op == PARTITION_SUBMIT)
         reply(served, is_write ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
@@ -216,7 +225,9 @@ decode(struct bytes body, struct served *served)
     call->sequence = wire_get_u64(&in);
     served->deadline_ns = skein_deadline_in(wire_get_u64(&in));
     served->is_traced = op & CALL_TRACED;
-    op &= (uint8_t)~CALL_TRACED;
+    if (op & CALL_STAMPED)
+        served->stamp = order_get_stamp(&in);
+    op &= (uint8_t) ~(CALL_TRACED | CALL_STAMPED);
     const uint8_t *trace = served->is_traced ? wire_get_raw(&in, sizeof served->trace) : NULL;
     if (trace)
         memcpy(&served->trace, trace, sizeof served->trace);
@@ -228,6 +239,11 @@ decode(struct bytes body, struct served *served)
     served->call.op = op;
     call->kind = kind;
     call->level = level;
+    call->command = bytes_slice(body, body.count - wire_left(&in), wire_left(&in));
+    if (kind == REPLICA_WRITE) {
+        call->stamp = &served->stamp;
+        served->offers_stamp = !served->stamp.origin && call->stale_ns == CALL_OFFERS_STAMP;
+    }
     return true;
 }
 
@@ -281,14 +297,14 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
         return;
     }
     struct replica_call *call = &served->call.call;
-    size_t head_bytes = CALL_HEAD_BYTES + (served->is_traced ? sizeof served->trace : 0);
     served->scope = find_replica(served);
     call->replica = served->replica;
-    call->command = bytes_slice(body, head_bytes, body.count - head_bytes);
     shard->served_count++;
     if (served->part_replica)
         served->part_replica->user_count++;
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
+    if (rc == 0 && served->offers_stamp)
+        rc = -SKEIN_ESTALE;
     if (rc == 0 && served->call.op == PARTITION_SUBMIT &&
         head->partition < PARTITION_LOCAL_REPORT && !served->is_traced &&
         !call_is_long(shard, call))

@@ -13,9 +13,20 @@ struct kv_conn;
 struct kv_server;
 struct kv_scripting;
 
+#define KV_TXN_VIEW_COUNT 64u
+
+/* What keeps a forwarded request from overtaking its client's later writes (txn/forward.c). */
+struct kv_txn_views {
+    uint64_t own; /* changes with any of the versions; 0 before its first use */
+    struct kv_txn_version *versions;
+    size_t version_count, version_capacity;
+    uint64_t told[KV_TXN_VIEW_COUNT]; /* by other servers, at their partitions' ids modulo this */
+};
+
 struct kv_server_txn {
     struct txn_coordinator coordinator;
     struct kv_contention contention;
+    struct kv_txn_views views;
     struct kv_txn_group *groups; /* open or running, the latest first (txn/request.c) */
     uint64_t untimed_until_ns;   /* a partition has just lacked KV_EDITION_TXN_TIME */
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */

@@ -84,6 +84,7 @@ host_create(const struct replica_options *options)
     sprintf(host->wal_dir, "%s/wal", options->data_dir);
     host->lock = -1;
     host->forwarding.session = skein_random() | 1;
+    host->forwarding.origin.id = host->forwarding.session;
     host->handler = (struct replica_link_handler){.owner = host,
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,

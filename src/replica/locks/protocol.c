@@ -165,8 +165,10 @@ txn_reply_encode(struct wire_writer *out, const struct txn_reply *reply)
     wire_put_u8(out, (uint8_t)reply->verdict);
     wire_put_u64(out, field_of(reply));
     put_view(out, reply->list);
-    if (reply->time_ms)
+    if (reply->time_ms || reply->order_version)
         wire_put_u64(out, reply->time_ms);
+    if (reply->order_version)
+        wire_put_u64(out, reply->order_version);
 }
 
 bool
@@ -179,5 +181,7 @@ txn_reply_decode(struct bytes data, struct txn_reply *out_reply)
     out_reply->list = txn_get_list(&in);
     if (wire_left(&in) > 0)
         out_reply->time_ms = wire_get_u64(&in);
+    if (wire_left(&in) > 0)
+        out_reply->order_version = wire_get_u64(&in);
     return wire_done(&in) && verdict <= TXN_NO_SESSION;
 }

@@ -17,6 +17,7 @@
  *   reply        u8 verdict | u64 the verdict's field in struct txn_reply | list
  *
  * A request with TXN_TIMED ends with a u64 time, and so does a reply that has one.
+ * The reply to a granted LOCK with TXN_ASKS_ORDER has a u64 order version after its time.
  *
  *   id           u64 timestamp | u64 random, which is not 0
  *   list         u32 bytes | its elements; a query, a command or a reply is a list of bytes
@@ -40,10 +41,11 @@ struct txn_id {
 enum txn_op { TXN_FORGET, TXN_LOCK, TXN_COMMIT, TXN_ABORT, TXN_FREEZE };
 
 enum {
-    TXN_WAIT = 1,   /* park the LOCK instead of answering TXN_CONFLICT */
-    TXN_ONCE = 2,   /* the transaction is a write in a session */
-    TXN_FORCED = 4, /* another participant has committed, so a frozen record commits too */
-    TXN_TIMED = 8   /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
+    TXN_WAIT = 1,       /* park the LOCK instead of answering TXN_CONFLICT */
+    TXN_ONCE = 2,       /* the transaction is a write in a session */
+    TXN_FORCED = 4,     /* another participant has committed, so a frozen record commits too */
+    TXN_TIMED = 8,      /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
+    TXN_ASKS_ORDER = 16 /* for txn_reply.order_version; release 0.5.0 ignores it */
 };
 
 enum txn_verdict {
@@ -97,6 +99,7 @@ struct txn_reply {
     uint64_t floor;         /* with TXN_ABSENT: a new transaction needs a later timestamp */
     uint64_t blocked_hash;  /* with TXN_CONFLICT: a lock that is taken, if that is known */
     uint64_t time_ms;       /* the log time at a timed LOCK, or for FREEZE that of a timed commit */
+    uint64_t order_version; /* of a LOCK with TXN_ASKS_ORDER (replica/order.h); else 0 */
     int session_error;      /* with TXN_NO_SESSION: a negative code */
     bool has_replies;       /* with TXN_COMMITTED: false if they were lost with a leader */
 };

@@ -226,6 +226,7 @@ propose_queue(struct replica *replica)
         return;
     if (!list_is_empty(&replica->parking.parked))
         txn_arrange_queue(replica);
+    request_admit_writes(replica);
     /* Group commit: while the log is busy with two writes, the next one collects writes. */
     int rc = 1;
     for (uint32_t i = 0;

@@ -3,9 +3,9 @@
  * This node is the origin: commands handed to the leader, and what comes back.
  *
  * A command is handed on as an attempt with an id of its own, never used again. It may be handed on
- * once more only when the attempt before it is known to be without effect: NOT_LEADER, or SESSION
- * for an attempt that carried no token (the leader's process takes none of those). A read, and a
- * write in a session, may be handed on again whatever became of it.
+ * once more only when the attempt before it is known to be without effect: NOT_LEADER, STALE, or
+ * SESSION for an attempt that carried no token (the leader's process takes none of those). A read,
+ * and a write in a session, may be handed on again whatever became of it.
  */
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -72,6 +72,10 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     const struct skein_trace_context *trace = timing_forward(request, now_ns);
     item.wants_stages = peer->takes_timing;
     item.trace = peer->takes_timing ? trace : NULL;
+    if (request->kind == REPLICA_WRITE && !request->keeps_stamp)
+        request->stamp = order_stamp_of(order_origin_of(replica), order_term(replica));
+    if (peer->takes_stamps)
+        item.stamp = request->stamp;
     if (peer->forwards.count > 0 &&
         peer->forwards.count + request->command.count > ENVELOPE_FORWARD_BYTES_MAX)
         flush_peer(host, peer);
@@ -133,6 +137,21 @@ again_or(struct request *request, int write_status)
         request_finish(request->replica, request, write_status, NULL, 0);
 }
 
+/* Only the origin knows whether the caller still waits, so a relay passes the refusal back. */
+static void
+take_stale(struct request *request, struct bytes term)
+{
+    struct replica *replica = request->replica;
+    if (term.count == 8)
+        order_learn_term(replica, wire_load(term.data, 8));
+    if (request->keeps_stamp)
+        request_finish(replica, request, -SKEIN_ESTALE, NULL, 0);
+    else if (order_can_renew(order_origin_of(replica), request->stamp, order_term(replica)))
+        request_requeue(replica, request);
+    else /* a deposed leader has refused it */
+        hand_on_again(request);
+}
+
 static void
 take_reply(struct request *request, const struct envelope_reply *reply)
 {
@@ -170,6 +189,9 @@ take_reply(struct request *request, const struct envelope_reply *reply)
     case ENVELOPE_MOVED:
         request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
         return;
+    case ENVELOPE_STALE:
+        take_stale(request, reply->reply);
+        return;
     case ENVELOPE_PIECE:
         forward_long_on_piece(request, reply->reply);
         return;
@@ -191,16 +213,19 @@ give_up_attempt(struct request *request)
 }
 
 /*
- * The peer's process does not take @rejected and names @token instead (0: it does not know us,
- * begin anew). What was sent with no token has had no effect; what was sent with another went to a
- * former process. A late repeat of such an answer finds nothing that it applies to.
+ * The peer's process does not take the token in @reply and names @token instead (0: it does not
+ * know us, begin anew). What was sent with no token has had no effect; what was sent with another
+ * went to a former process. A late repeat of such an answer finds nothing that it applies to.
  */
 static void
-take_token(struct host *host, struct peer *peer, uint64_t rejected, uint64_t token)
+take_token(struct host *host, struct peer *peer, const struct envelope_reply *reply, uint64_t token)
 {
+    uint64_t rejected = reply->id;
     bool fits = peer->token == rejected;
-    if (fits)
+    if (fits) {
         peer->token = token;
+        peer->takes_stamps = reply->reply.count > 0 && reply->reply.data[0] & ENVELOPE_TAKES_STAMPS;
+    }
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
         list_for_each_safe (link, &host->forwarding.buckets[i]) {
             struct request *request = LIST_ENTRY(link, struct request, attempt_link);
@@ -226,7 +251,7 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
         return;
     while ((rc = envelope_next_reply(&items, &reply)) == 0) {
         if (reply.outcome == ENVELOPE_SESSION) {
-            take_token(host, peer, reply.id, items.token);
+            take_token(host, peer, &reply, items.token);
             continue;
         }
         struct request *request = find(host, reply.id, from);

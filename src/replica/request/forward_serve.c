@@ -60,6 +60,8 @@ outcome_of(int status)
         return ENVELOPE_INVALID;
     case -SKEIN_EMOVED:
         return ENVELOPE_MOVED;
+    case -SKEIN_ESTALE:
+        return ENVELOPE_STALE;
     case -SKEIN_ETOOBIG: /* another node's answer, handed back */
         return ENVELOPE_TOO_BIG;
     }
@@ -79,6 +81,11 @@ forward_answer(struct host *host, struct request *request, int status, const voi
     struct envelope_reply item = {.id = request->origin_id, .outcome = outcome_of(status)};
     if (status == 0)
         item.reply = bytes_borrow(reply, reply_bytes);
+    uint8_t term[8];
+    if (status == -SKEIN_ESTALE) {
+        wire_store(term, order_term(request->replica), sizeof term);
+        item.reply = bytes_borrow(term, sizeof term);
+    }
     /* A node whose log failed says nothing: it does not know what the cluster will do. */
     if (status == -SKEIN_ELATCHED || status == -SKEIN_ECLOSED)
         return;
@@ -133,7 +140,8 @@ begin_session(struct peer *peer, uint64_t id)
 static void
 say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejected, uint64_t token)
 {
-    struct envelope_reply item = {.id = rejected, .outcome = ENVELOPE_SESSION};
+    static const uint8_t features = ENVELOPE_TAKES_STAMPS;
+    struct envelope_reply item = {rejected, ENVELOPE_SESSION, bytes_borrow(&features, 1)};
     flush_peer(host, peer);
     put_reply(host, peer, session, token, &item);
     flush_peer(host, peer);
@@ -167,6 +175,8 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .generation = item->generation,
         .command = bytes_ref(item->command),
         .deadline_ns = item->left_ns > SKEIN_NEVER - now_ns ? SKEIN_NEVER : now_ns + item->left_ns,
+        .keeps_stamp = true,
+        .stamp = item->stamp,
         .origin = peer->node,
         .origin_session = items->session,
         .origin_token = items->token,

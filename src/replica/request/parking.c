@@ -40,6 +40,7 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
     sometimes_if(request->kind == REPLICA_WRITE, "txn.write_parked");
     request->wait.blocker = blocker;
     request->state = REQUEST_QUEUED;
+    request->admitted_term = 0; /* later writes can pass it now */
     list_remove(&request->link);
     wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
     struct skein_list *before = parking->parked.prev;

@@ -3,6 +3,8 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/mutation.h"
+#include "base/sometimes.h"
 #include "replica/audit.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
@@ -31,9 +33,25 @@ unlink_request(struct replica *replica, struct request *request)
     list_remove(&request->link);
 }
 
-static void
-leave(struct replica *replica, struct request *request)
+/* A transaction's locks keep its place, and its protocol allows for late requests. */
+static bool
+may_come_late(const struct request *request)
 {
+    return request->in_session && txn_is_request(request->command);
+}
+
+static bool
+is_abandoned(const struct request *request, int status)
+{
+    bool is_open = status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED || request->doubtful;
+    return is_open && request->stamp.origin && !request->keeps_stamp && !may_come_late(request);
+}
+
+static void
+leave(struct replica *replica, struct request *request, int status)
+{
+    if (is_abandoned(request, status))
+        order_abandon(order_origin_of(replica), request->stamp);
     unlink_request(replica, request);
     timing_leave(request);
     wave_leave(&replica->host->driver->wave, request);
@@ -77,7 +95,7 @@ request_finish(struct replica *replica, struct request *request, int status, con
         return;
     }
     balance_note(replica, request, reply_bytes);
-    leave(replica, request);
+    leave(replica, request, status);
     if (request->on_done) {
         struct trace_stages stages = timing_end(request, status, skein_coarse_now_ns());
         request->on_done(request->done_arg, status, bytes_borrow(reply, reply_bytes), &stages);
@@ -113,6 +131,7 @@ request_requeue(struct replica *replica, struct request *request)
     skein_assert(request->state != REQUEST_DONE);
     unlink_request(replica, request);
     request->state = REQUEST_QUEUED;
+    request->admitted_term = 0;
     list_push_back(&replica->queue, &request->link);
     replica_signal(replica);
 }
@@ -123,6 +142,36 @@ request_repeat(struct replica *replica, struct request *request)
     skein_assert(request_repeatable(request));
     request->doubtful = request->in_session;
     request_requeue(replica, request);
+}
+
+static bool
+is_in_order(struct replica *replica, const struct request *request, uint64_t term)
+{
+    if (!request->stamp.origin)
+        return true;
+    bool is_latest = order_take_serial(replica, request->stamp);
+    if (may_come_late(request) || mutation_on(MUTATION_ABANDONED_OVERTAKES))
+        return true;
+    sometimes_if(request->stamp.term != term, "forward.write_of_other_term");
+    return is_latest && request->stamp.term == term;
+}
+
+/* A write is judged once at its place, so that those behind it cannot make it stale. */
+void
+request_admit_writes(struct replica *replica)
+{
+    struct order_stamp own = order_stamp_of(order_origin_of(replica), raft_term(replica->raft));
+    list_for_each_safe (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE || request->admitted_term == own.term)
+            continue;
+        request->admitted_term = own.term;
+        /* A caller on this shard takes its write out of the queue when it gives up. */
+        if (!request->keeps_stamp && own.serial > 0)
+            (void)order_take_serial(replica, own);
+        else if (request->keeps_stamp && !is_in_order(replica, request, own.term))
+            request_finish(replica, request, -SKEIN_ESTALE, NULL, 0);
+    }
 }
 
 static int
@@ -205,7 +254,7 @@ abandon(struct replica *replica, struct request *request, int why)
         why == -SKEIN_ECANCELED ? -SKEIN_ECANCELED : latest_status(request, -SKEIN_ENOLEADER);
     if (audit_is_on())
         (void)audit_end(request, status, (struct bytes){0});
-    leave(replica, request);
+    leave(replica, request, status);
     return status;
 }
 
@@ -383,6 +432,8 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
                             .generation = call->generation,
                             .in_session = in_session,
                             .is_control = is_tagged,
+                            .keeps_stamp = call->stamp != NULL,
+                            .stamp = call->stamp ? *call->stamp : (struct order_stamp){0},
                             .command = !in_session ? bytes_ref(call->command)
                                                    : sessions_encode(call->session, call->sequence,
                                                                      call->command.data,

@@ -7,6 +7,7 @@
 
 #include "base/list.h"
 #include "core/group_commit.h"
+#include "replica/order.h"
 #include "replica/replica.h"
 #include "replica/request/timing.h"
 #include "replica/txn/participant.h"
@@ -51,6 +52,7 @@ struct request {
     bool is_control;     /* marked as in_session, but never resent (replica/control.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     bool is_unconfirmed; /* as in replica_call */
+    bool keeps_stamp;    /* its caller waits elsewhere, and may have given up */
     uint32_t generation; /* replica/fence.h */
     enum resolve_need resolve_need;
     bool is_trial; /* only replica_resolver_ops.needs_trial has asked for that */
@@ -61,6 +63,10 @@ struct request {
     struct request_timing timing;
     struct txn_wait wait;
     struct group_commit_write wave;
+
+    /* replica/order.h */
+    struct order_stamp stamp; /* as it came, or else as it was last forwarded */
+    uint64_t admitted_term;   /* in which it was admitted at its place in the queue; or 0 */
 
     /* where it came from; 0: here */
     uint32_t origin;
@@ -115,6 +121,9 @@ void request_repeat(struct replica *replica, struct request *request);
 /* request_finish_all - every request; queued ones with @queued_status, writes in flight are
  * unknown. */
 void request_finish_all(struct replica *replica, int queued_status);
+/* request_admit_writes - on a leader: refuse the queued writes that may have been abandoned and
+ * overtaken (replica/order.h). The others must enter the log in the order of the queue. */
+void request_admit_writes(struct replica *replica);
 /* request_send_away - queued ones, by a node that was removed: another one carries them out. */
 void request_send_away(struct replica *replica);
 /* request_expire - remote requests whose deadline has passed. */

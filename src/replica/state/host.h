@@ -82,6 +82,7 @@ struct peer {
     uint64_t write_rate;          /* and propose/write_limit.h */
     uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */
     uint64_t token;               /* as an origin: what its process gave us; 0: none */
+    bool takes_stamps;            /* the process of that token does (replica/order.h) */
     struct wire_writer appends;   /* the cores' appends to it, under construction */
     struct wire_writer signs;     /* and whatever else they say: short, and urgent */
     struct wire_writer forwards;  /* a FORWARD under construction */

@@ -97,6 +97,7 @@ struct replica {
     struct skein_list remotes;
     struct replica_reads reads;
     struct replica_relay relay;
+    struct replica_order order;
     struct txn_parking parking;
 
     /* the machine */

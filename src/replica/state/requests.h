@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "core/group_commit.h"
+#include "replica/order.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
 
@@ -28,7 +29,18 @@ struct host_forwarding {
     struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* by attempt */
     struct skein_list long_replies;                     /* forward_long.c */
     uint64_t next_attempt;
-    uint64_t session; /* of this process */
+    uint64_t session;           /* of this process */
+    struct order_origin origin; /* unless replica_options has one */
+};
+
+/* ---- order.h ---- */
+
+struct replica_order {
+    uint64_t term;
+    struct order_seen *seen; /* each origin's highest serial, sorted by origin */
+    size_t count, capacity;
+    uint64_t use_count;
+    uint32_t raise_count;
 };
 
 /* ---- request/group_commit.h ---- */

@@ -150,6 +150,8 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
             request.commands = txn_view(&part->commands);
             if (part->once.session)
                 request.flags |= TXN_ONCE;
+            if (txn->asks_order)
+                request.flags |= TXN_ASKS_ORDER;
         }
         request.once = part->once;
     }
@@ -284,6 +286,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
             txn->locked_ms = part->reply.time_ms;
         part->may_hold = part->has_replies = true;
         part->record_number = part->reply.record_number;
+        part->order_version = part->reply.order_version;
         return 0;
     case TXN_MOVED:
         return -SKEIN_EMOVED;

@@ -82,6 +82,7 @@ struct txn_part {
     uint32_t partition, generation;
     /* The last round's replies can be taken. Those of txn_commit may be lost with a leader. */
     bool has_replies;
+    uint64_t order_version; /* after txn_prepare with asks_order (replica/order.h) */
 
     /* The rest is private. */
     struct txn_lock *locks; /* of all attempts; the first held_count were granted in this one */
@@ -112,6 +113,7 @@ struct txn {
     bool is_timed;     /* all participants commit at one time; they must have txn_time_edition */
     bool renews_locks; /* long work renews its locks instead of asking for more patience */
     bool never_waits_first; /* the first attempt fails at a lock, even after a recent conflict */
+    bool asks_order;        /* the final LOCKs have TXN_ASKS_ORDER */
     bool is_uncounted;      /* the caller counts its start and its outcome in txn_stats */
 
     /* Of the current attempt. */

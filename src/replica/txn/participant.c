@@ -263,6 +263,8 @@ apply_lock(struct applying *a)
         a->record->due_ns = 0;
     if (request->flags & TXN_TIMED)
         a->reply.time_ms = a->command.time_ms;
+    if (request->flags & TXN_ASKS_ORDER) /* only the reply of the leader that proposed it is used */
+        a->reply.order_version = order_version(replica);
     sometimes_if(is_copy && request->step > 0, "txn.lock_repeated");
     skein_assert(a->record && a->record->step >= request->step);
     a->reply.record_number = a->record->number;

@@ -9,6 +9,7 @@
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
+#define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
@@ -94,9 +95,12 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
     wire_put_u64(out, item->id);
     wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
                                (item->trace ? FORWARD_HAS_TRACE : 0) |
+                               (item->stamp.origin ? FORWARD_HAS_STAMP : 0) |
                                (item->generation ? FORWARD_HAS_GENERATION : 0)));
     if (item->generation)
         wire_put_u32(out, item->generation);
+    if (item->stamp.origin)
+        order_store_stamp(wire_put_space(out, ORDER_STAMP_BYTES), item->stamp);
     wire_put_u64(out, item->left_ns);
     wire_put_u32(out, (uint32_t)item->command.count);
     wire_put_raw(out, item->command.data, item->command.count);
@@ -155,9 +159,12 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
     item.id = wire_get_u64(&items->in);
     uint8_t kind = wire_get_u8(&items->in);
     item.generation = kind & FORWARD_HAS_GENERATION ? wire_get_u32(&items->in) : 0;
+    if (kind & FORWARD_HAS_STAMP)
+        item.stamp = order_get_stamp(&items->in);
     item.left_ns = wire_get_u64(&items->in);
     item.wants_stages = kind & FORWARD_WANTS_STAGES;
-    item.kind = kind & ~(FORWARD_HAS_GENERATION | FORWARD_WANTS_STAGES | FORWARD_HAS_TRACE);
+    item.kind = kind & ~(FORWARD_HAS_STAMP | FORWARD_HAS_GENERATION | FORWARD_WANTS_STAGES |
+                         FORWARD_HAS_TRACE);
     if (get_view(items, &item.command) == 0 && (kind & FORWARD_HAS_TRACE))
         item.trace = (const void *)wire_get_raw(&items->in, sizeof(*item.trace));
     if (items->in.failed || item.id == 0 || item.kind >= ENVELOPE_REQUEST_END)

@@ -11,6 +11,7 @@
 #include "raft/raft.h"
 #include "replica/edition.h"
 #include "replica/membership/roster.h"
+#include "replica/order.h"
 #include "skein/trace.h"
 
 /*
@@ -88,6 +89,9 @@ struct envelope_forward {
     /* Only for a peer whose status message has takes_timing. Each sets a high bit of the kind. */
     bool wants_stages;
     const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
+    /* Unless its origin is 0, it precedes left_ns, and the kind has bit 4 set. Only for a peer that
+     * has named its token with ENVELOPE_TAKES_STAMPS. */
+    struct order_stamp stamp;
 };
 
 /* What became of it. */
@@ -105,8 +109,12 @@ enum envelope_outcome {
     ENVELOPE_INVALID,    /* -SKEIN_EINVALID: of a session, not applied */
     ENVELOPE_MOVED,      /* -SKEIN_EMOVED: not applied */
     ENVELOPE_PIECE,      /* executed; only for a peer whose status message has takes_pieces */
+    ENVELOPE_STALE,      /* not applied because of its stamp; the reply is a u64 term */
     ENVELOPE_OUTCOME_END
 };
+
+/* A bit of the first byte in the reply of ENVELOPE_SESSION, which is empty up to release 0.5.0. */
+#define ENVELOPE_TAKES_STAMPS 1u
 
 #define ENVELOPE_STAGE_COUNT 4
 

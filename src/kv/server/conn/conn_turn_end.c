@@ -222,7 +222,8 @@ submit_batches(const struct ending *ending, struct kv_call *calls, uint32_t coun
     uint64_t begun_ns = skein_coarse_now_ns(), deadline_ns = begun_ns + timeout_ns;
     bool is_noop = may_be_noop(ending);
     if (is_noop &&
-        (history->noop_count >= NOOP_TURNS_MIN || buggify("pipeline.expects_no_change"))) {
+        (history->noop_count >= NOOP_TURNS_MIN || buggify("pipeline.expects_no_change")) &&
+        kv_barrier_is_passed(ending->conn->server)) {
         if (try_as_reads(ending, calls, count, deadline_ns - timeout_ns / 2))
             return;
         history->noop_count = 0;

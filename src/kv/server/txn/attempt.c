@@ -533,6 +533,11 @@ kv_attempt_finish(struct kv_attempt *attempt)
                    (attempt->extends && attempt->txn->locks_first);
     for (uint32_t i = 0; i < attempt->used_count; i++)
         commits |= attempt->used[i]->writes.count > 0;
+    /* A write that changes nothing must still shut out an abandoned one, which its LOCKs do. */
+    if (!commits && attempt->writes && attempt->used_count > 0)
+        commits = !kv_barrier_is_passed(attempt->conn->server);
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        attempt->txn->asks_order |= attempt->requests[i]->view != 0;
     if (commits && kv_attempt_should_join(attempt)) /* its locks would only disturb the groups */
         return KV_TXN_RESTART;
     kv_attempt_extend(attempt);
@@ -548,6 +553,8 @@ kv_attempt_finish(struct kv_attempt *attempt)
     for (uint32_t i = 0; i < attempt->request_count; i++)
         if (attempt->requests[i]->is_withdrawn)
             return KV_TXN_RESTART;
+    if (commits && attempt->txn->asks_order && (rc = kv_attempt_check_views(attempt)) != 0)
+        return rc;
     rc = commits ? txn_commit(attempt->txn) : txn_release(attempt->txn);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
@@ -745,5 +752,6 @@ kv_txn_deinit(struct kv_server *server)
         mem_free(server->txn.spares[server->txn.spare_count]);
     }
     mem_free(server->txn.scratch);
+    mem_free(server->txn.views.versions);
     txn_coordinator_deinit(&server->txn.coordinator);
 }

@@ -177,6 +177,12 @@ kv_attempt_is_stopped(const struct kv_attempt *attempt)
     return attempt->is_guard_broken && attempt->guard_mode == KV_GUARD_STOP;
 }
 
+/* ---- forward.c ---- */
+
+/* kv_attempt_check_views - after txn_prepare with asks_order. **Returns** KV_TXN_RESTART if the
+ * client of a forwarded request may have given up and written again, and else 0. */
+int kv_attempt_check_views(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+
 /* ---- large.c; an error ends the attempt ---- */
 
 /* kv_attempt_begin_work - before each attempt, which is refused if earlier ones were in vain. */

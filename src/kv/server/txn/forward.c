@@ -3,16 +3,23 @@
  * The groups of a contended key form at the leader of its partition, so that the clients of all
  * nodes and shards share them.
  *
- * 1. A request is forwarded at most once. Without an answer its outcome is unknown, as that of a
- *    forwarded write in one partition.
+ * 1. A request is forwarded again only if it has come back undone. Without an answer its outcome is
+ *    unknown, as that of a forwarded write in one partition.
  * 2. The coordinator tries it in one group. If that applies nothing, the client's server runs the
  *    request itself, and so explains all errors.
+ * 3. It commits only if no participant's order version (replica/order.h) has changed since before
+ *    it was sent, so it cannot follow a write that its client made after giving up. The
+ *    coordinator's *view* is a number that changes whenever a final LOCK shows it a new version.
+ *    A request names the last view that its sender was told.
  *
  *   request: u8 KV_SERVE_TRANSACTION | u8 the edition of all partitions | list: the key | the batch
  *   reply:   nothing if it was not applied; else u32 partitions | u32 conflicts |
  *            list: a list with the key that is still contended, or empty | the batch's reply
+ *
+ * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply.
  */
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "kv/command/edition.h"
@@ -22,6 +29,15 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
+
+#define HAS_VIEW 0x80u
+/* One try to learn the view, one in which the coordinator learns the versions, and two to spare. */
+#define FORWARDS_MAX 4u
+
+struct kv_txn_version {
+    uint32_t partition;
+    uint64_t version;
+};
 
 /* This excludes a blocking command, which only the node that sees its client go may run. It also
  * checks a peer's batch for all that an attempt takes for granted. */
@@ -67,6 +83,18 @@ take_reply(struct kv_txn_request *request, struct bytes reply)
     return 0;
 }
 
+static int
+take_view_and_reply(struct kv_txn_request *request, struct bytes reply, uint64_t named,
+                    uint64_t *out_view)
+{
+    if (reply.count < 8)
+        return take_reply(request, reply);
+    *out_view = wire_load(reply.data, 8);
+    if (*out_view != named && ++request->forward_count < FORWARDS_MAX)
+        request->was_forwarded = false;
+    return take_reply(request, bytes_borrow(reply.data + 8, reply.count - 8));
+}
+
 bool
 kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
 {
@@ -79,18 +107,25 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         return false;
     uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
     const struct replica *replica = partition_local(server->partitions, id);
-    if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch))
+    if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch) ||
+        !kv_barrier_is_passed(server))
         return false;
+    uint64_t *told = &server->txn.views.told[id % KV_TXN_VIEW_COUNT], view = *told;
+    bool has_view = kv_server_edition(server) >= KV_EDITION_ORDER;
     request->was_forwarded = true;
     wire_put_u8(&out, KV_SERVE_TRANSACTION);
-    wire_put_u8(&out, (uint8_t)kv_server_edition(server));
+    wire_put_u8(&out, (uint8_t)(kv_server_edition(server) | (has_view ? HAS_VIEW : 0)));
+    if (has_view)
+        wire_put_u64(&out, view);
     txn_put_list(&out, key.data, key.count);
     wire_put_raw(&out, batch.data, batch.count);
     struct partition_call call = {
         PARTITION_SERVE, id, 0, {.kind = REPLICA_WRITE, .command = txn_view(&out)}};
     partition_call_all(server->partitions, &call, 1, request->deadline_ns);
     sometimes_if(call.call.status < 0, "txn.forwarded_request_failed");
-    if (call.call.status == 0)
+    if (call.call.status == 0 && has_view)
+        request->status = take_view_and_reply(request, call.call.reply, view, told);
+    else if (call.call.status == 0)
         request->status = take_reply(request, call.call.reply);
     else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
         request->status = -SKEIN_EUNKNOWN;
@@ -105,9 +140,54 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
 
 /* ---- the coordinator ---- */
 
+static uint64_t *
+version_of(struct kv_txn_views *views, uint32_t partition)
+{
+    for (size_t i = 0; i < views->version_count; i++)
+        if (views->versions[i].partition == partition)
+            return &views->versions[i].version;
+    mem_grow(&views->versions, &views->version_capacity, views->version_count,
+             sizeof(*views->versions));
+    views->versions[views->version_count] = (struct kv_txn_version){partition};
+    return &views->versions[views->version_count++].version;
+}
+
+/* It starts at random, so that it matches the view of no other server or process. */
+static uint64_t
+own_view(struct kv_server *server)
+{
+    if (!server->txn.views.own)
+        server->txn.views.own = skein_random() >> 1 | 1;
+    return server->txn.views.own;
+}
+
+static bool
+is_outdated(struct kv_server *server, uint64_t view)
+{
+    return view != own_view(server) && !mutation_on(MUTATION_ABANDONED_OVERTAKES);
+}
+
+int
+kv_attempt_check_views(struct kv_attempt *attempt)
+{
+    struct kv_server *server = attempt->conn->server;
+    const struct txn *txn = attempt->txn;
+    skein_assert(txn->asks_order && txn->phase == TXN_PHASE_PREPARED && server->txn.views.own);
+    for (size_t i = 0; i < txn->part_count; i++) {
+        uint64_t *version = version_of(&server->txn.views, txn->parts[i]->partition);
+        server->txn.views.own += *version != txn->parts[i]->order_version;
+        *version = txn->parts[i]->order_version;
+    }
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        if (attempt->requests[i]->view && is_outdated(server, attempt->requests[i]->view))
+            return KV_TXN_RESTART;
+    return 0;
+}
+
+/* @view is NULL if the request has none. */
 static int
-serve(struct kv_server *server, struct kv_arg key, struct bytes batch, struct wire_writer *reply,
-      uint64_t deadline_ns)
+serve(struct kv_server *server, struct kv_arg key, struct bytes batch, const uint64_t *view,
+      struct wire_writer *reply, uint64_t deadline_ns)
 {
     /* The batch has the client's database, protocol and rights. */
     struct kv_conn conn = {.server = server};
@@ -116,7 +196,11 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, struct wi
     skein_waitq_init(&request.freed);
     request.may_group = kv_txn_list_keys(batch, &request.keys);
     request.named_bytes = request.keys.count;
-    int rc = request.may_group ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;
+    request.view = view ? *view : 0;
+    bool may_run = request.may_group && !(view && is_outdated(server, *view));
+    int rc = may_run ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;
+    if (view)
+        wire_put_u64(reply, own_view(server));
     skein_assert(!request.has_succeeded || rc == 0 || rc == -SKEIN_EUNKNOWN);
     if (rc == 0 && !spare_reserve(reply, request.reply.count))
         rc = -SKEIN_EUNKNOWN;
@@ -137,8 +221,11 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
 {
     struct kv_arg key;
     uint8_t edition = wire_get_u8(in);
+    bool has_view = edition & HAS_VIEW;
+    uint64_t view = has_view ? wire_get_u64(in) : 0;
+    edition &= (uint8_t)~HAS_VIEW;
     if (!kv_txn_next_key(in, &key) || in->failed || edition < KV_EDITION_TXN_TIME ||
-        edition > KV_EDITION)
+        edition > KV_EDITION || (has_view && edition < KV_EDITION_ORDER))
         return -SKEIN_EPROTO;
     struct bytes batch = bytes_borrow(in->at, wire_left(in));
     if (!has_only_plain_commands(batch))
@@ -155,7 +242,8 @@ kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_write
     struct skein_group *urgent = skein_group_switch(skein_group_preset(SKEIN_PRIORITY_NORMAL));
     server->txn.serving.count++;
     /* The other half of the time may be needed to abort, and to say so. */
-    int rc = serve(server, key, batch, reply, now_ns + (deadline_ns - now_ns) / 2);
+    int rc = serve(server, key, batch, has_view ? &view : NULL, reply,
+                   now_ns + (deadline_ns - now_ns) / 2);
     if (--server->txn.serving.count == 0)
         skein_wake_all(&server->txn.serving.ended);
     skein_group_switch(urgent);

@@ -18,9 +18,11 @@ struct kv_txn_request {
     const struct replica_call *call;
     uint64_t deadline_ns;
     bool may_group;
-    bool was_forwarded;     /* and has come back undone */
-    bool was_large;         /* in any attempt (large.c) */
-    bool is_served;         /* for another server, so `conn` has no client */
+    bool was_forwarded; /* and has come back undone */
+    bool was_large;     /* in any attempt (large.c) */
+    bool is_served;     /* for another server, so `conn` has no client */
+    uint64_t view;      /* that a served request has named (forward.c); 0: none */
+    uint32_t forward_count;
     uint32_t stalled_count; /* of its groups that have ended at a silent partition */
     /* Lists of keys: those that its commands name, and then those that its last attempt used. */
     struct wire_writer keys;

@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_ORDER_H
+#define REPLICA_ORDER_H
+
+#include <stdatomic.h>
+
+#include "base/wire.h"
+
+/*
+ * An abandoned write never overtakes a later write of its node (docs/design/0095-write-order.md).
+ * A write is abandoned if its call ends while a copy of it may still wait somewhere.
+ *
+ * 1. A write leaves its origin with a stamp, which no relay changes.
+ * 2. The origin raises its serial above that of an abandoned write before the call returns.
+ * 3. A leader appends a write only in the stamp's term, and only if it has admitted no higher
+ *    serial of that origin. It refuses any other with -SKEIN_ESTALE.
+ * 4. A stamp names a term whose leader was already elected, so no later write precedes that term.
+ *
+ * An origin whose caller still waits sends a refused write again, with a new stamp.
+ */
+
+#define ORDER_STAMP_BYTES 24u
+
+struct replica;
+
+/* A node's process. All its shards and Raft groups share one. */
+struct order_origin {
+    uint64_t id; /* random, and not 0 */
+    _Atomic uint64_t serial;
+};
+
+struct order_stamp {
+    uint64_t origin; /* 0: the write came through a node of release 0.5.0 or earlier */
+    uint64_t serial;
+    uint64_t term; /* 0: the origin knows none, and learns it from the refusal */
+};
+
+static inline struct order_stamp
+order_stamp_of(struct order_origin *origin, uint64_t term)
+{
+    return (struct order_stamp){origin->id, atomic_load(&origin->serial), term};
+}
+
+/* order_abandon - rule 2. Writes that time out together raise the serial only once. */
+static inline void
+order_abandon(struct order_origin *origin, struct order_stamp stamp)
+{
+    (void)atomic_compare_exchange_strong(&origin->serial, &stamp.serial, stamp.serial + 1);
+}
+
+/* order_can_renew - whether a new stamp for @term would differ from the @refused one. */
+static inline bool
+order_can_renew(struct order_origin *origin, struct order_stamp refused, uint64_t term)
+{
+    return refused.term != term || refused.serial != atomic_load(&origin->serial);
+}
+
+static inline void
+order_store_stamp(uint8_t out[ORDER_STAMP_BYTES], struct order_stamp stamp)
+{
+    wire_store(out, stamp.origin, 8);
+    wire_store(out + 8, stamp.serial, 8);
+    wire_store(out + 16, stamp.term, 8);
+}
+
+static inline struct order_stamp
+order_get_stamp(struct wire_reader *in)
+{
+    struct order_stamp stamp = {.origin = wire_get_u64(in)};
+    stamp.serial = wire_get_u64(in);
+    stamp.term = wire_get_u64(in);
+    return stamp;
+}
+
+/* ---- state/order.c ---- */
+
+/* order_origin_of - its node's. It lasts as long as @replica, and any shard may use it. */
+struct order_origin *order_origin_of(const struct replica *replica);
+/* order_term - the latest term that is known to have had a leader, or 0. */
+uint64_t order_term(struct replica *replica);
+/* order_learn_term - a refusal has named @term. */
+void order_learn_term(struct replica *replica, uint64_t term);
+/* order_take_serial - on a leader. False if it has taken a higher one of the stamp's origin. */
+bool order_take_serial(struct replica *replica, struct order_stamp stamp);
+/* order_version - a number, never 0, that changes with the applied term and with each new serial
+ * that this replica takes. */
+uint64_t order_version(const struct replica *replica);
+
+#endif
