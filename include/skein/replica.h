@@ -224,7 +224,8 @@ struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_
  * was still applied), or:
  * - -SKEIN_ENOLEADER: not applied, because there was no leader before the deadline or a new leader
  *   discarded the command.
- * - -SKEIN_EUNKNOWN: the write may have been applied, or may still be.
+ * - -SKEIN_EUNKNOWN: the write may have been applied, or may still be. It is never applied after a
+ *   write to the same Raft group that this process begins once the call has returned.
  * - -SKEIN_EBUSY: not applied, because pending_bytes_max is reached.
  * - -SKEIN_ETOOBIG: not applied, because the command exceeds command_bytes_max.
  * - -SKEIN_ELATCHED: not applied, because this node's disk has failed.
