@@ -134,9 +134,9 @@ struct replica_options {
     /* The node's (replica/history/folder.h), which outlives the replica; may be NULL. */
     struct history_folder *history;
     struct account *account;         /* likewise (disk/account.h) */
+    struct progress_board *progress; /* likewise; NULL: the replica has a board of its own */
     /* The node's (replica/order.h), which outlives the replica; NULL: it has its own. */
     struct order_origin *origin;
-    struct progress_board *progress; /* likewise; NULL: the replica has a board of its own */
 };
 
 /* replica_driver_open, replica_driver_close - a driver to share. The second suspends. */

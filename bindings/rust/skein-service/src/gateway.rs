@@ -111,6 +111,9 @@ enum Stage {
 /// write**: the outcome is then unknown, as with [`Error::Unknown`]. So it is after
 /// `tokio::time::timeout`, or when axum drops the handler of a client that has gone. Dropping a
 /// read has no effect.
+///
+/// A write that has *returned* [`Error::Unknown`] is never applied after a later write to its key
+/// through this node. A dropped one is still running, and has no such order.
 #[must_use = "a call does nothing until it is awaited"]
 pub struct Call<T> {
     stage: Stage,

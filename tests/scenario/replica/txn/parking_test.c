@@ -139,6 +139,47 @@ expect_parked(const char *names)
     expect_list(&replica->parking.parked, names);
 }
 
+static void
+on_status(void *out_status, int status, struct bytes data, const struct trace_stages *stages)
+{
+    *(int *)out_status = status;
+}
+
+static void
+relay_write(const uint32_t *key, struct order_stamp stamp, int *out_status)
+{
+    struct replica_call call = {replica, REPLICA_WRITE, .command = bytes_borrow(key, 4),
+                                .stamp = &stamp};
+    *out_status = 1;
+    EXPECT(replica_start(&call, SKEIN_NEVER, on_status, out_status) == 0);
+}
+
+/* A parked write is refused once a higher serial of its origin has passed it (replica/order.h). One
+ * that is merely ahead of that serial in the queue is not, and nor is another origin's. */
+REPLICA_SCENARIO(abandoned_while_parked, 1)
+{
+    static const uint32_t locked = 1, unlocked = 2;
+    int passed, others, ahead, later, of_other_term;
+    start(cluster);
+    uint64_t term = order_term(replica);
+    lock('A', locked, 0);
+    relay_write(&locked, (struct order_stamp){7, 0, term}, &passed);
+    relay_write(&locked, (struct order_stamp){8, 0, term}, &others);
+    relay_write(&unlocked, (struct order_stamp){7, 0, term}, &ahead);
+    relay_write(&unlocked, (struct order_stamp){7, 1, term}, &later);
+    relay_write(&unlocked, (struct order_stamp){7, 1, term - 1}, &of_other_term);
+    sleep_ms(5);
+    EXPECT(passed == 1 && ahead == 0 && later == 0 && of_other_term == -SKEIN_ESTALE);
+    /* More processes come and go than a replica remembers, and the one that writes on is kept. */
+    for (uint64_t i = 1; i <= 5000; i++) {
+        EXPECT(order_take_serial(replica, (struct order_stamp){10000 - i, 1}));
+        EXPECT(!order_take_serial(replica, (struct order_stamp){7, 0}));
+    }
+    release('A');
+    sleep_ms(5);
+    EXPECT(passed == -SKEIN_ESTALE && others == 0);
+}
+
 /* The writes that wait for a lock share the entry of its release, up to the first that locks the
  * key again. */
 REPLICA_SCENARIO(writes_follow_release, 1)
