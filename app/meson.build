@@ -18,7 +18,7 @@ app_sources += files('history/cmd_history.c', 'history/list.c', 'history/save.c'
   'history/source.c', 'history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
-  'manage/data.c', 'manage/resp.c')
+  'manage/data.c', 'manage/resp.c', 'manage/wait.c')
 app_sources += files('relay/cmd_relay.c')
 app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_iotune.c',
   'setup/cmd_key.c', 'setup/cmd_version.c')

@@ -14,8 +14,6 @@
 #define DRAW_NS UINT64_C(100000000)
 #define LINE_NS UINT64_C(10000000000)
 #define BAR_COLUMNS 12
-/* A new leader starts a transfer over, but so does a node that runs out of memory each time. */
-#define RESTART_COUNT_MAX 3
 
 struct progress_bar
 progress_bar_begin(void)
@@ -83,6 +81,7 @@ progress_wait_begin(struct progress_wait *wait, uint64_t timeout_ns, bool is_fix
 {
     *wait = (struct progress_wait){.deadline_ns = skein_deadline_in(timeout_ns),
                                    .bar = progress_bar_begin(),
+                                   .next_look_ns = skein_deadline_in(PROGRESS_LOOK_NS),
                                    .timeout_ns = timeout_ns,
                                    .is_fixed = is_fixed};
 }
@@ -119,7 +118,7 @@ progress_wait_count(struct progress_wait *wait, const char *name, uint64_t done)
     if (done <= seen->done)
         return;
     seen->done = done;
-    if (seen->restart_count <= RESTART_COUNT_MAX)
+    if (seen->restart_count <= PROGRESS_RESTART_COUNT_MAX)
         progress_wait_advance(wait);
 }
 
@@ -152,6 +151,21 @@ is_wanted(const json_t *task, unsigned kinds, int64_t node)
     return false;
 }
 
+/* Work that has yet to begin may be waiting for its node's checkpoint. */
+static bool
+is_awaited_checkpoint(const json_t *work, const json_t *task, unsigned kinds, int64_t node)
+{
+    if (!is_wanted(task, PROGRESS_OF(PROGRESS_CHECKPOINT), 0))
+        return false;
+    for (size_t i = 0; i < json_array_size(work); i++) {
+        const json_t *other = json_array_get(work, i);
+        if (admin_integer(other, "node") == admin_integer(task, "node") &&
+            admin_integer(other, "done_bytes") == 0 && is_wanted(other, kinds, node))
+            return true;
+    }
+    return false;
+}
+
 bool
 progress_wait_follow(struct progress_wait *wait, const json_t *view, unsigned kinds, int64_t node)
 {
@@ -160,7 +174,7 @@ progress_wait_follow(struct progress_wait *wait, const json_t *view, unsigned ki
     for (size_t i = 0, count = 0; i < json_array_size(work) && count < PROGRESS_WAIT_TASKS_MAX;
          i++) {
         const json_t *task = json_array_get(work, i);
-        if (!is_wanted(task, kinds, node))
+        if (!is_wanted(task, kinds, node) && !is_awaited_checkpoint(work, task, kinds, node))
             continue;
         count++;
         progress_wait_count(wait, progress_describe(task, what),

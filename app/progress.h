@@ -28,13 +28,15 @@ void progress_bar_clear(struct progress_bar *bar);
 /* ---- a deadline that moves while the work advances ---- */
 
 #define PROGRESS_WAIT_TASKS_MAX 128
+#define PROGRESS_LOOK_NS UINT64_C(1000000000) /* nodes report no more often */
 
 struct progress_wait {
     uint64_t deadline_ns; /* give up then */
     struct progress_bar bar;
+    uint64_t next_look_ns;
+    bool is_fixed;
     /* Private. */
     uint64_t timeout_ns;
-    bool is_fixed;
     struct progress_seen {
         uint32_t key, restart_count;
         uint64_t done;

@@ -26,6 +26,8 @@
 
 /* Work that has not advanced for this long has stalled. */
 #define PROGRESS_PATIENCE_NS UINT64_C(60000000000)
+/* Work that starts over more often is no progress, as when a node runs out of memory each time. */
+#define PROGRESS_RESTART_COUNT_MAX 3u
 #define PROGRESS_TEXT_BYTES 96
 
 enum progress_kind {
@@ -44,6 +46,8 @@ enum progress_kind {
 #define PROGRESS_ANY (PROGRESS_OF(PROGRESS_KIND_COUNT) - 1)
 #define PROGRESS_CATCHING_UP \
     (PROGRESS_OF(PROGRESS_LOAD) | PROGRESS_OF(PROGRESS_RECEIVE) | PROGRESS_OF(PROGRESS_SEND))
+/* A checkpoint may have to wait for whatever else reads or replaces the whole state. */
+#define PROGRESS_SAVING (PROGRESS_ANY & ~PROGRESS_OF(PROGRESS_HISTORY))
 const char *progress_kind_name(enum progress_kind kind);
 
 struct progress_board;

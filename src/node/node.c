@@ -134,6 +134,17 @@ open_link(struct node_settings *settings, char out_why[512])
     return rc;
 }
 
+static int
+open_service(struct node *node, char out_why[512])
+{
+    node->settings->replica.progress = progress_board_open();
+    node->settings->partitions.loading = &node->loading;
+    node_loading_begin(&node->loading, node->settings);
+    int rc = node->service->open(node, out_why);
+    node_loading_end(&node->loading);
+    return rc;
+}
+
 static void
 apply_change(void *owner, const void *changed)
 {
@@ -248,7 +259,7 @@ node_start(struct node *node, char out_why[512])
     skein_config_on_change(node->settings->config, apply_change, node);
     cluster_settings_load(node->settings->config, node->settings->replica.data_dir);
     int rc = open_link(node->settings, out_why);
-    if (rc < 0 || (rc = node->service->open(node, out_why)) < 0)
+    if (rc < 0 || (rc = open_service(node, out_why)) < 0)
         return rc;
     node->is_open = true;
     if ((rc = open_metrics(node, out_why)) < 0 || (rc = open_admin(node, out_why)) < 0)
@@ -389,6 +400,8 @@ node_stop(struct node *node, const struct node_stop *extra, void *extra_arg)
     if (node->is_open && stop_service(node, extra, extra_arg) < 0)
         return -SKEIN_EBUSY;
     node->is_open = false;
+    progress_board_close(node->settings->replica.progress);
+    node->settings->replica.progress = NULL;
     node_discovery_close(&node->settings->discovery);
     node_keys_deinit(&node->settings->keys);
     return 0;

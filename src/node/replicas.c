@@ -11,6 +11,7 @@
 #include "disk/account.h"
 #include "disk/crash_log.h"
 #include "net/addr.h"
+#include "node/loading.h"
 #include "skein/shard.h"
 
 /* replica.h has no call to wait for a failure; the failed replica serves nothing meanwhile. */
@@ -50,6 +51,8 @@ node_replicas_open(struct node_replicas *replicas, const struct replica_options 
         crash_log_attach(replicas->crash_log, options->data_dir, true);
     if (rc >= 0 && (rc = account_start(replicas->account)) < 0)
         snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    if (partitions->loading)
+        node_loading_end(partitions->loading);
     root_access_init(&replicas->access, replicas->root);
     replicas->access.history = replicas->history;
     return rc < 0 ? rc : 0;

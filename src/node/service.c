@@ -14,8 +14,6 @@
 #include "replica/snapshot/backup.h"
 #include "skein/call.h"
 
-#define BACKUP_NS UINT64_C(600000000000)
-
 static struct skein_node *
 user_of(void *node)
 {
@@ -209,8 +207,7 @@ skein_node_backup(struct skein_node *node, const char *path, char out_why[SKEIN_
         snprintf(out_why, 512, "a witness makes no backup; ask another node");
         return -EOPNOTSUPP;
     }
-    int rc = root ? replica_backup_save(root, path, skein_deadline_in(BACKUP_NS), out_why)
-                  : -SKEIN_EMOVED;
+    int rc = root ? replica_backup_save(root, path, SKEIN_NEVER, out_why) : -SKEIN_EMOVED;
     return rc == -SKEIN_EMOVED ? save_partitions(node, path, out_why) : rc;
 }
 

@@ -102,6 +102,9 @@ struct replica_link_handler {
                                struct bytes credential);
     /* @node refuses this node's ticket. */
     void (*on_ticket_refused)(void *owner, uint32_t node, enum link_verdict verdict);
+
+    /* @node answers that it is loading. It may be NULL, and must not suspend. */
+    void (*on_loading)(void *owner, uint32_t node, const struct link_loading *figures);
 };
 
 struct replica_link_stats {
@@ -147,6 +150,9 @@ struct replica_link_ops {
     /* is_dialled - whether a connection that was dialled at the address of @node is up. For this
      * node itself, whether any peer has dialled one. NULL in a link without addresses. */
     bool (*is_dialled)(struct replica_link *link, uint32_t node);
+    /* say_loading - before start: listen, and turn every peer away with these figures. It may
+     * suspend, and start reports a failure. May be NULL. */
+    void (*say_loading)(struct replica_link *link, const struct link_loading *figures);
 };
 
 /* Every implementation begins with this. */

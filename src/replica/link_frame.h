@@ -130,7 +130,8 @@ enum link_verdict {
     /* Only nodes with keys give the following answers. */
     LINK_WRONG_KEY,
     LINK_NEEDS_KEY,
-    LINK_NOT_YET, /* to a ticket: only the leader redeems it, one at a time */
+    LINK_NOT_YET, /* to a ticket: only the leader redeems it, one at a time; see also link_loading
+                   */
     LINK_TICKET_INVALID,
     LINK_TICKET_EXPIRED,
     LINK_TICKET_USED,
@@ -148,5 +149,17 @@ size_t link_answer_encode(uint8_t out[LINK_ANSWER_BYTES_MAX], const struct link_
 /* link_answer_decode - -SKEIN_EPROTO: not an answer. A verdict that this build does not know is
  * LINK_VERDICT_END. */
 int link_answer_decode(struct bytes payload, struct link_answer *out_answer) SKEIN_MUST_CHECK;
+
+/* A node that is loading answers every hello with LINK_NOT_YET, and then with this frame.
+ * u64 count | u64 done bytes | u64 total bytes | i32 seconds left | u32 seconds elapsed */
+#define LINK_LOADING_BYTES 32u
+struct link_loading {
+    uint64_t count; /* grows while the node advances */
+    uint64_t done_bytes, total_bytes;
+    int32_t left_s; /* negative if that is unknown */
+    uint32_t elapsed_s;
+};
+void link_loading_encode(uint8_t out[LINK_LOADING_BYTES], const struct link_loading *loading);
+struct link_loading link_loading_decode(const uint8_t data[LINK_LOADING_BYTES]);
 
 #endif

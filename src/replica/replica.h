@@ -358,6 +358,10 @@ struct progress_board *replica_progress(const struct replica *replica);
 /* replica_progress_begin - progress_begin for this Raft group. The task ends before the replica. */
 void replica_progress_begin(const struct replica *replica, struct progress_task *task,
                             enum progress_kind kind, uint32_t peer);
+/* replica_peer_loading - whether @node is reading its data directory, and has not stalled
+ * (replica/peer/loading.h). @out_task may be NULL. */
+bool replica_peer_loading(const struct replica *replica, uint32_t node,
+                          struct progress_figures *out_task);
 
 /* replica_advertise - where this node's clients connect: the others are told, and tell theirs. */
 void replica_advertise(struct replica *replica, const struct skein_addr *client_addr);

@@ -92,7 +92,10 @@ list_nodes(struct health *health)
     member_list_read(root, &health->members);
     for (uint32_t i = 0; i < health->members.count; i++) {
         uint32_t number = member_list_at(&health->members, i)->node;
-        add_node(health, number, true, control_silence_ns(root, number) <= DETECTOR_SILENT_NS);
+        bool is_loading = replica_peer_loading(root, number, NULL);
+        add_node(health, number, true,
+                 !is_loading && control_silence_ns(root, number) <= DETECTOR_SILENT_NS);
+        health->nodes[i].is_loading = is_loading;
     }
     for (uint32_t i = 0; i < health->map.node_count; i++) {
         const struct partition_node_summary *node = &health->map.nodes[i];

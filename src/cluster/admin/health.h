@@ -35,6 +35,7 @@ struct health_figures {
 struct health_node {
     uint32_t number;
     bool is_member, is_reachable;
+    bool is_loading;      /* and so not reachable */
     bool is_undialable;   /* it runs, but another node cannot connect to it */
     bool has_warning;     /* a problem says what is wrong with it */
     const json_t *report; /* borrowed; NULL unless it is recent */

@@ -11,6 +11,7 @@
 #define DISK_FREE_PERCENT_MIN 5
 #define DISK_FREE_BYTES_PLENTY (INT64_C(10) << 30)
 #define MEMORY_PERCENT_MAX 90
+#define SYNC_US_MAX 500000
 /* Log time allows for as much (docs/design/0036-shortage.md). */
 #define CLOCK_SKEW_MS_MAX 2000
 /* Others need this long to dial a node that has restarted, and to report that. */
@@ -54,7 +55,13 @@ static void
 judge_presence(struct health *health, const struct health_node *node)
 {
     uint32_t number = node->number;
-    if (node->is_reachable) {
+    struct progress_figures task;
+    char figures[PROGRESS_TEXT_BYTES];
+    if (replica_peer_loading(health->admin->replica, number, &task)) {
+        health_add(health, warning(node, "loading", "wait for it"),
+                   "node %u is loading its data: %s", number,
+                   progress_format(task.done_bytes, task.total_bytes, task.left_s, figures));
+    } else if (node->is_reachable) {
         int64_t lag = health_lag(health, number);
         if (lag > LAG_ENTRIES_MAX)
             health_add(health, warning(node, "behind", "if that lasts, check its disk and network"),
@@ -144,6 +151,27 @@ judge_connections(struct health *health, const struct health_node *node)
 }
 
 /* ---- differences between nodes ---- */
+
+/* Disks that are all somewhat slow are simply the cluster's hardware. */
+static void
+judge_syncs(struct health *health, const struct health_node *node)
+{
+    int64_t own_us = admin_integer(node->report, "sync_us");
+    uint32_t known_count = 0, faster_count = 0;
+    if (!admin_is_true(node->report, "sync_is_slow"))
+        return;
+    for (uint32_t i = 0; i < health->node_count; i++) {
+        int64_t other_us = admin_integer(health->nodes[i].report, "sync_us");
+        known_count += other_us > 0 && &health->nodes[i] != node;
+        faster_count += sync_is_much_faster((uint64_t)other_us, (uint64_t)own_us);
+    }
+    if (own_us >= SYNC_US_MAX || (faster_count > 0 && 2 * faster_count >= known_count))
+        health_add(health,
+                   warning(node, "disk_slow",
+                           "check the volume's limits and its other users, or replace the disk"),
+                   "node %u has a slow disk: a sync takes %" PRId64 " ms", node->number,
+                   own_us / 1000);
+}
 
 struct clock {
     const struct health_node *node;
@@ -250,6 +278,7 @@ health_judge_nodes(struct health *health)
         judge_own_words(health, &health->nodes[i]);
         judge_connections(health, &health->nodes[i]);
         judge_resources(health, &health->nodes[i]);
+        judge_syncs(health, &health->nodes[i]);
     }
     judge_clocks(health);
     judge_versions(health);

@@ -402,4 +402,11 @@ admin_handler admin_list_events, admin_list_audit, admin_publish_event;        /
 admin_handler admin_who_am_i, admin_get_access, admin_set_anonymous;           /* op_access.c */
 admin_handler admin_grant_role, admin_revoke_grant, admin_create_token, admin_revoke_token;
 
+/* ---- work.c ---- */
+
+/* admin_progress - the node's board; may be NULL. */
+struct progress_board *admin_progress(const struct skein_admin *admin);
+void admin_report_work(const struct skein_admin *admin, json_t *report);
+json_t *admin_describe_work(const struct health *health);
+
 #endif

@@ -12,7 +12,6 @@
 #include "skein/call.h"
 #include "skein/file.h"
 
-#define CHECKPOINT_NS (600 * ADMIN_SECOND_NS)
 #define PATH_BYTES 4096
 #define BACKUP_SUFFIX ".backup"
 #define BACKUP_COUNT_MAX 64
@@ -207,8 +206,9 @@ take_checkpoints(struct admin_call *call, int64_t first, int64_t last, bool comp
 {
     for (int64_t at = first; (at = next_group(call->admin, at)) >= 0 && at <= last; at++) {
         struct job job = {call, (uint32_t)at, .compacts = compacts, .rc = -SKEIN_ETIMEDOUT};
-        uint64_t deadline_ns = skein_deadline_in(CHECKPOINT_NS);
-        while (job.rc == -SKEIN_ETIMEDOUT && skein_now_ns() < deadline_ns) {
+        struct progress_watch watch =
+            progress_watch_begin(admin_progress(call->admin), PROGRESS_SAVING);
+        while (job.rc == -SKEIN_ETIMEDOUT && !progress_has_stalled(&watch)) {
             int rc = skein_cancelled() ? -SKEIN_ECANCELED : run_job(&job, await_checkpoint);
             if (rc < 0)
                 job.rc = rc == -SKEIN_ENOTFOUND ? 0 : rc;
@@ -355,8 +355,7 @@ write_backup(struct admin_call *call, const char *name)
         return;
     }
     struct replica *root = call->admin->replica;
-    rc = root ? replica_backup_save(root, path, skein_deadline_in(CHECKPOINT_NS), why)
-              : -SKEIN_EMOVED;
+    rc = root ? replica_backup_save(root, path, SKEIN_NEVER, why) : -SKEIN_EMOVED;
     if (rc == -SKEIN_EMOVED && call->admin->save_partitions)
         rc = call->admin->save_partitions(call->admin->save_arg, path, why);
     json_t *backup = rc == 0 ? describe_backup(call, name) : NULL;

@@ -36,7 +36,13 @@ static const struct {
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
      "standbys:Standby[] is_store:boolean data_nodes:DataNode[] "
      "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
-     "clock_skew_ms:integer"},
+     "clock_skew_ms:integer work:Task[]"},
+    {"Task",
+     "Long work on a node. `kind` is load, receive, send, backup, split, verify, checkpoint or "
+     "history. The bytes and `seconds_left` are those of the present `phase`, and may be "
+     "estimates.",
+     "node:integer kind:string group:integer peer:integer? phase:string done_bytes:integer "
+     "total_bytes:integer? elapsed_seconds:integer seconds_left:integer?"},
     {"Problem",
      "`severity` is critical, warning, or notice, which leaves the cluster ok. `code` names the "
      "kind for programs, and `fix` says what to do.",

@@ -11,6 +11,7 @@
 #include "obs/metric.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
+#include "replica/peer/slow_disk.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/metrics.h"
@@ -270,6 +271,20 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
     json_object_set_new(report, "troubles", texts);
 }
 
+static void
+add_sync_speed(json_t *report, const struct skein_admin *admin)
+{
+    struct sync_speed speed = {0};
+    if (admin->replica)
+        speed = replica_sync_speed(admin->replica);
+    if (admin->partitions)
+        speed = sync_speed_slower(speed, partition_disk_state(admin->partitions).sync);
+    if (speed.median_us)
+        json_object_set_new(report, "sync_us", json_integer(speed.median_us));
+    if (speed.is_slow)
+        json_object_set_new(report, "sync_is_slow", json_true());
+}
+
 json_t *
 admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
 {
@@ -288,6 +303,8 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
         silent_members(admin));
     add_troubles(report, admin, meter);
+    add_sync_speed(report, admin);
+    admin_report_work(admin, report);
     if (admin->partitions)
         partition_measure_copies(admin->partitions, &admin->gauges.copies);
     if (admin->gauges.copies.exist)

@@ -68,7 +68,7 @@ state_of(const struct health_node *node, const struct replica_member *member, bo
 {
     const char *phase = admin_text(node->report, "phase");
     if (!node->is_reachable)
-        return "unreachable";
+        return node->is_loading ? "loading" : "unreachable";
     if (leads)
         return "leader";
     if (phase[0] && strcmp(phase, "running") != 0)
@@ -183,6 +183,7 @@ admin_get_cluster(struct admin_call *call)
     json_object_set_new(cluster, "members", describe_members(health));
     json_object_set_new(cluster, "data_nodes", describe_data_nodes(health));
     json_object_set_new(cluster, "partitions", describe_groups(admin));
+    json_object_set_new(cluster, "work", admin_describe_work(health));
     json_object_set_new(cluster, "standbys", admin_describe_standbys(admin));
     json_object_set_new(cluster, "is_store", json_boolean(admin->insight.store));
     json_object_update_new(

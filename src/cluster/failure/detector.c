@@ -47,6 +47,10 @@ enum detector_verdict
 detector_judge(struct detector *detector, const struct replica *root, uint32_t node, bool must_poll)
 {
     const struct sighting *sighting = detector_sighting(detector, control_figures(root).term, node);
-    return detector_verdict(detector, sighting, control_silence_ns(root, node), must_poll,
-                            skein_now_ns());
+    enum detector_verdict verdict = detector_verdict(
+        detector, sighting, control_silence_ns(root, node), must_poll, skein_now_ns());
+    /* A replacement would take longer to fill than this node takes to finish. */
+    if (verdict == DETECTOR_GONE && replica_peer_loading(root, node, NULL))
+        return DETECTOR_SILENT;
+    return verdict;
 }

@@ -56,7 +56,8 @@ enum detector_verdict detector_verdict(const struct detector *detector,
                                        const struct sighting *sighting, uint64_t link_silence_ns,
                                        bool must_poll, uint64_t now_ns);
 
-/* detector_judge - the same with the figures of @root, which leads. */
+/* detector_judge - the same with the figures of @root, which leads. A node that is loading is not
+ * gone. */
 enum detector_verdict detector_judge(struct detector *detector, const struct replica *root,
                                      uint32_t node, bool must_poll);
 

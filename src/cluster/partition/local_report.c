@@ -16,6 +16,7 @@
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/peer/slow_disk.h"
 #include "replica/reconfig/steer.h"
 
 #define LOCAL_REPORT_VERSION 1
@@ -126,6 +127,7 @@ static bool
 begin_barrier(const struct visit *visit, const struct subject *subject)
 {
     uint64_t stall_ns = replica_disk_stall_ns(subject->replica);
+    visit->disk->sync = sync_speed_slower(visit->disk->sync, replica_sync_speed(subject->replica));
     if (visit->disk->checkpoint_failure == 0)
         visit->disk->checkpoint_failure = control_figures(subject->replica).checkpoint_failure;
     visit->disk->damaged_count += replica_quarantine(subject->replica, NULL) == QUARANTINE_DAMAGED;

@@ -6,6 +6,7 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
+#include "replica/peer/slow_disk.h"
 #include "replica/reconfig/steer.h"
 
 #define STEP_NS (2 * PARTITION_SECOND)
@@ -108,7 +109,8 @@ part_replica_lead(struct part_replica *part_replica)
         if (partition->pruning)
             more = prune(part_replica, map, partition);
         else if (!partition->moving && !part_replica->is_home &&
-                 partition->holders[0].node != part_replica->shard->node)
+                 partition->holders[0].node != part_replica->shard->node &&
+                 !replica_peer_declines(replica, partition->holders[0].node))
             (void)part_replica_transfer(part_replica, partition->holders[0].node);
     }
     partition_map_unref(map);

@@ -3,6 +3,7 @@
 #define PARTITION_REPLICA_REPORTS_H
 
 #include "cluster/partition/node.h"
+#include "disk/sync_meter.h"
 #include "replica/reconfig/reservations.h"
 
 /*
@@ -166,6 +167,7 @@ struct partition_disk_state {
     uint64_t stall_ns;      /* the longest replica_disk_stall_ns */
     int checkpoint_failure; /* of any replica, or 0 */
     uint32_t damaged_count; /* replicas that wait for a peer's state in place of a damaged table */
+    struct sync_speed sync; /* of the slowest log */
 };
 /* partition_disk_state - as partition_is_ready has last found it. */
 struct partition_disk_state partition_disk_state(const struct partition_shard *shard);

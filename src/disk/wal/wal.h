@@ -7,6 +7,8 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "disk/progress.h"
+#include "disk/sync_meter.h"
 #include "raft/raft.h"
 
 /*
@@ -69,6 +71,7 @@ struct wal_options {
     void (*on_rot)(void *owner, uint32_t group);
     uint64_t queue_bytes_max; /* wal_submit refuses to queue more than this */
     enum wal_metrics metrics;
+    struct progress_board *progress; /* for reading the log in wal_open; may be NULL */
 };
 
 /* Group ids are below this limit. Segments smaller than 8 MiB allow fewer groups, because the carry
@@ -173,6 +176,7 @@ struct wal_stats {
     int latched; /* 0, or the error that has failed the log permanently */
 };
 void wal_stats(const struct wal *wal, struct wal_stats *out_stats);
+struct sync_speed wal_sync_speed(const struct wal *wal);
 
 /* wal_close - tell the writer to flush the queue and stop. Join the scope, then call wal_free. */
 void wal_close(struct wal *wal);

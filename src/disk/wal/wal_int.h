@@ -56,6 +56,8 @@ struct wal {
     int newest_handle;          /* wal_newest.c */
 
     struct wal_stats stats;
+    struct sync_meter sync_meter;
+    struct progress_task reading;
     struct skein_histogram *sync_latency; /* NULL if it could not be allocated */
 };
 

@@ -45,6 +45,9 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
         return rc;
     uint32_t first = out_found->first_number;
     uint8_t *chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, READ_BYTES);
+    progress_begin(&wal->reading, wal->options.progress, PROGRESS_LOAD, 0, 0);
+    progress_phase(&wal->reading, "reading the log",
+                   (out_found->last_number - first + 1) * wal->options.segment_bytes);
     for (uint32_t number = first; number != 0 && number <= out_found->last_number && rc == 0;
          number++) {
         rc = segment_read(wal, scan, number, chunk, out_why);
@@ -54,6 +57,7 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
             out_found->spare_bytes = scan->header.segment_bytes;
         }
     }
+    progress_end(&wal->reading);
     mem_free(chunk);
     if (rc == 0 && wal_scan_finish(scan) < 0)
         rc = explain_suspect(wal, scan, out_why);
@@ -213,6 +217,7 @@ segment_scan(struct wal *wal, struct wal_scan *scan, uint32_t number, int handle
         if (rc < 0)
             return rc;
         offset += count;
+        progress_add(&wal->reading, count);
         skein_yield();
     }
     return 0;

@@ -456,10 +456,18 @@ wal_batch_flush(struct wal *wal)
     wal->batch.number++;
     wal->stats.writes++;
     wal->stats.write_bytes += bytes;
+    uint64_t now_ns = skein_now_ns();
+    sync_meter_record(&wal->sync_meter, bytes, now_ns - begun_ns, now_ns);
     if (wal->sync_latency)
-        skein_histogram_record(wal->sync_latency, skein_now_ns() - begun_ns);
+        skein_histogram_record(wal->sync_latency, now_ns - begun_ns);
     effects_apply(wal);
     wal_queue_on_durable(wal);
     skein_wake_all(&wal->reached.grown);
     return 0;
+}
+
+struct sync_speed
+wal_sync_speed(const struct wal *wal)
+{
+    return sync_meter_read(&wal->sync_meter, skein_now_ns());
 }

@@ -29,6 +29,7 @@ open_store(struct node *node, char out_why[512])
     options.server.migrates_when_saturated = self->settings.node.shard_count == 0;
     kv_admin_init(&self->admin, &options);
     kv_directory_note_rdb(options.replica.data_dir);
+    node->loading.speaks_resp = !options.server.access.tls_only;
     int rc = kv_node_open(&self->store, &options, out_why);
     if (rc < 0)
         return rc;

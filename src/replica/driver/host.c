@@ -7,6 +7,7 @@
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/log_timer.h"
+#include "replica/peer/loading.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/scrub.h"
@@ -89,6 +90,7 @@ host_create(const struct replica_options *options)
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
                                                   .on_down = inbox_on_down,
+                                                  .on_loading = loading_on_answer,
                                                   .on_refused = members_on_refused,
                                                   .on_key_refused = keys_on_refused,
                                                   .claim = foreign_cluster_claim,
@@ -473,8 +475,12 @@ replica_open(struct replica **out_replica, const struct replica_options *options
     }
     struct host *host = host_create(options);
     rc = host_lock(host, out_why);
-    if (rc == 0)
+    if (rc == 0) {
+        struct loading_notice notice;
+        loading_notice_begin(&notice, host);
         rc = open_directory(host, options->cluster_name, nodes, out_why);
+        loading_notice_end(&notice);
+    }
     if (rc == -SKEIN_ECORRUPT && aside_check(host, out_why) == 0) {
         const struct identity damaged = host->identity;
         host = recreate(host, options);

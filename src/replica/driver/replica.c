@@ -73,6 +73,7 @@ replica_open_machine(struct replica *replica, char out_why[512])
 void
 replica_destroy(struct replica *replica)
 {
+    progress_end(&replica->replay.task);
     /* The log holds pointers into a write until it has completed. */
     skein_assert(replica->writes.pending_count == 0);
     skein_assert(replica->host->ending && !replica->host->wal);

@@ -11,6 +11,7 @@
 #include "replica/driver/ready.h"
 #include "replica/driver/round.h"
 #include "replica/membership/indexes.h"
+#include "replica/peer/loading.h"
 #include "replica/propose/propose.h"
 #include "replica/propose/write_limit.h"
 #include "replica/reconfig/keys.h"
@@ -90,6 +91,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         members_turn(replica, now_ns);
         status_msg_yield(replica, now_ns);
         stall_tick(replica, now_ns);
+        loading_tick(replica);
         if (replica->fatal.halted_index)
             fatal_tick(replica, now_ns);
         edition_tick(replica, now_ns);

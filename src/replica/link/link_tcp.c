@@ -60,23 +60,11 @@ start_dialler(struct link_tcp_outbound *out)
 }
 
 static int
-start_fibers(struct link_tcp *tcp)
+listen_once(struct link_tcp *tcp)
 {
-    int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &tcp->scope, "link-accept", link_tcp_accept,
-                            tcp, SKEIN_STACK_SMALL);
-    list_for_each (link, &tcp->outbounds)
-        if (rc == 0)
-            rc = start_dialler(LIST_ENTRY(link, struct link_tcp_outbound, link));
-    return rc;
-}
-
-static int
-tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
-{
-    struct link_tcp *tcp = of_link(link);
-    skein_assert(!tcp->started);
-    tcp->handler = handler;
     struct skein_dns_addresses own;
+    if (tcp->listens)
+        return tcp->listen_failure;
     int rc = link_resolve(&tcp->dns, &tcp->self, &own, skein_deadline_in(LINK_TCP_HELLO_NS));
     if (rc == 0)
         rc = net_listen(&own.list[0], 64);
@@ -85,8 +73,35 @@ tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
     skein_acceptor_init(&tcp->acceptor, rc, UINT32_MAX);
     const struct link_secure_handler secure = {tcp, link_tcp_on_stream, link_tcp_knows_key};
     rc = tcp->secure ? link_secure_start(tcp->secure, &own.list[0], &secure) : 0;
-    tcp->started = true;
-    return rc < 0 ? rc : start_fibers(tcp);
+    tcp->listens = true;
+    if (rc == 0)
+        rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &tcp->scope, "link-accept", link_tcp_accept,
+                            tcp, SKEIN_STACK_SMALL);
+    tcp->listen_failure = rc;
+    return rc;
+}
+
+static void
+tcp_say_loading(struct replica_link *link, const struct link_loading *figures)
+{
+    struct link_tcp *tcp = of_link(link);
+    skein_assert(!tcp->handler);
+    tcp->loading = *figures;
+    (void)listen_once(tcp);
+}
+
+static int
+tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
+{
+    struct link_tcp *tcp = of_link(link);
+    skein_assert(!tcp->started);
+    tcp->handler = handler;
+    int rc = listen_once(tcp);
+    tcp->started = rc == 0;
+    list_for_each (at, &tcp->outbounds)
+        if (rc == 0)
+            rc = start_dialler(LIST_ENTRY(at, struct link_tcp_outbound, link));
+    return rc;
 }
 
 static int
@@ -360,7 +375,7 @@ tcp_stop(struct replica_link *link)
     skein_assert(tcp->inbound_count == 0 && tcp->acceptor.live_count == 0);
     while (!list_is_empty(&tcp->outbounds))
         free_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
-    if (tcp->started)
+    if (tcp->listens)
         skein_close(tcp->acceptor.listener);
     link_secure_close(tcp->secure);
     skein_dns_close(tcp->dns);
@@ -380,7 +395,8 @@ static const struct replica_link_ops tcp_ops = {.name = "tcp",
                                                 .stop = tcp_stop,
                                                 .peer_key = tcp_peer_key,
                                                 .send_aside = tcp_send_aside,
-                                                .is_dialled = tcp_is_dialled};
+                                                .is_dialled = tcp_is_dialled,
+                                                .say_loading = tcp_say_loading};
 
 void
 link_tcp_share_port(struct replica_link *link, struct link_guest *guest)

@@ -43,6 +43,9 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
 {
     const struct replica_link_handler *handler = conn->tcp->handler;
     const struct link_tcp_outbound *out = link_tcp_find(conn->tcp, node, conn->channel);
+    /* The members are not known yet, and a refusal would tell one that it has been removed. */
+    if (!handler)
+        return LINK_NOT_YET;
     if (conn->channel == LINK_PLAIN && out)
         return LINK_WELCOME;
     if (conn->channel == LINK_PLAIN)
@@ -60,7 +63,7 @@ is_of_other_cluster(const struct link_tcp *tcp, enum link_verdict verdict,
     const struct replica_link_handler *handler = tcp->handler;
     bool is_unknown =
         verdict == LINK_WRONG_NODE || verdict == LINK_WRONG_KEY || verdict == LINK_NEEDS_KEY;
-    return is_unknown && handler->on_claim &&
+    return is_unknown && handler && handler->on_claim &&
            handler->on_claim(handler->owner, hello->from, &hello->claim, credential);
 }
 
@@ -128,6 +131,14 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
     return true;
 }
 
+static size_t
+put_loading(uint8_t *frame, const struct link_loading *loading)
+{
+    link_loading_encode(frame + LINK_FRAME_HEADER_BYTES, loading);
+    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, LINK_LOADING_BYTES);
+    return LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES;
+}
+
 /* The verdict goes back as one frame; a malformed hello gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
@@ -146,9 +157,11 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     tcp->stats.verdicts[answer.verdict]++;
     struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
     const struct skein_public_key listed = out ? out->peer.key : conn->key;
-    uint8_t frame[LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX];
+    uint8_t frame[2 * LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX + LINK_LOADING_BYTES];
     size_t count = link_answer_encode(frame + LINK_FRAME_HEADER_BYTES, &answer);
     link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, count);
+    if (!tcp->handler && answer.verdict == LINK_NOT_YET)
+        count += put_loading(frame + LINK_FRAME_HEADER_BYTES + count, &tcp->loading);
     int rc = skein_stream_write(conn->stream, frame, LINK_FRAME_HEADER_BYTES + count,
                                 skein_deadline_in(LINK_TCP_HELLO_NS));
     if (rc < 0)

@@ -104,7 +104,9 @@ struct link_tcp {
     struct link_guest *guest;
     struct skein_scope scope;
     struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
-    bool started, stopping, loopback_only;
+    bool listens, started, stopping, loopback_only;
+    int listen_failure;          /* after the TCP port was opened */
+    struct link_loading loading; /* the answer while there is no handler */
     void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
     void *locate_arg;
     struct skein_list outbounds;

@@ -82,6 +82,20 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
             theirs->max);
 }
 
+/* After LINK_NOT_YET. A node that is not loading closes the connection instead. */
+static void
+read_loading(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
+{
+    const struct replica_link_handler *handler = out->tcp->handler;
+    uint8_t frame[LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES], header[LINK_FRAME_HEADER_BYTES];
+    if (!handler->on_loading || skein_stream_read_all(stream, frame, sizeof frame, deadline_ns) < 0)
+        return;
+    const struct link_loading figures = link_loading_decode(frame + LINK_FRAME_HEADER_BYTES);
+    link_frame_header(header, frame + LINK_FRAME_HEADER_BYTES, LINK_LOADING_BYTES);
+    if (memcmp(header, frame, sizeof header) == 0)
+        handler->on_loading(handler->owner, out->peer.node, &figures);
+}
+
 /* -SKEIN_EFORMAT: it is of a build that knows no ranges: to be asked again in its own way. */
 static int
 read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
@@ -96,8 +110,10 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
     if (answer.verdict == LINK_WRONG_VERSION && answer.versions.max == 0 &&
         said->max >= LINK_VERSION_RANGES && said->min < LINK_VERSION_RANGES)
         return -SKEIN_EFORMAT;
-    if (answer.verdict == LINK_NOT_YET)
+    if (answer.verdict == LINK_NOT_YET) {
+        read_loading(out, stream, deadline_ns);
         return -SKEIN_EAGAIN;
+    }
     report_refusal(out, &answer);
     const struct replica_link_handler *handler = out->tcp->handler;
     if (answer.verdict >= LINK_TICKET_INVALID && answer.verdict <= LINK_TICKET_CONFLICT &&

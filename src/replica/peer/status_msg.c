@@ -10,6 +10,7 @@
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/foreign_cluster.h"
+#include "replica/peer/slow_disk.h"
 #include "replica/send/outbox.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
@@ -40,6 +41,8 @@ tell(struct host *host, const struct peer *peer)
     status_msg.room_bytes = host->status_msg.room_bytes;
     memcpy(status_msg.client_host, host->status_msg.client_host, sizeof status_msg.client_host);
     status_msg.write_rate = host->room.own_rate;
+    status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
+    status_msg.declines = skein_now_ns() < host->slow_disk.declines_until_ns;
     status_msg.reach = reach_describe(host);
     twin_tell(host, peer, &status_msg);
     foreign_cluster_claim(host, &status_msg.claim);
@@ -71,6 +74,7 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         (void)trusted_own_ms(&host->steady_clock); /* an idle node must notice jumps too */
         balance_measure(host, now_ns);
         balance_turn(host, now_ns);
+        slow_disk_turn(host, now_ns);
     }
     for (uint32_t i = 0; i < host->peer_count; i++) {
         uint32_t node = peer_at(host, i)->node;
@@ -103,6 +107,8 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->has_status_msg = true;
     peer->clock_offset_ms = trusted_offset_ms(status_msg.wall_ms);
     peer->rank = status_msg.rank;
+    peer->sync_us = status_msg.sync_us;
+    peer->declines = status_msg.declines;
     peer->takes_timing = status_msg.takes_timing;
     peer->takes_pieces = status_msg.takes_pieces;
     bool news = !edition_covers(peer->edition, status_msg.edition);
@@ -265,6 +271,7 @@ may_lead(const struct replica *replica, const struct raft_status *status, uint32
            !raft_config_is(&replica->config, peer->id, RAFT_WITNESS) &&
            members_answers(replica, replica_raft_node(peer->id)) && peer->state == RAFT_REPLICATE &&
            !quarantine_peer_is_unfit(replica, replica_raft_node(peer->id)) &&
+           !replica_peer_declines(replica, replica_raft_node(peer->id)) &&
            peer->match + BEHIND_MAX >= status->hard_state.commit;
 }
 

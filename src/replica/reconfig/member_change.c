@@ -37,9 +37,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* A change fails after this long without progress. Sending a snapshot counts as progress. */
-#define CHANGE_PATIENCE_NS (60 * UINT64_C(1000000000))
-
 /* A stage returns one of these, or an error that fails the change. */
 enum stage_result { STAGE_WAITING, STAGE_COMPLETE };
 
@@ -517,6 +514,27 @@ step(struct replica *replica, uint64_t now_ns)
     return rc == STAGE_WAITING ? record_rotations(replica) : rc;
 }
 
+/* Whether a member that lags is getting its data: it is loading, a snapshot is on its way, or the
+ * checkpoint for that snapshot advances. A transfer that stalls ends by itself. */
+static bool
+is_copying(struct replica *replica)
+{
+    struct raft_status status;
+    uint64_t count = progress_count(replica_progress(replica),
+                                    PROGRESS_OF(PROGRESS_CHECKPOINT) | PROGRESS_OF(PROGRESS_SEND));
+    bool has_advanced = count != replica->change.progress_count;
+    replica->change.progress_count = count;
+    raft_status(replica->raft, &status);
+    for (uint32_t i = 0; i < status.peer_count; i++) {
+        const struct raft_peer_status *peer = peer_at(&status, i);
+        uint32_t node = replica_raft_node(peer->id);
+        if (replica_peer_loading(replica, node, NULL) ||
+            (has_advanced && peer->state != RAFT_REPLICATE && members_answers(replica, node)))
+            return true;
+    }
+    return replica->host->sends.active > 0;
+}
+
 void
 members_turn(struct replica *replica, uint64_t now_ns)
 {
@@ -524,12 +542,12 @@ members_turn(struct replica *replica, uint64_t now_ns)
     if (change->status.state != REPLICA_CHANGE_RUNNING)
         return;
     int rc = step(replica, now_ns);
-    if (replica->host->sends.active > 0)
+    if (is_copying(replica))
         change->sent_ns = now_ns;
     uint64_t since_ns = change->sent_ns > change->moved_ns ? change->sent_ns : change->moved_ns;
     bool is_overdue =
-        now_ns > since_ns + CHANGE_PATIENCE_NS ||
-        (now_ns > since_ns + CHANGE_PATIENCE_NS / 60 && buggify("members.short_patience"));
+        now_ns > since_ns + PROGRESS_PATIENCE_NS ||
+        (now_ns > since_ns + PROGRESS_PATIENCE_NS / 60 && buggify("members.short_patience"));
     if (rc == STAGE_WAITING && change->status.state == REPLICA_CHANGE_RUNNING &&
         !change->waits_for_groups && is_overdue) {
         sometimes("members.change_timed_out");

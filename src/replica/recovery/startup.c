@@ -150,6 +150,7 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
                                   .on_rot = scrub_on_rot,
                                   .owner = host};
     options.metrics = host->options.no_metrics ? WAL_METRICS_NONE : WAL_METRICS_PLAIN;
+    options.progress = host->options.progress;
     options.identity.node = host->raft_id;
     for (uint32_t i = 0; i < 16; i++)
         options.identity.cluster[i] = host->identity.map.cluster[i];

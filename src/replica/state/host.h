@@ -91,6 +91,10 @@ struct peer {
     uint64_t appended_ns;                      /* deferred_append.h: the time of the last append */
     uint64_t appends_due_ns;                   /* when the deferred appends must be sent */
     struct session sessions[REPLICA_SESSIONS]; /* as a leader */
+
+    struct peer_loading loading;
+    uint32_t sync_us; /* as it last reported: peer/slow_disk.h */
+    bool declines;
 };
 
 /* What a machine is to prepare for. */
@@ -139,6 +143,7 @@ struct host {
     struct host_keys keys;
     struct host_status_msg status_msg;
     struct host_balance balance;
+    struct host_slow_disk slow_disk;
     struct busy busy;
     struct pause pause;
     struct foreign_cluster_watch foreign_cluster;

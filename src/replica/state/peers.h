@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
+#include "disk/progress.h"
 #include "replica/membership/roster.h"
 #include "skein/fiber.h"
 
@@ -62,6 +63,30 @@ struct host_status_msg {
 struct host_balance {
     uint64_t load; /* of all groups led here, or BALANCE_UNKNOWN */
     uint64_t next_ns, leaders_moved;
+};
+
+/* ---- peer/loading.h ---- */
+
+/* An answer counts for this long. Peers dial each second, but one attempt may take five. */
+#define LOADING_VALID_NS UINT64_C(8000000000)
+
+struct peer_loading {
+    struct link_loading figures;
+    uint64_t answered_ns, advanced_ns;
+    uint32_t restart_count;
+};
+
+struct replica_replay {
+    struct progress_task task;
+    uint64_t first_index, last_index, entry_bytes; /* the last is 0 without a task */
+};
+
+/* ---- peer/slow_disk.h ---- */
+
+struct host_slow_disk {
+    uint64_t declines_until_ns;
+    uint32_t turn_count; /* in a row, in which a peer was much faster */
+    uint32_t doubling_count;
 };
 
 /* ---- peer/former.h ---- */

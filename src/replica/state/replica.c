@@ -187,3 +187,24 @@ replica_progress_begin(const struct replica *replica, struct progress_task *task
     progress_begin(task, options->progress, kind,
                    options->is_partition ? options->partition : replica->group, peer);
 }
+
+bool
+replica_peer_loading(const struct replica *replica, uint32_t node,
+                     struct progress_figures *out_task)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    if (!peer || peer->heard_ns >= peer->loading.answered_ns ||
+        skein_now_ns() >= peer->loading.answered_ns + LOADING_VALID_NS ||
+        skein_now_ns() >= peer->loading.advanced_ns + PROGRESS_PATIENCE_NS)
+        return false;
+    const struct link_loading *figures = &peer->loading.figures;
+    if (out_task)
+        *out_task =
+            (struct progress_figures){.kind = PROGRESS_LOAD,
+                                      .phase = "starting",
+                                      .done_bytes = figures->done_bytes,
+                                      .total_bytes = figures->total_bytes,
+                                      .elapsed_ns = figures->elapsed_s * UINT64_C(1000000000),
+                                      .left_s = figures->left_s};
+    return true;
+}

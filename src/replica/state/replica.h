@@ -43,6 +43,7 @@ struct member_change {
     uint64_t awaited_index;   /* until that is applied, only a tick takes a step */
     uint64_t moved_ns;        /* when it last came on */
     uint64_t sent_ns;         /* when a state was last being sent: it has yet to be loaded then */
+    uint64_t progress_count;  /* of the node's board, at the last turn */
     bool waits_for_groups;    /* on the first one's leader: the others go on by themselves */
     uint64_t settled_boot_ns; /* the first group is as it is since then; 0: to be noted */
 };
@@ -105,6 +106,7 @@ struct replica {
     struct sessions *sessions;
     uint64_t applied_index, applied_term;
     struct backlog backlog;
+    struct replica_replay replay;
     struct replica_fatal fatal;
     uint64_t log_time_ms; /* of the last applied entry */
     struct log_clock clock;

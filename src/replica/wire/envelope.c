@@ -14,8 +14,9 @@
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
-#define STATUS_MSG_VERSION 10
 #define STATUS_MSG_VERSION_WRITE_RATE 10
+#define STATUS_MSG_VERSION 11
+#define STATUS_MSG_VERSION_SYNC 11
 #define STATUS_MSG_VERSION_ROOM 8
 #define STATUS_MSG_VERSION_REACH 7
 #define STATUS_MSG_VERSION_CLAIM 6
@@ -395,6 +396,8 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     put_reach(out, &status_msg->reach);
     wire_put_u64(out, status_msg->room_bytes);
     wire_put_u64(out, status_msg->write_rate);
+    wire_put_u32(out, status_msg->sync_us);
+    wire_put_u8(out, status_msg->declines);
 }
 
 int
@@ -438,6 +441,10 @@ envelope_get_status_msg(struct bytes frame, struct envelope_status_msg *out_stat
         status_msg.room_bytes = wire_get_u64(&in);
     if (version >= STATUS_MSG_VERSION_WRITE_RATE)
         status_msg.write_rate = wire_get_u64(&in);
+    if (version >= STATUS_MSG_VERSION_SYNC) {
+        status_msg.sync_us = wire_get_u32(&in);
+        status_msg.declines = wire_get_u8(&in) != 0;
+    }
     bool whole = version > STATUS_MSG_VERSION ? !in.failed : wire_done(&in);
     if (!whole || version == 0 || status_msg.rank > RAFT_RANK_MAX || status_msg.edition.log == 0 ||
         status_msg.edition.machine == 0)

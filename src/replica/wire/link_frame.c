@@ -260,3 +260,23 @@ link_verdict_text(enum link_verdict verdict)
     }
     return "it gave an unknown answer";
 }
+
+void
+link_loading_encode(uint8_t out[LINK_LOADING_BYTES], const struct link_loading *loading)
+{
+    wire_store(out, loading->count, 8);
+    wire_store(out + 8, loading->done_bytes, 8);
+    wire_store(out + 16, loading->total_bytes, 8);
+    wire_store(out + 24, (uint32_t)loading->left_s, 4);
+    wire_store(out + 28, loading->elapsed_s, 4);
+}
+
+struct link_loading
+link_loading_decode(const uint8_t data[LINK_LOADING_BYTES])
+{
+    return (struct link_loading){.count = wire_load(data, 8),
+                                 .done_bytes = wire_load(data + 8, 8),
+                                 .total_bytes = wire_load(data + 16, 8),
+                                 .left_s = (int32_t)wire_load(data + 24, 4),
+                                 .elapsed_s = (uint32_t)wire_load(data + 28, 4)};
+}

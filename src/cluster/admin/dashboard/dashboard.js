@@ -48,10 +48,10 @@ function showBanner(tone, verdict, problems, tolerated) {
   document.title = `${verdict} · Skein ${state.cluster?.name ?? ""}`;
 }
 
-function meter(text, used, total) {
+function meter(text, used, total, tone) {
   if (used === null || !total) return [text];
   const share = used / total;
-  const bar = element("span", share > 0.95 ? "critical" : share > 0.85 ? "warning" : "leader");
+  const bar = element("span", tone ?? (share > 0.95 ? "critical" : share > 0.85 ? "warning" : "leader"));
   bar.style.width = `${Math.round(100 * share)}%`;
   return [text, element("span", "meter", bar)];
 }
@@ -99,6 +99,17 @@ const COLUMNS = {
   "Up for": (node) => [age(node.uptime_seconds)],
   "Version": version,
   "Certificates": expiry,
+};
+
+const WORK_COLUMNS = {
+  "Node": (task) => [`node ${task.node}`],
+  "Work": (task) => [task.kind + (task.peer ? ` ${task.kind === "send" ? "to" : "from"} node ${task.peer}` : "")],
+  "Done": (task) => meter(bytes(task.done_bytes) + (task.total_bytes ? ` of ${bytes(task.total_bytes)}` : ""),
+    task.done_bytes, task.total_bytes, "leader"),
+  "Raft group": (task) => [String(task.group)],
+  "Phase": (task) => [task.phase],
+  "Running for": (task) => [age(task.elapsed_seconds)],
+  "Time left": (task) => [age(task.seconds_left)],
 };
 
 const STANDBY_COLUMNS = {
@@ -331,6 +342,7 @@ function showCluster(cluster) {
   setText("term", count(cluster.term));
   setText("commit", count(cluster.commit_index));
   showTable("nodes", COLUMNS, cluster.members, (node) => node.reachable);
+  showList("work", WORK_COLUMNS, cluster.work ?? []);
   showList("standbys", STANDBY_COLUMNS, cluster.standbys ?? []);
   showList("transactions", TRANSACTION_COLUMNS,
     [...cluster.members, ...cluster.data_nodes ?? []].filter((node) => node.transactions));
