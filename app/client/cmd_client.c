@@ -109,7 +109,7 @@ print_reply(const struct client_call *call, const struct kv_reply *reply)
         fprintf(stderr, "(nil)\n");
         return EXIT_ABSENT;
     case KV_REPLY_ERROR:
-        if (nodes_check_reply(NULL, reply) < 0)
+        if (nodes_check_reply(NULL, reply) == -EACCES)
             return 1;
         fprintf(stderr, "skein %s: %.*s\n", call->name, (int)reply->text.count,
                 (const char *)reply->text.data);

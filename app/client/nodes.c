@@ -203,8 +203,9 @@ nodes_number(struct bytes text, const char *key)
 bool
 nodes_error_may_pass(struct bytes error)
 {
-    static const char *const codes[] = {"NOLEADER ", "UNKNOWN ", "BUSY ",       "STOPPING ",
-                                        "NOTYET ",   "WITNESS ", "DISKFAILED ", "TRYAGAIN "};
+    static const char *const codes[] = {"NOLEADER ",   "UNKNOWN ",  "BUSY ",
+                                        "STOPPING ",   "NOTYET ",   "WITNESS ",
+                                        "DISKFAILED ", "TRYAGAIN ", "LOADING "};
     for (size_t i = 0; i < BASE_COUNT_OF(codes); i++)
         if (error.count >= strlen(codes[i]) && memcmp(error.data, codes[i], strlen(codes[i])) == 0)
             return true;

@@ -109,7 +109,10 @@ int nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg
 void nodes_extend(struct nodes *nodes, const char *list);
 /* The error of connecting to a witness with credentials that only the other nodes can check. */
 #define NODES_EWITNESS (-ENOKEY)
-/* nodes_error_text - skein_error_text, which also knows that. */
+/* The error of a node that is loading its data. It has executed nothing. */
+#define NODES_ELOADING (-EINPROGRESS)
+/* nodes_error_text - skein_error_text, which also knows these; the second with the last progress.
+ */
 const char *nodes_error_text(int rc);
 /* nodes_denied - whether that has happened. Trying again is then useless. */
 bool nodes_denied(void);
@@ -125,7 +128,8 @@ int nodes_open_stream(struct skein_stream **out_stream, const struct skein_addr 
 /* nodes_call - one command on a connection of its own. **Returns** as kv_client_call. */
 int nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *argv,
                struct kv_reply *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* nodes_check_reply - -EACCES if @reply asks for a password or for TLS, else 0. @addr may be NULL.
+/* nodes_check_reply - -EACCES if @reply asks for a password or for TLS, NODES_ELOADING, or 0. @addr
+ * may be NULL.
  */
 int nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply) SKEIN_MUST_CHECK;
 

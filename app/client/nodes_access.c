@@ -24,6 +24,7 @@ static struct {
     struct skein_tls *tls;
     char password[KV_PASSWORD_BYTES_MAX + 1];
     bool denied;
+    char loading[128]; /* the last such error */
 } run;
 
 static int
@@ -53,6 +54,8 @@ nodes_refuse_path(void)
 const char *
 nodes_error_text(int rc)
 {
+    if (rc == NODES_ELOADING && run.loading[0])
+        return run.loading;
     return rc == NODES_EWITNESS ? "a witness, which does not know the cluster's users"
                                 : skein_error_text(rc);
 }
@@ -72,7 +75,12 @@ nodes_check_reply(const struct skein_addr *addr, const struct kv_reply *reply)
         return nodes_deny(addr, "the node requires a password; give --password-file or --password");
     if (reply->text.count >= 5 && memcmp(reply->text.data, "NOTLS", 5) == 0)
         return nodes_deny(addr, "this port requires TLS; give --tls");
-    return 0;
+    if (reply->text.count < 8 || memcmp(reply->text.data, "LOADING ", 8) != 0)
+        return 0;
+    snprintf(run.loading, sizeof run.loading, "%.*s", (int)reply->text.count - 8,
+             (const char *)reply->text.data + 8);
+    run.loading[strcspn(run.loading, "\033")] = '\0';
+    return NODES_ELOADING;
 }
 
 /* Sends a command and reads its reply of one line, without reading beyond it. */

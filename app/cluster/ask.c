@@ -20,6 +20,24 @@ cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t 
                       deadline_ns < cluster->deadline_ns ? deadline_ns : cluster->deadline_ns);
 }
 
+bool
+cluster_keeps_waiting(struct cluster *cluster, unsigned kinds)
+{
+    manage_follow(&cluster->wait, kinds);
+    if (cluster->wait.deadline_ns > cluster->deadline_ns)
+        cluster->deadline_ns = cluster->wait.deadline_ns;
+    return skein_now_ns() < cluster->deadline_ns;
+}
+
+void
+cluster_tell(struct cluster *cluster, const char *note)
+{
+    if (cluster->options.json || !tell_is_due(&cluster->tell, note, skein_now_ns()))
+        return;
+    progress_bar_clear(&cluster->wait.bar);
+    fprintf(stderr, "skein cluster: %s\n", note);
+}
+
 json_t *
 cluster_members(struct cluster *cluster, uint32_t at)
 {

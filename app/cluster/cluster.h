@@ -4,6 +4,7 @@
 
 #include "app/cluster/tell.h"
 #include "app/manage/call.h"
+#include "app/manage/wait.h"
 #include "replica/membership/member_change.h"
 #include "skein/partition.h"
 
@@ -53,6 +54,7 @@ struct cluster {
     bool may_have_begun; /* an earlier attempt may have started the change */
     char note[384];
     struct tell tell;
+    struct progress_wait wait;     /* moves deadline_ns, unless --timeout-ms is given */
     struct skein_signals *signals; /* restart */
 };
 
@@ -61,6 +63,11 @@ struct cluster {
 /* cluster_ask - manage_ask, within @timeout_ns, or with 0 two seconds. */
 json_t *cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
                     struct manage_result *out_result, uint64_t timeout_ns);
+/* cluster_keeps_waiting - show the long work of @kinds, and move the deadline if there has been
+ * progress. **Returns** whether time is left. */
+bool cluster_keeps_waiting(struct cluster *cluster, unsigned kinds);
+/* cluster_tell - print what the action waits for, if that is due. */
+void cluster_tell(struct cluster *cluster, const char *note);
 /* cluster_members - the result of list-members at node @at, or NULL. */
 json_t *cluster_members(struct cluster *cluster, uint32_t at);
 /* cluster_is_witness - whether node @at says so. It may exceed the deadline, to explain a failure.

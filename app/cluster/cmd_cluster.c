@@ -94,7 +94,8 @@ static const struct flags_row rows[] = {
      "begun.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, no_wait)},
     {"timeout-ms", "MS", "60000",
-     "How long to keep trying and waiting; with restart, before and after each node.",
+     "How long to keep trying and waiting. By default, and always with restart, only time without "
+     "progress counts.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
     NODES_API_ROWS(struct cluster_options),
     NODES_ACCESS_ROWS(struct cluster_options),
@@ -478,7 +479,11 @@ static int
 cluster_main(void *arg)
 {
     struct job *job = arg;
-    job->cluster.deadline_ns = skein_deadline_in(job->cluster.options.timeout_ns);
+    struct progress_wait *wait = &job->cluster.wait;
+    progress_wait_begin(wait, job->cluster.options.timeout_ns, flags_was_given("timeout-ms"));
+    if (job->cluster.options.json)
+        wait->bar.next_ns = SKEIN_NEVER;
+    job->cluster.deadline_ns = wait->deadline_ns;
     return job->run(&job->cluster);
 }
 

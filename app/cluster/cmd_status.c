@@ -96,6 +96,10 @@ ask_api(uint32_t at, json_t *node, uint64_t deadline_ns)
     json_t *keys = NULL;
     if (!cluster && strcmp(result.code, "witness") == 0)
         return NODES_EWITNESS;
+    if (!cluster && strcmp(result.code, "loading") == 0) {
+        json_object_set_new(node, "loading", admin_json_format("%s", result.why));
+        return NODES_ELOADING;
+    }
     if (!cluster)
         return result.status < 0 ? result.status : -SKEIN_EPROTO;
     cluster_for_each (member, cluster, "members")
@@ -124,6 +128,8 @@ ask_node(const struct status *status, uint32_t at, int *out_rc)
                              "reachable", true);
     *out_rc = nodes->path == NODES_RESP ? ask_info(&nodes->list[at], node, deadline_ns)
                                         : ask_api(at, node, deadline_ns);
+    if (*out_rc == NODES_ELOADING && nodes->path == NODES_RESP)
+        json_object_set_new(node, "loading", admin_json_format("%s", nodes_error_text(*out_rc)));
     if (*out_rc < 0)
         json_object_update_new(
             node, json_pack("{s:b,s:s}", "reachable", false, "error", skein_error_name(*out_rc)));
@@ -150,7 +156,7 @@ print_json(const struct status *status, json_t *nodes)
     }
     json_t *all = json_pack("{s:O}", "nodes", nodes);
     static const char *const fields[] = {"health", "failures_tolerated", "missing_copies",
-                                         "problems"};
+                                         "problems", "work"};
     for (size_t i = 0; i < BASE_COUNT_OF(fields); i++)
         if (json_object_get(status->verdict, fields[i]))
             json_object_set(all, fields[i], json_object_get(status->verdict, fields[i]));
@@ -158,6 +164,12 @@ print_json(const struct status *status, json_t *nodes)
     json_t *problems = json_object_get(all, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
         json_object_del(json_array_get(problems, i), "node");
+    json_t *work = json_object_get(all, "work");
+    for (size_t i = 0; i < json_array_size(work); i++) {
+        json_t *task = json_array_get(work, i);
+        json_object_set(task, "on", json_object_get(task, "node"));
+        json_object_del(task, "node");
+    }
     if (status->history)
         json_object_set(all, "history_from_ms", json_object_get(status->history, "from_ms"));
     cluster_print_json(all);
@@ -176,7 +188,10 @@ print_row(const struct status *status, const json_t *node, int rc)
     if (!json_is_null(json_object_get(node, "keys"))) /* a service need not count any */
         snprintf(keys, sizeof(keys), "%" PRId64, admin_integer(node, "keys"));
     if (rc < 0) {
-        printf("%-15s %-4s %s\n", admin_text(node, "address"), "-", nodes_error_text(rc));
+        printf("%-15s %-4s ", admin_text(node, "address"), "-");
+        manage_print_text(rc == NODES_ELOADING ? admin_text(node, "loading") : nodes_error_text(rc),
+                          0);
+        putchar('\n');
         return;
     }
     printf("%-15s %-4" PRId64 " %-8s %-10s %-6" PRId64 " %-5" PRId64 " %-9" PRId64 " %-9" PRId64
@@ -228,6 +243,13 @@ print_verdict(const json_t *verdict)
             printf("\n    fix: ");
         manage_print_text(admin_text(problem, "fix"), 0);
         putchar('\n');
+    }
+    cluster_for_each (task, verdict, "work") {
+        char what[128], figures[PROGRESS_TEXT_BYTES];
+        printf("%s: %s\n", progress_describe(task, what),
+               progress_format((uint64_t)admin_integer(task, "done_bytes"),
+                               (uint64_t)admin_integer(task, "total_bytes"),
+                               admin_integer_or(task, "seconds_left", -1), figures));
     }
     print_copy_lag(verdict, "members");
     print_copy_lag(verdict, "data_nodes");
@@ -368,15 +390,18 @@ static void
 explain_failure(const struct status *status, const json_t *nodes)
 {
     int64_t leader = 0;
-    bool is_reached = false;
+    bool is_reached = false, is_loading = false;
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         is_reached |= admin_is_true(json_array_get(nodes, i), "reachable");
+        is_loading |= json_object_get(json_array_get(nodes, i), "loading") != NULL;
         leader = leader ? leader : admin_integer(json_array_get(nodes, i), "leader");
     }
     fflush(stdout);
     if (status->split || (!is_reached && nodes_denied())) /* these have been reported */
         return;
-    if (!is_reached)
+    if (!is_reached && is_loading)
+        fprintf(stderr, "skein status: no node at --connect has loaded its data yet\n");
+    else if (!is_reached)
         fprintf(stderr, "skein status: no node answers at --connect\n");
     else if (is_unavailable(status))
         fprintf(stderr, "skein status: the cluster is unavailable; its problems say why\n");

@@ -55,8 +55,10 @@ judge(struct cluster *cluster, const json_t *view, const char *id)
                   cluster_field_is(change, "failure", "ENOTLEADER")))
         return CHANGE_LOST;
     const char *note = admin_text(change, "note");
-    if (!cluster->options.json && tell_is_due(&cluster->tell, note, skein_now_ns()))
-        fprintf(stderr, "skein cluster: %s\n", note);
+    cluster_tell(cluster, note);
+    /* A note may change without progress, but then the leader ends the change. */
+    if (strcmp(cluster->note, note) != 0)
+        progress_wait_advance(&cluster->wait);
     snprintf(cluster->note, sizeof(cluster->note), "%s", note);
     return running                                     ? CHANGE_RUNNING
            : cluster_field_is(change, "state", "done") ? CHANGE_DONE
@@ -66,7 +68,8 @@ judge(struct cluster *cluster, const json_t *view, const char *id)
 static enum progress
 await(struct cluster *cluster, const char *id)
 {
-    while (skein_now_ns() < cluster->deadline_ns) {
+    while (
+        cluster_keeps_waiting(cluster, PROGRESS_CATCHING_UP | PROGRESS_OF(PROGRESS_CHECKPOINT))) {
         json_t *view = cluster_members(cluster, cluster->leader_at);
         /* The node may be gone, and with it the change. The next leader knows. */
         enum progress progress = view ? judge(cluster, view, id) : CHANGE_LOST;
@@ -182,8 +185,7 @@ finish_partitions(struct cluster *cluster)
                      "the learner still lacks its copy of %u partitions", copy_count);
         if (cluster->options.force)
             return finish(cluster, "begun", cluster->note, 0);
-        if (!cluster->options.json && tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
-            fprintf(stderr, "skein cluster: %s\n", cluster->note);
+        cluster_tell(cluster, cluster->note);
     } while (skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0 &&
              skein_now_ns() < cluster->deadline_ns);
     return cluster_failed(cluster);
@@ -226,6 +228,7 @@ cluster_change_members(struct cluster *cluster)
                 "skein cluster members shows how it comes on; when its leader goes, it is "
                 "lost with what is left to do, and members says so (--wait goes on)",
                 0);
+        progress_bar_clear(&cluster->wait.bar);
         if (progress == CHANGE_DONE)
             return finish_partitions(cluster);
         if (progress == CHANGE_FAILED)

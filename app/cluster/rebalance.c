@@ -152,6 +152,17 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
     return finish(cluster, "done");
 }
 
+/* The map also changes when a split keeps failing, so its epoch alone is no progress. */
+static void
+count_steps(struct cluster *cluster, const json_t *map, const struct progress *now)
+{
+    progress_wait_count(&cluster->wait, "partitions", now->count);
+    if (now->moving_count > 0 && now->splitting_count == 0)
+        progress_wait_count(&cluster->wait, "moves", (uint64_t)admin_integer(map, "epoch"));
+    if (now->dropping_count > 0 && now->leaderless_count == 0) /* this needs only a leader */
+        progress_wait_advance(&cluster->wait);
+}
+
 static int
 await(struct cluster *cluster, const struct progress *before)
 {
@@ -164,6 +175,10 @@ await(struct cluster *cluster, const struct progress *before)
             return finish(cluster, "failed");
         bool current = admin_is_true(map, "current"), settled = admin_is_true(map, "settled");
         struct progress now = read_progress(cluster, map);
+        if (current)
+            count_steps(cluster, map, &now);
+        if (settled || now.is_led)
+            progress_bar_clear(&cluster->wait.bar);
         json_decref(map);
         if (!current)
             continue;
@@ -177,10 +192,10 @@ await(struct cluster *cluster, const struct progress *before)
             return conclude(cluster, &now, before);
         describe(&now, note);
         down_node = now.moving_count ? now.down_node : 0;
-        if (!cluster->options.json && tell_is_due(&cluster->tell, note, skein_now_ns()))
-            fprintf(stderr, "skein cluster: %s\n", note);
+        cluster_tell(cluster, note);
     } while (skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&
-             skein_now_ns() < cluster->deadline_ns);
+             cluster_keeps_waiting(cluster, PROGRESS_CATCHING_UP | PROGRESS_OF(PROGRESS_SPLIT)));
+    progress_bar_clear(&cluster->wait.bar);
     if (down_node && !cluster->options.json)
         fprintf(stderr,
                 "skein cluster: a move may be waiting for node %u; start it, or run skein "

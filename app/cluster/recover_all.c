@@ -83,7 +83,7 @@ await_leaders(struct recovery *recovery)
     uint32_t fewest_count = recovery->count;
     cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
     while (fewest_count > 0 && skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&
-           skein_now_ns() < cluster->deadline_ns) {
+           cluster_keeps_waiting(cluster, PROGRESS_CATCHING_UP)) {
         json_t *map;
         uint32_t awaited_count = fewest_count;
         if (cluster_fetch_map(cluster, &map) == 0 && admin_is_true(map, "current"))
@@ -94,6 +94,7 @@ await_leaders(struct recovery *recovery)
             cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
         }
     }
+    progress_bar_clear(&cluster->wait.bar);
 }
 
 static int

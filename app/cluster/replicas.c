@@ -201,12 +201,13 @@ cluster_can_stop(struct cluster *cluster)
 {
     int rc;
     while ((rc = cluster_ask_can_stop(cluster)) == -SKEIN_EAGAIN && cluster->options.wait &&
+           cluster_keeps_waiting(cluster, PROGRESS_CATCHING_UP) &&
            skein_deadline_in(2 * PAUSE_NS) < cluster->deadline_ns) {
-        if (!cluster->options.json && tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
-            fprintf(stderr, "skein cluster: %s\n", cluster->note);
+        cluster_tell(cluster, cluster->note);
         if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
             break;
     }
+    progress_bar_clear(&cluster->wait.bar);
     if (rc == 0)
         note_yes(cluster);
     if (cluster->options.json)

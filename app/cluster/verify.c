@@ -32,16 +32,18 @@ fetch(struct cluster *cluster)
 static json_t *
 await_pass(struct cluster *cluster, int64_t request)
 {
-    while (skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 && skein_now_ns() < cluster->deadline_ns) {
+    while (skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&
+           cluster_keeps_waiting(cluster, PROGRESS_OF(PROGRESS_VERIFY) | PROGRESS_CATCHING_UP)) {
         json_t *state = fetch(cluster);
         bool has_begun = admin_integer(state, "begun") >= request;
         if (has_begun && !admin_is_true(state, "running"))
             return state;
         snprintf(cluster->note, sizeof(cluster->note), "Raft groups compared so far: %" PRId64,
                  admin_integer(state, "groups"));
-        if (has_begun && admin_integer(state, "groups") > 0 && !cluster->options.json &&
-            tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
-            fprintf(stderr, "skein cluster: %s\n", cluster->note);
+        if (has_begun && admin_integer(state, "groups") > 0)
+            cluster_tell(cluster, cluster->note);
+        progress_wait_count(&cluster->wait, has_begun ? "this pass" : "an earlier pass",
+                            (uint64_t)admin_integer(state, "groups"));
         json_decref(state);
     }
     return NULL;
@@ -89,7 +91,9 @@ cluster_verify(struct cluster *cluster)
         cluster_print_result(cluster, "begun", "skein api get-verification shows the result");
         return 0;
     }
-    if (!(state = await_pass(cluster, request))) {
+    state = await_pass(cluster, request);
+    progress_bar_clear(&cluster->wait.bar);
+    if (!state) {
         snprintf(cluster->note, sizeof(cluster->note),
                  "the comparison has not ended within --timeout-ms; it goes on, and skein api "
                  "get-verification shows how far it is");

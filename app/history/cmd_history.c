@@ -7,6 +7,7 @@
 #include "app/flags.h"
 #include "app/history/history.h"
 #include "app/manage/call.h"
+#include "app/manage/wait.h"
 #include "app/output.h"
 #include "cluster/history/archive.h"
 #include "disk/explain.h"
@@ -21,8 +22,6 @@
 #define MIB (1024.0 * 1024.0)
 /* Each side of --around. */
 #define AROUND_MS 300000u
-/* A checkpoint of a large state takes its time. */
-#define BASE_NS UINT64_C(600000000000)
 
 struct history_options {
     struct nodes nodes;
@@ -259,6 +258,15 @@ print_export(const struct history_export *export, bool json)
     json_decref(result);
 }
 
+static bool
+has_base_advanced(void *arg)
+{
+    struct progress_wait *wait = arg;
+    uint64_t before_ns = wait->deadline_ns;
+    manage_follow(wait, PROGRESS_OF(PROGRESS_HISTORY) | PROGRESS_OF(PROGRESS_CHECKPOINT));
+    return wait->deadline_ns != before_ns;
+}
+
 static int
 export_piece(void *arg)
 {
@@ -266,9 +274,16 @@ export_piece(void *arg)
     struct api_source source = api_source_of(options->timeout_ns);
     struct history_cursor after = {0};
     char part[4096], why[512] = "";
-    struct history_export export = {
-        &source.base,       part,   options->after ? &after : NULL, options->base,
-        options->bytes_max, BASE_NS};
+    struct progress_wait wait;
+    progress_wait_begin(&wait, PROGRESS_PATIENCE_NS, false);
+    struct history_export export = {&source.base,
+                                    part,
+                                    options->after ? &after : NULL,
+                                    options->base,
+                                    options->bytes_max,
+                                    PROGRESS_PATIENCE_NS,
+                                    has_base_advanced,
+                                    &wait};
     source.waits_for_majority = true; /* without one, no piece could end later than the last */
     if (!output_may_replace("history", options->argument))
         return 1;
@@ -276,6 +291,7 @@ export_piece(void *arg)
     int rc = options->after ? read_cursor(options->after, &after, why) : 0;
     if (rc == 0)
         rc = history_export(&export, why);
+    progress_bar_clear(&wait.bar);
     if (rc == 0 && (rc = skein_file_rename_durable(part, options->argument)) < 0)
         disk_explain(rc, "cannot rename to", options->argument, why);
     if (rc == 0 && options->cursor)

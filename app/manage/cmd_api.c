@@ -5,6 +5,7 @@
 
 #include "app/commands.h"
 #include "app/manage/call.h"
+#include "app/manage/wait.h"
 #include "base/wire.h"
 #include "skein/shard.h"
 
@@ -84,13 +85,32 @@ read_value(struct wire_writer *value)
     return false;
 }
 
+/* The long work that an operation's answer waits for; 0 if there is none. */
+static unsigned
+work_of(const struct admin_operation *operation)
+{
+    if (strcmp(operation->name, "create-backup") == 0)
+        return PROGRESS_OF(PROGRESS_BACKUP);
+    if (strcmp(operation->name, "take-snapshot") == 0 ||
+        strcmp(operation->name, "compact-log") == 0)
+        return PROGRESS_SAVING;
+    return 0;
+}
+
 static int
 api_main(void *arg)
 {
     const struct api_options *options = arg;
     uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
     struct manage_result result;
-    if (!manage_send(&options->request, &result, deadline_ns))
+    unsigned kinds = flags_was_given("timeout-ms") ? 0 : work_of(options->request.operation);
+    if (kinds) {
+        (void)manage_send_patiently(&options->request, kinds, PROGRESS_PATIENCE_NS, &result);
+        deadline_ns = skein_deadline_in(options->timeout_ns);
+    } else {
+        (void)manage_send(&options->request, &result, deadline_ns);
+    }
+    if (!result.response)
         return manage_complain(&result);
     if (!options->request.operation->result)
         return manage_copy_body(&result, options->timeout_ns);

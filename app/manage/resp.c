@@ -58,8 +58,8 @@ manage_send_resp(struct nodes *nodes, uint32_t node, const struct admin_request 
         return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EUNKNOWN;
     }
     bool is_error = reply.type == KV_REPLY_ERROR;
-    snprintf(out_why, 512, "%s", skein_error_text(-EACCES));
     rc = nodes_check_reply(&nodes->list[node], &reply);
+    snprintf(out_why, 512, "%s", nodes_error_text(rc < 0 ? rc : -EACCES));
     if (rc == 0 && is_error)
         learn_members(nodes, reply.text);
     if (rc == 0)

@@ -74,7 +74,7 @@ answer_http(struct skein_http_exchange *x, void *arg)
     skein_http_set_header(x, "Connection", "close");
     skein_http_set_header(x, "Cache-Control", "no-store");
     if (strcmp(skein_http_path(x), "/healthz") == 0 && !loading->has_stalled)
-        return skein_http_reply_json(x, 200, json_pack("{s:b,s:[]}", "ok", true, "checks"));
+        return skein_http_reply_json(x, 200, json_pack("{s:s}", "status", "ok"));
     return skein_http_reply_json(
         x, 503, json_pack("{s:s,s:s}", "error", "loading", "message", loading->text));
 }

@@ -108,7 +108,7 @@ monitoring:
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
-# How long a pod may take to find its cluster and read its data.
+# How long a pod may take to find its cluster. Reading its data has no limit while it advances.
 startupSeconds: 1800
 # How long a pod that is to stop waits for skein cluster can-stop.
 terminationGracePeriodSeconds: 3600

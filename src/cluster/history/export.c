@@ -160,6 +160,9 @@ survey_until_ready(struct run *run)
             patience_ns = own_ns > patience_ns ? own_ns : patience_ns;
         }
         mem_free(ids);
+        const struct history_export *export = run->export;
+        if (patience_ns > SETTLE_NS && export->has_advanced && export->has_advanced(export->arg))
+            begun_ns = skein_now_ns();
         if (skein_now_ns() - begun_ns >= patience_ns)
             return 0;
         if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)

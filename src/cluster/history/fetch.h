@@ -45,6 +45,9 @@ struct history_export {
     bool wants_base;
     uint64_t bytes_max;   /* of entries, roughly; it does not limit a piece with a base */
     uint64_t patience_ns; /* for a base that a node must first store */
+    /* Asked while a base is awaited; true begins that time again. May be NULL. */
+    bool (*has_advanced)(void *arg);
+    void *arg;
 
     /* The results. Call history_cursor_deinit also after a failure. */
     struct history_cursor cursor;

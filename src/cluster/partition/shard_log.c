@@ -48,6 +48,7 @@ open_log(struct partition_shard *shard, const struct opening *opening, uint32_t 
     const struct wal_shared_options options = {
         .folder = shard->host->data_dir,
         .number = number,
+        .progress = shard->part_replica_options.progress,
         /* A replica that leaves may overlap with one that arrives. */
         .member_count_max = SKEIN_PARTITION_COUNT_MAX + 64,
         .segment_bytes = shard->part_replica_options.segment_bytes,

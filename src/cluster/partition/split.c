@@ -26,7 +26,6 @@
 #include "skein/file.h"
 
 #define STEP_NS (3 * PARTITION_SECOND)
-#define CHECKPOINT_NS (3600 * PARTITION_SECOND)
 #define PAUSE_NS (10 * PARTITION_MS)
 #define PIECE_BYTES ((size_t)256 << 10)
 #define REPLAY_BYTES ((size_t)4 << 20)
@@ -63,6 +62,9 @@ struct split {
     uint32_t child_generation; /* from the child's reply to the last batch */
     uint64_t fenced_until_ns;  /* set by FENCING: by then the child must have the fence */
     char why[512];
+
+    struct progress_task task;
+    const char *phase; /* as the restore has last reported it */
 };
 
 static int
@@ -127,14 +129,41 @@ goes_on(const struct split *split)
 }
 
 static int
+await_checkpoint(struct split *split, struct replica_backup_file *out_file)
+{
+    struct replica *replica = split->replica;
+    struct progress_watch watch = progress_watch_begin(replica_progress(replica), PROGRESS_SAVING);
+    const struct control_figures before = control_figures(replica);
+    int rc;
+    progress_phase(&split->task, "waiting for a checkpoint", 0);
+    do
+        rc = replica_backup_since(replica, before.applied_index, skein_deadline_in(STEP_NS),
+                                  out_file);
+    while (rc == -SKEIN_ETIMEDOUT && goes_on(split) && !progress_has_stalled(&watch) &&
+           control_figures(replica).checkpoint_failure_count <=
+               before.checkpoint_failure_count + PROGRESS_RESTART_COUNT_MAX);
+    return rc;
+}
+
+static void
+on_restored(void *arg, const char *what, uint64_t done_bytes, uint64_t all_bytes)
+{
+    struct split *split = arg;
+    if (what != split->phase)
+        progress_phase(&split->task, split->phase = what, all_bytes);
+    progress_reach(&split->task, done_bytes);
+}
+
+static int
 copy_checkpoint(struct split *split, const char *path)
 {
     struct replica_backup_file file;
-    int rc = replica_backup(split->replica, skein_deadline_in(CHECKPOINT_NS), &file);
+    int rc = await_checkpoint(split, &file);
     if (rc < 0)
         return rc;
     /* Otherwise the entries between the two would be neither copied nor fed. */
     skein_assert(file.index >= split->tap_begin_index);
+    progress_phase(&split->task, "copying", file.bytes);
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     int handle =
         skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
@@ -145,6 +174,7 @@ copy_checkpoint(struct split *split, const char *path)
         rc = n < 0 ? (int)n : (size_t)n < count ? -SKEIN_EEOF : 0;
         if (rc == 0)
             rc = goes_on(split) ? skein_file_pwrite(handle, piece, count, at, 0) : -SKEIN_ECANCELED;
+        progress_add(&split->task, count);
     }
     if (handle >= 0)
         skein_close(handle);
@@ -358,10 +388,14 @@ copy(struct split *split)
         return give_up(split, rc, "the parent is not ready");
     split->is_tapped = true;
     split->tap_begin_index = split->tapped_index;
+    const struct backup_progress report = {on_restored, split};
+    restore.progress = &report;
+    replica_progress_begin(split->replica, &split->task, PROGRESS_SPLIT, 0);
     if ((rc = partition_make_dir(split->shard->host)) == 0 &&
         (rc = copy_checkpoint(split, path)) == 0 &&
         (rc = backup_restore(&restore, &info, &group_count, why)) < 0 && !split->why[0])
         memcpy(split->why, why, sizeof why);
+    progress_end(&split->task);
     buggify_pause("split.after_copy");
     skein_shield(true);
     (void)!skein_file_unlink(path, 0);

@@ -89,6 +89,7 @@ open_log(struct wal_shared *shared, char out_why[512])
                                   .scrub_period_ns = shared->options.scrub_period_ns,
                                   .queue_bytes_max = QUEUE_BYTES_MAX,
                                   .metrics = WAL_METRICS_SHARED,
+                                  .progress = shared->options.progress,
                                   .on_rot = on_rot,
                                   .owner = shared};
     struct wal_recovery recovery;

@@ -33,6 +33,7 @@ struct wal_shared_options {
     /* A corrupt log opens without members and awaits wal_shared_quarantine, unless
      * log.<number>.damaged exists. Otherwise it is refused. */
     bool may_quarantine;
+    struct progress_board *progress; /* may be NULL */
 };
 
 /* wal_shared_open - recover the log if it exists; else the first member creates it.

@@ -58,7 +58,7 @@ select_nodes() {
 change() {
     local nodes
     nodes=$(select_nodes "$2")
-    for node in $nodes; do skein cluster "$1" "$node" --wait --timeout-ms 10m; done
+    for node in $nodes; do skein cluster "$1" "$node" --wait; done
 }
 
 # A rollback may return to values from before the cluster had partitions. Only voters share the
@@ -80,7 +80,7 @@ place_replicas() {
         skein cluster rebalance --partitions "$PARTITIONS" --replicas "$COPIES" --no-wait
     fi
     for node in $leaving; do skein cluster drain "$node" --no-wait; done
-    for node in $leaving; do skein cluster drain "$node" --timeout-ms 10m; done
+    for node in $leaving; do skein cluster drain "$node"; done
 }
 
 converge() {
