@@ -48,6 +48,8 @@ enum kv_reach {
     KV_REACH_COUNTED,  /* as many as COUNT says, of any of its keys */
     KV_REACH_CURSOR,   /* as many as COUNT says */
     KV_REACH_KEYSPACE, /* all keys */
+    KV_REACH_EXPIRED,  /* the expired keys that are not counted yet */
+    KV_REACH_ANY_KEY,  /* keys, until one is neither expired nor hidden from the user */
     KV_REACH_PRODUCT,  /* the lengths of two strings, multiplied */
     KV_REACH_SKETCHES, /* the registers of each key */
     KV_REACH_UNREAD,   /* the entries of streams after the given ids */

@@ -56,7 +56,8 @@ ROW("copy", copy, -3, WRITE, F_WRITE | F_DENYOOM, TWO, GENERIC,
     "source destination [DB db] [REPLACE]", "Copy a key.", .uses = {RO | ACCESS, OW | UPDATE},
     .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN)
 ROW("dbsize", dbsize, 1, READ, F_READONLY | F_FAST, NO_KEYS, SERVER, "",
-    "Count the keys of the database.", .scatter = KV_SCATTER_SUM, .categories = KEYSPACE)
+    "Count the keys of the database.", .scatter = KV_SCATTER_SUM, .categories = KEYSPACE,
+    .reach = KV_REACH_EXPIRED)
 ROW("decr", decr, 2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key",
     "Subtract one from an integer.", .brief = true)
 ROW("decrby", decrby, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key decrement",
@@ -312,7 +313,7 @@ ROW("publish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, NO_KE
     "channel message", "Send a message to the subscribers on all nodes.",
     .scatter = KV_SCATTER_ANYWHERE, .edition = 3, .publishes = true, .channels = KV_CHANNELS_FIRST)
 ROW("randomkey", randomkey, 1, READ, F_READONLY, NO_KEYS, GENERIC, "", "Get a random key.",
-    .scatter = KV_SCATTER_ANY, .lists_keys = true)
+    .scatter = KV_SCATTER_ANY, .lists_keys = true, .reach = KV_REACH_ANY_KEY)
 ROW("rename", rename, 3, WRITE, F_WRITE, TWO, GENERIC, "key newkey", "Rename a key.",
     .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING)
 ROW("renamenx", renamenx, 3, WRITE, F_WRITE | F_FAST, TWO, GENERIC, "key newkey",

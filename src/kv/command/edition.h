@@ -32,6 +32,7 @@
 #define KV_EDITION_TRACE 7u   /* kv_context.is_traced */
 #define KV_EDITION_JOINED 7u  /* kv_context.is_joined */
 #define KV_EDITION_ORDER 8u   /* a forwarded transaction names a view */
+#define KV_EDITION_BOUNDED 8u /* SCAN and pruning count the expired keys that they pass */
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

@@ -281,6 +281,10 @@ void kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_
 
 /* kv_keyspace_count - keys present. Amortised O(1): each expiry is counted once. */
 uint64_t kv_keyspace_count(struct keyspace *keys);
+/* kv_keyspace_expired_bound - at most how many keys have expired and are not removed yet. It takes
+ * constant time, and is exact if they are few. With @uncounted, how many of them kv_keyspace_count
+ * would visit at most. */
+uint64_t kv_keyspace_expired_bound(struct keyspace *keys, bool uncounted);
 /* kv_keyspace_next_expiry_ms - of all databases; UINT64_MAX: none. */
 uint64_t kv_keyspace_next_expiry_ms(struct keyspace *keys);
 
@@ -289,6 +293,9 @@ struct keyspace_cursor {
     struct keyspace *keys;
     struct store_cursor *cursor;
     uint64_t space;
+    /* Set it after opening, and each step is short: a long run of expired keys then yields an item
+     * of KV_NONE now and then, which has only its hash. */
+    bool is_bounded;
 };
 struct keyspace_item {
     uint64_t hash;

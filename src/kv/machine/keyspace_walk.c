@@ -4,6 +4,10 @@
 
 #include "kv/machine/rows.h"
 
+/* The expired keys that a bounded cursor passes in one step. It is part of store edition 8. */
+#define SKIP_COUNT_MAX 64u
+#define FEW_EXPIRED 1024u
+
 bool
 kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry)
 {
@@ -138,21 +142,55 @@ kv_keyspace_next_expiry_ms(struct keyspace *keys)
     return first_ms;
 }
 
-uint64_t
-kv_keyspace_count(struct keyspace *keys)
+/* The index entries after @after_ms and up to @until_ms, but no more than @count_max. */
+static uint64_t
+count_expiries(struct keyspace *keys, uint64_t after_ms, uint64_t until_ms, uint64_t count_max)
+{
+    struct kv_arg key;
+    uint64_t count = 0;
+    if (keys->dbs[keys->db].expiring_count == 0 || after_ms >= until_ms)
+        return 0;
+    struct store_cursor *cursor = open_index(keys, after_ms + 1);
+    while (count < count_max && next_in_index(keys, cursor, &key) <= until_ms)
+        count++;
+    keys->table->ops->cursor_close(cursor);
+    return count;
+}
+
+/* Brings the memo up to date, unless that means visiting @count_max keys. After a mass expiry it is
+ * cheaper to count the keys that have yet to expire. */
+static bool
+count_expired(struct keyspace *keys, uint64_t count_max)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
     if (db->counted_ms > keys->time_ms) /* a transaction's time differs from log time */
         db->counted = db->counted_ms = 0;
-    if (db->expiring_count > 0 && db->counted_ms < keys->time_ms) {
-        struct kv_arg key;
-        struct store_cursor *cursor = open_index(keys, db->counted_ms + 1);
-        while (next_in_index(keys, cursor, &key) <= keys->time_ms)
-            db->counted++;
-        keys->table->ops->cursor_close(cursor);
-    }
+    uint64_t count = count_expiries(keys, db->counted_ms, keys->time_ms, count_max);
+    if (count < count_max)
+        db->counted += count;
+    else if ((count = count_expiries(keys, keys->time_ms, UINT64_MAX - 1, count_max)) < count_max)
+        db->counted = db->expiring_count - count;
+    else
+        return false;
     db->counted_ms = keys->time_ms;
-    return db->key_count - db->counted;
+    return true;
+}
+
+uint64_t
+kv_keyspace_count(struct keyspace *keys)
+{
+    if (!count_expired(keys, FEW_EXPIRED))
+        (void)count_expired(keys, UINT64_MAX);
+    return keys->dbs[keys->db].key_count - keys->dbs[keys->db].counted;
+}
+
+uint64_t
+kv_keyspace_expired_bound(struct keyspace *keys, bool uncounted)
+{
+    const struct keyspace_db *db = &keys->dbs[keys->db];
+    if (!count_expired(keys, FEW_EXPIRED))
+        return db->expiring_count;
+    return uncounted ? 0 : db->counted;
 }
 
 void
@@ -174,20 +212,25 @@ kv_keyspace_cursor_next(struct keyspace_cursor *cursor, struct keyspace_item *ou
     struct bytes key, value;
     uint8_t prefix[ROW_PREFIX_BYTES_MAX];
     size_t at = kv_row_prefix(prefix, ROW_KEY, cursor->space), head = at + KEYSPACE_HASH_BYTES;
+    uint32_t skip_count = 0;
     while (kv_row_next(keys, cursor->cursor, (struct kv_arg){prefix, at}, &key, &value)) {
         if (!kv_row_decode(value, &entry)) {
             kv_row_note(keys, -SKEIN_ECORRUPT);
             return false;
         }
-        if (kv_row_is_expired(keys, entry.expiry_ms))
-            continue;
-        *out_item =
-            (struct keyspace_item){.hash = kv_load_big_endian(key.data + at, KEYSPACE_HASH_BYTES),
-                                   .key = {key.data + head, key.count - head},
-                                   .value = {entry.value, entry.value_bytes},
-                                   .expiry_ms = entry.expiry_ms,
-                                   .version = entry.version,
-                                   .type = entry.type};
+        uint64_t hash = kv_load_big_endian(key.data + at, KEYSPACE_HASH_BYTES);
+        if (kv_row_is_expired(keys, entry.expiry_ms)) {
+            if (!cursor->is_bounded || ++skip_count < SKIP_COUNT_MAX)
+                continue;
+            *out_item = (struct keyspace_item){.hash = hash, .type = KV_NONE};
+            return true;
+        }
+        *out_item = (struct keyspace_item){.hash = hash,
+                                           .key = {key.data + head, key.count - head},
+                                           .value = {entry.value, entry.value_bytes},
+                                           .expiry_ms = entry.expiry_ms,
+                                           .version = entry.version,
+                                           .type = entry.type};
         return true;
     }
     return false;

@@ -350,10 +350,15 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
         size = bound_of(argv, argc, 0);
         return size < COMMAND_US_MIN / WRITE_US ? 0 : smaller(size, size_of_all(keys, argv, range));
     case KV_REACH_CURSOR:
-        size = range.first < range.end ? size_of(keys, argv[1]) : kv_keyspace_count(keys);
+        size = range.first < range.end ? size_of(keys, argv[1]) : keys->dbs[keys->db].key_count;
         return smaller(size, bound_of(argv, argc, 10)) * pattern_factor(argv, argc);
     case KV_REACH_KEYSPACE:
-        return kv_keyspace_count(keys) * pattern_factor(argv, argc);
+        return keys->dbs[keys->db].key_count * pattern_factor(argv, argc);
+    case KV_REACH_EXPIRED:
+        return kv_keyspace_expired_bound(keys, true);
+    case KV_REACH_ANY_KEY: /* the keys lie in random order */
+        size = kv_keyspace_expired_bound(keys, false);
+        return size / (keys->dbs[keys->db].key_count - size + 1);
     case KV_REACH_PRODUCT:
         return smaller(length_of(keys, argv[1]) * length_of(keys, argv[2]), KV_LCS_CELLS_MAX) /
                LCS_CELLS_PER_US;
@@ -565,6 +570,9 @@ batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
         }
         machine->keys.db = reader.context.db;
         us += kv_command_expected_us(&machine->keys, machine->argv, argc);
+        /* The user's rules may hide nearly every key. */
+        if (reader.context.rules.count > 0 && kv_exec_is(machine->argv[0], "randomkey"))
+            us += machine->keys.dbs[machine->keys.db].key_count / LONG_READ_US * LONG_READ_US;
     }
     machine->keys.db = 0;
     return machine->keys.table->ops->disk ? us * ON_DISK_FACTOR : us;

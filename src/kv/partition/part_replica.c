@@ -2,6 +2,7 @@
 /* The machine of one partition on this node, and what runs beside it. */
 #include <stdio.h>
 
+#include "kv/command/edition.h"
 #include "kv/group/group_stats.h"
 #include "kv/machine/exec.h"
 #include "kv/group/node_metrics.h"
@@ -182,6 +183,8 @@ kv_part_replica_prune(void *owner, struct replica *replica, uint32_t generation,
     wire_store(what + 4, cursor->count ? wire_load(cursor->data, 8) : 0, 8);
     kv_batch_begin(&out, &shards->options.server.limits);
     kv_batch_add(&out, (const struct kv_arg[]){{&name, 1}, {what, sizeof(what)}}, 2);
+    if (replica_edition(replica).machine >= KV_EDITION_BOUNDED)
+        kv_batch_require(&out, KV_EDITION_BOUNDED);
     struct replica_call call = {.replica = replica,
                                 .kind = REPLICA_WRITE,
                                 .generation = generation,

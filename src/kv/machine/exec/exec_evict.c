@@ -85,9 +85,10 @@ sample_keys(struct keyspace *keys, enum kv_evict_policy policy, struct sample *s
     bool has_room = true;
     for (int wrapped = 0; wrapped < 2; wrapped++) {
         kv_keyspace_cursor_open(keys, &cursor, wrapped ? 0 : start);
+        cursor.is_bounded = true;
         while (has_room && looks++ < LOOKS_MAX && kv_keyspace_cursor_next(&cursor, &item) &&
                (!wrapped || item.hash < start))
-            if (policy % 2 == 0 || item.expiry_ms)
+            if (item.type != KV_NONE && (policy % 2 == 0 || item.expiry_ms))
                 has_room = add(sample, item.key, random ? draw(keys) : kv_usage_worth(keys, &item));
         kv_keyspace_cursor_close(&cursor);
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* After a split both halves have all keys, and each removes the other's in steps. No client sees
  * these keys go, so there are no events. */
+#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/command/route.h"
 
@@ -9,17 +10,18 @@
 
 /* Returns the hash of the first key that it has not looked at, or 0. */
 static uint64_t
-prune_database(struct keyspace *keys, struct kv_slots keep, uint64_t from)
+prune_database(struct keyspace *keys, struct kv_slots keep, uint64_t from, bool is_bounded)
 {
     struct keyspace_cursor cursor;
     struct keyspace_item item;
     struct wire_writer foreign = {0};
     uint64_t next = 0, last = 0;
     kv_keyspace_cursor_open(keys, &cursor, from);
+    cursor.is_bounded = is_bounded;
     for (uint32_t count = 0; !next && kv_keyspace_cursor_next(&cursor, &item); count++) {
         if (count >= STEP_COUNT && item.hash != last) {
             next = item.hash;
-        } else if (!kv_slots_cover(keep, kv_slots_of(item.key))) {
+        } else if (item.type != KV_NONE && !kv_slots_cover(keep, kv_slots_of(item.key))) {
             wire_put_u32(&foreign, (uint32_t)item.key.count);
             wire_put_raw(&foreign, item.key.data, item.key.count);
         }
@@ -52,7 +54,8 @@ kv_exec_cmd_prune(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc
         if (keys->dbs[keys->db].key_count > 0 && kv_slots_is_empty(keep))
             kv_keyspace_flush(keys);
         else if (keys->dbs[keys->db].key_count > 0)
-            own = prune_database(keys, keep, wire_load(argv[1].data + 4, 8));
+            own = prune_database(keys, keep, wire_load(argv[1].data + 4, 8),
+                                 exec->edition >= KV_EDITION_BOUNDED);
         next = own && (!next || own < next) ? own : next;
     }
     keys->db = 0;

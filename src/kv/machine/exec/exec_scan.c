@@ -183,6 +183,8 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
     int64_t seen = 0;
     bool all = !scan->pattern.data || is_all(scan->pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, scan->cursor);
+    /* A session may keep the reply of a batch in the log, so all releases must agree on that. */
+    cursor.is_bounded = exec->keys->query_ms != 0 || exec->edition >= KV_EDITION_BOUNDED;
     while (kv_keyspace_cursor_next(&cursor, &item)) {
         if (seen == 0 || (item.hash ^ hash) >> dropped_bits) {
             if (seen >= scan->count) {
@@ -194,7 +196,8 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
             group_count = found->count;
         }
         seen++;
-        bool wanted = (!scan->type || kv_exec_is(*scan->type, kv_type_name(item.type))) &&
+        bool wanted = item.type != KV_NONE &&
+                      (!scan->type || kv_exec_is(*scan->type, kv_type_name(item.type))) &&
                       (all || matches(exec, scan->pattern, item.key)) &&
                       kv_exec_may_list(exec, item.key);
         if (!wanted || found_add(found, item.key))

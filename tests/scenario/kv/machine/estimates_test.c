@@ -5,6 +5,7 @@
  * of an element is a heuristic, so it is taken from the first row of each table.
  */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "kv/machine/long_work.h"
@@ -220,5 +221,51 @@ STORE_SCENARIO(estimates)
         EXPECT_THAT(estimate(&rig, slow[i]) > 0, "%s is expected to take no time", slow[i]);
     check_batches(&rig);
     check_arguments(&rig);
+    rig_close(&rig);
+}
+
+#define EXPIRED_COUNT 40000
+
+/* Beside the keys that have just expired, @later_count expire later and one never does. */
+static void
+expire_many(struct rig *rig, int later_count)
+{
+    rig_open(rig);
+    for (int i = 0; i < EXPIRED_COUNT + later_count; i++)
+        rig_write(rig, "SET k%d v PX %d", i, i < EXPIRED_COUNT ? 1000 : 9000);
+    RIG_CALL(rig, "SET stays v");
+    EXPECT_THAT(estimate(rig, "DBSIZE") == 0 && estimate(rig, "RANDOMKEY") == 0,
+                "keys that have yet to expire are expected to cost time");
+    rig->time_ms += 2000;
+    RIG_CALL(rig, "SET stays v");
+}
+
+STORE_SCENARIO(a_mass_expiry_stalls_no_read)
+{
+    struct rig rig;
+    expire_many(&rig, 0);
+    EXPECT_THAT(estimate(&rig, "DBSIZE") == 0, "counting one key is expected to take long");
+    EXPECT_THAT(strcmp(RIG_CALL(&rig, "DBSIZE"), ":1\r\n") == 0, "the count is wrong");
+    RIG_CALL(&rig, "DEL stays");
+    rig_write(&rig, "RANDOMKEY");
+    EXPECT_THAT(is_long_read(&rig), "RANDOMKEY would pass all expired keys without yielding");
+    RIG_CALL(&rig, "SET stays v");
+    char cursor[24] = "0";
+    int step_count = 0, found_count = 0;
+    do {
+        const char *reply = RIG_CALL(&rig, "SCAN %s", cursor);
+        EXPECT_THAT(sscanf(reply, "*2 $%*[0-9] %23s", cursor) == 1 && !strchr(reply, 'k'), "%s",
+                    reply);
+        found_count += strstr(reply, "stays") != NULL;
+        step_count++;
+    } while (strcmp(cursor, "0") != 0);
+    EXPECT_THAT(found_count == 1 && step_count > 10, "%d keys in %d steps", found_count,
+                step_count);
+    rig_close(&rig);
+
+    expire_many(&rig, 5000);
+    rig_write(&rig, "DBSIZE");
+    EXPECT_THAT(is_long_read(&rig), "DBSIZE would count all expired keys without yielding");
+    EXPECT_THAT(strcmp(RIG_CALL(&rig, "DBSIZE"), ":5001\r\n") == 0, "the count is wrong");
     rig_close(&rig);
 }
