@@ -65,6 +65,7 @@ class Session:
     folder: Path  # for data; on the disk that is measured
     valkey: str | None
     result: Result = field(default_factory=Result)
+    data_mb: int = 0  # 0: the form decides
 
     def program(self, target: str) -> str:
         """Builds it, and returns its path."""
