@@ -46,6 +46,10 @@
 #define SIM_DRIFT_PPM 1010u
 /* In a dense run, pauses, clogs and outages are so many times shorter. */
 #define SIM_DENSE_DIVISOR 8u
+/* A large run has so much data, and one copy of it takes so long. */
+#define SIM_LARGE_BYTES (UINT64_C(16) << 20)
+#define SIM_LARGE_COPY_NS (80 * SIM_SECOND)
+#define SIM_LARGE_BYTES_PER_SECOND (SIM_LARGE_BYTES / (SIM_LARGE_COPY_NS / SIM_SECOND))
 
 enum sim_verdict {
     SIM_PASSED = 0,
@@ -122,6 +126,7 @@ struct sim_plan {
     bool leaks;                /* an orderly end must free everything, and the run ends with one */
     bool calm;                 /* nothing goes wrong, so nothing may fail or wait (oracle_calm.c) */
     bool dense;                /* a short run with busy clients and many brief faults (dense.c) */
+    bool large;                /* slow copies on nearly full nodes (operator/large.c) */
     uint32_t loaded_per_mille; /* of the paths for high load are always on */
     uint32_t strike_per_mille; /* of the marks are targets of faults */
     uint32_t strike_after_count; /* of contended transactions, a fault comes; 0: none does */
@@ -427,6 +432,9 @@ void sim_operator_count(const struct sim_cluster *cluster, uint64_t out_counts[S
 void sim_operator_close(struct sim_cluster *cluster);
 /* sim_careless_has_copies - each partition has the voters that the policy and the nodes allow. */
 bool sim_careless_has_copies(const struct partition_map *map);
+
+/* sim_large_draw - make @plan a large one (operator/large.c). */
+void sim_large_draw(struct sim_plan *plan);
 
 /* ---- keys.c ---- */
 /* sim_keys_open - after the nodes are initialized, and before they start. */

@@ -140,6 +140,12 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
         (void)kv_events_parse((struct kv_arg){(const uint8_t *)"KA", 2},
                               &options->server.event_mask);
     fill_partitions(node, &options->partitions);
+    if (plan->large) {
+        options->replica.snapshot_bytes_per_second = SIM_LARGE_BYTES_PER_SECOND;
+        options->partitions.replace_after_ns = SIM_LARGE_COPY_NS / 4;
+        options->resources.is_watched = true;
+        options->resources.disk_reserve_bytes = SIM_LARGE_BYTES / 32;
+    }
     if (plan->keys)
         sim_keys_on_start(node, &options->replica);
     sim_commands_on_start(node->cluster, node->host, options);
@@ -267,8 +273,8 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
         kv_node_replica(process->kv))
         rc = skein_spawn(scope, "health", probe_health, process, SKEIN_STACK_LARGE);
     /* The first digest raises the log edition, so the other runs keep the lower ones covered. */
-    if (node->cluster->plan.seed % 2 == 0 || !kv_node_replica(process->kv) ||
-        sim_node_is_witness(node))
+    if (node->cluster->plan.seed % 2 == 0 || node->cluster->plan.large ||
+        !kv_node_replica(process->kv) || sim_node_is_witness(node))
         return rc;
     if (rc == 0 && process->admin)
         rc = sim_digests_start_verifier(process->node, process->admin);

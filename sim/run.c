@@ -217,6 +217,8 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         plan->safety_ns = options->seconds ? options->seconds * SIM_SECOND : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;
     }
+    if (set.large)
+        sim_large_draw(plan);
     sim_settings_apply(&options->settings, plan);
     count_nodes(plan, options);
     if (options->client_count)
@@ -303,7 +305,7 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
         plan->group_count = (uint32_t)pick(&random, counts, BASE_COUNT_OF(counts));
     if ((plan->partitions || plan->dense) && plan->group_count > 3) /* each becomes a partition */
         plan->group_count = 3;
-    if (plan->dense && plan->partitions)
+    if ((plan->dense && plan->partitions) || plan->large)
         plan->group_count = 1;
     bool quiesce = prng_chance(&random, 1, 4);
     uint32_t ticks = (uint32_t)prng_range(&random, 2, 12);
@@ -369,6 +371,16 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
         sim_violation(cluster, SIM_LIVENESS,
                       "more than %" PRIu64 " events: something goes round in circles",
                       cluster->world.event_count_max);
+}
+
+/* A large run lasts as long as its operator's tasks, which have their own limits. */
+static void
+run_safety(struct sim_cluster *cluster)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    run_until(cluster, SIM_TIME_START + (plan->large ? SIM_SECOND : plan->safety_ns));
+    while (plan->large && cluster->verdict == SIM_PASSED && sim_operator_is_busy(cluster))
+        run_until(cluster, cluster->world.now_ns + SIM_SECOND);
 }
 
 static bool
@@ -618,7 +630,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     open_cluster(&cluster, options);
     sim_sites_start(&cluster, &out_result->marks, &out_result->contention);
     sim_faults_start(&cluster);
-    run_until(&cluster, SIM_TIME_START + cluster.plan.safety_ns);
+    run_safety(&cluster);
     sim_dense_calm_down(&cluster.plan);
     if (cluster.verdict == SIM_PASSED && (cluster.admin || cluster.plan.calm))
         run_calm(&cluster);

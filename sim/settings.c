@@ -57,6 +57,8 @@ static const struct row rows[] = {
      "paths for high load that are always on"},
     {"dense", KIND_SWITCH, IN_PLAN(dense), 0, 1, 1,
      "a short run on three nodes, with busy clients and many brief faults"},
+    {"large", KIND_SWITCH, IN_PLAN(large), 0, 1, 1,
+     "no faults, but copies that outlast every timeout, on nodes that are 70 % full"},
     {"layout-gap-ms", KIND_NUMBER, IN_PLAN(layout_gap_ns_max), 20, 60000, SIM_MS,
      "between two of the operator's changes to the map, at most"},
     {"fault-gap-ms", KIND_NUMBER, IN_PLAN(fault_gap_ns_max), 20, 60000, SIM_MS,
@@ -293,8 +295,12 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         else
             store(plan, &rows[item->row], item->value);
     }
-    if (plan->calm)
+    if (plan->calm || plan->large)
         make_calm(plan);
+    if (plan->large) {
+        plan->upkeep = plan->link_tcp = true;
+        plan->calm = plan->partitions = plan->witness = plan->discovery = false;
+    }
     plan->history &= !plan->careless;
     plan->upkeep |= plan->history;
     /* The tasks of upkeep.c destroy disks, and are safe only while nobody else is at work. */

@@ -35,7 +35,7 @@ const struct sim_kind sim_kinds[] = {
     {"dense-splits", 100, 1400, "dense=on partitions=on layout-gap-ms=300", partitioned},
     {"dense-members", 30, 150, "--members dense=on", general},
     {"dense-commands", 50, 300, "dense=on commands=on", commands},
-    {"plain", 100, 200, "", one_group},
+    {"plain", 90, 200, "", one_group},
     {"members", 50, 250, "--members", general},
     {"keys", 15, 250, "--members keys=on", general},
     {"upgrade", 15, 250, "upgrade=on", general},
@@ -51,6 +51,7 @@ const struct sim_kind sim_kinds[] = {
     {"calm", 15, 600, "--seconds 14 calm=on leaks=on", calm},
     {"growth", 8, 6000, "--partitions --seconds 90 split-bytes=500 fault-gap-ms=20000", NULL},
     {"many-clients", 4, 4000, "--clients 128 --seconds 10", NULL},
+    {"large", 10, 4000, "large=on", NULL},
     {"long", 3, 6000, "--seconds 600", NULL},
 };
 const uint32_t sim_kind_count = BASE_COUNT_OF(sim_kinds);

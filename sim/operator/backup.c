@@ -135,8 +135,8 @@ operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
     (void)!skein_file_remove_tree(RESTORED_DIR);
 }
 
-static void
-back_up(struct sim_operator *admin)
+bool
+operator_back_up(struct sim_operator *admin)
 {
     const struct oracle_ledger before = admin->ledger;
     struct sim_bank banks[SIM_BANKS_MAX];
@@ -153,13 +153,14 @@ back_up(struct sim_operator *admin)
     operator_note(admin, saved ? "a backup is saved" : "a backup has failed");
     if (!saved) {
         wire_writer_deinit(&file);
-        return;
+        return false;
     }
     operator_try_backup(admin, &file, banks, values);
     oracle_ledger_backup(admin->cluster, &before, &after, values);
     if (is_one_instant)
         oracle_ledger_instant(admin->cluster, &admin->increments, values);
     admin->counts[SIM_TASK_BACKUP]++;
+    return true;
 }
 
 static bool
@@ -175,11 +176,11 @@ operator_backup_main(void *arg)
     struct sim_operator *admin = arg;
     const struct sim_cluster *cluster = admin->cluster;
     uint32_t one_in = skein_random() % 3 == 0 ? 2 : 20;
-    while (cluster->plan.upkeep && cluster->faults_on) {
+    while (cluster->plan.upkeep && !cluster->plan.large && cluster->faults_on) {
         /* Mostly while partitions split or move. */
         operator_nap(200 * SIM_MS);
         if (skein_random() % (is_changing(cluster) ? one_in : 4 * one_in) == 0)
-            back_up(admin);
+            (void)operator_back_up(admin);
         else if (cluster->plan.history && skein_random() % 2 == 0)
             operator_undo(admin);
     }

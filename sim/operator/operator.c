@@ -154,7 +154,9 @@ static int
 operator_main(void *arg)
 {
     struct sim_operator *admin = arg;
-    void (*const fibers[])(void *) = {operator_layout_main, operator_upkeep_main,
+    void (*const fibers[])(void *) = {operator_layout_main,
+                                      admin->cluster->plan.large ? operator_large_main
+                                                                 : operator_upkeep_main,
                                       operator_backup_main, operator_ledger_main};
     void (*const careless[])(void *) = {operator_careless_main, operator_careless_main,
                                         operator_careless_check_main, operator_careless_probe_main};

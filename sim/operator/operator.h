@@ -80,11 +80,14 @@ void operator_layout_main(void *arg);
 void operator_upkeep_main(void *arg);
 void operator_backup_main(void *arg);
 void operator_ledger_main(void *arg);
+void operator_large_main(void *arg);
 void operator_careless_main(void *arg);
 void operator_careless_check_main(void *arg);
 void operator_careless_probe_main(void *arg);
 
 /* backup.c */
+/* operator_back_up - save, restore and judge one backup. **Returns** whether it was saved. */
+bool operator_back_up(struct sim_operator *admin);
 /* operator_try_backup - restore @file, which it frees, audit its banks, and read its ledger. */
 void operator_try_backup(struct sim_operator *admin, struct wire_writer *file,
                          const struct sim_bank before[SIM_BANKS_MAX],

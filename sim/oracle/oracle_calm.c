@@ -115,6 +115,13 @@ may_wait(struct kv_arg command)
            (memcmp(command.data, "BL", 2) == 0 || memcmp(command.data, "ACL", 3) == 0);
 }
 
+static bool
+is_for_lack_of_room(struct bytes error)
+{
+    return error.count > 4 &&
+           (memcmp(error.data, "OOM ", 4) == 0 || memcmp(error.data, "DISK", 4) == 0);
+}
+
 void
 sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
                  struct bytes error)
@@ -123,6 +130,10 @@ sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t se
     uint64_t took_ns_max = !oracle_is_calm(cluster)   ? DISTURBED_REPLY_NS
                            : cluster->plan.partitions ? PARTITIONED_REPLY_NS
                                                       : REPLY_NS;
+    if (cluster->plan.large && is_for_lack_of_room(error))
+        sim_violation(cluster, SIM_LIVENESS, "on nodes that have room, %.*s gets the error %.*s",
+                      (int)command.count, (const char *)command.data, (int)error.count,
+                      (const char *)error.data);
     if (!is_watched(cluster, sent_ns))
         return;
     if (error.count > 0)

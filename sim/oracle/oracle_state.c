@@ -6,6 +6,7 @@
 /* A checksum walks the whole state: at every so many looks only, and of what is the same index
  * still at every so many of those. */
 #define CHECKSUM_EVERY 20
+#define LARGE_EVERY 4000
 #define AGAIN_EVERY 200
 #define STORE_CHECK_EVERY 80
 
@@ -14,7 +15,7 @@ is_due(const struct oracle_view *view, uint64_t applied)
 {
     struct summed *summed = &view->known->summed[view->number - 1];
     uint64_t sample = view->oracle->sample_count;
-    if (sample % CHECKSUM_EVERY != 0)
+    if (sample % (view->cluster->plan.large ? LARGE_EVERY : CHECKSUM_EVERY) != 0)
         return false;
     if (summed->boot == view->life && summed->applied == applied &&
         sample - summed->sample < AGAIN_EVERY)

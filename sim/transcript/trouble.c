@@ -63,6 +63,7 @@ heal(struct transcript *transcript, const struct transcript_words *words)
         struct sim_disk_faults *faults = sim_disk_faults(transcript->world->hosts[i]->disk);
         faults->intercept = NULL;
         faults->slow_factor = 1;
+        faults->sync_delay_ns = faults->copy_bytes_per_second = 0;
         faults->is_hung = false;
         faults->capacity_bytes = 0;
     }
@@ -103,6 +104,20 @@ slow_disk(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_disk_faults(host_of(transcript, words, 1)->disk)->slow_factor =
         (uint32_t)transcript_number(transcript, words, 2, 100000);
+}
+
+static void
+lag_syncs(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_disk_faults(host_of(transcript, words, 1)->disk)->sync_delay_ns =
+        transcript_number(transcript, words, 2, 5000) * SIM_MS;
+}
+
+static void
+slow_checkpoints(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_disk_faults(host_of(transcript, words, 1)->disk)->copy_bytes_per_second =
+        transcript_number(transcript, words, 2, UINT32_MAX);
 }
 
 static void
@@ -305,6 +320,8 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"distance", 2, set_distance},
                                                            {"window", 2, set_window},
                                                            {"slow", 3, slow_disk},
+                                                           {"lag", 3, lag_syncs},
+                                                           {"crawl", 3, slow_checkpoints},
                                                            {"hang", 2, hang_disk},
                                                            {"break", 2, break_disk},
                                                            {"copy", 4, copy},

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <string.h>
 #include <sys/inotify.h>
 
 #include "sim/world/backend.h"
@@ -13,6 +14,29 @@ bool
 sim_is_file_op(enum backend_op_kind kind)
 {
     return (kind <= BACKEND_LOCK && kind != BACKEND_CLOSE) || kind >= BACKEND_ALIGNMENT;
+}
+
+static uint64_t
+copy_ns(struct sim_op *sop)
+{
+    const struct backend_op *op = sop->op;
+    struct sim_host *host = sop->host;
+    struct sim_disk_faults *faults = host->disk ? sim_disk_faults(host->disk) : NULL;
+    if (!faults || !faults->copy_bytes_per_second ||
+        (op->kind != BACKEND_READ && op->kind != BACKEND_WRITE))
+        return 0;
+    const struct sim_handle *file = sim_handle_get(&host->backend, op->handle, SIM_HANDLE_FILE);
+    char path[256] = "";
+    if (file)
+        sim_disk_path_of(host->disk, file->inode, path, sizeof path);
+    if (!strstr(path, "checkpoint-"))
+        return 0;
+    if (faults->copy_busy_until_ns < host->world->now_ns)
+        faults->copy_busy_until_ns = host->world->now_ns;
+    for (int i = 0; i < op->iov_count; i++)
+        faults->copy_busy_until_ns +=
+            op->iov[i].iov_len * SIM_SECOND / faults->copy_bytes_per_second;
+    return faults->copy_busy_until_ns - host->world->now_ns;
 }
 
 uint64_t
@@ -33,9 +57,10 @@ sim_file_latency_ns(struct sim_op *sop)
         if (faults->is_hung)
             return 3600 * SIM_SECOND;
         latency_ns *= faults->slow_factor;
+        latency_ns += durable ? faults->sync_delay_ns : 0;
         latency_ns += faults->delay ? faults->delay(faults->owner, op) : 0;
     }
-    return latency_ns < LATENCY_NS_MAX ? latency_ns : LATENCY_NS_MAX;
+    return (latency_ns < LATENCY_NS_MAX ? latency_ns : LATENCY_NS_MAX) + copy_ns(sop);
 }
 
 static bool

@@ -54,6 +54,9 @@ struct sim_disk_faults {
     /* How much longer an operation takes, in nanoseconds. May be NULL. */
     uint64_t (*delay)(void *owner, const struct backend_op *op);
     void *owner;
+    uint64_t sync_delay_ns;
+    /* The speed of checkpoint files, with which a small one stands for a large one; 0: any. */
+    uint64_t copy_bytes_per_second, copy_busy_until_ns;
 };
 
 struct sim_disk_stats {
