@@ -26,3 +26,6 @@ test('etcd/alerts_soak', find_program('../../tests/deploy/alerts_test.py'), args
   depends: skein_etcd_exe, suite: ['program', 'soak'], timeout: 1800)
 test('etcd/chart', find_program('../../tests/deploy/chart_test.py'), args: [skein_exe, 'etcd'],
   depends: skein_etcd_exe, suite: ['program', 'long'], timeout: 900)
+test('etcd/full_size_soak', find_program('../../tests/operations/full_size_test.py'),
+  args: [skein_exe, '--size', '1G', '--program', skein_etcd_exe],
+  suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)

@@ -47,7 +47,9 @@ case $1 in stop | disable) exit ;; esac
 log=$SCRATCH/n$instance/log
 : >"$log"
 case $unit in skein-etcd@*) SMALL="--segment-bytes 1M" ;; esac
-$(field ExecStart) $SMALL --shards 1 >>"$log" 2>&1 </dev/null &
+# A test may give each node its own limits, as the words of a command that runs it.
+limits=$(cat "$SCRATCH/n$instance/limits" 2>/dev/null || true)
+$limits $(field ExecStart) $SMALL --shards 1 >>"$log" 2>&1 </dev/null &
 echo $! >"/run/$unit.pid"
 until grep -q dashboard "$log"; do
     if grep -E "^skein( serve|-etcd):" "$log"; then exit 1; fi

@@ -38,6 +38,10 @@ endif
 procedures_test = find_program('procedures_test.py')
 test('cluster/procedures', procedures_test, suite: ['program', 'long'], timeout: 900,
   args: [skein_exe, 'order', '1', 'partition', 'region', 'keys', 'restore'])
+foreach store, seed : {'memory': '1', 'lmdb': '2'}
+  test('cluster/procedures_full_' + store, procedures_test, args: [skein_exe, 'full', store, seed],
+    suite: ['program', 'soak', 'unsanitized'], timeout: 14400)
+endforeach
 foreach seed : range(1, 11)
   test('cluster/procedures_@0@'.format(seed), procedures_test,
     args: [skein_exe, 'order', seed.to_string()], suite: ['program', 'soak'], timeout: 3600)

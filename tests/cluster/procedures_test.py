@@ -3,11 +3,16 @@
 """Goal: one cluster lives through the manual's procedures in any order, and loses no write.
 
     procedures_test.py SKEIN order SEED [PROCEDURE...]
+    procedures_test.py SKEIN full memory|lmdb SEED [PROCEDURE...]
 
 The seed shuffles the procedures, by default all, and chooses the machines. The commands are the code
 blocks of secure-cluster.md and regions.md, with only the machines' numbers changed. The machines and
 the stand-ins for ssh and systemctl are those of guide_test.py.
+
+In the full form each copy of the data takes 70 s ($COPY_SECONDS), which outlasts every default
+timeout. The disks are 70 % full, as is --maxmemory, and no write may be refused for lack of room.
 """
+import base64
 import collections
 import contextlib
 import json
@@ -22,24 +27,33 @@ import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import Client, Error, until
+import harness
+from harness import Client, Disk, Error
 import guide_test
 import serve_test
 from serve_test import TOP, Node, name_server
 
 MACHINES = range(1, 10)
 ADMIN = pathlib.Path("skein-admin")
-PARTITION = "skein cluster rebalance --partitions 4 --replicas 3 --timeout-ms 5m"
+PARTITION = "skein cluster rebalance --partitions 4 --replicas 3"
 PAIRS = [(f"left{i}", f"right{i}") for i in range(12)]
 KEYS = [key for pair in PAIRS for key in pair]
 BULK = {f"bulk{i}": f"{i}." * 200 for i in range(300)}
+COPY_SECONDS = int(os.environ.get("COPY_SECONDS", "70")) if sys.argv[2] == "full" else 0
+BALLAST_COUNT, BALLAST_BYTES = 1000, 32_000
+FULL = 0.7
+
+
+def until(condition, what):
+    return harness.until(condition, what, seconds=harness.PATIENCE + 20 * COPY_SECONDS)
 
 
 def shell(commands, check=True):
     """A new shell on the workstation."""
     enter = "cd skein-admin\n" * ADMIN.exists()
     done = subprocess.run(["sh", "-ec", enter + commands], stdin=subprocess.DEVNULL, text=True,
-                          capture_output=True, env={"PATH": os.environ["PATH"]}, timeout=900, check=False)
+                          capture_output=True, env={"PATH": os.environ["PATH"]}, timeout=900 + 40 * COPY_SECONDS,
+                          check=False)
     assert done.returncode == 0 or not check, f"{commands}\n{done.stdout}{done.stderr}"
     return done.stdout
 
@@ -121,7 +135,9 @@ class Load:
 
     def write(self, app, pair, node):
         self.most[pair] += 1
-        reply = app.pipeline([["MULTI"], ["INCR", pair[0]], ["INCR", pair[1]], ["EXEC"]])[-1]
+        replies = app.pipeline([["MULTI"], ["INCR", pair[0]], ["INCR", pair[1]], ["EXEC"]])
+        assert not any(str(one).lstrip("-").startswith(("OOM", "DISKFULL")) for one in replies), f"db{node}: {replies}"
+        reply = replies[-1]
         if isinstance(reply, Error):
             raise ConnectionAbortedError(reply)
         self.count += 1
@@ -176,8 +192,8 @@ class Load:
 class Cluster:
     """What the operator believes, and the procedures."""
 
-    def __init__(self, seed):
-        self.chance = random.Random(seed)
+    def __init__(self, seed, full):
+        self.chance, self.full = random.Random(seed), full
         self.voters, self.learners, self.unused, self.is_partitioned = [1, 2, 3], [], list(MACHINES[3:]), False
         guide("Start")
         guide("Start", 1)
@@ -185,6 +201,8 @@ class Cluster:
         guide("Connect")
         self.set_up_backups()
         until(lambda: ask(1, *(["SET", key, value] for key, value in BULK.items())), "the keys")
+        if full:
+            full.fill()
         self.load = Load(self, seed)
 
     def set_up_backups(self):
@@ -203,6 +221,8 @@ class Cluster:
         assert self.map()["partitioned"] == self.is_partitioned
         for node in self.nodes():
             assert until(lambda node=node: ask(node, ["MGET", *BULK]), f"db{node} reads") == list(BULK.values())
+        if self.full:
+            self.full.check(self.voters[-1])
         self.load.progress()
 
     def map(self):
@@ -309,7 +329,7 @@ class Cluster:
             whole = self.voters
         survivor = self.chance.choice(whole)
         if self.is_partitioned:
-            shell("skein cluster rebalance --timeout-ms 5m")
+            shell("skein cluster rebalance")
         with self.load.losing(self.load.on(survivor), is_atomic=not self.is_partitioned):
             self.lose(n for n in self.nodes() if n != survivor)
             guide("Recover", 0, {1: survivor})
@@ -317,7 +337,7 @@ class Cluster:
 
     def remove(self):
         node = self.chance.choice(self.voters)
-        shell(f"skein cluster drain {node} --timeout-ms 5m\n" * self.is_partitioned +
+        shell(f"skein cluster drain {node}\n" * self.is_partitioned +
               f"skein cluster remove db{node} --wait")
         self.voters.remove(node)
 
@@ -330,17 +350,66 @@ def shuffled(names, chance):
     return [next(rest) if name in ordered else name for name in names]
 
 
+class Full:
+    """Makes 32 MB stand for a full node."""
+
+    size = BALLAST_COUNT * BALLAST_BYTES
+
+    def __init__(self, store):
+        self.store, self.disks = store, {n: Disk() for n in MACHINES}
+        flags = {"SKEIN_STORE": store, "SKEIN_SNAPSHOT_BYTES_PER_SECOND": self.size // COPY_SECONDS,
+                 "SKEIN_CHECKPOINT_LOG_BYTES": "1M", "SKEIN_KEEP_LOG_BYTES": "256K", "SKEIN_CATCHUP_LOG_BYTES": "4M",
+                 "SKEIN_MAXMEMORY": int(self.size / FULL)}
+        for n, disk in self.disks.items():
+            variables = flags | disk.attach(pathlib.Path(f"n{n}/disk").absolute()) | {"LIMITED_DISK": self.folder(n)}
+            pathlib.Path(f"n{n}/limits").write_text("env " + " ".join(f"{k}={v}" for k, v in variables.items()))
+
+    @staticmethod
+    def folder(node):
+        return pathlib.Path(f"/var/lib/skein/{node}")
+
+    @staticmethod
+    def value(key):
+        return base64.b64encode(random.Random(key).randbytes(BALLAST_BYTES // 4 * 3)).decode()
+
+    def fill(self):
+        with App(1) as app:
+            for key in range(BALLAST_COUNT):
+                assert app("SET", f"ballast{key}", self.value(key)) == "OK"
+        # The manual asks a store in memory for the room of a second checkpoint. History must give way.
+        used = self.size * (2 if self.store == "memory" else 1) + self.size // 8
+        for disk in self.disks.values():
+            disk.change(size_bytes=int(used / FULL))
+        until(lambda: ask(1, ["SET", "ballast0", self.value(0)]) and "health: ok" in shell("skein status", False),
+              "the nodes fit on their smaller disks")
+        for disk in self.disks.values():
+            disk.change(checkpoint_bytes_per_second=self.size // COPY_SECONDS)
+
+    def check(self, node):
+        with App(node) as app:
+            assert all(app("GET", f"ballast{key}") == self.value(key) for key in range(BALLAST_COUNT))
+
+
 def test_order():
-    seed, names = int(sys.argv[3]), sys.argv[4:]
+    live(int(sys.argv[3]), sys.argv[4:])
+
+
+def test_full():
+    # A split needs room for copies of the whole partition.
+    live(int(sys.argv[4]), sys.argv[5:], store=sys.argv[3], left_out="partition")
+
+
+def live(seed, names, store=None, left_out=None):
     chance = random.Random(seed)
     if not names:
         names = ["certificates", "keys", "passwords", "add", "replace", "disk", "partition", "region",
                  "move", "restore", "recover", *["take_over"] * (seed % 2)]
+        names = [name for name in names if name != left_out]
     name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in MACHINES))
     for i in MACHINES:
         Node(i, [], program=["true"])
     guide_test.furnish()
-    cluster = Cluster(seed)
+    cluster = Cluster(seed, store and Full(store))
     for name in shuffled(names, chance):
         begun, cluster.load.longest_pause = time.monotonic(), 0
         print(f"{name}: ", end="", flush=True)

@@ -53,10 +53,12 @@ class Disk:
 
     Every file in the folder takes space, except one that is deleted but still open. A write that
     does not fit fails with ENOSPC. The node runs without io_uring, which would bypass the library.
+    `checkpoint_bytes_per_second` slows only the writing and reading of checkpoints.
     """
 
-    def __init__(self, size_bytes=0, sync_ms=0, bytes_per_second=0):
-        self.limits = {"size_bytes": size_bytes, "sync_ms": sync_ms, "bytes_per_second": bytes_per_second}
+    def __init__(self, size_bytes=0, sync_ms=0, bytes_per_second=0, checkpoint_bytes_per_second=0):
+        self.limits = {"size_bytes": size_bytes, "sync_ms": sync_ms, "bytes_per_second": bytes_per_second,
+                       "checkpoint_bytes_per_second": checkpoint_bytes_per_second}
         self.file = None
 
     def change(self, **limits):
@@ -64,7 +66,7 @@ class Disk:
         assert limits.keys() <= self.limits.keys(), limits
         self.limits |= limits
         with open(self.file, "r+b") as file:
-            file.write(struct.pack("3Q", *self.limits.values()))
+            file.write(struct.pack("4Q", *self.limits.values()))
 
     def attach(self, folder):
         """Returns the variables for the process that uses the folder."""

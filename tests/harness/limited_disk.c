@@ -24,7 +24,7 @@
 #define AT_POSITION (-1)
 
 struct limits {
-    uint64_t size_bytes, sync_ms, bytes_per_second;
+    uint64_t size_bytes, sync_ms, bytes_per_second, checkpoint_bytes_per_second;
 };
 
 static const volatile struct limits *limits;
@@ -123,6 +123,25 @@ await_sync(void)
     return true;
 }
 
+/* A checkpoint then takes as long as a much larger one, while the log keeps its speed. */
+static bool
+pace_checkpoint(int file, uint64_t bytes)
+{
+    static pthread_mutex_t busy = PTHREAD_MUTEX_INITIALIZER;
+    char link[40], whole[PATH_MAX] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    if (!limits->checkpoint_bytes_per_second || readlink(link, whole, sizeof whole - 1) < 0 ||
+        !strstr(whole, "checkpoint-"))
+        return true;
+    pthread_mutex_lock(&busy);
+    for (uint64_t rate; bytes > 0 && (rate = limits->checkpoint_bytes_per_second);) {
+        sleep_us(10000);
+        bytes = less(bytes, rate / 100 + 1);
+    }
+    pthread_mutex_unlock(&busy);
+    return true;
+}
+
 static bool
 admit_write(int file, off64_t offset, uint64_t bytes, int flags)
 {
@@ -136,7 +155,7 @@ admit_write(int file, off64_t offset, uint64_t bytes, int flags)
     }
     if ((flags & RWF_DSYNC) || (fcntl(file, F_GETFL) & O_DSYNC))
         await_sync();
-    return fits(file, offset, bytes);
+    return pace_checkpoint(file, bytes) && fits(file, offset, bytes);
 }
 
 static uint64_t
@@ -197,5 +216,7 @@ GUARD(ssize_t, write, (int file, const void *data, size_t bytes), (file, data, b
       admit_write(file, AT_POSITION, bytes, 0))
 GUARD(ssize_t, writev, (int file, const struct iovec *parts, int count), (file, parts, count),
       admit_write(file, AT_POSITION, bytes_of(parts, count), 0))
+GUARD(ssize_t, preadv64v2, (int file, const struct iovec *parts, int count, off64_t at, int flags),
+      (file, parts, count, at, flags), pace_checkpoint(file, bytes_of(parts, count)))
 GUARD(int, fsync, (int file), (file), await_sync())
 GUARD(int, fdatasync, (int file), (file), await_sync())

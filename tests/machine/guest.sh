@@ -3,7 +3,7 @@
 # Goal: the package works on Debian 12's kernel under systemd, through the whole life that the guide
 # to a secure cluster describes. Its machines share one file system and one systemd.
 # tools/vm runs this inside its virtual machine, once before a reboot and once after it, or with
-# the file "brief" only once.
+# the file "brief" or "drill" only once.
 set -uo pipefail
 exec 2>&1
 cd /root || exit 1
@@ -199,6 +199,18 @@ memory_limit() {
     say "ok under MemoryMax=192M, writes were refused after $keys keys, and nothing was killed"
 }
 
+# The page cache counts toward the limit, and a node's files exceed it.
+drill() {
+    local store
+    echo +memory >/sys/fs/cgroup/cgroup.subtree_control
+    for store in memory:24M lmdb:64M; do
+        python3 tree/tests/operations/full_size_test.py /usr/bin/skein --store "${store%:*}" \
+            --size "${store#*:}" --rate 100 --memory 192M --cgroup /sys/fs/cgroup ||
+            fail "the drill has failed with $store"
+    done
+    say "ok under 192 MiB each, nodes were backed up, restarted, compared, refilled and restored"
+}
+
 numa() {
     local pid task
     echo 1 >/sys/devices/system/cpu/cpu1/online
@@ -226,7 +238,11 @@ etcd() {
     systemctl stop skein-etcd@{1,2,3}
 }
 
-if [ -e brief ]; then
+if [ -e drill ]; then
+    dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
+    drill
+    say "all holds"
+elif [ -e brief ]; then
     dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
     make_machines
     guide_set_up
@@ -250,6 +266,7 @@ else
     systemctl stop skein@{1,2,3,4}
     etcd
     memory_limit
+    drill
     numa
     say "all holds"
 fi

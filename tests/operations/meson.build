@@ -20,6 +20,8 @@ operations_cases = {
   'process': {'long': ['tells_the_manager_and_survives_sighup', 'runs_with_large_pages',
                        'logs_json_with_priorities'],
               'soak': ['takes_values_as_typed']},
+  'progress': {'long': ['a_loading_node_is_shown_and_passed_over'],
+               'soak': ['tools_outlast_their_default_timeouts', 'a_wait_without_progress_ends']},
   'libraries': {'soak': []},
 }
 operations_preloads = {'clock': shared_module('wrong_clock', 'wrong_clock.c'),
@@ -51,3 +53,9 @@ foreach case : ['crowd', 'costly']
 endforeach
 test('operations/extremes_cgroup_soak', extremes_test, args: [skein_exe, 'cgroup'],
   env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
+
+full_size_test = find_program('full_size_test.py')
+foreach store, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G', '--memory', '512M']}
+  test('operations/full_size_' + store, full_size_test, args: [skein_exe, '--store', store, sizes],
+    suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
+endforeach
