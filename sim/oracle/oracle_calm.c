@@ -119,7 +119,7 @@ static bool
 is_for_lack_of_room(struct bytes error)
 {
     return error.count > 4 &&
-           (memcmp(error.data, "OOM ", 4) == 0 || memcmp(error.data, "DISK", 4) == 0);
+           (memcmp(error.data, "OOM ", 4) == 0 || memcmp(error.data, "NOSP", 4) == 0);
 }
 
 void

@@ -38,8 +38,8 @@ endif
 procedures_test = find_program('procedures_test.py')
 test('cluster/procedures', procedures_test, suite: ['program', 'long'], timeout: 900,
   args: [skein_exe, 'order', '1', 'partition', 'region', 'keys', 'restore'])
-foreach store, seed : {'memory': '1', 'lmdb': '2'}
-  test('cluster/procedures_full_' + store, procedures_test, args: [skein_exe, 'full', store, seed],
+foreach store_kind, seed : {'memory': '1', 'lmdb': '2'}
+  test('cluster/procedures_full_' + store_kind, procedures_test, args: [skein_exe, 'full', store_kind, seed],
     suite: ['program', 'soak', 'unsanitized'], timeout: 14400)
 endforeach
 foreach seed : range(1, 11)

@@ -136,7 +136,7 @@ class Load:
     def write(self, app, pair, node):
         self.most[pair] += 1
         replies = app.pipeline([["MULTI"], ["INCR", pair[0]], ["INCR", pair[1]], ["EXEC"]])
-        assert not any(str(one).lstrip("-").startswith(("OOM", "DISKFULL")) for one in replies), f"db{node}: {replies}"
+        assert not any(str(one).lstrip("-").startswith(("OOM", "NOSPACE")) for one in replies), f"db{node}: {replies}"
         reply = replies[-1]
         if isinstance(reply, Error):
             raise ConnectionAbortedError(reply)

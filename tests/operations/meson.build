@@ -55,7 +55,7 @@ test('operations/extremes_cgroup_soak', extremes_test, args: [skein_exe, 'cgroup
   env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
 
 full_size_test = find_program('full_size_test.py')
-foreach store, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G', '--memory', '512M']}
-  test('operations/full_size_' + store, full_size_test, args: [skein_exe, '--store', store, sizes],
+foreach store_kind, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G', '--memory', '512M']}
+  test('operations/full_size_' + store_kind, full_size_test, args: [skein_exe, '--store', store_kind, sizes],
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach

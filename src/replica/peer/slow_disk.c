@@ -8,6 +8,8 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
+/* A status message can also be due early. */
+#define TURN_NS UINT64_C(900000000)
 #define FRESH_NS UINT64_C(3000000000)
 /* When all disks recover together, one node is the last to notice. */
 #define CONFIRM_TURNS 3u
@@ -76,6 +78,9 @@ void
 slow_disk_turn(struct host *host, uint64_t now_ns)
 {
     struct host_slow_disk *slow = &host->slow_disk;
+    if (now_ns < slow->next_turn_ns)
+        return;
+    slow->next_turn_ns = now_ns + TURN_NS;
     struct sync_speed own = replica_sync_speed(host->groups[0]);
     /* Long work on the shard delays the news of a sync, and would move with the leadership. */
     bool is_busy = host->busy.worked_ns && now_ns < host->busy.worked_ns + FRESH_NS;

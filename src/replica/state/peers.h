@@ -84,7 +84,7 @@ struct replica_replay {
 /* ---- peer/slow_disk.h ---- */
 
 struct host_slow_disk {
-    uint64_t declines_until_ns;
+    uint64_t next_turn_ns, declines_until_ns;
     uint32_t turn_count; /* in a row, in which a peer was much faster */
     uint32_t doubling_count;
 };

@@ -256,8 +256,12 @@ test_status_msg_sample(void **state)
     wire_put_raw(&out, "\x02\x02\0\0\0\0\0\0", 8);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_int_equal(status_msg.write_rate, 514);
+    out.data[1] = 11; /* version 11 adds the disk's speed */
+    wire_put_raw(&out, "\x03\x02\0\0\x01", 5);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_true(status_msg.sync_us == 515 && status_msg.declines);
     out.data[1] = 7;
-    out.count -= 16;
+    out.count -= 21;
     check_whole(&out);
     out.data[out.count - 26] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
