@@ -694,6 +694,12 @@ kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *l
     return true;
 }
 
+struct progress_board *
+replica_progress(const struct replica *replica)
+{
+    return NULL;
+}
+
 /* Its status always has a current checkpoint. */
 void
 replica_want_checkpoint(struct replica *replica)

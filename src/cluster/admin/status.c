@@ -183,7 +183,6 @@ admin_get_cluster(struct admin_call *call)
     json_object_set_new(cluster, "members", describe_members(health));
     json_object_set_new(cluster, "data_nodes", describe_data_nodes(health));
     json_object_set_new(cluster, "partitions", describe_groups(admin));
-    json_object_set_new(cluster, "work", admin_describe_work(health));
     json_object_set_new(cluster, "standbys", admin_describe_standbys(admin));
     json_object_set_new(cluster, "is_store", json_boolean(admin->insight.store));
     json_object_update_new(
@@ -191,6 +190,7 @@ admin_get_cluster(struct admin_call *call)
         json_pack("{s:i,s:i,s:O,s:I}", "failures_tolerated", (int)health->figures.tolerated_count,
                   "missing_copies", (int)health->figures.missing_count, "unavailable_groups",
                   health->unavailable, "clock_skew_ms", (json_int_t)health->figures.clock_skew_ms));
+    json_object_set_new(cluster, "work", admin_describe_work(health));
     health_close(health);
     admin_reply(call, cluster);
 }

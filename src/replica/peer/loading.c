@@ -53,7 +53,8 @@ void
 loading_tick(struct replica *replica)
 {
     struct replica_replay *replay = &replica->replay;
-    if (replay->last_index > replica->applied_index && replica_machine_is_whole(replica)) {
+    bool applies = !replica->load && !replica_is_halted(replica);
+    if (replay->last_index > replica->applied_index && applies) {
         if (replica->applied_index > replay->first_index)
             progress_reach(&replay->task,
                            (replica->applied_index - replay->first_index) * replay->entry_bytes);
@@ -61,7 +62,7 @@ loading_tick(struct replica *replica)
     }
     progress_end(&replay->task);
     replay->last_index = 0;
-    if (replica->backlog.count == 0 || !replica_machine_is_whole(replica))
+    if (replica->backlog.count == 0 || !applies)
         return;
     struct raft_status status;
     raft_status(replica->raft, &status);

@@ -43,6 +43,7 @@ struct save_sink {
     struct replica_sink base;
     struct replica *replica;
     struct checkpoint_info info;
+    struct progress_task task;
     /* Created lazily, so that nothing suspends before the capture. */
     struct checkpoint_writer *writer;
     uint64_t since_pause_bytes;
@@ -91,6 +92,7 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
     save->written_bytes += count;
     if (rc == 0 && save->since_pause_bytes >= PIECE_BYTES) {
         save->since_pause_bytes = 0;
+        progress_reach(&save->task, save->written_bytes);
         uint64_t pause_ns =
             checkpoint_pace_write_ns(&save->pace, save->written_bytes, skein_now_ns());
         save->replica->room.file.written_bytes = save->written_bytes;
@@ -262,7 +264,10 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     pin_begin(&sink.pin, replica, "checkpoint");
     sink.pin.is_checkpoint = true;
     begin_file(replica);
+    replica_progress_begin(replica, &sink.task, PROGRESS_CHECKPOINT, 0);
+    progress_phase(&sink.task, "writing", replica->room.state_bytes);
     int rc = save(replica, &sink);
+    progress_end(&sink.task);
     pin_end(&sink.pin);
     struct replica_room *room = &replica->room;
     if (rc == 0 && room->is_measured)

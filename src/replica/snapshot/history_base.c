@@ -87,8 +87,12 @@ link_checkpoint(const struct replica *replica, const struct history_name *name)
 }
 
 static int
-copy(const struct history_folder *folder, const struct replica_backup_file *file, int target)
+copy(const struct replica *replica, const struct replica_backup_file *file, int target)
 {
+    const struct history_folder *folder = replica->host->options.history;
+    struct progress_task task;
+    replica_progress_begin(replica, &task, PROGRESS_HISTORY, 0);
+    progress_phase(&task, "copying a base", file->bytes);
     uint8_t *piece = mem_try_alloc(PIECE_BYTES);
     int rc = piece ? 0 : -SKEIN_ENOMEM;
     for (uint64_t at = 0, count = 1; rc == 0 && at < file->bytes; count++) {
@@ -98,6 +102,7 @@ copy(const struct history_folder *folder, const struct replica_backup_file *file
         if (rc == 0)
             rc = skein_file_pwrite(target, piece, (size_t)got, at, 0);
         at += rc == 0 ? (uint64_t)got : 0;
+        progress_reach(&task, at);
         if (rc == 0 && count % PIECES_PER_SYNC == 0)
             rc = skein_file_sync(target, SKEIN_FILE_DATA_ONLY);
         if (rc == 0 && at < file->bytes)
@@ -105,20 +110,22 @@ copy(const struct history_folder *folder, const struct replica_backup_file *file
         if (folder->is_closing || !folder->is_on)
             rc = -SKEIN_ECLOSED;
     }
+    progress_end(&task);
     mem_free(piece);
     return rc;
 }
 
 static int
-store(const struct history_folder *folder, const struct replica_backup_file *file,
+store(const struct replica *replica, const struct replica_backup_file *file,
       const struct history_name *name)
 {
+    const struct history_folder *folder = replica->host->options.history;
     char *temporary = history_path(folder->dir, HISTORY_TEMPORARY_NAME);
     int rc = skein_file_mkdir(folder->dir, 0700), target = -1;
     if (rc == 0 || rc == -EEXIST)
         rc = target = skein_file_open(temporary,
                                       SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (rc >= 0 && (rc = copy(folder, file, target)) == 0)
+    if (rc >= 0 && (rc = copy(replica, file, target)) == 0)
         rc = skein_file_sync(target, 0);
     char *path = history_name_path(folder->dir, name);
     if (rc == 0)
@@ -155,7 +162,7 @@ store_checkpoint(struct replica *replica, const struct history_base_order *order
         name->kind = HISTORY_FILE_FIRST_BASE;
     rc = file.bytes > order->bytes_max ? -SKEIN_ETOOBIG : read_time(&file, &name->time_ms);
     if (rc == 0 && link_checkpoint(replica, name) < 0)
-        rc = store(folder, &file, name);
+        rc = store(replica, &file, name);
     replica_backup_close(replica, &file);
     return rc;
 }
@@ -184,7 +191,7 @@ history_store_base(struct replica *replica, const struct history_base_order *ord
                                 order->is_lent ? HISTORY_FILE_LENT_BASE : HISTORY_FILE_BASE,
                                 .kept_ms = skein_wall_ns() / MS_NS};
     if (index_min == 0)
-        return store(replica->host->options.history, &(struct replica_backup_file){0}, &name);
+        return store(replica, &(struct replica_backup_file){0}, &name);
     rc = store_checkpoint(replica, order, index_min, &name);
     if (rc == 0 && name.index > recorder->run)
         recorder_end_file(replica);

@@ -10,6 +10,7 @@
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/backup/export.h"
 #include "kv/server/local.h"
+#include "replica/control.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "tests/support/clock_cases.h"
@@ -100,6 +101,18 @@ void
 replica_want_checkpoint(struct replica *replica)
 {
     fake.wants_checkpoint = true;
+}
+
+struct progress_board *
+replica_progress(const struct replica *replica)
+{
+    return NULL;
+}
+
+struct control_figures
+control_figures(const struct replica *replica)
+{
+    return (struct control_figures){0};
 }
 
 void
@@ -223,14 +236,14 @@ own_rdb_file(void)
     bench_close(&fake.bench);
 }
 
-/* SAVE asks again after a checkpoint that had begun earlier, and gives up after ten minutes. */
+/* SAVE asks again after a checkpoint that had begun earlier, and gives up without progress. */
 static void
 save(void)
 {
     for (fake.checkpoint_step = 0; fake.checkpoint_step <= 5; fake.checkpoint_step += 5) {
         kv_local_save(&(struct kv_local){server, conn, &conn->output.joined}, NULL, 1);
         EXPECT(receive()[0] == (fake.checkpoint_step ? '+' : '-'));
-        EXPECT(lap_ms() == (fake.checkpoint_step ? 20 : 600000));
+        EXPECT(lap_ms() == (fake.checkpoint_step ? 20 : 60000));
     }
 }
 
