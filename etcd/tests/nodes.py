@@ -1,46 +1,36 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clusters of real skein-etcd processes, and a small gRPC client for them."""
+import functools
 import os
 import pathlib
 import queue
 import subprocess
 import sys
 import tempfile
-import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
+sys.path.insert(0, str(ROOT / "tests"))
+import harness
+
 # While no call waits, grpcio handles one event of all its connections in each such interval. With
 # the default of 5 s, clients of stopped nodes keep another from connecting again for a minute.
 os.environ["GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS"] = "10"
 try:
     import grpc
     from google.protobuf import descriptor_pb2, message_factory
-    from ports import free_port
 except ImportError as missing:
     print(f"SKIP: {missing}")
     sys.exit(77)
 
-PATIENCE_S = 60
+PATIENCE_S, free_port = harness.PATIENCE, harness.free_port
+# A call fails while its node is unavailable.
+until = functools.partial(harness.until, ignoring=(grpc.RpcError,))
 with tempfile.NamedTemporaryFile() as compiled:
     subprocess.run(["protoc", f"-I{ROOT}", "-o", compiled.name, *ROOT.glob("etcd/proto/*.proto")], check=True)
     FILES = descriptor_pb2.FileDescriptorSet.FromString(compiled.read()).file
 TYPES = message_factory.GetMessages(FILES)
 METHODS = {method.name: (f"/{file.package}.{service.name}/{method.name}", method)
            for file in FILES for service in file.service for method in service.method}
-
-
-def until(condition):
-    """The first true result of the condition, which may fail while a node is unavailable."""
-    deadline, last = time.monotonic() + PATIENCE_S, None
-    while time.monotonic() < deadline:
-        try:
-            if last := condition():
-                return last
-        except grpc.RpcError as error:
-            last = error
-        time.sleep(0.05)
-    raise AssertionError(f"the condition never held: {last}")
 
 
 class Stream:
@@ -98,42 +88,35 @@ class Client:
         return Client(self.port, token=self.Authenticate(name=name, password=password).token)
 
 
-class Cluster:
-    """The last of several nodes keeps its keys in LMDB."""
+class Cluster(harness.Sandbox):
+    """A test may edit `commands` before it starts them. The last of several nodes keeps its keys in LMDB."""
 
     def __init__(self, program, count, *flags, credentials=None):
-        self.folder = tempfile.TemporaryDirectory()
-        self.path = pathlib.Path(self.folder.name)
-        self.clients = [Client(free_port(), credentials) for _ in range(count)]
-        peers = ",".join(f"{n + 1}=127.0.0.1:{free_port()}" for n in range(count))
-        self.commands = [[program, f"--node={n + 1}", f"--peers={peers}", f"--data={self.path}/{n}",
+        super().__init__()
+        self.clients = [Client(self.base + n, credentials) for n in range(count)]
+        peers = ",".join(f"{n + 1}=127.0.0.1:{self.base + 100 + n}" for n in range(count))
+        self.commands = [[program, f"--node={n + 1}", f"--peers={peers}", f"--data={self.dir}/{n}",
                           f"--listen=127.0.0.1:{self.clients[n].port}", "--segment-bytes=4M", "--log-level=error",
                           "--election-ticks=30", "--command-timeout-ms=30000", *flags] for n in range(count)]
         if count > 1:
             self.commands[-1] += ["--store=lmdb", "--store-buffer-bytes=256K"]
-        self.processes = {}
+
+    def launch(self, n):
+        """The node logs only errors, which go to the test's own output."""
+        self.spawn(n, self.commands[n], stderr=None)
 
     def start(self):
-        for n, command in enumerate(self.commands):
+        for n in range(len(self.commands)):
             if n not in self.processes:
-                self.processes[n] = subprocess.Popen(command)
+                self.launch(n)
         for client in self.clients:
             until(lambda client=client: client.AuthStatus(wait=True))
         return self.clients
-
-    def kill(self, n):
-        self.processes[n].kill()
-        self.processes.pop(n).wait()
 
     def close(self):
         try:
             for client in self.clients:
                 client.channel.close()
-            for process in self.processes.values():
-                process.terminate()
-            statuses = [process.wait(PATIENCE_S) for process in self.processes.values()]
-            assert not any(statuses), statuses
+            self.stop(*self.processes)
         finally:
-            for n in list(self.processes):
-                self.kill(n)
-            self.folder.cleanup()
+            super().close()

@@ -270,7 +270,7 @@ class Operations(Case):
         nodes[0].Put(key=b"k", value=b"a value that rots", lease=nodes[1].LeaseGrant(TTL=600).ID)
         self.assertEqual(skein("cluster", "verify").returncode, 0)
         self.assertEqual(skein("api", "take-snapshot").returncode, 0)
-        with open(cluster.path / "2/table/data.mdb", "r+b") as file:
+        with open(cluster.dir / "2/table/data.mdb", "r+b") as file:
             for found in re.finditer(b"that rots", file.read()):
                 file.seek(found.start())
                 file.write(b"T")
@@ -299,8 +299,8 @@ class Operations(Case):
 
     def restore(self, backup, *flags):
         cluster = self.cluster(1, *flags)
-        (cluster.path / "backup").write_bytes(backup)
-        subprocess.run([SKEIN, "snapshot", "restore", cluster.path / "backup", "--data", cluster.path / "0"],
+        (cluster.dir / "backup").write_bytes(backup)
+        subprocess.run([SKEIN, "snapshot", "restore", cluster.dir / "backup", "--data", cluster.dir / "0"],
                        check=True, stdout=subprocess.DEVNULL)
         return cluster.start()[0]
 
@@ -330,7 +330,7 @@ class Operations(Case):
             folders = [os.path.dirname(os.path.abspath(program)) for program in (SKEIN, PROGRAM)]
             return subprocess.check_output([ROOT / "packaging/skein-backup", *words], timeout=120, env={
                 "PATH": ":".join([*folders, os.environ["PATH"]]), "SKEIN_CONNECT": f"http://127.0.0.1:{port}",
-                "BACKUP_TO": cluster.path, "TMPDIR": cluster.path})
+                "BACKUP_TO": cluster.dir, "TMPDIR": cluster.dir})
         a.Put(key=b"first", value=b"1")
         script("ship", "once")
         a.Put(key=b"second", value=b"2")
@@ -355,11 +355,11 @@ class Operations(Case):
         earlier_count = len(json.loads(skein("history", "list", "--json").stdout)["writes"])
         a.DeleteRange(**ALL)
         deletion = json.loads(skein("history", "list", "--json").stdout)["writes"][earlier_count]
-        save = ["snapshot", "save", cluster.path / "past", "--at", f"before {deletion['id']}"]
+        save = ["snapshot", "save", cluster.dir / "past", "--at", f"before {deletion['id']}"]
         self.assertIn("--program", skein(*save).stderr)
         done = skein(*save, "--program", PROGRAM)
         self.assertEqual(done.returncode, 0, done.stderr)
-        pair, = self.restore((cluster.path / "past").read_bytes()).Range(**ALL).kvs
+        pair, = self.restore((cluster.dir / "past").read_bytes()).Range(**ALL).kvs
         self.assertEqual((pair.value, pair.mod_revision), (b"kept", revision))
 
     def test_import_backup_and_restore(self):

@@ -65,13 +65,13 @@ class Operations(Case):
         until(lambda: a.Put(key=b"k"))
         for n in 2, 0:
             cluster.kill(n)
-        cluster.processes[0] = subprocess.Popen(cluster.commands[0])
+        cluster.launch(0)
         self.assertEqual(until(lambda: urls(a)), expected)
 
     def test_a_node_that_awaits_admission_offers_no_url(self):
         cluster = self.cluster(1, "--join")
         cluster.commands[0][2] += f",2=127.0.0.1:{free_port()}"
-        cluster.processes[0] = subprocess.Popen(cluster.commands[0])
+        cluster.launch(0)
         members = cluster.clients[0].MemberList(wait=True).members
         self.assertEqual([[*member.clientURLs] for member in members], [[], []])
 
@@ -83,11 +83,11 @@ class Operations(Case):
         self.assertEqual(run(SKEIN, "api", "take-snapshot", f"--connect={self.http[1]}").returncode, 0)
         for n in 0, 1:
             cluster.kill(n)
-        (cluster.path / "my data").symlink_to("1")
-        advice = run(SKEIN, "cluster", "recover", f"--data={cluster.path}/my data").stdout
+        (cluster.dir / "my data").symlink_to("1")
+        advice = run(SKEIN, "cluster", "recover", f"--data={cluster.dir}/my data").stdout
         words = shlex.split(re.search(r"skein-etcd (recover .*)", advice)[1])
         self.assertIn("recovered", run(PROGRAM, *words).stdout)
-        cluster.processes[1] = subprocess.Popen(cluster.commands[1])
+        cluster.launch(1)
         self.assertEqual(until(lambda: b.Range(key=b"k")).count, 1)
         self.assertEqual(urls(b), {2: [f"http://127.0.0.1:{b.port}"]})
 

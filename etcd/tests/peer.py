@@ -36,7 +36,7 @@ class Etcd(Cluster):
         super().__init__(program, count, credentials=credentials)
         peers = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]
         self.commands = [
-            [program, f"--name=n{n}", f"--data-dir={self.path}/{n}", "--log-level=fatal", "--logger=zap",
+            [program, f"--name=n{n}", f"--data-dir={self.dir}/{n}", "--log-level=fatal", "--logger=zap",
              f"--listen-client-urls={url}", f"--advertise-client-urls={url}",
              f"--listen-peer-urls={peers[n]}", f"--initial-advertise-peer-urls={peers[n]}",
              "--initial-cluster=" + ",".join(f"n{m}={peer}" for m, peer in enumerate(peers)), *flags]

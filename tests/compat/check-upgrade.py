@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 
-from nodes import SKEIN, Client, Cluster, Refused
+from nodes import SKEIN, Client, Cluster, Refused, harness
 
 old, flags = sys.argv[1], [flag for flag in sys.argv[2:] if flag != "--keys"]
 done, faults, connections = threading.Event(), [], {}
@@ -56,16 +56,15 @@ def released_cluster(root):
 
 def call(cluster, node, *command):
     """Repeats a command that an election or a split has made fail."""
-    until = time.time() + 60
-    while True:
+    def attempt():
         try:
             if node not in connections:
                 connections[node] = cluster.client(node)
-            return connections[node](*command)
+            return [connections[node](*command)]
         except (OSError, Refused):
             connections.pop(node, None)
-            if time.time() > until:
-                raise
+            raise
+    return harness.until(attempt, f"node {node} serves {command[0]}", ignoring=(Refused,))[0]
 
 
 def check_all(cluster):

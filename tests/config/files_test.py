@@ -5,15 +5,16 @@
   files_test.py SKEIN
 """
 import json
+import os
 import pathlib
 import signal
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-from serve_node import ENVIRONMENT, Node, free_port, run_tests, until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, Client, Sandbox, free_port, run_cases, until
 
-SKEIN = sys.argv[1]
+SKEIN = os.path.abspath(sys.argv[1])
 FILES = {
     "toml": 'node = 1\npeers = ["1=127.0.0.1:PORT"]\ndata = "DATA"\nlisten = "127.0.0.1:0"\n'
             'requirepass = "sesame"\nsegment-bytes = "1MB"\ntick-ms = 10\n[clients]\nmax = 77\n',
@@ -39,64 +40,69 @@ def write(folder, extension, port):
     return path
 
 
-def test_each_format_starts_the_same_node(folder):
+def client_of(sandbox):
+    return Client(int(sandbox.logged(1, r"listening.* addr=127\.0\.0\.1:(\d+)")[1]))
+
+
+def test_each_format_starts_the_same_node(sandbox):
     port, shown = free_port(), []
     for count, extension in enumerate(FILES, 1):
-        path = write(folder, extension, port)
+        path = write(sandbox.dir, extension, port)
         assert "is valid" in config("check", path)
         assert "sesame" not in config("show", path)
         entries = json.loads(config("show", path, "--json"))
         shown.append({k: (v["value"], v["source"]) for k, v in entries.items() if k != "config"})
-        with Node(SKEIN, folder / "log", ["--config", path]) as node:
-            client = node.client()
-            assert client.call("GET", "starts").startswith("-NOAUTH")
-            assert client.call("AUTH", "sesame") == "OK"
-            assert client.call("INCR", "starts") == count
-            assert "maxclients:77\r" in client.call("INFO", "clients")
-            node.stop()
+        (sandbox.dir / "1.log").unlink(missing_ok=True)
+        sandbox.spawn(1, [SKEIN, "serve", "--config", path])
+        client = client_of(sandbox)
+        assert client("GET", "starts").startswith("NOAUTH")
+        assert client("AUTH", "sesame") == "OK"
+        assert client("INCR", "starts") == count
+        assert "maxclients:77\r" in client("INFO", "clients")
+        sandbox.stop(1)
     assert shown[0] == shown[1] == shown[2]
     assert shown[0]["requirepass"] == ("(hidden)", "file")
 
 
-def test_sighup_reloads(folder):
-    path = write(folder, "toml", free_port())
-    with Node(SKEIN, folder / "log", [], {"SKEIN_CONFIG": str(path)}) as node:
-        client = node.client()
-        client.call("AUTH", "sesame")
-        good = path.read_text().replace("77", "88").replace("sesame", "barley")
-        path.write_text("tick = 1\n" + good)
-        node.process.send_signal(signal.SIGHUP)
-        node.logged(r"not reloaded.*node\.toml:1: tick: unknown key; did you mean tick-ms")
-        assert "maxclients:77\r" in client.call("INFO", "clients")
-        path.write_text("checkpoint-entries = 2\n" + good)
-        node.process.send_signal(signal.SIGHUP)
-        node.logged("reloaded.* changed=2")
-        node.logged("needs a restart.* option=requirepass")
-        assert "maxclients:88\r" in client.call("INFO", "clients")
-        until("a checkpoint", lambda: client.call("INCR", "n") and any(folder.glob("data/*.skc")))
-        assert "barley" not in node.log.read_text()
-        node.stop()
+def test_sighup_reloads(sandbox):
+    path = write(sandbox.dir, "toml", free_port())
+    node = sandbox.spawn(1, [SKEIN, "serve"], {"SKEIN_CONFIG": path})
+    client = client_of(sandbox)
+    client("AUTH", "sesame")
+    good = path.read_text().replace("77", "88").replace("sesame", "barley")
+    path.write_text("tick = 1\n" + good)
+    node.send_signal(signal.SIGHUP)
+    sandbox.logged(1, r"not reloaded.*node\.toml:1: tick: unknown key; did you mean tick-ms")
+    assert "maxclients:77\r" in client("INFO", "clients")
+    path.write_text("checkpoint-entries = 2\n" + good)
+    node.send_signal(signal.SIGHUP)
+    sandbox.logged(1, "reloaded.* changed=2")
+    sandbox.logged(1, "needs a restart.* option=requirepass")
+    assert "maxclients:88\r" in client("INFO", "clients")
+    until(lambda: client("INCR", "n") and any(sandbox.dir.glob("data/*.skc")), "a checkpoint")
+    assert "barley" not in sandbox.log(1)
+    sandbox.stop(1)
 
 
-def test_check_reports_everything(folder):
-    path = folder / "bad.yaml"
+def test_check_reports_everything(sandbox):
+    path = sandbox.dir / "bad.yaml"
     path.write_text("node: 4\npeers: 1=10.0.0.1:7101\ndata: d\nlisen: x\ntick-ms: 0\n"
                     "query-bytes-max: 1K\n")
     lines = config("check", path, status=65).splitlines()
     assert sorted(line.split("bad.yaml:")[1][0] for line in lines) == list("12456"), lines
     for preset in ("development", "testing", "production"):
         assert "preset" in config("show", "--preset", preset)
-    assert "No such file" in config("convert", folder / "absent.toml", status=66)
+    assert "No such file" in config("convert", sandbox.dir / "absent.toml", status=66)
 
 
-def test_conversion_round_trips(folder):
+def test_conversion_round_trips(sandbox):
     data = {"a b": [1, -2.5e-7, True, "x\n\"\x7f\x85é😀", [], {}, [[1], {"no": "007"}]], "t": {"u": {"v": ""}}}
     for to in FILES:
         text = config("convert", "-", "--to", to, text=json.dumps(data))
         assert json.loads(config("convert", "-", "--from", to, text=text)) == data, text
 
 
-def test_abuse_is_refused(folder):
+def test_abuse_is_refused(sandbox):
     bomb = "a0: &a0 [x]\n" + "".join(f"a{i + 1}: &a{i + 1} [{f'*a{i},' * 9}]\n" for i in range(30))
     cases = [("yaml", bomb, "too many values"),
              ("yaml", f"a: &a {'x' * 100000}\nb: [{'*a,' * 1000}]", "aliases expand"),
@@ -110,12 +116,12 @@ def test_abuse_is_refused(folder):
              ("toml", "a." * 1000000 + "a = 1", "nested"),
              *[(extension, " " * (4 << 20) + "{}", "too large") for extension in FILES]]
     for extension, text, cause in cases:
-        path = folder / f"abuse.{extension}"
+        path = sandbox.dir / f"abuse.{extension}"
         path.write_text(text)
         assert cause in config("convert", path, status=65), (extension, text[:20])
 
 
-def test_bash_completes(folder):
+def test_bash_completes(sandbox):
     for line, expected in [("skein con", "config"), ("skein serve --tick", "--tick-ms"),
                            ("skein cluster ste", "stepdown"), ("skein config conv", "convert"),
                            ("skein key n", "new"),
@@ -126,4 +132,4 @@ def test_bash_completes(folder):
         assert expected in output.split(), (line, output)
 
 
-run_tests(globals())
+run_cases([case for name, case in globals().items() if name.startswith("test_")], sys.argv[2:], Sandbox)

@@ -7,7 +7,7 @@ import time
 PATIENCE = 120
 
 
-def until(condition, what, seconds=PATIENCE, ignoring=(), pause_max=0.1):
+def until(condition, what="a condition", seconds=PATIENCE, ignoring=(), pause_max=0.1):
     """Waits for a true result of `condition`, and returns it. `what` names it in a failure.
 
     A connection or a file that is not there yet counts as false, as do the exceptions `ignoring`.

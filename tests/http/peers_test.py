@@ -22,6 +22,9 @@ import tempfile
 import threading
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+
 part, examples, http_fetch, make_certificates = sys.argv[1:]
 os.environ["PATH"] += ":/usr/sbin"
 BODY = os.urandom(300_000).hex().encode()
@@ -219,10 +222,7 @@ def test_renewal(folder):
         return ssl.PEM_cert_to_DER_cert(served) == ssl.PEM_cert_to_DER_cert(wanted)
 
     def await_served(name):
-        deadline = time.monotonic() + 60
-        while not serves(name):
-            assert time.monotonic() < deadline, f"{name}.pem is not served"
-            time.sleep(0.05)
+        until(lambda: serves(name), f"{name}.pem is served")
 
     install("server")
     with example("http_server", "0", chain, key) as (server, address):

@@ -15,7 +15,9 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
 
 traffic, make_certificates, skein = sys.argv[1:]
 os.environ["PATH"] += ":/usr/sbin"
@@ -41,13 +43,6 @@ http {{
   }}
 }}
 """
-
-
-def wait_until(condition, what):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.01)
 
 
 @contextlib.contextmanager
@@ -78,15 +73,15 @@ def run(folder, ports, mode, where, *trust):
         backend = server.stdout.readline().split()[-1]
         (folder / "nginx.conf").write_text(NGINX.format(folder=folder, backend=backend, ports=ports))
         nginx = stack.enter_context(running("nginx", "-e", log, "-c", folder / "nginx.conf"))
-        wait_until(lambda: (folder / "nginx.pid").exists() or nginx.poll() is not None, "nginx runs")
+        until(lambda: (folder / "nginx.pid").exists() or nginx.poll() is not None, "nginx runs")
         assert nginx.poll() is None, log.read_text()
         client = stack.enter_context(running(traffic, mode, where, stop, *trust,
                                              stdout=subprocess.PIPE, bufsize=0))
         for count in range(1, RELOAD_COUNT + 1):
             await_progress(client)
             nginx.send_signal(signal.SIGHUP)
-            wait_until(lambda n=count: log.read_text().count("exited with code 0") >= n,
-                       "the old worker has ended")
+            until(lambda n=count: log.read_text().count("exited with code 0") >= n,
+                  "the old worker has ended")
         await_progress(client)
         stop.touch()
         done, failed, wrong = map(int, client.stdout.read().splitlines()[-1].split())

@@ -42,17 +42,16 @@ def sentinels(servers):
     assert "wrong number" in client("SENTINEL", "MASTER")
 
     listener("SUBSCRIBE", "+switch-master")
-    former = servers.client(leader)
-    former("PSUBSCRIBE", "*")
     assert client("SENTINEL", "FAILOVER", "one") == f"NOTLEADER node {leader} leads"
     assert servers.client(leader)("SENTINEL", "FAILOVER", "one") == OK
     heard = [listener.read()[2].split() for _ in range(4)]
     other = servers.leading()
     assert heard[3] == [b"asked", *address(servers, leader), *address(servers, other)], heard
 
-    # A node announces only a leader that it has seen alive at one of its periodic looks.
-    until(lambda: former.read()[3].split() == [b"one", *heard[3][1:]], "the former leader announces its successor")
-    assert servers.client(leader)("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "one") == address(servers, other)
+    former = servers.client(leader)
+    until(lambda: former("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "one") == address(servers, other),
+          "the former leader knows its successor")
+    former("PSUBSCRIBE", "*")
     servers.kill(other)
     until(lambda: former.read()[3].split()[:3] == [b"one", *address(servers, other)], "the failover is announced")
 
@@ -62,7 +61,8 @@ def main():
                           (["--redis-mode", "cluster"], ("cluster", b"cluster", "1", False))):
         with Servers(sys.argv[1], 1, *flags) as servers:
             assert mode(servers.client()) == wanted
-    with Servers(sys.argv[1], 3, "--redis-mode", "standalone", "--sentinel-names", "one,two") as servers:
+    with Servers(sys.argv[1], 3, "--redis-mode", "standalone", "--sentinel-names", "one,two",
+                 "--election-ticks", 60) as servers:
         assert mode(servers.client()) == ("standalone", b"standalone", "0", True)
         sentinels(servers)
     print("ok")

@@ -8,8 +8,9 @@ import shutil
 import sys
 import time
 
-sys.dont_write_bytecode = True
-from nodes import run, skein, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from nodes import main, skein
 
 WRONG = {"LD_PRELOAD": os.path.abspath(os.environ["PRELOAD"]), "CLOCK_OFFSET": "offset"}
 OFFSET = pathlib.Path("offset")
@@ -22,29 +23,29 @@ def keeps_a_key_for_an_hour(nodes, n):
 
 def a_jump_is_not_followed(nodes):
     nodes.start(1, env=WRONG)
-    nodes.serving(1)
+    nodes.await_serving(1)
     OFFSET.write_text("86400")
     assert keeps_a_key_for_an_hour(nodes, 1)
 
 
 def the_majority_bounds_a_leader(nodes):
-    nodes.peers = nodes.list_of(1, 2, 3)
+    nodes.members = nodes.peers(1, 2, 3)
     for n in (1, 2, 3):
         nodes.start(n)
-    nodes.serving(1, 2, 3)
+    nodes.await_serving(1, 2, 3)
     nodes.stop(1)
     OFFSET.write_text("86400")
     nodes.start(1, env=WRONG)
-    nodes.serving(1)
-    until("node 1 leads", lambda: nodes.ask(2, "skein", "transfer", 1) and nodes.info(1, "leader") == "1")
-    nodes.serving(1)
+    nodes.await_serving(1)
+    until(lambda: nodes.ask(2, "skein", "transfer", 1) and nodes.info(1)["leader"] == "1", "node 1 leads")
+    nodes.await_serving(1)
     assert keeps_a_key_for_an_hour(nodes, 1)
 
 
 def a_restore_resets_log_time(nodes):
     OFFSET.write_text("86400")
     nodes.start(1, env=WRONG)
-    nodes.serving(1)
+    nodes.await_serving(1)
     assert not keeps_a_key_for_an_hour(nodes, 1)
     assert nodes.ask(1, "set", "kept", "yes") == "OK"
     skein("snapshot", "save", "backup", "--connect", nodes.address(1))
@@ -52,7 +53,7 @@ def a_restore_resets_log_time(nodes):
     shutil.rmtree("data-1")
     skein("snapshot", "restore", "backup", "--data", "data-1", "--reset-clock")
     nodes.start(1)
-    nodes.serving(1)
+    nodes.await_serving(1)
     assert keeps_a_key_for_an_hour(nodes, 1)
     assert nodes.ask(1, "get", "kept") == "yes"
 
@@ -60,11 +61,11 @@ def a_restore_resets_log_time(nodes):
 def the_history_follows_log_time(nodes):
     OFFSET.write_text("86400")
     nodes.start(1, env=WRONG)
-    nodes.serving(1)
-    until("there is a base", lambda: list(pathlib.Path("data-1/history").glob("*base")))
+    nodes.await_serving(1)
+    until(lambda: list(pathlib.Path("data-1/history").glob("*base")), "there is a base")
     nodes.stop(1)
     nodes.start(1)
-    nodes.serving(1)
+    nodes.await_serving(1)
     assert nodes.ask(1, "set", "kept", "first") == "OK"
     os.mkdir("pieces")
     skein("history", "export", "pieces/1", "--connect", nodes.address(1))
@@ -77,4 +78,4 @@ def the_history_follows_log_time(nodes):
                                                       *source, status=1)
 
 
-run(a_jump_is_not_followed, the_majority_bounds_a_leader, a_restore_resets_log_time, the_history_follows_log_time)
+main(a_jump_is_not_followed, the_majority_bounds_a_leader, a_restore_resets_log_time, the_history_follows_log_time)

@@ -11,16 +11,17 @@ import collections
 import contextlib
 import itertools
 import os
+import pathlib
 import random
 import re
 import select
-import socket
 import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
-from nodes import enter_namespaces, run, system, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Client, encode, enter_namespaces, until
+from nodes import main, system
 
 SECONDS = float(os.environ.get("DURATION", 10))
 SEED = int(os.environ.get("SEED", 1))
@@ -144,28 +145,22 @@ class Requests:
 GROWING_TEMPLATES, OTHER_TEMPLATES = templates(GROWING), templates(OTHERS)
 
 
-def encode(words):
-    parts = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
+class Flooder(Client):
+    """Sends bytes, and does not parse the replies, which may be huge."""
 
-
-class Client(contextlib.AbstractContextManager):
     def __init__(self, nodes, n):
-        self.peer = socket.create_connection((nodes.host, nodes.base + n), 120)
-
-    def __exit__(self, *_):
-        self.peer.close()
+        super().__init__(nodes.base + n)
 
     def send(self, data):
         """A node may drop a client for which it has no memory."""
         with contextlib.suppress(OSError):
-            self.peer.sendall(data + b"ECHO the-end\r\n")
+            self.socket.sendall(data + b"ECHO the-end\r\n")
 
     def drain(self):
         """The first bytes of the replies."""
         head = tail = b""
         with contextlib.suppress(OSError):
-            while not tail.endswith(b"the-end\r\n") and (data := self.peer.recv(1 << 20)):
+            while not tail.endswith(b"the-end\r\n") and (data := self.socket.recv(1 << 20)):
                 head += data[: max(0, 8000 - len(head))]
                 tail = tail[-16:] + data[-16:]
         return head
@@ -180,7 +175,7 @@ class Storm:
         """Each payload has a client of its own, and no reply is read before all are sent."""
         self.recent.append((time.strftime("%X"), kind, len(payloads), len(payloads[0]), payloads[0][:110]))
         with contextlib.ExitStack() as stack:
-            clients = [stack.enter_context(Client(self.nodes, draw.random.choice(NODES))) for _ in payloads]
+            clients = [stack.enter_context(Flooder(self.nodes, draw.random.choice(NODES))) for _ in payloads]
             senders = [threading.Thread(target=c.send, args=(p,)) for c, p in zip(clients, payloads)]
             for sender in senders:
                 sender.start()
@@ -194,9 +189,9 @@ class Storm:
     def publish_to_slow_readers(self, draw):
         with contextlib.ExitStack() as stack:
             for _ in range(90):
-                client = stack.enter_context(Client(self.nodes, draw.random.choice(NODES)))
-                client.peer.sendall(b"SUBSCRIBE news\r\n")
-                client.peer.recv(100)
+                client = stack.enter_context(Flooder(self.nodes, draw.random.choice(NODES)))
+                client.socket.sendall(b"SUBSCRIBE news\r\n")
+                client.socket.recv(100)
             self.exchange(draw, "publish", [encode(["publish", "news", draw.word("V")]) * 2])
 
     def step(self, draw):
@@ -233,17 +228,17 @@ PREPARATIONS = templates(
 
 
 def check_running(nodes):
-    ended = {n: process.returncode for n, process in nodes.running.items() if process.poll() is not None}
+    ended = {n: process.returncode for n, process in nodes.processes.items() if process.poll() is not None}
     assert not ended, f"nodes have ended: {ended}"
 
 
 def show_crashes(nodes, flags):
     """A node names the frames of its crash when it starts again."""
-    for n in [n for n, process in nodes.running.items() if process.poll() is not None]:
+    for n in [n for n, process in nodes.processes.items() if process.poll() is not None]:
         print(f"node {n} has ended after:", *re.findall(r".*(?:Z error |^skein).*", nodes.log(n), re.M)[-8:], sep="\n")
         process = nodes.start(n, *flags)
         with contextlib.suppress(AssertionError):
-            until("the report", lambda n=n, p=process: "process crashed" in nodes.log(n) or p.poll() is not None, 30)
+            until(lambda n=n, p=process: "process crashed" in nodes.log(n) or p.poll() is not None, "the report", 30)
         print(f"node {n}:", *re.findall(r".*process crashed.*", nodes.log(n)), sep="\n")
 
 
@@ -256,18 +251,17 @@ def write_ordinary(nodes, number):
             reply = nodes.pipeline(NODES[number % 3], ["SELECT 1", f"SET ordinary:{number} {number}"])[1]
         except OSError:
             return None
-        assert reply.startswith(("+OK", "-OOM", "-NOLEADER", "-UNKNOWN", "-BUSY", "-TRYAGAIN")) or not reply, reply
+        assert reply.startswith(("+OK", "-OOM", "-NOLEADER", "-UNKNOWN", "-BUSY", "-TRYAGAIN")), reply
         return reply if reply.startswith(("+OK", "-OOM")) else None
 
-    reply = until("an ordinary write is answered", is_decided, 180)
+    reply = until(is_decided, "an ordinary write is answered", 180)
     assert reply == "+OK" or any("memory is short" in nodes.log(n) for n in NODES), reply
     return reply == "+OK"
 
 
 def check_peaks(nodes):
-    for n, process in nodes.running.items():
-        with open(f"/proc/{process.pid}/status") as status:
-            peak_bytes = 1024 * int(re.search(r"VmHWM:\s*(\d+)", status.read())[1])
+    for n in NODES:
+        peak_bytes = int(nodes.memory_mib(n, "VmHWM") * 2**20)
         print(f"node {n} took at most {peak_bytes // MB} MB")
         assert peak_bytes < LIMIT_BYTES
 
@@ -279,9 +273,9 @@ def weather(nodes, *flags, is_enforced=True):
         for n in NODES:
             nodes.start(n, "--election-ticks", 100, *flags, wrap=["prlimit", *limits, "--core=0"])
         for n in NODES:
-            until(f"node {n} serves", lambda n=n: check_running(nodes) or nodes.ask(n, "del", "x") == "0", 300)
+            until(lambda n=n: check_running(nodes) or nodes.ask(n, "del", "x") == 0, f"node {n} serves", 300)
 
-    nodes.peers = nodes.list_of(*NODES)
+    nodes.members = nodes.peers(*NODES)
     start()
     storm, acknowledged, refused_count = Storm(nodes), [], 0
     threads = [threading.Thread(target=storm.rage, args=(SEED * 10 + i,), daemon=True) for i in range(3)]
@@ -302,15 +296,15 @@ def weather(nodes, *flags, is_enforced=True):
         assert storm.is_over.is_set() and not storm.counts["DISKFAILED"]
         if not is_enforced:
             check_peaks(nodes)
-        for process in nodes.running.values():
+        for process in nodes.processes.values():
             process.kill()
             process.wait()
         start()
         found = nodes.pipeline(1, ["SELECT 1", *(f"EXISTS ordinary:{number}" for number in acknowledged)])[1:]
         assert found == [":1"] * len(acknowledged), collections.Counter(found)
-        until("the data is gone", lambda: check_running(nodes) or nodes.ask(1, "flushall") == "OK")
-        until("there is room again", lambda: write_ordinary(nodes, 0))
-        until("also for large writes", lambda: nodes.ask(2, "setbit", "large", 10**8, 1) == "0")
+        until(lambda: check_running(nodes) or nodes.ask(1, "flushall") == "OK", "the data is gone")
+        until(lambda: write_ordinary(nodes, 0), "there is room again")
+        until(lambda: nodes.ask(2, "setbit", "large", 10**8, 1) == 0, "also for large writes")
     except BaseException:
         print(f"SEED={SEED} DURATION={SECONDS}; the last requests:", *storm.recent, sep="\n")
         storm.is_over.set()
@@ -336,41 +330,41 @@ def lmdb(nodes):
 def crowd(nodes):
     """Each blocked client has stacks, which the limit counts although they are hardly touched."""
     nodes.start(1, "--shards", 1, wrap=["prlimit", "--data=150000000", "--core=0"])
-    nodes.serving(1)
+    nodes.await_serving(1)
     with contextlib.ExitStack() as stack:
-        clients = [stack.enter_context(Client(nodes, 1)) for _ in range(900)]
+        clients = [stack.enter_context(Flooder(nodes, 1)) for _ in range(900)]
         for client in clients:
             client.send(b"BLPOP queue 0\r\n")
         refused = select.poll()
         for client in clients:
-            refused.register(client.peer, select.POLLIN)
-        until("a client finds no memory", lambda: check_running(nodes) or refused.poll(0))
-    until("the node serves again", lambda: check_running(nodes) or nodes.ask(1, "set", "k", "v") == "OK")
+            refused.register(client.socket, select.POLLIN)
+        until(lambda: check_running(nodes) or refused.poll(0), "a client finds no memory")
+    until(lambda: check_running(nodes) or nodes.ask(1, "set", "k", "v") == "OK", "the node serves again")
 
 
 def costly(nodes):
     """A short transaction that would take hours is discarded, also if it first makes its own large
     key or spans partitions. Many commands that only could be slow are applied."""
-    nodes.start(1, "--shards", 1, "--partitions", 2, env={"SKEIN_COMMAND_TIMEOUT_MS": "20000"})
-    nodes.serving(1)
-    until("there are two partitions", lambda: nodes.info(1, "partitions") == "2")
+    nodes.start(1, "--shards", 1, "--partitions", 2, "--command-timeout-ms", 20000)
+    nodes.await_serving(1)
+    until(lambda: nodes.info(1).get("partitions") == "2", "there are two partitions")
     members = range(20_000)
 
     def transact(*commands):
-        with Client(nodes, 1) as client, client.peer.makefile("rb") as replies:
+        with Flooder(nodes, 1) as client, client.socket.makefile("rb") as replies:
             client.send(b"".join(encode(words) for words in [["multi"], *commands, ["exec"]]))
             return [replies.readline().decode() for _ in range(len(commands) + 2)][-1]
 
     unions = [["sadd", "{a}set", *members]] + [["sunionstore", "{a}out", "{a}set"]] * 50_000
-    until("it is discarded", lambda: "longer than a script may" in transact(*unions))
-    until("it is refused at LOCK", lambda: "too long" in transact(["set", "{b}mark", 1], *unions))
-    assert nodes.ask(1, "exists", "{a}set", "{a}out", "{b}mark") == "0"
+    until(lambda: "longer than a script may" in transact(*unions), "it is discarded")
+    until(lambda: "too long" in transact(["set", "{b}mark", 1], *unions), "it is refused at LOCK")
+    assert nodes.ask(1, "exists", "{a}set", "{a}out", "{b}mark") == 0
 
-    assert nodes.ask(1, "rpush", "{a}list", *members) == "20000"
+    assert nodes.ask(1, "rpush", "{a}list", *members) == 20000
     assert transact(*(["lrem", "{a}list", 1, i] for i in range(500))) == "*500\r\n"
     assert transact(["set", "{b}mark", 1], *(["lrem", "{a}list", 1, i] for i in range(500, 1000))) == "*501\r\n"
     assert nodes.pipeline(1, [f"LREM {{a}}list 1 {i}" for i in range(1000, 1500)]) == [":1"] * 500
-    assert nodes.ask(1, "llen", "{a}list") == "18500"
+    assert nodes.ask(1, "llen", "{a}list") == 18500
 
 
 def cgroup(nodes):
@@ -386,4 +380,4 @@ def cgroup(nodes):
 
 if "cgroup" in (sys.argv[2:] or ["cgroup"]):
     enter_namespaces()
-run(plain, partitions, lmdb, crowd, costly, cgroup)
+main(plain, partitions, lmdb, crowd, costly, cgroup)

@@ -12,8 +12,8 @@ import subprocess
 import sys
 import threading
 
-sys.dont_write_bytecode = True
-from nodes import run, spread_leaders  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from nodes import main, spread_leaders
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache"), "skein")
@@ -59,7 +59,7 @@ class Relay:
 def check(nodes, *program, env=None):
     relay = Relay(nodes)
     nodes.start(1, "--advertise", f"{nodes.host}:{relay.port}")
-    nodes.serving(1)
+    nodes.await_serving(1)
     for mode in ("single", "cluster"):
         for settings, applied in (("default", "2"), ("safe", "1")):
             nodes.ask(1, "del", "counter")
@@ -95,7 +95,7 @@ def go_redis(nodes):
 
 def redis_py_follows_a_failover(nodes):
     master = spread_leaders(nodes)
-    output(python(), HERE / "clients/failover.py", nodes.host, nodes.base + master, nodes.running[master].pid)
+    output(python(), HERE / "clients/failover.py", nodes.host, nodes.base + master, nodes.processes[master].pid)
 
 
-run(redis_py, ioredis, go_redis, redis_py_follows_a_failover)
+main(redis_py, ioredis, go_redis, redis_py_follows_a_failover)

@@ -13,7 +13,7 @@ operations_cases = {
     'soak': ['the_limit_follows_the_rlimit', 'full_disk_with_small_values_in_lmdb',
              'deleted_data_is_given_back', 'a_vanished_client_is_closed']},
   'clients': {'long': ['an_http_body_is_not_executed', 'a_long_read_leaves_room'],
-              'soak': ['a_long_read_yields', 'a_long_write_costs_no_election', 'the_cluster_map_is_true']},
+              'soak': ['a_long_read_yields', 'long_writes_are_applied', 'the_cluster_map_is_true']},
   'clock': {'long': ['a_jump_is_not_followed', 'a_restore_resets_log_time',
                      'the_history_follows_log_time'],
             'soak': ['the_majority_bounds_a_leader']},

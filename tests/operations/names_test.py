@@ -7,8 +7,9 @@ import pathlib
 import sys
 import tempfile
 
-sys.dont_write_bytecode = True
-from nodes import enter_namespaces, run, skein, system, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, enter_namespaces, until
+from nodes import main, skein, system
 
 enter_namespaces()
 with tempfile.NamedTemporaryFile("w") as table, tempfile.NamedTemporaryFile("w") as resolv:
@@ -34,13 +35,13 @@ def members(nodes):
 
 def names_are_stored_and_followed(nodes):
     hosts(one="127.0.1.1", two="127.0.1.2", three="127.0.1.3", front=nodes.host)
-    nodes.peers = "1=one:7101,2=two:7102"
+    nodes.members = "1=one:7101,2=two:7102"
     for n in (1, 2):
         nodes.start(n, "--advertise", f"front:{nodes.base + n}")
-    nodes.serving(1, 2)
-    until("the leader is advertised by name", lambda: (nodes.ask(2, "skein", "leader") or "").startswith("front:"))
-    until("all are", lambda: nodes.ask(1, "cluster", "nodes").count(" front:") == 2)
-    nodes.peers += ",3=three:7103"
+    nodes.await_serving(1, 2)
+    until(lambda: (nodes.ask(2, "skein", "leader") or "").startswith("front:"), "the leader is advertised by name")
+    until(lambda: nodes.ask(1, "cluster", "nodes").count(" front:") == 2, "all are")
+    nodes.members += ",3=three:7103"
     nodes.start(3, "--join")
     skein("cluster", "add", "3=three:7103", "--wait", "--connect", f"front:{nodes.base + 1},front:{nodes.base + 2}")
     assert all(name in members(nodes) for name in ("one:7101", "two:7102", "three:7103"))
@@ -49,31 +50,31 @@ def names_are_stored_and_followed(nodes):
     nodes.stop(2)
     hosts(one="127.0.1.1", two="127.0.2.2")
     nodes.start(2)
-    nodes.serving(1, 2)
+    nodes.await_serving(1, 2)
     skein("cluster", "remove", "3", "--wait", "--connect", nodes.address(1, 2))
     assert "two:7102" in members(nodes)
 
 
 def the_listening_address_may_differ(nodes):
     hosts(one="127.0.1.1", inside="127.0.3.2")
-    nodes.peers = "1=one:7101,2=outside:7102"
+    nodes.members = "1=one:7101,2=outside:7102"
     nodes.start(1)
     nodes.start(2, "--peer-listen", "inside:7102")
-    until("node 2 runs before its name exists", lambda: nodes.ask(2, "ping"))
-    until("the name is blamed", lambda: "name=outside" in nodes.log(1))
+    until(lambda: nodes.ask(2, "ping"), "node 2 runs before its name exists")
+    until(lambda: "name=outside" in nodes.log(1), "the name is blamed")
     hosts(one="127.0.1.1", inside="127.0.3.2", outside="127.0.3.2")
-    nodes.serving(1, 2)
+    nodes.await_serving(1, 2)
 
 
 def plaintext_stays_on_loopback(nodes):
     hosts(one="127.0.1.1")
-    nodes.peers = "1=one:7101,2=far:7102"
+    nodes.members = "1=one:7101,2=far:7102"
     nodes.start(1)
-    until("it runs", lambda: nodes.ask(1, "ping"))
+    until(lambda: nodes.ask(1, "ping"), "it runs")
     hosts(one="127.0.1.1", far="192.0.2.1")
-    until("the name is refused", lambda: "--allow-plaintext" in nodes.log(1))
+    until(lambda: "--allow-plaintext" in nodes.log(1), "the name is refused")
     nodes.stop(1)
-    assert nodes.start(1).wait(60) == 1
+    assert nodes.start(1).wait(PATIENCE) == 1
 
 
-run(names_are_stored_and_followed, the_listening_address_may_differ, plaintext_stays_on_loopback)
+main(names_are_stored_and_followed, the_listening_address_may_differ, plaintext_stays_on_loopback)

@@ -8,8 +8,9 @@ import pathlib
 import socket
 import sys
 
-sys.dont_write_bytecode = True
-from nodes import enter_namespaces, run, system, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import enter_namespaces, until
+from nodes import main, system
 
 enter_namespaces()
 SMALL_LOG = ["--segment-bytes", "2M", "--checkpoint-log-bytes", "2M", "--keep-log-bytes", "512K"]
@@ -28,41 +29,37 @@ def fill(nodes, n, error, value_bytes=10000, count=100):
     raise AssertionError("nothing was refused")
 
 
-def resident_mib(process):
-    return int(pathlib.Path(f"/proc/{process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") >> 20
-
-
 def one_short_voter_stops_growth(nodes):
-    nodes.peers = nodes.list_of(1, 2, 3)
+    nodes.members = nodes.peers(1, 2, 3)
     flags = [*SMALL_LOG, "--election-ticks", 40]
     nodes.start(1, *flags)
     nodes.start(2, *flags)
     nodes.start(3, *flags, "--maxmemory", "500KB", "--priority", 0)
-    nodes.serving(1, 2, 3)
+    nodes.await_serving(1, 2, 3)
     assert nodes.ask(1, "set", "big", "v" * 900_000) == "OK"
-    until("node 1 refuses too", lambda: "Node 3" in nodes.ask(1, "set", "probe", 2))
+    until(lambda: "Node 3" in nodes.ask(1, "set", "probe", 2), "node 1 refuses too")
     assert nodes.ask(3, "eval", "return redis.call('set', 'more', 1)", 0).startswith("OOM")
-    assert nodes.info(3, "shortage") == "memory"
+    assert nodes.info(3)["shortage"] == "memory"
     replies = nodes.pipeline(3, ["MULTI", "DEL big", "SET more 1", "EXEC", "STRLEN big"])
     assert [reply.split()[0] for reply in replies] == ["+OK", "+QUEUED", "-OOM", "-EXECABORT", ":900000"]
     # The short node has applied all that the others have.
     assert nodes.pipeline(3, ["SKEIN READ FOLLOWER", "DBSIZE"])[1] == ":2"
-    assert nodes.ask(2, "del", "big") == "1"
-    nodes.serving(1, 2, 3)
+    assert nodes.ask(2, "del", "big") == 1
+    nodes.await_serving(1, 2, 3)
 
 
 def the_smallest_voter_bounds_a_write(nodes):
-    nodes.peers = nodes.list_of(1, 2, 3)
+    nodes.members = nodes.peers(1, 2, 3)
     flags = [*SMALL_LOG, "--election-ticks", 40]
     nodes.start(1, *flags)
     nodes.start(2, *flags)
-    small = nodes.start(3, *flags, "--priority", 0, wrap=["prlimit", "--data=200000000"])
-    nodes.serving(1, 2, 3)
-    until("the limit is known", lambda: all(nodes.info(n, "memory_room") != "0" for n in (1, 2)))
+    small = nodes.start(3, *flags, "--priority", 0, memory_bytes=200_000_000)
+    nodes.await_serving(1, 2, 3)
+    until(lambda: all(nodes.info(n)["memory_room"] != "0" for n in (1, 2)), "the limit is known")
     bits = [f"SETBIT seen:{i} 100000000 1" for i in range(100)]
     # The cluster may still be at its first edition, which refuses a whole batch.
     assert nodes.pipeline(1, ["SETRANGE big 400000000 x", "SETRANGE big 300000000 x"])[0].startswith("-OOM")
-    until("the edition has risen", lambda: nodes.info(1, "edition") != "1.1")
+    until(lambda: nodes.info(1)["edition"] != "1.1", "the edition has risen")
     reply = nodes.pipeline(1, ["MULTI", "SET small 1", *bits, "EXEC"])[-1]
     assert reply.startswith("-EXECABORT"), reply
     assert nodes.ask(2, "setrange", "big", 400_000_000, "x").startswith("OOM")
@@ -71,18 +68,16 @@ def the_smallest_voter_bounds_a_write(nodes):
 
 
 def the_limit_follows_the_rlimit(nodes):
-    limit = ["prlimit", "--data=200000000"]
-    nodes.start(1, wrap=limit)
-    nodes.serving(1)
-    assert 20e6 < int(nodes.info(1, "maxmemory")) < 100e6
+    nodes.start(1, memory_bytes=200_000_000)
+    nodes.await_serving(1)
+    assert 20e6 < int(nodes.info(1)["maxmemory"]) < 100e6
     # A few bytes of these make a megabyte each.
     assert nodes.pipeline(1, [f"SETRANGE big:{i} 1000000 x" for i in range(1000)])[-1].startswith("-OOM")
     assert nodes.ask(1, "flushall") == "OK"
     stored = fill(nodes, 1, "-OOM")
-    nodes.running.pop(1).kill()
-    until("it is gone", lambda: not nodes.ask(1, "ping"))
-    nodes.start(1, wrap=limit)
-    until("it has its keys", lambda: nodes.ask(1, "dbsize") == str(len(stored)))
+    nodes.kill(1)
+    nodes.start(1, memory_bytes=200_000_000)
+    until(lambda: nodes.ask(1, "dbsize") == len(stored), "it has its keys")
     assert nodes.pipeline(1, ["FLUSHALL", "SET more 1"]) == ["+OK", "+OK"]
 
 
@@ -91,21 +86,21 @@ def full_disk(nodes, store, value_bytes):
     system("mount -t tmpfs -o size=48m volume data-1")
     try:
         node = nodes.start(1, *SMALL_LOG, "--store", store)
-        nodes.serving(1)
+        nodes.await_serving(1)
         stored = fill(nodes, 1, "-NOSPACE", value_bytes, 100_000 // value_bytes)
         assert len(stored) * value_bytes > 2 << 20
         nodes.stop(1)
         node = nodes.start(1, *SMALL_LOG, "--store", store)
-        until("reads work", lambda: nodes.ask(1, "strlen", stored[-1]) == str(value_bytes))
+        until(lambda: nodes.ask(1, "strlen", stored[-1]) == value_bytes, "reads work")
         for start in range(0, len(stored), 2000):
             assert set(nodes.pipeline(1, [f"DEL {key}" for key in stored[start : start + 2000]])) == {":1"}
-        nodes.serving(1)
+        nodes.await_serving(1)
         for start in range(0, len(stored) // 2, 100):
             lines = [f"SET {key} {'v' * value_bytes}" for key in stored[start : start + 100]]
-            until("the room is used again", lambda lines=lines: set(nodes.pipeline(1, lines)) == {"+OK"})
+            until(lambda lines=lines: set(nodes.pipeline(1, lines)) == {"+OK"}, "the room is used again")
         fill(nodes, 1, "-NOSPACE", value_bytes, 100_000 // value_bytes)
         assert nodes.ask(1, "flushall") == "OK"
-        nodes.serving(1)
+        nodes.await_serving(1)
         assert node.poll() is None
     finally:
         system("umount --lazy data-1")
@@ -129,15 +124,15 @@ def history_gives_way(nodes):
     system("mount -t tmpfs -o size=48m volume data-1")
     try:
         nodes.start(1, *SMALL_LOG, "--history-disk-bytes", "1G")
-        nodes.serving(1)
-        until("there is a base", lambda: list(pathlib.Path("data-1").glob("history/*base")))
+        nodes.await_serving(1)
+        until(lambda: list(pathlib.Path("data-1").glob("history/*base")), "there is a base")
         # More than the volume holds, in values that do not compress.
         for _ in range(600):
             writes = [f"SET same {os.urandom(5000).hex()}" for _ in range(10)]
             assert set(nodes.pipeline(1, writes)) == {"+OK"}
         # The first refusals pass when a checkpoint frees the log, and the history rightly returns.
         fill(nodes, 1, "-NOSPACE", 10000, 10)
-        until("the history is gone", lambda: is_refused_without_history(nodes))
+        until(lambda: is_refused_without_history(nodes), "the history is gone")
     finally:
         system("umount --lazy data-1")
 
@@ -148,10 +143,10 @@ def a_service_gives_way(nodes):
     system("mount -t tmpfs -o size=96m volume data-1")
     try:
         node = nodes.start(1, *SMALL_LOG, program=[os.environ["SERVICE"]])
-        until("there is a base", lambda: list(pathlib.Path("data-1").glob("history/*base")))
+        until(lambda: list(pathlib.Path("data-1").glob("history/*base")), "there is a base")
         system("fallocate --length 64M data-1/other")
         # By its own period, the node would look at its history only after a minute.
-        until("the history is gone", lambda: not has_history(), 40)
+        until(lambda: not has_history(), "the history is gone", 40)
         assert node.poll() is None
     finally:
         system("umount --lazy data-1")
@@ -171,7 +166,7 @@ def full_disk_with_small_values_in_lmdb(nodes):
 
 def clients_leave_descriptors_for_files(nodes):
     nodes.start(1, *SMALL_LOG, wrap=["prlimit", "--nofile=100"])
-    nodes.serving(1)
+    nodes.await_serving(1)
     clients = [socket.create_connection((nodes.host, nodes.base + 1), 60) for _ in range(150)]
     assert clients[-1].recv(100) == b"-ERR max number of clients reached\r\n"
     clients[0].sendall(b"CONFIG GET maxclients\r\n")
@@ -181,28 +176,28 @@ def clients_leave_descriptors_for_files(nodes):
     for _ in range(20):  # new log segments and checkpoints
         clients[0].sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n" + bytes(500000) + b"\r\n")
         assert clients[0].recv(100) == b"+OK\r\n"
-    until("a checkpoint is written", lambda: "replica checkpoint" in nodes.log(1))
+    until(lambda: "replica checkpoint" in nodes.log(1), "a checkpoint is written")
     for client in clients:
         client.close()
-    nodes.serving(1)
+    nodes.await_serving(1)
 
 
 def lmdb_shares_the_address_space(nodes):
     nodes.start(1, *SMALL_LOG, "--store", "lmdb", "--groups", 16, wrap=["prlimit", f"--as={512 << 30}"])
-    nodes.serving(1)
+    nodes.await_serving(1)
     assert set(nodes.pipeline(1, [f"SET key:{i} 1" for i in range(200)])) == {"+OK"}
 
 
 def deleted_data_is_given_back(nodes):
-    node = nodes.start(1, *SMALL_LOG[:2])
-    nodes.serving(1)
+    nodes.start(1, *SMALL_LOG[:2])
+    nodes.await_serving(1)
     for start in range(0, 30000, 1000):
         nodes.pipeline(1, [f"SET key:{i} {'v' * 4000}" for i in range(start, start + 1000)])
-    full_mib = resident_mib(node)
+    full_mib = nodes.memory_mib(1)
     assert nodes.ask(1, "flushall") == "OK"
-    until("the table is freed", lambda: int(nodes.info(1, "used_memory")) < 1 << 20)
-    until("the kernel has it back", lambda: resident_mib(node) < full_mib - 100)
-    until("the files shrink", lambda: sum(map(size_of, pathlib.Path("data-1").rglob("*.skc"))) < 1 << 20)
+    until(lambda: int(nodes.info(1)["used_memory"]) < 1 << 20, "the table is freed")
+    until(lambda: nodes.memory_mib(1) < full_mib - 100, "the kernel has it back")
+    until(lambda: sum(map(size_of, pathlib.Path("data-1").rglob("*.skc"))) < 1 << 20, "the files shrink")
 
 
 def size_of(path):
@@ -214,26 +209,26 @@ def size_of(path):
 
 def expired_keys_leave_an_idle_node(nodes):
     nodes.start(1, *SMALL_LOG[:2])
-    nodes.serving(1)
+    nodes.await_serving(1)
     for start in range(0, 30000, 5000):
         nodes.pipeline(1, [f"SET key:{i} 1 PX 1500" for i in range(start, start + 5000)])
-    until("all are removed", lambda: nodes.info(1, "expired_keys") == "30000")
+    until(lambda: nodes.info(1)["expired_keys"] == "30000", "all are removed")
 
 
 def a_vanished_client_is_closed(nodes):
     nodes.start(1, *SMALL_LOG, "--keepalive-ms", "2s")
-    nodes.serving(1)
+    nodes.await_serving(1)
     system("ip address add 192.0.2.9/32 dev lo")
     server = (nodes.host, nodes.base + 1)
     with socket.create_connection(server, 60, ("192.0.2.9", 0)), socket.create_connection(server, 60) as idle:
-        until("both are counted", lambda: nodes.info(1, "connected_clients") == "3")
+        until(lambda: nodes.info(1)["connected_clients"] == "3", "both are counted")
         system("ip address del 192.0.2.9/32 dev lo")
-        until("one is closed", lambda: nodes.info(1, "connected_clients") == "2")
+        until(lambda: nodes.info(1)["connected_clients"] == "2", "one is closed")
         idle.sendall(b"PING\r\n")
         assert idle.recv(100) == b"+PONG\r\n"
 
 
-run(
+main(
     one_short_voter_stops_growth,
     the_smallest_voter_bounds_a_write,
     the_limit_follows_the_rlimit,

@@ -5,21 +5,23 @@
 import gzip
 import os
 import pathlib
+import re
 import sqlite3
 import sys
 
-sys.dont_write_bytecode = True
-from nodes import run, skein, until  # noqa: E402
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import until
+from nodes import main, skein
 
 
 def make_backup(nodes):
-    nodes.peers = nodes.list_of(9)
+    nodes.members = nodes.peers(9)
     nodes.start(9)
-    nodes.serving(9)
+    nodes.await_serving(9)
     assert nodes.ask(9, "set", "kept", "yes") == "OK"
     skein("snapshot", "save", "backup", "--connect", nodes.address(9))
     nodes.stop(9)
-    nodes.peers = nodes.list_of(1, 2, 3)
+    nodes.members = nodes.peers(1, 2, 3)
 
 
 def restore(n):
@@ -31,24 +33,26 @@ def a_second_restore_is_refused(nodes):
     for n in (1, 2):
         restore(n)
     nodes.start(1)
-    nodes.serving(1)
-    assert nodes.start(2).wait(90) == 1
-    assert "Restore a backup on one node only" in nodes.log(2)
+    nodes.await_serving(1)
+    nodes.start(2)
+    nodes.await_exit(2, status=1)
+    # Node 1's status or its claim may arrive first. Both refusals say to empty the directory.
+    assert re.search("on one node only.*on empty data directories|an older cluster.*empty this directory", nodes.log(2))
     # The advice works.
     os.rename("data-2", "refused")
     for n in (2, 3):
         nodes.start(n)
-    nodes.serving(1, 2, 3)
+    nodes.await_serving(1, 2, 3)
     assert nodes.ask(2, "get", "kept") == "yes"
-    until("three voters", lambda: skein("cluster", "members", "--connect", nodes.address(1)).count("voter") == 3)
+    until(lambda: skein("cluster", "members", "--connect", nodes.address(1)).count("voter") == 3, "three voters")
     skein("status", "--connect", nodes.address(1, 2, 3))
 
 
 def status_notices_two_clusters(nodes):
     for n in (1, 2):
-        nodes.peers = nodes.list_of(n)
+        nodes.members = nodes.peers(n)
         nodes.start(n)
-    nodes.serving(1, 2)
+    nodes.await_serving(1, 2)
     assert "different clusters" in skein("status", "--connect", nodes.address(1, 2), status=1)
 
 
@@ -65,4 +69,4 @@ def a_volume_may_have_other_files(nodes):
             assert kind in skein("snapshot", *words, status=1)
 
 
-run(a_second_restore_is_refused, status_notices_two_clusters, a_volume_may_have_other_files)
+main(a_second_restore_is_refused, status_notices_two_clusters, a_volume_may_have_other_files)

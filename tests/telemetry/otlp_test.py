@@ -16,21 +16,21 @@ import socket
 import ssl
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import peer_tools
-from serve_node import cluster, run_tests, until
+from harness import peer_tools, run_cases, until
+from fixture import cluster
 
 peer_tools.require_module("opentelemetry", "opentelemetry-proto==1.27.0", "grpcio==1.66.2")
-import grpc  # noqa: E402
-from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2 as metrics_pb  # noqa: E402
-from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2_grpc as metrics_grpc  # noqa: E402
-from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as trace_pb  # noqa: E402
-from opentelemetry.proto.collector.trace.v1 import trace_service_pb2_grpc as trace_grpc  # noqa: E402
+import grpc
+from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2 as metrics_pb
+from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2_grpc as metrics_grpc
+from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as trace_pb
+from opentelemetry.proto.collector.trace.v1 import trace_service_pb2_grpc as trace_grpc
 
 SKEIN = sys.argv[1]
 QUICKLY = {"OTEL_BSP_SCHEDULE_DELAY": "20", "OTEL_METRIC_EXPORT_INTERVAL": "200"}
@@ -142,18 +142,18 @@ def forwarded_write(receiver):
 
 
 def check_trace(receiver, client):
-    whole, children = until("a trace over two nodes",
-                            lambda: client.call("INCR", "private") and forwarded_write(receiver))
+    whole, children = until(lambda: client("INCR", "private") and forwarded_write(receiver),
+                            "a trace over two nodes")
     stages = [children[name][1] for name in ("queue", "sync", "replicate", "apply")]
     lengths = [span.end_time_unix_nano - span.start_time_unix_nano for span in stages]
     assert min(lengths) >= 0 and sum(lengths) == whole.end_time_unix_nano - whole.start_time_unix_nano
     assert "private" not in str(receiver.spans)
-    assert whole.trace_id.hex() in str(client.call("SLOWLOG", "GET", -1))
+    assert whole.trace_id.hex() in str(client("SLOWLOG", "GET", -1))
 
 
 def check_metrics(receiver):
-    until("metrics", lambda: receiver.metrics.get("skein-1", {}).get("skein_kv_keys")
-          and receiver.metrics["skein-1"]["skein_kv_keys"].gauge.data_points[0].as_int == 2)
+    until(lambda: receiver.metrics.get("skein-1", {}).get("skein_kv_keys")
+          and receiver.metrics["skein-1"]["skein_kv_keys"].gauge.data_points[0].as_int == 2, "metrics")
     metrics = receiver.metrics["skein-1"]
     cpu = metrics["process_cpu_seconds_total"]
     assert cpu.unit == "s" and cpu.sum.is_monotonic and 0 < cpu.sum.data_points[0].as_double < 1000
@@ -167,64 +167,64 @@ def check_metrics(receiver):
     print(f"{len(metrics)} metrics and {len(receiver.spans)} spans decoded")
 
 
-def check_export(folder, transport, compression):
+def check_export(transport, compression):
     receiver = Receiver()
     with transport(receiver) as variables, cluster(
-            [SKEIN] * 2, folder, ["--slowlog-us", 0, "--slowlog-entries", 10000],
+            2, ["--slowlog-us", 0, "--slowlog-entries", 10000],
             {**variables, **QUICKLY, "OTEL_EXPORTER_OTLP_COMPRESSION": compression,
              "OTEL_EXPORTER_OTLP_HEADERS": "x-key = a%20b=,", "OTEL_SERVICE_NAME": "shop\r",
              "OTEL_RESOURCE_ATTRIBUTES": "zone=z%2C1"}) as nodes:
-        check_trace(receiver, nodes[1].client())
+        check_trace(receiver, nodes.client(2))
         check_metrics(receiver)
         assert receiver.keys == {"a b="}
         assert receiver.resources["skein-2"]["service.name"] == "shop"
         assert receiver.resources["skein-2"]["zone"] == "z,1"
-        for node in reversed(nodes):
-            node.stop()
+        nodes.stop(2)
+        nodes.stop(1)
 
 
-def test_http(folder):
-    check_export(folder, over_http, "none")
+def test_http():
+    check_export(over_http, "none")
 
 
-def test_grpc_with_gzip(folder):
-    check_export(folder, over_grpc, "gzip")
+def test_grpc_with_gzip():
+    check_export(over_grpc, "gzip")
 
 
-def test_every_shard_exports(folder):
+def test_every_shard_exports():
     """Two shards share the partitions, and each makes the spans of its own writes."""
     receiver = Receiver()
     with over_http(receiver) as variables, cluster(
-            [SKEIN], folder, ["--shards", 2, "--partitions", 4, "--replicas", 1],
-            {**variables, **QUICKLY, "OTEL_BSP_MAX_QUEUE_SIZE": "many"}) as (node,):
-        client = node.client()
-        until("the partitions", lambda: "partition_3:" in str(client.call("INFO", "partitions")))
+            1, ["--shards", 2, "--partitions", 4, "--replicas", 1],
+            {**variables, **QUICKLY, "OTEL_BSP_MAX_QUEUE_SIZE": "many"}) as nodes:
+        client = nodes.client()
+        until(lambda: "partition_3:" in str(client("INFO", "partitions")), "the partitions")
         for key in range(20):
-            client.call("INCR", key)
+            client("INCR", key)
 
         def count_traced():
             spans = [span for _, span in list(receiver.spans)]
             applied = {span.trace_id for span in spans if span.name == "apply"}
             return sum(span.name == "INCR" and span.trace_id in applied for span in spans)
 
-        until("the stages of every write", lambda: count_traced() == 20)
-        assert node.log.read_text().count("ignoring a variable") == 1
-        node.stop()
+        until(lambda: count_traced() == 20, "the stages of every write")
+        assert nodes.log(1).count("ignoring a variable") == 1
+        nodes.stop(1)
 
 
-def test_only_overload_is_retried(folder):
+def test_only_overload_is_retried():
     receiver = Receiver()
-    with over_http(receiver) as variables, cluster([SKEIN], folder, [], {
+    with over_http(receiver) as variables, cluster(1, [], {
             **variables, **QUICKLY, "OTEL_METRICS_EXPORTER": "none",
-            "OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}) as (node,):
-        client = node.client()
-        until("the first spans", lambda: receiver.root("SET"))
+            "OTEL_EXPORTER_OTLP_COMPRESSION": "gzip"}) as nodes:
+        client = nodes.client()
+        until(lambda: receiver.root("SET"), "the first spans")
         receiver.statuses = [401]
-        client.call("DECR", "n")
-        node.logged("refuses an export.* http_status=401")
+        client("DECR", "n")
+        nodes.logged(1, "refuses an export.* http_status=401")
         receiver.statuses = [503]
-        client.call("INCR", "n")
-        until("a retry", lambda: receiver.root("INCR"))
+        client("INCR", "n")
+        until(lambda: receiver.root("INCR"), "a retry")
         assert not receiver.root("DECR") and not receiver.metrics
 
 
@@ -237,65 +237,64 @@ def retry_info():
     return b"\x08\x08" + field(3, field(1, kind) + field(2, field(1, b"\x08\x02")))
 
 
-def test_pauses_are_obeyed(folder):
+def test_pauses_are_obeyed():
     """With the short timeout, the pause outlasts its batch."""
     cases = [(over_http, 429, lambda: "2", "500"),
              (over_http, 503, lambda: email.utils.formatdate(time.time() + 3, usegmt=True), "0"),
              (over_grpc, grpc.StatusCode.RESOURCE_EXHAUSTED, retry_info, "0")]
-    for i, (transport, status, pause, timeout) in enumerate(cases):
-        (folder / str(i)).mkdir()
+    for (transport, status, pause, timeout) in cases:
         receiver = Receiver()
         receiver.statuses, receiver.pause = [status], pause
-        with transport(receiver) as variables, cluster([SKEIN], folder / str(i), [], {
+        with transport(receiver) as variables, cluster(1, [], {
                 **variables, **QUICKLY, "OTEL_METRICS_EXPORTER": "none",
-                "OTEL_EXPORTER_OTLP_TIMEOUT": timeout}) as (node,):
-            client = node.client()
-            until("a second request", lambda: client.call("INCR", "n") and len(receiver.requests) > 1)
+                "OTEL_EXPORTER_OTLP_TIMEOUT": timeout}) as nodes:
+            client = nodes.client()
+            until(lambda: client("INCR", "n") and len(receiver.requests) > 1, "a second request")
             assert receiver.requests[1][0] - receiver.requests[0][0] > 1.9
-            assert "refuses an export" not in node.log.read_text()
-            assert "ignoring a variable" not in node.log.read_text()
+            assert "refuses an export" not in nodes.log(1)
+            assert "ignoring a variable" not in nodes.log(1)
 
 
-def test_details_of_the_variables(folder):
+def test_details_of_the_variables():
     receiver, token = Receiver(), "t" * 6000
-    with over_http(receiver) as variables, cluster([SKEIN], folder, [], {
+    with over_http(receiver) as variables, cluster(1, [], {
             **QUICKLY, "OTEL_EXPORTER_OTLP_ENDPOINT": variables["OTEL_EXPORTER_OTLP_ENDPOINT"] + "?k=v",
             "OTEL_EXPORTER_OTLP_HEADERS": f"User-Agent=mine,x-key={token}\r",
             "OTEL_RESOURCE_ATTRIBUTES": "zone=1,broken",
-            "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE": "delta"}) as (node,):
-        until("metrics", lambda: receiver.metrics)
+            "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE": "delta"}) as nodes:
+        until(lambda: receiver.metrics, "metrics")
         _, path, headers = receiver.requests[0]
         assert path.endswith("s?k=v") and headers.get_all("User-Agent") == ["mine"]
         assert receiver.keys == {token}
         resource = receiver.resources["skein-1"]
         assert "zone" not in resource and resource["telemetry.sdk.language"] == "c"
-        node.logged("ignoring a variable.*TEMPORALITY")
+        nodes.logged(1, "ignoring a variable.*TEMPORALITY")
 
 
-def test_own_authority_with_tls12(folder):
-    key, cert = folder / "key.pem", folder / "cert.pem"
+def test_own_authority_with_tls12():
+    folder = tempfile.TemporaryDirectory()
+    key, cert = pathlib.Path(folder.name, "key.pem"), pathlib.Path(folder.name, "cert.pem")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1",
                     "-nodes", "-keyout", key, "-out", cert, "-subj", "/CN=collector",
                     "-addext", "subjectAltName=IP:127.0.0.1"], check=True, capture_output=True)
     receiver, tls = Receiver(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(cert, key)
     tls.maximum_version = ssl.TLSVersion.TLSv1_2
-    with over_http(receiver, tls) as variables, cluster([SKEIN], folder, [], {
+    with over_http(receiver, tls) as variables, cluster(1, [], {
             **variables, **QUICKLY, "OTEL_EXPORTER_OTLP_CERTIFICATE": str(cert)}):
-        until("metrics", lambda: receiver.metrics)
+        until(lambda: receiver.metrics, "metrics")
 
 
-def counter(node, name):
-    address = node.logged(r"metrics addr=(\S+)").group(1)
+def counter(nodes, name):
+    address = nodes.logged(1, r"metrics addr=(\S+)").group(1)
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/metrics") as page:
         match = re.search(f"^{re.escape(name)} (\\d+)", page.read().decode(), re.M)
     return match and int(match.group(1))
 
 
-def test_dead_and_silent_collectors(folder):
+def test_dead_and_silent_collectors():
     """The exports never end in this test, so a write that waited for one would hang."""
     for state in ("dead", "silent"):
-        (folder / state).mkdir()
         with socket.socket() as collector:
             collector.bind(("127.0.0.1", 0))
             if state == "silent":
@@ -303,36 +302,35 @@ def test_dead_and_silent_collectors(folder):
             variables = {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{collector.getsockname()[1]}",
                          "OTEL_EXPORTER_OTLP_TIMEOUT": "600000", "OTEL_BSP_EXPORT_TIMEOUT": "600000",
                          "OTEL_BSP_MAX_QUEUE_SIZE": "100", **QUICKLY}
-            with cluster([SKEIN], folder / state, ["--metrics", "127.0.0.1:0"], variables) as (node,):
-                client = node.client()
+            with cluster(1, ["--metrics", "127.0.0.1:0"], variables) as nodes:
+                client = nodes.client()
                 for i in range(100):
-                    assert client.call("INCR", "n") == i + 1
-                assert counter(node, 'skein_telemetry_spans_dropped_total{reason="queue_full"}') >= 500
-                node.stop()
+                    assert client("INCR", "n") == i + 1
+                assert counter(nodes, 'skein_telemetry_spans_dropped_total{reason="queue_full"}') >= 500
+                nodes.stop(1)
 
 
-def test_exports_while_a_node_starts_and_stops(folder):
+def test_exports_while_a_node_starts_and_stops():
     """With this interval, exports fall between the steps of opening and closing the replicas."""
     with over_http(Receiver()) as variables:
         variables = {**variables, "OTEL_METRIC_EXPORT_INTERVAL": "1"}
-        for i, flags in enumerate([["--groups", 16], ["--store", "lmdb"], ["--partitions", 4]]):
-            (folder / str(i)).mkdir()
-            with cluster([SKEIN], folder / str(i), flags, variables) as (node,):
-                node.stop()
+        for flags in [["--groups", 16], ["--store", "lmdb"], ["--partitions", 4]]:
+            with cluster(1, flags, variables) as nodes:
+                nodes.stop(1)
 
 
-def test_nothing_is_exported_unless_configured(folder):
+def test_nothing_is_exported_unless_configured():
     receiver = Receiver()
     with over_http(receiver) as variables:
         cases = [QUICKLY, {**variables, "OTEL_SDK_DISABLED": "TRUE"},
                  {**variables, "OTEL_EXPORTER_OTLP_PROTOCOL": "http/json"}]
-        for i, case in enumerate(cases):
-            (folder / str(i)).mkdir()
-            with cluster([SKEIN], folder / str(i), ["--metrics", "127.0.0.1:0"], case) as (node,):
-                assert counter(node, "skein_telemetry_spans_exported_total") is None
-                node.stop()
-        node.logged("OTEL_EXPORTER_OTLP_PROTOCOL: expected http/protobuf or grpc")
+        for case in cases:
+            with cluster(1, ["--metrics", "127.0.0.1:0"], case) as nodes:
+                assert counter(nodes, "skein_telemetry_spans_exported_total") is None
+                nodes.stop(1)
+                if case is cases[-1]:
+                    nodes.logged(1, "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/protobuf or grpc")
     assert not receiver.keys
 
 
-run_tests(globals())
+run_cases([case for name, case in globals().items() if name.startswith("test_")], sys.argv[2:])

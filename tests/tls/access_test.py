@@ -11,7 +11,9 @@ import pathlib
 import shutil
 import sys
 
-from fixture import Client, Node, client_context, expect, need, run, until, workspace
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Client, need, until
+from fixture import Node, client_context, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 USERS = ("\ufeff# name rights password\r\nviewer\tread-only  two words \r\n\r\n"
@@ -20,8 +22,8 @@ WRITE_SCRIPT = "return redis.call('set', KEYS[1], 'by script')"
 
 
 def log_in(node, *credentials):
-    client = Client(node.tls_port, client_context())
-    assert client("AUTH", *credentials) == "+OK"
+    client = Client(node.tls_port, tls=client_context())
+    assert client("AUTH", *credentials) == "OK"
     return client
 
 
@@ -32,65 +34,65 @@ def anonymous_clients_can_do_nothing(node):
     for name in sorted(names) + ["unknown"]:
         client = Client(node.port)
         for words in ([name], [name, "k", "v"]) if name != "hello" else ([name], [name, "3"]):
-            assert client(*words).startswith("-NOAUTH"), words
+            assert client(*words).startswith("NOAUTH"), words
     client = Client(node.port)
-    assert client("SKEIN", "SNAPSHOT").startswith("-NOAUTH")
-    assert client("EVAL", "return 7", "0").startswith("-NOAUTH")
-    assert admin("SCRIPT", "EXISTS", hashlib.sha1(b"return 7").hexdigest()) == [":0"]
+    assert client("SKEIN", "SNAPSHOT").startswith("NOAUTH")
+    assert client("EVAL", "return 7", "0").startswith("NOAUTH")
+    assert admin("SCRIPT", "EXISTS", hashlib.sha1(b"return 7").hexdigest()) == [0]
     for wrong in (["secre"], [""], ["viewer", "secret"], ["nobody", "secret"],
                   ["default\0", "secret"], ["viewer", "x" * 600]):
-        assert client("AUTH", *wrong).startswith("-WRONGPASS"), wrong
-    assert client("HELLO", "3", "AUTH", "app", "x").startswith("-WRONGPASS")
-    assert node.metric("skein_kv_auth_failures_total") == 7
-    assert ":3" in client("HELLO", "3", "AUTH", "app", "next")
+        assert client("AUTH", *wrong).startswith("WRONGPASS"), wrong
+    assert client("HELLO", "3", "AUTH", "app", "x").startswith("WRONGPASS")
+    assert node.metric(1, "skein_kv_auth_failures_total") == 7
+    assert 3 in client("HELLO", "3", "AUTH", "app", "next")
     assert " user=app " in client("CLIENT", "INFO")
-    assert client("RESET") == "+RESET" and client("GET", "k").startswith("-NOAUTH")
+    assert client("RESET") == "RESET" and client("GET", "k").startswith("NOAUTH")
     assert admin("CONFIG", "GET", "requirepass") == ["requirepass", "(hidden)"]
 
 
 def anonymous_clients_have_limits(node):
     client = Client(node.port)
     client.send(("SET", "k", "x" * 5000))
-    assert client.reply().startswith("-NOAUTH") and client.reply() == "closed"
+    assert client.read().startswith("NOAUTH") and client.is_closed()
     client = Client(node.port)
     client.send(*[("AUTH", "guess")] * 40)
-    assert [client.reply()[:6] for _ in range(33)] == ["-WRONG"] * 32 + ["closed"]
+    assert [client.read().split()[0] for _ in range(32)] == ["WRONGPASS"] * 32 and client.is_closed()
     eager = Client(node.port)
     eager.send(("AUTH", "secret"), ("SET", "big", "x" * 500000))
-    assert [eager.reply(), eager.reply()] == ["+OK", "+OK"]
+    assert [eager.read(), eager.read()] == ["OK", "OK"]
 
 
 def rights_hold(node):
     admin, app = log_in(node, "secret"), log_in(node, "app", "a@p,p")
     viewer = log_in(node, "viewer", "two words")
-    assert app("SET", "k", "v") == "+OK" and viewer("GET", "k") == "v"
+    assert app("SET", "k", "v") == "OK" and viewer("GET", "k") == "v"
     for name, _, flags, *_ in admin("COMMAND"):
-        if "+write" in flags:
-            assert viewer(name, "k", "1").startswith("-NOPERM"), name
+        if "write" in flags:
+            assert viewer(name, "k", "1").startswith("NOPERM"), name
     viewer.send(("GET", "k"), ("DEL", "k"), ("GET", "k"))
-    assert [viewer.reply()[:7] for _ in range(3)] == ["v", "-NOPERM", "v"]
+    assert [viewer.read().split()[0] for _ in range(3)] == ["v", "NOPERM", "v"]
     viewer.send(("MULTI",), ("GET", "k"), ("SET", "k", "w"), ("EXEC",))
-    assert [viewer.reply()[:5] for _ in range(4)] == ["+OK", "+QUEU", "-NOPE", "-EXEC"]
+    assert [viewer.read().split()[0] for _ in range(4)] == ["OK", "QUEUED", "NOPERM", "EXECABORT"]
 
     digest = app("SCRIPT", "LOAD", WRITE_SCRIPT)
     assert viewer("EVAL", "return redis.call('get', KEYS[1])", "1", "k") == "v"
     for call in (("EVAL", WRITE_SCRIPT, "1", "k"), ("EVALSHA", digest, "1", "k")):
         assert "read-only scripts" in viewer(*call)
-        assert viewer("MULTI") == "+OK" and viewer(*call) == "+QUEUED"
+        assert viewer("MULTI") == "OK" and viewer(*call) == "QUEUED"
         assert "read-only scripts" in viewer("EXEC")[0]
     assert "not allowed from script" in app("EVAL", "return redis.call('flushall')", "0")
 
     session = app("SKEIN", "SESSION", "OPEN")
-    assert viewer("SKEIN", "ONCE", session, "1", "SET", "k", "w").startswith("-NOPERM")
-    assert viewer("SKEIN", "SESSION", "CLOSE", session).startswith("-NOPERM")
+    assert viewer("SKEIN", "ONCE", session, "1", "SET", "k", "w").startswith("NOPERM")
+    assert viewer("SKEIN", "SESSION", "CLOSE", session).startswith("NOPERM")
     for line in ("FLUSHALL", "flushdb", f"SKEIN ONCE {session} 1 FLUSHALL", "SKEIN SNAPSHOT",
                  "SKEIN REMOVE 1", "skein add 2=127.0.0.1:9", "SKEIN TRANSFER", "SKEIN INVITE",
                  "CONFIG SET loglevel off", "CLIENT LIST", "SCRIPT FLUSH"):
         for client in (viewer, app):
-            assert client(*line.split()).startswith("-NOPERM"), line
+            assert client(*line.split()).startswith("NOPERM"), line
     assert viewer("GET", "k") == "v"
-    assert app("SKEIN", "ONCE", session, "1", "SET", "k", "w") == "+OK"
-    assert app("EVALSHA", digest, "1", "k") == "+OK" and admin("FLUSHALL") == "+OK"
+    assert app("SKEIN", "ONCE", session, "1", "SET", "k", "w") == "OK"
+    assert app("EVALSHA", digest, "1", "k") == "OK" and admin("FLUSHALL") == "OK"
 
 
 def other_programs_connect(node):
@@ -108,7 +110,7 @@ def other_programs_connect(node):
     expect(run(*openssl, "-sess_out", "ticket", text=script), 0, "New, TLSv1.3", r"\+PONG")
     expect(run(*openssl, "-sess_in", "ticket", text=script), 0, "Reused, TLSv1.3", r"\+PONG")
     expect(run(*openssl, "-tls1_2", text=script), 1, "alert")
-    until(lambda: node.metric('skein_kv_tls_failures_total{reason="version"}') == 1, "the count")
+    until(lambda: node.metric(1, 'skein_kv_tls_failures_total{reason="version"}') == 1, "the count")
 
 
 def own_commands_connect(node):
@@ -140,19 +142,19 @@ def files_are_reloaded(node):
     pathlib.Path("users").write_text("app read-write next\nnew admin fresh\n")
     for name in ("server.pem", "server.key"):
         shutil.copy(f"other/{name}", name)
-    assert old.reply() == "closed" and kept("PING") == "+PONG"
-    until(lambda: "certificates reloaded" in node.log.read_text(), "the new certificate")
-    assert Client(node.tls_port, client_context("other/ca.pem"))("AUTH", "new", "fresh") == "+OK"
+    assert old.is_closed() and kept("PING") == "PONG"
+    until(lambda: "certificates reloaded" in node.log(1), "the new certificate")
+    assert Client(node.tls_port, tls=client_context("other/ca.pem"))("AUTH", "new", "fresh") == "OK"
     pathlib.Path("users").write_text("app next\n")
-    until(lambda: "line 1: expected NAME" in node.log.read_text(), "the complaint")
-    assert kept("PING") == "+PONG" and Client(node.port)("PING").startswith("-NOAUTH")
-    assert not any(secret in node.log.read_text() for secret in ("secret", "fresh", "guess"))
+    until(lambda: "line 1: expected NAME" in node.log(1), "the complaint")
+    assert kept("PING") == "PONG" and Client(node.port)("PING").startswith("NOAUTH")
+    assert not any(secret in node.log(1) for secret in ("secret", "fresh", "guess"))
 
 
 def mutual_tls():
     with Node(SKEIN, "--tls-client-ca=ca.pem", "--tls-only", "--allow-tls12") as node:
-        assert node.port == node.tls_port
-        at = f"127.0.0.1:{node.port}"
+        assert node.logged(1, r"listening.* addr=\S+:(\d+)")[1] == str(node.tls_port)
+        at = f"127.0.0.1:{node.tls_port}"
         get = (SKEIN, "get", "k", f"--connect={at}", "--tls-ca=ca.pem")
         expect(run(*get, "--tls-cert=client.pem", "--tls-key=client.key"), 2, "nil")
         expect(run(*get), 1, "requires a client certificate")
@@ -165,22 +167,22 @@ def mutual_tls():
         name = run("openssl", "x509", "-in", "client.pem", "-noout", "-subject")[1].split("=")[-1].strip()
         context = client_context()
         context.load_cert_chain("client.pem", "client.key")
-        early = Client(node.port, context)
-        assert early("ACL", "SETUSER", f"cert:{name}", "on", "~own:*", "+@all") == "+OK"
-        for client in (early, Client(node.port, context)):
+        early = Client(node.tls_port, tls=context)
+        assert early("ACL", "SETUSER", f"cert:{name}", "on", "~own:*", "+@all") == "OK"
+        for client in (early, Client(node.tls_port, tls=context)):
             assert client("ACL", "WHOAMI") == f"cert:{name}" and client("GET", "own:k") is None
-            assert client("GET", "k").startswith("-NOPERM")
+            assert client("GET", "k").startswith("NOPERM")
 
 
 def anonymous_clients_make_room():
     with Node(SKEIN, "--requirepass=secret", "--clients-max=2") as node:
         first = Client(node.port)
-        assert first("AUTH", "secret") == "+OK"
+        assert first("AUTH", "secret") == "OK"
         client = Client(node.port)
-        assert client("PING").startswith("-NOAUTH")
+        assert client("PING").startswith("NOAUTH")
         second = Client(node.port)
-        assert second("AUTH", "secret") == "+OK" and client.reply() == "closed"
-        assert "max number of clients" in Client(node.port).reply() and first("PING") == "+PONG"
+        assert second("AUTH", "secret") == "OK" and client.is_closed()
+        assert "max number of clients" in Client(node.port).read() and first("PING") == "PONG"
 
 
 def keys():

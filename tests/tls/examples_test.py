@@ -6,11 +6,14 @@ client and as server, with certificates and with raw public keys.
     examples_test.py SKEIN MAKE_CERTIFICATES TLS_ECHO TLS_MUTUAL
 """
 import os
+import pathlib
 import shutil
 import signal
 import sys
 
-from fixture import background, expect, need, run, until, workspace
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import need, until
+from fixture import background, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES, ECHO, MUTUAL = (os.path.abspath(path) for path in sys.argv[1:5])
 ANY_PORT, READY = "127.0.0.1:0", r"listening on port (\d+)\n"

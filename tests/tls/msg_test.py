@@ -9,7 +9,9 @@ import os
 import pathlib
 import sys
 
-from fixture import background, expect, free_port, need, run, until, workspace
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import free_port, need, until
+from fixture import background, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache")

@@ -7,13 +7,16 @@ node's memory bounded, and old and new clients are served meanwhile.
 """
 import contextlib
 import os
+import pathlib
 import resource
 import socket
 import ssl
 import sys
 import time
 
-from fixture import PATIENCE, Client, Node, client_context, expect, need, run, until, workspace
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, Client, need, until
+from fixture import Node, client_context, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
 STALLED, PENDING_MAX, BUDGET_MIB, LIMIT_MIB = 10000, 1024, 128, 400
@@ -34,7 +37,7 @@ def client_hello():
 
 
 def failures(node, *reasons):
-    return sum(node.metric(f'skein_kv_tls_failures_total{{reason="{r}"}}') for r in reasons)
+    return sum(node.metric(1, f'skein_kv_tls_failures_total{{reason="{r}"}}') for r in reasons)
 
 
 def stalled_handshakes(node, established):
@@ -46,11 +49,11 @@ def stalled_handshakes(node, established):
             held[-1].sendall(hello[:len(hello) * (i % 3) // 2])
         if i % 100 == 0:
             begun = time.monotonic()
-            assert established("PING") == "+PONG"
+            assert established("PING") == "PONG"
             waits.append(time.monotonic() - begun)
     until(lambda: failures(node, "overload", "timeout") >= STALLED - PENDING_MAX, "the drops")
-    assert node.metric("skein_kv_tls_handshakes_pending") <= PENDING_MAX
-    assert Client(node.tls_port, mutual_context())("SET", "k", "v") == "+OK"
+    assert node.metric(1, "skein_kv_tls_handshakes_pending") <= PENDING_MAX
+    assert Client(node.tls_port, tls=mutual_context())("SET", "k", "v") == "OK"
     waits.sort()
     print(f"{STALLED} stalled handshakes: {failures(node, 'overload'):.0f} dropped, an established "
           f"client's PING took {waits[len(waits) // 2] * 1000:.1f} ms (median), "
@@ -64,31 +67,31 @@ def oversized_certificates(node, _):
     context = mutual_context("big")
     for _ in range(100):
         with contextlib.suppress(ssl.SSLError, ConnectionError):
-            assert Client(node.tls_port, context)("PING") == "closed"
+            raise AssertionError(Client(node.tls_port, tls=context)("PING"))
     until(lambda: failures(node, "too_big") == 100, "the refusals")
     print(f"100 certificates of {os.path.getsize('big.pem') * 3 // 4096} KiB: all refused")
 
 
 def clients_that_never_read(node, established):
-    assert established("SET", "big", "x" * 500000) == "+OK"
-    deaf = [Client(node.tls_port, mutual_context()) for _ in range(10)]
+    assert established("SET", "big", "x" * 500000) == "OK"
+    deaf = [Client(node.tls_port, tls=mutual_context()) for _ in range(10)]
     for client in deaf:
         client.send(*[("GET", "big"), ("PING",)] * 400)
-    until(lambda: node.metric("skein_kv_reply_buffer_bytes") >= 10 * 500000, "blocked replies")
+    until(lambda: node.metric(1, "skein_kv_reply_buffer_bytes") >= 10 * 500000, "blocked replies")
     assert established("GET", "k") == "v"
     print("10 clients that ask for 200 MB each and never read: others are served")
 
 
 def check_memory(budget_mib, *cases):
     with Node(SKEIN, "--tls-client-ca=ca.pem") as node:
-        first = Client(node.tls_port, mutual_context())
-        assert first("SET", "k", "v") == "+OK"
-        before = node.memory_mib()
+        first = Client(node.tls_port, tls=mutual_context())
+        assert first("SET", "k", "v") == "OK"
+        before = node.memory_mib(1)
         for case in cases:
             case(node, first)
-        grown = node.memory_mib("VmHWM") - before
+        grown = node.memory_mib(1, "VmHWM") - before
         print(f"peak memory: {grown:.0f} MiB more than the {before:.0f} MiB at the start")
-        assert grown < budget_mib and node.process.poll() is None
+        assert grown < budget_mib and node.processes[1].poll() is None
 
 
 need("openssl")
