@@ -68,23 +68,23 @@ if build_tests
   # The program. Each row is a name, a script, its arguments after the program, and suites.
   foreach t : [
       ['man', 'docs/man_test.sh', [meson.project_source_root() / 'docs/man'], []],
-      ['reference', 'docs/reference_test.sh', [meson.project_source_root() / 'docs'], ['unsanitized']],
-      ['backend', 'cli/backend_test.sh', [refuse_io_uring], []],
-      ['dev', 'cli/dev_test.sh', [], []],
-      ['redis_compare', 'kv/redis_compare.sh', [], []],
-      ['aside', 'replica/aside_test.sh', [], ['long']],
-      ['cli', 'cli/cli_test.sh', [], ['long', 'sanitized']],
-      ['copies', 'replica/copies_test.sh', [], ['long']],
-      ['damage', 'replica/damage_test.sh', [], ['long', 'sanitized']],
-      ['members', 'replica/members_test.sh', [], ['long']],
-      ['members_groups', 'replica/members_test.sh', ['4'], ['long']],
-      ['recover', 'replica/recover_test.sh', [], ['long']],
-      ['recover_lmdb', 'replica/recover_test.sh', ['lmdb'], ['long']],
-      ['snapshot', 'replica/snapshot_test.sh', [], ['long']],
-      ['snapshot_groups', 'replica/snapshot_test.sh', ['memory', '4'], ['long']],
-      ['snapshot_lmdb', 'replica/snapshot_test.sh', ['lmdb', '3'], ['long', 'sanitized']],
+      ['reference', 'docs/reference_test.py', [meson.project_source_root() / 'docs'], ['unsanitized']],
+      ['backend', 'cli/backend_test.py', [refuse_io_uring], []],
+      ['dev', 'cli/dev_test.py', [], []],
+      ['redis_compare', 'kv/redis_compare.py', [], []],
+      ['aside', 'replica/aside_test.py', [], ['long']],
+      ['cli', 'cli/cli_test.py', [], ['long', 'sanitized']],
+      ['copies', 'replica/copies_test.py', [], ['long']],
+      ['damage', 'replica/damage_test.py', [], ['long', 'sanitized']],
+      ['members', 'replica/members_test.py', [], ['long']],
+      ['members_groups', 'replica/members_test.py', ['4'], ['long']],
+      ['recover', 'replica/recover_test.py', [], ['long']],
+      ['recover_lmdb', 'replica/recover_test.py', ['lmdb'], ['long']],
+      ['snapshot', 'replica/snapshot_test.py', [], ['long']],
+      ['snapshot_groups', 'replica/snapshot_test.py', ['memory', '4'], ['long']],
+      ['snapshot_lmdb', 'replica/snapshot_test.py', ['lmdb', '3'], ['long', 'sanitized']],
     ]
-    test(t[0], bash, args: [files(t[1]), skein_exe] + t[2], suite: ['program'] + t[3], timeout: 300)
+    test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 300)
   endforeach
   foreach t : [
       ['redis_types', 'kv/redis_types.py', ['1', '1000'], []],

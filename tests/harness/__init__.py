@@ -19,7 +19,8 @@ from .sandbox import ENVIRONMENT, ROOMY_DISK, Sandbox, run
 from .servers import Measured, Servers
 from .waiting import PATIENCE, until
 from .web import Answer, basic, bearer
+from .writer import Writer
 
 __all__ = ["ENVIRONMENT", "OK", "PATIENCE", "ROOMY_DISK", "Answer", "Client", "Cluster", "Discovered", "Disk", "Error",
-           "Measured", "Sandbox", "Servers", "basic", "bearer", "encode", "enter_namespaces", "exact", "flat",
-           "free_port", "need", "plain", "reserve_ports", "run", "run_cases", "skip", "until"]
+           "Measured", "Sandbox", "Servers", "Writer", "basic", "bearer", "encode", "enter_namespaces", "exact",
+           "flat", "free_port", "need", "plain", "reserve_ports", "run", "run_cases", "skip", "until"]

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """The launcher of nodes: of `skein serve`, of an older release, or of a service built on the library."""
+import json
 import os
 import re
 
 from . import web
-from .resp import Client, flat, plain
+from .resp import Client, Error, flat, plain
 from .sandbox import Sandbox, environment_with, run
 from .waiting import PATIENCE, until
 
@@ -143,6 +144,21 @@ class Cluster(Sandbox):
         with Client(self.base + node, host=self.host) as client:
             return client(*words)
 
+    def set_keys(self, node, values):
+        """Waits until the node has acknowledged each of them."""
+        for key, value in values.items():
+            until(lambda: self.ask(node, "SET", key, value) == "OK", f"node {node} writes {key}")
+
+    def check_keys(self, node, values):
+        """Waits only for answers. A wrong one fails at once."""
+        def read():
+            with Client(self.base + node, host=self.host) as client:
+                replies = client.pipeline([["GET", key] for key in values])
+            return not any(isinstance(reply, Error) for reply in replies) and replies
+        replies = until(read, f"node {node} answers reads")
+        wrong = [key for key, reply in zip(values, replies) if reply != values[key]]
+        assert not wrong, f"node {node} has lost or altered {len(wrong)} of {len(values)} keys, such as {wrong[:5]}"
+
     def info(self, node, *sections):
         with self.resp(node) as client:
             return client.info(*sections)
@@ -172,6 +188,12 @@ class Cluster(Sandbox):
         """A running node that says that it leads."""
         return until(lambda: next((node for node in self.running()
                                    if self.info(node).get("raft_role") == "leader"), None), "a node leads")
+
+    def voters(self, at=None):
+        """The rows of `skein cluster members`, by node. There are none if no node answers."""
+        done = self.ctl("members", "--json", at=at, check=False)
+        members = json.loads(done.stdout)["members"] if done.returncode == 0 else []
+        return {member["node"]: member for member in members if member["role"] == "voter"}
 
     def run(self, *words, check=True, status=0, **options):
         """Runs `skein WORDS`."""

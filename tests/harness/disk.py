@@ -48,6 +48,13 @@ def use_roomy_disk():
             "ASAN_OPTIONS": "verify_asan_link_order=0:" + os.environ.get("ASAN_OPTIONS", "")}
 
 
+def flip(path, offset, mask=0xff):
+    """Inverts these bits of one byte of a file."""
+    with open(path, "r+b") as file:
+        byte, = os.pread(file.fileno(), 1, offset)
+        os.pwrite(file.fileno(), bytes([byte ^ mask]), offset)
+
+
 class Disk:
     """A disk for one node's data folder. A limit of 0 is none.
 
@@ -75,3 +82,7 @@ class Disk:
         self.change()
         return {"LD_PRELOAD": library("limited_disk"), "LIMITED_DISK": os.path.realpath(folder),
                 "LIMITED_DISK_LIMITS": str(self.file)}
+
+
+if __name__ == "__main__":  # for nodes.bash
+    print(use_roomy_disk()["TMPDIR"])

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
-# What tests with real nodes share; sourced. A directory that goes with the test, ports that no other test running now
-# uses, and the processes: pid[NODE], and what is in the list `others`, are killed at the end.
+# The harness for tests of packaging, whose subject is shell commands; sourced. It gives a folder on a disk with room,
+# and ports. The processes pid[NODE], and those in the list `others`, are killed at the end.
+TMPDIR=$(python3 "${BASH_SOURCE%/*}/disk.py") && export TMPDIR
 dir=$(mktemp -d)
 # shellcheck source=tests/harness/ports.bash
 . "${BASH_SOURCE%/*}/ports.bash"
@@ -28,12 +29,6 @@ client_of() { echo "127.0.0.1:$((base + $1))"; }
 peers_of() {
     local list=
     for node in "$@"; do list+=",$node=$(peer_of "$node")"; done
-    echo "${list#,}"
-}
-# clients_of NODE...: for --connect
-clients_of() {
-    local list=
-    for node in "$@"; do list+=",$(client_of "$node")"; done
     echo "${list#,}"
 }
 kill_node() {

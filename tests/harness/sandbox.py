@@ -125,6 +125,11 @@ class Sandbox:
         assert status in (None, actual), f"process {name} ended with {actual} instead of {status}"
         return actual
 
+    def last_words(self, name, status=1):
+        """The last line that a process logs before it ends by itself."""
+        self.await_exit(name, status)
+        return self.log(name).splitlines()[-1]
+
     def while_running(self, name, condition, what, **options):
         """As until(), but fails at once if the process ends."""
         def look():

@@ -35,6 +35,6 @@ if have_cluster and have_quic and jansson.found()
 endif
 
 if example_sqlite.length() > 0
-  test('node/sqlite', find_program('sqlite_test.sh'), args: [example_sqlite, skein_exe],
+  test('node/sqlite', find_program('sqlite_test.py'), args: [example_sqlite, skein_exe],
     suite: 'program', timeout: 180)
 endif
