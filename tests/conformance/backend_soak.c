@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: connections that come and go leave nothing behind: after COUNT of them the process has the
- * descriptors and the memory it had when the first few thousand had gone.
+ * descriptors, the stacks and the allocated memory that it had after the first few thousand.
+ * Resident memory is only reported, because the kernel and the allocator decide it.
  *
  *     backend_soak [--json] io_uring|epoll|poll COUNT
  *
@@ -14,8 +15,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
 
-#include "core/stack/context.h"
 #include "skein/backend.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -25,13 +28,8 @@
 
 #define CLIENT_COUNT 32
 #define WARM_UP_COUNT 4096
-/* What an allocator may keep, and no leak of one small block a connection. */
-/* AddressSanitizer keeps what is freed for a while, to see who still uses it. */
-#ifdef CONTEXT_ASAN
-#define MEMORY_SLACK_BYTES (256l << 20)
-#else
-#define MEMORY_SLACK_BYTES (1 << 20)
-#endif
+/* Less than the smallest block for each of 2,000 connections. */
+#define HEAP_SLACK_BYTES (48 << 10)
 #define SECOND_NS 1000000000ull
 
 struct soak {
@@ -40,6 +38,9 @@ struct soak {
     int listener;
     long descriptors, descriptors_after;
     long memory_bytes, memory_bytes_after;
+    size_t heap_bytes, heap_bytes_after;
+    size_t stack_count, stack_count_after;
+    struct skein_stack_pool *stacks;
     struct skein_scope servers;
 };
 
@@ -65,6 +66,26 @@ resident_bytes(void)
     if (file)
         fclose(file);
     return pages * sysconf(_SC_PAGESIZE);
+}
+
+/* A sanitizer has its own heap, and finds leaks by itself. */
+static size_t
+allocated_bytes(void)
+{
+#ifdef __GLIBC__
+    struct mallinfo2 heap = mallinfo2();
+    return heap.uordblks + heap.hblkhd;
+#else
+    return 0;
+#endif
+}
+
+static size_t
+count_stacks(const struct soak *soak)
+{
+    struct skein_stack_stats stats;
+    skein_stack_pool_stats(soak->stacks, SKEIN_STACK_SMALL, &stats);
+    return stats.used_count;
 }
 
 static void
@@ -111,26 +132,26 @@ static void
 client(void *arg)
 {
     struct soak *soak = arg;
-    while (soak->done_count < soak->count) {
-        uint64_t number = soak->done_count++;
-        if (!connect_once(soak, number))
-            soak->failed_count++;
-    }
+    if (soak->done_count < soak->count && !connect_once(soak, soak->done_count++))
+        soak->failed_count++;
 }
 
-static int
+/* In rounds, because tables grow with the most connections that were ever open at once, and servers
+ * that fall behind their clients would raise that number. */
+static void
 run_clients(struct soak *soak, uint64_t count)
 {
-    struct skein_scope scope;
-    skein_scope_init(&scope);
     soak->count = count;
     soak->done_count = 0;
-    for (int i = 0; i < CLIENT_COUNT; i++)
-        if (skein_spawn(&scope, "client", client, soak, SKEIN_STACK_SMALL) < 0)
-            soak->failed_count++;
-    skein_scope_join(&scope);
-    skein_scope_join(&soak->servers);
-    return 0;
+    while (soak->done_count < count && soak->failed_count == 0) {
+        struct skein_scope scope;
+        skein_scope_init(&scope);
+        for (int i = 0; i < CLIENT_COUNT; i++)
+            if (skein_spawn(&scope, "client", client, soak, SKEIN_STACK_SMALL) < 0)
+                soak->failed_count++;
+        skein_scope_join(&scope);
+        skein_scope_join(&soak->servers);
+    }
 }
 
 static int
@@ -151,7 +172,11 @@ soak_main(void *arg)
     run_clients(soak, WARM_UP_COUNT);
     soak->descriptors = count_descriptors();
     soak->memory_bytes = resident_bytes();
+    soak->heap_bytes = allocated_bytes();
+    soak->stack_count = count_stacks(soak);
     run_clients(soak, count);
+    soak->heap_bytes_after = allocated_bytes();
+    soak->stack_count_after = count_stacks(soak);
     soak->descriptors_after = count_descriptors();
     soak->memory_bytes_after = resident_bytes();
     skein_scope_cancel(&scope);
@@ -174,11 +199,14 @@ static int
 judge(const struct soak *soak, const char *name)
 {
     bool right = soak->failed_count == 0 && soak->descriptors == soak->descriptors_after &&
-                 soak->memory_bytes_after <= soak->memory_bytes + MEMORY_SLACK_BYTES;
+                 soak->stack_count == soak->stack_count_after &&
+                 soak->heap_bytes_after <= soak->heap_bytes + HEAP_SLACK_BYTES;
     printf("%s: %llu connections, %llu failed, descriptors %ld -> %ld, resident KiB %ld -> %ld\n",
            name, (unsigned long long)soak->count, (unsigned long long)soak->failed_count,
            soak->descriptors, soak->descriptors_after, soak->memory_bytes / 1024,
            soak->memory_bytes_after / 1024);
+    printf("stacks %zu -> %zu, allocated bytes %zu -> %zu\n", soak->stack_count,
+           soak->stack_count_after, soak->heap_bytes, soak->heap_bytes_after);
     return right ? 0 : 1;
 }
 
@@ -189,7 +217,7 @@ main(int argc, char **argv)
     struct skein_backend_choice choice;
     struct skein_shard_options options = {.stacks = skein_stack_pool_open()};
     struct skein_shard *shard = NULL;
-    struct soak soak = {.addr = {.ip = {[10] = 0xff, [11] = 0xff}}};
+    struct soak soak = {.addr = {.ip = {[10] = 0xff, [11] = 0xff}}, .stacks = options.stacks};
     bool json = argc > 1 && strcmp(argv[1], "--json") == 0;
     argv += json;
     if (argc - json != 3 || skein_backend_kind_parse(argv[1], &wanted.kind) < 0 ||
