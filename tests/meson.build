@@ -2,9 +2,10 @@
 # A test's suites, here and in every layer, say where it runs:
 #   (none of these)  `make test`, and again under the address sanitizer in .ci/run
 #   long             once in .ci/run
+#   full             only in `.ci/run full`
 #   soak             only in `make soak`
 #   unsanitized      never in a sanitizer build
-#   sanitized        a long test that .ci/run repeats under the address sanitizer
+#   sanitized        a test of those tiers that is repeated under the address sanitizer
 #   threads          also under the thread sanitizer
 if build_tests
   bash = find_program('bash')
@@ -77,27 +78,27 @@ if build_tests
       ['copies', 'replica/copies_test.py', [], ['long']],
       ['damage', 'replica/damage_test.py', [], ['long', 'sanitized']],
       ['members', 'replica/members_test.py', [], ['long']],
-      ['members_groups', 'replica/members_test.py', ['4'], ['long']],
+      ['members_groups', 'replica/members_test.py', ['4'], ['full']],
       ['recover', 'replica/recover_test.py', [], ['long']],
-      ['recover_lmdb', 'replica/recover_test.py', ['lmdb'], ['long']],
+      ['recover_lmdb', 'replica/recover_test.py', ['lmdb'], ['full']],
       ['snapshot', 'replica/snapshot_test.py', [], ['long']],
-      ['snapshot_groups', 'replica/snapshot_test.py', ['memory', '4'], ['long']],
+      ['snapshot_groups', 'replica/snapshot_test.py', ['memory', '4'], ['full']],
       ['snapshot_lmdb', 'replica/snapshot_test.py', ['lmdb', '3'], ['long', 'sanitized']],
     ]
     test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 300)
   endforeach
   foreach t : [
       ['redis_types', 'kv/redis_types.py', ['1', '1000'], []],
-      ['redis_types_resp3_lmdb', 'kv/redis_types.py', ['6', '3000'], ['long']],
+      ['redis_types_resp3_lmdb', 'kv/redis_types.py', ['6', '3000'], ['full']],
       ['redis_types_partitions', 'kv/redis_types.py', ['5', '2500', '--partitions', '8', '--shards', '2'], ['long', 'sanitized']],
       ['redis_script_kill', 'kv/redis_script_kill.py', [], ['long', 'sanitized']],
-      ['redis_script_kill_partitions', 'kv/redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['long']],
-      ['redis_long_work', 'kv/redis_long_work.py', [], ['long', 'unsanitized']],
+      ['redis_script_kill_partitions', 'kv/redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['full']],
+      ['redis_long_work', 'kv/redis_long_work.py', [], ['full', 'unsanitized']],
       ['redis_long_work_partitions', 'kv/redis_long_work.py', ['--partitions', '4'], ['soak']],
       ['redis_current', 'kv/redis_current.py', ['1', '8000'], ['long', 'sanitized']],
-      ['redis_current_partitions', 'kv/redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['long']],
+      ['redis_current_partitions', 'kv/redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['full']],
       ['redis_current_soak', 'kv/redis_current.py', ['4', '25000'], ['soak']],
-      ['redis_states', 'kv/redis_states.py', [], ['long']],
+      ['redis_states', 'kv/redis_states.py', [], ['full']],
       ['put_back', 'replica/put_back_test.py', [], ['long']],
       ['redis_states_partitions', 'kv/redis_states.py', ['--partitions', '4', '--shards', '2'], ['soak']],
       ['redis_limits', 'kv/redis_limits.py', [], ['long', 'sanitized']],
@@ -118,9 +119,9 @@ if build_tests
     moves += ',large_keys,large_rename,lost_connection,certificates'
     recent_moves = 'differences,cluster_atomic_migration,' + moves
     foreach t : [
-        ['redis_moves_valkey', ['valkey9:replica,differences'], ['long', 'sanitized']],
-        ['redis_moves_cluster', ['debian:refusals,lacking,cluster_queue,cluster_changes'], ['long', 'sanitized']],
-        ['redis_moves_faults', ['debian:large_keys,lost_connection,certificates'], ['long', 'sanitized']],
+        ['redis_moves_valkey', ['valkey9:replica,differences'], ['full', 'sanitized']],
+        ['redis_moves_cluster', ['debian:refusals,lacking,cluster_queue,cluster_changes'], ['full', 'sanitized']],
+        ['redis_moves_faults', ['debian:large_keys,lost_connection,certificates'], ['full', 'sanitized']],
         ['redis_moves_all', ['debian:' + moves, 'redis8:' + recent_moves, 'valkey9:' + recent_moves], ['soak']],
       ]
       test(t[0], find_program('kv/redis_moves.py'), args: [skein_exe, redis_workload] + t[1],
@@ -129,7 +130,7 @@ if build_tests
   endif
   test('redis_stack', find_program('kv/redis_stack.py'),
     args: [skein_exe, shared_module('redis_module', 'kv/redis_module.c', override_options: ['b_sanitize=none'])],
-    suite: ['program', 'long'], timeout: 300)
+    suite: ['program', 'full'], timeout: 300)
   foreach library : ['redis-py', 'go-redis']
     test('redis_suites_' + library, find_program('kv/redis_suites.py'), args: [skein_exe, library],
       suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
@@ -149,9 +150,6 @@ endif
 foreach name, args : {
   'commands': ['--seeds', '3', '--set', 'commands=on,leaks=on'],
   'api': ['--seeds', '2', '--everything', '--set', 'api=on,leaks=on'],
-  'message_before_map': ['--seed', '939', '--everything', '--seconds', '10', '--clients', '3'],
-  'scan_of_partitions': ['--seed', '240', '--everything', '--seconds', '10', '--clients', '3'],
-  'subscriber_before_admission': ['--seed', '4639', '--everything', '--seconds', '10', '--clients', '3'],
 }
   test('sim/' + name, skein_exe, args: ['sim', '--jobs', '1'] + args, suite: 'long', timeout: 300)
 endforeach

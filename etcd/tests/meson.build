@@ -14,7 +14,7 @@ test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_e
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,
-  suite: ['program', 'long'], timeout: 300)
+  suite: ['program', 'full'], timeout: 300)
 test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: etcd),
   args: files('commands-1.txt', 'commands-2.txt'), suite: 'unit')
 foreach scenario : ['api', 'pods']
@@ -25,7 +25,7 @@ endforeach
 test('etcd/alerts_soak', find_program('../../tests/deploy/alerts_test.py'), args: [skein_exe, 'etcd'],
   depends: skein_etcd_exe, suite: ['program', 'soak'], timeout: 1800)
 test('etcd/chart', find_program('../../tests/deploy/chart_test.py'), args: [skein_exe, 'etcd'],
-  depends: skein_etcd_exe, suite: ['program', 'long'], timeout: 900)
+  depends: skein_etcd_exe, suite: ['program', 'full'], timeout: 900)
 test('etcd/full_size_soak', find_program('../../tests/operations/full_size_test.py'),
   args: [skein_exe, '--size', '1G', '--program', skein_etcd_exe],
   suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)

@@ -10,31 +10,31 @@ test('admin/insight', find_program('insight_test.py'),
 acl_test = find_program('acl_test.py')
 test('admin/acl', acl_test, args: [skein_exe, 'confined', 'audited', 'locked_out'],
   suite: ['program', 'long', 'sanitized'], timeout: 600)
-test('admin/acl_cluster', acl_test, args: [skein_exe, 'everywhere'], suite: ['program', 'long'], timeout: 600)
+test('admin/acl_cluster', acl_test, args: [skein_exe, 'everywhere'], suite: ['program', 'full'], timeout: 600)
 test('admin/acl_redis', acl_test, args: [skein_exe, 'like_redis'], suite: 'program', timeout: 300)
 test('admin/roles', find_program('roles_test.py'), args: skein_exe, suite: ['program', 'long'],
   timeout: 600)
 foreach case : ['denials', 'permissions']
   test('admin/rights_' + case, find_program('rights_test.py'), args: [skein_exe, case],
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', case == 'permissions' ? 'long' : 'full'], timeout: 600)
 endforeach
 foreach case : ['defaults', 'tools']
   test('admin/messages_' + case, find_program('messages_test.py'), args: [skein_exe, case],
-    suite: case == 'tools' ? ['program', 'long'] : 'program', timeout: 600)
+    suite: case == 'tools' ? ['program', 'full'] : 'program', timeout: 600)
 endforeach
 test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],
   suite: ['program', 'long'], timeout: 600)
 admin_paths_test = find_program('paths_test.py')
 test('admin/paths', admin_paths_test, args: [skein_exe, 'rows'], suite: 'program', timeout: 300)
 test('admin/actions', admin_paths_test, args: [skein_exe, 'replies', 'actions'],
-  suite: ['program', 'long'], timeout: 600)
+  suite: ['program', 'full'], timeout: 600)
 test('admin/service', admin_paths_test, args: [skein_exe, 'service'], depends: example_job_queue,
   env: {'SERVICE': example_job_queue.full_path()}, suite: ['program', 'long'], timeout: 600)
 foreach release : ['0.1.0', '0.2.0']
   test('admin/release_' + release, find_program('../compat/run.sh'), depends: skein_exe,
     args: [meson.project_build_root(), 'with', release, admin_paths_test.full_path(),
       skein_exe.full_path(), 'release'],
-    suite: ['program', 'long', 'unsanitized'], timeout: 1800)
+    suite: ['program', 'full', 'unsanitized'], timeout: 1800)
 endforeach
 test('admin/schemathesis', find_program('schema_test.py'), args: skein_exe, suite: 'soak',
   timeout: 1800)
@@ -42,5 +42,5 @@ test('admin/browser', find_program('browser_test.py'), args: skein_exe, depends:
   env: {'SERVICE': example_job_queue.full_path()}, suite: 'soak', timeout: 600)
 foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']
   test('admin/credentials_' + case, find_program('credentials_test.py'),
-    args: [skein_exe, http_examples['http_server'], case], suite: ['program', 'long'], timeout: 600)
+    args: [skein_exe, http_examples['http_server'], case], suite: ['program', case in ['certificates', 'users'] ? 'long' : 'full'], timeout: 600)
 endforeach

@@ -15,15 +15,15 @@ endforeach
 
 foreach kind : ['plain', 'partitions']
   test('cluster/regions_' + kind, find_program('regions_test.py'), args: [skein_exe, kind],
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', kind == 'plain' ? 'long' : 'full'], timeout: 600)
 endforeach
 guide_test = find_program('guide_test.py')
 test('cluster/guide', guide_test, args: [skein_exe, 'life'], suite: ['program', 'long'], timeout: 600)
-test('cluster/guide_older', guide_test, args: [skein_exe, 'older'], suite: ['program', 'long'],
+test('cluster/guide_older', guide_test, args: [skein_exe, 'older'], suite: ['program', 'full'],
   timeout: 600)
 if is_variable('skein_etcd_exe')
   test('cluster/guide_etcd', guide_test, args: [skein_exe, 'etcd', skein_etcd_exe],
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', 'full'], timeout: 600)
 endif
 if have_tls and have_quic
   foreach case, tiers : {'files': [], 'cluster': ['long']}
@@ -33,10 +33,10 @@ if have_tls and have_quic
   test('cluster/setup_interrupted', find_program('setup_test.py'),
     args: [skein_exe, 'interrupted',
       shared_module('failing_disk', 'failing_disk.c', override_options: ['b_sanitize=none'])],
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', 'full'], timeout: 600)
 endif
 procedures_test = find_program('procedures_test.py')
-test('cluster/procedures', procedures_test, suite: ['program', 'long'], timeout: 900,
+test('cluster/procedures', procedures_test, suite: ['program', 'full'], timeout: 900,
   args: [skein_exe, 'order', '1', 'partition', 'region', 'keys', 'restore'])
 foreach store_kind, seed : {'memory': '1', 'lmdb': '2'}
   test('cluster/procedures_full_' + store_kind, procedures_test, args: [skein_exe, 'full', store_kind, seed],
@@ -46,7 +46,7 @@ foreach seed : range(1, 11)
   test('cluster/procedures_@0@'.format(seed), procedures_test,
     args: [skein_exe, 'order', seed.to_string()], suite: ['program', 'soak'], timeout: 3600)
 endforeach
-foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
+foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'full', 'moving': 'soak',
     'return': 'soak', 'witness': 'long', 'witness_by_hand': 'soak', 'example': 'soak',
     'founder': 'soak', 'stuck': 'soak', 'compose': 'soak'}
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
@@ -62,7 +62,7 @@ endforeach
 # These drive the nodes through their management API too.
 if jansson.found() and have_quic
   foreach name, run : {
-      'growth': ['long', []],
+      'growth': ['full', []],
       'growth_kill': ['long', ['--kill', '2']],
       'growth_soak': ['soak', ['--kill', '6', '--rounds', '3', '--keys', '50000', '--shards', '2']]}
     test('partition/store_' + name, find_program('growth_test.py'), args: [skein_exe, run[1]],
@@ -73,7 +73,7 @@ if jansson.found() and have_quic
     test('partition/store_' + case, find_program('operator_test.py'), args: [skein_exe, case],
       suite: ['program', case == 'commands' ? 'long' : 'soak'], timeout: 600)
   endforeach
-  foreach name, run : {'memory': ['long', []], 'lmdb': ['long', ['--store', 'lmdb']]}
+  foreach name, run : {'memory': ['long', []], 'lmdb': ['full', ['--store', 'lmdb']]}
     test('partition/transactions_' + name, find_program('transactions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)
   endforeach
@@ -81,59 +81,59 @@ if jansson.found() and have_quic
     suite: ['program', 'long'], timeout: 600)
   test('partition/store_redirect', find_program('redirect_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
-  foreach case, tier : {'best_replica': 'long', 'emptied_node': 'long', 'lagging_member': 'long',
-      'lost_node': 'long', 'same_results': 'long', 'move_to_lost_node': 'long',
-      'deleted_directory': 'long', 'other_key': 'long', 'data_node_yields': 'long',
-      'data_node_copied_or_left_behind': 'long', 'withdrawn_add': 'soak',
-      'settled_means_voting': 'long', 'overlapping_saves': 'long', 'too_few_nodes': 'long',
-      'missed_move': 'long', 'slow_replacement': 'soak',
+  foreach case, tier : {'best_replica': 'long', 'emptied_node': 'long', 'lagging_member': 'full',
+      'lost_node': 'full', 'same_results': 'full', 'move_to_lost_node': 'full',
+      'deleted_directory': 'long', 'other_key': 'full', 'data_node_yields': 'full',
+      'data_node_copied_or_left_behind': 'full', 'withdrawn_add': 'soak',
+      'settled_means_voting': 'full', 'overlapping_saves': 'full', 'too_few_nodes': 'full',
+      'missed_move': 'full', 'slow_replacement': 'soak',
       'outdated_root': 'soak', 'new_members': 'soak', 'all_partitions_lost': 'soak',
       'witness': 'soak', 'empty_beside_old_copy': 'soak'}
     test('partition/mishap_' + case, find_program('mishaps_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
-  foreach case, tier : {'management': 'long', 'keys': 'long', 'gone': 'long'}
+  foreach case, tier : {'management': 'long', 'keys': 'full', 'gone': 'full'}
     test('partition/data_node_' + case, find_program('data_node_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
   foreach case : ['shard_count', 'only_replica', 'returned_replica', 'identity_sample']
     test('partition/log_' + case, find_program('shard_log_test.py'), args: [skein_exe, case],
-      suite: ['program', 'long'], timeout: 600)
+      suite: ['program', case in ['shard_count', 'identity_sample'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach case : ['memory', 'table']
     test('cluster/verify_' + case, find_program('verify_test.py'), args: [skein_exe, case],
       suite: ['program', 'long'], timeout: 600)
   endforeach
   test('partition/load', find_program('load_test.py'), args: [skein_exe],
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', 'full'], timeout: 600)
   test('partition/shards', find_program('shards_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   if have_tls
     test('partition/shards_tls', find_program('shards_test.py'), args: [skein_exe, 'tls'],
-      suite: ['program', 'long'], timeout: 600)
+      suite: ['program', 'full'], timeout: 600)
   endif
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,
-    suite: ['program', 'long'], timeout: 600)
-  foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
+    suite: ['program', 'full'], timeout: 600)
+  foreach name, run : {'features': ['full', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
     test('partition/store_' + name, find_program('store_partitions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)
   endforeach
-  foreach case, tiers : {'sample': [], 'selective': ['long'], 'whole': ['soak'], 'moving': ['long'],
+  foreach case, tiers : {'sample': [], 'selective': ['long'], 'whole': ['soak'], 'moving': ['full'],
       'moving_lmdb': ['soak'], 'failures': ['soak']}
     test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach
   foreach case : ['pipes', 'owner', 'recipe', 'cut_upload', 'stale', 'recover_all']
     test('cluster/offsite_' + case, find_program('offsite_test.py'), args: [skein_exe, case],
-      suite: ['program', 'long'], timeout: 600)
+      suite: ['program', case in ['pipes', 'recipe'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
-      suite: ['program', 'long'], timeout: 600)
+      suite: ['program', case == 'pieces' ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach kind : ['memory', 'lmdb']
     test('partition/directory_' + kind, find_program('directory_test.py'),
-      args: [skein_exe, kind], suite: ['program', 'long'], timeout: 600)
+      args: [skein_exe, kind], suite: ['program', kind == 'memory' ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach kind : ['peers', 'tickets', 'discovery']
     foreach layout : ['whole', 'partitioned']
@@ -144,10 +144,10 @@ if jansson.found() and have_quic
   foreach kind, run : {'tickets': ['whole', 'replace', 'move'],
       'discovery': ['partitioned', 'backup', 'replace', 'move', 'restore']}
     test('cluster/routine_short_' + kind, find_program('routine_test.py'),
-      args: [skein_exe, kind, run], suite: ['program', 'long'], timeout: 600)
+      args: [skein_exe, kind, run], suite: ['program', kind == 'tickets' ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach case, tiers : {'backup_through_witness': [], 'emptied_founder': ['long'],
-      'restored_beside': ['long'], 'scale_up': ['long'], 'gossip_meeting': ['long'],
+      'restored_beside': ['long'], 'scale_up': ['full'], 'gossip_meeting': ['full'],
       'emptied_plaintext_founder': ['soak'], 'unproven_claim': ['soak'],
       'discovery_restored_twice': ['soak'], 'discovery_recovered': ['soak'],
       'discovery_partitions_recovered': ['soak']}
@@ -157,13 +157,13 @@ if jansson.found() and have_quic
   test('partition/bank', find_program('bank_test.py'), args: [skein_exe, '3', '2'],
     suite: ['program', 'long'], timeout: 600)
   test('history/bank', find_program('undo_test.py'), args: [skein_exe, 'bank'],
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', 'full'], timeout: 600)
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold'], suite: 'program',
     timeout: 600)
   foreach case : ['minority', 'large_table', 'aborted_split']
     test('history/' + case, find_program('undo_test.py'), args: [skein_exe, case],
-      suite: ['program', 'long'], timeout: 600)
+      suite: ['program', case == 'minority' ? 'long' : 'full'], timeout: 600)
   endforeach
   test('partition/bank_soak', find_program('bank_test.py'), args: [skein_exe, '50', '20'],
     suite: ['program', 'soak'], timeout: 3600)

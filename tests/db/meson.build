@@ -13,12 +13,12 @@ foreach name : db_drivers
     suite: 'soak', timeout: 300)
 endforeach
 if 'postgres' in db_drivers
-  test('db/pgbouncer', bash, args: db_run + ['pgbouncer'], suite: 'long', timeout: 300)
+  test('db/pgbouncer', bash, args: db_run + ['pgbouncer'], suite: 'full', timeout: 300)
 endif
 if have_redis
   test('db/redis', bash, args: db_run + ['redis'], suite: 'unit', timeout: 300)
-  test('db/redis_cluster', bash, args: db_run + ['redis-cluster'], suite: 'long', timeout: 300)
-  foreach kills, tier : {'4': 'long', '20': 'soak'}
+  test('db/redis_cluster', bash, args: db_run + ['redis-cluster'], suite: 'full', timeout: 300)
+  foreach kills, tier : {'4': 'full', '20': 'soak'}
     test('db/leader_kills_' + kills, bash, args: db_run + ['leader-kills', skein_exe, kills],
       suite: ['program', tier], timeout: 600)
   endforeach

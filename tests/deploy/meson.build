@@ -2,7 +2,7 @@
 if not (have_cluster and have_quic and jansson.found())
   subdir_done()
 endif
-foreach scenario, tier : {'values': 'long', 'life': 'long', 'lost_volumes': 'long',
+foreach scenario, tier : {'values': 'long', 'life': 'full', 'lost_volumes': 'full',
     'history': 'long', 'regrowth': 'soak', 'scaling': 'soak'}
   test('deploy/chart_' + scenario, find_program('chart_test.py'), args: [skein_exe, scenario],
     suite: ['program', tier], timeout: 900)

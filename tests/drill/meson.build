@@ -14,12 +14,14 @@ if have_quic
   drills += {'chaos_quic': ['--rounds', '4', '--seed', '5', '--transport', 'quic']}
 endif
 foreach name, flags : drills
-  test(name, skein_exe, args: chaos + flags, suite: ['program', 'long'], timeout: 300)
+  test(name, skein_exe, args: chaos + flags, suite: ['program', name in ['chaos', 'chaos_lmdb_groups'] ? 'long' : 'full'],
+    timeout: 300)
 endforeach
 
 if have_quic
+  keys_tiers = {'capture': 'long', 'refusals': 'long', 'rotate': 'long'}
   foreach t : ['capture', 'killed', 'killed_ipv6', 'migrate', 'names', 'refusals', 'rotate']
     test('keys_' + t, find_program('keys_test.py'), args: [skein_exe, t],
-      suite: ['program'] + (t == 'migrate' ? [] : ['long']), timeout: 300)
+      suite: ['program'] + (t == 'migrate' ? [] : [keys_tiers.get(t, 'full')]), timeout: 300)
   endforeach
 endif

@@ -22,5 +22,5 @@ if have_http2 and have_tls
   endforeach
   test('http/nginx_reload', find_program('reload_test.py'),
     args: [executable('http_traffic', 'traffic.c', dependencies: rpc), make_certificates, skein_exe],
-    suite: ['program', 'long', 'sanitized'], timeout: 900)
+    suite: ['program', 'full', 'sanitized'], timeout: 900)
 endif

@@ -22,7 +22,7 @@ if jansson.found()
   fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources, dependencies: node)
   foreach scenario : ['service', 'partitions', 'killed', 'store']
     test('node/fatal_' + scenario, find_program('fatal_test.py'),
-      args: [skein_exe, fatal_jobs, scenario], suite: ['program', 'long'], timeout: 300)
+      args: [skein_exe, fatal_jobs, scenario], suite: ['program', scenario == 'service' ? 'long' : 'full'], timeout: 300)
   endforeach
 endif
 test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
@@ -30,7 +30,7 @@ test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 's
 if have_cluster and have_quic and jansson.found()
   foreach scenario : ['life', 'data_node', 'offline']
     test('node/job_queue_' + scenario, find_program('job_queue_test.py'),
-      args: [skein_exe, example_job_queue, scenario], suite: ['program', 'long'], timeout: 600)
+      args: [skein_exe, example_job_queue, scenario], suite: ['program', scenario in ['life', 'offline'] ? 'long' : 'full'], timeout: 600)
   endforeach
 endif
 

@@ -43,13 +43,13 @@ endforeach
 extremes_test = find_program('extremes_test.py')
 foreach shape : ['plain', 'partitions', 'lmdb']
   test('operations/extremes_' + shape, extremes_test, args: [skein_exe, shape], env: {'DURATION': '8'},
-    suite: ['program', 'long', 'unsanitized'], timeout: 600)
+    suite: ['program', shape == 'plain' ? 'long' : 'full', 'unsanitized'], timeout: 600)
   test('operations/extremes_' + shape + '_soak', extremes_test, args: [skein_exe, shape],
     env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
 endforeach
 foreach case : ['crowd', 'costly']
   test('operations/extremes_' + case, extremes_test, args: [skein_exe, case],
-    suite: ['program', 'long', 'unsanitized'], timeout: 600)
+    suite: ['program', 'full', 'unsanitized'], timeout: 600)
 endforeach
 test('operations/extremes_cgroup_soak', extremes_test, args: [skein_exe, 'cgroup'],
   env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)

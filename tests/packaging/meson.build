@@ -7,16 +7,16 @@ test('symbols', bash, args: [files('symbols_test.sh'), build_root, meson.project
 test('install', bash, args: [files('install_test.sh'), build_root],
   depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('parts', bash, args: [files('parts_test.sh'), build_root],
-  depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
+  depends: installable, suite: ['program', 'full', 'unsanitized'], timeout: 600)
 test('sanitizers', bash, args: [files('sanitizers_test.sh'), build_root],
-  depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
+  depends: installable, suite: ['program', 'full', 'unsanitized'], timeout: 600)
 test('debuggers', bash, args: [files('debuggers_test.sh'), build_root],
-  depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 300)
-foreach count, tier : {'180': 'long', '1000': 'soak'}
+  depends: installable, suite: ['program', 'full', 'unsanitized'], timeout: 300)
+foreach count, tier : {'180': 'full', '1000': 'soak'}
   test('service_shapes_' + count, bash, args: [files('shapes_test.sh'), build_root, count],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 1200)
 endforeach
-test('fresh', bash, args: files('fresh_test.sh'), suite: ['program', 'long', 'unsanitized'],
+test('fresh', bash, args: files('fresh_test.sh'), suite: ['program', 'full', 'unsanitized'],
   timeout: 900, priority: 1)
 test('container', bash, args: files('../machine/container_test.sh'),
   suite: ['program', 'soak', 'unsanitized'], timeout: 1800)

@@ -8,7 +8,7 @@ test('tls/reload', find_program('access_test.py'), args: [skein_exe, make_certif
 test('tls/migration', find_program('migration_test.py'), args: [skein_exe, make_certificates],
   env: tls_test_env, suite: ['program', 'long', 'sanitized'], timeout: 300)
 test('tls/stall', find_program('stall_test.py'), args: [skein_exe, make_certificates],
-  env: tls_test_env, suite: ['program', 'long', 'unsanitized'], timeout: 300)
+  env: tls_test_env, suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('tls/examples', find_program('examples_test.py'),
   args: [skein_exe, make_certificates, example_tls], env: tls_test_env, suite: 'program',
   timeout: 300)
