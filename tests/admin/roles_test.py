@@ -166,11 +166,17 @@ def try_quic(cluster, path, role, credentials):
 
 
 def try_resp(cluster, role, token):
-    with cluster.resp(1) as resp:
+    def log_in():
+        resp = cluster.resp(1)
         assert not token or resp("AUTH", token) == "+OK"
-        for command, (least, binds_anonymous) in COMMANDS.items():
+        return resp
+
+    # Each has a connection of its own, because a backup of partitions ends its connection.
+    for command, (least, binds_anonymous) in COMMANDS.items():
+        with log_in() as resp:
             allowed = not resp(*command.split()).startswith("-NOPERM")
-            judge("RESP", command, role, least if token or binds_anonymous else "none", allowed)
+        judge("RESP", command, role, least if token or binds_anonymous else "none", allowed)
+    with log_in() as resp:
         for name, (least, args) in OPERATIONS.items():
             reply = resp("SKEIN", "API", name, *words_of(args), *["value"] * (name == "put-key"))
             judge("SKEIN API", name, role, least, not reply.startswith("-NOPERM"))

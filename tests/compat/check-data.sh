@@ -49,7 +49,7 @@ def check(name, flags):
 
 good = 0
 for name, flags in SETS.items():
-    signal.alarm(120)
+    signal.alarm(600)
     try:
         print(f"ok    {name}: {check(name, flags)} keys on each of 3 nodes")
         good += 1

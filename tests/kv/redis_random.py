@@ -27,8 +27,8 @@ INTEGERS = [b"0", b"1", b"-1", b"2", b"5", b"-5", b"10", b"100", b"9223372036854
 FLOATS = [b"0", b"0.5", b"-0.25", b"1.5", b"3.0e3", b"125e-3", b".5", b"5.", b"-", b"nan", b"1e",
           b"x", b"0.0625", b"100", b"1.2.3", b"", b" 1"]
 VALUES = INTEGERS + FLOATS + [b"hello", b"\r\n", b"\x00\x01\xfe\xff", b"x" * 300]
-# Far enough not to come true, and to be the same second for both.
-TIMES = [b"100", b"1000", b"100000", b"0", b"-1", b"9223372036854775807", b"-9223372036854775808",
+# Far enough not to come true, and further apart than a run is long.
+TIMES = [b"100000", b"1000000", b"100000000", b"0", b"-1", b"9223372036854775807", b"-9223372036854775808",
          b"9223372036854776", b"x", b""]
 MOMENTS = [b"4102444800", b"4102444800000", b"1", b"0", b"-1", b"x", b"9223372036854775807"]
 PATTERNS = [b"a", b"k*", b"[ab]", b"[^a]", b"key:?", b"\\a", b"[a-c]", b"[z-a]", b"nothing*", b"?"]
@@ -68,8 +68,8 @@ def small_offset(draw):
 def expiry(draw):
     word = any_of(draw, [b"EX", b"px", b"Exat", b"PXAT"])
     amount = any_of(draw, MOMENTS if b"A" in word.upper() else TIMES)
-    if word == b"px" and amount in (b"100", b"1000"):
-        amount = b"100000"
+    if word == b"px" and amount in (b"100000", b"1000000"):
+        amount = b"100000000"
     # PXAT with seconds is in the past: the key is gone at once on both.
     return [word, amount]
 
@@ -85,8 +85,9 @@ def getex_options(draw):
     return any_of(draw, [[], expiry(draw), [b"PERSIST"], expiry(draw) + [b"persist"], [b"NX"]])
 
 
-def expire_options(draw):
-    return [any_of(draw, [b"NX", b"XX", b"GT", b"LT", b"what"])
+def expire_options(draw, *comparisons):
+    """Two equal durations end at different moments by chance, so only moments get GT and LT."""
+    return [any_of(draw, [b"NX", b"XX", b"what", *comparisons])
             for _ in range(any_of(draw, [0, 0, 1, 1, 2]))]
 
 
@@ -117,7 +118,7 @@ COMMANDS = [
     (b"set", lambda d: [key(d), any_of(d, VALUES)]),
     (b"SETNX", lambda d: [key(d), any_of(d, VALUES)]),
     (b"SETEX", lambda d: [key(d), any_of(d, TIMES), any_of(d, VALUES)]),
-    (b"PSETEX", lambda d: [key(d), any_of(d, [b"100000", b"0", b"x"]), any_of(d, VALUES)]),
+    (b"PSETEX", lambda d: [key(d), any_of(d, [b"100000000", b"0", b"x"]), any_of(d, VALUES)]),
     (b"GET", lambda d: [key(d)]),
     (b"GETSET", lambda d: [key(d), any_of(d, VALUES)]),
     (b"GETDEL", lambda d: [key(d)]),
@@ -149,9 +150,9 @@ COMMANDS = [
     (b"RENAMENX", lambda d: [key(d), key(d)]),
     (b"COPY", lambda d: [key(d), key(d)] + copy_options(d)),
     (b"EXPIRE", lambda d: [key(d), any_of(d, TIMES)] + expire_options(d)),
-    (b"PEXPIRE", lambda d: [key(d), any_of(d, [b"100000", b"0", b"-1", b"x"])] + expire_options(d)),
-    (b"EXPIREAT", lambda d: [key(d), any_of(d, MOMENTS)] + expire_options(d)),
-    (b"PEXPIREAT", lambda d: [key(d), any_of(d, MOMENTS)] + expire_options(d)),
+    (b"PEXPIRE", lambda d: [key(d), any_of(d, [b"100000000", b"0", b"-1", b"x"])] + expire_options(d)),
+    (b"EXPIREAT", lambda d: [key(d), any_of(d, MOMENTS)] + expire_options(d, b"GT", b"LT")),
+    (b"PEXPIREAT", lambda d: [key(d), any_of(d, MOMENTS)] + expire_options(d, b"GT", b"LT")),
     (b"PERSIST", lambda d: [key(d)]),
     (b"EVAL", lambda d: [any_of(d, SCRIPTS), any_of(d, [b"1"] * 5 + [b"3", b"-1", b"x"]), key(d),
                          any_of(d, [value for value in VALUES if value != b"nan"])]),
@@ -222,6 +223,8 @@ def compare(draw, count, redis, skein):
         for client in (redis, skein):
             client.socket.sendall(encode(words))
         wanted, got = redis.read(), skein.read()
+        if words[0] == b"TTL" and min(ttls := [int(wanted[1:]), int(got[1:])]) > 0 and max(ttls) - min(ttls) < 1000:
+            continue  # the servers have got their commands at different times
         if wanted != got:
             faults.append("FAULT: in the end %r\n    redis %r\n    skein %r" % (words, wanted, got))
     return faults

@@ -11,6 +11,7 @@ import os
 import pathlib
 import random
 import re
+import select
 import shlex
 import subprocess
 import sys
@@ -144,7 +145,7 @@ def monitored(servers, node):
 
 
 def running(servers, node):
-    """On a busy machine, FUNCTION STATS may overtake the function, or come too late for it."""
+    """A function is visible only until its time limit stops it, so it is called until it has been seen."""
     for name in ("FCALL", "FCALL_RO"):
         seen = []
         for side in (REDIS, node):
@@ -153,7 +154,9 @@ def running(servers, node):
 
             def catch(runner=runner, asker=asker, name=name):
                 runner.send([name, "spin", 1, "k", "argument"])
-                stats = next((got for _ in range(50) if (got := asker("FUNCTION", "STATS"))[1] is not None), None)
+                stats = None
+                while not stats and not select.select([runner.socket], [], [], 0.001)[0]:
+                    stats = (got := asker("FUNCTION", "STATS"))[1] and got
                 asker("FUNCTION", "KILL")
                 runner.read()
                 return isinstance(stats, list) and [stats[1][:5], stats[2:]]

@@ -8,15 +8,8 @@ set -uo pipefail
 skein=$(realpath "$1")
 units=$2
 packaging=$(cd "$(dirname "$0")/../../packaging" && pwd)
-dir=$(mktemp -d)
-pid=
-
-cleanup() {
-    [ -n "$pid" ] && kill -9 "$pid" 2>/dev/null
-    wait 2>/dev/null
-    rm -rf "$dir"
-}
-trap cleanup EXIT
+# shellcheck source=tests/harness/nodes.bash
+. "${BASH_SOURCE%/*}/../harness/nodes.bash"
 
 fail() {
     echo "FAULT: $*"
@@ -44,20 +37,11 @@ if command -v systemd-analyze >/dev/null; then
     [ -z "$found" ] || fail "systemd-analyze verify: $found"
 fi
 
-for try in 1 2 3 4 5 6 7 8; do
-    port=$((20000 + ($$ * 3 + try * 97) % 9000))
-    "$skein" serve --node 1 --peers "1=127.0.0.1:$port" --listen 127.0.0.1:0 --tick-ms 10 \
-        --data "$dir/data" >/dev/null 2>"$dir/log" </dev/null &
-    pid=$!
-    for _ in $(seq 200); do
-        grep -q 'raft leader' "$dir/log" && break 2
-        kill -0 "$pid" 2>/dev/null || break
-        sleep 0.1
-    done
-done
-address=$(sed -nE 's/.*listening.* addr=([0-9.:]+).*/\1/p' "$dir/log" | tail -n 1)
-[ -n "$address" ] || fail "a node does not start: $(tail -n 3 "$dir/log")"
-"$skein" set --connect "$address" k v >/dev/null || fail "no write"
+address=$(client_of 1)
+"$skein" serve --node 1 --peers "$(peers_of 1)" --listen "$address" --tick-ms 10 --segment-bytes 1M \
+    --data "$dir/data" 2>"$dir/log" </dev/null &
+pid[1]=$!
+within 120 "$skein" set --connect "$address" k v || fail "no write: $(tail -n 3 "$dir/log")"
 
 run_service() {
     PATH=${skein%/*}:$PATH STATE_DIRECTORY=$dir/state KEEP_COUNT=1 SKEIN_CONNECT=$1 \

@@ -16,25 +16,16 @@ enter_scratch
 [ "$(grep -c '^connection from [0-9a-f]\{64\}$' protocol.log)" = 1 ] || fail "one connection"
 [ "$(tail -n 2 protocol.log)" = $'ONE\nTWO WORDS' ] || fail "the replies"
 
-# echo_with STATUS CLIENT_ARGUMENT: the client needs the port after the server's, so when either
-# is taken (status 2), another pair is tried.
+# echo_with STATUS CLIENT_ARGUMENT: the client needs the port after the server's.
 echo_with()
 {
-    local status=2 port server try
-    for try in 1 2 3 4 5; do
-        port=$((base + 2 * try))
-        rm -f server.log
-        "$echo" server $port echo/1 >server.log &
-        server=$!
-        await server.log '^self'
-        if [ "$(grep -c . server.log)" = 1 ] && ! grep -q FAIL server.log; then
-            "$echo" client $port echo/1 "${2/KEY/$(sed -n 's/^self //p' server.log)}" >client.log
-            status=$?
-        fi
-        [ $status = 2 ] || break
-        kill $server 2>/dev/null
-    done
-    [ $status = "$1" ] || fail "the client's status with $2"
+    local server
+    rm -f server.log
+    "$echo" server $((base + 2)) echo/1 >server.log &
+    server=$!
+    await server.log '^self'
+    "$echo" client $((base + 2)) echo/1 "${2/KEY/$(sed -n 's/^self //p' server.log)}" >client.log
+    [ $? = "$1" ] || fail "the client's status with $2"
     wait $server
     [ $? = "$1" ] || fail "the server's status with $2"
 }

@@ -2,7 +2,6 @@
 """Goal: replies that applications rely on are right through any node: durations between writes,
 empty transactions, cursors in Lua, the order of replies and messages, the fields of INFO, and
 what Redis 7.4 adds."""
-import time
 
 from shape import OK, Error, case, until
 
@@ -27,17 +26,10 @@ def durations(shape):
 
 @case(sampled=True)
 def short_lives(shape):
-    """The expirer looks every 100 ms unless it is woken. A busy machine delays only some rounds."""
+    """tests/scenario/kv/server/local/server.txt checks how soon."""
     client = shape.client(1)
-
-    def three_are_prompt():
-        for _ in range(3):
-            client("SET", "brief", 1, "PX", 15)
-            time.sleep(0.035)
-            if client("EXISTS", "brief"):
-                return False
-        return True
-    until(three_are_prompt, "keys expire on time")
+    assert client("SET", "brief", 1, "PX", 15) == OK
+    until(lambda: client("EXISTS", "brief") == 0, "the key expires")
 
 
 @case(sampled=True)

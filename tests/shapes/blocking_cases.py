@@ -45,17 +45,12 @@ def every_command_wakes(shape):
 
 
 @case(sampled=True)
-def served_in_order(shape):
-    """A node that stalls for 250 ms loses its turn, so on a busy machine a round may be repeated."""
-    other = shape.client(1)
-
-    def one_round():
-        clients = [block(shape, n, "BLPOP", "q", 0) for n in (2, 1, 3, 3, 1, 2)]
-        expect(other("RPUSH", "q", *range(6)), 6)
-        got = [int(client.read()[1]) for client in clients]
-        expect(sorted(got), list(range(6)))
-        return got == list(range(6))
-    assert any(one_round() for _ in range(5)), "clients were never served in order"
+def each_gets_one(shape):
+    """A node that stalls loses its turn, so tests/scenario/kv/server/blocking_order.txt has the order."""
+    clients = [block(shape, number, "BLPOP", "q", 0) for number in (2, 1, 3, 3, 1, 2)]
+    expect(shape.client(1)("RPUSH", "q", *range(6)), 6)
+    got = [int(client.read()[1]) for client in clients]
+    expect(sorted(got), list(range(6)))
 
 
 @case(sampled=True)
