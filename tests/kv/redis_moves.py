@@ -352,7 +352,7 @@ def certificates(move):
         assert nodes[i]("CLUSTER", "ADDSLOTSRANGE", i * 8192, i * 8192 + 8191) == OK
     nodes[1]("CLUSTER", "MEET", "127.0.0.1", move.base + MASTER + 20, move.base + MASTER + 10)
     until(lambda: all(node("SET", key, 1) == OK for node, key in zip(nodes, "ba")), "the slots are known")
-    move.url = lambda number, user: f"rediss://{user}localhost:{move.base + number + 20}?cacert={path('trusted')}"
+    move.source_url = lambda number, user: f"rediss://{user}localhost:{move.base + number + 20}?cacert={path('trusted')}"
     move.run_follower("--cut-over", status=1, says="(CN=second.invalid) is not valid")
     nodes[1]("CONFIG", "SET", "cluster-announce-hostname", names[1])
     until(lambda: names[1] in nodes[0]("CLUSTER", "NODES").decode(), "the name is announced")
