@@ -23,7 +23,7 @@ app_sources += files('relay/cmd_relay.c')
 app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_iotune.c',
   'setup/cmd_key.c', 'setup/cmd_version.c')
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c', 'sim/cmd_sim_hunt.c')
-app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/fit.c', 'snapshot/load.c',
+app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/download.c', 'snapshot/fit.c', 'snapshot/load.c',
   'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c',
   'snapshot/rdb.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],

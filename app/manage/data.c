@@ -1,15 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keys, metrics and backups, by way of the management API. */
+/* Keys and metrics, by way of the management API. */
 #include <stdio.h>
 
 #include "app/manage/call.h"
-#include "base/mem.h"
-#include "disk/explain.h"
-#include "skein/file.h"
 #include "skein/shard.h"
 
 #define EXIT_ABSENT 2
-#define PIECE_BYTES ((size_t)256 << 10)
 
 /* ---- skein get, set, del and metrics ---- */
 
@@ -75,55 +71,4 @@ manage_metrics(const char *format, uint64_t deadline_ns)
     bool done = manage_send(&request, &result, deadline_ns);
     json_decref(request.args);
     return done ? manage_copy_body(&result, timeout_ns) : manage_complain(&result);
-}
-
-/* ---- skein snapshot save ---- */
-
-static int
-receive(struct admin_response *response, const char *path, uint64_t timeout_ns, char out_why[512])
-{
-    int file = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (file < 0)
-        return disk_explain(file, "cannot create", path, out_why);
-    uint8_t *piece = mem_alloc(PIECE_BYTES);
-    ssize_t count = 0;
-    int rc = 0;
-    for (uint64_t at = 0; rc == 0; at += (uint64_t)count) {
-        count = admin_response_read(response, piece, PIECE_BYTES, skein_deadline_in(timeout_ns));
-        if (count <= 0)
-            break;
-        rc = skein_file_pwrite(file, piece, (size_t)count, at, 0);
-    }
-    if (rc == 0 && count == 0)
-        rc = skein_file_sync(file, 0);
-    mem_free(piece);
-    skein_close(file);
-    if (count < 0)
-        snprintf(out_why, 512, "the node stopped sending (%s); nothing was saved: save again",
-                 skein_error_text((int)count));
-    return rc < 0 ? disk_explain(rc, "cannot write", path, out_why) : count < 0 ? (int)count : 0;
-}
-
-int
-manage_fetch_backup(const char *path, uint64_t timeout_ns, char out_why[512])
-{
-    struct manage_result result, deleted;
-    json_t *backup = manage_get("create-backup", NULL, &result, skein_deadline_in(timeout_ns));
-    struct admin_request request = {admin_operation_find("download-backup"),
-                                    json_pack("{s:s}", "name", admin_text(backup, "name"))};
-    int rc = -SKEIN_EREFUSED;
-    if (backup && manage_send_to(result.node, &request, &result, skein_deadline_in(timeout_ns)))
-        rc = receive(result.response, path, timeout_ns, out_why);
-    else
-        snprintf(out_why, 512, "%.500s", result.why);
-    manage_result_deinit(&result);
-    request.operation = admin_operation_find("delete-backup");
-    if (backup && manage_send_to(result.node, &request, &deleted, skein_deadline_in(timeout_ns)))
-        manage_result_deinit(&deleted);
-    else if (backup)
-        fprintf(stderr, "skein snapshot: the node keeps its copy, %s: %s\n",
-                admin_text(backup, "name"), deleted.why);
-    json_decref(request.args);
-    json_decref(backup);
-    return rc;
 }

@@ -21,8 +21,4 @@ void manage_close(void);
 int manage_keys(uint32_t argc, const char *const *argv, uint64_t deadline_ns);
 int manage_metrics(const char *format, uint64_t deadline_ns);
 
-/* manage_fetch_backup - write a fresh backup to the new file @path.
- * **Returns** 0, or a negative code with a line in @out_why. */
-int manage_fetch_backup(const char *path, uint64_t timeout_ns, char out_why[512]) SKEIN_MUST_CHECK;
-
 #endif

@@ -11,16 +11,15 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/history/history.h"
-#include "app/manage/manage.h"
 #include "app/output.h"
 #include "app/progress.h"
+#include "app/snapshot/download.h"
 #include "app/snapshot/origin.h"
 #include "app/snapshot/pipe.h"
 #include "app/snapshot/rdb.h"
 #include "app/world.h"
 #include "base/mem.h"
 #include "disk/explain.h"
-#include "kv/rdb/backup_format.h"
 #include "net/addr.h"
 #include "node/owner.h"
 #include "replica/membership/witness.h"
@@ -35,7 +34,6 @@
 #include "kv/command/route.h"
 #include "skein/socket.h"
 
-#define PIECE_BYTES ((size_t)256 << 10)
 #define SECOND_NS UINT64_C(1000000000)
 /* Between two lines of a log. */
 /* A cluster that has a majority has a leader again by then. */
@@ -225,109 +223,15 @@ find_source(const struct snapshot_options *options, struct skein_addr *out_addr,
     return rc;
 }
 
-#define LINE_BYTES 400
-
-struct download {
-    const struct snapshot_options *options;
-    struct skein_stream *stream;
-    struct progress_bar progress;
-    int file;
-    uint64_t bytes; /* received so far */
-    uint8_t *piece;
-    char line[LINE_BYTES];
-};
-
-static int
-read_line(struct download *download)
-{
-    uint64_t deadline_ns = skein_deadline_in(download->options->timeout_ns);
-    char *line = download->line;
-    size_t have = 0;
-    while (have < LINE_BYTES - 1) {
-        ssize_t n = skein_stream_read(download->stream, line + have, 1, deadline_ns);
-        if (n <= 0)
-            return n < 0 ? (int)n : -SKEIN_EEOF;
-        if (line[have++] == '\n')
-            break;
-    }
-    line[have] = '\0';
-    line[strcspn(line, "\r\n")] = '\0';
-    return 0;
-}
-
-/* The current line is "$123", or what the node says instead. @is_all: no other string follows. */
-static int
-receive_string(struct download *download, bool is_all, char why[512])
-{
-    if (download->line[0] != '$') {
-        snprintf(why, 512, "the node answers: %s", download->line);
-        return strstr(download->line, "-" KV_BACKUP_AGAIN) == download->line ? -SKEIN_EAGAIN
-                                                                             : -SKEIN_EPROTO;
-    }
-    uint64_t left = strtoull(download->line + 1, NULL, 10), all_bytes = is_all ? left : 0;
-    while (left > 0) {
-        ssize_t n = skein_stream_read(download->stream, download->piece,
-                                      left < PIECE_BYTES ? (size_t)left : PIECE_BYTES,
-                                      skein_deadline_in(download->options->timeout_ns));
-        if (n <= 0)
-            return n < 0 ? (int)n : -SKEIN_EEOF;
-        int rc = skein_file_pwrite(download->file, download->piece, (size_t)n, download->bytes, 0);
-        if (rc < 0 && download->options->is_temporary)
-            return disk_explain(rc, "cannot write a temporary file in TMPDIR,", snapshot_pipe_dir(),
-                                why);
-        if (rc < 0)
-            return disk_explain(rc, "cannot write", download->options->path, why);
-        download->bytes += (uint64_t)n;
-        left -= (uint64_t)n;
-        progress_bar_show(&download->progress, "received", download->bytes, all_bytes);
-    }
-    return 0;
-}
-
-/* A partitioned cluster announces its backup, sends it in many strings, and ends with OK. */
-static int
-receive(struct download *download, char why[512])
-{
-    static const char announcement[] = "+" KV_BACKUP_ANNOUNCEMENT;
-    if (strncmp(download->line, announcement, strlen(announcement)) != 0)
-        return receive_string(download, true, why);
-    int rc;
-    while ((rc = read_line(download)) == 0 && strcmp(download->line, "+OK") != 0)
-        if ((rc = receive_string(download, false, why)) < 0 || (rc = read_line(download)) < 0)
-            break;
-    return rc;
-}
-
 static int
 fetch(const struct snapshot_options *options, const struct skein_addr *addr, const char *part,
       char why[512])
 {
-    const char *command = options->stale ? "*3\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n$5\r\nSTALE\r\n"
-                                         : "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
-    uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
-    struct download download = {.options = options, .file = -1, .progress = progress_bar_begin()};
-    int rc = nodes_open_stream(&download.stream, addr, deadline_ns);
-    if (rc < 0)
-        return rc;
-    download.piece = mem_alloc(PIECE_BYTES);
-    rc = skein_stream_write(download.stream, command, strlen(command), deadline_ns);
-    if (rc == 0)
-        rc = read_line(&download);
-    if (rc == 0)
-        download.file =
-            skein_file_open(part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (rc == 0 && download.file < 0)
-        rc = disk_explain(download.file, "cannot create", part, why);
-    if (rc == 0)
-        rc = receive(&download, why);
-    if (rc == 0)
-        rc = skein_file_sync(download.file, 0);
-    progress_bar_clear(&download.progress);
-    if (download.file >= 0)
-        skein_close(download.file);
-    skein_stream_close(download.stream);
-    mem_free(download.piece);
-    return rc;
+    struct snapshot_download job = {addr, options->timeout_ns, options->stale};
+    char place[400];
+    snprintf(place, sizeof place, "to a temporary file in TMPDIR, %.300s", snapshot_pipe_dir());
+    return backup_fill_file(part, options->is_temporary ? place : options->path, snapshot_download,
+                            &job, why);
 }
 
 static void
@@ -413,16 +317,8 @@ save_whole(const struct snapshot_options *options)
     int rc = by_api || options->at ? 0 : find_source(options, &addr, why);
     if (rc < 0)
         return failed(rc, why, "");
-    if (options->at)
-        rc = save_past(options, part, why);
-    else
-        rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
-                    : fetch(options, &addr, part, why);
-    for (int i = 1; !by_api && !options->at && rc == -SKEIN_EAGAIN && i < KV_BACKUP_ATTEMPT_COUNT;
-         i++) {
-        why[0] = '\0';
-        rc = fetch(options, &addr, part, why);
-    }
+    rc = options->at ? save_past(options, part, why)
+                     : fetch(options, by_api ? NULL : &addr, part, why);
     if (rc == -SKEIN_ECANCELED) {
         snprintf(why, sizeof why, "interrupted: nothing was saved");
     } else if (rc < 0 && !why[0]) {
@@ -624,12 +520,6 @@ run_save(struct snapshot_options *options)
 {
     static const int signals[] = {SIGTERM, SIGINT};
     static struct snapshot_pipe pipe;
-    /* The management API authorizes an admin only with a majority. */
-    if (options->stale && options->nodes.path != NODES_RESP) {
-        fprintf(stderr, "skein snapshot: --stale needs client addresses in --connect, not those of "
-                        "the management API\n");
-        return FLAGS_EXIT_USAGE;
-    }
     if (options->at && !history_parse_moment("snapshot", options->at, &options->past.moment))
         return FLAGS_EXIT_USAGE;
     options->is_temporary =

@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/rdb/backup_format.h"
 #include "kv/rdb/import.h"
 #include "replica/link/link_tcp.h"
 #include "replica/snapshot/backup.h"
@@ -17,17 +16,18 @@
 #define RESTORED_DIR "/restored"
 #define RESTORED_NAME "restored"
 
-/* The file of a partitioned cluster comes in pieces, and OK ends it. */
+/* The file comes in pieces, and OK ends it. An older tool may get one string. */
 static bool
 fetch(struct kv_client *client, struct wire_writer *file)
 {
     bool in_pieces = false, complete = false, goes_on = true;
-    operator_send(client, "SKEIN SNAPSHOT");
+    bool client_is_old = skein_random() % 4 == 0;
+    operator_send(client, client_is_old ? "SKEIN SNAPSHOT" : "SKEIN SNAPSHOT PIECES");
     while (goes_on) {
         struct kv_reply reply = {0};
         if (kv_client_receive(client, &reply, skein_deadline_in(PIECE_NS)) < 0)
             return false;
-        bool announces = operator_begins(reply.text, KV_BACKUP_ANNOUNCEMENT);
+        bool announces = operator_begins(reply.text, BACKUP_ANNOUNCEMENT);
         if (reply.type == KV_REPLY_BULK && reply.text.count > 0)
             wire_put_raw(file, reply.text.data, reply.text.count);
         in_pieces |= reply.type == KV_REPLY_SIMPLE && announces;

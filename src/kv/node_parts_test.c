@@ -285,15 +285,16 @@ exports_body(struct fixture *f)
         if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(SECOND_NS / 1000)) < 0)
             break;
     CHECK(&f->check, kv_export_run(&export, why) == 0 && largest_bytes < 1000000);
-    CHECK(&f->check, kv_export_save(export.shard, export.timeout_ns, f->data, why) == -EISDIR);
-    CHECK(&f->check, strstr(why, "cannot write the backup") != NULL);
-    check_unshielded(f);
 
     CHECK(&f->check, kv_admin_open(&f->admin, f->node, given, why) == 0);
-    (void)kv_node_drain(f->node, soon());
     const struct skein_admin *admin = f->admin.admin;
+    CHECK(&f->check, !admin || (backup_save(f->data, admin->save_partitions, admin->save_arg,
+                                            why) == -EISDIR &&
+                                strstr(why, "cannot write the backup")));
+    check_unshielded(f);
+    (void)kv_node_drain(f->node, soon());
     CHECK(&f->check,
-          !admin || (admin->save_partitions(admin->save_arg, "", why) == -SKEIN_ECLOSED &&
+          !admin || (admin->save_partitions(admin->save_arg, NULL, why) == -SKEIN_ECLOSED &&
                      strstr(why, "stopping")));
     kv_admin_close(&f->admin);
     stop(f);
@@ -354,7 +355,7 @@ backups_body(struct fixture *f)
 
     /* The name of the temporary file has 5 more bytes, and must not be cut short. */
     snprintf(path, sizeof(path), "%s/none/%0*d", f->dir, 4091 - 6 - (int)strlen(f->dir), 0);
-    CHECK(&f->check, kv_export_save(NULL, 0, path, why) == -ENAMETOOLONG);
+    CHECK(&f->check, backup_save(path, NULL, NULL, why) == -ENAMETOOLONG);
     CHECK(&f->check, strstr(why, "cannot write") != NULL);
 }
 

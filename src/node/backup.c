@@ -9,22 +9,41 @@
 #include "replica/fence.h"
 #include "replica/edition.h"
 #include "replica/snapshot/backup.h"
+#include "replica/snapshot/state_stream.h"
 #include "skein/shard.h"
 #include "store/table.h"
 
 #define PARTS_STATE 1
 #define HEAD_BYTES 10u
-#define ATTEMPT_COUNT 4
 
 /* ---- the nodes that hold the partitions ---- */
+
+static void
+put_head(uint8_t head[HEAD_BYTES], const struct checkpoint_info *info)
+{
+    wire_store(head, info->time_ms, 8);
+    wire_store(head + 8, edition_unpack(info->edition).machine, 2);
+}
+
+static int
+offer_stream(struct transfer_source *source, struct state_stream *stream)
+{
+    uint8_t *piece = mem_alloc(TRANSFER_PIECE_BYTES);
+    ssize_t count = HEAD_BYTES;
+    int rc = 0;
+    put_head(piece, state_stream_info(stream));
+    while (count > 0 && (rc = transfer_offer(source, piece, (size_t)count)) == 0)
+        count = state_stream_read(stream, piece, TRANSFER_PIECE_BYTES);
+    mem_free(piece);
+    return count < 0 ? (int)count : rc;
+}
 
 static int
 offer_state(void *source, const struct checkpoint_info *info, struct checkpoint_reader *reader)
 {
     uint8_t *piece = mem_alloc(TRANSFER_PIECE_BYTES);
     size_t count = HEAD_BYTES;
-    wire_store(piece, info->time_ms, 8);
-    wire_store(piece + 8, edition_unpack(info->edition).machine, 2);
+    put_head(piece, info);
     int rc = 0;
     while (rc == 0 && (rc = transfer_offer(source, piece, count)) == 0)
         rc = checkpoint_read_some(reader, piece, TRANSFER_PIECE_BYTES, &count);
@@ -32,15 +51,18 @@ offer_state(void *source, const struct checkpoint_info *info, struct checkpoint_
     return rc == -SKEIN_EEOF ? checkpoint_finish(reader) : rc;
 }
 
-/* A user's machine expects one snapshot_save at a time, so the state comes from a checkpoint. */
+/* If the machine expects one snapshot_save at a time, the state comes from a checkpoint. */
 struct source {
     struct transfer_source base;
+    struct state_stream *stream;
     bool has_claim;
 };
 
 static int
 claim(struct transfer_source *base)
 {
+    if (state_stream_is_offered(base->replica))
+        return 0;
     int rc = replica_backup_claim(base->replica, SKEIN_NEVER);
     BASE_CONTAINER_OF(base, struct source, base)->has_claim = rc == 0;
     return rc;
@@ -58,7 +80,10 @@ unclaim(struct transfer_source *base)
 static int
 capture(struct transfer_source *source)
 {
-    int rc = replica_backup_begin(source->replica);
+    struct source *own = BASE_CONTAINER_OF(source, struct source, base);
+    int rc = own->has_claim
+                 ? replica_backup_begin(source->replica)
+                 : state_stream_open(&own->stream, source->replica, STATE_STREAM_MACHINE, "backup");
     /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
     return rc == 0 && fence_generation(source->replica) != source->request.generation
                ? -SKEIN_EMOVED
@@ -80,6 +105,9 @@ write_state(struct transfer_source *source)
     struct replica *replica = source->replica;
     struct replica_backup_file file;
     char why[512];
+    struct state_stream *stream = BASE_CONTAINER_OF(source, struct source, base)->stream;
+    if (stream)
+        return offer_stream(source, stream);
     int rc = replica_backup_finish(replica, SKEIN_NEVER, &file);
     if (rc < 0)
         return rc;
@@ -88,14 +116,22 @@ write_state(struct transfer_source *source)
     return rc;
 }
 
+static void
+release(struct transfer_source *base)
+{
+    unclaim(base);
+    state_stream_close(BASE_CONTAINER_OF(base, struct source, base)->stream);
+}
+
 const struct transfer_source_ops node_source_ops = {sizeof(struct source), claim, capture,
-                                                    write_state, unclaim};
+                                                    write_state, release};
 
 /* ---- the node that was asked ---- */
 
 /* All partitions lie in the temporary file, because the checkpoint's header depends on them all. */
 struct backup {
     struct transfer_fetch fetch;
+    struct backup_sink *sink;
     const char *name;
     uint64_t time_ms;
     uint16_t edition;
@@ -103,6 +139,16 @@ struct backup {
     uint64_t bytes[SKEIN_PARTITION_COUNT_MAX];
     uint8_t piece[TRANSFER_PIECE_BYTES];
 };
+
+static int
+tick(struct transfer_fetch *fetch)
+{
+    struct backup_sink *sink = BASE_CONTAINER_OF(fetch, struct backup, fetch)->sink;
+    int rc = sink->write(sink, NULL, 0);
+    if (rc < 0)
+        snprintf(fetch->why, 512, "cannot write the backup: %s", skein_error_text(rc));
+    return rc;
+}
 
 static int
 fetch_all(struct backup *backup)
@@ -152,7 +198,7 @@ save_parts(void *arg, struct replica_sink *sink)
 }
 
 static int
-write_file(struct backup *backup, struct root_access *root, const char *path)
+write_file(struct backup *backup, struct root_access *root)
 {
     static const struct replica_machine_ops ops = {.snapshot_save = save_parts};
     struct store_table *registry;
@@ -169,27 +215,34 @@ write_file(struct backup *backup, struct root_access *root, const char *path)
                                        .edition = backup->edition,
                                        .time_ms = backup->time_ms,
                                        .registry = registry};
-    rc = backup_write(path, &state, cluster_id, backup->fetch.why);
+    rc = backup_send(backup->sink, &state, cluster_id);
     state.registry->ops->close(state.registry);
     return rc;
 }
 
 int
-node_backup_save(struct root_access *root, const char *name, uint64_t timeout_ns, const char *path,
-                 char out_why[512])
+node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns,
+                 struct backup_sink *sink, char out_why[512])
 {
+    if (sink->is_stale) {
+        snprintf(out_why, 512, "a partitioned service has no stale backup; save without --stale");
+        return -SKEIN_EREFUSED;
+    }
     struct backup *backup = mem_zalloc(sizeof *backup);
+    sink->expected_bytes = 0;
+    backup->sink = sink;
     backup->name = name;
     backup->fetch = (struct transfer_fetch){.shard = root->partitions,
                                             .service = NODE_SERVE_BACKUP,
                                             .timeout_ns = timeout_ns,
                                             .awaits_pruning = true,
+                                            .tick = tick,
                                             .why = out_why};
     int rc = transfer_fetch_open(&backup->fetch);
-    for (int i = 0; rc == 0 && (rc = fetch_all(backup)) == -SKEIN_EAGAIN && ++i < ATTEMPT_COUNT;)
-        rc = 0;
     if (rc == 0)
-        rc = write_file(backup, root, path);
+        rc = fetch_all(backup);
+    if (rc == 0)
+        rc = write_file(backup, root);
     transfer_fetch_close(&backup->fetch, rc);
     mem_free(backup);
     return rc;

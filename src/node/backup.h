@@ -4,6 +4,7 @@
 
 #include "cluster/admin/root.h"
 #include "cluster/partition/transfer.h"
+#include "replica/snapshot/backup_sink.h"
 
 /*
  * The backup of a partitioned service (docs/design/0048-one-node.md). It is the checkpoint of an
@@ -18,9 +19,9 @@
 
 extern const struct transfer_source_ops node_source_ops;
 
-/* node_backup_save - a backup at @path, complete or not at all. It runs on shard 0 of any node but
+/* node_backup_send - give a backup to @sink. It runs on shard 0 of any node but
  * a witness, and suspends. @name: the service's. @timeout_ns: of one call to another node. */
-int node_backup_save(struct root_access *root, const char *name, uint64_t timeout_ns,
-                     const char *path, char out_why[512]) SKEIN_MUST_CHECK;
+int node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns,
+                     struct backup_sink *sink, char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

@@ -134,7 +134,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
 
 int
 node_replicas_manage(struct node_replicas *replicas, const struct skein_admin_options *options,
-                     admin_backup_fn *save, void *save_arg, struct skein_admin **out_admin,
+                     backup_make_fn *save, void *save_arg, struct skein_admin **out_admin,
                      char out_why[512])
 {
     int rc = admin_open(out_admin, &replicas->access, options, out_why);

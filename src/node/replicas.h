@@ -74,7 +74,7 @@ int node_replicas_open_partitions(struct node_replicas *replicas,
  * *@out_admin stays as it is in a build without the API, unless HTTP is asked for. Close it before
  * the replicas stop. **Returns** as skein_admin_open. */
 int node_replicas_manage(struct node_replicas *replicas, const struct skein_admin_options *options,
-                         admin_backup_fn *save, void *save_arg, struct skein_admin **out_admin,
+                         backup_make_fn *save, void *save_arg, struct skein_admin **out_admin,
                          char out_why[512]) SKEIN_MUST_CHECK;
 
 /* node_replicas_wait - suspend until a replica has failed. **Returns** its error, with @out_why;

@@ -190,11 +190,11 @@ open_service(struct node *node, char out_why[512])
 /* ---- management ---- */
 
 static int
-save_partitions(void *arg, const char *path, char out_why[512])
+save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
 {
     struct skein_node *user = arg;
-    return node_backup_save(&user->replicas.access, user->options.machine->name,
-                            user->node.settings->command_timeout_ns, path, out_why);
+    return node_backup_send(&user->replicas.access, user->options.machine->name,
+                            user->node.settings->command_timeout_ns, sink, out_why);
 }
 
 int
@@ -208,7 +208,7 @@ skein_node_backup(struct skein_node *node, const char *path, char out_why[SKEIN_
         return -EOPNOTSUPP;
     }
     int rc = root ? replica_backup_save(root, path, SKEIN_NEVER, out_why) : -SKEIN_EMOVED;
-    return rc == -SKEIN_EMOVED ? save_partitions(node, path, out_why) : rc;
+    return rc == -SKEIN_EMOVED ? backup_save(path, save_partitions, node, out_why) : rc;
 }
 
 static int

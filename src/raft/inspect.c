@@ -30,10 +30,33 @@ static uint64_t
 lowest_match(const struct raft *raft)
 {
     uint64_t index = raft->log.applied;
-    for (uint32_t i = 0; i < raft->config.count; i++)
-        if (raft->peers[i].id != raft->id && raft->peers[i].match < index)
-            index = raft->peers[i].match;
+    for (uint32_t i = 0; i < raft->config.count; i++) {
+        const struct raft_progress *p = &raft->peers[i];
+        bool is_abandoned = p->match > 0 && p->match < raft->abandoned_index;
+        if (p->id != raft->id && !is_abandoned && p->match < index)
+            index = p->match;
+    }
     return index;
+}
+
+uint64_t
+raft_replicated_index(struct raft *raft, uint64_t abandoned_index)
+{
+    raft->abandoned_index = abandoned_index;
+    if (raft->role == RAFT_LEADER)
+        raft->replicated_index = lowest_match(raft);
+    /* A group sleeps only when every member has all entries. */
+    if (raft->asleep || raft->log.applied < raft->replicated_index)
+        return raft->log.applied;
+    return raft->replicated_index;
+}
+
+void
+raft_drop_applied(struct raft *raft, uint64_t keep_from)
+{
+    skein_assert(raft->options.caller_catches_up);
+    uint64_t applied = raft->log.applied;
+    raft_log_compact(&raft->log, keep_from <= applied ? keep_from : applied + 1);
 }
 
 uint64_t

@@ -45,5 +45,11 @@ void raft_drop_entries(struct raft *raft, uint64_t keep_from);
  * **Returns** the first index that the log has now.
  */
 uint64_t raft_drop_replicated(struct raft *raft, uint64_t keep_from);
+/* raft_drop_applied - the same whatever the members have. It needs caller_catches_up. */
+void raft_drop_applied(struct raft *raft, uint64_t keep_from);
+
+/* raft_replicated_index - the last applied entry that every member is known to have, or 0. From now
+ * on, a leader leaves out the members that it knows to be below @abandoned_index. */
+uint64_t raft_replicated_index(struct raft *raft, uint64_t abandoned_index);
 
 #endif

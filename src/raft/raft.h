@@ -232,6 +232,9 @@ struct raft_options {
     /* A witness gets an entry only after a full voter besides the leader has it, unless all of
      * those are an election timeout behind. It then never blocks the election of one of them. */
     bool witnesses_trail;
+    /* A RAFT_SNAPSHOT from this leader only asks its caller to bring the peer up to the log in
+     * memory, by entries from the disk or by any snapshot. So it needs no checkpoint. */
+    bool caller_catches_up;
     /* etcd's rules to the letter. Else, beyond them:
      * - requests for votes wait until the candidate's own term, vote and log are durable: forgotten
      *   in a crash, they would be made again in the same term, for a shorter log;

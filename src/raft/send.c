@@ -77,6 +77,8 @@ raft_send_heartbeats(struct raft *raft)
 bool
 raft_has_usable_snapshot(const struct raft *raft)
 {
+    if (raft->options.caller_catches_up)
+        return true;
     return raft->snapshot.index > 0 && raft->snapshot.index >= raft->log.base_index;
 }
 
@@ -86,7 +88,8 @@ send_snapshot(struct raft *raft, struct raft_progress *p)
     if (!p->recent_active || !raft_has_usable_snapshot(raft))
         return false;
     sometimes("raft.snapshot_sent");
-    raft_progress_become_snapshot(p, raft->snapshot.index);
+    uint64_t base = raft->log.base_index;
+    raft_progress_become_snapshot(p, raft->snapshot.index > base ? raft->snapshot.index : base);
     raft_send(raft, (struct raft_message){.type = RAFT_SNAPSHOT,
                                           .to = p->id,
                                           .snapshot = raft_snapshot_copy(&raft->snapshot)});

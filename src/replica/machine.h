@@ -22,9 +22,9 @@
  *
  * **A machine that keeps its own state on disk** also has persist and note. Its checkpoint is a
  * call of persist, which makes the state durable together with the replica's note (index,
- * configuration ...). After a restart, the replica starts from that note instead of a file. A
- * checkpoint file (snapshot_save) is written only for a lagging follower or a backup. A received
- * snapshot is loaded as usual and then persisted.
+ * configuration ...). After a restart, the replica starts from that note instead of a file. Only a
+ * lagging follower or a backup needs snapshot_save. A received snapshot is loaded as usual and then
+ * persisted.
  */
 
 /* Which kinds of entries may be in the log (replica/edition.h): two numbers, each from 1 on. */
@@ -148,6 +148,8 @@ struct replica_machine_ops {
 
     /* What not every machine has; NULL else. */
 
+    /* Several snapshot_save may run at a time, so backups and followers need no file. */
+    bool saves_overlap;
     const struct replica_resolver_ops *resolver;
     /* The replica runs this timer (replica/log_timer.h) for as long as it is open. */
     const struct log_timer_ops *timer;

@@ -191,6 +191,7 @@ static const struct store_ops memtable_ops = {
     .close = memtable_close,
     .get = memtable_get,
     .put = memtable_put,
+    .append = memtable_append,
     .edit = memtable_edit,
     .peek = memtable_peek,
     .prefetch = memtable_prefetch,

@@ -96,6 +96,8 @@ memtable_has_one_version(const struct memtable *table)
 /* memtable_own - the node behind @slot, which is cloned if another version shares it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
 int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
+int memtable_append(struct store_table *base, const void *key, size_t key_bytes,
+                    struct bytes value);
 int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
                   uint8_t **out_data);
 int memtable_remove(struct store_table *base, const void *key, size_t key_bytes);

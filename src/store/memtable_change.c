@@ -294,6 +294,34 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
 }
 
 int
+memtable_append(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+{
+    struct memtable *table = memtable_of(base);
+    struct memtable_place place = {.leaf = &table->root, .is_owned = true};
+    memtable_reclaim_step(table);
+    table->version++;
+    struct node *node = memtable_own(table, place.leaf);
+    while (!node->is_leaf) {
+        place.leaf = &node_children(node)[node->count - 1];
+        node = memtable_own(table, place.leaf);
+    }
+    place.at = node->count;
+    /* The leaf will be filled, so it grows at once and not in steps. */
+    if (node->count == node->capacity && node->capacity < NODE_MAX) {
+        *place.leaf = node_copy(node, NODE_MAX);
+        table->memory_bytes += node_memory_bytes(*place.leaf);
+        free_empty(table, node);
+    }
+    struct record *record = record_new(&table->slabs, key, key_bytes, value);
+    if (!record)
+        return -SKEIN_ENOMEM;
+    install(table, &place, record);
+    table->key_count++;
+    table->data_bytes += key_bytes + value.count;
+    return 0;
+}
+
+int
 memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
               uint8_t **out_data)
 {

@@ -143,6 +143,8 @@ struct store_ops {
      * versions behind the cursor, so no other cursor may be opened on @snapshot afterwards. It is
      * still to be released. NULL: use cursor_open. */
     struct store_cursor *(*cursor_drain)(struct store_snapshot *snapshot);
+    /* append - as put, for a key that is above all in the table. NULL: use put. */
+    int (*append)(struct store_table *table, const void *key, size_t key_bytes, struct bytes value);
 };
 
 /* Every implementation begins with this. */

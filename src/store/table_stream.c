@@ -100,6 +100,7 @@ struct loader {
     uint8_t *last_key; /* of the chunk before: keys must ascend across chunks too */
     size_t last_key_bytes;
     uint64_t key_count;
+    bool appends;
 };
 
 static bool
@@ -122,12 +123,30 @@ load_entry(struct loader *loader, struct wire_reader *in, struct bytes *last)
         return -SKEIN_ECORRUPT;
     if (loader->key_count > 0 && !is_ascending(*last, key))
         return -SKEIN_ECORRUPT;
-    int rc = loader->table->ops->put(loader->table, key.data, key.count, value);
+    const struct store_ops *ops = loader->table->ops;
+    int rc = (loader->appends ? ops->append : ops->put)(loader->table, key.data, key.count, value);
     if (rc == 0 && loader->check)
         rc = loader->check(loader->context, key, value);
     *last = key;
     loader->key_count++;
     return rc;
+}
+
+/* Whether the table has no key above those that were loaded. It is asked for each chunk, because a
+ * stream may be merged into other rows, and reading it suspends. */
+static bool
+can_append(const struct loader *loader)
+{
+    const struct store_ops *ops = loader->table->ops;
+    struct bytes key, value, last = bytes_borrow(loader->last_key, loader->last_key_bytes);
+    if (!ops->append)
+        return false;
+    struct store_cursor *cursor = ops->cursor_open(loader->table, NULL, last.data, last.count);
+    int rc = ops->cursor_next(cursor, &key, &value);
+    if (rc == 0 && loader->key_count > 0 && !is_ascending(last, key))
+        rc = ops->cursor_next(cursor, &key, &value);
+    ops->cursor_close(cursor);
+    return rc == -SKEIN_ENOTFOUND;
 }
 
 static int
@@ -136,6 +155,7 @@ load_chunk(struct loader *loader, size_t chunk_bytes)
     struct wire_reader in = wire_reader_of(loader->chunk, chunk_bytes);
     struct bytes last = bytes_borrow(loader->last_key, loader->last_key_bytes);
     int rc = 0;
+    loader->appends = can_append(loader);
     while (rc == 0 && wire_left(&in) > 0)
         rc = load_entry(loader, &in, &last);
     if (rc)

@@ -18,6 +18,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/snapshot/backup.h"
+#include "replica/snapshot/state_stream.h"
 #include "replica/txn/participant.h"
 #include "replica/reconfig/invite.h"
 #include "net/addr.h"
@@ -384,22 +385,42 @@ replica_phase_name(enum replica_phase phase)
 }
 
 int
-replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
-                      struct replica_backup_file *out_files)
+replica_backup_send(struct replica *any, struct backup_sink *sink, uint64_t deadline_ns,
+                    char out_why[512])
 {
+    snprintf(out_why, 512, "this node has applied nothing yet");
     return -SKEIN_ENOTFOUND;
 }
 
 int
-replica_backup_stale(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
-                     struct replica_backup_file *out_files)
+kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct backup_sink *sink,
+                 char out_why[512])
 {
-    return replica_backup_groups(replicas, count, deadline_ns, out_files);
+    skein_unreachable();
+}
+
+struct state_pin *
+state_pin_open(struct replica *replica, const char *what)
+{
+    return NULL;
+}
+
+int
+state_pin_check(struct state_pin *pin, uint64_t done_bytes)
+{
+    return 0;
 }
 
 void
-replica_backup_close(struct replica *replica, struct replica_backup_file *file)
+state_pin_close(struct state_pin *pin)
 {
+}
+
+void
+replica_progress_begin(const struct replica *replica, struct progress_task *task,
+                       enum progress_kind kind, uint32_t peer)
+{
+    progress_begin(task, NULL, kind, 0, peer);
 }
 
 int

@@ -2,6 +2,7 @@
 #ifndef ADMIN_ADMIN_H
 #define ADMIN_ADMIN_H
 
+#include "replica/snapshot/backup_sink.h"
 #include "cluster/admin/root.h"
 
 /* skein/admin.h for the layers above, which have a replica without a public handle. */
@@ -11,10 +12,8 @@
 int admin_open(struct skein_admin **out_admin, struct root_access *root,
                const struct skein_admin_options *options, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* Writes the backup of a partitioned cluster, like replica_backup_save. */
-typedef int admin_backup_fn(void *arg, const char *path, char out_why[512]);
 /* admin_set_partitioned_backup - without it, a partitioned cluster refuses to create backups. */
-void admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save, void *arg);
+void admin_set_partitioned_backup(struct skein_admin *admin, backup_make_fn *save, void *arg);
 
 struct admin_verification {
     uint64_t interval_ns;      /* between two passes over the cluster; 0: only on request */

@@ -390,6 +390,8 @@ int
 admin_send_result(struct admin_call *call, int (*put)(void *arg, const void *data, size_t count),
                   void *arg)
 {
+    if (call->produce)
+        return call->produce(call, put, arg);
     if (call->file < 0)
         return call->bytes.count ? put(arg, call->bytes.data, call->bytes.count) : 0;
     uint8_t *piece = mem_alloc(PIECE_BYTES);

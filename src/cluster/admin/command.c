@@ -123,7 +123,9 @@ answer_result(struct api_call *api)
     uint64_t bytes = call->file < 0 ? call->bytes.count : call->file_bytes;
     int rc = 0;
     api->answer->type = ADMIN_ANSWER_BULK;
-    if (bytes > api->command->answer_bytes_max)
+    if (call->produce)
+        admin_fail(call, 413, "too_large", "the result is a stream; use HTTP or QUIC");
+    else if (bytes > api->command->answer_bytes_max)
         admin_fail(call, 413, "too_large",
                    "the result has %" PRIu64 " bytes, more than a reply may have; use HTTP or QUIC",
                    bytes);

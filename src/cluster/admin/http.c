@@ -213,12 +213,12 @@ respond(struct admin_call *call, struct skein_http_exchange *x)
     /* A Basic challenge would make browsers keep the password and send it unasked. */
     if (call->status == 401)
         skein_http_set_header(x, "WWW-Authenticate", "Bearer realm=\"skein\"");
-    if (call->file < 0)
+    if (call->file < 0 && !call->produce)
         return skein_http_reply(x, call->status, call->content_type, call->bytes.data,
                                 call->bytes.count);
     snprintf(length, sizeof(length), "%" PRIu64, call->file_bytes);
     skein_http_set_header(x, "Content-Type", call->content_type);
-    skein_http_set_header(x, "Content-Length", length);
+    skein_http_set_header(x, "Content-Length", call->produce ? NULL : length);
     return admin_send_result(call, put, x);
 }
 

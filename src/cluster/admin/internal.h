@@ -111,7 +111,8 @@ struct skein_admin {
     char url[ADMIN_URL_BYTES];        /* where it listens */
     char public_url[ADMIN_URL_BYTES]; /* the same with a host that others can use */
     char *backup_dir;
-    admin_backup_fn *save_partitions; /* may be NULL */
+    uint32_t backup_stream_count;
+    backup_make_fn *save_partitions; /* may be NULL */
     void *save_arg;
     bool backup_running, closing;
     uint32_t command_count;         /* calls on others' fibers, which the close waits for */
@@ -151,6 +152,8 @@ struct admin_caller {
     char name[2 * ACCESS_NAME_BYTES];
 };
 
+typedef int admin_put_fn(void *arg, const void *data, size_t count);
+
 struct admin_call {
     struct skein_admin *admin; /* NULL if is_command */
     struct admin_subject subject;
@@ -175,6 +178,8 @@ struct admin_call {
     struct wire_writer bytes;
     int file; /* -1: none */
     uint64_t file_bytes;
+    /* Or it is made while it is sent, and has no known length. */
+    int (*produce)(struct admin_call *call, admin_put_fn *put, void *arg);
 };
 
 /* ---- call.c ---- */
@@ -390,7 +395,7 @@ admin_handler admin_get_key, admin_put_key, admin_delete_key;
 admin_handler admin_list_settings, admin_set_setting, admin_unset_setting; /* op_settings.c */
 admin_handler admin_get_log, admin_list_entries, admin_compact_log;        /* op_storage.c */
 admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
-admin_handler admin_create_backup, admin_download_backup, admin_delete_backup;
+admin_handler admin_create_backup, admin_stream_backup, admin_download_backup, admin_delete_backup;
 admin_handler admin_verify, admin_get_verification;       /* verify_report.c */
 admin_handler admin_record_backup;                        /* health_backup.c */
 admin_handler admin_record_shipping;                      /* health_shipping.c */

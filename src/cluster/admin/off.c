@@ -23,7 +23,7 @@ skein_admin_open(struct skein_admin **out_admin, struct skein_replica *replica,
 }
 
 void
-admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save, void *arg)
+admin_set_partitioned_backup(struct skein_admin *admin, backup_make_fn *save, void *arg)
 {
 }
 

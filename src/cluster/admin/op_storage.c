@@ -14,6 +14,7 @@
 
 #define PATH_BYTES 4096
 #define BACKUP_SUFFIX ".backup"
+#define BACKUP_STREAMS_MAX 4
 #define BACKUP_COUNT_MAX 64
 /* A list of entries ends early beyond this, because one entry may hold thousands of commands. */
 #define METADATA_COUNT_MAX 10000
@@ -326,7 +327,7 @@ admin_list_backups(struct admin_call *call)
 }
 
 void
-admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save, void *arg)
+admin_set_partitioned_backup(struct skein_admin *admin, backup_make_fn *save, void *arg)
 {
     admin->save_partitions = save;
     admin->save_arg = arg;
@@ -357,7 +358,7 @@ write_backup(struct admin_call *call, const char *name)
     struct replica *root = call->admin->replica;
     rc = root ? replica_backup_save(root, path, SKEIN_NEVER, why) : -SKEIN_EMOVED;
     if (rc == -SKEIN_EMOVED && call->admin->save_partitions)
-        rc = call->admin->save_partitions(call->admin->save_arg, path, why);
+        rc = backup_save(path, call->admin->save_partitions, call->admin->save_arg, why);
     json_t *backup = rc == 0 ? describe_backup(call, name) : NULL;
     if (backup)
         admin_reply(call, backup);
@@ -383,6 +384,48 @@ admin_create_backup(struct admin_call *call)
     call->admin->backup_running = true;
     write_backup(call, name);
     call->admin->backup_running = false;
+}
+
+static int
+write_unframed(struct backup_sink *sink, const void *data, size_t count)
+{
+    const struct backup_pieces *out = BASE_CONTAINER_OF(sink, struct backup_pieces, sink);
+    return count ? out->put(out->arg, data, count) : 0;
+}
+
+static int
+produce_backup(struct admin_call *call, admin_put_fn *put, void *arg)
+{
+    struct skein_admin *admin = call->admin;
+    bool is_framed = json_is_true(json_object_get(call->args, "pieces"));
+    struct backup_pieces out = {
+        .sink = {.write = is_framed ? backup_pieces_write : write_unframed,
+                 .is_stale = json_is_true(json_object_get(call->args, "stale"))},
+        .put = put,
+        .arg = arg};
+    char why[512] = "this node makes no backups";
+    int rc = -SKEIN_EMOVED;
+    admin->backup_stream_count++;
+    if (admin->replica && replica_check_unpartitioned(admin->replica) != -SKEIN_EMOVED)
+        rc = replica_backup_send(admin->replica, &out.sink, SKEIN_NEVER, why);
+    if (rc == -SKEIN_EMOVED && admin->save_partitions)
+        rc = admin->save_partitions(admin->save_arg, &out.sink, why);
+    admin->backup_stream_count--;
+    return is_framed ? backup_pieces_end(&out, rc, why) : rc;
+}
+
+void
+admin_stream_backup(struct admin_call *call)
+{
+    if (admin_is_witness(call->admin)) {
+        admin_fail(call, 503, "failed", "a witness makes no backup; ask another node");
+    } else if (call->admin->backup_stream_count >= BACKUP_STREAMS_MAX) {
+        admin_fail(call, 409, "backup_running", "this node is sending %d backups already",
+                   BACKUP_STREAMS_MAX);
+    } else {
+        call->produce = produce_backup;
+        call->content_type = "application/octet-stream";
+    }
 }
 
 void

@@ -146,7 +146,8 @@ serve_stream(void *arg)
     if (!request || !run(&call, exchange, request)) {
         admin_seal_result(&call);
         uint64_t bytes = call.file < 0 ? call.bytes.count : call.file_bytes;
-        if (put_head(stream, call.status, call.content_type, (int64_t)bytes) < 0 ||
+        if (put_head(stream, call.status, call.content_type, call.produce ? -1 : (int64_t)bytes) <
+                0 ||
             admin_send_result(&call, put, stream) < 0)
             skein_quic_stream_reset(stream);
     }

@@ -61,6 +61,8 @@ struct transfer_source {
     struct replica *replica;
     struct transfer_request request;
     bool is_captured;
+    /* If `capture` sets it, the source fails when it pins too much. */
+    struct state_pin *pin;
 
     /* The rest is private. */
     struct skein_list link;
@@ -111,11 +113,18 @@ struct transfer_fetch {
     bool is_stale;       /* needs no leaders, and takes no snapshot; only on shard 0 */
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
+    /* If it is set, the partitions of a snapshot go to it as they arrive, and leave the temporary
+     * file empty. It fails as `tick` does. */
+    int (*pass)(struct transfer_fetch *fetch, const void *data, size_t count);
     char *why; /* 512 bytes; set only by failures that a retry cannot fix */
 
     /* The offset and length of the current partition in the temporary file. */
     uint64_t begin, bytes;
     int file;
+    /* What `pass` has got of the current partition. A spare source must begin with the same. */
+    uint64_t passed_bytes;
+    uint32_t passed_crc, repeated_crc;
+    struct progress_task task;
     struct throttle throttle;           /* used only if this node is no root member */
     struct transfer_snapshot *snapshot; /* NULL: each partition is captured when it is fetched */
     struct replica_reports reports;     /* from which a stale fetch chooses its sources */

@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
+#include "base/crc32c.h"
 #include "cluster/partition/transfer_part.h"
 #include "disk/explain.h"
 #include "replica/snapshot/backup.h"
@@ -31,6 +33,8 @@ transfer_fetch_open(struct transfer_fetch *fetch)
     const struct partition_options *options = partition_shard_options(fetch->shard);
     char path[4096];
     fetch->why[0] = '\0';
+    progress_begin(&fetch->task, options->replica.progress, PROGRESS_BACKUP, 0, 0);
+    progress_phase(&fetch->task, "copying the partitions", 0);
     throttle_init(&fetch->throttle, options->replica.snapshot_bytes_per_second, skein_now_ns());
     snprintf(path, sizeof path, "%.4000s/backup-%016" PRIx64 ".tmp", options->replica.data_dir,
              skein_random());
@@ -42,22 +46,30 @@ transfer_fetch_open(struct transfer_fetch *fetch)
     return rc < 0 ? spool_failed(fetch, rc) : 0;
 }
 
-int
-transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count, uint64_t offset)
+static int
+pace(struct transfer_fetch *fetch, size_t count)
 {
     const struct partition_options *options = partition_shard_options(fetch->shard);
-    ssize_t n = skein_file_pread(fetch->file, data, count, offset);
-    if (n != (ssize_t)count)
-        return spool_failed(fetch, n < 0 ? (int)n : -EIO);
+    progress_add(&fetch->task, count);
     if (options->root)
         return replica_backup_pause(options->root, count);
     uint64_t wait_ns = throttle_take(&fetch->throttle, count, skein_now_ns());
     return wait_ns ? skein_sleep(skein_deadline_in(wait_ns)) : 0;
 }
 
+int
+transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count, uint64_t offset)
+{
+    ssize_t n = skein_file_pread(fetch->file, data, count, offset);
+    if (n != (ssize_t)count)
+        return spool_failed(fetch, n < 0 ? (int)n : -EIO);
+    return pace(fetch, count);
+}
+
 void
 transfer_fetch_close(struct transfer_fetch *fetch, int rc)
 {
+    progress_end(&fetch->task);
     transfer_snapshot_close(fetch);
     replica_reports_deinit(&fetch->reports);
     if (rc < 0 && (skein_cancelled() || !fetch->why[0]))
@@ -136,6 +148,34 @@ transfer_open(struct transfer_fetch *fetch, struct transfer_part *part, enum tra
     return rc;
 }
 
+/* What has been passed on cannot be taken back, so a spare continues only if its bytes are the
+ * same up to there. Replicas that captured the same state write the same bytes. */
+static int
+pass_on(struct transfer_fetch *fetch, const uint8_t *data, size_t count)
+{
+    size_t at = amount_min(count, fetch->passed_bytes - fetch->bytes);
+    fetch->repeated_crc = crc32c(fetch->bytes ? fetch->repeated_crc : 0, data, at);
+    if (at > 0 && fetch->bytes + at == fetch->passed_bytes &&
+        fetch->repeated_crc != fetch->passed_crc)
+        return -SKEIN_ESTALE;
+    fetch->bytes += count;
+    fetch->passed_bytes += count - at;
+    fetch->passed_crc = crc32c(fetch->passed_crc, data + at, count - at);
+    int rc = 0;
+    for (; at < count && rc == 0; at += TRANSFER_PIECE_BYTES) {
+        size_t bytes = amount_min(count - at, TRANSFER_PIECE_BYTES);
+        if ((rc = pace(fetch, bytes)) == 0)
+            rc = fetch->pass(fetch, data + at, bytes);
+    }
+    return rc;
+}
+
+static bool
+is_passed_on(const struct transfer_fetch *fetch, const struct transfer_part *part)
+{
+    return fetch->pass && fetch->snapshot && part->request.parts != TRANSFER_ROOT;
+}
+
 /* **Returns** 1 at the end, else 0 or an error. */
 static int
 read_source(struct transfer_fetch *fetch, const struct transfer_part *part, uint64_t timeout_ns)
@@ -145,7 +185,10 @@ read_source(struct transfer_fetch *fetch, const struct transfer_part *part, uint
     if (rc < 0)
         return rc;
     rc = reply.count == 0 ? -SKEIN_EPROTO : reply.data[0] != 0;
-    if (rc == 0 && reply.count > 1) {
+    if (rc == 0 && is_passed_on(fetch, part)) {
+        rc = pass_on(fetch, reply.data + 1, reply.count - 1);
+    } else if (rc == 0 && reply.count > 1) {
+        progress_add(&fetch->task, reply.count - 1);
         rc = skein_file_pwrite(fetch->file, reply.data + 1, reply.count - 1,
                                fetch->begin + fetch->bytes, 0);
         fetch->bytes += reply.count - 1;
@@ -163,7 +206,12 @@ transfer_read_all(struct transfer_fetch *fetch, const struct transfer_part *part
     int rc = 0;
     for (fetch->bytes = 0; rc == 0;)
         rc = read_source(fetch, part, timeout_ns);
-    return rc == 1 ? 0 : rc;
+    if (rc < 0 || !is_passed_on(fetch, part))
+        return rc < 0 ? rc : 0;
+    if (fetch->bytes < fetch->passed_bytes)
+        return -SKEIN_ESTALE;
+    fetch->bytes = fetch->passed_bytes = fetch->passed_crc = 0;
+    return 0;
 }
 
 /* Partitions never merge, so the slot after one partition begins another in every later map. */

@@ -3,14 +3,17 @@
  * captures the state, and writes it one window ahead of the reader. A source exists only in memory:
  * after a crash, requests for it get -SKEIN_ENOTFOUND, and the asking node uses a spare or starts
  * again. */
+#include <errno.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "cluster/partition/transfer.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/snapshot/backup.h"
+#include "replica/snapshot/state_stream.h"
 #include "skein/shard.h"
 
 /* The limit on concurrent transfers from one replica. */
@@ -38,8 +41,12 @@ await_reader(struct transfer_source *source)
     uint64_t until_ns = source->asked_ns + ABANDONED_NS;
     if (source->closed || skein_now_ns() >= until_ns)
         return -SKEIN_ETIMEDOUT;
+    if (source->pin)
+        until_ns = amount_min(until_ns, skein_deadline_in(STATE_PIN_CHECK_NS));
     int rc = skein_wait(&source->sources->changed, until_ns);
-    return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+    if (rc == -SKEIN_ECANCELED)
+        return rc;
+    return source->pin && !source->finished ? state_pin_check(source->pin, source->offset) : 0;
 }
 
 int
@@ -62,6 +69,7 @@ static void
 source_free(struct transfer_source *source)
 {
     source->sources->ops->release(source);
+    state_pin_close(source->pin);
     wire_writer_deinit(&source->waiting);
     mem_free(source);
 }
@@ -106,6 +114,9 @@ source_main(void *arg)
     struct transfer_sources *sources = source->sources;
     source->failure = produce(source);
     source->finished = true;
+    /* The room is needed now, and not when the reader next asks. */
+    source->closed |=
+        source->pin && (source->failure == -ENOSPC || source->failure == -SKEIN_ENOMEM);
     skein_wake_all(&sources->changed);
     while (await_reader(source) == 0)
         continue;

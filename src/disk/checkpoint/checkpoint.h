@@ -36,6 +36,10 @@ struct checkpoint_info {
 struct checkpoint_writer;
 int checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
                       const struct checkpoint_info *info) SKEIN_MUST_CHECK;
+/* checkpoint_create_stream - a writer that gives the file's bytes to @put, which may suspend. */
+typedef int checkpoint_put_fn(void *owner, const void *data, size_t count);
+struct checkpoint_writer *checkpoint_create_stream(const struct checkpoint_info *info,
+                                                   checkpoint_put_fn *put, void *owner);
 int checkpoint_write(struct checkpoint_writer *writer, const void *data,
                      size_t count) SKEIN_MUST_CHECK;
 /* checkpoint_commit - finish the file and durably give it its name. It always frees @writer. */
@@ -52,6 +56,8 @@ struct checkpoint_reader;
 int checkpoint_open(struct checkpoint_reader **out_reader, const char *path,
                     const uint8_t cluster[16], struct checkpoint_info *out_info,
                     char out_why[512]) SKEIN_MUST_CHECK;
+/* checkpoint_read_ahead - the caller will read all of it without pauses (disk/read_ahead.h). */
+void checkpoint_read_ahead(struct checkpoint_reader *reader);
 /* checkpoint_read - exactly @count bytes of the content. -SKEIN_EEOF: the content ended (and the
  * footer was right). */
 int checkpoint_read(struct checkpoint_reader *reader, void *data, size_t count) SKEIN_MUST_CHECK;
@@ -102,6 +108,14 @@ struct checkpoint_identity {
     uint32_t header_crc;
     uint32_t chain; /* the checksum over all blocks' checksums, from the footer */
 };
+/* This bit of file_bytes marks a stream, whose length and chain are not known before its end. The
+ * other bits are an estimate, and `chain` is a random number. */
+#define CHECKPOINT_STREAMED (UINT64_C(1) << 63)
+/* checkpoint_identify_stream - a new identity for what checkpoint_create_stream writes. */
+struct checkpoint_identity checkpoint_identify_stream(const struct checkpoint_info *info,
+                                                      uint64_t estimated_bytes);
+/* checkpoint_expected_bytes - the length, or its estimate. */
+uint64_t checkpoint_expected_bytes(const struct checkpoint_identity *identity);
 bool checkpoint_identity_equal(const struct checkpoint_identity *a,
                                const struct checkpoint_identity *b);
 /* checkpoint_identify - identify the file @handle, which must not use direct I/O. Header and footer
@@ -154,6 +168,8 @@ int checkpoint_receive_begin(struct checkpoint_receiver **out_receiver, const ch
                              const struct checkpoint_identity *identity) SKEIN_MUST_CHECK;
 /* checkpoint_receive_offset - the offset of the next byte that is needed. */
 uint64_t checkpoint_receive_offset(const struct checkpoint_receiver *receiver);
+/* checkpoint_receive_is_whole - whether no more bytes are needed. */
+bool checkpoint_receive_is_whole(const struct checkpoint_receiver *receiver);
 /* checkpoint_receive - add @data at @offset of the file. Bytes already received are skipped.
  * **Returns** 0; -SKEIN_EINVALID, without effect, if @data leaves a gap or exceeds the file;
  * -SKEIN_ECORRUPT if it is not part of the announced file, which must then be discarded; -errno. */

@@ -4,6 +4,24 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "skein/error.h"
 #include "skein/file.h"
+#include "skein/shard.h"
+
+struct checkpoint_identity
+checkpoint_identify_stream(const struct checkpoint_info *info, uint64_t estimated_bytes)
+{
+    uint8_t unit[CHECKPOINT_UNIT_BYTES];
+    checkpoint_header_encode(unit, info);
+    return (struct checkpoint_identity){.index = info->snapshot.index,
+                                        .file_bytes = CHECKPOINT_STREAMED | estimated_bytes,
+                                        .header_crc = checkpoint_header_seed(unit),
+                                        .chain = (uint32_t)skein_random()};
+}
+
+uint64_t
+checkpoint_expected_bytes(const struct checkpoint_identity *identity)
+{
+    return identity->file_bytes & ~CHECKPOINT_STREAMED;
+}
 
 bool
 checkpoint_identity_equal(const struct checkpoint_identity *a, const struct checkpoint_identity *b)

@@ -9,6 +9,7 @@
 #include "skein/file.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
+#include "disk/read_ahead.h"
 #include "skein/error.h"
 
 #define BUFFER_BYTES (4u * CHECKPOINT_BLOCK_BYTES)
@@ -16,6 +17,7 @@
 struct checkpoint_reader {
     char *path;
     int handle;
+    struct read_ahead *ahead; /* may be NULL */
     int failed;
     char why[512];
     struct checkpoint_scan scan;
@@ -96,7 +98,9 @@ buffer_fill(struct checkpoint_reader *reader)
         wanted = (size_t)(reader->end - at);
     if (wanted == 0)
         return 0;
-    ssize_t got = skein_file_pread(reader->handle, reader->buffer + have, wanted, at);
+    ssize_t got = reader->ahead
+                      ? read_ahead_next(reader->ahead, reader->buffer + have, wanted)
+                      : skein_file_pread(reader->handle, reader->buffer + have, wanted, at);
     if (got < 0)
         return reader_fail(reader, (int)got, "");
     reader->buffer_bytes += (size_t)got;
@@ -166,6 +170,13 @@ block_next(struct checkpoint_reader *reader)
     return -SKEIN_EEOF;
 }
 
+void
+checkpoint_read_ahead(struct checkpoint_reader *reader)
+{
+    if (!reader->ahead)
+        reader->ahead = read_ahead_open(reader->handle, reader->offset + reader->buffer_bytes);
+}
+
 int
 checkpoint_read(struct checkpoint_reader *reader, void *data, size_t count)
 {
@@ -231,6 +242,7 @@ checkpoint_close(struct checkpoint_reader *reader)
 {
     if (!reader)
         return;
+    read_ahead_close(reader->ahead);
     (void)skein_close(reader->handle);
     mem_free(reader->buffer);
     mem_free(reader->path);
@@ -243,6 +255,7 @@ checkpoint_verify(struct checkpoint_reader *reader)
     if (reader->failed < 0)
         return reader->failed;
     int rc = 0;
+    checkpoint_read_ahead(reader);
     while (rc == 0)
         rc = block_next(reader);
     return rc == -SKEIN_EEOF ? 0 : rc;

@@ -76,6 +76,20 @@ checkpoint_receive_offset(const struct checkpoint_receiver *receiver)
     return receiver->verified_bytes + receiver->buffer_bytes;
 }
 
+static bool
+is_streamed(const struct checkpoint_receiver *receiver)
+{
+    return receiver->identity.file_bytes & CHECKPOINT_STREAMED;
+}
+
+bool
+checkpoint_receive_is_whole(const struct checkpoint_receiver *receiver)
+{
+    if (is_streamed(receiver))
+        return receiver->scan.ended;
+    return checkpoint_receive_offset(receiver) >= receiver->identity.file_bytes;
+}
+
 static int
 header_verify(struct checkpoint_receiver *receiver, const uint8_t *raw, size_t have,
               size_t *out_bytes)
@@ -115,7 +129,7 @@ unit_verify(struct checkpoint_receiver *receiver, uint64_t offset, const uint8_t
     if (have < bytes)
         return 0;
     int rc = checkpoint_scan_block(&receiver->scan, raw, bytes, out_bytes, &count, &reason);
-    if (rc < 0 || !receiver->scan.ended)
+    if (rc < 0 || !receiver->scan.ended || is_streamed(receiver))
         return rc;
     return receiver->scan.chain == receiver->identity.chain &&
                    offset + bytes == receiver->identity.file_bytes
@@ -176,7 +190,8 @@ part_resume(struct checkpoint_receiver *receiver)
             break;
         skein_yield();
     }
-    if (receiver->scan.ended && receiver->verified_bytes < receiver->identity.file_bytes)
+    if (receiver->scan.ended && !is_streamed(receiver) &&
+        receiver->verified_bytes < receiver->identity.file_bytes)
         part_forget(receiver); /* the footer does not match the blocks */
     receiver->buffer_bytes = 0;
     receiver->synced_bytes = receiver->verified_bytes;
@@ -188,7 +203,8 @@ part_resume(struct checkpoint_receiver *receiver)
 static int
 part_reserve(struct checkpoint_receiver *receiver)
 {
-    uint64_t left = receiver->identity.file_bytes - receiver->verified_bytes;
+    uint64_t expected = checkpoint_expected_bytes(&receiver->identity);
+    uint64_t left = expected > receiver->verified_bytes ? expected - receiver->verified_bytes : 0;
     int rc = left == 0 ? 0 : skein_file_reserve(receiver->handle, receiver->verified_bytes, left);
     return rc == -ENOSPC || rc == -EDQUOT || rc == -EFBIG ? rc : 0;
 }
@@ -282,6 +298,8 @@ checkpoint_receive_commit(struct checkpoint_receiver *receiver, const uint8_t cl
 {
     char final[CHECKPOINT_PATH_BYTES];
     int rc = receiver->failed;
+    if (rc == 0 && is_streamed(receiver)) /* frees what was reserved beyond its end */
+        rc = skein_file_truncate(receiver->handle, receiver->verified_bytes);
     if (rc == 0)
         rc = skein_file_sync(receiver->handle, 0);
     if (rc < 0)

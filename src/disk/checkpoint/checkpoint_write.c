@@ -15,6 +15,8 @@
 #define PATH_BYTES 512u
 
 struct checkpoint_writer {
+    checkpoint_put_fn *put; /* NULL: there is a file */
+    void *owner;
     char *dir;
     uint64_t index;
     char path[PATH_BYTES];
@@ -52,6 +54,25 @@ file_remove(const struct checkpoint_writer *writer)
     skein_shield(false);
 }
 
+static void
+header_put(struct checkpoint_writer *writer, const struct checkpoint_info *info)
+{
+    writer->buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, BUFFER_BYTES);
+    checkpoint_header_encode(writer->buffer, info);
+    writer->sums.seed = checkpoint_header_seed(writer->buffer);
+    writer->block_at = CHECKPOINT_UNIT_BYTES;
+}
+
+struct checkpoint_writer *
+checkpoint_create_stream(const struct checkpoint_info *info, checkpoint_put_fn *put, void *owner)
+{
+    struct checkpoint_writer *writer = mem_zalloc(sizeof(*writer));
+    writer->put = put;
+    writer->owner = owner;
+    header_put(writer, info);
+    return writer;
+}
+
 int
 checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
                   const struct checkpoint_info *info)
@@ -72,10 +93,7 @@ checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
     }
     writer->dir = mem_strdup(dir);
     writer->index = info->snapshot.index;
-    writer->buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, BUFFER_BYTES);
-    checkpoint_header_encode(writer->buffer, info);
-    writer->sums.seed = checkpoint_header_seed(writer->buffer);
-    writer->block_at = CHECKPOINT_UNIT_BYTES;
+    header_put(writer, info);
     *out_writer = writer;
     return 0;
 }
@@ -85,7 +103,11 @@ static int
 buffer_flush(struct checkpoint_writer *writer)
 {
     skein_assert(writer->block_at > 0);
-    int rc = skein_file_pwrite(writer->handle, writer->buffer, writer->block_at, writer->offset, 0);
+    int rc;
+    if (writer->put)
+        rc = writer->put(writer->owner, writer->buffer, writer->block_at);
+    else
+        rc = skein_file_pwrite(writer->handle, writer->buffer, writer->block_at, writer->offset, 0);
     writer->offset += writer->block_at;
     writer->block_at = 0;
     return rc;
@@ -148,6 +170,10 @@ checkpoint_commit(struct checkpoint_writer *writer)
         writer->block_at += CHECKPOINT_UNIT_BYTES;
         rc = buffer_flush(writer);
     }
+    if (writer->put) {
+        writer_free(writer);
+        return rc;
+    }
     if (rc == 0 && writer->recycled)
         rc = skein_file_truncate(writer->handle, writer->offset);
     if (rc == 0 && !mutation_on(MUTATION_CHECKPOINT_UNSYNCED))
@@ -168,7 +194,9 @@ checkpoint_commit(struct checkpoint_writer *writer)
 void
 checkpoint_abort(struct checkpoint_writer *writer)
 {
-    (void)skein_close(writer->handle);
-    file_remove(writer);
+    if (!writer->put) {
+        (void)skein_close(writer->handle);
+        file_remove(writer);
+    }
     writer_free(writer);
 }

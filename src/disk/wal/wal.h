@@ -72,6 +72,9 @@ struct wal_options {
     uint64_t queue_bytes_max; /* wal_submit refuses to queue more than this */
     enum wal_metrics metrics;
     struct progress_board *progress; /* for reading the log in wal_open; may be NULL */
+    /* Begin with a hold on the entries that a checkpoint covers and that are still there. It lasts
+     * until the group's first wal_hold, or for a few segments. */
+    bool inherits_holds;
 };
 
 /* Group ids are below this limit. Segments smaller than 8 MiB allow fewer groups, because the carry
@@ -144,8 +147,17 @@ int wal_write_now(struct wal *wal, struct wal_write write) SKEIN_MUST_CHECK;
 void wal_compact(struct wal *wal, uint32_t group, uint64_t index, uint64_t term);
 
 /* wal_hold - keep @group's entries above @index available to wal_read, even if a checkpoint covers
- * them. An @index of 0 ends the hold, and so does a restart. */
+ * them. An @index of 0 ends the hold. */
 void wal_hold(struct wal *wal, uint32_t group, uint64_t index);
+/* What the disk has of one group. */
+struct wal_extent {
+    uint64_t first_index;  /* its oldest entry; 0: there is none */
+    uint64_t after_bytes;  /* about the size of its entries above the given index */
+    uint64_t pinned_bytes; /* of the segments that it needs only if those are held */
+};
+/* wal_extent - for a hold at @index, while a checkpoint covers @start_index. O(segments). */
+struct wal_extent wal_extent(const struct wal *wal, uint32_t group, uint64_t index,
+                             uint64_t start_index);
 /* wal_read - durable entries of @group from @from on: at least one, at most those of a segment.
  * **Ownership**: wal_group_recovery_deinit @out_run; only its entries are set. **Runs on** a fiber,
  * suspends. **Returns** 0; -SKEIN_ENOTFOUND: they are not held, or not there; -SKEIN_ECORRUPT;

@@ -352,6 +352,7 @@ group_forget(struct wal_frames *frames, struct wal_group *group)
     entries_truncate(group, 0);
     wal_group_unpin_before(group, frames->segments, UINT32_MAX);
     group->known = false;
+    group->doubtful_index = 0;
     group->state = (struct wal_state){0};
     group->last_index = group->last_term = 0;
 }
@@ -415,6 +416,18 @@ covered_drop(struct wal_group *group)
                 group->entry_count * sizeof(*group->entries));
 }
 
+/* By Raft's log matching, the entries before the log's start are the committed ones if the entry at
+ * the start is. After a repair it may be missing, or be one that a lost frame had replaced. */
+static void
+note_doubt(struct wal_group *group)
+{
+    const struct wal_state *state = &group->state;
+    size_t place = entry_place(group, state->start_index);
+    if (place == group->entry_count || group->entries[place].index != state->start_index ||
+        group->entries[place].term != state->start_term)
+        group->doubtful_index = state->start_index;
+}
+
 static int
 frame_commit(struct wal_frames *frames)
 {
@@ -433,8 +446,10 @@ frame_commit(struct wal_frames *frames)
         group->last_index = group->state.start_index;
         group->last_term = group->state.start_term;
     }
-    if (frames->flags & WAL_FRAME_START && !frames->keep)
+    if (frames->flags & WAL_FRAME_START && !frames->keep) {
+        note_doubt(group);
         covered_drop(group);
+    }
     if (frames->first_index == 0)
         return 0;
     if (moved)
@@ -442,7 +457,8 @@ frame_commit(struct wal_frames *frames)
     else
         entries_append(frames, group);
     frames->pending_count = 0;
-    wal_group_pin(group, frames->segments, frames->home, frames->last_index, frames->frame_bytes);
+    wal_group_pin(group, frames->segments, frames->home, frames->first_index, frames->last_index,
+                  frames->frame_bytes);
     return 0;
 }
 

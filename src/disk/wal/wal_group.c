@@ -132,18 +132,20 @@ segment_of(struct wal_segments *segments, uint32_t number)
 
 void
 wal_group_pin(struct wal_group *group, struct wal_segments *segments, uint32_t segment,
-              uint64_t index, uint64_t bytes)
+              uint64_t first, uint64_t index, uint64_t bytes)
 {
     struct wal_pin *last = group->pin_count ? &group->pins[group->pin_count - 1] : NULL;
     if (last && last->segment == segment) {
         if (last->index_max < index)
             last->index_max = index;
+        if (last->index_min > first)
+            last->index_min = first;
         last->bytes += bytes;
         return;
     }
     skein_assert(!last || last->segment < segment);
     mem_grow(&group->pins, &group->pin_capacity, group->pin_count, sizeof(*group->pins));
-    group->pins[group->pin_count++] = (struct wal_pin){segment, index, bytes};
+    group->pins[group->pin_count++] = (struct wal_pin){segment, first, index, bytes};
     struct wal_segment *pinned = segment_of(segments, segment);
     skein_assert(pinned);
     pinned->pin_count++;
@@ -188,6 +190,7 @@ void
 wal_group_hold(struct wal_group *group, struct wal_segments *segments, uint64_t index)
 {
     group->held_index = index;
+    group->is_hold_inherited = false;
     wal_group_unpin_start(group, segments, group->durable_start_index);
 }
 

@@ -15,6 +15,7 @@
 /* A segment in which entries of a group lie. */
 struct wal_pin {
     uint32_t segment;
+    uint64_t index_min;
     uint64_t index_max; /* the highest index there that has not been overwritten */
     uint64_t bytes;     /* the size of the group's frames there, including obsolete ones */
 };
@@ -28,11 +29,14 @@ struct wal_group {
     struct wal_pin *pins; /* ascending by segment */
     size_t pin_count;
     size_t pin_capacity;
+    /* Frames that were lost may have overwritten the entries up to here, so none is read back. */
+    uint64_t doubtful_index;
 
     /* Used only while the log is open for writing. */
     uint64_t queued_count;        /* its writes that have not completed */
     uint64_t durable_start_index; /* the newest log start that is durable */
     uint64_t held_index;          /* wal_hold keeps the entries above this; 0: no hold */
+    bool is_hold_inherited;       /* see wal_options.inherits_holds */
     bool forgetting;              /* a frame that is not durable yet forgets it */
     struct skein_list compact_link;
     uint64_t compact_index;
@@ -81,9 +85,9 @@ uint64_t wal_groups_known_count(const struct wal_groups *groups);
 /* wal_group_mark - the group's state and last entry. */
 struct wal_mark wal_group_mark(const struct wal_group *group);
 
-/* wal_group_pin - pin @segment for a frame of @bytes whose last entry is @index. */
+/* wal_group_pin - pin @segment for a frame of @bytes with the entries @first to @index. */
 void wal_group_pin(struct wal_group *group, struct wal_segments *segments, uint32_t segment,
-                   uint64_t index, uint64_t bytes);
+                   uint64_t first, uint64_t index, uint64_t bytes);
 /* wal_group_overwrite - record that a durable frame in @segment has replaced the entries from
  * @index on in all earlier segments. */
 void wal_group_overwrite(struct wal_group *group, uint32_t segment, uint64_t index);

@@ -122,6 +122,8 @@ void wal_scrubber(void *arg);
  * WAL_READ_BYTES. **Returns** 0; -SKEIN_ECORRUPT; -errno; -SKEIN_ECLOSED. */
 int wal_segment_feed(struct wal *wal, struct wal_scan *scan, uint32_t number,
                      uint8_t *chunk) SKEIN_MUST_CHECK;
+/* wal_holds_expire - at each new segment: end the inherited holds that nobody has taken over. */
+void wal_holds_expire(struct wal *wal);
 /* wal_frame_unfinished - whether a frame that begins in segment @home is still incomplete. */
 bool wal_frame_unfinished(const struct wal_scan *scan, uint32_t home);
 

@@ -8,6 +8,8 @@
 
 /* The reader yields to other fibers after checking this many bytes. */
 #define TURN_BYTES (256u << 10)
+/* A group that has not started after this many new segments may never do so. */
+#define INHERITED_SEGMENTS 4u
 
 bool
 wal_frame_unfinished(const struct wal_scan *scan, uint32_t home)
@@ -80,20 +82,65 @@ void
 wal_hold(struct wal *wal, uint32_t group_id, uint64_t index)
 {
     struct wal_group *group = wal_groups_find(&wal->groups, group_id);
-    if (!group || group->held_index == index)
+    if (!group || (group->held_index == index && !group->is_hold_inherited))
         return;
     wal_group_hold(group, &wal->segments, index);
     skein_wake_all(&wal->keeper.wake);
 }
 
-/* The pin of the segment that has entry @index, or NULL. Only a group with a hold can be read. */
-static const struct wal_pin *
-pin_of(const struct wal *wal, uint32_t group_id, uint64_t index)
+void
+wal_holds_expire(struct wal *wal)
+{
+    if (wal->active.number != wal->active.first_number + INHERITED_SEGMENTS)
+        return;
+    for (size_t i = 0; i < wal->groups.count; i++)
+        if (wal->groups.items[i]->is_hold_inherited)
+            wal_group_hold(wal->groups.items[i], &wal->segments, 0);
+}
+
+/* The bytes of @pin's entries above @index, if all have the same size. */
+static uint64_t
+bytes_above(const struct wal_pin *pin, uint64_t index)
+{
+    if (index < pin->index_min)
+        return pin->bytes;
+    return pin->bytes / (pin->index_max - pin->index_min + 1) * (pin->index_max - index);
+}
+
+struct wal_extent
+wal_extent(const struct wal *wal, uint32_t group_id, uint64_t index, uint64_t start_index)
 {
     const struct wal_group *group = wal_groups_find(&wal->groups, group_id);
-    for (size_t i = 0; group && group->held_index && i < group->pin_count; i++)
-        if (group->pins[i].index_max >= index)
-            return &group->pins[i];
+    struct wal_extent extent = {0};
+    uint32_t held_from = wal->active.number, needed_from = wal->active.number;
+    for (size_t i = group ? group->pin_count : 0; i > 0; i--) {
+        const struct wal_pin *pin = &group->pins[i - 1];
+        if (extent.first_index == 0 || pin->index_min < extent.first_index)
+            extent.first_index = pin->index_min;
+        if (pin->index_max > start_index)
+            needed_from = pin->segment;
+        if (pin->index_max > index) {
+            held_from = pin->segment;
+            extent.after_bytes += bytes_above(pin, index);
+        }
+    }
+    if (held_from < needed_from)
+        extent.pinned_bytes = (needed_from - held_from) * wal->options.segment_bytes;
+    return extent;
+}
+
+/* The first pin from @segment on that may have entry @index, or NULL. Only a group with a hold can
+ * be read. */
+static const struct wal_pin *
+pin_of(const struct wal *wal, uint32_t group_id, uint64_t index, uint32_t segment)
+{
+    const struct wal_group *group = wal_groups_find(&wal->groups, group_id);
+    if (!group || !group->held_index || index <= group->doubtful_index)
+        return NULL;
+    for (const struct wal_pin *pin = group->pins; pin && pin < group->pins + group->pin_count;
+         pin++)
+        if (pin->segment >= segment && pin->index_min <= index && index <= pin->index_max)
+            return pin;
     return NULL;
 }
 
@@ -112,12 +159,10 @@ take(struct wal_group *found, uint64_t from, struct wal_group_recovery *out_run)
     found->entry_count = found->entry_capacity = 0;
 }
 
-int
-wal_read(struct wal *wal, uint32_t group_id, uint64_t from, struct wal_group_recovery *out_run)
+static int
+read_pinned(struct wal *wal, uint32_t group_id, const struct wal_pin *pin, uint64_t from,
+            struct wal_group_recovery *out_run)
 {
-    const struct wal_pin *pin = pin_of(wal, group_id, from);
-    if (!pin)
-        return -SKEIN_ENOTFOUND;
     struct wanted wanted = {group_id, from, pin->index_max};
     uint32_t home = pin->segment;
     struct wal_scan scan;
@@ -132,7 +177,7 @@ wal_read(struct wal *wal, uint32_t group_id, uint64_t from, struct wal_group_rec
         rc = wal_segment_feed(wal, &scan, number, chunk);
     mem_free(chunk);
     /* If the pin was released during the read, the file may have been recycled. */
-    pin = pin_of(wal, group_id, from);
+    pin = pin_of(wal, group_id, from, home);
     sometimes_if(!pin, "wal.unpinned_while_read");
     struct wal_group *found = wal_groups_find(&scan.groups, group_id);
     if (rc == 0 && (!pin || pin->segment != home || !found))
@@ -144,5 +189,20 @@ wal_read(struct wal *wal, uint32_t group_id, uint64_t from, struct wal_group_rec
         rc = -SKEIN_ENOTFOUND;
     }
     wal_scan_deinit(&scan);
+    return rc;
+}
+
+/* Moves leave gaps in a segment's range of entries, so a later segment may have the entry. */
+int
+wal_read(struct wal *wal, uint32_t group_id, uint64_t from, struct wal_group_recovery *out_run)
+{
+    int rc = -SKEIN_ENOTFOUND;
+    for (uint32_t segment = 0; rc == -SKEIN_ENOTFOUND;) {
+        const struct wal_pin *pin = pin_of(wal, group_id, from, segment);
+        if (!pin)
+            break;
+        segment = pin->segment + 1;
+        rc = read_pinned(wal, group_id, pin, from, out_run);
+    }
     return rc;
 }

@@ -13,6 +13,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "disk/explain.h"
+#include "disk/read_ahead.h"
 #include "disk/wal/wal_int.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -191,12 +192,12 @@ chunk_scan(struct wal *wal, struct wal_scan *scan, uint32_t number, const uint8_
 }
 
 static int
-segment_scan(struct wal *wal, struct wal_scan *scan, uint32_t number, int handle,
+segment_scan(struct wal *wal, struct wal_scan *scan, uint32_t number, struct read_ahead *ahead,
              uint64_t file_bytes, uint8_t *chunk, char out_why[512])
 {
     uint32_t version = 0;
     for (uint64_t offset = 0; offset < file_bytes || offset == 0;) {
-        ssize_t got = skein_file_pread(handle, chunk, READ_BYTES, offset);
+        ssize_t got = read_ahead_next(ahead, chunk, READ_BYTES);
         if (got < 0)
             return explain_segment(wal, number, (int)got, 0, out_why);
         size_t count = (size_t)got - (size_t)got % WAL_BLOCK_BYTES;
@@ -236,7 +237,9 @@ segment_read(struct wal *wal, struct wal_scan *scan, uint32_t number, uint8_t *c
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY | SKEIN_FILE_DIRECT, 0);
     if (handle < 0)
         return disk_explain(handle, "cannot open the log segment", path, out_why);
-    rc = segment_scan(wal, scan, number, handle, stat.size_bytes, chunk, out_why);
+    struct read_ahead *ahead = read_ahead_open(handle, 0);
+    rc = segment_scan(wal, scan, number, ahead, stat.size_bytes, chunk, out_why);
+    read_ahead_close(ahead);
     (void)skein_close(handle);
     return rc;
 }

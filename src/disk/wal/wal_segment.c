@@ -267,6 +267,7 @@ wal_segment_advance(struct wal *wal)
         wal->active.first_number = wal->active.number;
     wal->spare.handle = -1;
     wal_segments_add(&wal->segments, wal->active.number);
+    wal_holds_expire(wal);
     skein_wake_all(&wal->keeper.wake);
     return wal_newest_write(wal);
 }

@@ -90,6 +90,7 @@ open_log(struct wal_shared *shared, char out_why[512])
                                   .queue_bytes_max = QUEUE_BYTES_MAX,
                                   .metrics = WAL_METRICS_SHARED,
                                   .progress = shared->options.progress,
+                                  .inherits_holds = true,
                                   .on_rot = on_rot,
                                   .owner = shared};
     struct wal_recovery recovery;

@@ -159,7 +159,7 @@ frame_put(struct wal *wal, const uint8_t frame_head[WAL_FRAME_HEAD_BYTES],
 {
     uint8_t head[WAL_ENTRY_HEAD_BYTES];
     if (write->entry_count > 0)
-        wal_group_pin(wal->frame.group, &wal->segments, wal->frame.home,
+        wal_group_pin(wal->frame.group, &wal->segments, wal->frame.home, write->entries[0].index,
                       write->entries[write->entry_count - 1].index, bytes);
     int rc = put(wal, frame_head, WAL_FRAME_HEAD_BYTES);
     for (size_t i = 0; i < write->entry_count && rc == 0; i++) {
@@ -413,6 +413,7 @@ effects_apply(struct wal *wal)
         if (effect->forget) {
             wal_group_unpin_before(group, &wal->segments, UINT32_MAX);
             group->forgetting = false;
+            group->doubtful_index = group->held_index = 0;
         }
         if (effect->emptied > 0)
             wal_group_unpin_segment(group, &wal->segments, effect->emptied);

@@ -244,13 +244,13 @@ call_keys(void *arg, struct skein_admin_key_call *call)
 }
 
 static int
-save_partitions(void *arg, const char *path, char out_why[512])
+save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
 {
     const struct kv_admin *admin = arg;
     const struct kv_server *server = kv_node_server(admin->node);
     if (server)
-        return kv_export_save(server->partitions, server->options.command_timeout_ns, path,
-                              out_why);
+        return kv_export_backup(server->partitions, server->options.command_timeout_ns, sink,
+                                out_why);
     snprintf(out_why, 512, "this node is stopping");
     return -SKEIN_ECLOSED;
 }

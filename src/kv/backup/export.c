@@ -2,20 +2,16 @@
 /* The node that was asked for a backup: it fetches the partitions in the order of their slots. */
 #include "kv/backup/export.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "disk/explain.h"
 #include "kv/command/service.h"
 #include "kv/rdb/backup_format.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
-#include "skein/file.h"
 #include "skein/shard.h"
 
-#define PATH_BYTES 4096
 #define TICK_NS UINT64_C(1000000000)
 
 struct run {
@@ -50,7 +46,15 @@ tick(struct transfer_fetch *fetch)
     return skein_now_ns() >= run->tick_ns ? write_out(run, NULL, 0) : 0;
 }
 
-/* The temporary file holds one partition at a time. */
+static int
+pass(struct transfer_fetch *fetch, const void *data, size_t count)
+{
+    struct run *run = BASE_CONTAINER_OF(fetch, struct run, fetch);
+    wire_put_raw(&run->writer.out, data, count);
+    return flush(run);
+}
+
+/* Without a snapshot, the temporary file holds one partition at a time. */
 static int
 send_part(struct run *run, uint8_t parts, uint32_t *slot)
 {
@@ -116,6 +120,7 @@ kv_export_run(struct kv_export *export, char out_why[512])
                                 .has_spares = true,
                                 .is_stale = export->is_stale,
                                 .tick = tick,
+                                .pass = pass,
                                 .why = out_why},
                       .tick_ns = skein_deadline_in(TICK_NS)};
     int rc = transfer_fetch_open(&run.fetch);
@@ -126,45 +131,24 @@ kv_export_run(struct kv_export *export, char out_why[512])
     return rc;
 }
 
-struct saving {
+struct sending {
     struct kv_export export;
-    int handle;
-    uint64_t bytes;
-    char part[PATH_BYTES];
+    struct backup_sink *sink;
 };
 
 static int
-write_to_file(struct kv_export *export, const void *data, size_t count)
+write_to_sink(struct kv_export *export, const void *data, size_t count)
 {
-    struct saving *saving = BASE_CONTAINER_OF(export, struct saving, export);
-    saving->bytes += count;
-    return count ? skein_file_pwrite(saving->handle, data, count, saving->bytes - count, 0) : 0;
+    struct backup_sink *sink = BASE_CONTAINER_OF(export, struct sending, export)->sink;
+    return sink->write(sink, data, count);
 }
 
 int
-kv_export_save(struct partition_shard *shard, uint64_t timeout_ns, const char *path,
-               char out_why[512])
+kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct backup_sink *sink,
+                 char out_why[512])
 {
-    struct saving saving = {.export = {shard, KV_EXPORT_BACKUP, timeout_ns, write_to_file}};
-    if (snprintf(saving.part, sizeof saving.part, "%s.part", path) >= PATH_BYTES)
-        return disk_explain(-ENAMETOOLONG, "cannot write the backup", path, out_why);
-    saving.handle =
-        skein_file_open(saving.part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (saving.handle < 0)
-        return disk_explain(saving.handle, "cannot create the backup", saving.part, out_why);
-    int rc = -SKEIN_EAGAIN;
-    for (int i = 0; rc == -SKEIN_EAGAIN && i < KV_BACKUP_ATTEMPT_COUNT; i++) {
-        saving.bytes = 0;
-        rc = kv_export_run(&saving.export, out_why);
-    }
-    if (rc == 0 && ((rc = skein_file_truncate(saving.handle, saving.bytes)) < 0 ||
-                    (rc = skein_file_sync(saving.handle, 0)) < 0 ||
-                    (rc = skein_file_rename_durable(saving.part, path)) < 0))
-        disk_explain(rc, "cannot write the backup", path, out_why);
-    skein_shield(true);
-    skein_close(saving.handle);
-    if (rc < 0)
-        (void)!skein_file_unlink(saving.part, 0);
-    skein_shield(false);
-    return rc;
+    struct sending sending = {{shard, KV_EXPORT_BACKUP, timeout_ns, write_to_sink, sink->is_stale},
+                              sink};
+    sink->expected_bytes = 0;
+    return kv_export_run(&sending.export, out_why);
 }

@@ -3,6 +3,7 @@
 #define KV_BACKUP_EXPORT_H
 
 #include "cluster/partition/transfer.h"
+#include "replica/snapshot/backup_sink.h"
 #include "kv/command/route.h"
 
 /*
@@ -32,9 +33,9 @@ struct kv_export {
  * was written is then no valid file. After -SKEIN_EAGAIN a new run may succeed. */
 int kv_export_run(struct kv_export *export, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* kv_export_save - a backup at @path, complete or not at all. **Returns** as kv_export_run. */
-int kv_export_save(struct partition_shard *shard, uint64_t timeout_ns, const char *path,
-                   char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_export_backup - give a backup to @sink. **Returns** as kv_export_run. */
+int kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct backup_sink *sink,
+                     char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- the nodes that hold the partitions (source.c) ---- */
 

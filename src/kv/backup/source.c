@@ -6,6 +6,7 @@
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "replica/control.h"
+#include "replica/snapshot/state_stream.h"
 #include "skein/error.h"
 #include "store/view.h"
 
@@ -72,6 +73,7 @@ capture(struct transfer_source *base)
 {
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
     source->writer = (struct rdb_writer){.flush = offer, .flush_bytes = TRANSFER_PIECE_BYTES};
+    base->pin = state_pin_open(base->replica, "backup");
     if (base->request.parts & KV_SOURCE_REGISTRY)
         source->registry = store_view_open(control_registry(base->replica));
     else

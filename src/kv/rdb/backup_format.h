@@ -10,10 +10,4 @@
 
 #define KV_BACKUP_VERSION "1"
 
-/* The first word of the first reply to SKEIN SNAPSHOT, if such a file follows. */
-#define KV_BACKUP_ANNOUNCEMENT "PIECES"
-/* The first word of the error that ends such a file if another attempt may succeed. */
-#define KV_BACKUP_AGAIN "TRYAGAIN"
-#define KV_BACKUP_ATTEMPT_COUNT 4
-
 #endif

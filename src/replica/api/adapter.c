@@ -487,6 +487,9 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
         table_machine_complete(&adapter->user, &adapter->extras);
     else if (!extras)
         return;
+    /* A digest may run beside snapshot_save, so a function that is both can overlap itself. */
+    adapter->ops.saves_overlap =
+        adapter->is_table || adapter->extras.digest == adapter->user.snapshot_save;
     adapter->ops.failure = adapter_failure;
     adapter->ops.digest = adapter->extras.digest ? adapter_digest : NULL;
     adapter->ops.timer = adapter->extras.next_timer_ms ? &timer_ops : NULL;

@@ -23,15 +23,19 @@
 #include "replica/snapshot/persist.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#define REPORT_BYTES (64u << 10)
+
 struct source {
     struct replica_source base;
     struct checkpoint_reader *reader;
     uint64_t read_bytes;
+    struct progress_task task;
 };
 
 /* The content of a checkpoint file other than the machine's state. */
@@ -55,6 +59,8 @@ read_source(struct replica_source *base, void *data, size_t count)
 {
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
     source->read_bytes += count;
+    if (source->read_bytes % REPORT_BYTES < count)
+        progress_reach(&source->task, source->read_bytes);
     return checkpoint_read(source->reader, data, count);
 }
 
@@ -81,11 +87,17 @@ read_file(struct replica *replica, const char *path, struct checkpoint_part part
         checkpoint_close(source.reader);
         return -SKEIN_ECORRUPT;
     }
+    struct skein_stat stat = {0};
+    (void)!skein_file_stat(path, &stat);
+    replica_progress_begin(replica, &source.task, PROGRESS_LOAD, 0);
+    progress_phase(&source.task, "loading a checkpoint", stat.size_bytes);
+    checkpoint_read_ahead(source.reader);
     if (witness_is_self(replica))
         rc = checkpoint_verify(source.reader);
     else if ((rc = sessions_load(replica->sessions, replica->host->options.machine_ops,
                                  replica->machine, &source.base)) == 0)
         rc = checkpoint_finish(source.reader);
+    progress_end(&source.task);
     /* The next checkpoint is scheduled and paced by the size of this one. */
     if (rc == 0)
         replica->checkpoint.file_bytes = source.read_bytes;
@@ -210,7 +222,8 @@ load_run(struct replica *replica)
     char path[4096];
     skein_assert(!load->done);
     sometimes_if(replica->checkpoint.busy, "snapshot.load_waits_for_checkpoint");
-    while (replica->checkpoint.busy && !replica->host->ending)
+    while ((replica->checkpoint.busy || replica->checkpoint.stream_count > 0) &&
+           !replica->host->ending)
         if (skein_wait(&replica->checkpoint.ended, SKEIN_NEVER) < 0)
             return;
     if (digest_forget(replica) < 0)

@@ -22,11 +22,13 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
 /* How often an idle transfer checks whether the log has made it unnecessary. */
 #define LOOK_NS UINT64_C(250000000)
+#define MAKE_ROOM_NS UINT64_C(3000000000)
 
 static void
 ack(struct replica *replica, uint32_t to, uint64_t transfer, enum envelope_ack_state state,
@@ -50,8 +52,10 @@ has_ended(const struct snapshot_receive *receive, uint64_t transfer)
 }
 
 static void
-end_transfer(struct snapshot_receive *receive, bool keep_part)
+end_transfer(struct replica *replica, bool keep_part)
 {
+    struct snapshot_receive *receive = &replica->receive;
+    progress_end(&receive->task);
     if (receive->receiver && keep_part)
         checkpoint_receive_close(receive->receiver);
     else if (receive->receiver)
@@ -117,16 +121,35 @@ snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes data)
     snapshot_receive_signal(replica);
 }
 
+/* The history and held logs make way for the sender's next attempt. */
+static void
+make_room(struct replica *replica, uint64_t bytes)
+{
+    uint64_t missing_bytes = room_expect_snapshot(replica, bytes);
+    if (missing_bytes > 0)
+        obs_log(OBS_WARN, "replica", "the disk has no room for a snapshot; enlarge it",
+                "node=%u group=%u missing_bytes=%" PRIu64, replica->host->options.node,
+                replica->group, missing_bytes);
+    else if (replica->host->options.account)
+        (void)!skein_sleep(skein_deadline_in(MAKE_ROOM_NS));
+    (void)room_expect_snapshot(replica, 0);
+}
+
 static int
 begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk)
 {
     struct snapshot_receive *receive = &replica->receive;
-    end_transfer(receive, true);
+    end_transfer(replica, true);
+    uint64_t expected_bytes = checkpoint_expected_bytes(&chunk->file);
     receive->busy = true;
     int rc = checkpoint_receive_begin(&receive->receiver, replica->dir, &chunk->file);
     receive->busy = false;
+    if (rc == -ENOSPC)
+        make_room(replica, expected_bytes);
     if (rc < 0)
         return rc;
+    replica_progress_begin(replica, &receive->task, PROGRESS_RECEIVE, from);
+    progress_phase(&receive->task, "receiving", expected_bytes);
     receive->transfer = chunk->transfer;
     receive->term = chunk->term;
     receive->from = from;
@@ -137,8 +160,7 @@ begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk
     sometimes_if(offset > 0, "snapshot.resumed");
     obs_log(OBS_INFO, "replica", "snapshot coming in",
             "node=%u from=%u index=%" PRIu64 " bytes=%" PRIu64 " have=%" PRIu64,
-            replica->host->options.node, from, chunk->snapshot.index, chunk->file.file_bytes,
-            offset);
+            replica->host->options.node, from, chunk->snapshot.index, expected_bytes, offset);
     return 0;
 }
 
@@ -159,7 +181,7 @@ finish(struct replica *replica)
         obs_log(OBS_WARN, "replica", "snapshot refused", "node=%u error=%s why=%s",
                 replica->host->options.node, skein_error_name(rc),
                 obs_quote(quoted, sizeof quoted, why, strlen(why)));
-    end_transfer(receive, false);
+    end_transfer(replica, false);
     return rc;
 }
 
@@ -177,8 +199,9 @@ take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool beg
             return rc;
     }
     answer->offset = checkpoint_receive_offset(receive->receiver);
+    progress_reach(&receive->task, answer->offset);
     answer->state = begun || chunk->data.count == 0 ? ENVELOPE_ACK_RESUME : ENVELOPE_ACK_MORE;
-    if (answer->offset < receive->file.file_bytes)
+    if (!checkpoint_receive_is_whole(receive->receiver))
         return 0;
     answer->state = ENVELOPE_ACK_WHOLE;
     return finish(replica);
@@ -206,7 +229,7 @@ process(struct replica *replica, uint32_t from, struct bytes data)
     if (rc < 0) {
         obs_log(OBS_WARN, "replica", "snapshot failed", "node=%u from=%u error=%s",
                 replica->host->options.node, from, skein_error_name(rc));
-        end_transfer(receive, false);
+        end_transfer(replica, false);
         sometimes("snapshot.receive_failed");
         answer.state = ENVELOPE_ACK_FAILED;
     }
@@ -257,7 +280,7 @@ await_chunk(struct replica *replica)
     if (receive->snapshot.index > replica->applied_index)
         return skein_wait(&receive->wake, skein_deadline_in(LOOK_NS)) != -SKEIN_ECANCELED;
     sometimes("snapshot.overtaken_by_log");
-    end_transfer(receive, false);
+    end_transfer(replica, false);
     return true;
 }
 
@@ -287,7 +310,7 @@ run(void *arg)
         bytes_unref(&next.data);
     }
     skein_shield(true);
-    end_transfer(receive, true);
+    end_transfer(replica, true);
     skein_shield(false);
     while (receive->pending_count > 0) {
         struct inbox_message next = take_pending(receive, 0);

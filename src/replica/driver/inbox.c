@@ -95,7 +95,7 @@ inbox_on_lost(void *owner, uint32_t node)
     peer->lost = true;
     peer->busy_until_ns = 0;
     peer->pauses = false;
-    peer->takes_timing = peer->takes_pieces = false;
+    peer->takes_timing = peer->takes_pieces = peer->takes_streams = false;
     peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
     for (uint32_t g = 0; g < host->group_count; g++)
         read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));
@@ -199,6 +199,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         read_round_on_answer(replica, from);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
         deferred_append_on_accepted(replica, from, message.index);
+    if (genuine && message.type == RAFT_APPEND_RESPONSE && replica->hold.transfer_count > 0)
+        snapshot_send_on_response(replica, from, &message);
     if (genuine && message.type == RAFT_PRE_VOTE)
         beat_probe_leader(replica);
     if (audit_is_on())

@@ -27,6 +27,7 @@
 #include "replica/send/busy.h"
 #include "replica/send/commit_notice.h"
 #include "replica/send/outbox.h"
+#include "replica/snapshot/log_hold.h"
 #include "skein/shard.h"
 #include "obs/log.h"
 #include "replica/peer/status_msg.h"
@@ -44,18 +45,6 @@
 #define MS_NS UINT64_C(1000000)
 #define CLOCK_LOOK_NS (10000 * MS_NS)
 #define CLOCK_AHEAD_MS 10000u
-
-/* A peer that cannot be served from the log waits for a snapshot, and there is none that the
- * log in memory continues. */
-static void
-note_wanted_checkpoint(struct replica *replica)
-{
-    if (!raft_wants_checkpoint(replica->raft) || replica->checkpoint.wanted ||
-        replica->checkpoint.busy)
-        return;
-    replica->checkpoint.wanted = true;
-    checkpoint_signal(replica);
-}
 
 /* Nobody waits here, and its core needs no ticks. */
 static bool
@@ -85,7 +74,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
             raft_tick(replica->raft);
         reads_tick(replica, now_ns);
         read_round_on_tick(replica);
-        note_wanted_checkpoint(replica);
+        log_hold_tick(replica);
         forward_give_up(replica, now_ns);
         members_follow(replica, now_ns);
         members_turn(replica, now_ns);

@@ -111,6 +111,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->declines = status_msg.declines;
     peer->takes_timing = status_msg.takes_timing;
     peer->takes_pieces = status_msg.takes_pieces;
+    peer->takes_streams = status_msg.takes_streams;
     bool news = !edition_covers(peer->edition, status_msg.edition);
     peer->edition = status_msg.edition;
     if (news)

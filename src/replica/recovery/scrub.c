@@ -9,6 +9,7 @@
 #include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/recovery/scrub.h"
+#include "replica/snapshot/log_hold.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -22,6 +23,7 @@ scrub_on_rot(void *owner, uint32_t group)
     struct replica *replica = host_group(owner, group);
     if (!replica)
         return;
+    log_hold_give_up(replica, replica->applied_index);
     replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
 }

@@ -11,6 +11,7 @@
 #include "replica/recovery/put_back.h"
 #include "replica/recovery/scrub.h"
 #include "replica/recovery/startup.h"
+#include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/persist.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -148,6 +149,7 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
                                   .on_damage = repair_on_damage,
                                   .scrub_period_ns = host->options.scrub_period_ns,
                                   .on_rot = scrub_on_rot,
+                                  .inherits_holds = true,
                                   .owner = host};
     options.metrics = host->options.no_metrics ? WAL_METRICS_NONE : WAL_METRICS_PLAIN;
     options.progress = host->options.progress;
@@ -289,6 +291,7 @@ open_raft(struct replica *replica, struct wal_group_recovery *log,
                                    .read_count_max = 65536,
                                    .write_before_apply = true,
                                    .witnesses_trail = true,
+                                   .caller_catches_up = true,
                                    .pre_vote = true,
                                    .check_quorum = true,
                                    .step_down_on_removal = true,
@@ -325,6 +328,7 @@ start_replica(struct replica *replica, struct wal_group_recovery *recovery,
             "node=%u group=%u term=%" PRIu64 " checkpoint=%" PRIu64 " entries=%zu",
             replica->host->options.node, replica->group, recovery->hard_state.term, snapshot->index,
             recovery->entry_count);
+    log_hold_begin(replica);
     replica->phase = REPLICA_FORMING;
     membership_refresh(replica);
     if (replica->config.count == 1 && replica->phase == REPLICA_RUNNING)

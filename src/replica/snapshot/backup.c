@@ -46,6 +46,18 @@ open_newest(struct replica *replica, struct replica_backup_file *out_file)
     return rc;
 }
 
+/* A machine that persists itself has no use for the file. Whoever else waits for one asks again.
+ * Any other machine's checkpoint goes on, because it shortens the log. */
+static void
+abandon(struct replica *replica)
+{
+    if (!persist_is_machines(replica))
+        return;
+    replica->checkpoint.wanted = false;
+    replica->checkpoint.is_abandoned = true;
+    replica_want_checkpoint(replica);
+}
+
 int
 replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_backup_file *out_file)
 {
@@ -74,6 +86,8 @@ replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline
         replica->checkpoint.wanted |= replica->room.file.index < wanted;
         checkpoint_signal(replica);
         rc = skein_wait(&replica->checkpoint.ended, deadline_ns);
+        if (rc == -SKEIN_ECANCELED)
+            abandon(replica);
         if (rc < 0)
             return rc;
     }
@@ -132,6 +146,8 @@ replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
     buggify_pause("backup.before_finish");
     while (rc == 0 && checkpoint->busy)
         rc = skein_wait(&checkpoint->ended, deadline_ns);
+    if (rc == -SKEIN_ECANCELED)
+        abandon(replica);
     if (rc == 0 && checkpoint->file_index != checkpoint->claimed_index) {
         /* Either the write failed, or a snapshot from the leader has replaced the state. */
         sometimes_if(!checkpoint->failure, "backup.overtaken_by_snapshot");

@@ -5,13 +5,14 @@
 #include "disk/checkpoint/checkpoint.h"
 #include "replica/link.h"
 #include "replica/machine.h"
+#include "replica/snapshot/backup_sink.h"
 
 /*
  * Backups are checkpoint files, or one file of those of several groups
  * (docs/design/0010-backups.md).
  *
  *   replica_backup    a running node's state, now, as an open file
- *   replica_backup_save  the same, of all groups, in a file of its own
+ *   replica_backup_send  that of all groups, as a stream of bytes
  *   backup_verify     every byte of such a file
  *   backup_restore    a new cluster that begins with it
  */
@@ -78,12 +79,15 @@ int replica_backup_pause(struct replica *replica, uint64_t count) SKEIN_MUST_CHE
 int replica_check_unpartitioned(const struct replica *replica) SKEIN_MUST_CHECK;
 
 /*
- * replica_backup_save - atomically write a backup of all Raft groups to @path. The state machine
- * receives an empty query, which serves as a read barrier.
+ * replica_backup_send - give a backup of all Raft groups to @sink. It gives up at @deadline_ns, and
+ * when the work stalls. The state machine may receive an empty query, as a read barrier.
  * **Returns** 0; -SKEIN_ETOOBIG: more than CHECKPOINT_SET_MAX groups; as
  * replica_check_unpartitioned, replica_read and replica_backup, with @out_why. **Runs on** the
  * replica's shard, suspends.
  */
+int replica_backup_send(struct replica *any, struct backup_sink *sink, uint64_t deadline_ns,
+                        char out_why[512]) SKEIN_MUST_CHECK;
+/* replica_backup_save - the same into the file @path, atomically. */
 int replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
                         char out_why[512]) SKEIN_MUST_CHECK;
 
@@ -151,6 +155,9 @@ struct backup_state {
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,
                   char out_why[512]) SKEIN_MUST_CHECK;
+/* backup_send - give a backup of @state, which has one group, to @sink. */
+int backup_send(struct backup_sink *sink, const struct backup_state *state,
+                const uint8_t cluster[16]) SKEIN_MUST_CHECK;
 /* backup_write - atomically write a backup of @state, which has one group, to @path. */
 int backup_write(const char *path, const struct backup_state *state, const uint8_t cluster[16],
                  char out_why[512]) SKEIN_MUST_CHECK;

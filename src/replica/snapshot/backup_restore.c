@@ -46,6 +46,7 @@ walk_content(struct walk *walk, struct checkpoint_reader *reader, struct checkpo
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     size_t count;
     int rc = 0;
+    checkpoint_read_ahead(reader);
     while (rc == 0) {
         rc = checkpoint_read_some(reader, piece, PIECE_BYTES, &count);
         if (rc == 0 && writer)
@@ -380,24 +381,27 @@ copy_rows(struct store_table *from, struct store_table *to)
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
-static int
-create_group(const struct backup_state *state, uint32_t group, const char *dir,
-             const struct identity *identity)
+static void
+describe_group(const struct backup_state *state, uint32_t group, const struct identity *identity,
+               struct checkpoint_info *out_info)
 {
     bool has_registry = group == 0 && state->registry;
     struct replica_edition edition = {has_registry ? REPLICA_EDITION_CONTROL : 1, state->edition};
-    struct checkpoint_info info = {
+    *out_info = (struct checkpoint_info){
         .snapshot = {.index = 1, .term = 1, .config = raft_config_of(identity->map.ids, 1)},
         .time_ms = state->time_ms,
         .edition = edition_pack(edition)};
-    struct file_sink sink = {{write_to_file}};
+    memcpy(out_info->cluster, identity->map.cluster, sizeof out_info->cluster);
+}
+
+/* It frees @writer. */
+static int
+write_state(const struct backup_state *state, uint32_t group, struct checkpoint_writer *writer)
+{
+    struct file_sink sink = {{write_to_file}, writer};
     struct sessions *sessions = NULL;
-    memcpy(info.cluster, identity->map.cluster, sizeof info.cluster);
-    int rc = checkpoint_create(&sink.writer, dir, &info);
-    if (rc < 0)
-        return rc;
-    rc = sessions_open(&sessions);
-    if (rc == 0 && has_registry)
+    int rc = sessions_open(&sessions);
+    if (rc == 0 && group == 0 && state->registry)
         rc = copy_rows(state->registry, sessions->table);
     if (rc == 0)
         rc = sessions_save(sessions, state->ops, state->machines[group], &sink.base);
@@ -406,6 +410,17 @@ create_group(const struct backup_state *state, uint32_t group, const char *dir,
         return checkpoint_commit(sink.writer);
     checkpoint_abort(sink.writer);
     return rc;
+}
+
+static int
+create_group(const struct backup_state *state, uint32_t group, const char *dir,
+             const struct identity *identity)
+{
+    struct checkpoint_info info;
+    struct checkpoint_writer *writer;
+    describe_group(state, group, identity, &info);
+    int rc = checkpoint_create(&writer, dir, &info);
+    return rc < 0 ? rc : write_state(state, group, writer);
 }
 
 int
@@ -435,26 +450,41 @@ backup_create(const struct backup_restore *restore, const struct backup_state *s
     return rc < 0 ? disk_explain(rc, "cannot write the state to", restore->data_dir, out_why) : 0;
 }
 
+static int
+put_to_sink(void *arg, const void *data, size_t count)
+{
+    struct backup_sink *sink = arg;
+    return sink->write(sink, data, count);
+}
+
+int
+backup_send(struct backup_sink *sink, const struct backup_state *state, const uint8_t cluster[16])
+{
+    struct identity identity = {.map = {.ids = {bootstrap_raft_id(1, 1)}, .count = 1}};
+    struct checkpoint_info info;
+    skein_assert(state->group_count == 1);
+    memcpy(identity.map.cluster, cluster, sizeof identity.map.cluster);
+    describe_group(state, 0, &identity, &info);
+    return write_state(state, 0, checkpoint_create_stream(&info, put_to_sink, sink));
+}
+
+struct writing {
+    const char *path;
+    const struct backup_state *state;
+    const uint8_t *cluster;
+};
+
+static int
+make_written(void *arg, struct backup_sink *sink, char out_why[512])
+{
+    const struct writing *writing = arg;
+    int rc = backup_send(sink, writing->state, writing->cluster);
+    return rc < 0 ? disk_explain(rc, "cannot write the backup", writing->path, out_why) : 0;
+}
+
 int
 backup_write(const char *path, const struct backup_state *state, const uint8_t cluster[16],
              char out_why[512])
 {
-    struct identity identity = {.map = {.ids = {bootstrap_raft_id(1, 1)}, .count = 1}};
-    char dir[4096], file[4096 + 64];
-    skein_assert(state->group_count == 1);
-    memcpy(identity.map.cluster, cluster, sizeof identity.map.cluster);
-    if (snprintf(dir, sizeof dir, "%s.parts", path) >= 4000)
-        return disk_explain(-ENAMETOOLONG, "cannot write the backup", path, out_why);
-    /* A checkpoint chooses its own name, so it gets a directory beside the backup. */
-    int rc = skein_file_mkdir(dir, 0700);
-    if (rc < 0 && rc != -EEXIST)
-        return disk_explain(rc, "cannot create", dir, out_why);
-    checkpoint_path(dir, 1, file, sizeof file);
-    if ((rc = create_group(state, 0, dir, &identity)) == 0)
-        rc = skein_file_rename_durable(file, path);
-    skein_shield(true);
-    (void)!skein_file_unlink(file, 0);
-    (void)!skein_file_unlink(dir, SKEIN_FILE_DIRECTORY);
-    skein_shield(false);
-    return rc < 0 ? disk_explain(rc, "cannot write the backup", path, out_why) : 0;
+    return backup_save(path, make_written, &(struct writing){path, state, cluster}, out_why);
 }

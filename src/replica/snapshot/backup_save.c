@@ -1,123 +1,110 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes a backup to a local file. It is written as PATH.part, synced and renamed, so a crash never
- * leaves an incomplete backup at PATH. */
+ * leaves an incomplete backup at PATH. Direct I/O keeps it out of the page cache, where it would
+ * evict a table on disk, and from where one long sync would stall the log. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
+#include "base/list.h"
 #include "base/mem.h"
 #include "disk/explain.h"
-#include "replica/snapshot/backup.h"
-#include "replica/state/replica.h"
+#include "replica/snapshot/backup_sink.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
-#include "skein/shard.h"
 
-#define PIECE_BYTES ((size_t)256 << 10)
+#define BUFFER_BYTES ((size_t)1 << 20)
+#define ALIGNMENT_BYTES ((size_t)4096)
+/* A disk with a large cache would otherwise have all the work left for the last sync. */
+#define SYNC_BYTES (UINT64_C(32) << 20)
 #define PATH_BYTES 4096
 
-struct save {
-    struct host *host;
-    uint64_t deadline_ns;
-    int handle;
-    uint64_t at;
-    struct replica_backup_file files[CHECKPOINT_SET_MAX];
-    uint64_t sizes[CHECKPOINT_SET_MAX];
-    uint8_t piece[PIECE_BYTES];
+struct file_sink {
+    struct backup_sink base;
+    int handle, failure;
+    uint64_t written_bytes;
+    uint8_t *buffer;
+    size_t count;
 };
 
-static int
-copy_file(struct save *save, const struct replica_backup_file *file)
+static void
+flush(struct file_sink *file)
 {
-    int rc = 0;
-    for (uint64_t from = 0; from < file->bytes && rc == 0;) {
-        uint64_t left = file->bytes - from;
-        size_t wanted = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
-        ssize_t got = skein_file_pread(file->handle, save->piece, wanted, from);
-        if (save->host->ending)
-            return -SKEIN_ECLOSED;
-        if (skein_now_ns() >= save->deadline_ns)
-            return -SKEIN_ETIMEDOUT;
-        if (got <= 0)
-            return got < 0 ? (int)got : -SKEIN_EEOF;
-        rc = skein_file_pwrite(save->handle, save->piece, (size_t)got, save->at, 0);
-        from += (uint64_t)got;
-        save->at += (uint64_t)got;
-    }
-    return rc;
+    size_t padded = (file->count + ALIGNMENT_BYTES - 1) / ALIGNMENT_BYTES * ALIGNMENT_BYTES;
+    skein_assert(file->failure == 0 && file->count > 0);
+    memset(file->buffer + file->count, 0, padded - file->count);
+    file->failure = skein_file_pwrite(file->handle, file->buffer, padded, file->written_bytes, 0);
+    file->written_bytes += file->count;
+    file->count = 0;
+    if (file->failure == 0 && file->written_bytes % SYNC_BYTES == 0)
+        file->failure = skein_file_sync(file->handle, SKEIN_FILE_DATA_ONLY);
 }
 
 static int
-save_all(struct save *save)
+write_file(struct backup_sink *sink, const void *data, size_t count)
 {
-    uint32_t count = save->host->group_count;
-    int rc = replica_backup_groups(save->host->groups, count, save->deadline_ns, save->files);
-    if (rc < 0)
-        return rc;
-    save->at = count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
-    for (uint32_t group = 0; group < count; group++) {
-        save->sizes[group] = save->files[group].bytes;
-        if (rc == 0)
-            rc = copy_file(save, &save->files[group]);
-        replica_backup_close(save->host->groups[group], &save->files[group]);
+    struct file_sink *file = BASE_CONTAINER_OF(sink, struct file_sink, base);
+    for (size_t at = 0; at < count && file->failure == 0;) {
+        size_t taken = amount_min(count - at, BUFFER_BYTES - file->count);
+        memcpy(file->buffer + file->count, (const uint8_t *)data + at, taken);
+        file->count += taken;
+        at += taken;
+        if (file->count == BUFFER_BYTES)
+            flush(file);
     }
-    if (rc == 0 && count > 1) {
-        checkpoint_set_head(save->piece, save->sizes, count);
-        rc = skein_file_pwrite(save->handle, save->piece, CHECKPOINT_SET_HEAD_BYTES, 0, 0);
-    }
-    return rc == 0 ? skein_file_sync(save->handle, 0) : rc;
+    return file->failure;
 }
 
-static int
-save_to(struct save *save, const char *path, char out_why[512])
+static void
+finish(struct file_sink *file)
 {
-    char part[PATH_BYTES];
-    int count = snprintf(part, sizeof part, "%s.part", path);
-    if (count >= PATH_BYTES)
-        return disk_explain(-ENAMETOOLONG, "cannot write the backup", path, out_why);
-    save->handle =
-        skein_file_open(part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    if (save->handle < 0)
-        return disk_explain(save->handle, "cannot create the backup", part, out_why);
-    int rc = save_all(save);
-    skein_close(save->handle);
-    if (rc == 0)
-        rc = skein_file_rename_durable(part, path);
-    if (rc == 0)
-        return 0;
-    skein_shield(true); /* otherwise the unlink would fail in a cancelled fiber */
-    (void)!skein_file_unlink(part, 0);
-    skein_shield(false);
-    if (rc == -SKEIN_EMOVED) {
-        snprintf(out_why, 512,
-                 "the cluster is partitioned, and a backup of this replica would lack the data of "
-                 "the partitions");
-        return rc;
-    }
-    return disk_explain(rc, "cannot write the backup", path, out_why);
+    if (file->count > 0)
+        flush(file);
+    if (file->failure == 0)
+        file->failure = skein_file_truncate(file->handle, file->written_bytes);
+    if (file->failure == 0)
+        file->failure = skein_file_sync(file->handle, 0);
 }
 
 int
-replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns, char out_why[512])
+backup_fill_file(const char *path, const char *name, backup_make_fn *make, void *arg,
+                 char out_why[512])
 {
-    struct host *host = any->host;
-    if (host->group_count > CHECKPOINT_SET_MAX) {
-        snprintf(out_why, 512, "a backup holds %u groups at most, and there are %u",
-                 CHECKPOINT_SET_MAX, host->group_count);
-        return -SKEIN_ETOOBIG;
+    struct file_sink file = {.base = {.write = write_file, .is_local = true}};
+    file.handle = skein_file_open(
+        path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC | SKEIN_FILE_DIRECT, 0600);
+    if (file.handle < 0)
+        return disk_explain(file.handle, "cannot create the backup", path, out_why);
+    file.buffer = mem_alloc_aligned(ALIGNMENT_BYTES, BUFFER_BYTES);
+    int rc = -SKEIN_EAGAIN;
+    for (int i = 0; rc == -SKEIN_EAGAIN && i < BACKUP_ATTEMPT_COUNT; i++) {
+        file.written_bytes = file.count = 0;
+        out_why[0] = '\0';
+        rc = make(arg, &file.base, out_why);
     }
-    if (host->stopping) {
-        snprintf(out_why, 512, "this node is stopping");
-        return -SKEIN_ECLOSED;
+    if (rc == 0)
+        finish(&file);
+    mem_free(file.buffer);
+    skein_close(file.handle);
+    return file.failure < 0 ? disk_explain(file.failure, "cannot write the backup", name, out_why)
+                            : rc;
+}
+
+int
+backup_save(const char *path, backup_make_fn *make, void *arg, char out_why[512])
+{
+    char part[PATH_BYTES];
+    if (snprintf(part, sizeof part, "%s.part", path) >= PATH_BYTES)
+        return disk_explain(-ENAMETOOLONG, "cannot write the backup", path, out_why);
+    int rc = backup_fill_file(part, path, make, arg, out_why);
+    if (rc == 0 && (rc = skein_file_rename_durable(part, path)) < 0)
+        disk_explain(rc, "cannot write the backup", path, out_why);
+    if (rc < 0) {
+        skein_shield(true); /* otherwise the unlink would fail in a cancelled fiber */
+        (void)!skein_file_unlink(part, 0);
+        skein_shield(false);
     }
-    struct save *save = mem_zalloc(sizeof *save);
-    save->host = host;
-    save->deadline_ns = deadline_ns;
-    host->requests.local_count++; /* makes replica_stop wait for this backup */
-    int rc = save_to(save, path, out_why);
-    mem_free(save);
-    if (--host->requests.local_count == 0)
-        skein_wake_all(&host->requests.idle_wake);
     return rc;
 }

@@ -19,6 +19,7 @@
 #include "replica/snapshot/checkpoint.h"
 #include "base/sometimes.h"
 #include "replica/history/recorder.h"
+#include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/persist.h"
 #include "replica/snapshot/transfer.h"
 #include "skein/fiber.h"
@@ -85,7 +86,7 @@ static int
 write_piece(struct replica_sink *sink, const void *data, size_t count)
 {
     struct save_sink *save = BASE_CONTAINER_OF(sink, struct save_sink, base);
-    int rc = create(save);
+    int rc = save->replica->checkpoint.is_abandoned ? -SKEIN_ECANCELED : create(save);
     if (rc == 0)
         rc = checkpoint_write(save->writer, data, count);
     save->since_pause_bytes += count;
@@ -209,7 +210,7 @@ cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_
     replica->counters.checkpoints_taken++;
     raft_compact(replica->raft, snapshot, from);
     replica_signal(replica);
-    snapshot_send_hold(replica);
+    log_hold_update(replica);
     wal_compact(replica->host->wal, replica->log_group, snapshot->index, snapshot->term);
     checkpoint_forget_marks(replica, from);
     if (!is_file) {
@@ -275,7 +276,7 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     room->file.bytes = room->spare_file_bytes = 0;
     if (rc == 0)
         replica->checkpoint.file_bytes = sink.written_bytes;
-    else
+    else if (!replica->checkpoint.is_abandoned)
         replica->checkpoint.wanted |= sink.pace.is_wanted; /* the request remains open */
     return rc;
 }
@@ -285,7 +286,8 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
 static bool
 is_file_needed(const struct replica *replica)
 {
-    return replica->host->sends.active > 0 && snapshot_send_keeps(replica) != UINT64_MAX;
+    return replica->checkpoint.file_index > 0 && replica->host->sends.active > 0 &&
+           snapshot_send_keeps(replica) != UINT64_MAX;
 }
 
 /* A machine that persists itself gets a file only on request. The log is then compacted at the
@@ -354,7 +356,10 @@ static void
 take_turn(struct replica *replica)
 {
     replica->checkpoint.busy = true;
+    replica->checkpoint.is_abandoned = false;
     int rc = take(replica);
+    if (rc == -SKEIN_ECANCELED && replica->checkpoint.is_abandoned)
+        rc = 0;
     if (replica->room.file.index)
         end_file(replica);
     room_post(replica);

@@ -6,6 +6,7 @@
 #include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/snapshot/checkpoint.h"
+#include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
 #include "skein/fiber.h"
@@ -242,6 +243,11 @@ drop_replicated(struct replica *replica, uint64_t index)
     if (!replica->raft || replica->host->options.log)
         return;
     uint64_t from = checkpoint_keep_from(replica, index, replica->checkpoint.log_bytes);
+    const struct replica_options *options = &replica->host->options;
+    /* A member that lacks more than this is served from the disk. */
+    if (options->catchup_log_bytes > 0 && raft_figures(replica->raft).log_bytes >
+                                              options->keep_log_bytes + options->catchup_log_bytes)
+        raft_drop_applied(replica->raft, from);
     checkpoint_forget_marks(replica, raft_drop_replicated(replica->raft, from));
 }
 
@@ -272,5 +278,6 @@ control_compact(struct replica *replica)
     uint64_t from = replica->checkpoint.index + 1, sending = snapshot_send_keeps(replica);
     from = sending < from ? sending : from;
     raft_drop_entries(replica->raft, from);
+    log_hold_give_up(replica, replica->checkpoint.index);
     checkpoint_forget_marks(replica, from);
 }

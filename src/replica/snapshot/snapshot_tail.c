@@ -1,44 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * After a slow snapshot transfer, Raft may no longer have the following entries in memory. This
- * file reads them from the log on disk and sends them as ordinary appends. Raft processes the
- * follower's answers, and takes over at the first entry that it has in memory.
+ * A follower may need entries that Raft no longer has in memory, after an absence or a slow
+ * snapshot. This file reads them from the log on disk and sends them as ordinary appends. Raft sees
+ * the follower's answers too, and takes over at the first entry that it has in memory.
  *
- * Invariant: only compacted entries are sent this way. They are committed, so they cannot conflict
- * with what any leader sends. If the sender crashes, the next leader sends a new snapshot.
+ * Invariant: only applied entries are sent this way. They are committed, so they cannot conflict
+ * with what any leader sends. If the sender crashes, the next leader continues from its own log.
  */
-#include "base/link_window.h"
-#include "base/mem.h"
-#include "base/sometimes.h"
-#include "obs/log.h"
-#include "replica/send/outbox.h"
-#include "replica/snapshot/transfer.h"
-#include "replica/state/replica.h"
-#include "skein/error.h"
-#include "skein/fiber.h"
-#include "skein/shard.h"
-
 #include <inttypes.h>
 
-#define MS_NS UINT64_C(1000000)
+#include "base/sometimes.h"
+#include "obs/log.h"
+#include "raft/inspect.h"
+#include "replica/send/outbox.h"
+#include "replica/snapshot/log_hold.h"
+#include "replica/snapshot/send.h"
+#include "skein/shard.h"
+
 #define MESSAGE_BYTES ((uint64_t)1 << 20)
 #define WINDOW_BYTES_MIN ((uint64_t)4 << 20)
 #define WINDOW_BYTES_MAX ((uint64_t)16 << 20)
-/* How often the follower's match index is polled. */
-#define LOOK_NS (2 * MS_NS)
-/* Without progress, entries are resent after AGAIN_NS, and the transfer fails after SILENCE_NS. */
-#define AGAIN_NS (1000 * MS_NS)
-#define SILENCE_NS (20000 * MS_NS)
+/* How often the follower's answers are polled. */
+#define LOOK_NS (2 * SEND_MS_NS)
+/* Without progress, entries are resent after this long. */
+#define AGAIN_NS (1000 * SEND_MS_NS)
+/* The first question is small, so it is repeated at each tick, for this long. */
+#define ASK_NS (2000 * SEND_MS_NS)
 
 struct tail {
+    struct snapshot_send *send;
     struct replica *replica;
-    const struct raft_message *message; /* the snapshot's */
-    uint64_t index, term;               /* of the entry that precedes `run` */
+    uint64_t index, term; /* of the entry that precedes `run` */
     struct wal_group_recovery run;
     size_t accepted, sent;              /* how many entries of `run` */
     uint64_t in_flight_bytes;           /* sent and not yet accepted */
     uint64_t match, moved_ns, again_ns; /* the match index, its last advance, and the last resend */
-    uint64_t count;
+    uint64_t count, bytes;              /* of the entries that were sent */
     struct link_window window;
     /* One message at a time is timed, for the window. */
     struct {
@@ -47,24 +44,103 @@ struct tail {
     } timed;
 };
 
+/* ---- what the follower has ---- */
+
+void
+snapshot_send_on_response(struct replica *replica, uint32_t from,
+                          const struct raft_message *message)
+{
+    struct peer_view *view = replica_view(replica, from);
+    struct snapshot_send *send = view ? view->send : NULL;
+    if (!send || send->done || send->is_copy || message->from != send->message.to ||
+        message->term != send->message.term ||
+        message->index > raft_figures(replica->raft).last_index)
+        return;
+    struct follower_log *follower = &send->follower;
+    if (message->reject && message->context != RAFT_CONTEXT_NEEDS_SNAPSHOT) {
+        if (message->context == 0 && message->index == snapshot_send_position(send))
+            follower->lacks_position = true;
+        return;
+    }
+    if (!follower->has_answered)
+        skein_wake_all(&send->wake);
+    follower->has_answered = true;
+    follower->takes_no_log = message->reject;
+    if (!message->reject && follower->index < message->index) {
+        follower->index = message->index;
+        follower->lacks_position = false;
+    }
+}
+
+static void
+send_append(const struct snapshot_send *send, struct raft_message message)
+{
+    message.type = RAFT_APPEND;
+    message.from = send->message.from;
+    message.to = send->message.to;
+    message.term = send->message.term;
+    outbox_send_raft(send->replica, &message);
+    driver_signal(send->replica->host);
+}
+
+/* A follower answers an append below its commit index with that index. Raft's own match index would
+ * not do: a new leader has none, and a repaired log may have become shorter. */
+int
+snapshot_tail_ask(struct snapshot_send *send)
+{
+    uint64_t until_ns = skein_deadline_in(ASK_NS);
+    while (snapshot_send_is_wanted(send) && !skein_cancelled()) {
+        if (send->follower.has_answered)
+            return 0;
+        if (skein_now_ns() >= until_ns)
+            return -SKEIN_ETIMEDOUT;
+        send_append(send, (struct raft_message){.index = 0});
+        (void)!skein_wait(&send->wake, skein_deadline_in(send->replica->host->options.tick_ns));
+    }
+    return -SKEIN_ECANCELED;
+}
+
+/* ---- reading ---- */
+
+/* The term of the applied entry @index, or 0 if only the disk knows it. */
+static uint64_t
+known_term(const struct tail *tail, uint64_t index)
+{
+    const struct replica *replica = tail->replica;
+    const struct wal_group_recovery *run = &tail->run;
+    const struct raft_snapshot *newest = raft_newest_snapshot(replica->raft);
+    if (index == tail->index)
+        return tail->term;
+    if (index > tail->index && index - tail->index <= run->entry_count)
+        return run->entries[index - tail->index - 1].term;
+    if (index == newest->index)
+        return newest->term;
+    if (index == replica->hold.start_index)
+        return replica->hold.start_term;
+    return raft_entry_term(replica->raft, index);
+}
+
+/* Reads the next entries above @index, and the entry @index itself if its term is unknown. */
 static int
-next_run(struct tail *tail, uint64_t first_index)
+read_run(struct tail *tail, uint64_t index, uint64_t first_in_memory)
 {
     struct wal_group_recovery *run = &tail->run;
-    struct replica *replica = tail->replica;
-    if (run->entry_count > 0) {
-        tail->index = run->entries[run->entry_count - 1].index;
-        tail->term = run->entries[run->entry_count - 1].term;
-        wal_group_recovery_deinit(run);
-    }
-    skein_assert(tail->in_flight_bytes == 0);
-    tail->accepted = tail->sent = 0;
-    int rc = wal_read(replica->host->wal, replica->log_group, tail->index + 1, run);
+    uint64_t term = known_term(tail, index);
+    size_t skipped = index > 0 && term == 0;
+    wal_group_recovery_deinit(run);
+    tail->index = index - skipped;
+    tail->term = term;
+    tail->accepted = tail->sent = skipped;
+    tail->in_flight_bytes = tail->timed.index = 0;
+    int rc = wal_read(tail->replica->host->wal, tail->replica->log_group, tail->index + 1, run);
     while (rc == 0 && run->entry_count > 0 &&
-           run->entries[run->entry_count - 1].index >= first_index)
+           run->entries[run->entry_count - 1].index >= first_in_memory)
         bytes_unref(&run->entries[--run->entry_count].data);
+    tail->moved_ns = tail->again_ns = skein_now_ns(); /* our disk is not the follower's silence */
     return rc == 0 && run->entry_count == 0 ? -SKEIN_ENOTFOUND : rc;
 }
+
+/* ---- sending ---- */
 
 static void
 send_one(struct tail *tail, uint64_t commit)
@@ -75,17 +151,13 @@ send_one(struct tail *tail, uint64_t commit)
     while (count < left && (count == 0 || bytes + entries[count].data.count <= MESSAGE_BYTES))
         bytes += entries[count++].data.count;
     skein_assert(count > 0 && entries[count - 1].index <= commit);
-    struct raft_message message = {.type = RAFT_APPEND,
-                                   .from = tail->replica->host->raft_id,
-                                   .to = tail->message->to,
-                                   .term = tail->message->term,
-                                   .index = entries[0].index - 1,
-                                   .log_term = tail->sent ? entries[-1].term : tail->term,
-                                   .commit = commit,
-                                   .entries = (struct raft_entry *)(uintptr_t)entries,
-                                   .entry_count = count};
-    outbox_send_raft(tail->replica, &message);
-    driver_signal(tail->replica->host);
+    send_append(tail->send,
+                (struct raft_message){.index = entries[0].index - 1,
+                                      .log_term = tail->sent ? entries[-1].term : tail->term,
+                                      .commit = commit,
+                                      .entries = (struct raft_entry *)(uintptr_t)entries,
+                                      .entry_count = count});
+    tail->bytes += bytes;
     tail->sent += count;
     tail->in_flight_bytes += bytes;
     tail->count += count;
@@ -108,26 +180,52 @@ note_accepted(struct tail *tail, uint64_t match, uint64_t now_ns)
         link_window_note(&tail->window, tail->timed.in_flight_bytes, now_ns - tail->timed.sent_ns);
         tail->timed.index = 0;
     }
-    while (tail->accepted < tail->sent && tail->run.entries[tail->accepted].index <= match)
-        tail->in_flight_bytes -= tail->run.entries[tail->accepted++].data.count;
+    for (; tail->accepted < tail->run.entry_count; tail->accepted++) {
+        const struct raft_entry *entry = &tail->run.entries[tail->accepted];
+        if (entry->index > match)
+            break;
+        progress_add(&tail->send->task, entry->data.count);
+        if (tail->accepted < tail->sent)
+            tail->in_flight_bytes -= entry->data.count;
+        else
+            tail->sent++; /* it had arrived before a resend, or Raft has sent it */
+    }
     skein_assert(tail->accepted < tail->sent || tail->in_flight_bytes == 0);
+}
+
+/* The follower has yet to confirm the snapshot, or that it has the entry @index. */
+static int
+ask_position(struct tail *tail, uint64_t index, const struct raft_status *status)
+{
+    struct snapshot_send *send = tail->send;
+    if (send->snapshot.index > 0) {
+        outbox_send_raft(tail->replica, &send->message);
+        driver_signal(tail->replica->host);
+        return 0;
+    }
+    int rc = known_term(tail, index) ? 0 : read_run(tail, index, status->first_index);
+    if (rc == 0)
+        send_append(send,
+                    (struct raft_message){.index = index, .log_term = known_term(tail, index)});
+    return rc;
 }
 
 static int
 send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
 {
-    const struct raft_snapshot *snapshot = tail->message->snapshot;
-    bool again = now_ns - tail->again_ns >= AGAIN_NS;
+    uint64_t position = snapshot_send_position(tail->send);
+    bool again = tail->again_ns == 0 || now_ns - tail->again_ns >= AGAIN_NS;
+    int rc = 0;
     if (again)
         tail->again_ns = now_ns;
-    if (tail->match < snapshot->index) {
-        if (again)
-            outbox_send_raft(tail->replica, tail->message);
-        driver_signal(tail->replica->host);
-        return 0;
-    }
-    int rc = tail->accepted == tail->run.entry_count ? next_run(tail, status->first_index) : 0;
-    if (rc == 0 && again) {
+    /* Raft's own probes are rejected too while a snapshot is unconfirmed. */
+    if (tail->send->follower.lacks_position && tail->match >= tail->send->snapshot.index)
+        return -SKEIN_ENOTFOUND;
+    if (tail->match < position)
+        return again ? ask_position(tail, position, status) : 0;
+    if (tail->accepted == tail->run.entry_count) {
+        rc = read_run(tail, position, status->first_index);
+    } else if (again) {
         sometimes("snapshot.tail_resent");
         tail->sent = tail->accepted;
         tail->in_flight_bytes = tail->timed.index = 0;
@@ -139,27 +237,28 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
     return rc;
 }
 
+/* After entries from the disk, it goes on until Raft has sent what it had in memory then. Otherwise
+ * the hold would end while the follower could still fall behind that. */
 static int
 follow(struct tail *tail)
 {
-    struct replica *replica = tail->replica;
     uint64_t target = 0;
     int rc = 0;
-    tail->window = link_window_of(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     while (rc == 0) {
         struct raft_status status;
         uint64_t now_ns = skein_now_ns();
-        if (!snapshot_send_wanted(replica, tail->message->term))
+        raft_status(tail->replica->raft, &status);
+        if (!snapshot_send_is_wanted(tail->send) ||
+            !raft_status_peer(&status, tail->send->message.to))
             return -SKEIN_ECANCELED;
-        raft_status(replica->raft, &status);
-        const struct raft_peer_status *peer = raft_status_peer(&status, tail->message->to);
-        note_accepted(tail, peer ? peer->match : 0, now_ns);
-        bool core_has_next = tail->match + 1 >= status.first_index;
-        if (core_has_next && target == 0)
+        note_accepted(tail, tail->send->follower.index, now_ns);
+        bool core_has_next =
+            tail->match + 1 >= status.first_index && !tail->send->follower.takes_no_log;
+        if (core_has_next && target == 0 && tail->count > 0)
             target = status.last_index;
         if (core_has_next && tail->match >= target)
             return 0;
-        if (now_ns - tail->moved_ns >= SILENCE_NS)
+        if (now_ns - tail->moved_ns >= SEND_SILENCE_NS)
             return -SKEIN_ETIMEDOUT;
         if (!core_has_next)
             rc = send_some(tail, &status, now_ns);
@@ -170,25 +269,37 @@ follow(struct tail *tail)
 }
 
 int
-snapshot_tail_send(struct replica *replica, const struct raft_message *message)
+snapshot_tail_send(struct snapshot_send *send)
 {
+    struct replica *replica = send->replica;
     uint64_t begun_ns = skein_now_ns();
-    struct tail tail = {.replica = replica,
-                        .message = message,
-                        .index = message->snapshot->index,
-                        .term = message->snapshot->term,
+    bool has_snapshot = send->snapshot.index > 0;
+    struct tail tail = {.send = send,
+                        .replica = replica,
+                        .index = send->snapshot.index,
+                        .term = send->snapshot.term,
+                        .match = send->follower.index,
                         .moved_ns = begun_ns,
-                        .again_ns = begun_ns};
+                        .again_ns = has_snapshot ? begun_ns : 0,
+                        .window = link_window_of(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX)};
+    send->follower.lacks_position = false;
+    progress_phase(&send->task, "sending the log",
+                   log_hold_bytes_after(replica, snapshot_send_position(send)));
     int rc = follow(&tail);
-    sometimes_if(rc == -SKEIN_ENOTFOUND, "snapshot.tail_gone");
     wal_group_recovery_deinit(&tail.run);
-    obs_log(rc == 0 ? OBS_INFO : OBS_WARN, "replica",
-            rc == -SKEIN_ENOTFOUND
-                ? "a snapshot took so long that the log behind it is gone; another "
-                  "one follows (see --catchup-log-bytes)"
-                : "entries behind a snapshot sent from the disk",
-            "node=%u to=%u result=%s entries=%" PRIu64 " ms=%" PRIu64, replica->host->options.node,
-            replica_raft_node(message->to), rc < 0 ? skein_error_name(rc) : "whole", tail.count,
-            (skein_now_ns() - begun_ns) / MS_NS);
+    bool is_gone = has_snapshot && rc == -SKEIN_ENOTFOUND;
+    sometimes_if(is_gone, "snapshot.tail_gone");
+    sometimes_if(has_snapshot && tail.count > 0, "snapshot.tail_from_disk");
+    const char *text = "missed entries sent from the disk";
+    if (is_gone)
+        text = "a snapshot took so long that the log behind it is gone; another one follows (see "
+               "--catchup-log-bytes)";
+    else if (has_snapshot)
+        text = "entries behind a snapshot sent from the disk";
+    if (tail.count > 0 || is_gone || rc == -SKEIN_ECORRUPT)
+        obs_log(rc == 0 ? OBS_INFO : OBS_WARN, "replica", text,
+                "node=%u to=%u result=%s entries=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64,
+                replica->host->options.node, send->node, rc < 0 ? skein_error_name(rc) : "whole",
+                tail.count, tail.bytes, (skein_now_ns() - begun_ns) / SEND_MS_NS);
     return rc;
 }

@@ -63,6 +63,7 @@ struct peer {
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
     bool takes_timing;       /* as its last status message on this connection said */
     bool takes_pieces;       /* likewise */
+    bool takes_streams;      /* likewise */
     bool has_status_msg;     /* status_msg.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * status message was for; 0: none */

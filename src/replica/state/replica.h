@@ -57,8 +57,9 @@ struct peer_view {
     uint64_t accepted_index; /* deferred_append.h: what it acknowledged last, */
     uint64_t accepted_order; /* and replica.accepted_count then */
     struct snapshot_send *send;
-    uint32_t send_refusals; /* transfers in a row that it did not take to their end */
-    uint64_t send_after_ns; /* the next one */
+    uint32_t send_refusals;  /* transfers in a row that it did not take to their end */
+    uint64_t send_after_ns;  /* the next one */
+    uint64_t unserved_index; /* the log on disk has failed to bring it this entry */
     struct quarantine_view quarantine;
 };
 
@@ -129,6 +130,7 @@ struct replica {
     /* checkpoints */
     char *dir; /* the host's; beyond group 0 one below it */
     struct replica_checkpoint checkpoint;
+    struct log_hold hold;
     struct snapshot_receive receive;
 
     struct replica_room room;

@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "disk/checkpoint/checkpoint.h"
+#include "disk/progress.h"
 #include "raft/raft.h"
 #include "replica/state/peers.h"
 #include "skein/fiber.h"
@@ -39,13 +40,25 @@ struct replica_checkpoint {
     uint32_t mark_count;
     int failure; /* the error of the last attempt, or 0 */
     uint64_t failures;
+    uint32_t stream_count; /* state_stream.h; each wakes `ended` when it lets go of the machine */
     bool busy;
     bool is_claimed;        /* only the backup that holds the claim may begin a checkpoint */
     uint64_t claimed_index; /* the index that this backup has captured; 0 before that */
     bool wanted;            /* a checkpoint file has been requested */
+    bool is_abandoned;      /* the file being written was only for a backup that is cancelled */
     bool persist_wanted;    /* a machine that persists itself has asked to do so */
     struct skein_list link; /* host_checkpoints.due */
     struct skein_waitq ended;
+};
+
+/* ---- snapshot/log_hold.h ---- */
+
+struct log_hold {
+    uint64_t index; /* the members that can still catch up from the log all have this entry */
+    /* The newest checkpoint that is not after it. Its own entry may be gone. */
+    uint64_t start_index, start_term;
+    uint32_t transfer_count; /* of running transfers, which hold the log too */
+    bool is_set;             /* in the write-ahead log */
 };
 
 /* ---- snapshot/transfer.h ---- */
@@ -68,6 +81,7 @@ struct snapshot_receive {
     struct checkpoint_identity file;
     struct raft_snapshot snapshot;
     struct checkpoint_receiver *receiver;
+    struct progress_task task;
     bool running;                  /* its fiber exists */
     bool busy;                     /* the fiber is verifying, syncing or loading a file */
     struct inbox_message *pending; /* allocated while the fiber exists */

@@ -17,6 +17,7 @@
 #define STATUS_MSG_VERSION_WRITE_RATE 10
 #define STATUS_MSG_VERSION 11
 #define STATUS_MSG_VERSION_SYNC 11
+#define STATUS_MSG_VERSION_STREAMS 9
 #define STATUS_MSG_VERSION_ROOM 8
 #define STATUS_MSG_VERSION_REACH 7
 #define STATUS_MSG_VERSION_CLAIM 6
@@ -409,6 +410,7 @@ envelope_get_status_msg(struct bytes frame, struct envelope_status_msg *out_stat
     uint8_t version = wire_get_u8(&in);
     status_msg.takes_timing = version >= STATUS_MSG_VERSION_TIMING;
     status_msg.takes_pieces = version >= STATUS_MSG_VERSION_PIECES;
+    status_msg.takes_streams = version >= STATUS_MSG_VERSION_STREAMS;
     status_msg.rank = wire_get_u8(&in);
     const uint8_t *ip = wire_get_raw(&in, sizeof status_msg.client.ip);
     status_msg.client.port = wire_get_u16(&in);

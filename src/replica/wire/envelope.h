@@ -202,9 +202,10 @@ struct envelope_reach {
  * ends with the port, version 2 with the load; both are of edition 1.1; version 3 ends with the
  * edition; what later ones have behind this is skipped. */
 struct envelope_status_msg {
-    bool takes_timing; /* decoded only: from version 5 on, see struct envelope_forward */
-    bool takes_pieces; /* decoded only: from version 6 on, see ENVELOPE_PIECE */
-    uint8_t rank;      /* up to RAFT_RANK_MAX */
+    bool takes_timing;  /* decoded only: from version 5 on, see struct envelope_forward */
+    bool takes_pieces;  /* decoded only: from version 6 on, see ENVELOPE_PIECE */
+    bool takes_streams; /* decoded only: from version 9 on, see CHECKPOINT_STREAMED */
+    uint8_t rank;       /* up to RAFT_RANK_MAX */
     struct skein_addr client;
     uint64_t load;                  /* balance.h; UINT64_MAX: not told */
     struct replica_edition edition; /* that the sender reads */

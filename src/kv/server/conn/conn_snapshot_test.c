@@ -12,19 +12,17 @@
 #include "kv/server/local.h"
 #include "replica/control.h"
 #include "replica/snapshot/backup.h"
+#include "replica/snapshot/state_stream.h"
 #include "skein/file.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/kv_machine_fixture.h"
-
-#define FILE_BYTES 3
 
 static struct {
     struct kv_conn conn;
     struct skein_stream *client;
     struct bench bench;
-    int read_status, checkpoint_status, export_status;
-    ssize_t piece_bytes; /* that a read of a file returns, or its error */
-    uint64_t paced_bytes, checkpoint_index, checkpoint_step;
+    int read_status, export_status;
+    uint64_t checkpoint_index, checkpoint_step;
     bool wants_checkpoint;
     bool exports_nothing;
     char got[2 * CHECKPOINT_SET_HEAD_BYTES];
@@ -70,31 +68,47 @@ replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline
 }
 
 int
-replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
-                      struct replica_backup_file *out_files)
+replica_backup_send(struct replica *any, struct backup_sink *sink, uint64_t deadline_ns,
+                    char out_why[512])
 {
-    for (uint32_t i = 0; i < count; i++)
-        out_files[i] = (struct replica_backup_file){'a' + (int)i, FILE_BYTES};
-    return fake.checkpoint_status;
+    snprintf(out_why, 512, "why");
+    sink->expected_bytes = 3;
+    EXPECT(sink->write(sink, NULL, 0) == 0);
+    EXPECT(fake.exports_nothing || sink->write(sink, "aaa", 3) == 0);
+    return fake.export_status;
 }
 
 int
-replica_backup_pause(struct replica *replica, uint64_t count)
+kv_export_backup(struct partition_shard *shard, uint64_t timeout_ns, struct backup_sink *sink,
+                 char out_why[512])
 {
-    fake.paced_bytes += count;
+    snprintf(out_why, 512, "why");
+    EXPECT(sink->write(sink, NULL, 0) == 0 && sink->write(sink, "file", 4) == 0);
+    return fake.export_status;
+}
+
+struct state_pin *
+state_pin_open(struct replica *replica, const char *what)
+{
+    return NULL;
+}
+
+int
+state_pin_check(struct state_pin *pin, uint64_t done_bytes)
+{
     return 0;
 }
 
-int
-replica_backup_stale(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
-                     struct replica_backup_file *out_files)
+void
+state_pin_close(struct state_pin *pin)
 {
-    return replica_backup_groups(replicas, count, deadline_ns, out_files);
 }
 
 void
-replica_backup_close(struct replica *replica, struct replica_backup_file *file)
+replica_progress_begin(const struct replica *replica, struct progress_task *task,
+                       enum progress_kind kind, uint32_t peer)
 {
+    progress_begin(task, NULL, kind, 0, peer);
 }
 
 void
@@ -122,14 +136,6 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     fake.wants_checkpoint = false;
     *out_status =
         (struct replica_status){.raft.applied = 10, .checkpoint_index = fake.checkpoint_index};
-}
-
-/* A file consists of its handle. */
-ssize_t
-skein_file_pread(int handle, void *data, size_t count, uint64_t offset)
-{
-    memset(data, handle, count);
-    return fake.piece_bytes;
 }
 
 int
@@ -167,24 +173,26 @@ ends_with(const char *end)
 static void
 checkpoints(void)
 {
-    uint8_t head[CHECKPOINT_SET_HEAD_BYTES];
-    EXPECT(sends(0, "$3\r\naaa\r\n") && fake.paced_bytes == FILE_BYTES && !conn->closing);
-    server->group_count = 2;
-    checkpoint_set_head(head, (const uint64_t[]){FILE_BYTES, FILE_BYTES}, 2);
-    EXPECT(sends(0, "$4102\r\n") && ends_with("aaabbb\r\n"));
-    EXPECT(memcmp(fake.got + strlen("$4102\r\n"), head, sizeof(head)) == 0);
+    struct kv_arg words[] = {{(const uint8_t *)"skein", 5},
+                             {(const uint8_t *)"snapshot", 8},
+                             {(const uint8_t *)"pieces", 6}};
+    EXPECT(sends(0, "$3\r\naaa\r\n"));
+    conn->parser.argv = words;
+    conn->parser.argc = 3;
+    EXPECT(sends(0, "+PIECES 3\r\n$0\r\n\r\n$3\r\naaa\r\n+OK\r\n") && !conn->closing);
+    fake.export_status = -ENOSPC;
+    EXPECT(sends(0, "+PIECES") && ends_with("aaa\r\n-ERR why\r\n"));
+    conn->parser.argv = NULL;
 }
 
 /* Once the length has been sent, only the end of the connection can report a failure. */
 static void
 failures(void)
 {
-    fake.piece_bytes = 0;
-    EXPECT(sends(-SKEIN_EEOF, "") && strcmp(receive(), "") == 0);
-    fake.piece_bytes = -EIO;
-    EXPECT(sends(-EIO, "$3\r\n") && ends_with("$3\r\n"));
-    fake.checkpoint_status = -ENOSPC;
-    EXPECT(sends(0, "-ERR no checkpoint could be made (ENOSPC)"));
+    fake.export_status = -EIO;
+    EXPECT(sends(-EIO, "$3\r\n") && ends_with("aaa"));
+    fake.exports_nothing = true;
+    EXPECT(sends(0, "-ERR why\r\n"));
     fake.read_status = -EOPNOTSUPP;
     EXPECT(sends(0, "-WITNESS"));
 }
@@ -258,7 +266,6 @@ with_conn(clock_case_fn *body)
     server->partitions = (struct partition_shard *)&fake;
     *conn = (struct kv_conn){.server = server, .stream = ends[0]};
     fake.client = ends[1];
-    fake.piece_bytes = 1;
     body();
     conn_buffer_deinit(conn);
     skein_stream_close(ends[0]);

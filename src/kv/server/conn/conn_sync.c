@@ -10,6 +10,7 @@
 #include "kv/rdb/rdb.h"
 #include "kv/server/local.h"
 #include "obs/log.h"
+#include "replica/snapshot/state_stream.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -21,6 +22,9 @@ struct export
     struct rdb_writer writer;
     struct kv_conn *conn;
     struct keyspace views[KV_GROUPS_MAX];
+    struct state_pin *pins[KV_GROUPS_MAX];
+    struct progress_task task;
+    uint64_t sent_bytes;
     int failure;
 };
 
@@ -61,6 +65,11 @@ flush(struct rdb_writer *writer)
 {
     struct export *export = BASE_CONTAINER_OF(writer, struct export, writer);
     export->failure = send_bytes(export->conn, writer->out.data, writer->out.count);
+    uint32_t group_count = export->conn->server->group_count;
+    export->sent_bytes += writer->out.count;
+    progress_reach(&export->task, export->sent_bytes);
+    for (uint32_t i = 0; i < group_count && export->failure == 0; i++)
+        export->failure = state_pin_check(export->pins[i], export->sent_bytes / group_count);
     rdb_writer_take(writer);
     return export->failure == 0;
 }
@@ -114,14 +123,21 @@ export_all(struct kv_conn *conn)
     struct export *export = mem_zalloc(sizeof(*export));
     export->writer = (struct rdb_writer){.flush = flush, .flush_bytes = PIECE_BYTES};
     export->conn = conn;
+    replica_progress_begin(server->options.replica, &export->task, PROGRESS_BACKUP, 0);
+    progress_phase(&export->task, "exporting", 0);
+    for (uint32_t i = 0; i < server->group_count; i++)
+        export->pins[i] = state_pin_open(kv_server_group(server, i), "export");
     for (uint32_t i = 0; i < server->group_count; i++)
         kv_keyspace_open_view(&export->views[i],
                               kv_machine_keys(replica_machine(kv_server_group(server, i))));
     int rc = conn_output_flush(conn);
     if (rc == 0)
         rc = send_file(export);
-    for (uint32_t i = 0; i < server->group_count; i++)
+    for (uint32_t i = 0; i < server->group_count; i++) {
         kv_keyspace_deinit(&export->views[i]);
+        state_pin_close(export->pins[i]);
+    }
+    progress_end(&export->task);
     wire_writer_deinit(&export->writer.out);
     mem_free(export);
     return rc;

@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A hold only saves a snapshot, so giving it up is always safe. */
+#include "replica/snapshot/log_hold.h"
+
+#include <inttypes.h>
+
+#include "base/sometimes.h"
+#include "obs/log.h"
+#include "raft/inspect.h"
+#include "replica/membership/indexes.h"
+#include "replica/snapshot/send.h"
+
+/* This much is held however small the state is, because the state may yet grow. */
+#define HELD_BYTES_MIN (UINT64_C(64) << 10)
+
+static struct wal_extent
+extent_at(const struct replica *replica, uint64_t index)
+{
+    return wal_extent(replica->host->wal, replica->log_group, index, replica->checkpoint.index);
+}
+
+uint64_t
+log_hold_bytes_after(const struct replica *replica, uint64_t index)
+{
+    return extent_at(replica, index).after_bytes;
+}
+
+/* Whether the disk has the entries above @index, within @bytes_max. They pin the other Raft groups'
+ * entries in their segments too, so those get the same limit on average. */
+static bool
+can_hold(const struct replica *replica, uint64_t index, uint64_t bytes_max)
+{
+    const struct replica_options *options = &replica->host->options;
+    struct wal_extent extent = extent_at(replica, index);
+    uint64_t group_count =
+        options->log ? replica->host->driver->host_count : replica->host->group_count;
+    uint64_t slack_bytes = options->catchup_log_bytes + 2 * options->segment_bytes;
+    if (extent.first_index == 0 || extent.first_index > index + 1 || extent.after_bytes > bytes_max)
+        return false;
+    /* Small writes are padded to whole blocks. */
+    return extent.pinned_bytes <= 2 * group_count * bytes_max + slack_bytes;
+}
+
+/* An absent member is worth as much log as a snapshot would cost. */
+static bool
+can_hold_for_absent(struct replica *replica)
+{
+    uint64_t catchup_bytes = replica->host->options.catchup_log_bytes;
+    if (catchup_bytes == 0 || witness_is_self(replica))
+        return false;
+    uint64_t state_bytes = state_stream_expected_bytes(replica);
+    return can_hold(replica, replica->hold.index,
+                    state_bytes ? state_bytes + HELD_BYTES_MIN : catchup_bytes);
+}
+
+static void
+advance(struct replica *replica, uint64_t index)
+{
+    if (replica->hold.index < index)
+        replica->hold.index = index;
+}
+
+/* The lowest index above which a member or a transfer needs the entries, at most the checkpoint's.
+ */
+static uint64_t
+lowest_needed(struct replica *replica)
+{
+    uint64_t start = replica->checkpoint.index;
+    if (replica->hold.index < start && !can_hold_for_absent(replica))
+        advance(replica, start);
+    uint64_t lowest = replica->hold.index < start ? replica->hold.index : start;
+    for (uint32_t i = 0; i < replica->host->peer_count; i++) {
+        const struct snapshot_send *send = view_at(replica, i)->send;
+        if (!send || send->done || send->held_bytes_max == 0)
+            continue;
+        uint64_t index = snapshot_send_position(send);
+        if (index < lowest && can_hold(replica, index, send->held_bytes_max))
+            lowest = index;
+    }
+    return lowest;
+}
+
+void
+log_hold_update(struct replica *replica)
+{
+    struct log_hold *hold = &replica->hold;
+    advance(replica, raft_replicated_index(replica->raft, hold->index));
+    uint64_t start = replica->checkpoint.index, index = lowest_needed(replica);
+    uint64_t pinned_bytes = index < start ? extent_at(replica, index).pinned_bytes : 0;
+    sometimes_if(pinned_bytes > 0 && hold->index < start, "log_hold.for_absent_member");
+    if (!room_may_hold_log(replica, pinned_bytes) && pinned_bytes > 0) {
+        obs_log(OBS_WARN, "replica",
+                "the disk has no room for the log that a member lacks; it will get a snapshot",
+                "node=%u group=%u bytes=%" PRIu64, replica->host->options.node, replica->group,
+                pinned_bytes);
+        advance(replica, start);
+        index = start;
+        (void)room_may_hold_log(replica, 0);
+    }
+    const struct raft_snapshot *newest = raft_newest_snapshot(replica->raft);
+    if (newest->index <= hold->index) {
+        hold->start_index = newest->index;
+        hold->start_term = newest->term;
+    }
+    /* Only a log with a hold can be read. The entry at the index is kept for its term. */
+    hold->is_set = index < start || hold->transfer_count > 0;
+    uint64_t above = index > 1 ? index - 1 : 1;
+    wal_hold(replica->host->wal, replica->log_group, hold->is_set ? above : 0);
+}
+
+void
+log_hold_tick(struct replica *replica)
+{
+    if (replica->hold.is_set)
+        log_hold_update(replica);
+    else
+        advance(replica, raft_replicated_index(replica->raft, replica->hold.index));
+}
+
+void
+log_hold_begin(struct replica *replica)
+{
+    uint64_t first = extent_at(replica, 0).first_index, start = replica->checkpoint.index;
+    replica->hold.index = first < start ? first : start;
+    log_hold_update(replica);
+}
+
+void
+log_hold_give_up(struct replica *replica, uint64_t index)
+{
+    if (!replica->raft)
+        return;
+    advance(replica, index);
+    log_hold_update(replica);
+}
