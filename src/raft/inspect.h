@@ -27,6 +27,9 @@ enum raft_adoption {
  */
 enum raft_adoption raft_adopt_snapshot(struct raft *raft, const struct raft_snapshot *snapshot);
 
+/* raft_require_snapshot - the log is empty. Refuse entries, and ask every leader for a snapshot. */
+void raft_require_snapshot(struct raft *raft);
+
 /* raft_step_down - become a follower of nobody, in the same term. */
 void raft_step_down(struct raft *raft);
 

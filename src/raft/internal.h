@@ -251,6 +251,7 @@ struct raft {
 
     enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* beside config.ids */
     struct raft_snapshot snapshot;              /* the newest complete one, to send */
+    bool requires_snapshot;                     /* raft_require_snapshot */
     uint64_t abandoned_index;  /* members that are known to be below it do not count for that: */
     uint64_t replicated_index; /* every member had the log up to here (raft_drop_replicated) */
     struct prng prng;

@@ -95,7 +95,7 @@ is_early_notice(const struct raft *raft, const struct raft_message *m)
 int
 raft_on_append(struct raft *raft, struct raft_message *m)
 {
-    if (!raft->config.count && !raft->options.etcd_rules) {
+    if ((!raft->config.count && !raft->options.etcd_rules) || raft->requires_snapshot) {
         raft_send(raft, (struct raft_message){.type = RAFT_APPEND_RESPONSE,
                                               .to = m->from,
                                               .index = m->index,

@@ -35,6 +35,7 @@ restore(struct raft *raft, const struct raft_snapshot *snapshot)
     for (size_t i = 0; i < kept_count; i++)
         raft_log_push(&raft->log, kept[i]);
     mem_free(kept);
+    raft->requires_snapshot = false;
     raft->restored = *snapshot;
     raft->snapshot = *snapshot;
     raft->snapshot_seq = raft->write_seq + 1;
@@ -99,6 +100,13 @@ raft_adopt_snapshot(struct raft *raft, const struct raft_snapshot *snapshot)
     raft_log_compact(log, snapshot->index + 1);
     take_config(raft, snapshot);
     return RAFT_ADOPTED_IN_LOG;
+}
+
+void
+raft_require_snapshot(struct raft *raft)
+{
+    skein_assert(raft_log_last(&raft->log) == 0);
+    raft->requires_snapshot = true;
 }
 
 const struct raft_snapshot *

@@ -50,6 +50,7 @@ FORMS = [
     ("compact-log", {}, "SAVE"),
     ("take-snapshot", {}, "SAVE"),
     ("create-backup", {"name": "one"}, "SKEIN SNAPSHOT"),
+    ("stream-backup", {}, "SKEIN SNAPSHOT"),
     ("download-backup", {"name": "absent"}, "SKEIN SNAPSHOT"),
     ("read-history", {"file": f"{9:010}-{0:032}-{1:020}-0-0.log"}, "SKEIN SNAPSHOT"),
     ("hold-history", {"seconds": 0}, "SKEIN SNAPSHOT"),

@@ -65,6 +65,7 @@ OPERATIONS = {
     "compact-log": ("admin", {}),
     "take-snapshot": ("admin", {}),
     "create-backup": ("admin", {"name": "one"}),
+    "stream-backup": ("admin", {}),
     "download-backup": ("admin", {"name": "absent"}),
     "verify": ("admin", {}),
     "record-backup": ("admin", {"name": "none", "max_age_seconds": 0}),

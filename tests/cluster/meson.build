@@ -52,6 +52,8 @@ foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'full', 'movin
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
     depends: example_cluster, suite: ['program', tier], timeout: 600)
 endforeach
+test('cluster/streams', find_program('streams_test.py'), args: skein_exe, suite: ['program', 'long'],
+  timeout: 600)
 test('cluster/deploy', find_program('deploy_test.sh'), suite: 'soak', timeout: 600)
 
 foreach mode, tier : {'keys': 'long', 'plaintext': 'soak'}

@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "disk/checkpoint/checkpoint_block.h"
+#include "disk/checkpoint/checkpoint_stream.h"
 #include "disk/explain.h"
 #include "disk/read_ahead.h"
 #include "skein/error.h"
@@ -16,6 +17,8 @@
 
 struct checkpoint_reader {
     char *path;
+    checkpoint_get_fn *get; /* NULL: there is a file */
+    void *owner;
     int handle;
     struct read_ahead *ahead; /* may be NULL */
     int failed;
@@ -33,6 +36,23 @@ struct checkpoint_reader {
 static int reader_fail(struct checkpoint_reader *reader, int code, const char *reason);
 static int header_read(struct checkpoint_reader *reader, const uint8_t cluster[16],
                        struct checkpoint_info *out_info);
+
+static int
+reader_begin(struct checkpoint_reader **out_reader, struct checkpoint_reader *reader,
+             const char *path, const uint8_t cluster[16], struct checkpoint_info *out_info,
+             char out_why[512])
+{
+    reader->path = mem_strdup(path);
+    reader->buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, BUFFER_BYTES);
+    int rc = header_read(reader, cluster, out_info);
+    if (rc < 0) {
+        memcpy(out_why, reader->why, sizeof(reader->why));
+        checkpoint_close(reader);
+        return rc;
+    }
+    *out_reader = reader;
+    return 0;
+}
 
 int
 checkpoint_open(struct checkpoint_reader **out_reader, const char *path, const uint8_t cluster[16],
@@ -54,16 +74,18 @@ checkpoint_open_part(struct checkpoint_reader **out_reader, const char *path,
     reader->handle = handle;
     reader->offset = part.begin;
     reader->end = part.end;
-    reader->path = mem_strdup(path);
-    reader->buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, BUFFER_BYTES);
-    int rc = header_read(reader, cluster, out_info);
-    if (rc < 0) {
-        memcpy(out_why, reader->why, sizeof(reader->why));
-        checkpoint_close(reader);
-        return rc;
-    }
-    *out_reader = reader;
-    return 0;
+    return reader_begin(out_reader, reader, path, cluster, out_info, out_why);
+}
+
+int
+checkpoint_open_stream(struct checkpoint_reader **out_reader, checkpoint_get_fn *get, void *owner,
+                       const char *name, const uint8_t cluster[16],
+                       struct checkpoint_info *out_info, char out_why[512])
+{
+    struct checkpoint_reader *reader = mem_zalloc(sizeof(*reader));
+    reader->get = get;
+    reader->owner = owner;
+    return reader_begin(out_reader, reader, name, cluster, out_info, out_why);
 }
 
 static int
@@ -98,9 +120,13 @@ buffer_fill(struct checkpoint_reader *reader)
         wanted = (size_t)(reader->end - at);
     if (wanted == 0)
         return 0;
-    ssize_t got = reader->ahead
-                      ? read_ahead_next(reader->ahead, reader->buffer + have, wanted)
-                      : skein_file_pread(reader->handle, reader->buffer + have, wanted, at);
+    ssize_t got;
+    if (reader->get)
+        got = reader->get(reader->owner, reader->buffer + have, wanted);
+    else if (reader->ahead)
+        got = read_ahead_next(reader->ahead, reader->buffer + have, wanted);
+    else
+        got = skein_file_pread(reader->handle, reader->buffer + have, wanted, at);
     if (got < 0)
         return reader_fail(reader, (int)got, "");
     reader->buffer_bytes += (size_t)got;
@@ -173,7 +199,7 @@ block_next(struct checkpoint_reader *reader)
 void
 checkpoint_read_ahead(struct checkpoint_reader *reader)
 {
-    if (!reader->ahead)
+    if (!reader->ahead && !reader->get)
         reader->ahead = read_ahead_open(reader->handle, reader->offset + reader->buffer_bytes);
 }
 
@@ -243,7 +269,8 @@ checkpoint_close(struct checkpoint_reader *reader)
     if (!reader)
         return;
     read_ahead_close(reader->ahead);
-    (void)skein_close(reader->handle);
+    if (!reader->get)
+        (void)skein_close(reader->handle);
     mem_free(reader->buffer);
     mem_free(reader->path);
     mem_free(reader);

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint_block.h"
+#include "disk/checkpoint/checkpoint_stream.h"
 #include "disk/explain.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -16,7 +17,7 @@
 #define SYNC_BYTES (UINT64_C(4) << 20)
 
 struct checkpoint_receiver {
-    char *dir;
+    char *dir; /* NULL: nothing is stored */
     struct checkpoint_identity identity;
     char path[CHECKPOINT_PATH_BYTES];
     int handle;
@@ -68,6 +69,15 @@ checkpoint_receive_begin(struct checkpoint_receiver **out_receiver, const char *
     }
     *out_receiver = receiver;
     return 0;
+}
+
+struct checkpoint_receiver *
+checkpoint_receive_unstored(const struct checkpoint_identity *identity)
+{
+    struct checkpoint_receiver *receiver = mem_zalloc(sizeof(*receiver));
+    receiver->identity = *identity;
+    receiver->buffer = mem_alloc(BUFFER_BYTES);
+    return receiver;
 }
 
 uint64_t
@@ -223,6 +233,10 @@ buffer_settle(struct checkpoint_receiver *receiver)
 {
     size_t bytes = 0;
     int damage = buffer_verify(receiver, &bytes);
+    if (!receiver->dir) {
+        buffer_take(receiver, bytes);
+        return damage;
+    }
     if (bytes > 0) {
         int rc = skein_file_pwrite(receiver->handle, receiver->buffer, bytes,
                                    receiver->verified_bytes, 0);
@@ -298,6 +312,10 @@ checkpoint_receive_commit(struct checkpoint_receiver *receiver, const uint8_t cl
 {
     char final[CHECKPOINT_PATH_BYTES];
     int rc = receiver->failed;
+    if (!receiver->dir) {
+        receiver_free(receiver);
+        return rc;
+    }
     if (rc == 0 && is_streamed(receiver)) /* frees what was reserved beyond its end */
         rc = skein_file_truncate(receiver->handle, receiver->verified_bytes);
     if (rc == 0)
@@ -328,14 +346,15 @@ checkpoint_receive_commit(struct checkpoint_receiver *receiver, const uint8_t cl
 void
 checkpoint_receive_close(struct checkpoint_receiver *receiver)
 {
-    (void)skein_close(receiver->handle);
+    if (receiver->dir)
+        (void)skein_close(receiver->handle);
     receiver_free(receiver);
 }
 
 void
 checkpoint_receive_discard(struct checkpoint_receiver *receiver)
 {
-    int rc = skein_file_unlink(receiver->path, 0);
+    int rc = receiver->dir ? skein_file_unlink(receiver->path, 0) : 0;
     (void)rc; /* a leftover is harmless: it is verified before any use */
     checkpoint_receive_close(receiver);
 }

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "obs/log.h"
+#include "raft/inspect.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
 #include "replica/apply/load.h"
@@ -47,6 +48,7 @@ struct loaded {
 struct load {
     struct raft_snapshot snapshot;
     struct loaded loaded;
+    bool is_early; /* Raft has yet to accept a snapshot (early_load.h) */
     bool done;
     int result;
     char why[512];
@@ -64,18 +66,16 @@ read_source(struct replica_source *base, void *data, size_t count)
     return checkpoint_read(source->reader, data, count);
 }
 
-/* Loads @path into the machine and the sessions. It does not change the applied index. */
+/* Loads the machine and the sessions, and closes @reader, whose header is in @out_loaded. It does
+ * not change the applied index. With @file_bytes 0, the caller reports the progress. */
 static int
-read_file(struct replica *replica, const char *path, struct checkpoint_part part,
-          struct loaded *out_loaded, char out_why[512])
+read_state(struct replica *replica, struct checkpoint_reader *reader, const char *path,
+           uint64_t file_bytes, struct loaded *out_loaded, char out_why[512])
 {
-    struct source source = {.base.read = read_source};
-    struct checkpoint_info *info = &out_loaded->info;
+    struct source source = {.base.read = read_source, .reader = reader};
+    const struct checkpoint_info *info = &out_loaded->info;
+    int rc;
     out_loaded->roster = (struct roster){0};
-    int rc = checkpoint_open_part(&source.reader, path, part, replica->host->identity.map.cluster,
-                                  info, out_why);
-    if (rc < 0)
-        return rc;
     struct replica_edition edition = edition_unpack(info->edition);
     if (!edition_covers(edition_known(replica->host), edition)) {
         checkpoint_close(source.reader);
@@ -87,10 +87,9 @@ read_file(struct replica *replica, const char *path, struct checkpoint_part part
         checkpoint_close(source.reader);
         return -SKEIN_ECORRUPT;
     }
-    struct skein_stat stat = {0};
-    (void)!skein_file_stat(path, &stat);
-    replica_progress_begin(replica, &source.task, PROGRESS_LOAD, 0);
-    progress_phase(&source.task, "loading a checkpoint", stat.size_bytes);
+    if (file_bytes > 0)
+        replica_progress_begin(replica, &source.task, PROGRESS_LOAD, 0);
+    progress_phase(&source.task, "loading a checkpoint", file_bytes);
     checkpoint_read_ahead(source.reader);
     if (witness_is_self(replica))
         rc = checkpoint_verify(source.reader);
@@ -114,6 +113,20 @@ read_file(struct replica *replica, const char *path, struct checkpoint_part part
     checkpoint_close(source.reader);
     skein_shield(false);
     return rc;
+}
+
+static int
+read_file(struct replica *replica, const char *path, struct checkpoint_part part,
+          struct loaded *out_loaded, char out_why[512])
+{
+    struct checkpoint_reader *reader;
+    struct skein_stat stat = {0};
+    int rc = checkpoint_open_part(&reader, path, part, replica->host->identity.map.cluster,
+                                  &out_loaded->info, out_why);
+    if (rc < 0)
+        return rc;
+    (void)!skein_file_stat(path, &stat);
+    return read_state(replica, reader, path, stat.size_bytes, out_loaded, out_why);
 }
 
 static void
@@ -195,23 +208,77 @@ load_drop(struct replica *replica)
 void
 load_begin(struct replica *replica, const struct raft_snapshot *snapshot)
 {
-    sometimes_if(replica->load != NULL, "snapshot.load_superseded");
+    sometimes_if(replica->load && !replica->load->is_early, "snapshot.load_superseded");
     if (!replica->load)
         replica->load = mem_zalloc(sizeof *replica->load);
     struct load *load = replica->load;
     drop_entries(load); /* they belong to an older load, which this snapshot supersedes */
     backlog_drop(replica);
+    load->done = load->done && load->is_early && load->snapshot.index == snapshot->index;
+    load->is_early = false;
     load->snapshot = *snapshot;
-    load->done = false;
     note_checkpoint(replica, snapshot->index);
-    replica->checkpoint.file_index = snapshot->index;
-    snapshot_receive_signal(replica);
+    replica->checkpoint.file_index =
+        load->done && persist_is_machines(replica) ? 0 : snapshot->index;
+    if (load->done)
+        replica_signal(replica);
+    else
+        snapshot_receive_signal(replica);
+}
+
+void
+load_early_begin(struct replica *replica)
+{
+    skein_assert(replica->applied_index == 0 && (!replica->load || replica->load->is_early));
+    if (!replica->load)
+        replica->load = mem_zalloc(sizeof *replica->load);
+    skein_assert(!replica->load->done);
+    replica->load->is_early = true;
+    raft_require_snapshot(replica->raft);
+}
+
+bool
+load_is_early(const struct replica *replica)
+{
+    return replica->load && replica->load->is_early;
+}
+
+int
+load_early(struct replica *replica, const struct raft_snapshot *expected, checkpoint_get_fn *get,
+           void *owner, char out_why[512])
+{
+    static const char name[] = "from the leader";
+    struct loaded *loaded = &replica->load->loaded;
+    const struct raft_snapshot *found = &loaded->info.snapshot;
+    struct checkpoint_reader *reader;
+    int rc = checkpoint_open_stream(&reader, get, owner, name, replica->host->identity.map.cluster,
+                                    &loaded->info, out_why);
+    if (rc < 0)
+        return rc;
+    if (found->index == expected->index && found->term == expected->term &&
+        raft_config_equal(&found->config, &expected->config))
+        return read_state(replica, reader, "the leader's snapshot", 0, loaded, out_why);
+    checkpoint_close(reader);
+    snprintf(out_why, 512, "the checkpoint %s is not the one that was announced", name);
+    return -SKEIN_EIDENTITY;
+}
+
+int
+load_early_commit(struct replica *replica)
+{
+    struct load *load = replica->load;
+    skein_assert(load->is_early && !load->done);
+    int rc = persist_is_machines(replica) ? persist_take(replica, &load->loaded.info) : 0;
+    load->snapshot = load->loaded.info.snapshot;
+    load->done = rc == 0;
+    replica_signal(replica);
+    return rc;
 }
 
 bool
 load_wanted(const struct replica *replica)
 {
-    return replica->load && !replica->load->done;
+    return replica->load && !replica->load->done && !replica->load->is_early;
 }
 
 void
@@ -275,6 +342,11 @@ load_complete(struct replica *replica)
     struct load *load = replica->load;
     if (!load || !load->done)
         return;
+    if (load->is_early) {
+        /* The sender may have died before its message to Raft. A Ready then calls load_begin. */
+        (void)raft_adopt_snapshot(replica->raft, &load->snapshot);
+        return;
+    }
     if (load->result < 0) {
         host_fail(replica->host, load->result, "%s", load->why);
         return;

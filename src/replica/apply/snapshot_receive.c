@@ -8,12 +8,14 @@
  *   take_chunk  the same, with more verified blocks
  *   finish      a checkpoint that is ahead of the log; startup loads it and restarts the log
  *
- * Invariant: Raft sees a snapshot message only once its file is verified and durable
+ * Invariant: Raft sees a snapshot message only once its state is verified and durable
  * (snapshot_receive_may_step), so it never discards its log for a state that this node lacks.
  */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "obs/log.h"
+#include "replica/apply/early_load.h"
 #include "replica/apply/load.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/send/outbox.h"
@@ -56,6 +58,10 @@ end_transfer(struct replica *replica, bool keep_part)
 {
     struct snapshot_receive *receive = &replica->receive;
     progress_end(&receive->task);
+    if (receive->early)
+        (void)room_expect_snapshot(replica, 0);
+    early_load_close(receive->early);
+    receive->early = NULL;
     if (receive->receiver && keep_part)
         checkpoint_receive_close(receive->receiver);
     else if (receive->receiver)
@@ -136,14 +142,33 @@ make_room(struct replica *replica, uint64_t bytes)
 }
 
 static int
+open_receiver(struct replica *replica, const struct envelope_chunk *chunk)
+{
+    struct snapshot_receive *receive = &replica->receive;
+    uint64_t bytes = checkpoint_expected_bytes(&chunk->file);
+    if (persist_is_machines(replica) && early_load_suits(replica, bytes)) {
+        if (room_expect_snapshot(replica, bytes) > 0)
+            return -ENOSPC;
+        (void)room_expect_snapshot(replica, 0);
+        receive->receiver = checkpoint_receive_unstored(&chunk->file);
+        return early_load_open(&receive->early, replica, &chunk->snapshot);
+    }
+    receive->busy = true;
+    int rc = checkpoint_receive_begin(&receive->receiver, replica->dir, &chunk->file);
+    receive->busy = false;
+    if (rc == 0 && !persist_is_machines(replica) &&
+        checkpoint_receive_offset(receive->receiver) == 0 && early_load_suits(replica, bytes))
+        rc = early_load_open(&receive->early, replica, &chunk->snapshot);
+    return rc;
+}
+
+static int
 begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk)
 {
     struct snapshot_receive *receive = &replica->receive;
     end_transfer(replica, true);
     uint64_t expected_bytes = checkpoint_expected_bytes(&chunk->file);
-    receive->busy = true;
-    int rc = checkpoint_receive_begin(&receive->receiver, replica->dir, &chunk->file);
-    receive->busy = false;
+    int rc = open_receiver(replica, chunk);
     if (rc == -ENOSPC)
         make_room(replica, expected_bytes);
     if (rc < 0)
@@ -173,6 +198,8 @@ finish(struct replica *replica)
     receive->busy = true;
     int rc = checkpoint_receive_commit(receiver, replica->host->identity.map.cluster,
                                        &receive->snapshot, why);
+    if (rc == 0 && receive->early)
+        rc = early_load_commit(receive->early);
     receive->busy = false;
     receive->receiver = NULL;
     if (rc == 0)
@@ -195,11 +222,19 @@ take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool beg
     if (chunk->offset <= offset) {
         int rc = checkpoint_receive(receive->receiver, chunk->offset, chunk->data.data,
                                     chunk->data.count);
+        size_t known = amount_min(offset - chunk->offset, chunk->data.count);
+        if (rc == 0 && receive->early && known < chunk->data.count)
+            rc = early_load_put(receive->early, (struct bytes){.buf = chunk->data.buf,
+                                                               .data = chunk->data.data + known,
+                                                               .count = chunk->data.count - known});
         if (rc < 0)
             return rc;
     }
     answer->offset = checkpoint_receive_offset(receive->receiver);
     progress_reach(&receive->task, answer->offset);
+    if (receive->early && persist_is_machines(replica)) /* no file has reserved the room */
+        (void)room_expect_snapshot(
+            replica, amount_less(checkpoint_expected_bytes(&receive->file), answer->offset));
     answer->state = begun || chunk->data.count == 0 ? ENVELOPE_ACK_RESUME : ENVELOPE_ACK_MORE;
     if (!checkpoint_receive_is_whole(receive->receiver))
         return 0;

@@ -70,7 +70,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         /* A follower whose machine is being loaded could not serve: it leaves the next election to
          * others until then. */
         if (!busy_tick(replica, now_ns) &&
-            (!replica->load || raft_role(replica->raft) != RAFT_FOLLOWER))
+            (!replica->load || load_is_early(replica) || raft_role(replica->raft) != RAFT_FOLLOWER))
             raft_tick(replica->raft);
         reads_tick(replica, now_ns);
         read_round_on_tick(replica);

@@ -81,6 +81,7 @@ struct snapshot_receive {
     struct checkpoint_identity file;
     struct raft_snapshot snapshot;
     struct checkpoint_receiver *receiver;
+    struct early_load *early; /* NULL unless the transfer is loaded while it arrives */
     struct progress_task task;
     bool running;                  /* its fiber exists */
     bool busy;                     /* the fiber is verifying, syncing or loading a file */

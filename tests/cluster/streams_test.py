@@ -1,0 +1,75 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: backups and new disks need no checkpoint on the sender, and an absence needs no snapshot.
+
+    streams_test.py SKEIN [CASE...]
+"""
+import os
+import pathlib
+import random
+import shutil
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, run_cases, until
+
+SKEIN = os.path.abspath(sys.argv[1])
+KEY_COUNT = 1200
+FLAGS = ("--keep-log-bytes", "64K", "--catchup-log-bytes", "64K", "--history-ms", 0)
+
+
+def fill(cluster, node, count):
+    with cluster.client(node) as client:
+        for first in range(0, count, 20):
+            commands = [("SET", f"k{key}", random.randbytes(5000).hex()) for key in range(first, first + 20)]
+            assert set(client.pipeline(commands)) == {"OK"}
+
+
+def checkpoints(cluster, node):
+    return list(pathlib.Path(cluster.data(node)).glob("checkpoint-*"))
+
+
+def come_back(cluster, node, leader):
+    """Returns the number of snapshots that it took."""
+    index = int(cluster.info(leader, "skein")["applied"])
+    cluster.start(node)
+    until(lambda: int(cluster.info(node, "skein")["applied"]) >= index, "it has caught up")
+    return int(cluster.info(node, "skein")["snapshots_installed"])
+
+
+def check_store(store):
+    with Cluster(SKEIN, 3, "--store", store, *FLAGS) as cluster:
+        leader = cluster.leading()
+        follower = leader % 3 + 1
+        fill(cluster, leader, KEY_COUNT)
+        for address in (cluster.address(leader), cluster.url(leader)):
+            last = f"written before the backup from {address}"
+            assert cluster.ask(follower, "SET", "last", last) == "OK"
+            cluster.run("snapshot", "save", cluster.dir / "backup", "--connect", address)
+            # A block's head may divide the value.
+            data = (cluster.dir / "backup").read_bytes()
+            assert last.encode() in b"".join(data[at + 16:at + 65536] for at in range(4096, len(data), 65536))
+
+        cluster.kill(follower)
+        shutil.rmtree(cluster.data(follower))
+        assert come_back(cluster, follower, leader) == 1
+        assert not checkpoints(cluster, leader)
+        assert store == "memory" or not checkpoints(cluster, follower)
+
+        cluster.kill(follower)
+        fill(cluster, leader, KEY_COUNT // 4)
+        for node in cluster.running():
+            assert cluster.ask(node, "SAVE") == "OK"
+        assert come_back(cluster, follower, leader) == 0
+        cluster.ctl("verify")
+
+
+def in_memory():
+    check_store("memory")
+
+
+def in_lmdb():
+    check_store("lmdb")
+
+
+run_cases([in_memory, in_lmdb], sys.argv[2:])

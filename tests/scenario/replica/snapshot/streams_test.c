@@ -1,0 +1,299 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: backups and new replicas need no file on the sender, and an absence costs what was missed
+ * (docs/design/0090-full-size.md).
+ */
+#include "tests/scenario/fixture/replicas.h"
+
+#include "base/mem.h"
+#include "disk/read_ahead.h"
+#include "replica/control.h"
+#include "replica/snapshot/backup.h"
+#include "skein/file.h"
+#include "store/size.h"
+
+#define CHUNK_BYTES (16 << 10)
+#define FILE_BYTES 536576 /* of the test machine */
+#define ENTRY_BYTES 20000
+
+static struct run {
+    struct test_cluster *cluster;
+    uint32_t leader, follower, third, id_count;
+    uint64_t chunk_bytes, append_bytes; /* sent to the follower */
+    uint64_t silent_from;               /* no chunk arrives after so many bytes */
+} t;
+
+static bool
+passes(uint32_t from, uint32_t to, struct bytes message)
+{
+    struct envelope_chunk chunk;
+    if (to == t.follower && message.data[0] == ENVELOPE_RAFT && message.count >= ENTRY_BYTES)
+        t.append_bytes += message.count;
+    if (message.data[0] != ENVELOPE_SNAP_CHUNK || envelope_get_chunk(message, &chunk) < 0)
+        return true;
+    t.chunk_bytes += chunk.data.count;
+    return !t.silent_from || t.chunk_bytes <= t.silent_from;
+}
+
+static bool
+measure(void *machine, struct store_size *size)
+{
+    size->stream_bytes = sizeof(struct test_machine);
+    return true;
+}
+
+static void
+tune(struct replica_options *options)
+{
+    options->snapshot_chunk_bytes = CHUNK_BYTES;
+    options->catchup_log_bytes = ENTRY_BYTES;
+    t.cluster->machine_ops[options->node - 1].saves_overlap = true;
+    t.cluster->machine_ops[options->node - 1].measure = measure;
+}
+
+static void
+write_entries(uint32_t count)
+{
+    for (; count > 0; count--)
+        EXPECT(fixture_write(fixture_replica(t.cluster, t.leader), t.id_count++, ENTRY_BYTES) == 0);
+    sleep_ms(5 * FIXTURE_TICK_MS);
+}
+
+static void
+begin(struct test_cluster *cluster)
+{
+    t = (struct run){.cluster = cluster};
+    fixture.tune = tune;
+    fixture.passes = passes;
+    cluster->checkpoint_log_bytes = 64 << 20;
+    cluster->keep_log_bytes = 1;
+    t.leader = fixture_start_all(cluster);
+    t.follower = t.leader % 3 + 1;
+    t.third = t.follower % 3 + 1;
+    write_entries(10);
+}
+
+/* The follower misses @count entries, and the others' checkpoints cover them. */
+static void
+miss(uint32_t count)
+{
+    test_stop(t.cluster, t.follower);
+    write_entries(count);
+    fixture_checkpoint(t.cluster, t.leader);
+    fixture_checkpoint(t.cluster, t.third);
+    t.append_bytes = 0;
+}
+
+static bool
+has_all(struct test_cluster *cluster, uint64_t node)
+{
+    return replica_is_intact(fixture_replica(cluster, (uint32_t)node)) &&
+           test_machine(cluster, (uint32_t)node)->total == t.id_count;
+}
+
+static bool
+has_sent(struct test_cluster *cluster, uint64_t bytes)
+{
+    return t.chunk_bytes > bytes;
+}
+
+static uint32_t
+file_count(uint32_t node, const char *folder, const char *suffix)
+{
+    return (uint32_t)fixture_file_count(fixture_path(node, folder), suffix);
+}
+
+/* ---- absences ---- */
+
+static void
+expect_only_the_log(uint32_t count)
+{
+    t.append_bytes = 0;
+    fixture_start(t.cluster, t.follower);
+    fixture_await(t.cluster, has_all, t.follower);
+    EXPECT(t.chunk_bytes == 0);
+    EXPECT_IN(t.append_bytes, count * ENTRY_BYTES, count * ENTRY_BYTES * 6 / 5);
+    sleep_ms(1000);
+    EXPECT_IN(file_count(t.leader, "wal", ".wal"), 1, 4);
+    EXPECT_IN(file_count(t.third, "wal", ".wal"), 1, 4);
+}
+
+REPLICA_SCENARIO(short_absence, 3)
+{
+    begin(cluster);
+    miss(20);
+    expect_only_the_log(20);
+}
+
+REPLICA_SCENARIO(short_absence_across_restarts, 3)
+{
+    begin(cluster);
+    miss(20);
+    test_stop(cluster, t.leader);
+    test_stop(cluster, t.third);
+    cluster->ranks[t.leader - 1] = cluster->ranks[t.follower - 1] = REPLICA_RANK_MAX;
+    fixture_start(cluster, t.leader);
+    fixture_start(cluster, t.third);
+    fixture_await(cluster, fixture_leads, t.third);
+    sleep_ms(1000);
+    expect_only_the_log(20);
+}
+
+/* The log is let go, and the checkpoint is recent enough to be sent as it is. */
+REPLICA_SCENARIO(long_absence, 3)
+{
+    begin(cluster);
+    miss(40);
+    sleep_ms(1000);
+    EXPECT_IN(file_count(t.third, "wal", ".wal"), 1, 3);
+    fixture_start(cluster, t.follower);
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(t.chunk_bytes == FILE_BYTES && logged_count("streamed=0") == 1);
+}
+
+REPLICA_SCENARIO(unreadable_log, 3)
+{
+    begin(cluster);
+    miss(20);
+    test_flip(fixture_path(t.leader, "wal/00000007.wal"), 10000);
+    fixture_start(cluster, t.follower);
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(t.chunk_bytes == FILE_BYTES);
+}
+
+/* ---- streams ---- */
+
+/* The stream stands still in its middle. */
+static void
+begin_stream(struct test_cluster *cluster, bool empties)
+{
+    begin(cluster);
+    test_stop(cluster, t.follower);
+    write_entries(30);
+    if (empties)
+        test_empty(cluster, t.follower);
+    t.silent_from = 20 * CHUNK_BYTES;
+    fixture_start(cluster, t.follower);
+    fixture_await(cluster, has_sent, t.silent_from);
+    write_entries(5);
+}
+
+REPLICA_SCENARIO(stream_survives_a_restart, 3)
+{
+    begin_stream(cluster, false);
+    test_stop(cluster, t.follower);
+    t.silent_from = 0;
+    fixture_start(cluster, t.follower);
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT_IN(t.chunk_bytes, FILE_BYTES, FILE_BYTES * 3 / 2);
+    EXPECT(test_status(cluster, t.leader).checkpoints_taken == 0);
+}
+
+REPLICA_SCENARIO(new_disk_needs_no_file, 3)
+{
+    cluster->persists = true;
+    begin_stream(cluster, true);
+    EXPECT(file_count(t.follower, "", ".part") == 0);
+    t.silent_from = 0;
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(file_count(t.follower, "", ".skc") == 0 && file_count(t.leader, "", ".skc") == 0);
+    EXPECT(cluster->persist_count > 0);
+}
+
+REPLICA_SCENARIO(new_disk_loses_its_sender, 3)
+{
+    begin_stream(cluster, true);
+    EXPECT(!replica_machine_is_whole(fixture_replica(cluster, t.follower)));
+    test_cut(cluster, t.leader);
+    t.silent_from = 0;
+    fixture_start(cluster, t.leader);
+    fixture_await(cluster, has_all, t.follower);
+    test_stop(cluster, t.follower);
+    fixture_start(cluster, t.follower);
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(test_status(cluster, t.follower).snapshots_installed == 0);
+}
+
+/* ---- backups ---- */
+
+static int
+check_state(void *arg, const struct checkpoint_info *info, struct checkpoint_reader *reader)
+{
+    struct test_machine *machine = mem_alloc(sizeof *machine);
+    EXPECT(checkpoint_read(reader, machine, sizeof *machine) == 0 && machine->total == t.id_count);
+    mem_free(machine);
+    return checkpoint_finish(reader);
+}
+
+REPLICA_SCENARIO(backup_beside_a_slow_checkpoint, 3)
+{
+    char why[512];
+    begin(cluster);
+    struct replica *follower = fixture_replica(cluster, t.follower);
+    fixture_delay(BACKEND_RENAME, ".skc.tmp", 10000);
+    replica_want_checkpoint(follower);
+    sleep_ms(FIXTURE_TICK_MS);
+    EXPECT(fixture_write(fixture_replica(cluster, t.leader), t.id_count++, ENTRY_BYTES) == 0);
+    EXPECT(replica_backup_save(follower, "/test/backup", skein_deadline_in(SIM_SECOND), why) == 0);
+    EXPECT(backup_read_state("/test/backup", check_state, NULL, why) == 0);
+}
+
+static int
+write_to_nobody(struct backup_sink *sink, const void *data, size_t count)
+{
+    return -EPIPE;
+}
+
+REPLICA_SCENARIO(reader_leaves, 3)
+{
+    char why[512];
+    begin(cluster);
+    struct replica *leader = fixture_replica(cluster, t.leader);
+    EXPECT(replica_backup_send(leader, &(struct backup_sink){write_to_nobody}, SKEIN_NEVER, why) ==
+           -EPIPE);
+    sleep_ms(1);
+    EXPECT(leader->checkpoint.stream_count == 0);
+}
+
+/* A file that cannot be written is not tried again once its backup has given up. */
+REPLICA_SCENARIO(stalled_backup_withdraws_its_request, 3)
+{
+    char why[512];
+    cluster->persists = true;
+    begin(cluster);
+    struct backup_sink sink = {write_to_nobody, .needs_length = true};
+    fixture_break(BACKEND_OPEN, ".skc.tmp", -ENOSPC);
+    EXPECT(replica_backup_send(fixture_replica(cluster, t.leader), &sink, SKEIN_NEVER, why) < 0);
+    fixture_break(BACKEND_OPEN, "", 0);
+    sleep_ms(5000);
+    EXPECT(file_count(t.leader, "", ".skc") == 0);
+}
+
+/* Files that end before, at and after the end of a read in flight, and a disk that fails. */
+REPLICA_SCENARIO(reading_ahead, 1)
+{
+    enum { MIB = 1 << 20, PIECE_BYTES = 192 << 10 };
+    static const size_t sizes[] = {0, 100, 6 * PIECE_BYTES + 2 * MIB, 7 * MIB + 5};
+    uint8_t *data = mem_alloc(8 * MIB), *piece = mem_alloc(PIECE_BYTES);
+    for (size_t at = 0; at < 8 * MIB; at += 8)
+        wire_store(data + at, at, 8);
+    for (size_t i = 0; i < BASE_COUNT_OF(sizes); i++) {
+        EXPECT(skein_file_store("/test/file", data, sizes[i], 0600) == 0);
+        int handle = skein_file_open("/test/file", SKEIN_FILE_RDONLY, 0);
+        for (int error = 0; error >= -EIO; error -= EIO) {
+            struct read_ahead *ahead = read_ahead_open(handle, 0);
+            size_t at = 0;
+            ssize_t count;
+            for (; (count = read_ahead_next(ahead, piece, PIECE_BYTES)) > 0; at += (size_t)count) {
+                EXPECT(memcmp(piece, data + at, (size_t)count) == 0);
+                fixture_break(BACKEND_READ, "/test/file", at > MIB ? error : 0);
+            }
+            EXPECT(error && sizes[i] > MIB ? count == error : count == 0 && at == sizes[i]);
+            read_ahead_close(ahead);
+            fixture_break(BACKEND_READ, "", 0);
+        }
+        skein_close(handle);
+    }
+    mem_free(data);
+    mem_free(piece);
+}
