@@ -59,15 +59,15 @@
         .notes = "One more file of up to 256 MiB may be kept under a temporary name, for the " \
         "next checkpoint to overwrite."}, \
     {"catchup-log-bytes", "BYTES", "256M", \
-        "How much log to keep in memory for a follower that is receiving a snapshot, so that it " \
-        "can catch up afterwards. The disk keeps this much or the size of the snapshot, " \
-        "whichever is larger.", \
+        "How much log to keep in memory for a follower that is absent or receiving a snapshot. " \
+        "The disk keeps up to the size of the data. With 0, no log from before a checkpoint " \
+        "is kept on disk for an absent follower.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in catchup_log_bytes), \
         0, UINT64_C(16) << 30, .live = true, \
-        .notes = "A follower that needs more gets another snapshot."}, \
+        .notes = "A follower that needs more gets a snapshot."}, \
     {"keep-log-bytes", "BYTES", "16M", \
-        "How much log to keep from before a checkpoint for lagging followers. A follower that " \
-        "lags further gets a snapshot.", \
+        "How much log to keep in memory from before a checkpoint. A follower that " \
+        "lags further is served from the disk.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in keep_log_bytes), \
         0, UINT64_C(16) << 30, .live = true, \
         .notes = "Memory keeps this much of the newest entries even if every member has them."}, \

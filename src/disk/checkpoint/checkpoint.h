@@ -168,6 +168,9 @@ int checkpoint_receive_begin(struct checkpoint_receiver **out_receiver, const ch
                              const struct checkpoint_identity *identity) SKEIN_MUST_CHECK;
 /* checkpoint_receive_offset - the offset of the next byte that is needed. */
 uint64_t checkpoint_receive_offset(const struct checkpoint_receiver *receiver);
+/* checkpoint_receive_report - the commit adds the bytes that it reads back to @task. */
+struct progress_task;
+void checkpoint_receive_report(struct checkpoint_receiver *receiver, struct progress_task *task);
 /* checkpoint_receive_is_whole - whether no more bytes are needed. */
 bool checkpoint_receive_is_whole(const struct checkpoint_receiver *receiver);
 /* checkpoint_receive - add @data at @offset of the file. Bytes already received are skipped.

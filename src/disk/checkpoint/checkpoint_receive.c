@@ -7,6 +7,7 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/checkpoint/checkpoint_stream.h"
 #include "disk/explain.h"
+#include "disk/progress.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -22,6 +23,7 @@ struct checkpoint_receiver {
     char path[CHECKPOINT_PATH_BYTES];
     int handle;
     int failed;
+    struct progress_task *task; /* may be NULL */
     struct checkpoint_scan scan;
     uint64_t verified_bytes; /* verified, and written to the file */
     uint64_t synced_bytes;
@@ -84,6 +86,12 @@ uint64_t
 checkpoint_receive_offset(const struct checkpoint_receiver *receiver)
 {
     return receiver->verified_bytes + receiver->buffer_bytes;
+}
+
+void
+checkpoint_receive_report(struct checkpoint_receiver *receiver, struct progress_task *task)
+{
+    receiver->task = task;
 }
 
 static bool
@@ -299,7 +307,11 @@ received_verify(struct checkpoint_receiver *receiver, const uint8_t cluster[16],
         checkpoint_close(reader);
         return -SKEIN_ECORRUPT;
     }
-    rc = checkpoint_verify(reader);
+    checkpoint_read_ahead(reader);
+    progress_phase(receiver->task, "verifying", receiver->verified_bytes);
+    for (size_t count; checkpoint_read_some(reader, receiver->buffer, BUFFER_BYTES, &count) == 0;)
+        progress_add(receiver->task, count);
+    rc = checkpoint_finish(reader);
     if (rc < 0)
         memcpy(out_why, checkpoint_reader_why(reader), 512);
     checkpoint_close(reader);

@@ -101,10 +101,39 @@ test_restarted(void **state)
     disk_test_run(restarted_main, NULL);
 }
 
+/* As after a repair, the log's start has another term than its entry there. The entries up to it
+ * may never have been committed. */
+static int
+doubtful_main(void *arg)
+{
+    struct test_log log = {0};
+    struct wal_group_recovery run = {0};
+    test_log_open(&log, dir, SEGMENT_BYTES);
+    test_log_append(&log, 1, 1, 3, ENTRY_BYTES);
+    wal_compact(log.wal, 0, 3, 2);
+    test_log_append(&log, 2, 4, 1, ENTRY_BYTES);
+    test_log_close(&log);
+    test_log_open(&log, dir, SEGMENT_BYTES);
+    wal_hold(log.wal, 0, 1);
+    assert_int_equal(wal_read(log.wal, 0, 3, &run), -SKEIN_ENOTFOUND);
+    assert_int_equal(wal_read(log.wal, 0, 4, &run), 0);
+    wal_group_recovery_deinit(&run);
+    test_log_close(&log);
+    return 0;
+}
+
+static void
+test_doubtful(void **state)
+{
+    disk_test_run(doubtful_main, NULL);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_prestate_setup_teardown(test_doubtful, disk_test_begin, disk_test_end,
+                                                 dir),
         cmocka_unit_test_prestate_setup_teardown(test_held, disk_test_begin, disk_test_end, dir),
         cmocka_unit_test_prestate_setup_teardown(test_restarted, disk_test_begin, disk_test_end,
                                                  dir),

@@ -174,6 +174,7 @@ begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk
     if (rc < 0)
         return rc;
     replica_progress_begin(replica, &receive->task, PROGRESS_RECEIVE, from);
+    checkpoint_receive_report(receive->receiver, &receive->task);
     progress_phase(&receive->task, "receiving", expected_bytes);
     receive->transfer = chunk->transfer;
     receive->term = chunk->term;

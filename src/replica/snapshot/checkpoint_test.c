@@ -292,7 +292,8 @@ has_seen(struct test_cluster *cluster, uint64_t node)
     return has_installed(cluster, node) && test_machine(cluster, (uint32_t)node)->seen[199] == 1;
 }
 
-/* The leader's memory does not reach back to its checkpoint, so a new member gets a new one. */
+/* The leader's memory does not reach back to its checkpoint, so a new member gets the rest from the
+ * disk. */
 REPLICA_SCENARIO(new_member_after_drop, 3)
 {
     char why[512];
@@ -308,7 +309,7 @@ REPLICA_SCENARIO(new_member_after_drop, 3)
     test_empty(cluster, away);
     EXPECT(test_start(cluster, away, why) == 0);
     test_wait(cluster, has_seen, away);
-    EXPECT(cluster->nodes[away - 1].replica->checkpoint.index > old_index);
+    EXPECT(cluster->nodes[away - 1].replica->checkpoint.index == old_index);
     for (uint32_t id = 0; id < 200; id++)
         EXPECT(test_machine(cluster, away)->seen[id] == 1);
 }

@@ -37,7 +37,9 @@ can_hold(const struct replica *replica, uint64_t index, uint64_t bytes_max)
     uint64_t slack_bytes = options->catchup_log_bytes + 2 * options->segment_bytes;
     if (extent.first_index == 0 || extent.first_index > index + 1 || extent.after_bytes > bytes_max)
         return false;
-    /* Small writes are padded to whole blocks. */
+    /* Small writes are padded to whole blocks, which must not cost a running transfer its log. */
+    if (group_count == 1 && replica->hold.transfer_count > 0)
+        return true;
     return extent.pinned_bytes <= 2 * group_count * bytes_max + slack_bytes;
 }
 

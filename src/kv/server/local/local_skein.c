@@ -26,7 +26,7 @@ static const char *const help[] = {
     "SLOT <key> [<key> ...]",
     "    Return the slot of each key, its group or partition, and the node that leads it (0: "
     "nobody).",
-    "SNAPSHOT [STALE]",
+    "SNAPSHOT [STALE] [PIECES]",
     "    Return this node's state as a file, for skein snapshot save. STALE needs no majority.",
     "HELP",
     "    Print this help.",
