@@ -149,7 +149,7 @@ exchange_receive(struct command_client *client, struct line *line, struct exchan
     struct wire_writer in = {0};
     size_t end = line->stream ? read_to_token(client, line, exchange, &in) : 0, at = 0;
     while (at < end) {
-        struct redis_scan scan = {0};
+        struct kv_reply_scan scan = {0};
         const char *data = (const char *)in.data + at;
         mem_grow(&exchange->replies, &exchange->reply_capacity, exchange->reply_count,
                  sizeof(exchange->replies[0]));

@@ -31,7 +31,7 @@ run_in(uint8_t edition, void *machine, struct sim_generator *generator,
 {
     const struct kv_limits limits = {1 << 16, 1 << 20, 1 << 24};
     struct wire_writer batch = {0}, out = {0};
-    struct redis_scan scan = {0};
+    struct kv_reply_scan scan = {0};
     struct skein_redis_reply reply;
     kv_batch_begin(&batch, &limits);
     kv_batch_require(&batch, edition);

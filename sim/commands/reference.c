@@ -280,7 +280,7 @@ note_replies(struct sim_reference *reference, struct bytes batch, struct bytes r
     int rc = kv_batch_open(&reader, batch);
     while (rc == 0 && replies.count > 0 &&
            kv_batch_next(&reader, &reference->argv, &reference->argv_capacity, &argc) == 0) {
-        struct redis_scan scan = {0};
+        struct kv_reply_scan scan = {0};
         struct skein_redis_reply reply;
         if (!has_reply(reference->argv))
             continue;

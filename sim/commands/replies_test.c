@@ -223,7 +223,7 @@ static void
 run(struct series *series, struct sim_request *request)
 {
     struct wire_writer out = {0};
-    struct redis_scan scan = {0};
+    struct kv_reply_scan scan = {0};
     struct skein_redis_reply reply;
     for (uint32_t i = 0; i < request->argc; i++)
         note(series, i ? " " : "call", request->argv[i].data, request->argv[i].count);

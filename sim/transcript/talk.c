@@ -104,7 +104,7 @@ receive_reply(struct transcript *transcript, const struct transcript_words *word
     struct transcript_connection *connection = connection_of(transcript, words);
     struct wire_writer *in = &connection->in;
     uint64_t deadline_ns = skein_deadline_in(transcript->within_ns);
-    struct redis_scan scan = {0};
+    struct kv_reply_scan scan = {0};
     struct skein_redis_reply reply;
     ssize_t n = 1;
     int rc = 0;

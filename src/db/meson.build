@@ -40,6 +40,6 @@ if have_redis
     include_directories: inc)
 endif
 db_libs += static_library('skein_db', db_sources, c_args: db_args, include_directories: inc)
-db = declare_dependency(link_with: db_libs, dependencies: [tls, net] + db_deps)
+db = declare_dependency(link_with: db_libs, dependencies: [tls, net, resp] + db_deps)
 libskein_parts += db_libs
 libskein_deps += db_deps

@@ -6,106 +6,123 @@
 #include "skein/error.h"
 #include "resp/resp.h"
 
-/* One line "+text\r\n", ":1\r\n", "$3\r\n" or "*2\r\n" at *@position, which is moved behind it. */
-static int
-take_line(const uint8_t *data, size_t count, size_t *position, size_t *scanned, struct kv_arg *line)
+/* RESP allows a plus sign and leading zeros here, which a command's argument must not have. */
+static bool
+parse_number(const char *text, size_t bytes, int64_t *out_value)
 {
-    size_t from = *scanned > *position ? *scanned : *position;
-    const uint8_t *newline = from < count ? memchr(data + from, '\n', count - from) : NULL;
-    *scanned = count;
-    if (!newline)
-        return 0;
-    size_t bytes = (size_t)(newline - data) - *position;
-    if (bytes < 2 || newline[-1] != '\r')
-        return -SKEIN_EPROTO;
-    *line = (struct kv_arg){.data = data + *position, .count = bytes - 1};
-    *position += bytes + 1;
-    *scanned = *position;
-    return 1;
+    if (bytes > 1 && text[0] == '+' && text[1] != '-') {
+        text++;
+        bytes--;
+    }
+    for (; bytes > 1 && text[0] == '0' && text[1] != '-'; bytes--)
+        text++;
+    return kv_resp_integer(text, bytes, out_value);
 }
 
 static int
-line_number(const struct kv_arg *line, int64_t *out_value)
+read_body(struct kv_reply_token *token, const char *data, size_t count, size_t *position,
+          size_t bytes_max)
 {
-    return kv_resp_integer(line->data + 1, line->count - 1, out_value) ? 0 : -SKEIN_EPROTO;
+    size_t format_bytes = token->kind == '=' ? 4 : 0; /* "txt:" */
+    if (token->number == -1 && token->kind == '$')
+        return 1;
+    if (token->number < (int64_t)format_bytes)
+        return -SKEIN_EPROTO;
+    if ((uint64_t)token->number > bytes_max)
+        return -SKEIN_ETOOBIG;
+    if (count - *position < (uint64_t)token->number + 2)
+        return 0;
+    token->text = data + *position + format_bytes;
+    token->bytes = (size_t)token->number - format_bytes;
+    *position += (size_t)token->number + 2;
+    return memcmp(data + *position - 2, "\r\n", 2) == 0 ? 1 : -SKEIN_EPROTO;
+}
+
+/* **Returns** like kv_reply_scan. Only with 1 is *@position of use, and then behind the token. */
+static int
+read_token(const char *data, size_t count, size_t *position, size_t *scanned, size_t bytes_max,
+           struct kv_reply_token *token)
+{
+    size_t from = *scanned > *position ? *scanned : *position;
+    const char *feed = from < count ? memchr(data + from, '\n', count - from) : NULL;
+    *scanned = feed ? (size_t)(feed - data) : count;
+    if (!feed)
+        return 0;
+    if (*scanned - *position < 2 || feed[-1] != '\r')
+        return -SKEIN_EPROTO;
+    char kind = data[*position];
+    *token = (struct kv_reply_token){kind, data + *position + 1, *scanned - *position - 2};
+    *position = *scanned + 1;
+    if (kind == '+' || kind == '-' || kind == ',' || kind == '(' || kind == '_')
+        return 1;
+    if (kind == '#') {
+        token->number = token->text[0] == 't';
+        return token->bytes == 1 && (token->number || token->text[0] == 'f') ? 1 : -SKEIN_EPROTO;
+    }
+    if (!parse_number(token->text, token->bytes, &token->number))
+        return -SKEIN_EPROTO;
+    if (kind == ':')
+        return 1;
+    if (kind == '$' || kind == '=' || kind == '!')
+        return read_body(token, data, count, position, bytes_max);
+    bool has_pairs = kind == '%' || kind == '|';
+    token->is_aggregate = has_pairs || kind == '*' || kind == '~' || kind == '>';
+    if (!token->is_aggregate || token->number < (kind == '*' ? -1 : 0))
+        return -SKEIN_EPROTO;
+    if (token->number > INT32_MAX)
+        return -SKEIN_ETOOBIG;
+    token->number *= has_pairs ? 2 : 1;
+    return 1;
+}
+
+struct kv_reply_token
+kv_reply_next(const void *data, size_t count, size_t *position)
+{
+    struct kv_reply_token token;
+    size_t scanned = 0;
+    int rc = read_token(data, count, position, &scanned, SIZE_MAX, &token);
+    skein_assert(rc == 1);
+    return token;
 }
 
 /* A reply that is only skipped may be of any depth, as a script's is. Its deeper elements then
- * count as those of the innermost array that has a counter. */
+ * count as those of the innermost aggregate that has a counter. */
 static int
-open_array(struct kv_reply_scan *scan, uint64_t count)
+open_aggregate(struct kv_reply_scan *scan, uint32_t count)
 {
-    if (scan->depth < KV_REPLY_DEPTH_MAX)
+    scan->element_count += count;
+    if (scan->element_count >= UINT32_MAX)
+        return -SKEIN_ETOOBIG;
+    if (scan->depth < KV_REPLY_DEPTH_MAX) {
         scan->left[scan->depth++] = count + 1;
-    else if (scan->resp3)
-        scan->left[scan->depth - 1] += count;
-    else
-        return -SKEIN_EPROTO;
-    return 0;
+        return 1;
+    }
+    scan->is_too_deep = true;
+    scan->left[scan->depth - 1] += count;
+    return scan->resp3 ? 1 : -SKEIN_EPROTO;
 }
 
-/* The type of RESP2 that is framed like a type of RESP3. */
-static uint8_t
-framed_like(uint8_t kind)
-{
-    if (kind == '%' || kind == '~' || kind == '>')
-        return '*';
-    if (kind == ',' || kind == '#' || kind == '(' || kind == '_')
-        return '+';
-    return kind == '=' ? '$' : kind;
-}
-
-/* One element; an array's header opens a level. */
 static int
-scan_element(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size_t bytes_max)
+scan_element(struct kv_reply_scan *scan, const char *data, size_t count, size_t bytes_max)
 {
-    struct kv_arg line;
+    struct kv_reply_token token;
     size_t position = scan->position;
-    int rc = take_line(data, count, &position, &scan->scanned, &line);
+    int rc = read_token(data, count, &position, &scan->scanned, bytes_max, &token);
     if (rc <= 0)
         return rc;
-    int64_t value = 0;
-    switch (scan->resp3 ? framed_like(line.data[0]) : line.data[0]) {
-    case '+':
-    case '-':
-        break;
-    case ':':
-        if (line_number(&line, &value) < 0)
-            return -SKEIN_EPROTO;
-        break;
-    case '$':
-        if (line_number(&line, &value) < 0 || value < -1)
-            return -SKEIN_EPROTO;
-        if (value < 0)
-            break;
-        if ((uint64_t)value > bytes_max)
-            return -SKEIN_ETOOBIG;
-        if (count - position < (size_t)value + 2) {
-            scan->scanned = 0;
-            return 0;
-        }
-        position += (size_t)value + 2;
-        if (data[position - 2] != '\r' || data[position - 1] != '\n')
-            return -SKEIN_EPROTO;
-        break;
-    case '*':
-        if (line_number(&line, &value) < 0 || value < -1)
-            return -SKEIN_EPROTO;
-        if (value > 0 && open_array(scan, (uint64_t)value * (line.data[0] == '%' ? 2 : 1)) < 0)
-            return -SKEIN_EPROTO;
-        break;
-    default:
+    if (!scan->resp3 && !strchr("+-:$*", token.kind))
         return -SKEIN_EPROTO;
-    }
     scan->position = position;
-    return 1;
+    /* An attribute and the element that it describes are one element of their parent. */
+    int64_t child_count = token.number + (token.kind == '|');
+    return token.is_aggregate && child_count > 0 ? open_aggregate(scan, (uint32_t)child_count) : 1;
 }
 
 int
 kv_reply_scan(struct kv_reply_scan *scan, const uint8_t *data, size_t count, size_t reply_bytes_max)
 {
     for (;;) {
-        int rc = scan_element(scan, data, count, reply_bytes_max);
+        int rc = scan_element(scan, (const char *)data, count, reply_bytes_max);
         if (rc == 0 && count > reply_bytes_max)
             return -SKEIN_ETOOBIG;
         if (rc <= 0)
@@ -122,7 +139,7 @@ kv_reply_scan(struct kv_reply_scan *scan, const uint8_t *data, size_t count, siz
 }
 
 static int
-build_text(struct kv_reply *reply, const uint8_t *data, size_t count)
+build_text(struct kv_reply *reply, const char *data, size_t count)
 {
     struct bytes_buf *buf = bytes_try_new(count);
     if (!buf)
@@ -142,30 +159,21 @@ struct level {
 static int
 build_element(struct kv_reply *reply, const uint8_t *data, size_t count, size_t *position)
 {
-    struct kv_arg line;
-    size_t scanned = *position;
-    int rc = take_line(data, count, position, &scanned, &line);
-    skein_assert(rc == 1);
-    int64_t value = 0;
-    switch (line.data[0]) {
+    const struct kv_reply_token token = kv_reply_next(data, count, position);
+    int64_t value = token.number;
+    switch (token.kind) {
     case '+':
     case '-':
-        reply->type = line.data[0] == '+' ? KV_REPLY_SIMPLE : KV_REPLY_ERROR;
-        return build_text(reply, line.data + 1, line.count - 1);
+        reply->type = token.kind == '+' ? KV_REPLY_SIMPLE : KV_REPLY_ERROR;
+        return build_text(reply, token.text, token.bytes);
     case ':':
         reply->type = KV_REPLY_INTEGER;
-        return line_number(&line, &reply->integer);
+        reply->integer = value;
+        return 0;
     case '$':
-        rc = line_number(&line, &value);
-        skein_assert(rc == 0);
         reply->type = value < 0 ? KV_REPLY_NULL : KV_REPLY_BULK;
-        if (value < 0)
-            return 0;
-        *position += (size_t)value + 2;
-        return build_text(reply, data + *position - value - 2, (size_t)value);
+        return value < 0 ? 0 : build_text(reply, token.text, token.bytes);
     default:
-        rc = line_number(&line, &value);
-        skein_assert(rc == 0);
         reply->type = value < 0 ? KV_REPLY_NULL : KV_REPLY_ARRAY;
         if (value <= 0)
             return 0;

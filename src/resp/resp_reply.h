@@ -10,16 +10,16 @@
 #include "skein/error.h"
 
 /*
- * The RESP2 reply parser of the client: pure, in two passes.
+ * The parser of RESP2 and RESP3 replies: pure, in two passes.
  *
  *   bytes --> kv_reply_scan: where does one whole reply end? (incremental) --> kv_reply_build
  *
  * Nothing is allocated before all of the reply has been received, so what a server claims costs
  * nothing. Limits: arrays nest at most KV_REPLY_DEPTH_MAX deep; a reply has at most the given
- * bytes.
+ * bytes. The client library builds its public form of a reply from the same tokens.
  */
 
-#define KV_REPLY_DEPTH_MAX 16
+#define KV_REPLY_DEPTH_MAX 32
 
 enum kv_reply_type {
     KV_REPLY_SIMPLE,
@@ -39,13 +39,27 @@ struct kv_reply {
 };
 void kv_reply_deinit(struct kv_reply *reply);
 
+/* One element, without its children. */
+struct kv_reply_token {
+    char kind;
+    const char *text;
+    size_t bytes;
+    int64_t number; /* an integer, a boolean, a length, or the number of children; -1: null */
+    bool is_aggregate;
+};
+/* kv_reply_next - the element at *@position, which moves on, of a reply that was scanned. */
+struct kv_reply_token kv_reply_next(const void *data, size_t count, size_t *position);
+
 /* Zeroed: at the start of a reply. */
 struct kv_reply_scan {
-    bool resp3; /* also accept RESP3's maps, sets and doubles, which kv_reply_build does not */
+    /* Also accept RESP3, except streamed strings, and any depth. kv_reply_build takes neither. */
+    bool resp3;
+    bool is_too_deep; /* to be built */
     size_t position;
     size_t scanned;                    /* no newline before here */
-    uint32_t depth;                    /* arrays that are open */
-    uint64_t left[KV_REPLY_DEPTH_MAX]; /* elements to come, of each */
+    size_t element_count;              /* that were announced as children */
+    uint32_t depth;                    /* aggregates that are open */
+    uint32_t left[KV_REPLY_DEPTH_MAX]; /* elements to come, of each */
 };
 
 /*

@@ -7,7 +7,7 @@
 static int
 parse(const char *wire)
 {
-    struct redis_scan scan = {0};
+    struct kv_reply_scan scan = {0};
     size_t bytes = 0;
     int rc = 0;
     while (rc == 0 && wire[bytes])
@@ -40,8 +40,8 @@ test_redis_codec(void)
         EQUAL(parse(malformed[i]), -SKEIN_EPROTO);
     EQUAL(parse("$4097\r\n"), -SKEIN_ETOOBIG);
     EQUAL(parse("%9223372036854775807\r\n"), -SKEIN_ETOOBIG);
-    char deep[4 * (REDIS_DEPTH_MAX + 1) + 1] = "";
-    for (size_t i = 0; i <= REDIS_DEPTH_MAX; i++)
+    char deep[4 * (KV_REPLY_DEPTH_MAX + 1) + 1] = "";
+    for (size_t i = 0; i <= KV_REPLY_DEPTH_MAX; i++)
         memcpy(deep + 4 * i, "*1\r\n", 5);
     EQUAL(parse(deep), -SKEIN_EPROTO);
 

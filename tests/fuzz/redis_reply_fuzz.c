@@ -20,7 +20,7 @@ int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     const char *wire = (const char *)data;
-    struct redis_scan whole = {0}, pieces = {0};
+    struct kv_reply_scan whole = {0}, pieces = {0};
     int rc = redis_scan(&whole, wire, count, BYTES_MAX);
     int again = redis_scan(&pieces, wire, count / 2, BYTES_MAX);
     if (again == 0)

@@ -104,7 +104,7 @@ struct redis_wire {
     char *in;
     size_t begin, end, capacity, reply_bytes_max;
     uint64_t received_ns; /* when bytes last arrived */
-    struct redis_scan scan;
+    struct kv_reply_scan scan;
     bool replica; /* see redis_node */
 };
 
