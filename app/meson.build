@@ -5,7 +5,7 @@ app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/headroom.c', 
 
 app_sources += files('json.c', 'main.c', 'output.c', 'progress.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
-  'client/nodes_access.c', 'client/context.c')
+  'client/nodes_access.c', 'client/context.c', 'client/tour.c')
 app_sources += files('cluster/names.c', 'cluster/restart.c')
 app_sources += files('folder/folder.c', 'folder/lines.c', 'folder/sync.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',

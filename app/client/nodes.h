@@ -116,6 +116,13 @@ void nodes_extend(struct nodes *nodes, const char *list);
 const char *nodes_error_text(int rc);
 /* nodes_denied - whether that has happened. Trying again is then useless. */
 bool nodes_denied(void);
+/* nodes_tolerate_denials - from now on, a node that refuses us only counts as down. */
+void nodes_tolerate_denials(void);
+/* nodes_name - for a person: "db1:7001", which --connect takes and the certificate covers. */
+struct nodes_name {
+    char text[SKEIN_DNS_NAME_BYTES + 8];
+};
+struct nodes_name nodes_name(const struct skein_addr *addr);
 /* nodes_deny - report such a refusal. @addr may be NULL. **Returns** -EACCES. */
 int nodes_deny(const struct skein_addr *addr, const char *why);
 /* nodes_refuse_path - the same, for a command that needs RESP but was given another path. */

@@ -23,7 +23,7 @@ static struct {
     int (*main_fn)(void *arg);
     struct skein_tls *tls;
     char password[KV_PASSWORD_BYTES_MAX + 1];
-    bool denied;
+    bool denied, tolerates_denials;
     char loading[128]; /* the last such error */
 } run;
 
@@ -34,13 +34,35 @@ fail(const char *what, const char *why)
     return -EACCES;
 }
 
+/* As --connect has it, or NULL. */
+static const char *
+host_of(const struct skein_addr *addr)
+{
+    const struct nodes *nodes = run.nodes;
+    for (uint32_t i = 0; nodes && i < nodes->count; i++)
+        if (nodes->list[i].port == addr->port && !memcmp(nodes->list[i].ip, addr->ip, 16))
+            return nodes->hosts[i];
+    return NULL;
+}
+
+struct nodes_name
+nodes_name(const struct skein_addr *addr)
+{
+    struct nodes_name name;
+    const char *host = host_of(addr);
+    if (host && host[0])
+        snprintf(name.text, sizeof(name.text), "%s:%u", host, addr->port);
+    else
+        net_addr_format(addr, name.text);
+    return name;
+}
+
 /* Only the first refusal is shown: the other nodes and later attempts would repeat it. */
 int
 nodes_deny(const struct skein_addr *addr, const char *why)
 {
-    char text[NET_ADDR_TEXT_BYTES];
     if (run.nodes && !run.denied)
-        fail(addr ? net_addr_format(addr, text) : "refused", why);
+        fail(addr ? nodes_name(addr).text : "refused", why);
     run.denied = true;
     return -EACCES;
 }
@@ -63,7 +85,13 @@ nodes_error_text(int rc)
 bool
 nodes_denied(void)
 {
-    return run.denied;
+    return run.denied && !run.tolerates_denials;
+}
+
+void
+nodes_tolerate_denials(void)
+{
+    run.tolerates_denials = true;
 }
 
 int
@@ -128,24 +156,13 @@ greet(struct skein_stream *stream, const struct skein_addr *addr, uint64_t deadl
     return rc < 0 ? rc : -SKEIN_EBUSY; /* such as too many clients */
 }
 
-static const char *
-name_of(const struct skein_addr *addr)
-{
-    const struct nodes *nodes = run.nodes;
-    if (nodes->access.tls_name)
-        return nodes->access.tls_name;
-    for (uint32_t i = 0; i < nodes->count; i++)
-        if (nodes->list[i].port == addr->port && !memcmp(nodes->list[i].ip, addr->ip, 16))
-            return nodes->hosts[i];
-    return NULL;
-}
-
 int
 nodes_prepare(struct skein_stream **stream, const struct skein_addr *addr, uint64_t deadline_ns)
 {
     if (run.tls) {
         struct skein_tls_error error;
-        struct skein_tls_peer peer = {.name = name_of(addr)};
+        const char *name = run.nodes->access.tls_name;
+        struct skein_tls_peer peer = {.name = name ? name : host_of(addr)};
         int rc = skein_tls_connect(run.tls, stream, &peer, &error, deadline_ns);
         if (rc < 0)
             return error.failure == SKEIN_TLS_TRANSPORT || error.failure == SKEIN_TLS_TIMEOUT

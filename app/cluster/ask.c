@@ -6,7 +6,6 @@
 #include "app/cluster/cluster.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (50 * CLUSTER_MS_NS)
 #define ASK_NS (2000 * CLUSTER_MS_NS)
 /* Over HTTP and QUIC, the node itself waits for the leader, and for a removal to end. */
 #define FORWARD_NS (15000 * CLUSTER_MS_NS)
@@ -79,38 +78,35 @@ cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result)
 {
     const struct nodes *nodes = &cluster->options.nodes;
     char last_word[sizeof(out_result->why)] = ""; /* of a node that has answered */
-    for (bool has_asked_all = false;; has_asked_all = true) {
-        for (uint32_t i = 0; i < nodes->count; i++) {
-            json_t *answer = cluster_ask(cluster, i, cluster->operation->name, cluster->args,
-                                         out_result, nodes->path == NODES_RESP ? 0 : FORWARD_NS);
-            int status = out_result->status;
-            bool is_busy = cluster->options.wait && strcmp(out_result->code, "change_running") == 0;
-            if (status > 0 && status < 500 && !is_busy) {
-                cluster->leader_at = i;
-                return answer;
-            }
-            /* Only after one round, in which a listed leader would have answered. */
-            if (has_asked_all && strcmp(out_result->code, "not_leader") == 0)
-                learn_leader(cluster, i);
-            if (status > 0)
-                snprintf(last_word, sizeof(last_word), "%s", out_result->why);
-            cluster->reached |= status > 0;
-            cluster->may_have_begun |= status == 504 || status == -SKEIN_ETIMEDOUT;
+    struct tour tour = tour_begin(nodes, 0, cluster->deadline_ns);
+    bool denied;
+    do {
+        json_t *answer = cluster_ask(cluster, tour.at, cluster->operation->name, cluster->args,
+                                     out_result, nodes->path == NODES_RESP ? 0 : FORWARD_NS);
+        int status = out_result->status;
+        bool is_busy = cluster->options.wait && strcmp(out_result->code, "change_running") == 0;
+        if (status > 0 && status < 500 && !is_busy) {
+            cluster->leader_at = tour.at;
+            return answer;
         }
-        bool denied = nodes_denied() && !cluster->reached;
-        if (denied || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 ||
-            skein_now_ns() >= cluster->deadline_ns) {
-            if (denied || cluster->reached)
-                out_result->status = denied ? -EACCES : -SKEIN_ENOLEADER;
-            fprintf(stderr, "skein cluster: no leader answers at --connect (%s)\n",
-                    nodes_error_text(out_result->status));
-            if (last_word[0])
-                fprintf(stderr, "  the last node said: %s\n", last_word);
-            if (last_word[0] && nodes->path == NODES_RESP)
-                fprintf(stderr, "  if a node leads, add its address to --connect\n");
-            return NULL;
-        }
-    }
+        /* Only after one round, in which a listed leader would have answered. */
+        if (tour.round_count > 0 && strcmp(out_result->code, "not_leader") == 0)
+            learn_leader(cluster, tour.at);
+        if (status > 0)
+            snprintf(last_word, sizeof(last_word), "%s", out_result->why);
+        cluster->reached |= status > 0;
+        cluster->may_have_begun |= status == 504 || status == -SKEIN_ETIMEDOUT;
+        denied = tour_ends_round(&tour) && nodes_denied() && !cluster->reached;
+    } while (!denied && tour_next(&tour));
+    if (denied || cluster->reached)
+        out_result->status = denied ? -EACCES : -SKEIN_ENOLEADER;
+    fprintf(stderr, "skein cluster: no leader answers at --connect (%s)\n",
+            nodes_error_text(out_result->status));
+    if (last_word[0])
+        fprintf(stderr, "  the last node said: %s\n", last_word);
+    if (last_word[0] && nodes->path == NODES_RESP)
+        fprintf(stderr, "  if a node leads, add its address to --connect\n");
+    return NULL;
 }
 
 int

@@ -124,8 +124,8 @@ ask_node(const struct status *status, uint32_t at, int *out_rc)
     const struct nodes *nodes = &status->options.nodes;
     uint64_t deadline_ns = skein_deadline_in(status->options.timeout_ns);
     char addr[NET_ADDR_TEXT_BYTES];
-    json_t *node = json_pack("{s:s,s:b}", "address", net_addr_format(&nodes->list[at], addr),
-                             "reachable", true);
+    json_t *node = json_pack("{s:s,s:s,s:b}", "address", net_addr_format(&nodes->list[at], addr),
+                             "connect", nodes_name(&nodes->list[at]).text, "reachable", true);
     *out_rc = nodes->path == NODES_RESP ? ask_info(&nodes->list[at], node, deadline_ns)
                                         : ask_api(at, node, deadline_ns);
     if (*out_rc == NODES_ELOADING && nodes->path == NODES_RESP)
@@ -188,7 +188,7 @@ print_row(const struct status *status, const json_t *node, int rc)
     if (!json_is_null(json_object_get(node, "keys"))) /* a service need not count any */
         snprintf(keys, sizeof(keys), "%" PRId64, admin_integer(node, "keys"));
     if (rc < 0) {
-        printf("%-15s %-4s ", admin_text(node, "address"), "-");
+        printf("%-15s %-4s ", admin_text(node, "connect"), "-");
         manage_print_text(rc == NODES_ELOADING ? admin_text(node, "loading") : nodes_error_text(rc),
                           0);
         putchar('\n');
@@ -196,7 +196,7 @@ print_row(const struct status *status, const json_t *node, int rc)
     }
     printf("%-15s %-4" PRId64 " %-8s %-10s %-6" PRId64 " %-5" PRId64 " %-9" PRId64 " %-9" PRId64
            " %-9s %-7s %s\n",
-           admin_text(node, "address"), admin_integer(node, "node"), admin_text(node, "phase"),
+           admin_text(node, "connect"), admin_integer(node, "node"), admin_text(node, "phase"),
            admin_text(node, "role"), admin_integer(node, "leader"), admin_integer(node, "term"),
            admin_integer(node, "commit"), admin_integer(node, "applied"), keys, current, lag);
 }
@@ -280,7 +280,7 @@ print_table(const struct status *status, const json_t *nodes, const int *results
 static void
 note_cluster(struct status *status, const json_t *node)
 {
-    const char *id = admin_text(node, "cluster_id"), *addr = admin_text(node, "address");
+    const char *id = admin_text(node, "cluster_id"), *addr = admin_text(node, "connect");
     if (id[strspn(id, "0")] == '\0') /* unreachable, or not yet a member */
         return;
     if (!status->cluster[0]) {

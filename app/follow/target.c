@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "app/client/tour.h"
 #include "app/follow/follow.h"
 #include "skein/shard.h"
 
@@ -59,8 +60,9 @@ follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow,
 {
     struct follow_target *target = &follow->target;
     const struct nodes *nodes = &follow->options->nodes;
-    uint64_t give_up_ns = skein_deadline_in(follow->options->timeout_ns);
-    for (;; target->node = (target->node + 1) % nodes->count) {
+    struct tour tour =
+        tour_begin(nodes, target->node, skein_deadline_in(follow->options->timeout_ns));
+    for (;; target->node = tour.at) {
         struct skein_stream *stream;
         int rc = target->client ? 0
                                 : nodes_open_stream(&stream, &nodes->list[target->node],
@@ -75,10 +77,9 @@ follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow,
         if (rc == 0)
             return 0;
         disconnect(target); /* replies may be unread */
-        if (rc != -SKEIN_EAGAIN || skein_now_ns() >= give_up_ns)
+        if (rc != -SKEIN_EAGAIN || !tour_next(&tour))
             return rc == -SKEIN_EAGAIN ? -SKEIN_ETIMEDOUT : rc;
         follow_say(follow, "waiting for the cluster: %s", follow->why);
-        (void)skein_sleep(skein_deadline_in(FOLLOW_SECOND_NS / 10));
     }
 }
 

@@ -124,6 +124,11 @@ manage_send_to(uint32_t node, const struct admin_request *request, struct manage
     return false;
 }
 
+/* What was true of any node in a round, which tells whether another round can help. */
+struct round {
+    bool is_reached, is_slow, may_have_data;
+};
+
 bool
 manage_send(const struct admin_request *request, struct manage_result *out_result,
             uint64_t deadline_ns)
@@ -131,34 +136,32 @@ manage_send(const struct admin_request *request, struct manage_result *out_resul
     bool reads = strcmp(request->operation->method, "GET") == 0;
     struct admin_request limited = *request;
     limited.connect_ns = CONNECT_NS;
-    for (;;) {
-        bool reached = false, slow = false, are_witnesses = true;
-        for (uint32_t i = 0; i < run.nodes->count; i++) {
-            uint32_t node = (run.last + i) % run.nodes->count;
-            uint64_t limit_ns = reads ? skein_deadline_in(READ_NS) : deadline_ns;
-            struct manage_result result;
-            manage_send_to(node, &limited, &result,
-                           limit_ns < deadline_ns ? limit_ns : deadline_ns);
-            bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
-                               strcmp(result.code, "failed") != 0;
-            bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);
-            /* What a node has said explains more than another node's absence. */
-            if (!reached || !unsent)
-                *out_result = result;
-            if (!unavailable && !unsent) {
-                run.last = node;
-                return result.response != NULL;
-            }
-            reached |= unavailable;
-            are_witnesses &= strcmp(result.code, "witness") == 0;
-            slow |= result.status == -SKEIN_ETIMEDOUT || skein_now_ns() >= limit_ns;
-            if (skein_now_ns() >= deadline_ns || skein_cancelled())
-                return false;
+    struct tour tour = tour_begin(run.nodes, run.last, deadline_ns);
+    struct round round = {0};
+    do {
+        uint64_t limit_ns = reads ? skein_deadline_in(READ_NS) : deadline_ns;
+        struct manage_result result;
+        manage_send_to(tour.at, &limited, &result, limit_ns < deadline_ns ? limit_ns : deadline_ns);
+        bool unavailable = result.status == 503 && strcmp(result.code, "unhealthy") != 0 &&
+                           strcmp(result.code, "failed") != 0;
+        bool unsent = result.status < 0 && (reads || result.status != -SKEIN_EUNKNOWN);
+        /* What a node has said explains more than another node's absence. */
+        if (!round.is_reached || !unsent)
+            *out_result = result;
+        if (!unavailable && !unsent) {
+            run.last = tour.at;
+            return result.response != NULL;
         }
-        if ((!reached && !slow) || are_witnesses || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 ||
-            skein_deadline_in(PAUSE_NS) >= deadline_ns)
+        round.is_reached |= unavailable;
+        round.may_have_data |= strcmp(result.code, "witness") != 0;
+        round.is_slow |= result.status == -SKEIN_ETIMEDOUT || skein_now_ns() >= limit_ns;
+        if (!tour_ends_round(&tour))
+            continue;
+        if (!(round.is_reached || round.is_slow) || !round.may_have_data)
             return false;
-    }
+        round = (struct round){0};
+    } while (tour_next(&tour));
+    return false;
 }
 
 struct hedge {

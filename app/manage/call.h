@@ -2,6 +2,7 @@
 #ifndef APP_MANAGE_CALL_H
 #define APP_MANAGE_CALL_H
 
+#include "app/client/tour.h"
 #include "app/manage/manage.h"
 #include "cluster/admin/client.h"
 

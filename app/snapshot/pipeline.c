@@ -11,12 +11,12 @@
 #define BATCH_BYTES_MAX ((size_t)4 << 20)
 /* A command fills at least this much of a batch, which bounds their number. */
 #define COMMAND_BYTES_MIN 512u
-#define PAUSE_NS UINT64_C(200000000)
 
 void
 pipeline_init(struct pipeline *pipeline, const struct nodes *nodes, uint64_t timeout_ns)
 {
     *pipeline = (struct pipeline){.nodes = nodes,
+                                  .tour = tour_begin(nodes, 0, 0),
                                   .timeout_ns = timeout_ns,
                                   .repeatable = true,
                                   .window = link_window_of(BATCH_BYTES_MIN, BATCH_BYTES_MAX)};
@@ -60,7 +60,7 @@ connect_if_needed(struct pipeline *pipeline)
     struct skein_stream *stream;
     if (pipeline->client)
         return 0;
-    int rc = nodes_open_stream(&stream, &nodes->list[pipeline->node % nodes->count],
+    int rc = nodes_open_stream(&stream, &nodes->list[pipeline->tour.at],
                                skein_deadline_in(pipeline->timeout_ns / nodes->count));
     if (rc < 0)
         return lost(pipeline, rc);
@@ -149,12 +149,11 @@ pipeline_tries_again(struct pipeline *pipeline)
         return false;
     if (pipeline->give_up_ns == 0)
         pipeline->give_up_ns = skein_deadline_in(pipeline->timeout_ns);
-    if (skein_now_ns() >= pipeline->give_up_ns)
+    pipeline->tour.deadline_ns = pipeline->give_up_ns;
+    if (!tour_next(&pipeline->tour))
         return false;
     pipeline_reset(pipeline);
-    pipeline->node++;
-    pipeline->failure = skein_sleep(skein_deadline_in(PAUSE_NS));
-    return pipeline->failure == 0;
+    return true;
 }
 
 int64_t

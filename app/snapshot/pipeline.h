@@ -2,7 +2,7 @@
 #ifndef APP_SNAPSHOT_PIPELINE_H
 #define APP_SNAPSHOT_PIPELINE_H
 
-#include "app/client/nodes.h"
+#include "app/client/tour.h"
 #include "base/link_window.h"
 #include "base/wire.h"
 
@@ -27,7 +27,7 @@ struct pipeline {
     uint64_t give_up_ns; /* 0 unless the last attempt failed */
 
     struct kv_client *client; /* NULL: not connected */
-    uint32_t node;            /* in nodes */
+    struct tour tour;
     struct wire_writer batch; /* in RESP: for each command u32 bytes, and the bytes */
     uint32_t command_count;
     struct link_window window;
@@ -44,7 +44,7 @@ bool pipeline_would_fill(const struct pipeline *pipeline, size_t command_count, 
 /* pipeline_flush - send and empty the batch. It sends nothing after a failure. Suspends.
  * **Returns** the sum of the integer replies. */
 int64_t pipeline_flush(struct pipeline *pipeline);
-/* pipeline_tries_again - after a failure: whether to try again. If so, it has paused, chosen the
+/* pipeline_tries_again - after a failure: whether to try again. If so, it has chosen the
  * next node and cleared the failure. */
 bool pipeline_tries_again(struct pipeline *pipeline);
 /* pipeline_reset - drop the connection and the failure. */
