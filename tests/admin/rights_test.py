@@ -180,6 +180,9 @@ def denials():
                         assert outcome == "denied" or (node, outcome) == (3, "witness"), (node, route, rule, form)
                         count += 1
 
+        for name in "verify", "retry-entry", "list-audit":  # the client port has them under SKEIN API
+            assert routes.http(1, name, {}, basic(users["-skein"], "secret")) == "denied", name
+
         # Only now, because these rules also bind the requests above that set up the users.
         assert admin("AUTH", "root", "secret") == OK
         for rule in sorted({some[0] for some in rules.values()}):

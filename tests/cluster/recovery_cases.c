@@ -41,6 +41,8 @@ test_plans(void **state)
         {"V1 V2 v3 L1 S3", {PLAN_REPLACE, 2, 4}},
         {"V1 V2 v3 S3 L3", {PLAN_REPLACE, 2, 4}},
         {"V1 V2 w3 X3", {PLAN_REPLACE, 2, 3}},
+        {"V1 V2 w3 S3 X3", {PLAN_REPLACE, 2, 4}},
+        {"V1 V2 w3 S3", {PLAN_REPLACE, 2, 3}},
         {"V1 V2 w3 W3 S1", {PLAN_REMOVE, 2}},
         {"V1 v2 W3 W3 S1", {PLAN_REPLACE, 1, 4}},
         {"V1 V2 V3 l1", {PLAN_REMOVE, 3}},

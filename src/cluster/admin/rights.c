@@ -119,6 +119,13 @@ admin_rules_allow(struct admin_call *call)
     bool has_command = spell_command(operation, call->args, text, &question);
     /* Each change of members, leaders or partitions is a subcommand, which a rule can deny. */
     skein_assert(has_command || operation->role != SKEIN_ROLE_MEMBER_MANAGER);
+    /* The client port has an admin's other operations under SKEIN API, which a rule can deny. */
+    if (!has_command && operation->role == SKEIN_ROLE_ADMIN &&
+        !(operation->flags & ADMIN_AS_CLIENT)) {
+        question.words[question.word_count++] = "SKEIN";
+        question.words[question.word_count++] = "API";
+        has_command = question.is_allowed_unless_denied = true;
+    }
     if (!has_command || !admin->credentials.rules_allow)
         return true;
     question.user = admin_caller_user(call, holder);

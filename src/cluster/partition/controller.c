@@ -162,6 +162,7 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
                                         [DETECTOR_SILENT] = PARTITION_SILENT,
                                         [DETECTOR_GONE] = PARTITION_DEAD};
     const struct replica *root = host->options.root;
+    const struct reservations reservations = reservations_read(root);
     bool known = true;
     host->options.detector->policy_ns = map->policy.down_ns;
     host->silent_count = 0;
@@ -176,8 +177,10 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
         if (out_health[i] != PARTITION_UP || (!has_data && verdict == DETECTOR_UNKNOWN))
             host->silent[host->silent_count++] = (uint16_t)node;
         skein_assert(host->silent_count <= i + 1);
-        sighting->counted &= out_health[i] == PARTITION_UP;
-        *out_has_newcomer |= out_health[i] == PARTITION_UP && has_data && !sighting->counted;
+        /* A reserved node gets no replica, so it is a newcomer once its reservation has ended. */
+        bool is_usable = out_health[i] == PARTITION_UP && !reservations_hold(&reservations, node);
+        sighting->counted &= is_usable;
+        *out_has_newcomer |= is_usable && has_data && !sighting->counted;
     }
     return known;
 }
@@ -244,10 +247,10 @@ decide(struct partition_host *host, struct partition_map *map)
     host->controller->has_started_node = false;
     if (has_newcomer && !map->policy.manual && !map->rebalancing)
         return map->rebalancing = true;
-    count_newcomers(host, map, health);
-    bar_leaving_members(host->options.root, map, health);
     const struct reservations reservations = reservations_read(host->options.root);
     reserve_bar_nodes(&reservations, map, health);
+    count_newcomers(host, map, health);
+    bar_leaving_members(host->options.root, map, health);
     struct partition_load load = load_of(host, map, health);
     bool changed = partition_plan(map, health, &load);
     if (!changed && map->keeps_spare_copies &&

@@ -4,20 +4,31 @@
 #include "base/mem.h"
 #include "replica/link.h"
 
-/* The zone of a dead voter does not count. A witness can take only a witness's place, or the
- * cluster would lose a copy of its data. */
+enum kind { ANY, FULL, WITNESS };
+
+/* The zone of a dead voter does not count. */
 static int
-choose(const struct plan_node *nodes, size_t count, uint32_t voter_count, bool needs_data)
+choose(const struct plan_node *nodes, size_t count, uint32_t voter_count, enum kind kind)
 {
     struct placement *placements = mem_alloc(count * sizeof placements[0]);
     for (size_t i = 0; i < count; i++) {
         placements[i] = nodes[i].placement;
         placements[i].votes &= !nodes[i].is_dead;
-        placements[i].eligible &= !nodes[i].is_dead && !(needs_data && placements[i].witness);
+        placements[i].eligible &=
+            !nodes[i].is_dead && (kind == ANY || placements[i].witness == (kind == WITNESS));
     }
     int chosen = placement_choose(placements, count, voter_count);
     mem_free(placements);
     return chosen;
+}
+
+/* A witness can take only a witness's place, or the cluster would lose a copy of its data. There it
+ * goes first, so that a full spare is left for a full member. */
+static int
+choose_successor(const struct plan_node *nodes, size_t count, uint32_t voter_count, size_t dead)
+{
+    int chosen = nodes[dead].placement.witness ? choose(nodes, count, voter_count, WITNESS) : -1;
+    return chosen >= 0 ? chosen : choose(nodes, count, voter_count, FULL);
 }
 
 struct plan
@@ -38,10 +49,9 @@ plan_next(const struct plan_node *nodes, size_t count, uint32_t voter_count)
             return (struct plan){PLAN_REMOVE, i};
     }
     for (size_t i = 0; i < count; i++)
-        if (nodes[i].is_dead &&
-            (chosen = choose(nodes, count, voter_count, !nodes[i].placement.witness)) >= 0)
+        if (nodes[i].is_dead && (chosen = choose_successor(nodes, count, voter_count, i)) >= 0)
             return (struct plan){PLAN_REPLACE, i, (size_t)chosen};
-    if (voters < voter_count && (chosen = choose(nodes, count, voter_count, false)) >= 0)
+    if (voters < voter_count && (chosen = choose(nodes, count, voter_count, ANY)) >= 0)
         return (struct plan){PLAN_ADD_VOTER, 0, (size_t)chosen};
     /* One place stays free, because a replacement joins before the dead voter goes. */
     for (size_t i = 0; i < count && members + 1 < REPLICA_NODES_MAX; i++)

@@ -130,8 +130,37 @@ check_chain(struct tls_session *session, gnutls_x509_crt_t *chain, unsigned coun
     return status ? explain_status(session, status, subject) : 0;
 }
 
-/* A subject that does not fit is replaced by the key's hash: a prefix could pass for another name.
- */
+/* Appends all of @text to the name, or nothing. */
+static bool
+append_name(struct skein_identity *identity, const char *separator, const uint8_t *text,
+            size_t bytes)
+{
+    size_t used = strlen(identity->name);
+    bool fits = bytes > 0 && used + strlen(separator) + bytes < sizeof(identity->name);
+    for (size_t i = 0; fits && i < bytes; i++)
+        fits = text[i] >= ' ' && text[i] != 0x7f;
+    if (fits)
+        snprintf(identity->name + used, sizeof(identity->name) - used, "%s%.*s", separator,
+                 (int)bytes, (const char *)text);
+    return fits;
+}
+
+/* The first one of a subject in the form of RFC 4514, where a backslash escapes a separator. */
+static void
+append_common_name(struct skein_identity *identity, gnutls_datum_t subject)
+{
+    for (size_t begin = 0, end = 0; begin < subject.size; begin = ++end) {
+        while (end < subject.size && subject.data[end] != ',' && subject.data[end] != '+')
+            end += subject.data[end] == '\\' && end + 1 < subject.size ? 2 : 1;
+        if (end - begin >= 3 && memcmp(subject.data + begin, "CN=", 3) == 0) {
+            (void)append_name(identity, ",", subject.data + begin, end - begin);
+            return;
+        }
+    }
+}
+
+/* A subject that does not fit is replaced by the key's hash, because a part of it could pass for
+ * another subject. The common name follows, by which a server finds the user. */
 static bool
 identify(gnutls_x509_crt_t leaf, struct skein_identity *out_identity)
 {
@@ -145,15 +174,13 @@ identify(gnutls_x509_crt_t leaf, struct skein_identity *out_identity)
         digest_sha256(spki.data, spki.size, hash.bytes);
         memcpy(out_identity->key, hash.bytes, sizeof(hash.bytes));
         out_identity->kind = SKEIN_IDENTITY_CERTIFICATE;
-        bool fits = gnutls_x509_crt_get_dn3(leaf, &subject, 0) >= 0 && subject.size > 0 &&
-                    subject.size < sizeof(out_identity->name);
-        for (unsigned i = 0; fits && i < subject.size; i++)
-            fits = subject.data[i] >= ' ' && subject.data[i] != 0x7f;
-        if (fits)
-            memcpy(out_identity->name, subject.data, subject.size);
-        else
+        out_identity->name[0] = '\0';
+        if (gnutls_x509_crt_get_dn3(leaf, &subject, 0) < 0 ||
+            !append_name(out_identity, "", subject.data, subject.size)) {
             snprintf(out_identity->name, sizeof(out_identity->name), "sha256:%s",
                      skein_public_key_format(&hash, text));
+            append_common_name(out_identity, subject);
+        }
     }
     gnutls_free(subject.data);
     gnutls_free(spki.data);

@@ -33,7 +33,8 @@ tell(struct host *host, uint32_t node, bool join)
 {
     struct bootstrap_message message;
     struct wire_writer out = {0};
-    bootstrap_compose(&host->bootstrap, node, join, &message);
+    bootstrap_compose(&host->bootstrap, node, join || foreign_cluster_is_unadmitted(host),
+                      &message);
     wire_put_u8(&out, ENVELOPE_BOOTSTRAP);
     bootstrap_encode(&out, &message);
     outbox_send_writer(host, node, &out);
@@ -151,6 +152,28 @@ answers(const struct replica *replica, uint64_t raft_id)
     return peer && peer->recent_active;
 }
 
+/* A witness in a full member's place would cost a copy of the data. Without an @old disk the role
+ * is unknown, as after a restore, but witnesses never outnumber the others. */
+static bool
+refuses_witness(struct replica *replica, int old, uint64_t applicant)
+{
+    struct peer *peer = host_peer(replica->host, replica_raft_node(applicant));
+    uint32_t witness_count = 1;
+    for (uint32_t i = 0; i < replica->config.count; i++)
+        witness_count += witness_is(replica->config.ids[i]);
+    if (old >= 0 ? witness_is(replica->config.ids[old])
+                 : 2 * witness_count <= members_roster(replica)->count)
+        return false;
+    if (peer && peer->refused_witness != applicant) {
+        peer->refused_witness = applicant;
+        obs_log(OBS_ERROR, "replica", "a full member cannot return as a witness",
+                "node=%u of=%u fix=\"empty its directory and start it without --witness, or remove "
+                "the member and add it again\"",
+                replica->host->options.node, peer->node);
+    }
+    return true;
+}
+
 /* The leader replaces a node's disk: the old one out, then the new one in, one change at a time. */
 static void
 let_in(struct replica *replica, uint64_t applicant)
@@ -172,8 +195,8 @@ let_in(struct replica *replica, uint64_t applicant)
         replica_signal(replica);
         return;
     }
-    if (old >= 0 && replica->config.roles[old] == RAFT_LEARNER && witness_is(applicant))
-        return; /* the operator has to remove the learner first */
+    if (witness_is(applicant) && refuses_witness(replica, old, applicant))
+        return;
     enum raft_change_type add =
         witness_is(applicant) ? RAFT_CHANGE_ADD_WITNESS : RAFT_CHANGE_ADD_VOTER;
     if (!witness_is(applicant) &&

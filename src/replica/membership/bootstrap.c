@@ -87,7 +87,7 @@ hear_map(struct bootstrap *bootstrap, const struct bootstrap_message *message,
     if (bootstrap_map_has(&message->map,
                           bootstrap_raft_id(bootstrap->node, bootstrap->incarnation)))
         out_outcome->adopt = true;
-    else
+    else if (!message->join) /* an applicant has no proof that its cluster still exists */
         out_outcome->join = true;
 }
 

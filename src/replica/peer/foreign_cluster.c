@@ -9,7 +9,9 @@
 #include "obs/log.h"
 #include "replica/reconfig/admission.h"
 #include "replica/membership/cluster_id.h"
+#include "replica/membership/witness.h"
 #include "replica/state/replica.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 #define ASK_NS UINT64_C(2000000000)
@@ -25,6 +27,48 @@
 #define YIELDED_NAME "yielded"
 #define YIELDED_VERSION 1
 static const char yielded_magic[8] = {'S', 'K', 'E', 'I', 'N', 'Y', 'L', 'D'};
+
+/* ---- a node that was never admitted ---- */
+
+bool
+foreign_cluster_is_unadmitted(const struct host *host)
+{
+    if (host->identity.state != BOOTSTRAP_JOINING || host->identity.let_in_index ||
+        host->options.is_partition)
+        return false;
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        struct raft_status status;
+        if (!host->groups[i]->raft)
+            return false;
+        raft_status(host->groups[i]->raft, &status);
+        if (status.last_index > 0 || status.hard_state.term > 0)
+            return false;
+    }
+    return true;
+}
+
+/* The node holds nothing and has promised nothing, so it may become a new disk. Its empty log bears
+ * the cluster's id, and has to go. After a crash between the steps it applies as before. */
+static void
+forget_cluster(struct host *host)
+{
+    struct identity old = host->identity, fresh;
+    old.log_begun = false;
+    identity_draw(&fresh, old.name, old.node);
+    if (witness_is(old.incarnation))
+        identity_make_witness(&fresh);
+    fresh.group_count = old.group_count;
+    fresh.rejoined = true;
+    int rc = identity_write(host->data_dir, &old);
+    rc = rc ? rc : skein_file_remove_tree(host->wal_dir);
+    rc = rc ? rc : skein_file_sync_directory(host->data_dir);
+    rc = rc ? rc : identity_write(host->data_dir, &fresh);
+    host_fail(
+        host, rc ? rc : -SKEIN_EAGAIN,
+        "%.200s: the cluster of which this node had heard never admitted it, and node %u serves "
+        "a newer one, as after a restore. To join that, %sstart this node again",
+        host->data_dir, host->foreign_cluster.successor_node, rc ? "empty the directory and " : "");
+}
 
 /* ---- before a cluster of one serves ---- */
 
@@ -66,6 +110,8 @@ foreign_cluster_on_message(struct host *host, uint32_t from,
         watch->harmless_mask |= 1u << (peer - host->peers);
         return;
     }
+    if (message->join) /* it has only heard of that cluster */
+        return;
     if (watch->heard_ns == 0 || now_ns - watch->heard_ns > ASK_NS) {
         watch->heard_since_ns = now_ns;
         obs_log(
@@ -153,6 +199,8 @@ foreign_cluster_turn(struct host *host, uint64_t now_ns)
 {
     struct foreign_cluster_watch *watch = &host->foreign_cluster;
     char why[512];
+    if (watch->successor_node && host->failure == 0 && foreign_cluster_is_unadmitted(host))
+        forget_cluster(host);
     if (!watch->yield_ns)
         return;
     if (!watch->yield_is_stored) {
@@ -220,8 +268,8 @@ is_foreign(const struct host *host, const struct link_claim *claim)
            memcmp(claim->cluster, host->identity.map.cluster, CLUSTER_ID_BYTES) != 0;
 }
 
-void
-foreign_cluster_on_claim(struct host *host, uint32_t from, const struct link_claim *claim)
+static void
+judge_claim(struct host *host, uint32_t from, const struct link_claim *claim)
 {
     if (host->identity.state == BOOTSTRAP_UNINITIALIZED || !cluster_id_is_set(claim->cluster))
         return;
@@ -235,6 +283,20 @@ foreign_cluster_on_claim(struct host *host, uint32_t from, const struct link_cla
      */
     if (claim->serves && cluster_id_is_older(claim->cluster, host->identity.map.cluster))
         begin_yield(host, from);
+}
+
+void
+foreign_cluster_on_claim(struct host *host, uint32_t from, const struct link_claim *claim)
+{
+    judge_claim(host, from, claim);
+    /* Only towards the younger cluster, so that it never goes back and forth. A ticket names the
+     * cluster that the operator wants. */
+    if (claim->serves && is_foreign(host, claim) && host->keys.ticket.count == 0 &&
+        cluster_id_is_older(host->identity.map.cluster, claim->cluster) &&
+        skein_now_ns() - host->started_ns > ASK_NS && foreign_cluster_is_unadmitted(host)) {
+        host->foreign_cluster.successor_node = from;
+        driver_signal(host);
+    }
 }
 
 bool
@@ -257,7 +319,7 @@ foreign_cluster_on_unknown_peer(void *owner, uint32_t node, const struct link_cl
         return false;
     /* With keys, anybody can dial and claim. That stops only a cluster which has not served yet. */
     if (!host->keys.own || listens || admission_vouches(host, claim->cluster, credential))
-        foreign_cluster_on_claim(host, node, claim);
+        judge_claim(host, node, claim);
     else
         report_meeting(host, node, claim->cluster);
     return true;
@@ -278,7 +340,7 @@ replica_claim(struct replica *replica, struct link_claim *out_claim)
 void
 replica_on_claim(struct replica *replica, uint32_t from, const struct link_claim *claim)
 {
-    foreign_cluster_on_claim(replica->host, from, claim);
+    judge_claim(replica->host, from, claim);
 }
 
 uint32_t

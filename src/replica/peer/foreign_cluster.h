@@ -34,6 +34,9 @@ int foreign_cluster_open(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
  * host. */
 void foreign_cluster_turn(struct host *host, uint64_t now_ns);
 
+/* foreign_cluster_is_unadmitted - whether this node has only heard of its cluster: no leader has
+ * sent it anything, and it has not voted. */
+bool foreign_cluster_is_unadmitted(const struct host *host);
 /* foreign_cluster_is_possible - whether this node is a cluster of one, and must ask its peers. */
 bool foreign_cluster_is_possible(const struct host *host);
 /* foreign_cluster_awaits_members - whether it lists only itself and is still listening. */

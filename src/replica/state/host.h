@@ -96,6 +96,7 @@ struct peer {
     struct peer_loading loading;
     uint32_t sync_us; /* as it last reported: peer/slow_disk.h */
     bool declines;
+    uint64_t refused_witness; /* the last Raft id of this node that was logged as one */
 };
 
 /* What a machine is to prepare for. */

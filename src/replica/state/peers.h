@@ -110,6 +110,7 @@ struct foreign_cluster_watch {
     uint64_t met_ns, logged_ns; /* when that was last heard and logged; 0: never */
     uint64_t yield_ns;          /* when this node fails; 0: it does not yield */
     bool yield_is_stored;
+    uint32_t successor_node; /* serves a younger cluster than the one that this node applies to */
 };
 
 #endif

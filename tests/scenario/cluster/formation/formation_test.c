@@ -321,7 +321,10 @@ follow_plan(struct plan_node *nodes, size_t count, uint32_t wanted)
     struct plan_node *old = &nodes[plan.old], *new = &nodes[plan.new];
     EXPECT(plan.old < count && plan.new < count);
     if (plan.action == PLAN_REPLACE || plan.action == PLAN_ADD_VOTER) {
-        check_choice(nodes, count, new);
+        if (plan.action == PLAN_REPLACE && new->placement.witness) /* it goes before full spares */
+            EXPECT(new->placement.eligible && !new->placement.votes && !new->is_dead);
+        else
+            check_choice(nodes, count, new);
         EXPECT(plan.action == PLAN_REPLACE ? old->placement.witness >= new->placement.witness
                                            : before.voters < wanted);
         EXPECT(plan.action == PLAN_REPLACE || !new->placement.witness ||
