@@ -4,7 +4,7 @@ config_yaml = dependency('libfyaml', required: get_option('yaml'))
 config_args = (config_json.found() ? ['-DHAVE_JANSSON'] : []) + (config_yaml.found() ? ['-DHAVE_LIBFYAML'] : [])
 
 config_lib = static_library('skein_config', 'arguments.c', 'change.c', 'config.c', 'document.c',
-  'document_load.c', 'document_write.c', 'file.c', 'help.c', 'json.c', 'origin.c', 'problem.c', 'toml.c',
+  'document_load.c', 'document_write.c', 'file.c', 'help.c', 'json.c', 'origin.c', 'problem.c', 'variables.c', 'toml.c',
   'toml_scalar.c', 'toml_string.c', 'yaml.c',
   c_args: config_args, include_directories: inc, dependencies: [config_json, config_yaml])
 # Option tables need no parser, so a layer that only declares its options does without them.

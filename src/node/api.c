@@ -487,6 +487,13 @@ replay(struct skein_node *user, const char *program, int argc, char **argv)
 }
 
 static int
+check(struct skein_node *user, const char *program, int argc, char **argv)
+{
+    (void)load(user, argc, argv); /* the configuration keeps its problems */
+    return node_print_check(program, user->node.settings->config);
+}
+
+static int
 print_help(const char *program, const struct skein_config_schema *schema, enum help_request request)
 {
     const struct help_layout layout = {node_help_common, node_help_sections};
@@ -497,6 +504,7 @@ print_help(const char *program, const struct skein_config_schema *schema, enum h
            "       %s put-back DIR [--force]\n"
            "       %s replay HISTORY BACKUP --at TIME [OPTION...]\n",
            program, program, program, program, program, program);
+    printf("       %s check [OPTION...]\n", program);
     help_print_options(schema, &layout, request, stdout);
     return 0;
 }
@@ -534,6 +542,8 @@ skein_node_main_with(const struct skein_node_options *options,
         status = put_back(user, program, argc - 2, argv + 2);
     else if (argc > 1 && strcmp(argv[1], "replay") == 0)
         status = replay(user, program, argc - 2, argv + 2);
+    else if (argc > 1 && strcmp(argv[1], "check") == 0)
+        status = check(user, program, argc - 2, argv + 2);
     else if (load(user, argc - 1, argv + 1) == 0)
         status = node_process_run(&user->node, program);
     else

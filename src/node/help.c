@@ -26,7 +26,7 @@ const struct help_section node_help_sections[] = {
                                      "refuse-damaged"},
     {"Elections and timeouts",
      "priority tick-ms election-ticks lease-drift-ppm command-timeout-ms shutdown-timeout-ms"},
-    {"Monitoring", "metrics log-format slowlog-* latency-monitor-ms"},
+    {"Monitoring", "metrics log-format slowlog-* latency-monitor-ms files-revision"},
     {"Tuning", "preset pending-bytes-max command-bytes-max io-properties backend gather-us"},
     {"Older set-ups", "groups balance-load migrate-to-keys"},
     {0},

@@ -107,13 +107,19 @@ node_names_parse(const char *text, struct replica_peers *out_peers, struct node_
     return rc;
 }
 
+bool
+node_names_is_ipv4(const struct skein_addr *addr)
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
+    return memcmp(addr->ip, mapped, sizeof(mapped)) == 0;
+}
+
 /* An IPv4 address where there is one: more networks carry it between all nodes. */
 static const struct skein_addr *
 choose(const struct skein_dns_addresses *addresses)
 {
-    static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
     for (uint32_t i = 0; i < addresses->count; i++)
-        if (memcmp(addresses->list[i].ip, mapped, sizeof(mapped)) == 0)
+        if (node_names_is_ipv4(&addresses->list[i]))
             return &addresses->list[i];
     return &addresses->list[0];
 }
@@ -141,4 +147,21 @@ node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_
     }
     *peers = found;
     return 0;
+}
+
+bool
+node_names_need_ipv6(const struct replica_peers *peers, uint32_t own_node)
+{
+    bool has_ipv4 = false, has_ipv6 = false;
+    for (const struct replica_peer *peer = peers->list; peer < peers->list + peers->count; peer++) {
+        if (net_addr_is_unspecified(&peer->addr)) /* it has not resolved */
+            continue;
+        bool is_ipv4 = node_names_is_ipv4(&peer->addr);
+        if (!is_ipv4 && peer->node == own_node)
+            return true;
+        /* Many machines map their own name to a loopback address. */
+        has_ipv4 |= is_ipv4 && !net_addr_is_loopback(&peer->addr);
+        has_ipv6 |= !is_ipv4;
+    }
+    return has_ipv6 && !has_ipv4;
 }

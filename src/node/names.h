@@ -28,4 +28,8 @@ int node_names_parse(const char *text, struct replica_peers *out_peers,
 int node_names_lookup(struct skein_dns *dns, const struct node_names *names, uint32_t own_node,
                       struct replica_peers *peers, char out_why[256]) SKEIN_MUST_CHECK;
 
+bool node_names_is_ipv4(const struct skein_addr *addr);
+/* node_names_need_ipv6 - after a lookup: whether the others reach this node only by IPv6. */
+bool node_names_need_ipv6(const struct replica_peers *peers, uint32_t own_node);
+
 #endif

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/admin/insight.h"
 #include "cluster/admin/settings.h"
 #include "config/rows.h"
 #include "net/addr.h"
@@ -42,6 +43,33 @@ pause_for(struct node *node, uint64_t ns, char out_why[512])
     return -SKEIN_ECANCELED;
 }
 
+/* Whoever wrote 0.0.0.0 beside names, as skein setup does, could not know what they resolve to.
+ * This changes only a node that no peer could reach otherwise. */
+static void
+listen_on_ipv6_too(struct node_settings *settings)
+{
+    static const char *const listeners[] = {"peer-listen", "listen", "tls-listen", "http",
+                                            "metrics"};
+    static const char wildcard[] = "0.0.0.0:";
+    if (!net_addr_is_unspecified(&settings->peer_listen) ||
+        !node_names_is_ipv4(&settings->peer_listen) ||
+        !node_names_need_ipv6(&settings->peers, settings->replica.node))
+        return;
+    for (size_t i = 0; i < BASE_COUNT_OF(listeners); i++) {
+        struct skein_config_entry entry;
+        char text[32], why[256];
+        if (skein_config_get(settings->config, listeners[i], &entry) < 0 || !entry.value ||
+            strncmp(entry.value, wildcard, strlen(wildcard)) != 0 ||
+            entry.option->field_bytes < sizeof(struct skein_addr)) /* a service keeps the text */
+            continue;
+        snprintf(text, sizeof(text), "[::]:%.8s", entry.value + strlen(wildcard));
+        if (entry.option->parse(entry.option, text, (char *)settings + entry.option->field_offset,
+                                why) == 0)
+            obs_log(OBS_INFO, "serve", "the names in --peers have only IPv6", "option=%s addr=%s",
+                    listeners[i], text);
+    }
+}
+
 /* Until this node knows the address to listen on. */
 static int
 await_names(struct node *node, char out_why[512])
@@ -68,8 +96,10 @@ await_names(struct node *node, char out_why[512])
     skein_dns_close(dns);
     if (node->is_interrupted)
         return 0;
-    if (rc == 0)
+    if (rc == 0) {
+        listen_on_ipv6_too(settings);
         rc = node_settings_check(settings, why);
+    }
     if (rc < 0)
         snprintf(out_why, 512, "%s", why);
     return rc;
@@ -206,6 +236,8 @@ open_admin(struct node *node, char out_why[512])
     options.timeout_ns = settings->command_timeout_ns;
     options.config = settings->config;
     int rc = node->service->manage(node, &options, out_why);
+    if (rc == 0 && node->admin && node->files[0])
+        admin_use_files(node->admin, node->files);
     if (rc == 0 && node->admin &&
         (rc = admin_start_verifier(node->admin, &settings->admin.verification)) < 0)
         snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
@@ -256,6 +288,7 @@ node_start(struct node *node, char out_why[512])
 {
     node->settings->replica.keeps_waiting = keeps_waiting;
     node->settings->replica.waiting_arg = node;
+    node_files_describe(node->settings->config, node->settings->files_revision, node->files);
     skein_config_on_change(node->settings->config, apply_change, node);
     cluster_settings_load(node->settings->config, node->settings->replica.data_dir);
     int rc = open_link(node->settings, out_why);

@@ -3,6 +3,7 @@
 #define NODE_NODE_H
 
 #include "node/loading.h"
+#include "node/files.h"
 #include "node/settings.h"
 #include "skein/admin.h"
 #include "skein/fiber.h"
@@ -62,6 +63,7 @@ struct node {
     struct node_scrape *scrape; /* NULL without a port for metrics alone */
     void (*on_standby)(void);   /* of node_find_place; a damaged node may wait as long */
     struct node_loading loading;
+    char files[NODE_FILES_BYTES];
     struct skein_scope watch;
     struct skein_waitq ended;
     bool is_open, is_interrupted, has_ended, is_stopping;

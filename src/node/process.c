@@ -7,9 +7,11 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sysexits.h>
 #include <unistd.h>
 
 #include "cluster/partition/node.h"
+#include "config/variables.h"
 #include "core/housekeeping.h"
 #include "net/addr.h"
 #include "core/process/limits.h"
@@ -122,6 +124,14 @@ log_backend(const struct skein_backend_choice *choice)
     obs_log(choice->refusal ? OBS_WARN : OBS_INFO, "serve", "backend",
             "name=%s why=\"%s\" shards=%u", skein_backend_kind_name(choice->kind), choice->why,
             skein_shard_count());
+}
+
+static void
+log_unknown_variable(void *arg, const char *text)
+{
+    char quoted[600];
+    obs_log(OBS_WARN, "config", "unknown variable", "why=%s",
+            obs_quote(quoted, sizeof(quoted), text, strlen(text)));
 }
 
 static int
@@ -283,6 +293,7 @@ process_main(void *arg)
     skein_waitq_init(&process->reload);
     node_init(node);
     log_backend(&process->backend);
+    config_find_unknown_variables(node->settings->config, log_unknown_variable, NULL);
     count_log_lines(&process->sink);
     int rc = skein_spawn(&scope, "signals", watch_signals, process, SKEIN_STACK_SMALL);
     if (rc == 0)
@@ -343,4 +354,19 @@ node_print_problems(const char *program, const struct skein_config *config)
         fprintf(stderr, "%s: %s%s%s%s\n", program, problem, wants_hint ? "; see: " : "",
                 wants_hint ? program : "", wants_hint ? " --help" : "");
     }
+}
+
+static void
+print_unknown_variable(void *lead, const char *text)
+{
+    fprintf(stderr, "%s: warning: %s\n", (const char *)lead, text);
+}
+
+int
+node_print_check(const char *lead, const struct skein_config *config)
+{
+    config_find_unknown_variables(config, print_unknown_variable, (void *)lead);
+    for (size_t i = 0; skein_config_problem(config, i); i++)
+        fprintf(stderr, "%s: %s\n", lead, skein_config_problem(config, i));
+    return skein_config_problem(config, 0) ? EX_DATAERR : 0;
 }

@@ -297,6 +297,11 @@ static const struct skein_option common_rows[] = {
      "would be free without it. History always gives way when the disk runs short.",
      skein_option_bytes, FIELD(partitions.history.budget_bytes), 0, UINT64_C(1) << 50, .live = true,
      .yields = true},
+    {"files-revision", "TEXT", NULL,
+     "Names the files that this node was started with. skein setup sets it and the node reports "
+     "it, "
+     "so that an outdated folder is refused.",
+     skein_option_text, FIELD(files_revision), .max = 64, .yields = true},
     {"log-level", "LEVELS", "info",
      "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
      "info,raft=debug,link=warn. Logs go to standard error, at most 100 lines per second for each "

@@ -31,7 +31,7 @@ struct node_admin {
 };
 
 struct node_settings {
-    const char *file, *preset;
+    const char *file, *preset, *files_revision;
     struct replica_options replica;
     struct node_partition_options partitions;
     struct replica_peers peers;

@@ -300,11 +300,25 @@ has_nobody_to_ask(const struct admin_call *call)
 }
 
 bool
+admin_may_be_stale(const struct admin_call *call)
+{
+    const struct skein_admin *admin = call->admin;
+    /* A node that has just started may have very old roles, so it first gets the time of one
+     * command to catch up. */
+    return admin_param_find(call->operation, "stale") &&
+           (admin->root->is_current ||
+            skein_now_ns() - admin->opened_ns >= admin->options.timeout_ns);
+}
+
+bool
 admin_authorize(struct admin_call *call)
 {
     struct skein_admin *admin = call->admin;
     struct admin_caller *caller = &call->caller;
     int rc = identify(admin, caller);
+    /* Unlike the store, a service has no other way to its data. Whether the caller wants stale data
+     * is known only once the arguments are read, and so admin_run may have to confirm the role. */
+    call->is_stale |= !admin->insight.store && !call->needs_majority && admin_may_be_stale(call);
     enum skein_role needed = role_needed(call);
     bool allowed = rc == 0 && caller->role >= needed;
     bool may_be_new = rc == -SKEIN_ENOTFOUND || (!allowed && caller->kind == ADMIN_BY_KEY) ||
@@ -359,6 +373,12 @@ admin_run(struct admin_call *call)
     const struct admin_operation *operation = call->operation;
     if (!admin_accept(call))
         return;
+    if (call->is_stale && !admin_is_true(call->args, "stale")) {
+        call->is_stale = false;
+        call->needs_majority = true;
+        if (!admin_authorize(call))
+            return;
+    }
     if (!admin_rules_allow(call)) {
         count_refusal(call, false);
         return;

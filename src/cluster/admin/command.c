@@ -133,18 +133,14 @@ answer_result(struct api_call *api)
         admin_fail_with(call, rc, "");
 }
 
-/* Only the client port does without a majority, as it does for SKEIN SNAPSHOT STALE. Over HTTP and
- * QUIC a revocation holds at once. A node that has just started may have very old roles, so it
- * first gets the time of one command to catch up. */
+/* Of a store, only the client port does without a majority, as it does for SKEIN SNAPSHOT STALE.
+ * Over HTTP and QUIC a revocation holds at once. */
 static bool
 may_be_stale(const struct admin_call *call, const struct admin_api_command *command)
 {
-    const struct skein_admin *admin = call->admin;
-    if (!admin->root->is_current && skein_now_ns() - admin->opened_ns < admin->options.timeout_ns)
-        return false;
     for (uint32_t i = 1; i < command->count; i++)
         if (strcmp(command->words[i], "stale=true") == 0)
-            return admin_param_find(call->operation, "stale") != NULL;
+            return admin_may_be_stale(call);
     return false;
 }
 

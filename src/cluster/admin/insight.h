@@ -75,8 +75,12 @@ struct admin_insight {
     const struct admin_store *store;  /* NULL for another state machine */
     admin_standbys_fn *list_standbys; /* NULL without automatic recovery */
     void *standbys_arg;
+    const char *files;                     /* or NULL */
     admin_discovery_fn *find_in_discovery; /* NULL without --discover */
     void *discovery_arg;
 };
+
+/* admin_use_files - report which files the node runs (node/files.h). @text is borrowed. */
+void admin_use_files(struct skein_admin *admin, const char *text);
 
 #endif

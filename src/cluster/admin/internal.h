@@ -165,10 +165,11 @@ struct admin_call {
     struct bytes value; /* borrowed; with ADMIN_TAKES_BYTES */
     uint64_t deadline_ns;
     bool wants_openmetrics;
-    bool client_left;  /* ends admin_follow */
-    bool is_forwarded; /* by another member, so it is not forwarded again */
-    bool is_command;   /* in the operation's own SKEIN syntax, which implies is_forwarded */
-    bool is_stale;     /* without a majority, this node's copy of the roles has to do */
+    bool client_left;    /* ends admin_follow */
+    bool is_forwarded;   /* by another member, so it is not forwarded again */
+    bool is_command;     /* in the operation's own SKEIN syntax, which implies is_forwarded */
+    bool needs_majority; /* the arguments have turned out to lack "stale" */
+    bool is_stale;       /* without a majority, this node's copy of the roles has to do */
 
     /* The result is JSON, or bytes, or a file, or nothing. */
     int status;
@@ -199,6 +200,8 @@ void admin_call_deinit(struct admin_call *call);
 /* admin_authorize - false, with the result set, unless the caller may run the operation. For roles
  * above monitor it first catches up with the cluster, so it sees every revocation. Suspends. */
 bool admin_authorize(struct admin_call *call);
+/* admin_may_be_stale - whether the call could do without a majority, if it asks to. */
+bool admin_may_be_stale(const struct admin_call *call);
 /* admin_caller_is_client - whether the caller's credentials name a user of the store. */
 bool admin_caller_is_client(const struct admin_call *call);
 /* admin_still_authorized - the same from what this node knows, for a call that goes on. */

@@ -68,6 +68,11 @@ admin_use_store(struct skein_admin *admin, const struct admin_store *store)
 }
 
 void
+admin_use_files(struct skein_admin *admin, const char *text)
+{
+}
+
+void
 admin_use_service(struct skein_admin *admin, struct admin_service service)
 {
 }

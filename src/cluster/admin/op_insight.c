@@ -22,6 +22,12 @@ admin_use_service(struct skein_admin *admin, struct admin_service service)
 }
 
 void
+admin_use_files(struct skein_admin *admin, const char *text)
+{
+    admin->insight.files = text;
+}
+
+void
 admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg)
 {
     admin->insight.list_standbys = list;

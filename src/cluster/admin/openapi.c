@@ -17,7 +17,8 @@
     "memory_bytes:integer? memory_total_bytes:integer? disk_free_bytes:integer? "           \
     "transactions:integer? transactions_per_second:integer? conflicts:integer? "            \
     "conflicts_per_second:integer? copy_lag_seconds:integer? "                              \
-    "disk_total_bytes:integer? uptime_seconds:integer? version:string? certificates:Certificate[]"
+    "disk_total_bytes:integer? uptime_seconds:integer? version:string? files:string? "      \
+    "certificates:Certificate[]"
 #define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
 #define TOKEN "id:string name:string role:string created:integer expires:integer"
 

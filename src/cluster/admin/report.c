@@ -320,6 +320,8 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     if (admin->insight.service.client_tls)
         admin_report_certificates(report, "client", admin->insight.service.client_tls);
     admin_report_certificates(report, "http", &admin->credentials.tls);
+    if (admin->insight.files)
+        json_object_set_new(report, "files", admin_json_format("%s", admin->insight.files));
     admin_report_settings(admin, report);
     admin_report_discovery(admin, report);
     admin_report_crashes(admin, report);

@@ -58,6 +58,8 @@ add_reported(const struct skein_admin *admin, json_t *described, uint32_t node,
         json_pack("{s:s?,s:s?,s:o}", "url", url[0] ? url : NULL, "version",
                   version[0] ? version : NULL, "certificates",
                   json_is_array(certificates) ? json_incref(certificates) : json_array()));
+    const char *files = admin_text(last, "files");
+    json_object_set_new(described, "files", files[0] ? json_string(files) : json_null());
     for (size_t i = 0; i < BASE_COUNT_OF(figures); i++)
         json_object_set_new(described, figures[i],
                             admin_json_count(admin_integer_or(report, figures[i], -1)));

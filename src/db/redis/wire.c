@@ -96,7 +96,7 @@ redis_wire_read(struct redis_wire *wire, struct skein_redis_reply *out_reply, ui
         return rc;
     rc = redis_build(&wire->scan, wire->in + wire->begin, out_reply);
     wire->begin += wire->scan.position;
-    wire->scan.position = wire->scan.searched = wire->scan.element_count = 0;
+    wire->scan.position = wire->scan.scanned = wire->scan.element_count = 0;
     return rc;
 }
 

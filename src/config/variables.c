@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "config/variables.h"
+
+#include <fnmatch.h>
+#include <unistd.h>
+
+#include "config/internal.h"
+
+/* A node often shares its environment with the tools. Kubernetes adds the last
+ * three for each service whose name begins like the program's. */
+static bool
+is_for_another_program(const char *name)
+{
+    static const char *const patterns[] = {
+        "SKEIN_CONNECT",  "SKEIN_CONTEXT",      "SKEIN_API",    "SKEIN_TLS_CA",
+        "SKEIN_TLS_NAME", "SKEIN_CLIENT_TLS_*", "SKEIN_TOKEN*", "SKEIN_PROGRAM",
+        "*_SERVICE_HOST", "*_SERVICE_PORT*",    "*_PORT_[0-9]*"};
+    for (size_t i = 0; i < BASE_COUNT_OF(patterns); i++)
+        if (fnmatch(patterns[i], name, 0) == 0)
+            return true;
+    return false;
+}
+
+static bool
+names_option(const struct skein_config_schema *schema, const char *name)
+{
+    char own[CONFIG_NAME_BYTES];
+    for (size_t i = 0; i < schema->option_count; i++)
+        if (strcmp(config_env_name(schema->env_prefix, &schema->options[i], own), name) == 0)
+            return true;
+    return false;
+}
+
+void
+config_find_unknown_variables(const struct skein_config *config,
+                              void (*warn)(void *arg, const char *text), void *arg)
+{
+    const struct skein_config_schema *schema = &config->schema;
+    const char *prefix = schema->env_prefix;
+    for (char **variable = environ; prefix && prefix[0] && variable && *variable; variable++) {
+        char name[CONFIG_NAME_BYTES], meant[CONFIG_NAME_BYTES], text[3 * CONFIG_NAME_BYTES];
+        snprintf(name, sizeof(name), "%.*s", (int)strcspn(*variable, "="), *variable);
+        if (strncmp(name, prefix, strlen(prefix)) != 0 || names_option(schema, name) ||
+            is_for_another_program(name))
+            continue;
+        const char *nearest = config_nearest(config, name + strlen(prefix));
+        if (nearest)
+            snprintf(
+                text, sizeof(text), "%s is no option, and is ignored; did you mean %s?", name,
+                config_env_name(prefix, &schema->options[config_find(config, nearest)], meant));
+        else
+            snprintf(text, sizeof(text), "%s is no option, and is ignored", name);
+        warn(arg, text);
+    }
+}
