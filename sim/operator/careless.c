@@ -10,6 +10,7 @@
 /* A number that no machine has. */
 #define NOBODY 14u
 #define PAUSE_NS_MAX (1500 * SIM_MS)
+#define DENSE_DIVISOR 10
 #define POLL_NS (100 * SIM_MS)
 #define STOP_NS_MAX (6 * SIM_SECOND)
 /* Each partition costs the run its heartbeats. */
@@ -20,6 +21,13 @@ below(uint32_t limit)
 {
     skein_assert(limit > 0);
     return (uint32_t)(skein_random() % limit);
+}
+
+/* A dense run has only a few seconds for its mistakes. */
+static void
+hesitate(const struct sim_operator *admin, uint64_t ns_max)
+{
+    operator_nap(admin->cluster->plan.dense ? ns_max / DENSE_DIVISOR : ns_max);
 }
 
 static uint32_t
@@ -327,7 +335,7 @@ keep_down(struct sim_operator *admin, struct sim_node *node)
     struct careless_node *state = &careless->nodes[node->host->number - 1];
     state->stopped_ns = admin->cluster->world.now_ns;
     operator_act(admin, stop, node);
-    operator_nap(STOP_NS_MAX);
+    hesitate(admin, STOP_NS_MAX);
     while (admin->cluster->plan.faults_none && careless->served_ns < state->stopped_ns + SIM_SECOND)
         operator_nap(POLL_NS);
     state->stopped_ns = 0;
@@ -508,7 +516,7 @@ operator_careless_main(void *arg)
     struct sim_cluster *cluster = admin->cluster;
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         admin->careless->first_keys[i] = cluster->nodes[i].key;
-    for (operator_nap(3 * SIM_SECOND); cluster->faults_on; operator_nap(PAUSE_NS_MAX)) {
+    for (hesitate(admin, 3 * SIM_SECOND); cluster->faults_on; hesitate(admin, PAUSE_NS_MAX)) {
         if (admin->careless->list_count == 0)
             keep_list(admin);
         take_turn(admin);
