@@ -6,8 +6,10 @@ app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/headroom.c', 
 app_sources += files('json.c', 'main.c', 'output.c', 'progress.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
   'client/nodes_access.c', 'client/context.c', 'client/tour.c')
-app_sources += files('cluster/names.c', 'cluster/restart.c')
-app_sources += files('folder/folder.c', 'folder/lines.c', 'folder/sync.c')
+app_sources += files('cluster/names.c', 'cluster/restart.c', 'cluster/restart_check.c',
+  'cluster/directory.c', 'cluster/rebuild.c', 'cluster/rebuild_plan.c', 'cluster/rebuild_site.c')
+app_sources += files('folder/folder.c', 'folder/lines.c', 'folder/sync.c', 'folder/check.c',
+  'folder/login.c', 'folder/remote.c', 'folder/revision.c', 'folder/served.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',
   'cluster/fatal.c', 'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
   'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
@@ -39,7 +41,7 @@ app_dependencies += testkit
 
 if have_tls
   app_sources += files('folder/authority.c', 'folder/cmd_setup.c', 'folder/machine.c',
-    'folder/members.c', 'folder/plan.c', 'folder/secrets.c')
+    'folder/members.c', 'folder/plan.c', 'folder/secrets.c', 'folder/issued.c', 'folder/show.c')
   app_sources += custom_target('unit', output: 'unit.h', capture: true,
     input: '../packaging/skein@.service.in', command: [find_program('../tools/embed'), '@INPUT@'])
   app_args += '-DSKEIN_HAVE_SETUP'

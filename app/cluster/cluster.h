@@ -41,6 +41,9 @@ struct cluster_options {
     uint64_t reserve_s;
     uint64_t policy[CLUSTER_POLICY_COUNT]; /* rebalance: the value plus one; 0 if not given */
     bool no_wait;
+    const char *lost; /* restore and recover, as the next two */
+    bool yes;
+    uint32_t attempt;
 };
 
 struct cluster {
@@ -48,6 +51,7 @@ struct cluster {
     const char *action;
     const struct admin_operation *operation; /* NULL for init and recover */
     json_t *args;
+    const char *argument; /* the first, or NULL */
     uint64_t deadline_ns;
     uint32_t leader_at;  /* who answered, in options.nodes */
     bool reached;        /* somebody answered */
@@ -91,6 +95,10 @@ cluster_action_fn cluster_show, cluster_change_members, cluster_invite, cluster_
 cluster_action_fn cluster_show_map, cluster_change_map, cluster_recover_all, cluster_can_stop;
 cluster_action_fn cluster_show_settings, cluster_change_setting, cluster_verify;
 cluster_action_fn cluster_release_stop, cluster_restart;
+cluster_action_fn cluster_rebuild, cluster_inspect, cluster_set_aside; /* see rebuild.h */
+
+/* cluster_make_parent - the directory above a new node's, if only that is missing. */
+void cluster_make_parent(const char *data_dir);
 
 /* cluster_ask_can_stop - ask once for the node in `args`, and reserve if the options say so.
  * **Returns** 0 for yes, with the reason in cluster->note if that was to reserve and does not; with

@@ -44,7 +44,8 @@ static const struct flags_row rows[] = {
      "is lost, but the cluster is unavailable until a majority is up. In a partitioned cluster, "
      "also remove a member that a partition needs, which may lose its keys. rebalance: partition "
      "two nodes and a witness, which then survive no failure. put-back: accept a successor that "
-     "has asked to be admitted, if no leader has reached it.",
+     "has asked to be admitted, if no leader has reached it. restart, restore and recover: go on "
+     "with files that are outdated or fail their check.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
@@ -65,6 +66,16 @@ static const struct flags_row rows[] = {
      "this flag, nothing is "
      "changed.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, accept_loss)},
+    {"lost", "LIST", NULL,
+     "restore and recover: the machines that are gone for good, separated by commas. All others "
+     "must be reachable.",
+     flags_parse_text, FLAGS_FIELD(struct cluster_options, lost)},
+    {"yes", NULL, NULL, "restore and recover: do not ask.", flags_parse_switch,
+     FLAGS_FIELD(struct cluster_options, yes)},
+    {"attempt", "N", "1",
+     "restore: a repetition only finishes an earlier run. A higher number goes back to the same "
+     "backup again.",
+     flags_parse_number, FLAGS_FIELD(struct cluster_options, attempt), 1, 1000000},
     {"valid-seconds", "N", "3600", "invite: the ticket expires after this time.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, valid_s), 1,
      REPLICA_TICKET_VALID_S_MAX},
@@ -124,9 +135,9 @@ static const struct flags_command cluster_command = {
         "\nLeaders and maintenance:\n"
         "transfer NODE                make this node the leader wherever it votes\n"
         "stepdown [NODE]              move leadership off this node (default: the leader)\n"
-        "restart COMMAND [NODE...]    restart the nodes one at a time, the leader last; sh\n"
-        "                             runs COMMAND for each, with $NODE and $HOST, and in\n"
-        "                             a folder of skein setup with $UNIT and $FILES\n"
+        "restart [COMMAND] [NODE...]  restart the nodes one at a time, the leader last; sh\n"
+        "                             runs COMMAND for each, with $NODE and $HOST; a folder\n"
+        "                             of skein setup by default hands out its files\n"
         "can-stop NODE                exit with 0 if the cluster stays available without\n"
         "                             this node; with --wait, wait until it does\n"
         "verify                       compare the replicas' data; exit with 0 if all agree\n"
@@ -148,6 +159,10 @@ static const struct flags_command cluster_command = {
         "\nAfter a lost majority, or at an entry that crashes the nodes:\n"
         "retry-entry [GROUP]          let halted replicas apply their fatal entry again\n"
         "put-back --data DIR          undo the quarantine of a stopped node's state\n"
+        "restore FILE                 in a folder of skein setup: replace all data with a backup\n"
+        "recover                      in such a folder: go on from the most advanced survivor\n"
+        "inspect --data DIR           their steps on a machine: describe a directory as JSON,\n"
+        "set-aside [MARK] --data DIR  and move a stopped node's files into a folder in it\n"
         "recover --data DIR           after permanently losing a majority, create a new\n"
         "                             cluster from one node's data (needs --accept-loss)\n"
         "recover-partition PARTITION [NODE|empty]\n"
@@ -183,6 +198,9 @@ static const struct action {
     {"init", NULL, cluster_init, "no node"},
     {"recover", NULL, cluster_recover, "no node"},
     {"put-back", NULL, cluster_put_back, "no node"},
+    {"restore", NULL, cluster_rebuild, "a backup's file", 1, 1},
+    {"inspect", NULL, cluster_inspect, "no argument"},
+    {"set-aside", NULL, cluster_set_aside, "at most a mark", 0, 1},
     {"verify", NULL, cluster_verify, "no argument"},
     {"members", "members", NULL, "no node"},
     {"partitions", "partitions", NULL, "no argument"},
@@ -336,14 +354,15 @@ find_restart_action(struct cluster *cluster, char **words, int count)
     cluster->action = words[0];
     cluster->operation = admin_operation_find("reserve-stop");
     json_object_set_new(cluster->args, "nodes", nodes);
-    json_object_set_new(cluster->args, "command", json_string_nocheck(command));
-    /* Digits are a node, for which the command was forgotten. */
-    if (!command[strspn(command, "0123456789 ")]) {
+    /* Digits are a node. Only a folder has a command of its own. */
+    bool has_command = command[strspn(command, "0123456789 ")];
+    json_object_set_new(cluster->args, "command", json_string_nocheck(has_command ? command : ""));
+    if (!has_command && !cluster->options.nodes.folder) {
         fprintf(stderr, "skein cluster: restart takes a command in single quotes, such as 'ssh "
                         "root@$HOST systemctl restart skein@$NODE'\n");
         return NULL;
     }
-    for (int i = 2; i < count; i++) {
+    for (int i = 1 + has_command; i < count; i++) {
         if (!is_node(cluster->action, words[i]))
             return NULL;
         json_array_append_new(nodes, json_integer(strtol(words[i], NULL, 10)));
@@ -453,6 +472,22 @@ flags_fit(const struct cluster *cluster)
     return true;
 }
 
+/* A flag that these ignored would make them act on another cluster than was meant, or unasked. */
+static bool
+rebuild_fits(const struct cluster *cluster)
+{
+    const struct cluster_options *options = &cluster->options;
+    if (options->nodes.folder && !options->json && !options->accept_loss &&
+        (!options->data_dir || getenv("SKEIN_DATA")))
+        return true;
+    fprintf(stderr,
+            "skein cluster: %s; the form for a whole cluster works in a folder of skein setup, "
+            "without --data, --json and --accept-loss\n",
+            cluster->argument ? "skein snapshot restore makes one directory"
+                              : "recover needs --data DIR");
+    return false;
+}
+
 /* Without the flag these actions would do something else than was meant, and report success. */
 static bool
 has_misleading_flag(const struct cluster *cluster, const char *action, bool has_only_node_flag)
@@ -502,6 +537,8 @@ run_job(struct job *job)
     }
     int status = nodes_run("cluster", &cluster->options.nodes, cluster_main, job);
     skein_signals_close(cluster->signals);
+    if (job->run == cluster_rebuild || job->run == cluster_inspect)
+        return status;
     if (!cluster->operation)
         return node_restore_owner("skein cluster", cluster->options.data_dir, status);
     if (status == 0)
@@ -509,12 +546,14 @@ run_job(struct job *job)
     return status;
 }
 
-/* init, recover and put-back work on a directory, and need no context. */
+/* These work on a directory, and need no context. */
 static bool
-apply_context(struct nodes *nodes, char **words, int count)
+apply_context(struct cluster_options *options, char **words, int count)
 {
-    nodes->has_sought_context = strcmp(words[0], "init") == 0 || strcmp(words[0], "recover") == 0 ||
-                                strcmp(words[0], "put-back") == 0;
+    static const char *const local[] = {"init", "recover", "inspect", "set-aside", "put-back"};
+    struct nodes *nodes = &options->nodes;
+    for (size_t i = 0; i < BASE_COUNT_OF(local); i++)
+        nodes->has_sought_context |= options->data_dir && strcmp(words[0], local[i]) == 0;
     return nodes_use_context("cluster", nodes) == 0 &&
            (!nodes->folder || cluster_resolve_names(nodes->folder, words, count));
 }
@@ -537,7 +576,7 @@ cmd_cluster(int argc, char **argv)
         return FLAGS_EXIT_USAGE;
     if (cluster->options.learner && strcmp(arguments[0], "add") == 0)
         arguments[0] = (char *)"learner";
-    if (!apply_context(&cluster->options.nodes, arguments, count))
+    if (!apply_context(&cluster->options, arguments, count))
         return FLAGS_EXIT_USAGE;
     cluster->args = json_object();
     if (is_about_settings(arguments, count))
@@ -556,7 +595,10 @@ cmd_cluster(int argc, char **argv)
         strcmp(arguments[1], "all") == 0)
         job.run = cluster_recover_all;
     bool has_own_arguments = job.run == cluster_recover_all || job.run == cluster_restart;
-    if (job.run && flags_fit(cluster))
+    cluster->argument = count > 1 ? arguments[1] : NULL;
+    if (job.run == cluster_recover && !cluster->options.data_dir)
+        job.run = cluster_rebuild;
+    if (job.run && (job.run == cluster_rebuild ? rebuild_fits(cluster) : flags_fit(cluster)))
         status = has_own_arguments ? 0 : read_arguments(cluster, arguments + 1, count - 1);
     if (status == 0)
         status = run_job(&job);

@@ -10,8 +10,8 @@
 
 /* Before a unit's first start there is no /var/lib/skein, and its user must get through it. More
  * than one missing level is rather a mistake or a missing mount, which is then reported. */
-static void
-make_parent(const char *data_dir)
+void
+cluster_make_parent(const char *data_dir)
 {
     char path[4096];
     snprintf(path, sizeof(path), "%s", data_dir);
@@ -28,7 +28,7 @@ cluster_init(struct cluster *cluster)
                                           .cluster_name = options->cluster_name,
                                           .node = options->node};
     char why[512] = "";
-    make_parent(options->data_dir);
+    cluster_make_parent(options->data_dir);
     if (backup_found_empty(&target, options->group_count, why) < 0) {
         fprintf(stderr, "skein cluster: %s\n", why);
         return 1;

@@ -19,6 +19,9 @@ cluster_resolve_names(const struct folder *folder, char **words, int count)
     const char *action = words[0];
     bool takes_peers = is_among(action, " add learner attach ");
     int first = strcmp(action, "restart") == 0 || strcmp(action, "move") == 0 ? 2 : 1;
+    if (strcmp(action, "restart") == 0 && count > 1 &&
+        folder_find_host(&folder->machines, words[1]))
+        first = 1; /* the command is the folder's */
     if (!takes_peers && !is_among(action, " remove promote demote replace transfer stepdown "
                                           "can-stop reserve-stop release-stop drain undrain move "
                                           "restart detach "))
@@ -53,5 +56,5 @@ cluster_update_folder(const struct cluster *cluster)
         return;
     const struct folder folder = *nodes->folder; /* folder_sync opens the context again */
     if (!folder_sync("cluster", folder.dir))
-        folder_say(&folder, "the folder may be out of date; skein setup show updates it");
+        folder_say(&folder, "the folder may be out of date until the next restart or change");
 }

@@ -5,20 +5,18 @@
  * For each node: reserve its stop, run the command, and wait until it is back.
  * - The command runs only under the node's sole reservation, which this run has made. Another
  *   operator's restart would end both, and ours would stop the node while they go on to the next.
- * - The command's exit status is no evidence. The node must have a new process, and be caught up.
+ * - The command's exit status is no evidence. The node must have a new process, be caught up,
+ *   and let a client log in.
  * - Nothing is remembered between runs. A node that a failed run has left down goes first, because
  *   no other may stop until it is back.
  */
 #include <inttypes.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
-#include "app/cluster/cluster.h"
-#include "app/folder/folder.h"
-#include "skein/process.h"
+#include "app/cluster/restart.h"
+#include "app/folder/remote.h"
 #include "skein/shard.h"
 
 #define SECOND_NS (1000 * CLUSTER_MS_NS)
@@ -32,21 +30,8 @@
  */
 #define UPTIME_S_MIN 10
 
-struct restart {
-    struct cluster *cluster;
-    json_t *view;       /* the last result of get-cluster; NULL if no node could give one */
-    uint32_t informant; /* in --connect */
-    json_t *done;       /* the numbers of the nodes that have been restarted */
-    bool is_interrupted;
-    uint64_t yield_until_ns;
-    /* The node whose turn it is. */
-    int64_t node;
-    bool is_reserved;
-    uint64_t begun_ns;
-};
-
-static bool __attribute__((format(printf, 2, 3)))
-fail(struct restart *restart, const char *format, ...)
+bool
+restart_fail(struct restart *restart, const char *format, ...)
 {
     char note[sizeof(restart->cluster->note)];
     va_list arguments;
@@ -65,17 +50,31 @@ take_signal(struct restart *restart, uint64_t deadline_ns)
         skein_signals_next(restart->cluster->signals, &signal, deadline_ns) == 0;
 }
 
+/* --timeout-ms counts only time without progress, because a large node loads for long. */
+static void
+begin_wait(struct restart *restart)
+{
+    progress_wait_begin(&restart->wait, restart->cluster->options.timeout_ns, false);
+    restart->cluster->deadline_ns = restart->wait.deadline_ns;
+}
+
 /* Tells what cluster->note says we wait for. **Returns** false if it is time to give up. */
 static bool
 may_go_on(struct restart *restart, uint64_t quiet_until_ns)
 {
     struct cluster *cluster = restart->cluster;
-    if (!cluster->options.json && skein_now_ns() >= quiet_until_ns &&
+    /* A node cannot stop while another catches up, so before the command any node's work counts. */
+    bool is_at_work = progress_wait_follow(&restart->wait, restart->view, PROGRESS_CATCHING_UP,
+                                           restart->begun_ns ? restart->node : 0);
+    cluster->deadline_ns = restart->wait.deadline_ns;
+    if (!is_at_work)
+        progress_bar_clear(&restart->wait.bar);
+    if (!cluster->options.json && !is_at_work && skein_now_ns() >= quiet_until_ns &&
         tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
         fprintf(stderr, "skein cluster: waiting: %s\n", cluster->note);
     take_signal(restart, skein_deadline_in(PAUSE_NS));
     if (restart->is_interrupted)
-        return fail(restart, "interrupted");
+        return restart_fail(restart, "interrupted");
     return !nodes_denied() && skein_now_ns() < cluster->deadline_ns;
 }
 
@@ -97,39 +96,29 @@ static bool
 look(struct restart *restart)
 {
     struct cluster *cluster = restart->cluster;
-    uint32_t count = cluster->options.nodes.count;
-    fail(restart, "no node answers at --connect");
-    for (uint32_t i = 0; i < count; i++) {
+    struct tour tour = tour_begin(&cluster->options.nodes, restart->informant, SKEIN_NEVER);
+    restart_fail(restart, "no node answers at --connect");
+    do {
         struct manage_result result;
-        uint32_t at = (restart->informant + i) % count;
         json_decref(restart->view);
-        restart->view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(LOOK_NS));
+        restart->view =
+            manage_ask(tour.at, "get-cluster", NULL, &result, skein_deadline_in(LOOK_NS));
         if (admin_integer(restart->view, "leader") &&
             !has_problem(restart->view, "partial_view", 0)) {
-            restart->informant = at;
+            restart->informant = tour.at;
             return true;
         }
         if (restart->view)
-            fail(restart, "the cluster has no leader");
+            restart_fail(restart, "the cluster has no leader");
         else if (result.status > 0)
-            fail(restart, "%s", result.why);
-    }
+            restart_fail(restart, "%s", result.why);
+    } while (!tour_ends_round(&tour) && tour_next(&tour));
     json_decref(restart->view);
     restart->view = NULL;
     return false;
 }
 
 static const char *const lists[] = {"members", "data_nodes"};
-
-static const json_t *
-find_node(const json_t *view, int64_t number)
-{
-    for (size_t i = 0; i < BASE_COUNT_OF(lists); i++)
-        cluster_for_each (node, view, lists[i])
-            if (admin_integer(node, "node") == number)
-                return node;
-    return NULL;
-}
 
 static bool
 is_listed(const json_t *numbers, int64_t node)
@@ -140,12 +129,18 @@ is_listed(const json_t *numbers, int64_t node)
     return false;
 }
 
+bool
+restart_wants(const struct restart *restart, int64_t node)
+{
+    const json_t *wanted = json_object_get(restart->cluster->args, "nodes");
+    return json_array_size(wanted) == 0 || is_listed(wanted, node);
+}
+
 /* The nodes that are still to be restarted: those that are down first, and the leader last. */
 static json_t *
 list_remaining(const struct restart *restart)
 {
-    enum { DOWN, FOLLOWS, LEADS };
-    const json_t *wanted = json_object_get(restart->cluster->args, "nodes");
+    enum { DOWN, UNUSABLE, FOLLOWS, LEADS };
     json_t *remaining = json_array();
     for (int turn = DOWN; turn <= LEADS; turn++) {
         for (size_t i = 0; i < BASE_COUNT_OF(lists); i++) {
@@ -154,9 +149,10 @@ list_remaining(const struct restart *restart)
                 int own = admin_is_true(node, "reachable") ? FOLLOWS : DOWN;
                 if (number == admin_integer(restart->view, "leader"))
                     own = LEADS;
+                if (own != DOWN && number == restart->checks.unusable)
+                    own = UNUSABLE;
                 if (own == turn && !is_listed(restart->done, number) &&
-                    !is_listed(remaining, number) &&
-                    (json_array_size(wanted) == 0 || is_listed(wanted, number)))
+                    !is_listed(remaining, number) && restart_wants(restart, number))
                     json_array_append_new(remaining, json_integer(number));
             }
         }
@@ -168,7 +164,7 @@ list_remaining(const struct restart *restart)
 static struct folder_text
 host_of(struct restart *restart)
 {
-    const char *address = admin_text(find_node(restart->view, restart->node), "address");
+    const char *address = admin_text(served_node(restart->view, restart->node), "address");
     json_t *map = NULL;
     if (!address[0] && cluster_fetch_map(restart->cluster, &map) == 0)
         cluster_for_each (host, map, "nodes")
@@ -181,32 +177,6 @@ host_of(struct restart *restart)
 }
 
 /* ---- one node ---- */
-
-/* An outdated copy of the folder would overwrite the only key with which the node can return. */
-static bool
-has_current_files(struct restart *restart)
-{
-    static const char *const names[] = {"node.key", "previous.key"};
-    const struct folder *folder = restart->cluster->options.nodes.folder;
-    const char *listed = admin_text(find_node(restart->view, restart->node), "key");
-    const char *command = admin_text(restart->cluster->args, "command");
-    uint32_t node = (uint32_t)restart->node;
-    if (!strstr(command, "$FILES") && !strstr(command, "${FILES"))
-        return true;
-    if (!folder)
-        return fail(restart, "$FILES is set only in a folder of skein setup");
-    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
-        char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
-        if (folder_has(folder, folder_secret(folder, node, names[i]).text) &&
-            folder_public_key(folder, node, names[i], key) &&
-            (!listed[0] || strcmp(key, listed) == 0))
-            return true;
-    }
-    return fail(restart,
-                "this folder lacks the present key of node %u, so its $FILES are missing or "
-                "outdated; use the folder that has them",
-                node);
-}
 
 /* **Returns** as cluster_ask_can_stop. With 0, restart->node is the node to restart, or 0 if none
  * is left. */
@@ -222,12 +192,12 @@ try_to_reserve(struct restart *restart, size_t *out_remaining_count)
     json_decref(remaining);
     if (restart->node == 0)
         return 0;
-    if (!has_current_files(restart))
+    if (!restart_check_folder(restart))
         return -SKEIN_EREFUSED;
     if (has_problem(restart->view, "reserved", restart->node))
         restart->yield_until_ns = skein_deadline_in(YIELD_NS);
     if (skein_now_ns() < restart->yield_until_ns) {
-        fail(restart, "node %" PRId64 " is reserved for a stop already", restart->node);
+        restart_fail(restart, "node %" PRId64 " is reserved for a stop already", restart->node);
         return -SKEIN_EAGAIN;
     }
     json_object_set_new(cluster->args, "node", json_integer(restart->node));
@@ -235,12 +205,12 @@ try_to_reserve(struct restart *restart, size_t *out_remaining_count)
     int rc = cluster_ask_can_stop(cluster);
     restart->is_reserved = rc == 0 && !cluster->note[0];
     if (rc < 0)
-        fail(restart, "node %" PRId64 " cannot stop: %s", restart->node, cluster->note);
+        restart_fail(restart, "node %" PRId64 " cannot stop: %s", restart->node, cluster->note);
     if (rc < 0 || restart->is_reserved)
         return rc;
-    if (admin_integer_or(find_node(restart->view, restart->node), "uptime_seconds", UPTIME_S_MIN) <
-        UPTIME_S_MIN) {
-        fail(restart, "node %" PRId64 " has only just started", restart->node);
+    if (admin_integer_or(served_node(restart->view, restart->node), "uptime_seconds",
+                         UPTIME_S_MIN) < UPTIME_S_MIN) {
+        restart_fail(restart, "node %" PRId64 " has only just started", restart->node);
         return -SKEIN_EAGAIN;
     }
     if (!cluster->options.json)
@@ -255,63 +225,32 @@ reserve_next(struct restart *restart, size_t *out_remaining_count)
     struct cluster *cluster = restart->cluster;
     uint64_t quiet_until_ns = skein_deadline_in(SECOND_NS);
     int rc;
-    cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
+    restart->begun_ns = 0;
+    begin_wait(restart);
     while ((rc = try_to_reserve(restart, out_remaining_count)) == -SKEIN_EAGAIN &&
            may_go_on(restart, quiet_until_ns))
         continue;
+    progress_bar_clear(&restart->wait.bar);
     if (rc == -SKEIN_EAGAIN && has_problem(restart->view, "reserved", 0))
-        fail(restart, "%s; if nobody works on that node, run skein cluster release-stop",
-             cluster->note);
+        restart_fail(restart, "%s; if nobody works on that node, run skein cluster release-stop",
+                     cluster->note);
     return rc == 0;
 }
 
-/* The values are variables, and never part of the command's text, so the shell cannot run them. */
-static void
-export_variables(const struct restart *restart, const char *host)
-{
-    const struct folder *folder = restart->cluster->options.nodes.folder;
-    uint32_t node = (uint32_t)restart->node;
-    setenv("NODE", folder_format("%u", node).text, 1);
-    setenv("HOST", folder_bare_host(host).text, 1);
-    if (!folder)
-        return;
-    setenv("UNIT", folder_unit(folder, node).text, 1);
-    setenv("FILES", folder_files_of(folder, node, host).text, 1);
-}
-
 static bool
-run_command(struct restart *restart)
+run_command(struct restart *restart, const char *host)
 {
     const struct cluster *cluster = restart->cluster;
-    const char *const argv[] = {"sh", "-c", admin_text(cluster->args, "command"), NULL};
-    const struct skein_child_options options = {
-        .path = "/bin/sh",
-        .argv = argv,
-        .streams = {SKEIN_CHILD_INHERIT,
-                    cluster->options.json ? SKEIN_CHILD_HANDLE : SKEIN_CHILD_INHERIT,
-                    SKEIN_CHILD_INHERIT},
-        .handles = {[SKEIN_CHILD_STDOUT] = STDERR_FILENO}};
-    struct skein_child_status status;
-    struct skein_child *child;
-    char why[SKEIN_WHY_BYTES];
+    struct shell shell = {restart->checks.command.text, .shows_as_error = cluster->options.json,
+                          .signals = cluster->signals};
+    if (!shell.command[0])
+        shell.command = admin_text(cluster->args, "command");
     take_signal(restart, skein_now_ns());
     if (restart->is_interrupted)
-        return fail(restart, "interrupted");
-    int rc = skein_child_open_why(&child, &options, why);
-    if (rc < 0)
-        return fail(restart, "%s", why);
-    while ((rc = skein_child_wait(child, &status, skein_deadline_in(PAUSE_NS))) ==
-           -SKEIN_ETIMEDOUT) {
-        take_signal(restart, skein_now_ns());
-        if (restart->is_interrupted)
-            skein_child_kill(child, SIGTERM);
-    }
-    skein_child_close(child);
-    if (rc < 0)
-        return fail(restart, "cannot wait for the command: %s", skein_error_text(rc));
-    return (status.exited && status.code == 0) ||
-           fail(restart, "the command for node %" PRId64 " %s %d", restart->node,
-                status.exited ? "exited with" : "was ended by signal", status.code);
+        return restart_fail(restart, "interrupted");
+    remote_export(cluster->options.nodes.folder, (uint32_t)restart->node, host);
+    return shell_run(&shell) || restart_fail(restart, "the command for node %" PRId64 " %s",
+                                             restart->node, shell.why.text);
 }
 
 /* The leader ends a reservation once the node has another process and has caught up. A reservation
@@ -321,11 +260,13 @@ is_back(struct restart *restart)
 {
     if (!look(restart))
         return false;
-    const json_t *node = find_node(restart->view, restart->node);
+    const json_t *node = served_node(restart->view, restart->node);
     int64_t elapsed_s = (int64_t)((skein_now_ns() - restart->begun_ns) / SECOND_NS) + 1;
     int64_t uptime_s = admin_integer_or(node, "uptime_seconds", restart->is_reserved ? 0 : -1);
     const char *what = NULL;
-    if (!admin_is_true(node, "reachable"))
+    if (cluster_field_is(node, "state", "loading"))
+        what = "is loading its data";
+    else if (!admin_is_true(node, "reachable"))
         what = "is down";
     else if (uptime_s > elapsed_s)
         what = "has not restarted";
@@ -334,19 +275,20 @@ is_back(struct restart *restart)
              cluster_field_is(node, "state", "joining") ||
              cluster_field_is(node, "state", "failed"))
         what = "has not restarted and caught up";
-    return !what || fail(restart, "node %" PRId64 " %s", restart->node, what);
+    return !what || restart_fail(restart, "node %" PRId64 " %s", restart->node, what);
 }
 
 static bool
 await_return(struct restart *restart)
 {
-    struct cluster *cluster = restart->cluster;
     uint64_t quiet_until_ns = skein_deadline_in(3 * SECOND_NS);
-    cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
-    while (!is_back(restart))
-        if (!may_go_on(restart, quiet_until_ns))
-            return false;
-    return true;
+    bool ok;
+    begin_wait(restart);
+    while (!(ok = is_back(restart) && restart_check_login(restart)) &&
+           may_go_on(restart, quiet_until_ns))
+        continue;
+    progress_bar_clear(&restart->wait.bar);
+    return ok;
 }
 
 /* The reservation would hold up a repetition. A node that is down counts as lost without it. */
@@ -356,7 +298,7 @@ release(struct restart *restart, uint64_t linger_until_ns)
     struct manage_result result;
     while (skein_now_ns() < linger_until_ns && look(restart) &&
            has_problem(restart->view, "reserved", restart->node) &&
-           admin_is_true(find_node(restart->view, restart->node), "reachable") &&
+           admin_is_true(served_node(restart->view, restart->node), "reachable") &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
     json_decref(manage_get("release-stop", json_pack("{s:I}", "node", (json_int_t)restart->node),
@@ -377,16 +319,16 @@ restart_node(struct restart *restart, size_t remaining_count)
                done_count + remaining_count);
     }
     fflush(stdout);
-    export_variables(restart, host.text);
     restart->begun_ns = skein_now_ns();
-    bool has_run = host.text[0] ? run_command(restart)
-                                : fail(restart, "node %" PRId64 " has no address", restart->node);
+    bool has_run = host.text[0]
+                       ? run_command(restart, host.text)
+                       : restart_fail(restart, "node %" PRId64 " has no address", restart->node);
     uint64_t linger_until_ns = skein_deadline_in(LINGER_NS);
     if (!has_run || !await_return(restart)) {
         struct folder_text why = folder_format("%s", cluster->note);
         if (restart->is_reserved)
             release(restart, linger_until_ns);
-        return fail(restart, "%s", why.text);
+        return restart_fail(restart, "%s", why.text);
     }
     json_array_append_new(restart->done, json_integer(restart->node));
     if (!cluster->options.json)
@@ -403,13 +345,20 @@ knows_wanted(struct restart *restart)
 {
     const json_t *wanted = json_object_get(restart->cluster->args, "nodes");
     uint64_t quiet_until_ns = skein_deadline_in(SECOND_NS);
-    while (!look(restart))
+    begin_wait(restart);
+    while (!look(restart)) {
+        if (nodes_denied() && restart->cluster->options.nodes.asks_members)
+            return restart_fail(
+                restart, "the nodes and this folder do not accept each other; use a newer copy of "
+                         "it, or if the certificates have expired: skein setup renew");
         if (!may_go_on(restart, quiet_until_ns))
             return false;
+    }
+    nodes_tolerate_denials(); /* a node with bad files is mended by this very command */
     for (size_t i = 0; i < json_array_size(wanted); i++) {
         int64_t node = json_integer_value(json_array_get(wanted, i));
-        if (!find_node(restart->view, node))
-            return fail(restart, "the cluster has no node %" PRId64, node);
+        if (!served_node(restart->view, node))
+            return restart_fail(restart, "the cluster has no node %" PRId64, node);
     }
     return true;
 }
@@ -434,7 +383,7 @@ cluster_restart(struct cluster *cluster)
     size_t remaining_count = 0;
     cluster->options.reserve = true;
     json_object_set_new(cluster->args, "exclusive", json_true());
-    bool ok = knows_wanted(&restart);
+    bool ok = knows_wanted(&restart) && restart_check_all(&restart);
     while (ok && (ok = reserve_next(&restart, &remaining_count)) && remaining_count > 0)
         ok = restart_node(&restart, remaining_count);
     if (ok) {

@@ -20,8 +20,8 @@ now_s(void)
     return (time_t)(skein_wall_ns() / 1000000000);
 }
 
-static struct folder_text
-day_of(time_t time_s)
+struct folder_text
+authority_day(time_t time_s)
 {
     struct folder_text day = {"-"};
     struct tm parts;
@@ -198,7 +198,7 @@ may_issue(const struct authority *authority, const char *path)
             return folder_say(authority->folder,
                               "an authority in %s is valid only from %s to %s; renew it, or check "
                               "this machine's clock",
-                              path, day_of(from_s).text, day_of(until_s).text);
+                              path, authority_day(from_s).text, authority_day(until_s).text);
     }
     return true;
 }
@@ -235,9 +235,8 @@ authority_deinit(struct authority *authority)
     *authority = (struct authority){0};
 }
 
-/* The first certificate of the folder's file @name, or NULL. */
-static gnutls_x509_crt_t
-load_first(const struct folder *folder, const char *name)
+gnutls_x509_crt_t
+authority_load_first(const struct folder *folder, const char *name)
 {
     struct folder_text path = folder_path(folder, name);
     gnutls_x509_crt_t certificate = NULL;
@@ -254,12 +253,47 @@ load_first(const struct folder *folder, const char *name)
 struct folder_text
 authority_expiry(const struct folder *folder, const char *name)
 {
-    gnutls_x509_crt_t certificate = load_first(folder, name);
+    gnutls_x509_crt_t certificate = authority_load_first(folder, name);
     if (!certificate)
         return folder_format("-");
     time_t until_s = gnutls_x509_crt_get_expiration_time(certificate);
     gnutls_x509_crt_deinit(certificate);
-    return day_of(until_s);
+    return authority_day(until_s);
+}
+
+bool
+authority_check_server(const struct folder *folder, const char *path, const char *host)
+{
+    struct folder_text name = folder_bare_host(host);
+    gnutls_typed_vdata_st wanted[] = {
+        {GNUTLS_DT_DNS_HOSTNAME, (unsigned char *)name.text},
+        {GNUTLS_DT_KEY_PURPOSE_OID, (unsigned char *)GNUTLS_KP_TLS_WWW_SERVER}};
+    gnutls_x509_trust_list_t trusted = NULL;
+    gnutls_x509_crt_t *chain = NULL;
+    gnutls_datum_t why = {0};
+    unsigned count = 0, status = 0;
+    struct input input;
+    bool ok =
+        input_open(&input, path) == 0 && gnutls_x509_trust_list_init(&trusted, 0) == 0 &&
+        gnutls_x509_trust_list_add_trust_file(trusted, folder_path(folder, FOLDER_AUTHORITY).text,
+                                              NULL, GNUTLS_X509_FMT_PEM, 0, 0) > 0 &&
+        gnutls_x509_crt_list_import2(&chain, &count, &input.data, input.format, 0) >= 0 &&
+        gnutls_x509_trust_list_verify_crt2(trusted, chain, count, wanted, BASE_COUNT_OF(wanted), 0,
+                                           &status, NULL) == 0 &&
+        status == 0;
+    if (status)
+        (void)gnutls_certificate_verification_status_print(status, GNUTLS_CRT_X509, &why, 0);
+    if (!ok)
+        folder_say(folder,
+                   "clients of %s would refuse %s. %sIssue a new one with: skein setup renew", host,
+                   path, why.data ? (const char *)why.data : "");
+    for (unsigned i = 0; i < count; i++)
+        gnutls_x509_crt_deinit(chain[i]);
+    gnutls_free(chain);
+    gnutls_free(why.data);
+    gnutls_x509_trust_list_deinit(trusted, 1);
+    input_close(&input);
+    return ok;
 }
 
 /* ---- writing ---- */
@@ -429,7 +463,7 @@ cover_hosts(gnutls_x509_crt_t certificate, const struct folder *folder,
             const struct authority_request *request)
 {
     struct folder_text names = folder_format("%s,%s", request->name, folder->names);
-    gnutls_x509_crt_t replaced = load_first(folder, request->certificate_file);
+    gnutls_x509_crt_t replaced = authority_load_first(folder, request->certificate_file);
     struct lines hosts = {0};
     int rc = 0;
     for (char *rest = names.text, *name; (name = strsep(&rest, ", "));)
@@ -509,7 +543,7 @@ authority_issue(const struct authority *authority, const struct authority_reques
     }
     if (until_s + DAY_S < wanted_s)
         folder_say(folder, "the certificate of %s ends with its authority, on %s", request->name,
-                   day_of(until_s).text);
+                   authority_day(until_s).text);
     int rc = begin(&chain[0], &key, folder_bare_host(request->name).text, until_s);
     rc = rc ? rc : sign(authority, chain[0], request);
     rc = rc ? rc : parse_again(&chain[0]);
@@ -517,6 +551,7 @@ authority_issue(const struct authority *authority, const struct authority_reques
     unsigned count = 1 + authority->count - is_root(chain[authority->count]);
     bool ok = succeeds(folder, rc, request->certificate_file) &&
               would_be_accepted(authority, chain, request->name) &&
+              issued_record(folder, request, chain[0]) &&
               write_certificates(folder, chain, count, request->certificate_file) &&
               write_key(folder, key, request->key_file);
     gnutls_x509_crt_deinit(chain[0]);

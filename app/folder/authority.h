@@ -44,5 +44,23 @@ bool authority_issue(const struct authority *authority, const struct authority_r
 
 /* authority_expiry - the day on which the folder's certificate @name ends, or "-". */
 struct folder_text authority_expiry(const struct folder *folder, const char *name);
+/* authority_day - "2027-01-31" */
+struct folder_text authority_day(time_t time_s);
+/* authority_load_first - the first certificate of the folder's file @name, or NULL. */
+gnutls_x509_crt_t authority_load_first(const struct folder *folder, const char *name);
+/* authority_check_server - whether a client of @host would accept the certificate at @path now. */
+bool authority_check_server(const struct folder *folder, const char *path, const char *host);
+
+/* ---- issued.c: every certificate that the folder has issued, and those that are revoked ---- */
+
+/* issued_record - note a certificate before its file is written, and the one that it replaces. */
+bool issued_record(const struct folder *folder, const struct authority_request *request,
+                   gnutls_x509_crt_t certificate);
+/* issued_revoke - revoke all that a client has got, and write FOLDER_REVOKED. */
+bool issued_revoke(const struct authority *authority, const char *name);
+/* issued_renew_list - make that list last as long as the authority, if there is one. */
+bool issued_renew_list(const struct authority *authority);
+/* issued_print - a table. It changes nothing. */
+bool issued_print(const struct folder *folder);
 
 #endif

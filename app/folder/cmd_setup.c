@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "app/commands.h"
+#include "app/folder/remote.h"
+#include "app/folder/revision.h"
 #include "app/folder/setup.h"
 #include "app/world.h"
 
@@ -62,6 +64,8 @@ static const struct flags_row rows[] = {
      flags_parse_text, FIELD(env_prefix), .max = 60},
     {"finish", NULL, NULL, "passwords: end the old passwords, once every node has the new ones.",
      flags_parse_switch, FIELD(finish), .env = "setup-finish"},
+    {"force", NULL, NULL, "Go on although the cluster runs changes that this folder lacks.",
+     flags_parse_switch, FIELD(force), .env = "setup-force"},
     {"offline", NULL, NULL, "Do not ask the cluster, but trust the folder's list of machines.",
      flags_parse_switch, FIELD(offline), .env = "setup-offline"},
     {"timeout-ms", "MS", "10000", "How long to wait for the cluster's leader.", flags_parse_number,
@@ -75,7 +79,8 @@ static const struct flags_command setup_command = {
     .details =
         "new HOST...            make the folder: an authority, passwords, and each machine's\n"
         "                       files for /etc/skein\n"
-        "show                   list the machines, and when their certificates end\n"
+        "show                   list the machines and certificates, and compare the\n"
+        "                       folder with what the nodes run\n"
         "add HOST...            make the files of further machines\n"
         "replace HOST NEW       the same for a machine that takes the place of another\n"
         "remove HOST            forget a machine that is no member\n"
@@ -83,6 +88,8 @@ static const struct flags_command setup_command = {
         "keys [HOST...]         make new node keys\n"
         "passwords [--finish]   make new passwords; later, end the old ones\n"
         "client NAME            issue a client certificate\n"
+        "revoke NAME            revoke all certificates of that client\n"
+        "commands [NAME=TEXT]   show or set how files are copied and nodes are started\n"
         "backups HOST PLACE     make the files with which HOST backs up to REMOTE:PATH\n"
         "\n"
         "A new HOST may be NODE=HOST, which chooses its number. An action first asks the\n"
@@ -102,6 +109,7 @@ enum {
     WANTS_MEMBERS = 4, /* it must work when the nodes' certificates have expired */
     ISSUES = 8,
     MAKES_MACHINES = 16,
+    KEEPS_MACHINES = 32, /* it writes neither their files nor their list */
 };
 
 #define MANY (FOLDER_MACHINES_MAX - 1)
@@ -114,14 +122,16 @@ static const struct action {
     const char *usage;
 } actions[] = {
     {"new", setup_new, CREATES | MAKES_MACHINES, 1, MANY, "the machines' names"},
-    {"show", setup_show, WANTS_MEMBERS, 0, 0, "no argument"},
+    {"show", setup_show, WANTS_MEMBERS | KEEPS_MACHINES, 0, 0, "no argument"},
     {"add", setup_add, NEEDS_MEMBERS | ISSUES | MAKES_MACHINES, 1, MANY, "the machines' names"},
     {"replace", setup_replace, NEEDS_MEMBERS | ISSUES | MAKES_MACHINES, 2, 2, "HOST NEW"},
     {"remove", setup_remove, NEEDS_MEMBERS, 1, 1, "one machine's name"},
     {"renew", setup_renew, WANTS_MEMBERS | ISSUES, 0, MANY, "machines' names"},
     {"keys", setup_keys, NEEDS_MEMBERS, 0, MANY, "machines' names"},
     {"passwords", setup_passwords, NEEDS_MEMBERS, 0, 0, "no argument"},
-    {"client", setup_client, ISSUES, 1, 1, "one name"},
+    {"client", setup_client, ISSUES | KEEPS_MACHINES, 1, 1, "one name"},
+    {"revoke", setup_revoke, WANTS_MEMBERS | ISSUES, 1, 1, "one client's name"},
+    {"commands", setup_commands, KEEPS_MACHINES, 0, REMOTE_COUNT, "NAME=COMMAND..."},
     {"backups", setup_backups, WANTS_MEMBERS, 2, 2, "HOST REMOTE:PATH"},
 };
 
@@ -160,15 +170,32 @@ open_authority(struct setup *setup)
                           key.text, setup->options.ca_password_file);
 }
 
+/* Whatever an outdated folder makes has outdated secrets, even the files of a new machine. */
+static bool
+follow_cluster(struct setup *setup)
+{
+    struct folder *folder = &setup->folder;
+    uint32_t lacking = served_find_lacking(folder, setup->view);
+    if (lacking && !setup->options.force)
+        return revision_refuse(folder, lacking);
+    if (setup->members.count == 0)
+        return revision_stamp(folder);
+    return folder_adopt(folder, &setup->members) && folder_save(folder) &&
+           served_prepare(folder, setup->view);
+}
+
 static int
 setup_main(void *arg)
 {
     struct job *job = arg;
     struct setup *setup = &job->setup;
-    bool ok = (setup->members.count == 0 ||
-               (folder_adopt(&setup->folder, &setup->members) && folder_save(&setup->folder))) &&
-              (!(job->action->traits & ISSUES) || open_authority(setup)) && job->action->run(setup);
+    bool writes = !(job->action->traits & KEEPS_MACHINES);
+    setup_name_strays(&setup->folder);
+    bool ok = (!writes || follow_cluster(setup)) &&
+              (!(job->action->traits & ISSUES) || open_authority(setup)) &&
+              job->action->run(setup) && (!writes || revision_stamp(&setup->folder));
     authority_deinit(&setup->authority);
+    json_decref(setup->view);
     return !ok;
 }
 
@@ -178,7 +205,8 @@ ask_cluster(struct job *job)
     struct setup *setup = &job->setup;
     const struct setup_options *options = &setup->options;
     if (options->offline || !(job->action->traits & (NEEDS_MEMBERS | WANTS_MEMBERS)) ||
-        folder_ask(&setup->folder, options->finish, options->timeout_ns, &setup->members))
+        folder_ask(&setup->folder, options->finish, options->timeout_ns, &setup->members,
+                   &setup->view))
         return true;
     setup->members.count = 0;
     if (options->finish)

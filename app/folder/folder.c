@@ -168,6 +168,57 @@ folder_bare_host(const char *host)
     return folder_format("%.*s", (int)strcspn(host, "]"), host);
 }
 
+struct folder_text
+folder_data_dir(const struct folder *folder, uint32_t node)
+{
+    if (folder->kind == FOLDER_SERVICE)
+        return folder_format("/var/lib/skein/%s", folder_unit(folder, node).text);
+    return folder_format("/var/lib/%s/%u", program_name(folder), node);
+}
+
+/* ---- a node's variables ---- */
+
+struct folder_text
+folder_setting(const struct folder *folder, uint32_t node, const char *flag)
+{
+    struct lines env;
+    struct lines_variable variable;
+    bool is_set =
+        lines_load(&env, folder_path(folder, folder_file(folder, node, "env").text).text) == 0 &&
+        lines_get(&env, folder_variable(folder, flag).text, &variable);
+    lines_deinit(&env);
+    return folder_format("%s", is_set ? variable.value : "");
+}
+
+bool
+folder_is_on(const struct folder *folder, uint32_t node, const char *flag)
+{
+    char why[256];
+    bool is_on = false;
+    return skein_option_switch(NULL, folder_setting(folder, node, flag).text, &is_on, why) == 0 &&
+           is_on;
+}
+
+struct folder_text
+folder_local_path(const struct folder *folder, uint32_t node, const char *path)
+{
+    const struct folder_text prefixes[] = {
+        folder_credential(folder, node, ""),
+        folder_format("/etc/skein/%s", folder_secret(folder, node, "").text)};
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++) {
+        size_t bytes = strlen(prefixes[i].text);
+        if (strncmp(path, prefixes[i].text, bytes) == 0)
+            return folder_path(folder, folder_secret(folder, node, path + bytes).text);
+    }
+    return (struct folder_text){""};
+}
+
+struct folder_text
+folder_path_for(const struct folder *folder, uint32_t node, const char *flag)
+{
+    return folder_local_path(folder, node, folder_setting(folder, node, flag).text);
+}
+
 /* ---- machines ---- */
 
 bool

@@ -2,6 +2,8 @@
 #ifndef APP_FOLDER_H
 #define APP_FOLDER_H
 
+#include <jansson.h>
+
 #include "app/client/nodes.h"
 #include "app/folder/lines.h"
 
@@ -23,6 +25,9 @@
 #define FOLDER_AUTHORITY_KEY "ca.key"
 #define FOLDER_PASSWORD "admin.password"
 #define FOLDER_OLD_PASSWORD "admin-old.password"
+#define FOLDER_APP_PASSWORD "app.password"
+#define FOLDER_OLD_APP_PASSWORD "app-old.password"
+#define FOLDER_REVOKED "crl.pem"
 #define FOLDER_BACKUP_ENV "snapshot.env"
 #define FOLDER_BACKUP_SECRETS "snapshot.secrets"
 
@@ -108,7 +113,18 @@ struct folder_list folder_connect(const struct folder *folder, bool wants_http);
 /* folder_password_name - the file with the password that every node accepts. */
 const char *folder_password_name(const struct folder *folder);
 
+/* folder_data_dir - where the node's unit keeps the data. */
+struct folder_text folder_data_dir(const struct folder *folder, uint32_t node);
+
 /* These print nothing. */
+/* folder_setting - the value that the node's variables give to @flag, or "". */
+struct folder_text folder_setting(const struct folder *folder, uint32_t node, const char *flag);
+/* folder_is_on - the same for a switch. */
+bool folder_is_on(const struct folder *folder, uint32_t node, const char *flag);
+/* folder_local_path - the path here of the secret that the node knows as @path, or "". */
+struct folder_text folder_local_path(const struct folder *folder, uint32_t node, const char *path);
+/* folder_path_for - the same for the file that @flag names. */
+struct folder_text folder_path_for(const struct folder *folder, uint32_t node, const char *flag);
 /* folder_parse_host - a DNS name or an IP address, of @bytes. */
 bool folder_parse_host(const char *text, size_t bytes, char out_host[FOLDER_HOST_BYTES]);
 /* folder_parse_entry - what folder_entry writes. */
@@ -146,9 +162,10 @@ bool folder_public_key(const struct folder *folder, uint32_t node, const char *n
 /*
  * folder_ask - ask the leader for the members. It runs a shard of its own.
  * @tries_new_password: log in with FOLDER_PASSWORD, and fail unless every member accepts it.
+ * @out_view: may be NULL; gets the view of revision.h, with the options. The caller owns it.
  */
 bool folder_ask(const struct folder *folder, bool tries_new_password, uint64_t timeout_ns,
-                struct folder_machines *out_members);
+                struct folder_machines *out_members, json_t **out_view);
 /* folder_adopt - make @members, and the machines that are still awaited, the folder's list. */
 bool folder_adopt(struct folder *folder, const struct folder_machines *members);
 /* folder_save - write the settings, and the list wherever it stands. */

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -113,6 +114,19 @@ lines_contain(const struct lines *lines, const char *line)
         if (strcmp(lines->list[i], line) == 0)
             return true;
     return false;
+}
+
+static int
+compare_lines(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+void
+lines_sort(struct lines *lines)
+{
+    if (lines->count > 0)
+        qsort(lines->list, lines->count, sizeof(*lines->list), compare_lines);
 }
 
 char *

@@ -39,6 +39,7 @@ void lines_deinit(struct lines *lines);
 void lines_add(struct lines *lines, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void lines_remove(struct lines *lines, size_t at);
 bool lines_contain(const struct lines *lines, const char *line);
+void lines_sort(struct lines *lines);
 
 /* lines_trim - @line without the white space around it, and "" if it is a comment. */
 char *lines_trim(char *line);

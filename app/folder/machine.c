@@ -39,26 +39,14 @@ says_data_node(const struct folder *folder, const struct lines *env)
            skein_option_switch(NULL, variable.value, &is_on, why) == 0 && is_on;
 }
 
-bool
-machine_is_data_node(const struct folder *folder, uint32_t node)
-{
-    struct lines env;
-    struct folder_text path = folder_path(folder, folder_file(folder, node, "env").text);
-    bool is_data_node = lines_load(&env, path.text) == 0 && says_data_node(folder, &env);
-    lines_deinit(&env);
-    return is_data_node;
-}
-
-struct folder_text
-machine_data_dir(const struct folder *folder, uint32_t node)
-{
-    if (folder->kind == FOLDER_SERVICE)
-        return folder_format("/var/lib/skein/%s", folder_unit(folder, node).text);
-    return folder_format("/var/lib/%s/%u", folder->kind == FOLDER_ETCD ? "skein-etcd" : "skein",
-                         node);
-}
-
 /* ---- secrets ---- */
+
+bool
+machine_write_revoked(const struct folder *folder, uint32_t node)
+{
+    return !folder_has(folder, FOLDER_REVOKED) ||
+           folder_copy(folder, FOLDER_REVOKED, folder_secret(folder, node, FOLDER_REVOKED).text);
+}
 
 bool
 machine_issue(const struct setup *setup, const struct folder_machine *machine)
@@ -70,6 +58,7 @@ machine_issue(const struct setup *setup, const struct folder_machine *machine)
     struct folder_text trusted = folder_secret(&setup->folder, machine->node, FOLDER_AUTHORITY);
     /* Clients are trusted by the issuer alone: a company's root vouches for many others too. */
     return authority_issue(&setup->authority, &request) &&
+           machine_write_revoked(&setup->folder, machine->node) &&
            (setup->folder.kind == FOLDER_STORE ||
             authority_add_issuer(&setup->authority, trusted.text));
 }
@@ -135,18 +124,15 @@ static bool
 write_users(const struct folder *folder, uint32_t node)
 {
     struct folder_text name = folder_secret(folder, node, "users");
-    struct lines files = {0};
     struct lines users = {0};
     bool ok = !folder_has(folder, name.text) || folder_load(folder, name.text, &users);
     for (size_t i = users.count; i-- > 0;)
         if (is_line_of(users.list[i], "app") || is_line_of(users.list[i], KV_USER_DEFAULT))
             lines_remove(&users, i);
-    ok = ok && folder_list_files(folder, "app", ".password", &files);
-    for (size_t i = 0; ok && i < files.count; i++)
-        ok = add_password(folder, files.list[i], "app read-write ", &users);
-    ok = ok && add_password(folder, FOLDER_OLD_PASSWORD, KV_USER_DEFAULT " admin ", &users) &&
+    ok = ok && add_password(folder, FOLDER_OLD_APP_PASSWORD, "app read-write ", &users) &&
+         add_password(folder, FOLDER_APP_PASSWORD, "app read-write ", &users) &&
+         add_password(folder, FOLDER_OLD_PASSWORD, KV_USER_DEFAULT " admin ", &users) &&
          folder_write_lines(folder, name.text, &users);
-    lines_deinit(&files);
     lines_deinit(&users);
     return ok;
 }
@@ -183,6 +169,7 @@ generalize(const struct folder *folder, uint32_t node, struct lines *env)
                       ? folder_format(SETUP_SECRET "%s", variable.value + strlen(own.text)).text
                       : variable.value);
     }
+    lines_set(&general, folder_variable(folder, "files-revision").text, NULL);
     lines_deinit(env);
     *env = general;
 }
@@ -366,6 +353,7 @@ name_unshared(const struct env *env, const struct folder_machines *models)
     struct lines_variable variable, own;
     struct lines named = {0}, theirs;
     lines_add(&named, "%s", folder_variable(folder, "previous-key").text);
+    lines_add(&named, "%s", folder_variable(folder, "files-revision").text);
     lines_add(&named, "%s", folder_variable(folder, "join").text);
     lines_add(&named, "%s", folder_variable(folder, "data-node").text);
     folder_for_each (model, *models) {
@@ -438,7 +426,7 @@ write_unit(const struct folder *folder, uint32_t node)
             own = folder_format("Description=%s, node %u", folder->program, node);
         if (strncmp(line, "ExecStart=", 10) == 0)
             own = folder_format("ExecStart=%s --node %u --data %s", folder->program, node,
-                                machine_data_dir(folder, node).text);
+                                folder_data_dir(folder, node).text);
         for (const char *mark; (mark = strstr(own.text, "%i"));)
             own = folder_format("%.*s%s%s", (int)(mark - own.text), own.text, instance.text,
                                 mark + 2);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The actions of skein setup that change or show the list of machines. */
+/* The actions of skein setup that change the list of machines. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,7 +55,7 @@ print_founding(const struct setup *setup)
     folder_for_each (machine, folder->machines)
         print_copy(folder, machine);
     printf("  ssh root@%s skein cluster init --data %s --node %u",
-           folder_bare_host(first->host).text, machine_data_dir(folder, first->node).text,
+           folder_bare_host(first->host).text, folder_data_dir(folder, first->node).text,
            first->node);
     for (uint32_t i = 0; i < setup->options.settings.count; i++) {
         const char *text = setup->options.settings.list[i];
@@ -159,7 +159,7 @@ fill(struct setup *setup)
     struct plan plan;
     return plan_begin(setup, setup->arguments, setup->argument_count, &plan) &&
            provide_authority(setup) && provide_password(folder, FOLDER_PASSWORD) &&
-           (folder->kind != FOLDER_STORE || provide_password(folder, SETUP_APP_PASSWORD)) &&
+           (folder->kind != FOLDER_STORE || provide_password(folder, FOLDER_APP_PASSWORD)) &&
            (folder->kind != FOLDER_ETCD || setup_issue_client(setup, "root")) &&
            plan_make(setup, &plan) && folder_save(folder);
 }
@@ -231,7 +231,7 @@ setup_new(struct setup *setup)
     return plan_end(folder);
 }
 
-/* ---- add, replace, remove, show ---- */
+/* ---- add, replace, remove ---- */
 
 bool
 setup_add(struct setup *setup)
@@ -248,7 +248,7 @@ setup_add(struct setup *setup)
         print_start(folder, machine);
     }
     folder_for_each (machine, plan.machines)
-        if (machine_is_data_node(folder, machine->node))
+        if (folder_is_on(folder, machine->node, "data-node"))
             printf("  skein cluster attach %s\n", folder_bare_host(machine->host).text);
         else
             folder_append(&members, " ", folder_bare_host(machine->host).text);
@@ -266,14 +266,14 @@ setup_replace(struct setup *setup)
     if (!found)
         return false;
     const struct folder_machine old = *found, *heir = &plan.machines.list[0];
-    if (machine_is_data_node(folder, old.node))
+    if (folder_is_on(folder, old.node, "data-node"))
         return folder_say(
             folder, "%s is a data node; add the other, then drain and detach this one", old.host);
     if (old.is_awaited)
         return folder_say(folder, "%s has not joined; remove it, and add the other", old.host);
     if (!plan_begin(setup, setup->arguments + 1, 1, &plan) || !plan_make(setup, &plan))
         return false;
-    if (machine_is_data_node(folder, heir->node) && !plan.is_listed) {
+    if (folder_is_on(folder, heir->node, "data-node") && !plan.is_listed) {
         machine_delete(folder, heir->node);
         return plan_end(folder) &&
                folder_say(folder, "a data node cannot replace a member; use: skein setup add");
@@ -317,38 +317,5 @@ setup_remove(struct setup *setup)
         return false;
     printf("Node %u has left the list. Its files %s are still here.\n", node,
            folder_file(folder, node, "*").text);
-    return true;
-}
-
-static const char *
-state_of(const struct setup *setup, const struct folder_machine *machine)
-{
-    const struct folder *folder = &setup->folder;
-    if (machine_is_data_node(folder, machine->node))
-        return "data node";
-    if (machine->is_awaited)
-        return "waits for skein cluster add";
-    if (!machine_has_files(folder, machine->node))
-        return "has no files here";
-    if (folder_has(folder, folder_secret(folder, machine->node, "previous.key").text))
-        return "waits for a restart with its new key";
-    return setup->members.count ? "member" : "listed";
-}
-
-bool
-setup_show(struct setup *setup)
-{
-    const struct folder *folder = &setup->folder;
-    printf("%-5s %-24s %-16s %-12s %s\n", "NODE", "HOST", "UNIT", "CERTIFICATE", "STATE");
-    folder_for_each (machine, folder->machines)
-        printf("%-5u %-24s %-16s %-12s %s\n", machine->node, machine->host,
-               folder_unit(folder, machine->node).text,
-               authority_expiry(folder, folder_secret(folder, machine->node, "tls.pem").text).text,
-               state_of(setup, machine));
-    printf("\nThe authority is valid until %s.\n", authority_expiry(folder, FOLDER_AUTHORITY).text);
-    if (folder->backup_host[0])
-        printf("%s takes the backups.\n", folder->backup_host);
-    if (folder_has(folder, FOLDER_OLD_PASSWORD) || folder_has(folder, SETUP_OLD_APP_PASSWORD))
-        printf("The old passwords are valid until: skein setup passwords --finish\n");
     return true;
 }

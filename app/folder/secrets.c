@@ -22,14 +22,8 @@
 static void
 print_rolling_restart(const struct folder *folder)
 {
-    const char *target = "root@$HOST:/etc/skein/";
-    folder_for_each (machine, folder->machines)
-        if (machine->host[0] == '[') /* rsync would end an IPv6 address at its first colon */
-            target = "\"root@[$HOST]:/etc/skein/\"";
     setup_print_next(folder, "To hand the files to the nodes");
-    printf("  skein cluster restart 'rsync -rc $FILES %s &&\n"
-           "      ssh root@$HOST systemctl restart $UNIT'\n",
-           target);
+    printf("  skein cluster restart\n");
 }
 
 static void
@@ -138,6 +132,44 @@ setup_client(struct setup *setup)
 }
 
 static bool
+hand_out_revoked(const struct folder *folder, uint32_t node)
+{
+    struct folder_text env = folder_file(folder, node, "env");
+    struct folder_text ours = folder_credential(folder, node, FOLDER_REVOKED);
+    struct folder_text present = folder_setting(folder, node, "tls-crl");
+    if (!machine_write_revoked(folder, node))
+        return false;
+    if (present.text[0] && strcmp(present.text, ours.text) != 0)
+        return folder_say(folder,
+                          "%s names another revocation list; append " FOLDER_REVOKED
+                          " to that on each machine",
+                          env.text);
+    if (folder->kind != FOLDER_SERVICE && folder_setting(folder, node, "tls-client-ca").text[0])
+        return folder_set(folder, env.text, folder_variable(folder, "tls-crl").text, ours.text);
+    folder_say(folder, "the revocation has no effect until an option in %s names %s", env.text,
+               ours.text);
+    return true;
+}
+
+bool
+setup_revoke(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    const char *name = setup->arguments[0];
+    /* The files go, or the next renewal would make them valid again. */
+    if (!issued_revoke(&setup->authority, name) ||
+        !folder_delete(folder, folder_format(CLIENT_PREFIX "%s.pem", name).text) ||
+        !folder_delete(folder, folder_format(CLIENT_PREFIX "%s.key", name).text))
+        return false;
+    folder_for_each (machine, folder->machines)
+        if (machine_has_files(folder, machine->node) && !hand_out_revoked(folder, machine->node))
+            return false;
+    printf("Every certificate of %s is on the revocation list.\n", name);
+    print_restart(setup);
+    return true;
+}
+
+static bool
 renew_clients(const struct setup *setup)
 {
     struct lines files;
@@ -158,7 +190,7 @@ setup_renew(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
     struct folder_machines chosen;
-    if (!choose(setup, &chosen))
+    if (!choose(setup, &chosen) || !issued_renew_list(&setup->authority))
         return false;
     folder_for_each (machine, chosen) {
         if (!machine_issue(setup, machine))
@@ -223,6 +255,20 @@ setup_keys(struct setup *setup)
 
 /* ---- passwords ---- */
 
+void
+setup_name_strays(const struct folder *folder)
+{
+    static const char known[] = "/" FOLDER_PASSWORD "/" FOLDER_OLD_PASSWORD "/" FOLDER_APP_PASSWORD
+                                "/" FOLDER_OLD_APP_PASSWORD "/";
+    struct lines files;
+    (void)folder_list_files(folder, "", ".password", &files);
+    for (size_t i = 0; i < files.count; i++)
+        if (!strstr(known, folder_format("/%s/", files.list[i]).text))
+            folder_say(folder, "ignoring %s, which is none of the folder's passwords",
+                       files.list[i]);
+    lines_deinit(&files);
+}
+
 bool
 setup_make_password(const struct folder *folder, const char *name)
 {
@@ -261,9 +307,9 @@ setup_passwords(struct setup *setup)
     const struct folder *folder = &setup->folder;
     bool ok = setup->options.finish
                   ? folder_delete(folder, FOLDER_OLD_PASSWORD) &&
-                        folder_delete(folder, SETUP_OLD_APP_PASSWORD)
+                        folder_delete(folder, FOLDER_OLD_APP_PASSWORD)
                   : begin_change(folder, FOLDER_PASSWORD, FOLDER_OLD_PASSWORD) &&
-                        begin_change(folder, SETUP_APP_PASSWORD, SETUP_OLD_APP_PASSWORD);
+                        begin_change(folder, FOLDER_APP_PASSWORD, FOLDER_OLD_APP_PASSWORD);
     folder_for_each (machine, folder->machines)
         if (ok && machine_has_files(folder, machine->node))
             ok = machine_write_passwords(folder, machine->node);

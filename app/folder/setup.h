@@ -7,8 +7,6 @@
 /* skein setup: what its files share. Errors are reported as in folder.h. */
 
 #define SETUP_SETTINGS_MAX 64
-#define SETUP_APP_PASSWORD "app.password"
-#define SETUP_OLD_APP_PASSWORD "app-old.password"
 /* A value of --set that begins so names a file of the machine's secrets. */
 #define SETUP_SECRET "secret:"
 
@@ -23,7 +21,7 @@ struct setup_options {
     const char *ca_certificate, *ca_key, *ca_password_file;
     uint32_t client_port, peer_port, http_port, days;
     struct setup_settings settings;
-    bool offline, finish;
+    bool offline, finish, force;
     uint64_t timeout_ns;
 };
 
@@ -35,6 +33,7 @@ struct setup {
     struct folder folder;
     struct authority authority;
     struct folder_machines members; /* empty unless the cluster has answered */
+    json_t *view;                   /* of revision.h, or NULL */
 };
 
 /* ---- machine.c: one machine's files ---- */
@@ -46,13 +45,11 @@ bool machine_check_setting(const struct folder *folder, const char *text);
 bool machine_make(const struct setup *setup, const struct folder_machines *models,
                   struct folder_machine *machine);
 void machine_delete(const struct folder *folder, uint32_t node);
-/* machine_is_data_node - whether its variables say so. */
-bool machine_is_data_node(const struct folder *folder, uint32_t node);
 /* machine_has_files - whether any of them exists. */
 bool machine_has_files(const struct folder *folder, uint32_t node);
-/* machine_data_dir - where its unit keeps the data. */
-struct folder_text machine_data_dir(const struct folder *folder, uint32_t node);
 bool machine_issue(const struct setup *setup, const struct folder_machine *machine);
+/* machine_write_revoked - give it the folder's revocation list, if there is one. */
+bool machine_write_revoked(const struct folder *folder, uint32_t node);
 bool machine_write_key(const struct folder *folder, uint32_t node);
 /* machine_write_passwords - make it accept the folder's passwords, the old ones included. */
 bool machine_write_passwords(const struct folder *folder, uint32_t node);
@@ -77,10 +74,13 @@ bool plan_end(const struct folder *folder);
 /* ---- the actions, which run in a fiber ---- */
 
 typedef bool setup_action_fn(struct setup *setup);
-setup_action_fn setup_new, setup_add, setup_replace, setup_remove, setup_show; /* members.c */
-setup_action_fn setup_renew, setup_keys, setup_passwords, setup_client,
+setup_action_fn setup_new, setup_add, setup_replace, setup_remove; /* members.c */
+setup_action_fn setup_show, setup_commands;                        /* show.c */
+setup_action_fn setup_renew, setup_keys, setup_passwords, setup_client, setup_revoke,
     setup_backups; /* secrets.c */
 
+/* setup_name_strays - warn of files that look like passwords, but that nothing reads. */
+void setup_name_strays(const struct folder *folder);
 bool setup_make_password(const struct folder *folder, const char *name);
 bool setup_issue_client(const struct setup *setup, const char *name);
 /* setup_find_host - the machine that an argument names. */

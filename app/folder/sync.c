@@ -14,14 +14,13 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "app/folder/folder.h"
+#include "app/folder/revision.h"
 #include "app/manage/call.h"
 #include "app/world.h"
 #include "base/mem.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS UINT64_C(200000000)
 #define SYNC_NS UINT64_C(10000000000)
 
 /* ---- files ---- */
@@ -88,6 +87,7 @@ folder_list_files(const struct folder *folder, const char *prefix, const char *s
             lines_add(out_names, "%s", name);
     }
     skein_names_deinit(&all);
+    lines_sort(out_names);
     return rc == 0 || folder_say(folder, "%s: %s", folder->dir, skein_error_text(rc));
 }
 
@@ -134,6 +134,7 @@ struct question {
     bool tries_new_password;
     uint64_t timeout_ns;
     struct folder_machines *members;
+    json_t **view; /* NULL if it is not wanted */
 };
 
 static bool
@@ -180,47 +181,55 @@ all_members_accept(struct question *question)
     return true;
 }
 
+static void
+ask_for_view(struct question *question)
+{
+    struct manage_result result;
+    *question->view =
+        manage_get("get-cluster", NULL, &result, skein_deadline_in(question->timeout_ns));
+    served_add_options(&question->nodes, *question->view);
+}
+
 static int
 ask_main(void *arg)
 {
     struct question *question = arg;
-    uint64_t deadline_ns = skein_deadline_in(question->timeout_ns);
-    const char *why = "the cluster has no leader";
+    /* This form of the request is passed on to the leader. */
+    const struct admin_request request = {admin_operation_find("list-members")};
+    struct tour tour = tour_begin(&question->nodes, 0, skein_deadline_in(question->timeout_ns));
     struct manage_result result;
+    bool is_reached = false;
     do {
-        bool is_reached = false;
-        for (uint32_t i = 0; i < question->nodes.count; i++) {
-            /* This form of the request is passed on to the leader. */
-            const struct admin_request request = {admin_operation_find("list-members")};
-            uint64_t limit_ns = skein_deadline_in(question->timeout_ns / 2);
-            manage_send_to(i, &request, &result, limit_ns);
-            json_t *view = manage_take_json(&result, limit_ns);
-            bool leads = view && admin_integer(view, "node") == admin_integer(view, "leader");
-            bool ok = leads && take_members(question, view);
-            is_reached |= view != NULL;
-            json_decref(view);
-            if (leads)
-                return !(ok && (!question->tries_new_password || all_members_accept(question)));
-        }
-        if (!is_reached) {
-            why = result.why;
-            break;
-        }
-    } while (skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 && skein_now_ns() < deadline_ns);
-    folder_say(question->folder, "cannot ask the cluster for its members: %s", why);
+        uint64_t limit_ns = skein_deadline_in(question->timeout_ns / 2);
+        manage_send_to(tour.at, &request, &result, limit_ns);
+        json_t *view = manage_take_json(&result, limit_ns);
+        bool leads = view && admin_integer(view, "node") == admin_integer(view, "leader");
+        bool ok = leads && take_members(question, view);
+        is_reached |= view != NULL;
+        json_decref(view);
+        if (ok && question->view)
+            ask_for_view(question);
+        if (leads)
+            return !(ok && (!question->tries_new_password || all_members_accept(question)));
+        if (tour.round_count == 0) /* machines that are gone must not use up the time of the rest */
+            tour.deadline_ns = skein_deadline_in(question->timeout_ns);
+    } while ((is_reached || !tour_ends_round(&tour)) && tour_next(&tour));
+    folder_say(question->folder, "cannot ask the cluster for its members: %s",
+               is_reached ? "the cluster has no leader" : result.why);
     return 1;
 }
 
 bool
 folder_ask(const struct folder *folder, bool tries_new_password, uint64_t timeout_ns,
-           struct folder_machines *out_members)
+           struct folder_machines *out_members, json_t **out_view)
 {
     /* No flag or variable reaches these, so the answer is never that of another cluster. */
     struct question question = {folder,
                                 {.is_default = true, .access.context = folder->dir},
                                 tries_new_password,
                                 timeout_ns,
-                                out_members};
+                                out_members,
+                                out_view};
     struct folder_text password = folder_path(folder, FOLDER_PASSWORD);
     out_members->count = 0;
     if (nodes_use_context(folder->command, &question.nodes) != 0)
@@ -336,7 +345,7 @@ folder_save(const struct folder *folder)
         ok = folder_set(folder, FOLDER_BACKUP_ENV, "SKEIN_CONNECT",
                         folder_connect(folder, false).text);
     /* This file makes the directory a context, so it comes last. */
-    ok = ok && folder_write_lines(folder, FOLDER_PEERS, &peers);
+    ok = ok && revision_stamp(folder) && folder_write_lines(folder, FOLDER_PEERS, &peers);
     lines_deinit(&peers);
     return ok;
 }
@@ -361,7 +370,7 @@ folder_sync(const char *command, const char *dir)
     if (lock < 0)
         return false;
     bool ok = folder_open(&sync.folder, command, dir) &&
-              folder_ask(&sync.folder, false, SYNC_NS, &sync.members) &&
+              folder_ask(&sync.folder, false, SYNC_NS, &sync.members, NULL) &&
               world_run(command, sync_main, &sync) == 0;
     close(lock);
     return ok;

@@ -20,11 +20,13 @@ from serve_test import SKIP, SMALL, TOP, Node, name_server, sh, skein
 ETCD = os.path.abspath(sys.argv[-1])
 SSH = """[ "$1" != -l ] || shift 2
 host=${1#root@}; shift
+[ ! -e "$SCRATCH/names" ] || host=$(grep -nx "$host" "$SCRATCH/names" | cut -d: -f1)
 cd / && exec env -i PATH="$PATH" nsenter --net="/run/netns/n${host#db}" sh -c "$*"
 """
 # Runs the ExecStart lines of a unit, with its EnvironmentFile and its credentials.
 SYSTEMCTL = """eval "unit=\\${$#}"
 case $unit in *.timer) exec test -f "$TOP/packaging/$unit" ;; esac
+[ "$1" != stop ] || [ -e "/run/$unit.pid" ] || exit 0
 instance=${unit#*@}
 text=$(sed -e "s/%i/$instance/g; s|@BINDIR@/||" \\
     "$TOP/packaging/$(echo "$unit" | sed 's/@.*/@/').service.in")
@@ -105,7 +107,7 @@ def test_life():
 
 
 def test_etcd():
-    follow("guide_etcd")
+    follow("guide_etcd; guide_etcd_disasters")
 
 
 def test_older():

@@ -7,7 +7,8 @@
 
 The seed shuffles the procedures, by default all, and chooses the machines. The commands are the code
 blocks of secure-cluster.md and regions.md, with only the machines' numbers changed. The machines and
-the stand-ins for ssh and systemctl are those of guide_test.py.
+the stand-ins for ssh and systemctl are those of guide_test.py. But db1 to db9 become names without
+numbers, and two administrators take turns, each with a copy of the folder.
 
 In the full form each copy of the data takes 70 s ($COPY_SECONDS), which outlasts every default
 timeout. The disks are 70 % full, as is --maxmemory, and no write may be refused for lack of room.
@@ -20,6 +21,7 @@ import os
 import pathlib
 import random
 import re
+import shutil
 import ssl
 import subprocess
 import sys
@@ -34,7 +36,8 @@ import serve_test
 from serve_test import TOP, Node, name_server
 
 MACHINES = range(1, 10)
-ADMIN = pathlib.Path("skein-admin")
+NAMES = dict(zip(MACHINES, "oak elm yew ash fir pine larch beech alder".split()))
+ADMIN, COLLEAGUE = pathlib.Path("skein-admin"), pathlib.Path("colleague")
 PARTITION = "skein cluster rebalance --partitions 4 --replicas 3"
 PAIRS = [(f"left{i}", f"right{i}") for i in range(12)]
 KEYS = [key for pair in PAIRS for key in pair]
@@ -49,9 +52,11 @@ def until(condition, what):
 
 
 def shell(commands, check=True):
-    """A new shell on the workstation."""
+    """A new shell on the workstation, whose operator agrees to every plan."""
+    commands = re.sub(r"\bdb(\d)", lambda found: NAMES[int(found[1])], commands)
+    commands = commands.replace("db$n", f"$(sed -n ${{n}}p {os.getcwd()}/names)")
     enter = "cd skein-admin\n" * ADMIN.exists()
-    done = subprocess.run(["sh", "-ec", enter + commands], stdin=subprocess.DEVNULL, text=True,
+    done = subprocess.run(["sh", "-ec", enter + commands], input="yes\n", text=True,
                           capture_output=True, env={"PATH": os.environ["PATH"]}, timeout=900 + 40 * COPY_SECONDS,
                           check=False)
     assert done.returncode == 0 or not check, f"{commands}\n{done.stdout}{done.stderr}"
@@ -87,7 +92,7 @@ class App(Client):
     """An application, which has the newest password and trusts only the cluster's authority."""
 
     def __init__(self, node):
-        super().__init__(7001, host=f"10.9.0.{10 + node}", seconds=20, tls_name=f"db{node}",
+        super().__init__(7001, host=f"10.9.0.{10 + node}", seconds=20, tls_name=NAMES[node],
                          tls=ssl.create_default_context(cafile=ADMIN / "ca.pem"))
         if self("AUTH", "app", (ADMIN / "app.password").read_text().strip()) != "OK":
             self.close()
@@ -204,6 +209,14 @@ class Cluster:
         if full:
             full.fill()
         self.load = Load(self, seed)
+        shutil.copytree(ADMIN, COLLEAGUE)
+
+    def change_shift(self, has_new_secrets):
+        """The other administrator gets the newer folder, and works next."""
+        if has_new_secrets:
+            said = shell(f"cd ../{COLLEAGUE}; ! skein cluster restart 2>&1")
+            assert "this folder" in said and "restarting" not in said, said
+        shell(f"rsync -rc --delete ./ ../{COLLEAGUE}; cd ..; mv {ADMIN} away; mv {COLLEAGUE} {ADMIN}; mv away {COLLEAGUE}")
 
     def set_up_backups(self):
         (ADMIN / "rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
@@ -316,7 +329,6 @@ class Cluster:
         self.load.progress()
         with self.load.losing(kept):
             guide("Restore")
-            guide("Restore", 1, {1: self.chance.choice(self.nodes())})
             self.restart_partitions()
 
     def recover(self):
@@ -332,8 +344,7 @@ class Cluster:
             shell("skein cluster rebalance")
         with self.load.losing(self.load.on(survivor), is_atomic=not self.is_partitioned):
             self.lose(n for n in self.nodes() if n != survivor)
-            guide("Recover", 0, {1: survivor})
-            guide("Recover", 1)
+            guide("Recover")
 
     def remove(self):
         node = self.chance.choice(self.voters)
@@ -405,7 +416,8 @@ def live(seed, names, store=None, left_out=None):
         names = ["certificates", "keys", "passwords", "add", "replace", "disk", "partition", "region",
                  "move", "restore", "recover", *["take_over"] * (seed % 2)]
         names = [name for name in names if name != left_out]
-    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in MACHINES))
+    pathlib.Path("names").write_text("".join(f"{name}\n" for name in NAMES.values()))
+    name_server(*(f"--host-record={NAMES[i]}.test,10.9.0.{10 + i}" for i in MACHINES))
     for i in MACHINES:
         Node(i, [], program=["true"])
     guide_test.furnish()
@@ -415,6 +427,7 @@ def live(seed, names, store=None, left_out=None):
         print(f"{name}: ", end="", flush=True)
         try:
             getattr(cluster, name)()
+            cluster.change_shift(name in ("certificates", "keys", "passwords"))
             cluster.check()
         except Exception:
             print("FAILED; replay:", *sys.argv, "\n", shell("skein status 2>&1; skein cluster partitions 2>&1", False))

@@ -30,7 +30,7 @@ def shell(commands, check=True):
     """A new shell on the workstation."""
     enter = "cd skein-admin\n" * os.path.exists("skein-admin")
     done = subprocess.run(["nsenter", "--net=/run/netns/n7", "sh", "-ec", enter + commands],
-                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                          input="yes\n", stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                           text=True, env={"PATH": os.environ["PATH"]}, timeout=300, check=False)
     assert done.returncode == 0 or not check, f"{commands}\n{done.stdout}"
     return done.stdout

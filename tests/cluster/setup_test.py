@@ -148,7 +148,7 @@ def other_authority():
 
 
 def printed_commands():
-    assert '"root@[$HOST]:/etc/skein/"' in skein("setup", "renew", "--offline", cwd="own")
+    assert '"root@[$HOST]:/etc/skein/"' in skein("setup", "commands", cwd="own")
     # A rolling restart would fail on one machine, or once the certificates have expired.
     skein("setup", "new", "localhost", "--context", "one", "--client-port", free_port())
     assert "@127.0.0.1:" in read("one/peers")
@@ -194,10 +194,12 @@ def test_files():
 # ---- on a disk that fails ----
 
 def outline(folder):
-    """The files, with each random value replaced by the number of its first appearance."""
+    """The files, with each random value replaced by the number of its first appearance. What an
+    interrupted run had issued stays on record, so the records and the revisions are left out."""
     numbers = {}
     return {str(path): re.sub(r"(?s)-----BEGIN.*-----|\w{40,}", lambda m: f"<{numbers.setdefault(m[0], len(numbers))}>",
-                              data.decode()) for path, data in sorted(contents(folder).items())}
+                              re.sub("REVISION=.+", "", data.decode()))
+            for path, data in sorted(contents(folder).items()) if path.name not in ("issued", "revisions")}
 
 
 def lasting_secrets(files):
@@ -278,7 +280,7 @@ def restart(command, *more, status=0):
 
 
 def failures():
-    assert "single quotes" in restart("2", status=64)[0]
+    assert "single quotes" in skein("cluster", "restart", 2, status=64)
     assert "no node 9" in restart(RESTART, 9, status=1)[0]
     assert "has not restarted" in restart("true", "--timeout-ms", 3000, status=1)[0]
 

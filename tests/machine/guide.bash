@@ -8,7 +8,7 @@
 session() {
     local enter=
     [ ! -d skein-admin ] || enter='cd skein-admin;'
-    env -i PATH="$PATH" HOME="$PWD" sh -ec "$enter $1" </dev/null >session.out 2>&1
+    env -i PATH="$PATH" HOME="$PWD" sh -ec "$enter $1" <<<"${answer:-}" >session.out 2>&1
 }
 must() { session "$1" || fail "${2:-$1}: $(tail -n 12 session.out)"; }
 printed() { grep -qE "$1" session.out || fail "\"$1\" is not in: $(tail -n 12 session.out)"; }
@@ -94,12 +94,11 @@ guide_machines() {
 
 guide_disasters() {
     must 'skein set greeting mistake'
-    step Restore && step Restore 2 && printed '^hello$'
+    answer=yes step Restore && printed '^hello$'
     say "ok the cluster was restored from the remote"
     must 'skein set greeting later; skein cluster can-stop 2 --wait'
     lose 2 3 4
-    step Recover && printed 'may lack acknowledged writes'
-    step Recover 2 && printed '^later$'
+    answer=yes step Recover && printed 'may lack acknowledged writes' && printed '^later$'
     must 'skein cluster can-stop 1 --wait'
     say "ok the cluster was recovered from one machine"
 }
@@ -107,7 +106,7 @@ guide_disasters() {
 # There must be no folder skein-admin yet.
 guide_etcd() {
     local range='--cacert ca.pem --data {\"key\":\"Z3JlZXRpbmc=\"} https://db3:2379/v3/kv/range'
-    step skein-etcd && await_all
+    step skein-etcd && must "$(grep -E '^  (rsync|ssh) ' session.out)" && await_all
     step skein-etcd 2
     ! session "curl --fail $range" || fail "a client needs no certificate"
     must 'curl --silent --cacert ca.pem https://db1:2381/metrics' && printed unauthenticated
@@ -119,6 +118,22 @@ guide_etcd() {
     must 'skein status --password-file former-admin' && step Change 2
     must "curl --fail --cert client-root.pem --key client-root.key $range" && printed aGVsbG8=
     say "ok the guide's skein-etcd serves, is backed up, and has new certificates and passwords"
+}
+
+guide_etcd_disasters() {
+    local get='curl --fail --cacert ca.pem --data {\"key\":\"Z3JlZXRpbmc=\"} https://db3:2379/v3/kv/range'
+    local node root='--cert client-root.pem --key client-root.key'
+    must 'cat client-kubernetes.* >first.pem; skein setup renew; cat client-kubernetes.* >second.pem'
+    must "$get --cert first.pem && skein setup revoke kubernetes"
+    must 'skein-backup fetch >restore.snap && skein cluster restore restore.snap --yes'
+    must "$get $root" && printed aGVsbG8=
+    ! session "$get --cert first.pem || $get --cert second.pem" || fail "a revoked certificate works"
+    for node in 1 2; do
+        must "ssh root@db$node 'systemctl stop skein-etcd@$node && rm -r /var/lib/skein-etcd/$node'"
+    done
+    must 'skein snapshot save rescue.snap --stale' && printed 'may lack acknowledged writes'
+    must 'skein cluster recover --yes' && must "$get $root" && printed aGVsbG8=
+    say "ok skein-etcd was restored and recovered, and refuses a revoked client"
 }
 
 # guide_by_hand FILE: its commands make a folder without skein setup.

@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "app/cluster/rebuild.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "app/folder/revision.h"
+#include "base/mem.h"
+
+/* A command's exit status is no evidence, so each machine is looked at again. */
+static bool
+stop_old_nodes(struct rebuild *rebuild)
+{
+    rebuild_for_each (site, rebuild) {
+        if (site->is_kept)
+            continue;
+        printf("stopping %s\n", site->machine.host);
+        /* A new machine may not have the unit yet. */
+        if (!site_do(rebuild, site, REMOTE_STOP) && admin_is_true(site->facts, "used"))
+            return false;
+    }
+    rebuild_for_each (site, rebuild) {
+        if (!site_survey(rebuild, site))
+            return false;
+        if (!site->is_kept && admin_is_true(site->facts, "running"))
+            return folder_say(&rebuild->folder,
+                              "the node on %s still runs; correct STOP with skein setup commands",
+                              site->machine.host);
+    }
+    return true;
+}
+
+/* The lost machines leave the list, and those that were awaited become founding members. */
+static bool
+hand_out_files(struct rebuild *rebuild)
+{
+    struct folder *folder = &rebuild->folder;
+    folder->machines.count = 0;
+    rebuild_for_each (site, rebuild) {
+        site->machine.is_awaited = site->is_data_node;
+        folder->machines.list[folder->machines.count++] = site->machine;
+    }
+    if (!folder_delete(folder, FOLDER_UNFINISHED) || !folder_save(folder))
+        return false;
+    rebuild_for_each (site, rebuild)
+        if (!site->is_kept && !site_do(rebuild, site, REMOTE_COPY))
+            return false;
+    return true;
+}
+
+static bool
+set_aside(struct rebuild *rebuild)
+{
+    struct folder_text mark = {""};
+    /* Without a mark, the partitions stay. Once a cluster is founded, they may be its own. */
+    if (rebuild->backup && !rebuild->is_founded)
+        mark = folder_format("%s-%u", rebuild->backup_id, rebuild->cluster->options.attempt);
+    rebuild_for_each (site, rebuild) {
+        struct folder_text command = folder_format("skein cluster set-aside %s --data %s",
+                                                   mark.text, remote_quote(site->dir.text).text);
+        if (site->is_kept || (!rebuild->backup && (site == rebuild->founder || site->is_data_node)))
+            continue;
+        if (!site_run(rebuild, site, (struct shell){command.text}))
+            return false;
+    }
+    return true;
+}
+
+static bool
+restore_founder(const struct rebuild *rebuild)
+{
+    static const char *const flags[] = {"cluster", "groups"};
+    const struct site *site = rebuild->founder;
+    struct folder_text dir = remote_quote(site->dir.text);
+    struct folder_list command = {""}, advice;
+    /* The room was measured on the data's disk. */
+    folder_append(&command, "",
+                  folder_format("TMPDIR=%s skein snapshot restore - --data %s --node %u", dir.text,
+                                dir.text, site->machine.node)
+                      .text);
+    for (size_t i = 0; i < BASE_COUNT_OF(flags); i++) {
+        struct folder_text value = folder_setting(&rebuild->folder, site->machine.node, flags[i]);
+        if (value.text[0])
+            folder_append(&command, " ",
+                          folder_format("--%s %s", flags[i], remote_quote(value.text).text).text);
+    }
+    printf("restoring on %s\n", site->machine.host);
+    return site_run(rebuild, site, (struct shell){command.text, rebuild->backup, &advice});
+}
+
+/* Its report is shown, because it names the writes of a fatal entry that are left out. */
+static bool
+recover_founder(const struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    const struct site *site = rebuild->founder;
+    struct folder_text dir = remote_quote(site->dir.text);
+    struct folder_text command =
+        folder_format("skein cluster recover --data %s --accept-loss", dir.text);
+    struct folder_text env =
+        folder_format("/etc/skein/%s", folder_file(folder, site->machine.node, "env").text);
+    /* A service's state machine may need its options, which it reads once it is given any. */
+    if (folder->kind != FOLDER_STORE)
+        command =
+            folder_format("set -a; [ ! -e %s ] || . %s; %s recover %s --accept-loss --node %u",
+                          env.text, env.text, folder->program, dir.text, site->machine.node);
+    printf("recovering on %s; this command also takes the steps that the report advises\n",
+           site->machine.host);
+    return site_run(rebuild, site, (struct shell){command.text});
+}
+
+/* A restore empties all directories first, so that no old node is left once a new cluster exists. A
+ * recovery does so last, so that a repetition still has all survivors to choose from. */
+static bool
+found(struct rebuild *rebuild)
+{
+    if (rebuild->is_founded)
+        return set_aside(rebuild);
+    return rebuild->backup ? set_aside(rebuild) && restore_founder(rebuild)
+                           : recover_founder(rebuild) && set_aside(rebuild);
+}
+
+static bool
+start(const struct rebuild *rebuild, const struct site *site)
+{
+    if (admin_is_true(site->facts, "running") || (site->is_data_node && rebuild->backup))
+        return true;
+    printf("starting %s\n", site->machine.host);
+    return site_do(rebuild, site, REMOTE_START);
+}
+
+static bool
+start_and_admit(struct rebuild *rebuild)
+{
+    struct folder_list set = {"cluster set --wait"};
+    if (!start(rebuild, rebuild->founder))
+        return false;
+    rebuild_for_each (site, rebuild) {
+        if (site != rebuild->founder && !start(rebuild, site))
+            return false;
+        if (!site->is_data_node)
+            folder_append(&set, " ", remote_quote(folder_entry(&site->machine).text).text);
+    }
+    /* Setting the members of a complete cluster would undo what the operator has changed since. */
+    bool is_complete = rebuild->has_majority;
+    rebuild_for_each (site, rebuild)
+        is_complete &= site->is_kept && admin_is_true(site->facts, "running") &&
+                       (site->is_data_node || admin_is_true(site->facts, "admitted"));
+    /* A partition is recovered from its best replica, so all survivors must be back by then. */
+    return (is_complete || rebuild_run_here(rebuild, set.text)) &&
+           (rebuild->backup ||
+            rebuild_run_here(rebuild, "cluster recover-partition all --accept-loss"));
+}
+
+static bool
+run(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    printf("The machines are reached as skein setup commands has it:\n");
+    remote_print(&rebuild->remote, REMOTE_COUNT, stdout);
+    if (!rebuild_check(rebuild) || !rebuild_choose(rebuild) || !rebuild_ask(rebuild))
+        return folder_say(folder, "nothing was changed");
+    bool was_founded = rebuild->is_founded;
+    /* Until its node has stopped, a survivor's log may still grow. */
+    if (!stop_old_nodes(rebuild) || !rebuild_choose(rebuild) || rebuild->is_founded != was_founded)
+        return folder_say(
+            folder,
+            "no data was changed, but nodes may be stopped; start them, or repeat the command");
+    if (!hand_out_files(rebuild) || !found(rebuild) || !start_and_admit(rebuild))
+        return folder_say(folder, "not finished; remove the cause, and repeat the same command");
+    if (rebuild->backup && !was_founded)
+        printf("If the cluster had partitions, run skein cluster rebalance; then start and attach "
+               "any data nodes.\n");
+    if (folder->backup_host[0])
+        printf("If %s is new or lost, run skein setup backups again.\n", folder->backup_host);
+    printf("done: the cluster %s %s\n", was_founded ? "was already" : "is",
+           rebuild->backup ? "restored" : "recovered");
+    return true;
+}
+
+int
+cluster_rebuild(struct cluster *cluster)
+{
+    struct rebuild *rebuild = mem_zalloc(sizeof(*rebuild));
+    rebuild->cluster = cluster;
+    rebuild->folder = *cluster->options.nodes.folder;
+    rebuild->backup = cluster->argument;
+    int lock = folder_lock(&rebuild->folder);
+    bool ok = lock >= 0 && remote_load(&rebuild->remote, &rebuild->folder) && run(rebuild);
+    if (lock >= 0)
+        close(lock);
+    rebuild_for_each (site, rebuild)
+        json_decref(site->facts);
+    mem_free(rebuild);
+    return !ok;
+}

@@ -1,0 +1,352 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a restore or a recovery checks and decides before it changes anything. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "app/cluster/rebuild.h"
+#include "app/folder/check.h"
+#include "app/folder/revision.h"
+#include "app/snapshot/origin.h"
+#include "app/snapshot/rdb.h"
+#include "base/mem.h"
+#include "skein/shard.h"
+
+#define ASK_NS (3000 * CLUSTER_MS_NS)
+#define PIECE_BYTES ((size_t)1 << 20)
+/* The founder has the backup as it arrives, and its checkpoint. A table on disk needs as much. */
+#define ROOM_FACTOR 2
+
+/* ---- the machines ---- */
+
+/* A name that the folder lacks is no mistake, because an earlier run has taken it off the list. If
+ * it is misspelt, the machine that was meant is asked, and does not answer. */
+static bool
+is_lost(const struct rebuild *rebuild, const char *host)
+{
+    char named[FOLDER_HOST_BYTES];
+    for (const char *at = rebuild->cluster->options.lost; at && *at; at += strspn(at, ", ")) {
+        size_t bytes = strcspn(at, ", ");
+        if (folder_parse_host(at, bytes, named) && strcasecmp(named, host) == 0)
+            return true;
+        at += bytes;
+    }
+    return false;
+}
+
+static bool
+find_sites(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    bool is_forced = rebuild->cluster->options.force, ok = true;
+    folder_for_each (machine, folder->machines) {
+        if (is_lost(rebuild, machine->host)) {
+            folder_append(&rebuild->lost, ", ", machine->host);
+            continue;
+        }
+        struct site *site = &rebuild->sites[rebuild->count++];
+        *site = (struct site){*machine, remote_data_dir(&rebuild->remote, machine->node),
+                              folder_is_on(folder, machine->node, "data-node")};
+        if (!site_survey(rebuild, site) || (!check_files(folder, machine) && !is_forced))
+            ok = false;
+        else if (!is_forced &&
+                 revision_is_lacking(folder, machine->node, site_revision(rebuild, site).text))
+            return revision_refuse(folder, machine->node);
+    }
+    return ok;
+}
+
+/* A node that answers may know of machines that the folder does not, or prove the operator wrong.
+ */
+static bool
+agrees_with_node(struct rebuild *rebuild, const char *host, const json_t *view)
+{
+    const struct folder *folder = &rebuild->folder;
+    if (is_lost(rebuild, host))
+        return folder_say(
+            folder, "%s is named as lost, but its node answers; stop it, or leave it out of --lost",
+            host);
+    rebuild_for_each (site, rebuild)
+        if (strcasecmp(site->machine.host, host) == 0 && !admin_is_true(site->facts, "used"))
+            return folder_say(
+                folder, "the node on %s does not use %s; correct DATA with skein setup commands",
+                host, site->dir.text);
+    cluster_for_each (member, view, "members") {
+        struct folder_machine machine;
+        if (folder_parse_entry(folder_format("1=%s", admin_text(member, "address")).text,
+                               &machine) &&
+            !folder_find_host(&folder->machines, machine.host) && !is_lost(rebuild, machine.host))
+            return folder_say(folder,
+                              "%s is a member that this folder lacks; use a newer copy of the "
+                              "folder, or stop that node and name it in --lost",
+                              machine.host);
+    }
+    uint32_t lacking = served_find_lacking(folder, view);
+    return !lacking || rebuild->cluster->options.force || revision_refuse(folder, lacking);
+}
+
+static bool
+agrees_with_nodes(struct rebuild *rebuild)
+{
+    const struct nodes *nodes = &rebuild->cluster->options.nodes;
+    bool ok = true;
+    for (uint32_t at = 0; ok && at < nodes->count; at++) {
+        struct manage_result result;
+        json_t *view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(ASK_NS));
+        ok = !view || agrees_with_node(rebuild, nodes->hosts[at], view);
+        /* A node may still name a leader that is gone. An admin's read needs a majority. */
+        if (admin_integer(view, "leader") && !rebuild->has_majority) {
+            json_t *proof = manage_ask(at, "get-access", NULL, &result, skein_deadline_in(ASK_NS));
+            rebuild->has_majority = proof != NULL;
+            json_decref(proof);
+        }
+        json_decref(view);
+    }
+    return ok;
+}
+
+/* ---- the backup ---- */
+
+/* Its name says nothing, so it is known by a chain of digests over its pieces. */
+static bool
+identify_backup(struct rebuild *rebuild)
+{
+    FILE *file = fopen(rebuild->backup, "re");
+    if (!file)
+        return folder_say(&rebuild->folder, "%s: %s", rebuild->backup, strerror(errno));
+    uint8_t *piece = mem_zalloc(DIGEST_BYTES + PIECE_BYTES), digest[DIGEST_BYTES] = {0};
+    for (size_t count; (count = fread(piece + DIGEST_BYTES, 1, PIECE_BYTES, file)) > 0;) {
+        digest_sha256(piece, DIGEST_BYTES + count, digest);
+        memcpy(piece, digest, DIGEST_BYTES);
+        rebuild->backup_bytes += count;
+    }
+    for (size_t i = 0; i < sizeof(rebuild->backup_id) / 2; i++)
+        snprintf(rebuild->backup_id + 2 * i, 3, "%02x", digest[i]);
+    bool ok = !ferror(file) && fseek(file, 0, SEEK_SET) == 0;
+    fclose(file);
+    mem_free(piece);
+    return ok || folder_say(&rebuild->folder, "%s must be a file that can be read more than once",
+                            rebuild->backup);
+}
+
+static bool
+check_backup(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    if (!identify_backup(rebuild) ||
+        !rebuild_run_here(
+            rebuild, folder_format("snapshot verify %s", remote_quote(rebuild->backup).text).text))
+        return false;
+    struct snapshot_origin origin = snapshot_origin(rebuild->backup);
+    enum folder_kind kind = FOLDER_SERVICE;
+    if (origin.kind == SNAPSHOT_STORE || snapshot_is_rdb(rebuild->backup))
+        kind = FOLDER_STORE;
+    else if (strcmp(origin.machine, NODE_MACHINE_PREFIX "etcd") == 0)
+        kind = FOLDER_ETCD;
+    return kind == folder->kind ||
+           folder_say(folder, "%s is no backup of %s", rebuild->backup, folder->program);
+}
+
+bool
+rebuild_check(struct rebuild *rebuild)
+{
+    return (!rebuild->backup || check_backup(rebuild)) && find_sites(rebuild) &&
+           agrees_with_nodes(rebuild);
+}
+
+/* ---- choosing ---- */
+
+static const char *
+cluster_of(const struct site *site)
+{
+    return admin_text(site->facts, "cluster");
+}
+
+static bool
+refuse_two_clusters(const struct rebuild *rebuild, const struct site *site)
+{
+    return folder_say(&rebuild->folder,
+                      "%s and %s have different clusters; on the one that you do not want, stop "
+                      "the node and run: skein cluster set-aside unwanted --data DIR",
+                      site->machine.host, rebuild->founder->machine.host);
+}
+
+/* The mark is BACKUP-ATTEMPT. */
+static unsigned long
+attempt_of(const struct rebuild *rebuild, const struct site *site)
+{
+    const char *mark = admin_text(site->facts, "restored_from");
+    size_t bytes = strlen(rebuild->backup_id);
+    return strncmp(mark, rebuild->backup_id, bytes) == 0 && mark[bytes]
+               ? strtoul(mark + bytes + 1, NULL, 10)
+               : 0;
+}
+
+static bool
+choose_for_restore(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    const struct cluster_options *options = &rebuild->cluster->options;
+    rebuild_for_each (site, rebuild) {
+        bool is_marked = attempt_of(rebuild, site) >= options->attempt;
+        if (is_marked && admin_is_true(site->facts, "admitted")) {
+            rebuild->founder = site;
+            rebuild->is_founded = true;
+            return true;
+        }
+    }
+    rebuild_for_each (site, rebuild) {
+        uint64_t free_bytes = (uint64_t)admin_integer(site->facts, "free_bytes");
+        if (site->is_data_node || folder_is_on(folder, site->machine.node, "witness"))
+            continue;
+        if (free_bytes < ROOM_FACTOR * rebuild->backup_bytes && !options->force)
+            return folder_say(folder,
+                              "%s has %" PRIu64 " MiB free at %s, and needs %" PRIu64
+                              " MiB beside the old files; make room, or give --force",
+                              site->machine.host, free_bytes >> 20, site->dir.text,
+                              (ROOM_FACTOR * rebuild->backup_bytes >> 20) + 1);
+        if (!rebuild->founder)
+            rebuild->founder = site;
+    }
+    return rebuild->founder ||
+           folder_say(
+               folder,
+               "no machine is left for the data; add some with: skein setup add --offline HOST...");
+}
+
+/* Whether it has data, of a cluster that no recovery has succeeded yet. */
+static bool
+is_survivor(struct rebuild *rebuild, const struct site *site)
+{
+    rebuild_for_each (other, rebuild)
+        if (cluster_of(site)[0] &&
+            cluster_field_is(other->facts, "recovered_from", cluster_of(site)))
+            return false;
+    return admin_is_true(site->facts, "admitted") || admin_integer(site->facts, "last_index") > 0;
+}
+
+/* The lost ones count by their names, because an earlier run may have taken them off the list. */
+static uint32_t
+count_members(struct rebuild *rebuild)
+{
+    uint32_t count = 0;
+    for (const char *at = rebuild->cluster->options.lost; at && *at; at += strspn(at, ", ")) {
+        count += strcspn(at, ", ") > 0;
+        at += strcspn(at, ", ");
+    }
+    rebuild_for_each (site, rebuild)
+        count += !site->machine.is_awaited;
+    return count;
+}
+
+/* As in an election (Raft section 5.4.1). */
+static bool
+is_ahead(const struct site *a, const struct site *b)
+{
+    int64_t terms = admin_integer(a->facts, "last_term") - admin_integer(b->facts, "last_term");
+    return terms ? terms > 0
+                 : admin_integer(a->facts, "last_index") > admin_integer(b->facts, "last_index");
+}
+
+static bool
+choose_for_recovery(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    uint32_t survivor_count = 0;
+    struct site *recovered = NULL;
+    rebuild_for_each (site, rebuild) {
+        if (admin_is_true(site->facts, "recovering")) {
+            rebuild->founder = site;
+            return true;
+        }
+        if (!is_survivor(rebuild, site))
+            continue;
+        survivor_count++;
+        if (rebuild->founder && strcmp(cluster_of(site), cluster_of(rebuild->founder)) != 0)
+            return refuse_two_clusters(rebuild, site);
+        if (!admin_is_true(site->facts, "witness") &&
+            (!rebuild->founder || is_ahead(site, rebuild->founder)))
+            rebuild->founder = site;
+        if (admin_text(site->facts, "recovered_from")[0])
+            recovered = site;
+    }
+    if (!rebuild->founder)
+        return folder_say(folder, "no machine has any data; use: skein cluster restore FILE");
+    /* One that has run and has no majority now is recovered anew, with all that it has got since.
+     */
+    rebuild->is_founded =
+        recovered && (rebuild->has_majority || !admin_is_true(recovered->facts, "started"));
+    if (rebuild->is_founded)
+        return true;
+    if (rebuild->has_majority)
+        return folder_say(
+            folder, "the cluster has its majority; to replace a machine, see: skein setup replace");
+    uint32_t member_count = count_members(rebuild);
+    return 2 * survivor_count <= member_count || rebuild->cluster->options.force ||
+           folder_say(folder,
+                      "%u of %u machines have their data, so starting their nodes should be "
+                      "enough. If they are learners, or have halted at an entry, give --force",
+                      survivor_count, member_count);
+}
+
+bool
+rebuild_choose(struct rebuild *rebuild)
+{
+    rebuild->founder = NULL;
+    rebuild->is_founded = false;
+    if (!(rebuild->backup ? choose_for_restore(rebuild) : choose_for_recovery(rebuild)))
+        return false;
+    skein_assert(rebuild->founder);
+    /* Data nodes have no identity, but were emptied before anything was founded. */
+    rebuild_for_each (site, rebuild) {
+        site->is_kept =
+            rebuild->is_founded &&
+            (site->is_data_node || strcmp(cluster_of(site), cluster_of(rebuild->founder)) == 0);
+        /* One of the two has missed a restore, and nothing tells which has the newer writes. */
+        if (rebuild->backup && rebuild->is_founded && !site->is_kept &&
+            admin_is_true(site->facts, "admitted"))
+            return refuse_two_clusters(rebuild, site);
+    }
+    return true;
+}
+
+/* ---- asking ---- */
+
+static const char *
+fate_of(const struct rebuild *rebuild, const struct site *site)
+{
+    if (site->is_kept || (site->is_data_node && !rebuild->backup))
+        return "keeps its data";
+    if (site == rebuild->founder)
+        return rebuild->backup ? "gets the backup" : "is the most advanced, and keeps its data";
+    return site->is_data_node ? "is emptied, and stays stopped" : "gets its data from the others";
+}
+
+bool
+rebuild_ask(struct rebuild *rebuild)
+{
+    char answer[16] = "";
+    printf("\n%-24s %-8s %9s %12s  %s\n", "HOST", "NODE", "LAST TERM", "LAST INDEX", "PLAN");
+    rebuild_for_each (site, rebuild)
+        printf("%-24s %-8s %9" PRId64 " %12" PRId64 "  %s\n", site->machine.host,
+               admin_is_true(site->facts, "running") ? "running" : "stopped",
+               admin_integer(site->facts, "last_term"), admin_integer(site->facts, "last_index"),
+               fate_of(rebuild, site));
+    if (rebuild->lost.text[0])
+        printf("Lost, and never to be started again: %s\n", rebuild->lost.text);
+    if (rebuild->is_founded)
+        printf("An earlier run has founded the new cluster. What was written since is kept.\n");
+    else
+        printf("All nodes stop, and %s.\nThe old files stay in the data directories.\n",
+               rebuild->backup ? "THE BACKUP REPLACES ALL DATA"
+                               : "WRITES THAT ONLY THE LOST DISKS HELD ARE LOST");
+    if (rebuild->is_founded && rebuild->backup)
+        printf("To go back to this backup once more instead, give --attempt %lu.\n",
+               attempt_of(rebuild, rebuild->founder) + 1);
+    if (rebuild->cluster->options.yes)
+        return true;
+    printf("Type yes to go on: ");
+    fflush(stdout);
+    return (fgets(answer, sizeof(answer), stdin) && strcasecmp(lines_trim(answer), "yes") == 0) ||
+           folder_say(&rebuild->folder, "not confirmed; a script gives --yes");
+}

@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Running the steps of a restore or a recovery on the machines. */
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "app/cluster/rebuild.h"
+
+static bool
+run_for(const struct rebuild *rebuild, const struct site *site, struct shell shell,
+        const char *what)
+{
+    /* Otherwise ssh would swallow the operator's answer. */
+    shell.input = shell.input ? shell.input : "/dev/null";
+    remote_export(&rebuild->folder, site->machine.node, site->machine.host);
+    return shell_run(&shell) || folder_say(&rebuild->folder, "%s: this command %s: %s",
+                                           site->machine.host, shell.why.text, what);
+}
+
+bool
+site_do(const struct rebuild *rebuild, const struct site *site, enum remote_command command)
+{
+    const char *text = rebuild->remote.commands[command].text;
+    return run_for(rebuild, site, (struct shell){text}, text);
+}
+
+bool
+site_run(const struct rebuild *rebuild, const struct site *site, struct shell shell)
+{
+    const char *text = shell.command;
+    setenv("COMMAND", text, 1);
+    shell.command = rebuild->remote.commands[REMOTE_RUN].text;
+    return run_for(rebuild, site, shell, text);
+}
+
+bool
+site_survey(const struct rebuild *rebuild, struct site *site)
+{
+    struct folder_text command =
+        folder_format("skein cluster inspect --data %s", remote_quote(site->dir.text).text);
+    struct folder_list output = {""};
+    bool has_run = site_run(rebuild, site, (struct shell){command.text, .output = &output});
+    const char *answer = has_run ? strstr(output.text, "{\"running\"") : NULL;
+    json_decref(site->facts);
+    site->facts = answer ? json_loads(answer, JSON_DISABLE_EOF_CHECK, NULL) : NULL;
+    if (!site->facts)
+        return folder_say(&rebuild->folder,
+                          "cannot look at %s, which must be up and have this version of skein. If "
+                          "it is gone for good, make sure that it stays off, and give --lost %s",
+                          site->machine.host, folder_bare_host(site->machine.host).text);
+    int64_t node = admin_integer_or(site->facts, "node", site->machine.node);
+    return node == site->machine.node ||
+           folder_say(&rebuild->folder,
+                      "%s on %s is node %d and not node %u; correct DATA with skein setup commands",
+                      site->dir.text, site->machine.host, (int)node, site->machine.node);
+}
+
+struct folder_text
+site_revision(const struct rebuild *rebuild, const struct site *site)
+{
+    struct folder_text name =
+        folder_format("%s=", folder_variable(&rebuild->folder, "files-revision").text);
+    struct folder_text command =
+        folder_format("grep -s '^%s' /etc/skein/%s || true", name.text,
+                      folder_file(&rebuild->folder, site->machine.node, "env").text);
+    struct folder_list output = {""};
+    (void)site_run(rebuild, site, (struct shell){command.text, .output = &output});
+    const char *line = strstr(output.text, name.text);
+    return folder_format("%s", line ? line + strlen(name.text) : "");
+}
+
+bool
+rebuild_run_here(const struct rebuild *rebuild, const char *arguments)
+{
+    struct folder_text self = {""};
+    struct lines command = {0};
+    if (readlink("/proc/self/exe", self.text, sizeof(self.text) - 1) < 0)
+        self = folder_format("skein");
+    /* With --connect, it does not try to update the folder, which is locked. */
+    lines_add(&command, "%s %s --context %s --connect '%s'", remote_quote(self.text).text,
+              arguments, remote_quote(rebuild->folder.dir).text,
+              folder_connect(&rebuild->folder, false).text);
+    bool ok = shell_run(&(struct shell){command.list[0], "/dev/null"});
+    lines_deinit(&command);
+    return ok;
+}

@@ -1,0 +1,237 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What keeps a rolling restart from spreading bad files, or outdated ones, over the cluster. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "app/cluster/restart.h"
+#include "app/folder/check.h"
+#include "app/folder/remote.h"
+#include "skein/shard.h"
+
+#define ASK_NS (3000 * CLUSTER_MS_NS)
+
+static const struct folder *
+folder_of(const struct restart *restart)
+{
+    return restart->cluster->options.nodes.folder;
+}
+
+static FILE *
+output_of(const struct restart *restart)
+{
+    return restart->cluster->options.json ? stderr : stdout;
+}
+
+/* ---- the files ---- */
+
+/* An outdated copy of the folder would overwrite the only key with which the node can return. */
+static bool
+has_key(struct restart *restart, uint32_t node)
+{
+    static const char *const names[] = {"node.key", "previous.key"};
+    const struct folder *folder = folder_of(restart);
+    const char *listed = admin_text(served_node(restart->view, node), "key");
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
+        char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+        if (folder_has(folder, folder_secret(folder, node, names[i]).text) &&
+            folder_public_key(folder, node, names[i], key) &&
+            (!listed[0] || strcmp(key, listed) == 0))
+            return true;
+    }
+    return restart_fail(
+        restart,
+        "this folder lacks the present key of node %u, so its $FILES are missing or "
+        "outdated; use the folder that has them",
+        node);
+}
+
+static bool
+has_keys(struct restart *restart, const char *list)
+{
+    cluster_for_each (node, restart->view, list)
+        if (restart_wants(restart, admin_integer(node, "node")) &&
+            !has_key(restart, (uint32_t)admin_integer(node, "node")))
+            return false;
+    return true;
+}
+
+/* A script may copy the files although its command line does not say so. So the command is trusted
+ * only if it is a single one that restarts or reboots, as "ssh $HOST systemctl restart $UNIT". */
+static bool
+may_copy(const struct restart *restart)
+{
+    const char *command = admin_text(restart->cluster->args, "command");
+    return restart->checks.names_files || strpbrk(command, "&;|\n`(") ||
+           !(strstr(command, " restart ") || strstr(command, " reboot"));
+}
+
+bool
+restart_check_folder(struct restart *restart)
+{
+    const struct folder *folder = folder_of(restart);
+    if (!folder)
+        return !restart->checks.names_files ||
+               restart_fail(restart, "$FILES is set only in a folder of skein setup");
+    if (restart->checks.names_files &&
+        !(has_keys(restart, "members") && has_keys(restart, "data_nodes")))
+        return false;
+    uint32_t lacking = served_find_lacking(folder, restart->view);
+    if (!lacking || restart->cluster->options.force || !may_copy(restart))
+        return true;
+    revision_refuse(folder, lacking);
+    return restart_fail(restart, "this folder lacks a change of node %u", lacking);
+}
+
+static bool
+check_and_show_files(struct restart *restart)
+{
+    const struct folder *folder = folder_of(restart);
+    bool ok = true;
+    served_add_options(&restart->cluster->options.nodes, restart->view);
+    folder_for_each (machine, folder->machines) {
+        if (!served_node(restart->view, machine->node) || !restart_wants(restart, machine->node) ||
+            !folder_has(folder, folder_file(folder, machine->node, "env").text))
+            continue;
+        struct lines differences = served_compare(folder, machine->node, restart->view);
+        for (size_t i = 0; i < differences.count; i++)
+            fprintf(output_of(restart), "%s: %s\n", machine->host, differences.list[i]);
+        lines_deinit(&differences);
+        ok &= check_files(folder, machine);
+    }
+    return ok || restart->cluster->options.force ||
+           restart_fail(restart, "nothing was copied or restarted; correct the files, or if they "
+                                 "are right, give --force");
+}
+
+/* Another restart from this folder holds the lock only for a moment. */
+static bool
+record_revisions(struct restart *restart)
+{
+    const struct folder *folder = folder_of(restart);
+    int lock;
+    if (access(folder->dir, W_OK) < 0) {
+        folder_say(folder, "this folder is read-only, so other copies will not notice its edits");
+        return true;
+    }
+    for (int attempt = 0; (lock = folder_lock(folder)) < 0 && attempt < 5; attempt++)
+        (void)!skein_sleep(skein_deadline_in(ASK_NS));
+    bool ok = lock >= 0 && served_prepare(folder, restart->view);
+    if (lock >= 0)
+        close(lock);
+    return ok || restart_fail(restart, "the folder cannot be written");
+}
+
+static bool
+choose_command(struct restart *restart)
+{
+    const char *given = admin_text(restart->cluster->args, "command");
+    struct remote remote;
+    restart->checks.names_files = !given[0] || strstr(given, "$FILES") || strstr(given, "${FILES");
+    if (given[0])
+        return true;
+    if (!remote_load(&remote, folder_of(restart)))
+        return restart_fail(restart, "the folder's commands cannot be read");
+    fprintf(output_of(restart), "For each node, as skein setup commands has it:\n");
+    remote_print(&remote, REMOTE_RUN, output_of(restart));
+    for (size_t i = 0; i < REMOTE_RUN; i++)
+        folder_append(&restart->checks.command, " && ",
+                      folder_format("( %s\n)", remote.commands[i].text).text);
+    return true;
+}
+
+/* ---- logins ---- */
+
+/* **Returns** the number of the node that accepts our own login at this place of --connect, or 0.
+ */
+static int64_t
+ask_number(uint32_t at, struct manage_result *out_result)
+{
+    json_t *view = manage_ask(at, "get-cluster", NULL, out_result, skein_deadline_in(ASK_NS));
+    int64_t node = admin_integer(view, "node");
+    json_decref(view);
+    return node;
+}
+
+/* A witness has no applications. */
+static const struct folder_machine *
+machine_with_clients(const struct restart *restart, int64_t node)
+{
+    if (!folder_of(restart) ||
+        cluster_field_is(served_node(restart->view, node), "role", "witness"))
+        return NULL;
+    return folder_find_node(&folder_of(restart)->machines, (uint32_t)node);
+}
+
+/* The operator may have closed the application's account. If any node accepts it, though, all must,
+ * or each repetition of a failed restart would break one more. */
+static void
+find_logins(struct restart *restart)
+{
+    const struct nodes *nodes = &restart->cluster->options.nodes;
+    struct restart_checks *checks = &restart->checks;
+    struct folder_text why = {"there are no credentials of one without a folder of skein setup"};
+    struct manage_result result;
+    for (uint32_t at = 0; at < nodes->count; at++) {
+        const struct folder_machine *machine =
+            nodes->folder ? folder_find_host(&nodes->folder->machines, nodes->hosts[at]) : NULL;
+        int64_t answered = ask_number(at, &result);
+        /* A machine that this workstation cannot reach at all is no fault of its files. */
+        bool is_refused = result.status == -EACCES;
+        checks->node_at[at] = answered;
+        if (!machine || !(answered || is_refused ||
+                          !admin_is_true(served_node(restart->view, machine->node), "reachable")))
+            continue;
+        checks->node_at[at] = machine->node;
+        if (is_refused)
+            checks->unusable = machine->node;
+    }
+    int64_t refusing = 0;
+    cluster_for_each (member, restart->view, "members") {
+        const struct folder_machine *machine =
+            machine_with_clients(restart, admin_integer(member, "node"));
+        if (!machine || !admin_is_true(member, "reachable"))
+            continue;
+        if (check_login(nodes->folder, machine, false, &why))
+            checks->logs_in = true;
+        else
+            refusing = machine->node;
+    }
+    if (checks->logs_in && refusing)
+        checks->unusable = refusing;
+    if (!checks->logs_in && !restart->cluster->options.json)
+        fprintf(stderr,
+                "skein cluster: only this command's own login is tried at the nodes in --connect, "
+                "and not an application's: %s\n",
+                why.text);
+}
+
+bool
+restart_check_login(struct restart *restart)
+{
+    const struct folder_machine *machine = machine_with_clients(restart, restart->node);
+    const struct restart_checks *checks = &restart->checks;
+    struct manage_result result;
+    struct folder_text why;
+    for (uint32_t at = 0; at < NODES_MAX; at++)
+        if (checks->node_at[at] == restart->node && !ask_number(at, &result) &&
+            result.status != NODES_EWITNESS && strcmp(result.code, "witness") != 0)
+            return restart_fail(restart, "node %" PRId64 " is back, but we cannot log in: %s",
+                                restart->node, result.why);
+    return !checks->logs_in || !machine || restart->cluster->options.force ||
+           check_login(folder_of(restart), machine, checks->names_files, &why) ||
+           restart_fail(restart, "%s is back, but applications cannot log in (--force goes on): %s",
+                        machine->host, why.text);
+}
+
+bool
+restart_check_all(struct restart *restart)
+{
+    if (!choose_command(restart) || !restart_check_folder(restart))
+        return false;
+    if (folder_of(restart) && may_copy(restart) &&
+        !(check_and_show_files(restart) && record_revisions(restart)))
+        return false;
+    find_logins(restart);
+    return true;
+}

@@ -1,0 +1,209 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: the mistakes of a cluster's later days do no harm. Outdated copies of the folder and bad files
+reach no node, and a restore or a recovery that is repeated keeps what was written since.
+
+    later_days_test.py SKEIN copies|restore|recover|guards
+
+The machines are loopback addresses, and procedures_test.py has the ordinary course of events.
+"""
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import ENVIRONMENT, Cluster, Sandbox, free_port, until
+
+SKEIN = os.path.abspath(sys.argv[1])
+# unit.sh start|stop|copy|run: what systemd, rsync and ssh would do. A file fail-ACTION-NODE breaks it.
+UNIT = """set -e
+[ ! -e "$TOP/fail-$1-$NODE" ]
+[ $1 != copy ] || exec cp -r $FILES "$TOP/etc"
+cd "$TOP"
+[ $1 != run ] || exec sh -c "$(echo "$COMMAND" | sed 's|/etc/skein|etc|')"
+if [ $1 = stop ]; then
+    flock --nonblock $NODE.lock true || { kill ${2:-} $(cat $NODE.pid); flock $NODE.lock true; }
+    exit
+fi
+rm -rf run$NODE && cp -r etc/$NODE.secrets run$NODE
+sed "s|/run/credentials/[^/]*/secret_|run$NODE/|" etc/$NODE.env >run$NODE/env
+set -a && . run$NODE/env
+exec 9>$NODE.lock && flock --nonblock 9
+skein serve --node $NODE --data data$NODE --shards 1 --segment-bytes 1M --disk-reserve-bytes 0 \\
+    >>$NODE.log 2>&1 </dev/null &
+echo $! >$NODE.pid
+"""
+
+
+def sh(commands, status=0, cwd="admin"):
+    path = f"{os.path.dirname(SKEIN)}:{os.environ['PATH']}"
+    done = subprocess.run(["sh", "-ec", commands], cwd=cwd, env={**ENVIRONMENT, "PATH": path, "TOP": os.getcwd()},
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=400, check=False)
+    assert status is None or done.returncode == status, f"{commands}\n{done.stdout}{done.stderr}"
+    return done.stdout + done.stderr
+
+
+def unit(action, *nodes):
+    for node in nodes:
+        sh(f'NODE={node} FILES="{node}.env {node}.secrets" sh ../unit.sh {action}')
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
+
+
+def refused(commands, *causes, cwd="admin"):
+    """No file reaches a machine."""
+    before, output = contents("etc"), sh(commands, 1, cwd)
+    assert all(cause in output for cause in causes) and contents("etc") == before, output
+    return output
+
+
+def found(count=3, edit=":"):
+    nodes = range(1, count + 1)
+    pathlib.Path("unit.sh").write_text(UNIT)
+    sh(f"mkdir etc; skein cluster init --data data1; skein setup new {' '.join(f'127.0.0.{n}' for n in nodes)} "
+       f"--context admin --client-port {free_port()} --peer-port {free_port()} --http-port {free_port()}", cwd=".")
+    sh("skein setup commands data=$TOP/data'$NODE' " +
+       " ".join(f"{name}='sh ../unit.sh {name}'" for name in ("copy", "stop", "start", "run")))
+    sh(edit)
+    unit("copy", *nodes)
+    unit("start", *nodes)
+    until(lambda: f"tolerated: {count // 2}" in sh("skein status", None), "all have joined")
+
+
+def test_copies():
+    found(edit="for n in 1 2 3; do echo 'leaver admin a-long-password' >>$n.secrets/users; done")
+    shutil.copytree("admin", "copy")
+    for edit, cause in (("echo SKEIN_STORE=disk >>3.env", "SKEIN_STORE"), ("rm 3.secrets/users", "put that file"),
+                        ("echo nonsense >>3.secrets/users", "3.secrets/users"),
+                        ("cp 2.secrets/tls.key 3.secrets", "tls.key"), ("cp 2.secrets/tls.* 3.secrets", "would refuse"),
+                        ("echo HALT=x >>commands", "commands:")):
+        refused(f"rm -rf ../bad; cp -r . ../bad; cd ../bad; {edit}; skein cluster restart", cause, "failed")
+
+    # An edit by hand is shown and applied, and outdates the other copy.
+    sh("sed -i /^leaver/d 2.secrets/users; printf 'SKEIN_MAX_MEMORY=1G\\nSKEIN_CLIENTS_MAX=321\\n' >>2.env")
+    before = contents("admin")
+    shown = sh("skein setup show")
+    assert contents("admin") == before and shown.count("runs this folder's files") == 2, shown
+    for output in shown, sh("skein cluster restart 127.0.0.2"):
+        assert all(text in output for text in ("2.secrets/users differs", "-> 321", "mean SKEIN_MAXMEMORY")), output
+    assert "SKEIN_MAX_MEMORY" in pathlib.Path("2.log").read_text()
+    assert "THIS FOLDER LACKS" in sh("skein setup show", cwd="copy")
+    for command in "cluster restart 1", "cluster restart 'sh ../unit.sh copy'", "setup add 127.0.0.4":
+        refused(f"skein {command}", "out of date", cwd="copy")
+
+    # The machine's files bring it up to date, and a restart that changes nothing outdates nobody.
+    sh("cp -r ../etc/2.* .; skein cluster restart 2", cwd="copy")
+    # An edit counts even if it leads back to the files that the node's revision stands for.
+    sh("sed -i /^leaver/d 3.secrets/users; skein cluster restart 3")
+    refused("skein cluster restart 3", "out of date", cwd="copy")
+
+    # Files that lock the applications out stop at the first node, however often that is repeated.
+    sh("sed -i /^app/d ?.secrets/users")
+    for _ in range(2):
+        until(lambda: "applications cannot log in" in sh("skein cluster restart --timeout-ms 5s", 1), "it stops")
+    assert sh("grep -l ^app ../etc/?.secrets/users").count("\n") == 2
+    assert "app-2026.password" in sh("echo stray-password >app-2026.password; skein setup passwords --force", cwd="copy")
+    sh("! grep stray ?.secrets/users && skein cluster restart", cwd="copy")
+
+
+def test_restore():
+    found()
+    sh("skein set greeting hello; skein snapshot save ../backup; skein set greeting mistake; cp -r . ../copy")
+    restore = "skein cluster restore ../backup"
+    refused("head -c 100 ../backup >../torn; skein cluster restore ../torn --yes", "nothing was changed")
+    refused(f"echo no | {restore}", "REPLACES ALL DATA", "not confirmed")
+    refused(f"touch ../fail-run-3; {restore} --yes", "--lost 127.0.0.3")
+    refused(f"rm ../fail-run-3; {restore} --yes --lost 127.0.0.3", "its node answers")
+    refused(f"cp -r . ../bad; cd ../bad; skein setup commands stop=true; {restore} --yes", "still runs")
+    assert sh("skein get greeting") == "mistake\n"
+
+    assert "repeat the same command" in sh(f"touch ../fail-start-3; echo yes | {restore}", 1)
+    until(lambda: sh("skein set later 1", None) == "OK\n", "the restored nodes serve")
+    sh(f"rm ../fail-start-3; {restore} --yes", cwd="copy")
+    assert "--attempt 2" in sh(f"{restore} --yes")
+    assert sh("skein get greeting; skein get later") == "hello\n1\n"
+    assert len(list(pathlib.Path().glob("data?/replaced-*/identity"))) == 3
+
+    unit("stop", 1)
+    sh(f"touch ../fail-run-1; skein setup add --offline 127.0.0.4; {restore} --yes --attempt 2 --lost 127.0.0.1")
+    assert sh("skein get greeting; skein get later", 2) == "hello\n(nil)\n"
+    assert sh("skein cluster members").count(" voter ") == 3 and "127.0.0.1:" not in sh("cat peers")
+
+
+def test_recover():
+    found(5)
+    refused("skein cluster recover --yes", "has its majority")
+    unit("stop", 1)
+    sh("skein set greeting hello --timeout-ms 2m")
+    until(lambda: "hello" in sh("skein get greeting --read-level follower --connect $(sed -n s/.*ADVERTISE=//p 2.env)",
+                                None), "node 2 has the write")
+    unit("stop -9", 3, 4, 5)
+    refused("skein cluster recover --yes", "starting their nodes")
+    recover = "skein cluster recover --yes --lost 127.0.0.4,127.0.0.5"
+    sh("rm -r ../data3")
+    for step in "copy-3", "start-2", "start-3":
+        assert "repeat the same" in sh(f"rm -f ../fail-*; touch ../fail-{step}; {recover}", 1)
+    until(lambda: sh("skein set later 1", None) == "OK\n", "the recovered node serves")
+    sh(f"rm ../fail-*; {recover}")
+    assert sh("skein get greeting; skein get later") == "hello\n1\n"
+    assert sh("skein cluster members").count(" voter ") == 3
+
+
+def full_member_returns_as_witness():
+    with Cluster(SKEIN, 3, node_flags={3: ["--witness"]}) as c:
+        c.ctl("transfer", 1, "--wait")
+        c.kill(2)
+        shutil.rmtree(c.data(2))
+        c.start(2, "--witness")
+        until(lambda: "cannot return as a witness" in c.log(1), "the leader refuses")
+        assert [member["role"] for member in c.api(1, "GET", "members")["members"]] == ["voter", "voter", "witness"]
+
+
+def restore_misses_a_node():
+    with Cluster(SKEIN, 3) as c:
+        c.run("set", "greeting", "hello", "--connect", c.address())
+        c.run("snapshot", "save", c.dir / "backup", "--connect", c.address())
+        c.stop_all()
+        for node in 1, 2:
+            shutil.rmtree(c.data(node))
+        for node in 2, 3:
+            c.start(node)
+        until(lambda: c.api(2, "GET", "cluster")["phase"] == "joining", "node 2 has heard of the old cluster")
+        c.kill(3)
+        shutil.rmtree(c.data(3))
+        c.run("snapshot", "restore", c.dir / "backup", "--data", c.data(1))
+        for node in 3, 1:
+            c.start(node)
+        c.await_exit(2, 1)
+        c.start(2)
+        c.await_serving(1, 2, 3)
+        assert c.ask(2, "GET", "greeting") == "hello"
+
+
+def reserved_node_gets_its_share():
+    with Cluster(SKEIN, 3, "--shards", 1) as c:
+        c.ctl("reserve-stop", 3, "--wait")
+        c.ctl("rebalance", "--partitions", 3, "--replicas", 2, "--no-wait")
+        until(lambda: c.api(1, "GET", "partitions")["partitioned"], "there is a map")
+        c.run("cluster", "rebalance", "--connect", c.address(), "--timeout-ms", 8000, check=False)
+        c.ctl("release-stop", 3)
+        until(lambda: (now := c.api(1, "GET", "partitions"))["settled"] and
+              any(3 in one["voters"] for one in now["partitions"]), "node 3 has a share")
+
+
+def test_guards():
+    full_member_returns_as_witness()
+    restore_misses_a_node()
+    reserved_node_gets_its_share()
+
+
+with Sandbox() as sandbox:
+    os.chdir(sandbox.dir)
+    try:
+        globals()["test_" + sys.argv[2]]()
+    finally:
+        unit("stop -9", *(file.stem for file in pathlib.Path().glob("*.pid")))
