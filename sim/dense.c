@@ -84,6 +84,12 @@ sim_dense_draw(struct sim_plan *plan)
         draw_partitions(plan, &random);
     else if (prng_chance(&random, 1, 2))
         memcpy(plan->weights, weights, sizeof(weights));
+    if (!plan->careless)
+        return;
+    /* Here the operators' commands are what is dense, and a few clients show what they break. */
+    plan->client_count = 2;
+    plan->think_ns_max = IDLE_THINK_NS;
+    plan->api = false;
 }
 
 /* A node or a path stalls for about a round trip. That changes the order of what is in flight, but

@@ -213,6 +213,7 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         leave_time_for_operator(plan);
     if (set.dense) {
         plan->members = set.members;
+        plan->careless = set.careless;
         sim_dense_draw(plan);
         plan->safety_ns = options->seconds ? options->seconds * SIM_SECOND : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;

@@ -128,6 +128,8 @@ cluster_inspect(struct cluster *cluster)
     json_t *facts = json_pack(
         "{s:b,s:b,s:b,s:I}", "running", handle == -EWOULDBLOCK, "used", is_of_node(dir),
         "recovering", rescue_check(dir, why) == -SKEIN_EIDENTITY, "free_bytes", free_bytes_at(dir));
+    json_object_set_new(facts, "partitioned",
+                        json_boolean(log_check_exists(dir, PARTITION_FOLDER)));
     if (identity_read(dir, &identity, why) == 0) {
         add_identity(facts, &identity);
         add_position(facts, dir);

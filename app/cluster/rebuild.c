@@ -130,11 +130,31 @@ start(const struct rebuild *rebuild, const struct site *site)
 }
 
 static bool
+recover_partitions(const struct rebuild *rebuild)
+{
+    return rebuild->backup ||
+           rebuild_run_here(rebuild, "cluster recover-partition all --accept-loss");
+}
+
+static bool
+only_founder_has_partitions(struct rebuild *rebuild)
+{
+    rebuild_for_each (site, rebuild)
+        if (admin_is_true(site->facts, "partitioned") != (site == rebuild->founder))
+            return false;
+    return true;
+}
+
+static bool
 start_and_admit(struct rebuild *rebuild)
 {
     struct folder_list set = {"cluster set --wait"};
     if (!start(rebuild, rebuild->founder))
         return false;
+    /* Later, the empty replicas of the new machines would be quarantined. A partition that cannot
+     * be recovered must not keep those machines out, and is reported at the end. */
+    if (only_founder_has_partitions(rebuild))
+        (void)recover_partitions(rebuild);
     rebuild_for_each (site, rebuild) {
         if (site != rebuild->founder && !start(rebuild, site))
             return false;
@@ -147,9 +167,7 @@ start_and_admit(struct rebuild *rebuild)
         is_complete &= site->is_kept && admin_is_true(site->facts, "running") &&
                        (site->is_data_node || admin_is_true(site->facts, "admitted"));
     /* A partition is recovered from its best replica, so all survivors must be back by then. */
-    return (is_complete || rebuild_run_here(rebuild, set.text)) &&
-           (rebuild->backup ||
-            rebuild_run_here(rebuild, "cluster recover-partition all --accept-loss"));
+    return (is_complete || rebuild_run_here(rebuild, set.text)) && recover_partitions(rebuild);
 }
 
 static bool

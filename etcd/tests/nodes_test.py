@@ -399,7 +399,7 @@ class Operations(Case):
         signed = ["-CA", "ca.pem", "-CAkey", "ca.key", "-addext", "subjectAltName=IP:127.0.0.1"]
         issue("ca", "/CN=ca")
         root, = self.cluster(1, f"--tls-cert={folder}/root.pem", f"--tls-key={folder}/root.key",
-                             f"--tls-client-ca={folder}/ca.pem", credentials=issue("root", "/O=x/CN=root", *signed)).start()
+                             f"--tls-client-ca={folder}/ca.pem", credentials=issue("root", f"/OU={60 * 'u'}" * 5 + "/CN=root", *signed)).start()
         for credentials in (None, issue("stranger", "/CN=root"), grpc.ssl_channel_credentials((folder / "ca.pem").read_bytes())):
             self.assertRaises(grpc.RpcError, Client(root.port, credentials).Status)
         self.assertEqual(root.MemberList().members[0].clientURLs, [f"https://127.0.0.1:{root.port}"])

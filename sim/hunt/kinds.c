@@ -36,7 +36,7 @@ const struct sim_kind sim_kinds[] = {
     {"dense-members", 30, 150, "--members dense=on", general},
     {"dense-commands", 50, 300, "dense=on commands=on", commands},
     {"plain", 90, 200, "", one_group},
-    {"dense-careless", 30, 300, "dense=on careless=on", careless},
+    {"dense-careless", 30, 250, "dense=on careless=on partitions=off", careless},
     {"members", 50, 250, "--members", general},
     {"keys", 15, 250, "--members keys=on", general},
     {"upgrade", 15, 250, "upgrade=on", general},

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the commands of docs/store/secure-cluster.md do what they say.
 
-    guide_test.py SKEIN life|older
+    guide_test.py SKEIN life|older|ipv6
     guide_test.py SKEIN etcd SKEIN-ETCD
 
 The machines are the network namespaces of serve_test.py. Small stand-ins take the place of ssh and
@@ -91,10 +91,12 @@ def furnish():
     sh("mount -t tmpfs none /var/lib")
 
 
-def follow(steps):
-    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
+def follow(steps, network="10.9.0."):
+    name_server(*(f"--host-record=db{i}.test,{network}{10 + i}" for i in (1, 2, 3, 4)))
     for i in (1, 2, 3, 4):
         Node(i, [], program=["true"])
+        if ":" in network:
+            sh(f"ip -n n{i} address add {network}{10 + i}/64 dev eth nodad")
     furnish()
     pathlib.Path("rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
     if len(sys.argv) > 3:
@@ -108,6 +110,14 @@ def test_life():
 
 def test_etcd():
     follow("guide_etcd; guide_etcd_disasters")
+
+
+def test_ipv6():
+    """The machines' names have no other addresses."""
+    if not os.path.exists("/proc/net/if_inet6"):
+        sys.exit(SKIP)
+    sh("ip address add fd09::1/64 dev lan nodad")
+    follow("guide_set_up; step Restart", "fd09::")
 
 
 def test_older():

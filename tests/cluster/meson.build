@@ -19,6 +19,7 @@ foreach kind : ['plain', 'partitions']
 endforeach
 guide_test = find_program('guide_test.py')
 test('cluster/guide', guide_test, args: [skein_exe, 'life'], suite: ['program', 'long'], timeout: 600)
+test('cluster/guide_ipv6', guide_test, args: [skein_exe, 'ipv6'], suite: ['program', 'full'], timeout: 600)
 test('cluster/guide_older', guide_test, args: [skein_exe, 'older'], suite: ['program', 'full'],
   timeout: 600)
 if is_variable('skein_etcd_exe')
