@@ -221,6 +221,21 @@ manage_send_hedged(const struct admin_request *request, struct manage_result *ou
     return out_result->response != NULL;
 }
 
+void
+manage_prefer_most_advanced(void)
+{
+    int64_t best = 0;
+    for (uint32_t at = 0; at < run.nodes->count; at++) {
+        struct manage_result result;
+        json_t *view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(READ_NS));
+        if (admin_integer(view, "applied_index") > best) {
+            best = admin_integer(view, "applied_index");
+            run.last = at;
+        }
+        json_decref(view);
+    }
+}
+
 bool
 manage_uses_resp(void)
 {

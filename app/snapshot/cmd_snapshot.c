@@ -8,6 +8,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "app/client/tour.h"
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/history/history.h"
@@ -175,30 +176,34 @@ rank_stale_source(struct bytes info)
     return rank;
 }
 
-/* One round: 0, -SKEIN_ENOLEADER when one answers and none will do, else why none answers. */
+/* **Returns** 0, -SKEIN_ENOLEADER when one answers and none will do, else why none answers. */
 static int
-choose_source(const struct nodes *nodes, bool stale, struct skein_addr *out_addr)
+choose_source(const struct nodes *nodes, bool stale, uint64_t until_ns, struct skein_addr *out_addr)
 {
+    /* The best is known only after a whole round, so the time counts only then. */
+    struct tour tour = tour_begin(nodes, 0, SKEIN_NEVER);
     uint64_t best = SOURCE_NONE;
-    int rc = 0;
     bool reached = false;
-    for (uint32_t i = 0; i < nodes->count && (stale || best != SOURCE_BEST); i++) {
+    int rc;
+    do {
         struct bytes text = {0};
-        struct skein_addr addr = nodes->list[i];
-        int asked = nodes_info(&addr, &text, skein_deadline_in(2 * SECOND_NS));
-        if (asked < 0) {
-            rc = asked;
-            continue;
-        }
-        reached = true;
-        uint64_t rank = stale ? rank_stale_source(text) : rank_source(text, &addr);
+        struct skein_addr addr = nodes->list[tour.at];
+        uint64_t rank = SOURCE_NONE;
+        if ((rc = nodes_info(&addr, &text, skein_deadline_in(2 * SECOND_NS))) == 0)
+            rank = stale ? rank_stale_source(text) : rank_source(text, &addr);
+        reached |= rc == 0;
         bytes_unref(&text);
         if (rank > best) {
             best = rank;
             *out_addr = addr;
         }
-    }
-    return best != SOURCE_NONE ? 0 : reached ? -SKEIN_ENOLEADER : rc;
+        if (tour_ends_round(&tour) &&
+            (best != SOURCE_NONE || !reached || skein_now_ns() >= until_ns))
+            break;
+    } while ((stale || best != SOURCE_BEST) && tour_next(&tour));
+    if (best != SOURCE_NONE)
+        return 0;
+    return reached ? -SKEIN_ENOLEADER : rc;
 }
 
 static int
@@ -206,11 +211,7 @@ find_source(const struct snapshot_options *options, struct skein_addr *out_addr,
 {
     bool brief = options->timeout_ns < ELECTION_NS;
     uint64_t until_ns = skein_deadline_in(brief ? options->timeout_ns : ELECTION_NS);
-    int rc;
-    do
-        rc = choose_source(&options->nodes, options->stale, out_addr);
-    while (rc == -SKEIN_ENOLEADER && skein_now_ns() < until_ns &&
-           skein_sleep(skein_deadline_in(SECOND_NS / 10)) == 0);
+    int rc = choose_source(&options->nodes, options->stale, until_ns, out_addr);
     if (rc == -SKEIN_ENOLEADER && options->stale)
         snprintf(why, 512, "no node that was asked has any data; name others with --connect");
     else if (rc == -SKEIN_ENOLEADER)
@@ -322,10 +323,9 @@ save_whole(const struct snapshot_options *options)
     if (rc == -SKEIN_ECANCELED) {
         snprintf(why, sizeof why, "interrupted: nothing was saved");
     } else if (rc < 0 && !why[0]) {
-        char from[NET_ADDR_TEXT_BYTES];
         snprintf(why, sizeof why,
                  "the node at %s stopped sending (%s); nothing was saved: save again",
-                 net_addr_format(&addr, from), skein_error_text(rc));
+                 nodes_name(&addr).text, skein_error_text(rc));
     }
     bool is_rdb = rc == 0 && snapshot_is_rdb(part);
     if (rc == 0)

@@ -31,9 +31,9 @@ if have_tls and have_quic
     test('cluster/setup_' + case, find_program('setup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach
-  foreach case : ['copies', 'restore', 'recover', 'guards']
+  foreach case, tier : {'copies': 'long', 'restore': 'long', 'recover': 'full', 'guards': 'full'}
     test('cluster/later_days_' + case, find_program('later_days_test.py'), args: [skein_exe, case],
-      suite: ['program', 'long'], timeout: 600)
+      suite: ['program', tier], timeout: 600)
   endforeach
   test('cluster/setup_interrupted', find_program('setup_test.py'),
     args: [skein_exe, 'interrupted',

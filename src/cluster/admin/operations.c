@@ -27,7 +27,7 @@
 #define OPTION {"name", ADMIN_NAME, true, "The option, such as maxmemory."}
 #define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
 #define DATABASE {"db", ADMIN_INTEGER, false, "The database; 0 by default.", 0, 15}
-#define STALE {"stale", ADMIN_BOOLEAN, false, "Do without a majority; a store only on its client port."}
+#define STALE {"stale", ADMIN_BOOLEAN, false, "Do without a majority; a store only by RESP."}
 #define PAGE {"cursor", ADMIN_TEXT, false, "From the previous page.", 1, 48}
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
