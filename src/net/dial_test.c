@@ -7,6 +7,7 @@
 #include <sys/resource.h>
 
 #include "tests/support/dial_cases.h"
+#include "tests/support/steady_clock.h"
 
 #define CROWD_COUNT 10000u
 
@@ -70,7 +71,7 @@ static void
 run_cases(void **state)
 {
     unsigned before_count = net_test_descriptor_count();
-    net_test_run(dial_cases);
+    net_test_run_with(dial_cases, steady_clock_install);
     assert_int_equal(net_test_descriptor_count(), before_count);
 }
 
@@ -78,7 +79,7 @@ static void
 run_stagger(void **state)
 {
     unsigned before_count = net_test_descriptor_count();
-    net_test_run(stagger);
+    net_test_run_with(stagger, steady_clock_install);
     assert_int_equal(net_test_descriptor_count(), before_count);
 }
 
@@ -90,7 +91,7 @@ run_crowd(void **state)
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &before), 0);
     all = (struct rlimit){before.rlim_max, before.rlim_max};
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &all), 0);
-    net_test_run(crowd);
+    net_test_run_with(crowd, steady_clock_install);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
     assert_int_equal(net_test_descriptor_count(), before_count);
 }

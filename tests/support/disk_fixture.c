@@ -11,6 +11,7 @@
 
 #include "base/mem.h"
 #include "skein/shard.h"
+#include "tests/support/steady_clock.h"
 #include "core/backend/uring.h"
 
 #define HANDLE_MAX 4096
@@ -267,12 +268,14 @@ static const struct backend_ops front_ops = {
     .wake = front_wake,
 };
 
-void
-disk_test_run(int (*fn)(void *arg), void *arg)
+static void
+run_on_ring(int (*fn)(void *arg), void *arg, bool is_steady)
 {
     struct front front = {.base.ops = &front_ops};
     struct skein_shard *shard = NULL;
     assert_int_equal(uring_open(&front.real, 1), 0);
+    if (is_steady)
+        steady_clock_install(front.real);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     struct skein_shard_options options = {.backend = &front.base, .stacks = stacks};
     assert_int_equal(skein_shard_open(&shard, &options), 0);
@@ -282,6 +285,18 @@ disk_test_run(int (*fn)(void *arg), void *arg)
     uring_close(front.real);
     fault = (struct disk_test_fault){0};
     assert_int_equal(rc, 0);
+}
+
+void
+disk_test_run(int (*fn)(void *arg), void *arg)
+{
+    run_on_ring(fn, arg, false);
+}
+
+void
+disk_test_run_steady(int (*fn)(void *arg), void *arg)
+{
+    run_on_ring(fn, arg, true);
 }
 
 /* A test that failed left what it made. */

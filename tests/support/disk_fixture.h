@@ -18,6 +18,8 @@
 
 /* disk_test_run - run @fn(@arg) as a fiber of a fresh shard. */
 void disk_test_run(int (*fn)(void *arg), void *arg);
+/* disk_test_run_steady - the same with the clock of steady_clock.h. */
+void disk_test_run_steady(int (*fn)(void *arg), void *arg);
 /* disk_test_dir - a fresh directory; disk_test_remove takes it and what is in it away, and so does
  * the end of the program, where a test has failed. */
 void disk_test_dir(char out_path[256]);

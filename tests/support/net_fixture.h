@@ -51,7 +51,7 @@ net_test_descriptor_count(void)
 /* net_test_run - @main_fn(struct check *) as the first fiber of a shard; its checks must hold. The
  * backend is io_uring, or what SKEIN_TEST_BACKEND names. */
 static inline void
-net_test_run(int (*main_fn)(void *arg))
+net_test_run_with(int (*main_fn)(void *arg), void (*prepare)(struct backend *backend))
 {
     struct backend *backend;
     struct skein_shard *shard;
@@ -62,6 +62,8 @@ net_test_run(int (*main_fn)(void *arg))
     if (name)
         assert_int_equal(skein_backend_kind_parse(name, &backend_options.kind), 0);
     assert_int_equal(skein_backend_open(&backend, &backend_options, &choice), 0);
+    if (prepare)
+        prepare(backend);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     assert_int_equal(skein_shard_open(&shard, &options), 0);
@@ -70,6 +72,12 @@ net_test_run(int (*main_fn)(void *arg))
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
     skein_backend_close(backend);
+}
+
+static inline void
+net_test_run(int (*main_fn)(void *arg))
+{
+    net_test_run_with(main_fn, NULL);
 }
 
 #endif

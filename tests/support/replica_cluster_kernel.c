@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cluster of replica_cluster.h on a real ring. */
+/* The cluster of replica_cluster.h on a real ring, with the clock of steady_clock.h. */
 #include "tests/support/replica_cluster.h"
 
 #include <stdio.h>
@@ -11,6 +11,7 @@
 #include "obs/log.h"
 #include "skein/shard.h"
 #include "tests/support/ports.h"
+#include "tests/support/steady_clock.h"
 
 static void
 remove_tree(const char *path)
@@ -21,8 +22,7 @@ remove_tree(const char *path)
     EXPECT(rc == 0);
 }
 
-/* In memory where there is room: one sync of a busy disk outlasts these nodes' election timeout,
- * and then others lead than the test has arranged. */
+/* In memory where there is room, because syncs take no time there. */
 static const char *
 choose_base(void)
 {
@@ -56,6 +56,7 @@ run_shard(int (*main)(void *arg), void *arg)
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     int rc = uring_open(&backend, 2);
     EXPECT(rc == 0);
+    steady_clock_install(backend);
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     rc = skein_shard_open(&shard, &options);
     EXPECT(rc == 0);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <time.h>
 
 #include <cmocka.h>
@@ -193,13 +194,13 @@ stall_often(struct fixture *f)
 static void
 sleep_long(struct fixture *f)
 {
-    struct timespec before, after;
+    struct rusage before, after;
     CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS)) == 0);
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &before);
+    getrusage(RUSAGE_THREAD, &before);
     CHECK(&f->check, skein_sleep(skein_deadline_in(1200 * MS)) == 0);
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &after);
-    int64_t cpu_ns = (after.tv_sec - before.tv_sec) * 1000000000 + after.tv_nsec - before.tv_nsec;
-    CHECK(&f->check, cpu_ns < 800000); /* a timer that goes on costs more than 1 ms */
+    getrusage(RUSAGE_THREAD, &after);
+    /* A timer that went on would wake the thread at each of its periods. */
+    CHECK(&f->check, after.ru_nvcsw - before.ru_nvcsw < 20);
     /* A busy machine may make a turn long, but not as long as the sleep. */
     const char *at = strstr(f->log, "at_least_ms=");
     for (; at; at = strstr(at + 1, "at_least_ms="))

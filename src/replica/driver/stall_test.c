@@ -85,10 +85,10 @@ nobody_goes_on(struct test_cluster *cluster)
 
 SCENARIO(test_nobody_goes_on)
 {
-    test_run_on(disk_test_run, 2, nobody_goes_on);
+    test_run_on(disk_test_run_steady, 2, nobody_goes_on);
 }
 
 SCENARIO(test_others_go_on)
 {
-    test_run_on(disk_test_run, 3, others_go_on);
+    test_run_on(disk_test_run_steady, 3, others_go_on);
 }

@@ -51,5 +51,5 @@ names_first(struct test_cluster *cluster)
 
 SCENARIO(test_names_first)
 {
-    test_run_on(disk_test_run, 1, names_first);
+    test_run_on(disk_test_run_steady, 1, names_first);
 }
