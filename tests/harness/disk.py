@@ -15,6 +15,9 @@ import tempfile
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = HERE.parents[1] / ".cache/harness"
+# The tree may be read-only, and LD_PRELOAD cannot name a path that has a space or a colon.
+if set(str(CACHE)) & set(" :") or not os.access(HERE, os.W_OK):
+    CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "skein/harness")
 # What the tests that run at one time may really write.
 ROOM_BYTES = 4 << 30
 
