@@ -145,6 +145,8 @@ apply(void *machine, const struct skein_command *command, struct skein_reply *re
     struct etcd_store *store = machine;
     struct etcd_pool pool = pool_for_reply(store, command->index);
     struct etcd_buffer out = {.pool = &pool};
+    /* No edition has changed a rule yet. Asking tells the library that this was considered. */
+    (void)skein_command_edition();
     enum etcd_error error =
         etcd_command_apply(store, (struct etcd_span){command->data, command->count},
                            (int64_t)command->time_ms, reply ? &out : NULL);

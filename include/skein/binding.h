@@ -51,13 +51,55 @@ struct skein_binding_machine {
     skein_binding_run_fn *apply, *query;
     /* on_timer - like `apply`, with an empty command, once next_timer_ms has passed. */
     skein_binding_run_fn *on_timer;
-    /* next_timer_ms - as in skein/machine.h. A failure is logged, and counts as no timer. */
+    /* next_timer_ms - as in skein/machine.h. A failure is logged, and counts as no timer. A machine
+     * without timers leaves both NULL. */
     uint64_t (*next_timer_ms)(void *state, char out_why[SKEIN_WHY_BYTES_MAX]);
     /* routing_key - as in skein/machine.h, or NULL. The key must last until the thread's next call
      * of it. It also runs within a change of the table. A failure is a fatal entry. */
     size_t (*routing_key)(const void *row_key, size_t count, const void **out_key,
                           char out_why[SKEIN_WHY_BYTES_MAX]);
 };
+
+/* What some bytes encode. SKEIN_BINDING_STORED is the state, or in a table one value. */
+enum skein_binding_type {
+    SKEIN_BINDING_COMMAND,
+    SKEIN_BINDING_REPLY,
+    SKEIN_BINDING_QUERY,
+    SKEIN_BINDING_STORED
+};
+
+/* Whether another version can decode a command. */
+enum skein_binding_fit { SKEIN_BINDING_UNFIT, SKEIN_BINDING_FIT, SKEIN_BINDING_UNSURE };
+
+/* What a machine has for its later versions (docs/design/0093-service-upgrades.md). Every callback
+ * may be NULL. */
+struct skein_binding_extras {
+    size_t struct_bytes; /* set by SKEIN_BINDING_EXTRAS_INIT, so that the struct can grow */
+    /* migrate - as in skein/machine.h. A failure is a fatal entry. */
+    void (*migrate)(void *state, uint16_t edition, const struct skein_command *step,
+                    struct skein_reply *next, char out_why[SKEIN_WHY_BYTES_MAX]);
+    /* convert - fill an empty table from what `save` of an earlier version wrote, which it gets as
+     * the command. Such a table must have no empty key. */
+    skein_binding_run_fn *convert;
+    /* encode_again - decode the bytes, and put what this version would write for that value. Return
+     * false if they cannot be decoded. */
+    bool (*encode_again)(enum skein_binding_type type, const void *data, size_t count,
+                         struct skein_reply *out);
+    /* project - put @command without the parts that the version with @description, which may be any
+     * bytes, does not know. After SKEIN_BINDING_UNSURE, a node of that version is asked. It needs
+     * `encode_again` and `description`. */
+    enum skein_binding_fit (*project)(const void *description, size_t description_bytes,
+                                      const void *command, size_t count, struct skein_reply *out);
+    /* Of the type of the commands, in at most 256 KiB. Equal descriptions mean equal types. */
+    const void *description;
+    size_t description_bytes;
+    uint16_t state_tag; /* a hash of the stored type */
+};
+
+#define SKEIN_BINDING_EXTRAS_INIT                                               \
+    {                                                                           \
+        sizeof(struct skein_binding_extras), NULL, NULL, NULL, NULL, NULL, 0, 0 \
+    }
 
 /* Takes a log line without its time and newline. Returns false to leave it to the usual output. */
 typedef bool skein_binding_log_fn(enum skein_log_level level, const char *module, const char *text);
@@ -82,7 +124,10 @@ enum skein_gateway_kind {
      * of the last such call, a little-endian uint64_t, or 0. */
     SKEIN_GATEWAY_WAIT,
     /* The reply is a struct skein_node_status, which may be unaligned. */
-    SKEIN_GATEWAY_STATUS
+    SKEIN_GATEWAY_STATUS,
+    /* Ends when the query may have another answer, and after a second at the latest. `number` is
+     * the 64-bit FNV-1a hash of the last answer. Unlike a wait, it does not end at every write. */
+    SKEIN_GATEWAY_WATCH
 };
 
 /* The caller owns a call and its bytes, and leaves them alone until `done`. */
@@ -96,8 +141,9 @@ struct skein_gateway_call {
     uint64_t timeout_ns; /* 0, or more than --command-timeout-ms, means that flag's value */
     uint16_t edition;    /* a write waits until the cluster has this edition */
     /* done - called once, on the node's thread, with a borrowed reply. @status is 0 or an error of
-     * skein_node_request; -SKEIN_EFORMAT if the edition did not come in time. Of a write's errors,
-     * only -SKEIN_EUNKNOWN, -SKEIN_ESESSION and -SKEIN_EREPEATED leave its outcome open. */
+     * skein_node_request; -SKEIN_EFORMAT if the edition did not come in time, or a node would
+     * misread the command. Of a write's errors, only -SKEIN_EUNKNOWN, -SKEIN_ESESSION and
+     * -SKEIN_EREPEATED leave its outcome open. */
     void (*done)(struct skein_gateway_call *call, int status, const void *reply, size_t count);
 
     /* Internal. */
@@ -154,6 +200,20 @@ struct skein_binding_program {
  */
 int skein_binding_main(const struct skein_binding_program *program, int argc, char **argv);
 
+/* skein_binding_main_with - the same for a machine with @extras, which may be NULL. */
+int skein_binding_main_with(const struct skein_binding_program *program,
+                            const struct skein_binding_extras *extras, int argc, char **argv);
+
+/*
+ * skein_binding_run - run a node with one shard until skein_gateway_finish, as a test does. It
+ * leaves signals alone, and a process may run any number, each on a thread of its own.
+ * @argc, @argv: as for skein_node_open. **Runs on** any thread that is not a shard.
+ * **Returns** 0, or with a line in @out_why an error of skein_node_open or skein_node_wait.
+ */
+int skein_binding_run(const struct skein_binding_program *program,
+                      const struct skein_binding_extras *extras, int argc, char **argv,
+                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
 /* ---- a simulation ---- */
 
 struct skein_binding_simulation {
@@ -185,6 +245,25 @@ struct skein_binding_simulation {
 int skein_binding_simulate(const struct skein_binding_simulation *simulation,
                            const struct skein_sim_options *options,
                            struct skein_sim_result *out_result) SKEIN_MUST_CHECK;
+
+/* The version from which a simulation upgrades, by the schedule of skein/upgrade.h. */
+struct skein_binding_upgrade {
+    const struct skein_binding_machine *machine;
+    const struct skein_binding_extras *extras;
+    void (*on_done)(void *arg); /* the upgrade has ended; may be NULL */
+};
+
+/*
+ * skein_binding_simulate_with - like skein_binding_simulate, for a machine with @extras. With
+ * @upgrade the nodes begin on that version, and the run lasts at least until all have the new one.
+ * The clients are the new version's, and an old node refuses with -SKEIN_EFORMAT what its own
+ * clients could not have sent. Both pointers may be NULL.
+ */
+int skein_binding_simulate_with(const struct skein_binding_simulation *simulation,
+                                const struct skein_binding_extras *extras,
+                                const struct skein_binding_upgrade *upgrade,
+                                const struct skein_sim_options *options,
+                                struct skein_sim_result *out_result) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -86,12 +86,28 @@ struct skein_machine_extras {
      * stopping the node, so snapshot_load must end that failure. A machine that is a table needs no
      * such callback. */
     int (*digest)(void *machine, struct skein_sink *sink);
+    /* digest_value - for a machine that is a table, whose versions may store one value as different
+     * bytes: put the value's canonical form, which replicas then compare. Return false if it cannot
+     * be read, which is reported as a problem. */
+    bool (*digest_value)(const void *value, size_t count, struct skein_reply *out);
+
+    /* migrate - change the state for @edition. It runs like `apply`, on every replica at the log
+     * entry that puts the edition in force, and for each edition from 2 on in order, also in a new
+     * cluster. To go on in a later step, put a cursor of up to 128 KiB into @next. That step has it
+     * as its `data`, which is empty in the first. Commands run between the steps, under the new
+     * edition. See skein_table_migrate and docs/library/upgrades.md. */
+    void (*migrate)(void *machine, uint16_t edition, const struct skein_command *step,
+                    struct skein_reply *next);
+    /* convert - for a machine that is a table, and was none in an earlier version. It is offered
+     * each snapshot, with an empty table. If skein_source_peek shows the earlier format, read the
+     * snapshot into the table and return 1. Otherwise return 0, or a negative code. */
+    int (*convert)(void *table, struct skein_source *source);
 };
 
 #define SKEIN_MACHINE_EXTRAS_INIT                                                                  \
     {                                                                                              \
         sizeof(struct skein_machine_extras), NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, \
-            0, NULL, NULL                                                                          \
+            0, NULL, NULL, NULL, NULL, NULL                                                        \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and
@@ -120,6 +136,35 @@ int skein_machine_fail(int code, const char *format, ...) __attribute__((format(
  * **Returns** a view, which you release with skein_bytes_unref.
  */
 struct skein_bytes skein_command_keep(const void *data, size_t count);
+
+/*
+ * skein_command_edition - in `apply`, get the edition that was in force at the command's log entry;
+ * in `query`, that of the state. It rises to skein_machine_ops.edition once every node runs that
+ * version, and is the same whenever and wherever the command is applied. So a version that changes
+ * a rule keeps the old one for lower editions.
+ * **Returns** the edition; UINT16_MAX outside the library's calls, as in a unit test.
+ */
+uint16_t skein_command_edition(void);
+
+/* skein_sink_edition - get the edition of the state that is being saved. The program of that
+ * edition may load the snapshot, so write a format that it can read. */
+uint16_t skein_sink_edition(const struct skein_sink *sink);
+
+/* skein_source_peek - get the next 8 bytes of a snapshot, and leave them to be read. May suspend.
+ * **Returns** the same as skein_source_get. */
+int skein_source_peek(struct skein_source *source, uint8_t out_bytes[8]) SKEIN_MUST_CHECK;
+
+struct skein_table;
+typedef void skein_table_visit_fn(void *arg, struct skein_bytes key, struct skein_bytes value);
+
+/*
+ * skein_table_migrate - in `migrate`, call @visit for the next 256 entries of @table, and ask for
+ * another step if there are more. @visit borrows the entry, and may change the table. It also meets
+ * entries that were written since the migration began, so it must recognize the new form.
+ * **Returns** 0, or the table's error. If the machine is that table, the node deals with the error.
+ */
+int skein_table_migrate(struct skein_table *table, const struct skein_command *step,
+                        struct skein_reply *next, skein_table_visit_fn *visit, void *arg);
 
 /* skein_reply_reserve - append @count bytes to the reply, for you to fill before the next call on
  * it. **Returns** their address; NULL if @reply is NULL. */

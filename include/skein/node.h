@@ -157,7 +157,7 @@ int skein_node_local(struct skein_node *node, bool linearizable, void **out_mach
 int skein_node_wait_change(struct skein_node *node, uint64_t *seen,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* In a partitioned cluster this describes the root. A data node knows only `node`. */
+/* In a partitioned cluster this describes the root. A data node knows only `node` and `edition`. */
 struct skein_node_status {
     uint64_t cluster_id; /* as skein_sink_cluster_id; 0 until the node has joined */
     uint32_t node;
@@ -165,7 +165,7 @@ struct skein_node_status {
     uint64_t term;        /* of the last applied entry */
     uint64_t applied_index;
     uint64_t now_ms;  /* about the log time that a write would get now */
-    uint32_t edition; /* as skein_replica_edition */
+    uint32_t edition; /* as skein_replica_edition, but the lowest of all partitions */
     bool leads;
 };
 

@@ -80,10 +80,14 @@ unclaim(struct transfer_source *base)
 static int
 capture(struct transfer_source *source)
 {
+    /* The backup has no place for the cursor of a migration. */
+    bool was_migrating = adapter_is_migrating(replica_machine(source->replica));
     struct source *own = BASE_CONTAINER_OF(source, struct source, base);
     int rc = own->has_claim
                  ? replica_backup_begin(source->replica)
                  : state_stream_open(&own->stream, source->replica, STATE_STREAM_MACHINE, "backup");
+    if (rc == 0 && (was_migrating || adapter_is_migrating(replica_machine(source->replica))))
+        return -SKEIN_EBUSY;
     /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
     return rc == 0 && fence_generation(source->replica) != source->request.generation
                ? -SKEIN_EMOVED
@@ -165,6 +169,13 @@ fetch_all(struct backup *backup)
             rc = -SKEIN_EPROTO;
         if (rc < 0 || (rc = transfer_fetch_read(fetch, head, sizeof head, fetch->begin)) < 0)
             return rc;
+        /* With one edition for all, a restore would skip the migration of some partitions. */
+        if (backup->count > 0 && wire_load(head + 8, 2) != backup->edition) {
+            snprintf(fetch->why, 512,
+                     "the partitions differ in their editions; finish the upgrade on all nodes, "
+                     "and try again");
+            return -SKEIN_EBUSY;
+        }
         /* Log time must not go back for any key. */
         if (wire_load(head, 8) > backup->time_ms)
             backup->time_ms = wire_load(head, 8);

@@ -4,6 +4,7 @@
 
 #include "net/identity/digest.h"
 #include "net/tls/watch.h"
+#include "replica/api/adapter.h"
 #include "skein/admin.h"
 #include "skein/fiber.h"
 
@@ -38,7 +39,8 @@ int node_credentials_use_tls(struct node_credentials *credentials,
                              struct skein_tls *tls) SKEIN_MUST_CHECK;
 /* node_credentials_attach - have @admin check the passwords and report what needs attention. Close
  * it before node_credentials_deinit. */
-void node_credentials_attach(struct node_credentials *credentials, struct skein_admin *admin);
+void node_credentials_attach(struct node_credentials *credentials, const struct adapter *machine,
+                             struct skein_admin *admin);
 /* node_credentials_deinit - Suspends. */
 void node_credentials_deinit(struct node_credentials *credentials);
 

@@ -93,7 +93,8 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);
     struct replica *root = node->replicas.root;
-    *out_status = (struct skein_node_status){.node = node->node.settings->replica.node};
+    *out_status = (struct skein_node_status){.node = node->node.settings->replica.node,
+                                             .edition = node_edition(node)};
     if (!root)
         return;
     out_status->cluster_id = adapter_cluster_id(replica_machine(root));
@@ -101,7 +102,6 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     out_status->term = replica_applied_term(root);
     out_status->applied_index = replica_applied_index(root);
     out_status->now_ms = replica_now_ms(root);
-    out_status->edition = replica_edition(root).machine;
     out_status->leads = replica_leads(root);
 }
 

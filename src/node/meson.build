@@ -5,6 +5,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'credentials.c', 'departure.c', 'files.c', 'latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
+  'binding/negotiate.c', 'sim/fleet.c', 'sim/upgrade.c', 'versions.c', 'watches.c',
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
 node = declare_dependency(link_with: node_lib,
   dependencies: [admin, partition, telemetry, config] + (have_cluster ? [recovery] : []))

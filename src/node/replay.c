@@ -108,6 +108,18 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
         if (replica_edition(replica).machine > state.edition)
             state.edition = replica_edition(replica).machine;
     }
+    /* The backup has one edition, and no place for the cursors of a migration. */
+    for (uint32_t i = 0; i < replay->count; i++) {
+        const struct adapted *adapted = replica_machine(replay->parts[i].replica);
+        if (adapter_is_migrating(adapted) ||
+            (adapted->adapter->extras.migrate && adapter_edition(adapted) != state.edition)) {
+            snprintf(out_why, 512,
+                     "the partitions were being migrated to edition %u at that time; choose a time "
+                     "before or after that",
+                     state.edition);
+            return -SKEIN_EBUSY;
+        }
+    }
     char *temporary = history_path(dir, "part");
     int rc = parts.file = skein_file_open(temporary, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
     if (rc < 0) {

@@ -70,8 +70,8 @@ static int
 check_directory(struct node *node, char out_why[512])
 {
     const struct node_settings *settings = node->settings;
-    int rc =
-        machine_name_check(settings->replica.data_dir, user_of(node)->machine.name, NULL, out_why);
+    int rc = machine_name_check(settings->replica.data_dir, user_of(node)->machine.name,
+                                &user_of(node)->versions.is_directory_new, out_why);
     return rc < 0 ? rc
                   : node_directory_check(&settings->replica, settings->partitions.is_data_node,
                                          out_why);
@@ -80,11 +80,15 @@ check_directory(struct node *node, char out_why[512])
 static int
 open_replicas(struct skein_node *user, char out_why[512])
 {
-    static const struct partition_hooks hooks = {
-        .prune = prune, .serve = serve, .on_map = on_map, .count_bytes = node_machine_count_bytes};
+    static const struct partition_hooks hooks = {.prune = prune,
+                                                 .serve = serve,
+                                                 .serve_versions = node_versions_serve,
+                                                 .on_map = on_map,
+                                                 .count_bytes = node_machine_count_bytes};
     static const struct partition_hooks without_drop = {
         .prune = prune,
         .serve = serve,
+        .serve_versions = node_versions_serve,
         .on_map = on_map,
         .objection = "this service cannot be partitioned: its program sets neither drop nor merge "
                      "in skein_node_options, nor a routing_key"};
@@ -147,6 +151,8 @@ stop_replicas(void *node, uint64_t deadline_ns)
     struct skein_node *user = user_of(node);
     node_departure_stop(&user->departure);
     node_credentials_deinit(&user->credentials);
+    node_watches_stop(&user->watches);
+    node_versions_stop(user);
     node_replicas_stop(&user->replicas, deadline_ns);
     for (unsigned i = 0; user->shards && i < skein_shard_count(); i++) {
         struct node_latency *latency = &user->shards[i].latency;
@@ -176,6 +182,7 @@ open_service(struct node *node, char out_why[512])
         adapter_choose_storage(user->machine.adapter);
     replica->machine_ops = &user->machine.adapter->ops;
     replica->machine_config = user->machine.adapter;
+    user->machine.adapter->upgrade.edition_allowed = 1;
     user->shard = skein_shard_current();
     user->timeout_ns = node->settings->command_timeout_ns;
     node->replicas = &user->replicas;
@@ -215,14 +222,20 @@ static int
 manage(struct node *node, struct skein_admin_options *options, char out_why[512])
 {
     struct skein_node *user = user_of(node);
+    /* Only now, because a binding describes its commands in `start`. */
+    int rc = node_versions_start(user);
+    if (rc < 0) {
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        return rc;
+    }
     if (user->credentials.password_file)
         options->anonymous_role = SKEIN_ROLE_NONE;
     if (user->options.manage)
         user->options.manage(user->options.arg, options);
-    int rc = node_replicas_manage(&user->replicas, options, save_partitions, user, &node->admin,
-                                  out_why);
+    rc = node_replicas_manage(&user->replicas, options, save_partitions, user, &node->admin,
+                              out_why);
     if (rc == 0 && node->admin)
-        node_credentials_attach(&user->credentials, node->admin);
+        node_credentials_attach(&user->credentials, user->machine.adapter, node->admin);
     return rc;
 }
 
@@ -246,6 +259,7 @@ static int
 stop_port(void *node, uint64_t deadline_ns)
 {
     const struct skein_node_options *options = &user_of(node)->options;
+    user_of(node)->machine.adapter->upgrade.saves_at_stop = !user_of(node)->skips_last_checkpoint;
     node_departure_stop(&user_of(node)->departure);
     if (options->stop)
         options->stop(options->arg, deadline_ns);

@@ -11,6 +11,8 @@
 #include "node/latency.h"
 #include "node/machine.h"
 #include "node/node.h"
+#include "node/versions.h"
+#include "node/watches.h"
 
 /* What a service keeps on each shard. */
 struct node_shard {
@@ -31,6 +33,10 @@ struct skein_node {
     struct node_shard *shards;
     struct node_credentials credentials;
     struct node_departure departure;
+    struct node_versions versions;
+    struct node_watches watches;
+    /* In a simulated upgrade, clients must not spend it waiting, and some starts replay the log. */
+    bool is_in_rollout, skips_last_checkpoint;
     _Atomic uint64_t timeout_ns; /* written on shard 0, and read on all */
     struct skein_shard *shard;   /* shard 0, from the start of the service on */
     struct owner_hold hold;

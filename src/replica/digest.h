@@ -31,11 +31,17 @@ struct digest_result {
     uint32_t range;   /* the number of the last range that has begun */
 };
 
+/* In `edition`: the other bits are the digest_tag of a user's machine. */
+#define DIGEST_TAGGED 0x8000u
+
 /* A mark of digest_mark_odd lasts this long. */
 #define DIGEST_ODD_NS UINT64_C(60000000000)
 
 /* digest_is_offered - whether this node's state machine has digests. */
 bool digest_is_offered(const struct replica *replica);
+
+/* digest_may_block - whether a node may be silent while its machine takes a digest. */
+bool digest_may_block(const struct replica *replica);
 
 /* digest_begin - have every replica take a digest, reading at most @bytes_per_second unless that is
  * 0. Suspends. **Returns** 0, with the index of the state; -SKEIN_EFORMAT if some member has not

@@ -118,6 +118,25 @@ struct command_summary {
 };
 typedef void command_summary_fn(void *arg, const struct command_summary *summary);
 
+/* What a user's machine has for its later versions (docs/design/0093-service-upgrades.md). */
+struct replica_upgrade_ops {
+    /* edition_allowed - the highest edition that a leader may set, as far as the nodes outside its
+     * Raft group are concerned. */
+    uint16_t (*edition_allowed)(void *machine);
+    /* migrate - one step toward step->edition, from the cursor in step->data. Append the next
+     * cursor to @next, or nothing after the last step. */
+    void (*migrate)(void *machine, const struct replica_command *step, struct wire_writer *next);
+    /* capture_ms - how long snapshot_save has lately held the thread, and at least 1; 0 if it
+     * captures the state in constant time. */
+    uint64_t (*capture_ms)(void *machine);
+    /* on_applied - the commands of an entry took @ns. */
+    void (*on_applied)(void *machine, uint64_t ns);
+    /* saves_at_stop - whether replica_stop is to write a checkpoint. */
+    bool (*saves_at_stop)(void *machine);
+    /* digest_tag - differs between versions whose digests of one state may differ. */
+    uint16_t (*digest_tag)(void *machine);
+};
+
 struct replica_machine_ops {
     const char *name; /* recorded in the data directory (replica/recovery/machine_name.h) */
     /* The newest edition of commands that apply reads; 0: 1. A command of edition N is submitted
@@ -151,6 +170,7 @@ struct replica_machine_ops {
     /* Several snapshot_save may run at a time, so backups and followers need no file. */
     bool saves_overlap;
     const struct replica_resolver_ops *resolver;
+    const struct replica_upgrade_ops *upgrade;
     /* The replica runs this timer (replica/log_timer.h) for as long as it is open. */
     const struct log_timer_ops *timer;
     /* attach - right after open: the replica that the machine belongs to. */

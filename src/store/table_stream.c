@@ -55,6 +55,13 @@ int
 table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
                   table_stream_write_fn write, void *context)
 {
+    return table_stream_save_mapped(table, snapshot, NULL, write, context);
+}
+
+int
+table_stream_save_mapped(struct store_table *table, struct store_snapshot *snapshot,
+                         table_stream_map_fn map, table_stream_write_fn write, void *context)
+{
     struct saver saver = {.write = write, .context = context};
     saver.chunk =
         (struct wire_writer){.data = mem_alloc(CHUNK_BEGIN_BYTES), .capacity = CHUNK_BEGIN_BYTES};
@@ -70,7 +77,7 @@ table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
         if (rc == -SKEIN_ENOTFOUND)
             break;
         if (rc == 0)
-            rc = save_entry(&saver, key, value);
+            rc = save_entry(&saver, key, map ? map(context, value) : value);
         key_count++;
         if (rc == 0 && saver.chunk.count == EMPTY_CHUNK_BYTES && table->ops->disk &&
             table->ops->disk->is_cold(table))

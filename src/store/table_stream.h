@@ -35,6 +35,13 @@ typedef int (*table_stream_check_fn)(void *context, struct bytes key, struct byt
 int table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
                       table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;
 
+/* table_stream_save_mapped - the same with what @map, unless it is NULL, returns in place of each
+ * value. That must last until its next call. */
+typedef struct bytes (*table_stream_map_fn)(void *context, struct bytes value);
+int table_stream_save_mapped(struct store_table *table, struct store_snapshot *snapshot,
+                             table_stream_map_fn map, table_stream_write_fn write,
+                             void *context) SKEIN_MUST_CHECK;
+
 struct table_stream_limits {
     size_t key_bytes_max;   /* at most STORE_KEY_BYTES_MAX */
     size_t value_bytes_max; /* at most STORE_VALUE_BYTES_MAX */

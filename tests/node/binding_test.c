@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 #include <cmocka.h>
 
@@ -192,12 +193,8 @@ one_key(const void *row_key, size_t count, const void **out_key, char out_why[51
     return 0;
 }
 
-static const struct skein_binding_machine table_machine = {.name = "total",
-                                                           .apply = count_in_table,
-                                                           .query = count_in_table,
-                                                           .on_timer = count_in_table,
-                                                           .next_timer_ms = next_timer_ms,
-                                                           .routing_key = one_key};
+static const struct skein_binding_machine table_machine = {
+    .name = "total", .apply = count_in_table, .query = count_in_table, .routing_key = one_key};
 
 /* The node is partitioned meanwhile, after which a write takes another way. */
 static void *
@@ -249,13 +246,47 @@ a_thread_writes_and_then_stops_the_node(void **state)
     assert_in_range(client.last_total, 4 * WRITE_COUNT, 4 * WRITE_COUNT + client.unknown);
 }
 
+static void
+a_missing_callback_is_named(void **state)
+{
+    struct skein_binding_machine lacking[] = {machine, machine, machine};
+    const char *const names[] = {"query", "save", "callback on_timer"};
+    lacking[0].query = lacking[2].on_timer = NULL;
+    lacking[1].save = NULL;
+    for (size_t i = 0; i < 3; i++) {
+        const struct skein_binding_program program = {&lacking[i], &client.gateway, NULL, start,
+                                                      stop};
+        char why[SKEIN_WHY_BYTES_MAX];
+        assert_int_equal(skein_binding_run(&program, NULL, 0, NULL, why), -SKEIN_EINVALID);
+        assert_non_null(strstr(why, names[i]));
+    }
+    /* A description is of no use without the callbacks that read one. */
+    const struct skein_binding_extras extras = {sizeof extras, .description = "u8",
+                                                .description_bytes = 2};
+    const struct skein_binding_simulation simulation = {&machine, &client.gateway, skein_sim_run,
+                                                        NULL,     poll_client,     fail_run};
+    const struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
+    struct skein_sim_result result;
+    assert_int_equal(skein_binding_simulate_with(&simulation, &extras, NULL, &options, &result),
+                     -SKEIN_EINVALID);
+    assert_non_null(strstr(result.why, "encode_again"));
+    /* A process may call this once, and a later test needs that. */
+    const struct skein_binding_program program = {&machine, &client.gateway, NULL, start, stop};
+    int status;
+    pid_t child = fork();
+    if (child == 0)
+        _exit(skein_binding_main_with(&program, &extras, 1, (char *[]){(char[]){"total"}, NULL}));
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_true(WIFEXITED(status) && WEXITSTATUS(status) == 1);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_client, close_client)
 
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {TEST(replicas_that_differ_fail_the_run),
-                                       TEST(writes_survive_crashes),
-                                       TEST(a_thread_writes_and_then_stops_the_node)};
+    const struct CMUnitTest tests[] = {
+        TEST(a_missing_callback_is_named), TEST(replicas_that_differ_fail_the_run),
+        TEST(writes_survive_crashes), TEST(a_thread_writes_and_then_stops_the_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

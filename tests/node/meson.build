@@ -13,6 +13,9 @@ test('node/extras', executable('node_extras_test', 'extras_test.c',
 test('node/table', executable('node_table_test', 'table_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+test('node/upgrade', executable('node_upgrade_test', 'upgrade_test.c',
+  dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 300,
+  env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 test('node/binding', executable('node_binding_test', 'binding_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})

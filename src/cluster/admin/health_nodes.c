@@ -99,6 +99,23 @@ judge_own_words(struct health *health, const struct health_node *node)
     }
 }
 
+/* Only notices, because their cure is a rolling upgrade, which waits for "ok" after each node. */
+static void
+judge_service(struct health *health, const struct health_node *node)
+{
+    static const char *const codes[] = {"old_edition", "slow_callback", "unreadable_value"};
+    const json_t *list = json_object_get(node->report, "service_problems");
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const json_t *one = admin_json_at(list, i);
+        struct health_problem problem = {HEALTH_NOTICE, "node_check", node->number,
+                                         admin_text(one, "fix")};
+        for (size_t k = 0; k < BASE_COUNT_OF(codes); k++)
+            if (strcmp(codes[k], admin_text(one, "code")) == 0)
+                problem.code = codes[k];
+        health_add(health, problem, "node %u: %s", node->number, admin_text(one, "message"));
+    }
+}
+
 static void
 judge_resources(struct health *health, const struct health_node *node)
 {
@@ -276,6 +293,7 @@ health_judge_nodes(struct health *health)
         judge_presence(health, &health->nodes[i]);
         health_judge_crashes(health, &health->nodes[i]);
         judge_own_words(health, &health->nodes[i]);
+        judge_service(health, &health->nodes[i]);
         judge_connections(health, &health->nodes[i]);
         judge_resources(health, &health->nodes[i]);
         judge_syncs(health, &health->nodes[i]);

@@ -61,12 +61,15 @@ typedef void admin_discovery_fn(void *arg, admin_finding_fn *add, void *add_arg)
 /* admin_use_discovery - @arg outlives @admin. */
 void admin_use_discovery(struct skein_admin *admin, admin_discovery_fn *find, void *arg);
 
-/* The credentials that the node of a service keeps. All of it outlives the management API. */
+struct adapter;
+
+/* What the node of a service keeps. All of it outlives the management API. */
 struct admin_service {
     bool (*is_password)(void *arg, const char *password); /* of the admin "default" */
     void *arg;
     const char *password_failure;       /* why their file is not in use, or "" */
     const struct tls_watch *client_tls; /* zeroed without TLS */
+    const struct adapter *machine;      /* for its problems */
 };
 void admin_use_service(struct skein_admin *admin, struct admin_service service);
 

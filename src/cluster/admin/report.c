@@ -9,6 +9,7 @@
 #include "cluster/admin/resources.h"
 #include "core/io/space.h"
 #include "obs/metric.h"
+#include "replica/api/adapter.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
 #include "replica/peer/slow_disk.h"
@@ -272,6 +273,20 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
 }
 
 static void
+add_service_problems(json_t *report, const struct adapter *machine)
+{
+    struct adapter_problem problems[ADAPTER_PROBLEM_COUNT_MAX];
+    size_t count = machine ? adapter_problems(machine, problems) : 0;
+    if (count == 0)
+        return;
+    json_t *list = json_array();
+    for (size_t i = 0; i < count; i++)
+        json_array_append_new(list, json_pack("{s:s,s:s,s:s}", "code", problems[i].code, "message",
+                                              problems[i].message, "fix", problems[i].fix));
+    json_object_set_new(report, "service_problems", list);
+}
+
+static void
 add_sync_speed(json_t *report, const struct skein_admin *admin)
 {
     struct sync_speed speed = {0};
@@ -320,6 +335,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     if (admin->insight.service.client_tls)
         admin_report_certificates(report, "client", admin->insight.service.client_tls);
     admin_report_certificates(report, "http", &admin->credentials.tls);
+    add_service_problems(report, admin->insight.service.machine);
     if (admin->insight.files)
         json_object_set_new(report, "files", admin_json_format("%s", admin->insight.files));
     admin_report_settings(admin, report);

@@ -41,6 +41,9 @@ struct verifier {
     uint64_t retry_ns;      /* no finding is looked at again before then */
     uint32_t attempt_count; /* since the findings last changed */
     uint32_t next_finding;
+    /* How often in a row this node has become leader during one digest, and its pause then. */
+    uint32_t resume_count, resumed_group;
+    uint64_t resumed_after_ms, resume_ns;
 };
 
 static uint64_t
@@ -416,6 +419,22 @@ continue_pass(struct verifier *verifier)
         (void)replace_one(verifier, &found);
 }
 
+/* The digest may be what has cost the last leader its office. */
+static void
+delay_resumption(struct verifier *verifier)
+{
+    const struct verify_record *record = &verifier->record;
+    if (record->next_group != verifier->resumed_group ||
+        record->ended_ms != verifier->resumed_after_ms)
+        verifier->resume_count = 0;
+    verifier->resumed_group = record->next_group;
+    verifier->resumed_after_ms = record->ended_ms;
+    verifier->resume_ns = 0;
+    if (record->is_running && digest_may_block(verifier->admin->replica))
+        verifier->resume_ns =
+            skein_deadline_in(backoff_doubled(RETRY_NS_MIN, 2 * verifier->resume_count++, HOUR_NS));
+}
+
 /* **Returns** whether more is to be done at once. */
 static bool
 step(struct verifier *verifier)
@@ -427,6 +446,11 @@ step(struct verifier *verifier)
         verify_record_read(verifier->admin, &verifier->record);
         verifier->term = term;
         verifier->next_mark_ns = 0;
+        delay_resumption(verifier);
+    }
+    if (skein_now_ns() < verifier->resume_ns) {
+        (void)keep_marking(verifier);
+        return false;
     }
     if (keep_marking(verifier))
         tend_findings(verifier);

@@ -9,6 +9,7 @@
 #define POLL_NS_MAX (500 * ADMIN_MS_NS)
 /* A replica that has not shown for so long that it is taking the digest is skipped. */
 #define PATIENCE_NS (10 * ADMIN_SECOND_NS)
+#define BLOCKED_NS (30 * ADMIN_SECOND_NS)
 
 /* ---- the replicas ---- */
 
@@ -85,6 +86,7 @@ verify_judge(const struct digest_result *results, uint32_t count)
     struct verify_outcome outcome = {0};
     uint32_t done = 0, largest = 0;
     uint16_t edition = 0;
+    bool is_tagged = false;
     for (uint32_t i = 0; i < count; i++) {
         if (results[i].state == DIGEST_DAMAGED) {
             outcome.damaged |= UINT32_C(1) << i;
@@ -98,7 +100,11 @@ verify_judge(const struct digest_result *results, uint32_t count)
         }
         outcome.has_mixed_editions |= edition != 0 && edition != results[i].edition;
         edition = results[i].edition;
+        is_tagged |= (edition & DIGEST_TAGGED) != 0;
     }
+    /* Two versions of a service may write one state differently. */
+    if (is_tagged && outcome.has_mixed_editions && done != largest)
+        done = largest = 0;
     /* A replica that has not answered counts against the majority, because it may differ too. */
     if (2 * __builtin_popcount(largest) > (int)count - __builtin_popcount(outcome.damaged))
         outcome.agreeing = largest;
@@ -117,10 +123,20 @@ begin(struct skein_admin *admin, const struct verify_replicas *replicas)
     const struct verify_request request = {VERIFY_BEGIN, replicas->group,
                                            admin->verification->bytes_per_second};
     struct verify_reply reply = {0};
+    /* Another node's reply would come while this one is blocked, and the digest be begun again. */
+    for (uint32_t i = 0; i < replicas->count && digest_may_block(admin->replica); i++)
+        if (replicas->nodes[i] == admin->node)
+            verify_call(admin->partitions, &request, &replicas->nodes[i], 1, &reply);
     for (uint32_t i = 0; i < replicas->count && !reply.is_answered && !skein_cancelled(); i++)
         if (verify_node_is_up(admin, replicas->nodes[i]))
             verify_call(admin->partitions, &request, &replicas->nodes[i], 1, &reply);
     return reply.index;
+}
+
+static uint64_t
+patience_ns(const struct skein_admin *admin)
+{
+    return digest_may_block(admin->replica) ? BLOCKED_NS : PATIENCE_NS;
 }
 
 static bool
@@ -139,7 +155,8 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
     struct verify_reply replies[RAFT_MEMBERS_MAX];
     bool has_open = false;
     for (uint32_t i = 0; i < replicas->count; i++) {
-        if (is_open(&results[i]) && !verify_node_is_up(admin, replicas->nodes[i]))
+        if (is_open(&results[i]) && !digest_may_block(admin->replica) &&
+            !verify_node_is_up(admin, replicas->nodes[i]))
             results[i].state = DIGEST_MISSED;
         if (!is_open(&results[i]))
             continue;
@@ -153,7 +170,7 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
         if (replies[i].is_answered)
             *result = replies[i].result;
         if (replies[i].is_answered && result->state == DIGEST_RUNNING)
-            until_ns[places[i]] = skein_deadline_in(PATIENCE_NS);
+            until_ns[places[i]] = skein_deadline_in(patience_ns(admin));
         if (is_open(result) && skein_now_ns() >= until_ns[places[i]])
             result->state = DIGEST_MISSED;
         has_open |= is_open(result);
@@ -167,13 +184,15 @@ verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas
 {
     struct digest_result results[RAFT_MEMBERS_MAX];
     uint64_t until_ns[RAFT_MEMBERS_MAX];
+    for (uint32_t i = 0; i < replicas->count; i++) {
+        bool is_up = verify_node_is_up(admin, replicas->nodes[i]);
+        results[i] = (struct digest_result){is_up ? DIGEST_WAITING : DIGEST_MISSED};
+    }
     uint64_t index = goes_on(arg) ? begin(admin, replicas) : 0, begun_ns = skein_now_ns();
     if (index == 0)
         return (struct verify_outcome){0};
-    for (uint32_t i = 0; i < replicas->count; i++) {
-        results[i] = (struct digest_result){DIGEST_WAITING};
-        until_ns[i] = begun_ns + PATIENCE_NS;
-    }
+    for (uint32_t i = 0; i < replicas->count; i++)
+        until_ns[i] = begun_ns + patience_ns(admin);
     while (poll_results(admin, replicas, index, results, until_ns)) {
         uint64_t pause_ns = backoff_since(begun_ns, POLL_NS_MIN, POLL_NS_MAX);
         if (skein_sleep(skein_deadline_in(pause_ns)) < 0 || !goes_on(arg))

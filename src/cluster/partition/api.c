@@ -22,7 +22,9 @@ enum command_kind {
     COMMAND_USER,
     /* u8 scheme | u8 endless | start | end, each bound as u8 count and 63 bytes. For a table with
      * a routing_key, the key to begin at follows. */
-    COMMAND_DROP
+    COMMAND_DROP,
+    /* A query. Its reply is u16 edition | u8 whether a migration is running. */
+    COMMAND_EDITION
 };
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
@@ -111,8 +113,12 @@ static void
 machine_query(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
     struct replica_command own;
-    if (unwrap(command, &own))
+    if (unwrap(command, &own)) {
         adapter_query(machine, &own, reply);
+    } else if (command->data.count == 1 && command->data.data[0] == COMMAND_EDITION) {
+        wire_put_u16(reply, adapter_edition(machine));
+        wire_put_u8(reply, adapter_is_migrating(machine));
+    }
 }
 
 static uint64_t
@@ -534,6 +540,36 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
                                 .command = partition_api_wrap(command, count)};
     int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
                                  &(struct visitor){visit, arg}, deadline_ns);
+    bytes_unref(&call.command);
+    return rc;
+}
+
+static void
+add_edition(void *arg, struct bytes reply)
+{
+    struct partition_editions *editions = arg;
+    uint16_t edition = reply.count >= 3 ? (uint16_t)wire_load(reply.data, 2) : 0;
+    editions->is_migrating |= reply.count >= 3 && reply.data[2];
+    if (edition < editions->lowest)
+        editions->lowest = edition;
+    if (edition > editions->highest)
+        editions->highest = edition;
+}
+
+int
+partition_api_editions(struct skein_partitions *node, const struct bytes *key,
+                       struct partition_editions *out_editions, uint64_t deadline_ns)
+{
+    struct partition_shard *shard = partition_host_shard(node->host);
+    struct replica_call call = {.kind = REPLICA_READ,
+                                .command = bytes_copy(&(uint8_t){COMMAND_EDITION}, 1)};
+    int rc;
+    *out_editions = (struct partition_editions){.lowest = UINT16_MAX};
+    if (!key)
+        rc = partition_route_all(shard, &call, add_edition, out_editions, deadline_ns);
+    else if ((rc = partition_route(shard, *key, &call, deadline_ns)) == 0)
+        add_edition(out_editions, call.reply);
+    bytes_unref(&call.reply);
     bytes_unref(&call.command);
     return rc;
 }

@@ -19,6 +19,7 @@
 /* The partition number of calls for the root. */
 #define PARTITION_DIRECTORY UINT32_MAX
 #define PARTITION_HISTORY_MARK 0xa0u
+#define PARTITION_VERSIONS_MARK 0xb3u
 
 struct detector;
 struct partition_host;  /* the node */
@@ -57,6 +58,9 @@ struct partition_hooks {
      * or the call's status. -SKEIN_ENOTLEADER makes the caller try the leader. */
     int (*serve)(void *owner, uint32_t id, struct replica *replica, struct bytes request,
                  struct wire_writer *reply, uint64_t deadline_ns);
+    /* On shard 0: answer a call for this node that begins with PARTITION_VERSIONS_MARK. It may be
+     * NULL. */
+    int (*serve_versions)(void *owner, struct bytes request, struct wire_writer *reply);
     /* Whether a node that is not in the map may connect. NULL admits none. */
     bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
     /* This shard has a newer map. It must not suspend, and may be NULL. */
@@ -271,6 +275,15 @@ struct skein_replica *partition_api_root(struct skein_partitions *node);
 int partition_api_request(struct skein_partitions *node,
                           const struct skein_partition_request *request, struct bytes *out_reply,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+struct partition_editions {
+    uint16_t lowest, highest; /* 0 stands for a leader of release 0.5.0 or earlier */
+    bool is_migrating;
+};
+/* partition_api_editions - ask the partition of @key, or with NULL all, for the edition in force.
+ * **Returns** as a read. */
+int partition_api_editions(struct skein_partitions *node, const struct bytes *key,
+                           struct partition_editions *out_editions,
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* partition_api_prune - its hook `prune`. */
 int partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
                         const struct skein_partition_range *keep, struct wire_writer *cursor,

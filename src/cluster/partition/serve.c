@@ -138,6 +138,9 @@ execute(struct served *served, struct wire_writer *out)
     if (served->call.partition == PARTITION_LOCAL_REPORT && options->serve_history &&
         request.count > 0 && request.data[0] == PARTITION_HISTORY_MARK)
         return options->serve_history(options->history_arg, request, out);
+    if (served->call.partition == PARTITION_LOCAL_REPORT && options->hooks->serve_versions &&
+        request.count > 0 && request.data[0] == PARTITION_VERSIONS_MARK)
+        return options->hooks->serve_versions(options->owner, request, out);
     if (served->call.partition == PARTITION_LOCAL_REPORT)
         return local_report_serve(served->shard->host, request, out);
     if (served->call.partition == PARTITION_DIRECTORY)

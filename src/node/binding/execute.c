@@ -10,6 +10,7 @@
 #include "node/service.h"
 #include "replica/audit.h"
 #include "replica/inspect.h"
+#include "replica/session/sessions.h"
 #include "replica/snapshot/backup.h"
 #include "skein/timer.h"
 
@@ -27,22 +28,32 @@ binding_deadline_ns(void *node, uint64_t timeout_ns)
     return node_command_deadline(node, timeout_ns ? skein_deadline_in(timeout_ns) : SKEIN_NEVER);
 }
 
-/* A data node does not know the edition (docs/library/services.md). */
+/* Waits until every node will understand the write. If that takes another form of its command, it
+ * is put into @form. */
 static int
-await_edition(struct skein_node *node, uint16_t edition, uint64_t deadline_ns)
+await_upgrade(struct skein_node *node, const struct skein_gateway_call *call,
+              struct wire_writer *form)
 {
-    while (edition > 1 && node->replicas.root) {
-        struct skein_node_status status;
-        skein_node_status(node, &status);
-        if (status.edition >= edition)
-            break;
+    const struct skein_partition_request *request = &call->request;
+    const struct node_versions *versions = &node->versions;
+    uint64_t deadline_ns = call->deadline_ns;
+    if (node->is_in_rollout && skein_deadline_in(2 * POLL_NS) < deadline_ns)
+        deadline_ns = skein_deadline_in(2 * POLL_NS);
+    for (;;) {
+        form->count = 0;
+        if (versions->is_known &&
+            node_has_edition(node, call->edition, bytes_borrow(request->key, request->key_bytes),
+                             deadline_ns) &&
+            (!versions->is_mixed ||
+             binding_negotiate(node, bytes_borrow(request->command, request->command_bytes), form)))
+            return 0;
         uint64_t next_ns = skein_deadline_in(POLL_NS);
+        bool has_leader = !node->replicas.root || replica_leader(node->replicas.root) != 0;
         if (next_ns >= deadline_ns)
-            return status.leader_node ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
+            return has_leader && versions->is_known ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
         if (skein_sleep(next_ns) < 0)
             return -SKEIN_ECLOSED;
     }
-    return 0;
 }
 
 /* A code that is not known to mean "not applied" must not be taken for that. */
@@ -58,20 +69,48 @@ outcome_of_write(int rc)
     return rc < 0 ? -SKEIN_EUNKNOWN : 0;
 }
 
+struct submission {
+    struct skein_node *node;
+    const struct skein_gateway_call *call;
+    struct wire_writer *scratch;
+    struct bytes *reply;
+};
+
+static int
+submit(void *arg, struct bytes command)
+{
+    const struct submission *it = arg;
+    struct skein_partition_request request = it->call->request;
+    request.write = it->call->kind == SKEIN_GATEWAY_WRITE;
+    request.command = command.data;
+    request.command_bytes = command.count;
+    it->scratch->count = 0;
+    binding_put_command(it->scratch, &request);
+    request.command = it->scratch->data;
+    request.command_bytes = it->scratch->count;
+    return partition_api_request(it->node->machine.partitions, &request, it->reply,
+                                 it->call->deadline_ns);
+}
+
 static int
 run_request(struct skein_node *node, const struct skein_gateway_call *call,
             struct wire_writer *scratch, struct bytes *out_reply)
 {
-    struct skein_partition_request request = call->request;
-    request.write = call->kind == SKEIN_GATEWAY_WRITE;
-    int rc = await_edition(node, call->edition, call->deadline_ns);
-    if (rc < 0)
-        return rc;
-    binding_put_command(scratch, &call->request);
-    request.command = scratch->data;
-    request.command_bytes = scratch->count;
-    rc = partition_api_request(node->machine.partitions, &request, out_reply, call->deadline_ns);
-    return request.write ? outcome_of_write(rc) : rc;
+    const struct skein_partition_request *request = &call->request;
+    const struct bytes command = bytes_borrow(request->command, request->command_bytes);
+    struct submission it = {node, call, scratch, out_reply};
+    struct wire_writer form = {0};
+    if (call->kind != SKEIN_GATEWAY_WRITE)
+        return submit(&it, command);
+    int rc = await_upgrade(node, call, &form);
+    if (rc == 0)
+        rc = outcome_of_write(
+            submit(&it, form.count ? bytes_borrow(form.data, form.count) : command));
+    wire_writer_deinit(&form);
+    if (rc == -SKEIN_EINVALID && request->session && !request->level &&
+        request->sequence != SESSIONS_OPEN && request->sequence != SESSIONS_CLOSE)
+        rc = binding_repeat(node, command, submit, &it);
+    return rc;
 }
 
 static void
@@ -89,6 +128,9 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
 {
     struct replica *root = ((struct skein_node *)owner)->replicas.root;
     const struct skein_partition_request *request = &call->request;
+    const struct node_versions *versions = &((struct skein_node *)owner)->versions;
+    if (!versions->is_known || versions->is_mixed)
+        return false;
     if (call->kind != SKEIN_GATEWAY_WRITE || request->session || request->level ||
         request->key_bytes + request->command_bytes > STARTED_BYTES_MAX || !root ||
         !replica_leads(root) || replica_check_unpartitioned(root) < 0 ||
@@ -158,6 +200,11 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
         return run_request(node, call, scratch, out_reply);
     case SKEIN_GATEWAY_READ_ALL:
         return read_all(node, call, scratch, out_reply);
+    case SKEIN_GATEWAY_WATCH:
+        binding_put_command(scratch, &call->request);
+        return node_watch(node, bytes_borrow(scratch->data, scratch->count), number) < 0
+                   ? -SKEIN_ECLOSED
+                   : 0;
     case SKEIN_GATEWAY_SESSION_CLOSE:
         return outcome_of_write(
             skein_partitions_session_close(partitions, call->request.session, call->deadline_ns));

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/binding/history.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "base/mem.h"
 #include "base/prng.h"
 #include "core/fiber/crash.h"
@@ -118,4 +121,21 @@ history_compare(struct history *history, uint32_t reply_crc, uint64_t timer_ms,
     if (state && !is_same_state(history, record, state))
         return "the state";
     return record->timer_ms == timer_ms ? NULL : "the next timer";
+}
+
+void
+history_explain(const char *what, uint64_t index, bool is_upgrade, char out_why[512])
+{
+    if (is_upgrade)
+        snprintf(
+            out_why, 512,
+            "two replicas differ in %s at log index %" PRIu64 "; the new version must be "
+            "deterministic, and keep the old rules and stored forms until its edition is in force",
+            what, index);
+    else
+        snprintf(out_why, 512,
+                 "the machine is not deterministic: two replicas differ in %s at log index "
+                 "%" PRIu64 "; do not use a clock, random numbers, the order of a hash table, "
+                 "or anything that the saved state lacks",
+                 what, index);
 }

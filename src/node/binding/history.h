@@ -31,4 +31,7 @@ bool history_wants_query(struct history *history);
 const char *history_compare(struct history *history, uint32_t reply_crc, uint64_t timer_ms,
                             const struct history_state *state);
 
+/* history_explain - the message for a difference in @what. */
+void history_explain(const char *what, uint64_t index, bool is_upgrade, char out_why[512]);
+
 #endif

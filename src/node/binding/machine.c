@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/binding/machine.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "base/crc32c.h"
 #include "core/fiber/deep_stack.h"
+#include "node/versions.h"
 #include "obs/log.h"
 #include "replica/api/adapter.h"
 #include "skein/process.h"
@@ -20,18 +19,22 @@ enum frame_kind { FRAME_PLAIN, FRAME_KEYED, FRAME_TIMER };
 
 /* The machine of a node whose state is a value. */
 struct value {
+    struct binding *binding;
     void *state;
     uint32_t node;
-    struct skein_list link; /* in binding.values */
+    struct skein_list link; /* in binding_checks.values */
 };
 
 static struct binding *of_process;
-static _Thread_local struct binding *of_simulation;
+static _Thread_local struct binding *of_thread;
+static _Thread_local struct binding_checks *of_simulation;
 
 static struct binding *
 current(void)
 {
-    return of_simulation ? of_simulation : of_process;
+    if (of_simulation)
+        return of_simulation->find(of_simulation);
+    return of_thread ? of_thread : of_process;
 }
 
 static void *
@@ -92,6 +95,7 @@ key_of(const void *command, size_t count, const void **out_key)
 
 enum callback {
     CALLBACK_RUN,
+    CALLBACK_MIGRATE,
     CALLBACK_LOAD,
     CALLBACK_SAVE,
     CALLBACK_CLOSE,
@@ -102,7 +106,7 @@ enum callback {
 /* The arguments and the results of any callback. It is small, because each command fills one. */
 struct invocation {
     enum callback callback;
-    const struct skein_binding_machine *machine;
+    const struct binding *binding;
     skein_binding_run_fn *run;
     void *state;
     const struct skein_command *input;
@@ -116,10 +120,13 @@ static void
 dispatch(void *arg)
 {
     struct invocation *it = arg;
-    const struct skein_binding_machine *machine = it->machine;
+    const struct skein_binding_machine *machine = it->binding->machine;
     switch (it->callback) {
     case CALLBACK_RUN:
         it->run(it->state, it->input, it->reply, it->why);
+        return;
+    case CALLBACK_MIGRATE:
+        it->binding->own.migrate(it->state, (uint16_t)it->number, it->input, it->reply, it->why);
         return;
     case CALLBACK_LOAD:
         it->state = machine->load(it->input->data, it->input->count, it->why);
@@ -145,14 +152,15 @@ invoke(struct binding *binding, struct invocation *it, bool is_fatal)
 {
     char why[SKEIN_WHY_BYTES_MAX];
     why[0] = '\0';
-    it->machine = binding->machine;
+    it->binding = binding;
     it->why = why;
     deep_stack_call(dispatch, it);
     it->why = NULL;
     if (!why[0])
         return true;
-    if (binding->fail) {
-        binding->fail(binding, why, it->callback == CALLBACK_RUN ? it->input : NULL);
+    if (binding->checks) {
+        binding->checks->fail(binding->checks, why,
+                              it->callback == CALLBACK_RUN ? it->input : NULL);
     } else if (is_fatal) {
         skein_crash(why);
     } else {
@@ -211,7 +219,7 @@ static uint64_t
 find_timer_ms(struct binding *binding, void *state)
 {
     struct invocation it = {CALLBACK_NEXT_TIMER, .state = state};
-    return invoke(binding, &it, false) ? it.number : UINT64_MAX;
+    return binding->machine->next_timer_ms && invoke(binding, &it, false) ? it.number : UINT64_MAX;
 }
 
 /* ---- the checks of a simulation ---- */
@@ -223,6 +231,25 @@ has_storage_error(const struct binding *binding, const void *state)
     return !binding->machine->load && ((const struct skein_table *)state)->guard->failure != 0;
 }
 
+/* Adds @data to @crc, in an upgrade as the new version would write it. */
+static uint32_t
+checksum(struct binding *binding, enum skein_binding_type type, uint32_t crc, const void *data,
+         size_t count)
+{
+    struct binding_checks *checks = binding->checks;
+    struct wire_writer again = {0};
+    if (!checks->newer || count == 0)
+        return crc32c(crc, data, count);
+    if (!binding_encode_again(checks->newer, type, bytes_borrow(data, count), &again))
+        checks->fail(checks,
+                     type == SKEIN_BINDING_REPLY ? "the new version cannot decode a reply"
+                                                 : "the new version cannot decode the stored state",
+                     NULL);
+    crc = crc32c(crc, again.data, again.count);
+    wire_writer_deinit(&again);
+    return crc;
+}
+
 static bool
 summarize(struct binding *binding, void *state, struct history_state *out)
 {
@@ -230,14 +257,16 @@ summarize(struct binding *binding, void *state, struct history_state *out)
     if (binding->machine->load) {
         struct wire_writer bytes = {0};
         bool is_good = encode(binding, state, &bytes);
-        *out = (struct history_state){crc32c(0, bytes.data, bytes.count), bytes.count};
+        *out = (struct history_state){
+            checksum(binding, SKEIN_BINDING_STORED, 0, bytes.data, bytes.count), bytes.count};
         wire_writer_deinit(&bytes);
         return is_good;
     }
     struct skein_table_cursor *cursor = skein_table_cursor_open(state, "", 0);
     struct skein_bytes key, value;
     while (skein_table_cursor_next(cursor, &key, &value) == 0) {
-        out->crc = crc32c(crc32c(out->crc, key.data, key.count), value.data, value.count);
+        out->crc = checksum(binding, SKEIN_BINDING_STORED, crc32c(out->crc, key.data, key.count),
+                            value.data, value.count);
         out->bytes += key.count + value.count;
     }
     skein_table_cursor_close(cursor);
@@ -249,24 +278,22 @@ compare_results(struct binding *binding, void *state, const struct skein_command
                 const struct wire_writer *reply)
 {
     struct history_state after = {0};
-    bool with_state = history_wants_state(&binding->history, command->index);
+    bool with_state = history_wants_state(&binding->checks->history, command->index);
     if (with_state && !summarize(binding, state, &after))
         return;
     /* Only the leader acts on its timer, so a wrong one would otherwise just be late. */
     uint64_t timer_ms = find_timer_ms(binding, state);
     if (has_storage_error(binding, state))
         return;
-    const char *what = history_compare(&binding->history, crc32c(0, reply->data, reply->count),
-                                       timer_ms, with_state ? &after : NULL);
+    const char *what =
+        history_compare(&binding->checks->history,
+                        checksum(binding, SKEIN_BINDING_REPLY, 0, reply->data, reply->count),
+                        timer_ms, with_state ? &after : NULL);
     if (!what)
         return;
     char why[SKEIN_WHY_BYTES_MAX];
-    snprintf(why, sizeof why,
-             "the machine is not deterministic: two replicas differ in %s at log index "
-             "%" PRIu64 "; do not use a clock, random numbers, the order of a hash table, "
-             "or anything that the saved state lacks",
-             what, command->index);
-    binding->fail(binding, why, command);
+    history_explain(what, command->index, binding->checks->newer != NULL, why);
+    binding->checks->fail(binding->checks, why, command);
 }
 
 static void
@@ -305,15 +332,16 @@ query_and_compare(struct binding *binding, void *state, const struct skein_comma
 {
     struct wire_writer first = {0}, second = {0};
     if (run(binding, binding->machine->query, state, query, &(struct skein_reply){&first}, false) &&
-        history_wants_query(&binding->history) && ask_again(binding, state, query, &second) &&
-        !has_storage_error(binding, state) &&
+        history_wants_query(&binding->checks->history) &&
+        ask_again(binding, state, query, &second) && !has_storage_error(binding, state) &&
         (first.count != second.count ||
          (first.count > 0 && memcmp(first.data, second.data, first.count) != 0)))
-        binding->fail(binding,
-                      "the machine is not deterministic: a query has two answers for one state; do "
-                      "not use a clock, random numbers, the order of a hash table, or anything "
-                      "that the saved state lacks",
-                      query);
+        binding->checks->fail(
+            binding->checks,
+            "the machine is not deterministic: a query has two answers for one state; do "
+            "not use a clock, random numbers, the order of a hash table, or anything "
+            "that the saved state lacks",
+            query);
     skein_reply_put(reply, first.data, first.count);
     wire_writer_deinit(&first);
     wire_writer_deinit(&second);
@@ -331,7 +359,9 @@ machine_apply(void *machine, const struct skein_command *command, struct skein_r
         skein_crash("the log has a command that another kind of program, or a later one, wrote");
     skein_binding_run_fn *fn =
         frame.is_timer ? binding->machine->on_timer : binding->machine->apply;
-    if (binding->fail)
+    if (!fn)
+        skein_crash("the log has a timer, and this program has no on_timer");
+    if (binding->checks)
         apply_and_compare(binding, fn, state_of(binding, machine), &frame.command, reply);
     else
         (void)run(binding, fn, state_of(binding, machine), &frame.command, reply, true);
@@ -345,10 +375,26 @@ machine_query(void *machine, const struct skein_command *query, struct skein_rep
     void *state = state_of(binding, machine);
     if (!frame.is_valid || frame.is_timer)
         return;
-    if (binding->fail)
+    if (binding->checks)
         query_and_compare(binding, state, &frame.command, reply);
     else
         (void)run(binding, binding->machine->query, state, &frame.command, reply, false);
+}
+
+static void
+migrate(void *machine, uint16_t edition, const struct skein_command *step, struct skein_reply *next)
+{
+    struct binding *binding = current();
+    struct invocation it = {CALLBACK_MIGRATE, .state = state_of(binding, machine), .input = step,
+                            .reply = next, .number = edition};
+    (void)invoke(binding, &it, true);
+}
+
+static bool
+digest_value(const void *value, size_t count, struct skein_reply *out)
+{
+    return binding_encode_again(current(), SKEIN_BINDING_STORED, bytes_borrow(value, count),
+                                out->out);
 }
 
 static uint64_t
@@ -380,9 +426,10 @@ value_open(void **out_machine, void *config)
     struct mem_arena *arena = mem_arena_set_current(NULL);
     struct value *value = mem_alloc(sizeof *value);
     mem_arena_set_current(arena);
-    *value = (struct value){.state = state, .node = (uint32_t)(uintptr_t)config};
-    if (binding->fail)
-        list_push_back(&binding->values, &value->link);
+    *value =
+        (struct value){.binding = binding, .state = state, .node = (uint32_t)(uintptr_t)config};
+    if (binding->checks)
+        list_push_back(&binding->checks->values, &value->link);
     *out_machine = value;
     return 0;
 }
@@ -392,18 +439,31 @@ value_close(void *machine)
 {
     struct value *value = machine;
     list_remove(&value->link);
-    destroy(current(), value->state);
+    destroy(value->binding, value->state);
     mem_free(value);
+}
+
+static bool
+can_decode(struct binding *binding, const struct wire_writer *bytes)
+{
+    void *copy;
+    if (!decode(binding, bytes, &copy))
+        return false;
+    destroy(binding, copy);
+    return true;
 }
 
 /* The whole value is encoded before the first put, during which commands are applied. */
 static int
-value_save(void *machine, struct skein_sink *sink)
+put_value(const struct value *value, bool is_checked, struct skein_sink *sink)
 {
-    const struct value *value = machine;
     struct wire_writer bytes = {0};
     wire_put_u64(&bytes, 0);
     int rc = encode(current(), value->state, &bytes) ? 0 : -SKEIN_EINVALID;
+    if (rc == 0 && is_checked &&
+        !can_decode(value->binding,
+                    &(struct wire_writer){.data = bytes.data + 8, .count = bytes.count - 8}))
+        rc = -SKEIN_EFORMAT;
     wire_store(bytes.data, bytes.count - 8, 8);
     for (size_t at = 0; rc == 0 && at < bytes.count; at += CHUNK_BYTES) {
         size_t left = bytes.count - at;
@@ -411,6 +471,19 @@ value_save(void *machine, struct skein_sink *sink)
     }
     wire_writer_deinit(&bytes);
     return rc;
+}
+
+/* The log is dropped after a checkpoint, so a state that could not be loaded again must fail it. */
+static int
+value_save(void *machine, struct skein_sink *sink)
+{
+    return put_value(machine, true, sink);
+}
+
+static int
+value_digest(void *machine, struct skein_sink *sink)
+{
+    return put_value(machine, false, sink);
 }
 
 /* The buffer grows only with the bytes that have come, whatever the length claims. */
@@ -446,10 +519,30 @@ value_load(void *machine, struct skein_source *source)
     return rc;
 }
 
-void
-binding_close_values(struct binding *binding, uint32_t node)
+/* A table's snapshot begins with the lengths of its first chunk and first key, or with zeros. Read
+ * as a value's length, that is 0 or at least 4 GiB. */
+static int
+convert(void *table, struct skein_source *source)
 {
-    list_for_each_safe (link, &binding->values) {
+    struct binding *binding = current();
+    struct wire_writer bytes = {0};
+    uint8_t head[8];
+    int rc = skein_source_peek(source, head);
+    if (rc < 0 || wire_load(head, 8) == 0 || wire_load(head, 8) > UINT32_MAX)
+        return rc;
+    rc = read_value(source, &bytes);
+    if (rc == 0 &&
+        !run(binding, binding->own.convert, table,
+             &(struct skein_command){.data = bytes.data, .count = bytes.count}, NULL, false))
+        rc = -SKEIN_EFORMAT;
+    wire_writer_deinit(&bytes);
+    return rc < 0 ? rc : 1;
+}
+
+void
+binding_close_values(struct binding_checks *checks, uint32_t node)
+{
+    list_for_each_safe (link, &checks->values) {
         struct value *value = LIST_ENTRY(link, struct value, link);
         if (value->node == node)
             value_close(value);
@@ -458,10 +551,36 @@ binding_close_values(struct binding *binding, uint32_t node)
 
 /* ---- the tables of functions ---- */
 
+const char *
+binding_objection(const struct skein_binding_machine *machine,
+                  const struct skein_binding_extras *extras)
+{
+    if (!machine || !machine->apply || !machine->query)
+        return "a machine needs the callbacks apply and query";
+    if (machine->load && (!machine->save || !machine->close))
+        return "a machine with load needs the callbacks save and close";
+    if (!machine->load && (machine->save || machine->close))
+        return "a machine with save or close needs the callback load";
+    if (machine->next_timer_ms && !machine->on_timer)
+        return "a machine with next_timer_ms needs the callback on_timer";
+    if (machine->on_timer && !machine->next_timer_ms)
+        return "a machine with on_timer needs the callback next_timer_ms";
+    if (!extras)
+        return NULL;
+    if (extras->struct_bytes != sizeof *extras)
+        return "the extras must begin as this library's SKEIN_BINDING_EXTRAS_INIT";
+    if ((extras->project || extras->description_bytes) &&
+        !(extras->project && extras->encode_again && extras->description &&
+          extras->description_bytes))
+        return "a description and project need each other, and the callback encode_again";
+    return extras->description_bytes > NODE_DESCRIPTION_BYTES_MAX
+               ? "a description has at most 256 KiB"
+               : NULL;
+}
+
 void
 binding_init(struct binding *binding, const struct skein_binding_machine *machine,
-             void (*fail)(struct binding *binding, const char *why,
-                          const struct skein_command *command))
+             const struct skein_binding_extras *extras, struct binding_checks *checks)
 {
     static const uint8_t timer_command = FRAME_TIMER;
     *binding = (struct binding){.machine = machine,
@@ -470,31 +589,54 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
                                         .apply = machine_apply,
                                         .query = machine_query},
                                 .extras = SKEIN_MACHINE_EXTRAS_INIT,
-                                .fail = fail};
-    list_init(&binding->values);
-    binding->extras.next_timer_ms = next_timer_ms;
-    binding->extras.timer_command = &timer_command;
-    binding->extras.timer_command_bytes = sizeof timer_command;
+                                .checks = checks};
+    if (extras)
+        binding->own = *extras;
+    if (machine->next_timer_ms) {
+        binding->extras.next_timer_ms = next_timer_ms;
+        binding->extras.timer_command = &timer_command;
+        binding->extras.timer_command_bytes = sizeof timer_command;
+    }
     if (machine->routing_key)
         binding->extras.routing_key = routing_key;
+    if (binding->own.migrate)
+        binding->extras.migrate = migrate;
+    if (binding->own.convert)
+        binding->extras.convert = convert;
     if (machine->load) {
         binding->ops.open = value_open;
         binding->ops.close = value_close;
-        binding->ops.snapshot_save = binding->extras.digest = value_save;
+        binding->ops.snapshot_save = value_save;
         binding->ops.snapshot_load = value_load;
+        binding->extras.digest = value_digest;
+    } else if (binding->own.encode_again) {
+        binding->extras.digest_value = digest_value;
     }
-    if (of_simulation || skein_shard_current())
-        usage_fail(fail ? "skein_binding_simulate" : "skein_binding_main",
-                   "this thread runs a node or a simulation already; use another thread");
-    *(fail ? &of_simulation : &of_process) = binding;
 }
 
 void
-binding_deinit(struct binding *binding)
+binding_require_free_thread(const char *function)
 {
-    skein_assert(list_is_empty(&binding->values));
-    history_deinit(&binding->history);
-    *(binding->fail ? &of_simulation : &of_process) = NULL;
+    if (of_simulation || skein_shard_current())
+        usage_fail(function, "this thread runs a node or a simulation already; use another thread");
+}
+
+void
+binding_use_in_process(struct binding *binding)
+{
+    of_process = binding;
+}
+
+void
+binding_use_in_thread(struct binding *binding)
+{
+    of_thread = binding;
+}
+
+void
+binding_use_in_simulation(struct binding_checks *checks)
+{
+    of_simulation = checks;
 }
 
 struct skein_node_options

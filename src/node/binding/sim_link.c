@@ -177,14 +177,15 @@ accept_calls(void *arg)
 }
 
 int
-sim_link_serve(struct sim_link_server *server, struct skein_node *node, uint32_t number)
+sim_link_serve(struct sim_link_server *server, const struct gateway_ops *ops,
+               struct skein_node *node, uint32_t number)
 {
     const struct skein_addr addr = address_of(number);
-    *server = (struct sim_link_server){.listener = skein_socket_listen(&addr, 1024)};
+    *server = (struct sim_link_server){.ops = *ops, .listener = skein_socket_listen(&addr, 1024)};
     if (server->listener < 0)
         return server->listener;
     skein_gateway_init(&server->handle);
-    server->gateway = gateway_open(&server->handle, NULL, &binding_node_ops, node);
+    server->gateway = gateway_open(&server->handle, NULL, &server->ops, node);
     skein_scope_init(&server->scope);
     int rc = skein_spawn(&server->scope, "clients", accept_calls, server, SKEIN_STACK_SMALL);
     if (rc < 0)

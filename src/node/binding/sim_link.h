@@ -16,13 +16,14 @@
 struct sim_link_server {
     struct skein_gateway handle;
     struct gateway *gateway;
+    struct gateway_ops ops;
     struct skein_scope scope;
     int listener;
 };
 
 /* sim_link_serve - **Returns** 0, or an error of a socket or of skein_spawn. */
-int sim_link_serve(struct sim_link_server *server, struct skein_node *node,
-                   uint32_t number) SKEIN_MUST_CHECK;
+int sim_link_serve(struct sim_link_server *server, const struct gateway_ops *ops,
+                   struct skein_node *node, uint32_t number) SKEIN_MUST_CHECK;
 void sim_link_stop(struct sim_link_server *server);
 
 /* The functions of struct gateway_ops for the clients' machine. They ignore @owner. */

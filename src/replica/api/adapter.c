@@ -15,10 +15,13 @@
 #include "replica/log_timer.h"
 #include "replica/state/replica.h"
 #include "skein/file.h"
+#include "skein/process.h"
+#include "skein/shard.h"
 #include "store/api.h"
 #include "store/size.h"
 
 #define COMPLAINT_GAP_MS 10000
+#define CURSOR_BYTES_MAX ((size_t)128 << 10)
 
 /* ---- what the callbacks call ---- */
 
@@ -27,11 +30,15 @@ struct skein_sink {
     struct wire_writer held; /* the first SKEIN_SINK_HELD_BYTES */
     bool flows;
     uint64_t cluster_id;
+    uint16_t edition;
+    uint64_t captured_ns; /* when the first bytes left, which may suspend */
 };
 
 struct skein_source {
     struct replica_source *inner;
     uint64_t cluster_id;
+    uint8_t peeked[8]; /* the last peeked_bytes of these come next */
+    size_t peeked_bytes;
 };
 
 void
@@ -45,6 +52,8 @@ static int
 release_held(struct skein_sink *sink)
 {
     int rc = 0;
+    if (sink->captured_ns == 0)
+        sink->captured_ns = skein_now_ns();
     if (!sink->flows && sink->held.count)
         rc = sink->inner->write(sink->inner, sink->held.data, sink->held.count);
     sink->flows = true;
@@ -68,7 +77,25 @@ int
 skein_source_get(struct skein_source *source, void *data, size_t count)
 {
     OBJECT_CHECK_LENT(source);
-    return source->inner->read(source->inner, data, count);
+    size_t taken = count < source->peeked_bytes ? count : source->peeked_bytes;
+    if (taken == 0)
+        return source->inner->read(source->inner, data, count);
+    memcpy(data, source->peeked + sizeof source->peeked - source->peeked_bytes, taken);
+    source->peeked_bytes -= taken;
+    return taken == count ? 0
+                          : source->inner->read(source->inner, (char *)data + taken, count - taken);
+}
+
+int
+skein_source_peek(struct skein_source *source, uint8_t out_bytes[8])
+{
+    OBJECT_CHECK_LENT(source);
+    int rc = skein_source_get(source, out_bytes, sizeof source->peeked);
+    if (rc < 0)
+        return rc;
+    memcpy(source->peeked, out_bytes, sizeof source->peeked);
+    source->peeked_bytes = sizeof source->peeked;
+    return 0;
 }
 
 void *
@@ -82,6 +109,13 @@ skein_sink_cluster_id(const struct skein_sink *sink)
 {
     OBJECT_CHECK_LENT(sink);
     return sink->cluster_id;
+}
+
+uint16_t
+skein_sink_edition(const struct skein_sink *sink)
+{
+    OBJECT_CHECK_LENT(sink);
+    return sink->edition;
 }
 
 uint64_t
@@ -105,6 +139,20 @@ skein_machine_fail(int code, const char *format, ...)
 /* The command in a user's `apply`, which cannot suspend. struct skein_command has no room for it.
  */
 static _Thread_local const struct bytes *applying;
+
+/* The machine whose `apply`, `query` or `migrate` runs. */
+static _Thread_local struct adapted *running;
+
+uint16_t
+skein_command_edition(void)
+{
+    if (!running)
+        return UINT16_MAX;
+    /* The shards would fight for the cache line if each call wrote it. */
+    if (applying && !running->adapter->upgrade.has_asked)
+        running->adapter->upgrade.has_asked = true;
+    return adapter_edition(running);
+}
 
 struct skein_bytes
 skein_command_keep(const void *data, size_t count)
@@ -257,6 +305,7 @@ outer(const struct replica_command *command)
 static void
 guard_begin(struct adapted *adapted, struct table_guard *guard)
 {
+    running = guard ? adapted : NULL;
     if (adapted->adapter->is_table)
         ((struct skein_table *)adapted->user)->guard = guard;
 }
@@ -297,6 +346,33 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
     owner_forbid_suspending(NULL);
     note_change(adapted);
     check_alarm(adapted, command->time_ms);
+    if (adapted->adapter->user.edition > 1 && !adapted->adapter->upgrade.has_asked)
+        adapter_note_unasked(adapted);
+}
+
+void
+adapter_migrate(void *machine, const struct replica_command *step, struct wire_writer *next)
+{
+    struct adapted *adapted = machine;
+    struct adapter *adapter = adapted->adapter;
+    const struct skein_command one = outer(step);
+    struct table_guard guard = {0};
+    if (step->edition > adapter->upgrade.highest_edition)
+        adapter->upgrade.highest_edition = step->edition;
+    if (!adapter->extras.migrate)
+        return;
+    uint64_t begun_ns = skein_now_ns();
+    owner_forbid_suspending("a state machine's migrate callback suspended; do not sleep, wait or "
+                            "do I/O in it, and divide long work into steps");
+    guard_begin(adapted, &guard);
+    adapter->extras.migrate(adapted->user, step->edition, &one, &(struct skein_reply){next});
+    guard_end(adapted, &guard, step->time_ms);
+    owner_forbid_suspending(NULL);
+    if (next->count > CURSOR_BYTES_MAX)
+        skein_crash("migrate has put a cursor of more than 128 KiB; keep such data in the state");
+    adapter_note_duration(adapted, "migrate", skein_now_ns() - begun_ns);
+    note_change(adapted);
+    check_alarm(adapted, step->time_ms);
 }
 
 static const char *
@@ -316,20 +392,29 @@ adapter_query(void *machine, const struct replica_command *command, struct wire_
         "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber");
     struct table_guard guard = {.refusal = refuse_in_query};
     guard_begin(adapted, &guard);
+    uint64_t begun_ns = skein_now_ns();
     adapted->adapter->user.query(adapted->user, &one, &reply);
+    adapter_note_duration(adapted, "query", skein_now_ns() - begun_ns);
     guard_end(adapted, &guard, command->time_ms);
     owner_forbid_suspending(NULL);
 }
 
 static int
-save_with(struct adapted *adapted, int (*save)(void *user, struct skein_sink *sink),
-          struct replica_sink *inner)
+save_with(struct adapted *adapted, const char *name,
+          int (*save)(void *user, struct skein_sink *sink), struct replica_sink *inner)
 {
-    struct skein_sink sink = {.inner = inner, .cluster_id = adapter_cluster_id(adapted)};
+    struct skein_sink sink = {.inner = inner,
+                              .cluster_id = adapter_cluster_id(adapted),
+                              .edition = adapter_edition(adapted)};
+    uint64_t begun_ns = skein_now_ns();
     int rc = save(adapted->user, &sink);
     if (rc < 0)
         sink.flows = true; /* what is held is of no use */
     int released = release_held(&sink);
+    if (!adapted->adapter->is_table) {
+        adapted->capture_ms = (sink.captured_ns - begun_ns) / 1000000;
+        adapter_note_duration(adapted, name, sink.captured_ns - begun_ns);
+    }
     return rc < 0 ? rc : released;
 }
 
@@ -337,14 +422,16 @@ int
 adapter_save(void *machine, struct replica_sink *inner)
 {
     struct adapted *adapted = machine;
-    return save_with(adapted, adapted->adapter->user.snapshot_save, inner);
+    return save_with(adapted, "snapshot_save", adapted->adapter->user.snapshot_save, inner);
 }
 
 static int
 adapter_digest(void *machine, struct replica_sink *inner)
 {
     struct adapted *adapted = machine;
-    return save_with(adapted, adapted->adapter->extras.digest, inner);
+    if (adapted->adapter->extras.digest_value)
+        return adapter_digest_values(adapted, inner);
+    return save_with(adapted, "digest", adapted->adapter->extras.digest, inner);
 }
 
 int
@@ -353,9 +440,17 @@ adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_
 {
     if (adapted->failure == -SKEIN_ECORRUPT) /* the damaged state is being replaced */
         adapted->failure = 0;
-    int rc = load(adapted->user, &(struct skein_source){inner, adapter_cluster_id(adapted)});
+    struct skein_source source = {inner, adapter_cluster_id(adapted)};
+    int rc = 0;
+    if (adapted->adapter->extras.convert && load == adapted->adapter->user.snapshot_load) {
+        skein_table_clear(adapted->user);
+        if ((rc = adapted->adapter->extras.convert(adapted->user, &source)) < 0)
+            skein_table_clear(adapted->user);
+    }
+    if (rc == 0)
+        rc = load(adapted->user, &source);
     note_change(adapted);
-    return rc;
+    return rc < 0 ? rc : 0;
 }
 
 static int
@@ -424,11 +519,13 @@ adapter_is_full(void *machine)
 /* As release 0.4.0 had the struct. */
 #define EXTRAS_BYTES_MIN \
     (offsetof(struct skein_machine_extras, timer_command_bytes) + sizeof(size_t))
+#define EXTRAS_BYTES_0_5 offsetof(struct skein_machine_extras, digest_value)
 
 static bool
 has_known_size(const struct skein_machine_extras *extras)
 {
-    return extras->struct_bytes == EXTRAS_BYTES_MIN || extras->struct_bytes == sizeof *extras;
+    return extras->struct_bytes == EXTRAS_BYTES_MIN || extras->struct_bytes == EXTRAS_BYTES_0_5 ||
+           extras->struct_bytes == sizeof *extras;
 }
 
 struct skein_machine_extras
@@ -450,8 +547,12 @@ adapter_objection(const struct skein_machine_ops *ops, const struct skein_machin
     extras = &whole;
     if (!extras->next_timer_ms != !extras->timer_command)
         return "timers need both next_timer_ms and timer_command";
+    if (extras->digest_value && (extras->digest || !table_machine_is(ops, extras)))
+        return "digest_value is for a machine that is a table, and has no digest of its own";
     if (table_machine_is(ops, extras))
         return NULL;
+    if (extras->convert)
+        return "convert is for a machine that is a table; any other has snapshot_load";
     if (extras->routing_key)
         return "routing_key is for a machine that is a table, which has only apply and query";
     bool is_always_durable = extras->open_durable && !extras->is_durable;
@@ -474,6 +575,7 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                                         .open = adapter_open,
                                         .attach = adapter_attach,
                                         .measure = adapter_measure,
+                                        .upgrade = &adapter_upgrade_ops,
                                         .apply = adapter_apply,
                                         .query = adapter_query,
                                         .snapshot_save = adapter_save,

@@ -2,6 +2,8 @@
 #ifndef REPLICA_ADAPTER_H
 #define REPLICA_ADAPTER_H
 
+#include <stdatomic.h>
+
 #include "base/list.h"
 #include "replica/replica.h"
 #include "skein/machine.h"
@@ -21,6 +23,21 @@ struct skein_reply {
     struct wire_writer *out;
 };
 
+/* What the machines of a node share, on all its shards (adapter_upgrade.c). */
+struct adapter_upgrade {
+    /* Set by the node. */
+    _Atomic uint16_t edition_allowed; /* in a partitioned cluster; 0: any */
+    _Atomic uint16_t state_tag;       /* of the state's type */
+    _Atomic bool saves_at_stop;
+    /* Set by the machines. */
+    _Atomic uint16_t highest_edition; /* that one of them was raised to */
+    _Atomic uint16_t old_edition;     /* of a command that was applied before has_asked; or 0 */
+    _Atomic bool has_asked;           /* for skein_command_edition */
+    _Atomic uint64_t unreadable_ns;   /* when digest_value last failed; or 0 */
+    const char *_Atomic slow_callback;
+    _Atomic uint64_t slow_ms, slow_at_ns;
+};
+
 struct adapter {
     struct replica_machine_ops ops; /* its config is this struct */
     struct skein_machine_ops user;
@@ -29,7 +46,8 @@ struct adapter {
     bool is_table;               /* replica/api/table_machine.h */
     bool wants_disk;             /* for a table without `is_durable` */
     struct bytes command_prefix; /* that `ops` expect before a user's command */
-    void *owner;                 /* for a layer above */
+    struct adapter_upgrade upgrade;
+    void *owner; /* for a layer above */
 };
 
 /* What `ops.open` returns. */
@@ -43,6 +61,7 @@ struct adapted {
     struct skein_waitq *alarm;  /* of replica/log_timer.h */
     uint64_t timer_ms;          /* as the timer's fiber last saw it */
     int failure;                /* of `throttle`, or of the table */
+    uint64_t capture_ms;        /* of the last snapshot_save or digest */
     uint64_t next_complaint_ms; /* the log time from which a refused change is logged again */
 };
 
@@ -72,5 +91,40 @@ int adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct sk
 
 /* adapter_cluster_id - the id that the public headers speak of. */
 uint64_t adapter_cluster_id(const struct adapted *adapted);
+
+/* adapter_migrate - as in struct replica_upgrade_ops. */
+void adapter_migrate(void *machine, const struct replica_command *step, struct wire_writer *next);
+
+/* ---- adapter_upgrade.c ---- */
+
+extern const struct replica_upgrade_ops adapter_upgrade_ops;
+
+/* adapter_edition - the edition in force as of the last applied entry. */
+uint16_t adapter_edition(const struct adapted *adapted);
+/* adapter_is_migrating - whether steps of a migration remain. */
+bool adapter_is_migrating(const struct adapted *adapted);
+/* adapter_reconsider_edition - `edition_allowed` has risen, so wake @replica if it leads. */
+void adapter_reconsider_edition(struct replica *replica);
+
+/* adapter_note_unasked - a command was applied, and the program has never asked for an edition. */
+void adapter_note_unasked(struct adapted *adapted);
+/* adapter_note_duration - the user's @callback, a literal, has held the thread for @ns. */
+void adapter_note_duration(struct adapted *adapted, const char *callback, uint64_t ns);
+
+/* adapter_canonical_value - a table's @value as replicas compare it, perhaps in @scratch. */
+struct bytes adapter_canonical_value(struct adapted *adapted, struct bytes value,
+                                     struct wire_writer *scratch);
+/* adapter_digest_values - the digest of a table that has `digest_value`. */
+int adapter_digest_values(struct adapted *adapted, struct replica_sink *sink) SKEIN_MUST_CHECK;
+
+struct adapter_problem {
+    const char *code, *fix;
+    char message[160];
+};
+#define ADAPTER_PROBLEM_COUNT_MAX 3
+/* adapter_problems - list what the operator should know of the user's code. **Returns** the count.
+ */
+size_t adapter_problems(const struct adapter *adapter,
+                        struct adapter_problem out[ADAPTER_PROBLEM_COUNT_MAX]);
 
 #endif

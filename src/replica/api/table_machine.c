@@ -5,6 +5,9 @@
 #include "store/api.h"
 #include "store/table_stream.h"
 
+/* Part of the meaning of a log entry, so it must never change. */
+#define MIGRATE_VISIT_COUNT 256u
+
 static int
 write_to_sink(void *sink, const void *data, size_t count)
 {
@@ -63,6 +66,30 @@ skein_table_load(struct skein_table *table, struct skein_source *source)
     if (rc < 0)
         skein_table_clear(table);
     return rc;
+}
+
+int
+skein_table_migrate(struct skein_table *table, const struct skein_command *step,
+                    struct skein_reply *next, skein_table_visit_fn *visit, void *arg)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    USAGE_REQUIRE(step && next && visit, "`step`, `next` or `visit` is NULL; all are required");
+    /* A snapshot's cursor survives the changes. */
+    struct skein_table *frozen = skein_table_snapshot(table);
+    struct skein_table_cursor *cursor =
+        skein_table_cursor_open(frozen, step->count ? step->data : "", step->count);
+    struct skein_bytes key = {0}, value;
+    int rc = skein_table_cursor_next(cursor, &key, &value);
+    for (unsigned count = 0; rc == 0 && count < MIGRATE_VISIT_COUNT; count++) {
+        visit(arg, key, value);
+        rc = skein_table_cursor_next(cursor, &key, &value);
+    }
+    if (rc == 0) /* only the first key of a table can be empty */
+        skein_reply_put(next, key.data, key.count);
+    skein_table_cursor_close(cursor);
+    skein_table_close(frozen);
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
 /* ---- the callbacks of a machine that is a table ---- */

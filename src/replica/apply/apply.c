@@ -7,6 +7,7 @@
 #include "replica/apply/fatal.h"
 #include "replica/audit.h"
 #include "replica/compat/edition_raise.h"
+#include "replica/compat/migration.h"
 #include "replica/control/internal.h"
 #include "replica/history/recorder.h"
 #include "replica/propose/propose.h"
@@ -170,6 +171,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
         replica->log_time_ms = reader.time_ms;
     if (reader.time_ms > replica->clock.time_ms) /* the log of an earlier start */
         log_clock_see(&replica->clock, reader.time_ms, skein_now_ns());
+    const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
+    uint64_t begun_ns = upgrade ? skein_now_ns() : 0;
     for (uint32_t ordinal = 0; reader.left > 0 && !replica_is_halted(replica); ordinal++) {
         bool in_session;
         struct bytes data = entry_next(&reader, &in_session);
@@ -182,6 +185,8 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
         if (!replica->fatal.leaving || !left_out_takes(replica, ordinal, data, in_session))
             apply_one(replica, &command, in_session, ordinal, waiter);
     }
+    if (upgrade)
+        upgrade->on_applied(replica->machine, skein_now_ns() - begun_ns);
 }
 
 static void
@@ -212,7 +217,14 @@ apply_config(struct replica *replica, const struct raft_entry *entry)
 static bool
 prepare_entry(struct replica *replica, const struct raft_entry *entry)
 {
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     persist_prepare_entry(replica, entry);
+    /* A step of a migration has no commands, but fills the buffer of a table on disk as they do. */
+    if (ops->upgrade && ops->prepare && entry->type == RAFT_ENTRY_NORMAL &&
+        entry_is_word(entry->data) && ops->prepare(replica->machine, NULL, 0)) {
+        replica->checkpoint.persist_wanted = true;
+        checkpoint_signal(replica);
+    }
     if (replica->fatal.mark) /* that may have suspended, and the shard's replicas share the mark */
         fatal_set_mark(replica, entry);
     return replica->phase != REPLICA_FAILED;
@@ -341,8 +353,12 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
         host_fail(replica->host, rc, "%s", why);
         return;
     }
+    const struct replica_edition before = replica->edition;
     if (edition_covers(next, replica->edition))
         replica->edition = next;
+    migration_step(replica, entry, before.machine);
+    if (edition_covers(before, replica->edition))
+        return;
     obs_log(OBS_INFO, "replica", "entries may be of a newer edition",
             "node=%u group=%u index=%" PRIu64 " edition=%u.%u", replica->host->options.node,
             replica->group, entry->index, replica->edition.log, replica->edition.machine);

@@ -2,6 +2,7 @@
 /* A Raft group whose members may run earlier releases. 0.1.0 reads log edition 2, so it knows no
  * keys, host names or control commands. Each release has its own edition of the store. */
 #include "replica/compat/edition_raise.h"
+#include "replica/compat/migration.h"
 #include "replica/edition.h"
 
 #include <inttypes.h>
@@ -86,6 +87,11 @@ common(const struct replica *replica)
 {
     struct replica_edition all = wanted(replica);
     const struct roster *roster = members_roster(replica);
+    const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
+    if (upgrade && upgrade->edition_allowed(replica->machine) < all.machine) {
+        uint16_t allowed = upgrade->edition_allowed(replica->machine);
+        all.machine = allowed > replica->edition.machine ? allowed : replica->edition.machine;
+    }
     for (uint32_t i = 0; i < roster->count; i++) {
         const struct replica_peer *member = roster_at(roster, i);
         if (member->node == replica->host->options.node || mutation_on(MUTATION_EDITION_UNASKED))
@@ -149,7 +155,9 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
     next = common(replica);
-    if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
+    if (migration_is_pending(replica))
+        next = replica->edition; /* the same entry again runs the next step */
+    else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
         return;
     struct bytes data = entry_of_edition(next, replica_stamp(replica));
     /* Refused (too much is in flight, a successor is awaited): the next time. */
@@ -170,6 +178,20 @@ has_member_below(const struct replica *replica, uint16_t log_edition)
     return edition_known(replica->host).log < log_edition;
 }
 
+/* Whether a user's machine would apply a write by the rules of its first version, although all
+ * members are about to report a later one. */
+static bool
+awaits_first_rules(const struct replica *replica)
+{
+    const struct roster *roster = members_roster(replica);
+    if (!replica->host->options.machine_ops->upgrade || !replica_edition_comes(replica, 2))
+        return false;
+    for (uint32_t i = 0; i < roster->count; i++)
+        if (!members_answers(replica, roster_at(roster, i)->node))
+            return false;
+    return true;
+}
+
 bool
 edition_holds_sessions(struct replica *replica, uint64_t now_ns)
 {
@@ -177,8 +199,9 @@ edition_holds_sessions(struct replica *replica, uint64_t now_ns)
     if (replica->edition.log >= REPLICA_EDITION_COMPARES || (*until_ns && now_ns >= *until_ns) ||
         has_member_below(replica, REPLICA_EDITION_COMPARES))
         return false;
+    bool holds_all = awaits_first_rules(replica);
     list_for_each (link, &replica->queue) {
-        if (!LIST_ENTRY(link, struct request, link)->in_session)
+        if (!holds_all && !LIST_ENTRY(link, struct request, link)->in_session)
             continue;
         if (*until_ns == 0)
             *until_ns = now_ns + AWAIT_NS;

@@ -17,12 +17,14 @@
 #include "replica/compat/edition_raise.h"
 #include "replica/control.h"
 #include "replica/digest/internal.h"
+#include "replica/send/busy.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 /* The fiber pauses after this many bytes, to share the shard. */
 #define PIECE_BYTES ((size_t)64 << 10)
 #define ABANDONED_NS UINT64_C(30000000000)
+#define REPLY_NS UINT64_C(10000000)
 #define LOOK_NS UINT64_C(1000000000)
 
 struct digest_sink {
@@ -127,6 +129,9 @@ run(void *arg)
             replica->quarantine.cause == QUARANTINE_NONE && !replica->load &&
             skein_sleep(skein_deadline_in(replica->host->options.tick_ns)) == 0)
             continue;
+        /* The verifier gets its reply first, and the peers a notice that covers any callback. */
+        if (digest_may_block(replica) && skein_sleep(skein_deadline_in(REPLY_NS)) == 0)
+            busy_expect(replica->host, BUSY_MS_MAX);
         take(replica);
     }
     job->is_running = false;
@@ -177,6 +182,12 @@ digest_is_offered(const struct replica *replica)
     return replica->host->options.machine_ops->digest && !replica->host->options.witness;
 }
 
+bool
+digest_may_block(const struct replica *replica)
+{
+    return busy_capture_ms(replica) > 0;
+}
+
 int
 digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t deadline_ns,
              uint64_t *out_index)
@@ -210,6 +221,9 @@ digest_result(struct replica *replica, uint64_t index)
         result.state = DIGEST_WAITING;
     }
     result.edition = edition_known(replica->host).machine;
+    const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
+    if (upgrade)
+        result.edition = DIGEST_TAGGED | upgrade->digest_tag(replica->machine);
     return result;
 }
 

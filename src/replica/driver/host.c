@@ -570,6 +570,32 @@ answer_remotes(struct host *host, uint64_t deadline_ns)
     }
 }
 
+/* The next version of a user's machine then has little to replay. A checkpoint that is given up
+ * needs time to end, so this takes only half of what is left. */
+static void
+save_at_stop(struct replica *replica, uint64_t deadline_ns)
+{
+    const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
+    struct replica_checkpoint *checkpoint = &replica->checkpoint;
+    uint64_t now_ns = skein_now_ns(), index = replica->applied_index;
+    if (!upgrade || !replica->raft || now_ns >= deadline_ns ||
+        !upgrade->saves_at_stop(replica->machine))
+        return;
+    uint64_t budget_ns = (deadline_ns - now_ns) / 2;
+    if (upgrade->capture_ms(replica->machine) > budget_ns / 1000000)
+        return;
+    while (checkpoint->index < index && checkpoint->persisted_index < index &&
+           checkpoint->failure == 0 && replica_machine_is_whole(replica)) {
+        if (!checkpoint->busy) {
+            checkpoint->persist_wanted |= persist_is_machines(replica);
+            checkpoint->wanted |= !persist_is_machines(replica);
+            checkpoint_signal(replica);
+        }
+        if (skein_wait(&checkpoint->ended, now_ns + budget_ns) < 0)
+            return;
+    }
+}
+
 void
 replica_stop(struct replica *replica, uint64_t deadline_ns)
 {
@@ -582,6 +608,8 @@ replica_stop(struct replica *replica, uint64_t deadline_ns)
         rc = skein_wait(&host->requests.idle_wake, deadline_ns);
     if (host->failure == 0 && (hand_leadership_over(host, deadline_ns) || has_remotes(host)))
         answer_remotes(host, deadline_ns);
+    if (host->failure == 0)
+        save_at_stop(replica, deadline_ns);
     host_free(host);
     skein_shield(false);
 }

@@ -6,6 +6,7 @@
 #include "replica/apply/load.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/compat/edition_raise.h"
+#include "replica/compat/migration.h"
 #include "replica/driver/driver.h"
 #include "replica/driver/inbox.h"
 #include "replica/driver/ready.h"
@@ -56,7 +57,7 @@ may_sleep(struct replica *replica, uint64_t now_ns)
            list_is_empty(&replica->parking.parked) &&
            replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
            replica->backlog.count == 0 && !members_must_follow(replica) &&
-           !state_copy_is_busy(replica, now_ns);
+           !state_copy_is_busy(replica, now_ns) && !migration_is_pending(replica);
 }
 
 static void
@@ -215,6 +216,10 @@ turn(struct replica *replica)
     backlog_turn(replica);
     if (replica->quarantine.cause != QUARANTINE_NONE)
         state_copy_turn(replica);
+    /* One step of a migration follows another without waiting for a tick. */
+    if (replica->next_edition_ns == 0 && replica_is_leader(replica) &&
+        migration_is_pending(replica))
+        edition_tick(replica, skein_now_ns());
     propose_queue(replica);
     if (replica->reads.more) {
         replica->reads.more = false;

@@ -96,6 +96,13 @@ busy_expect(struct host *host, uint64_t ms)
         announce(host, ms);
 }
 
+uint64_t
+busy_capture_ms(const struct replica *replica)
+{
+    const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
+    return upgrade ? upgrade->capture_ms(replica->machine) : 0;
+}
+
 void
 replica_expect_work(struct replica *replica, uint64_t ms)
 {

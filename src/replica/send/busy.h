@@ -24,6 +24,9 @@ struct replica;
 /* busy_expect - the driver is about to work for up to @ms. Suspends briefly if that is announced.
  */
 void busy_expect(struct host *host, uint64_t ms);
+/* busy_capture_ms - how long the machine is known to hold the thread while it captures its state.
+ */
+uint64_t busy_capture_ms(const struct replica *replica);
 /* busy_end_round - the driver's round is over. */
 void busy_end_round(struct host *host);
 /* busy_on_beat - take the notice that @message may carry. */

@@ -32,7 +32,8 @@ fence_owns(struct bytes key, struct bytes value)
 {
     if (key.count != FENCE_KEY_BYTES || value.count < FENCE_NUMBER_BYTES)
         return false;
-    if (memcmp(key.data, FENCE_MAP_KEY, FENCE_KEY_BYTES) == 0)
+    if (memcmp(key.data, FENCE_MAP_KEY, FENCE_KEY_BYTES) == 0 ||
+        memcmp(key.data, FENCE_MIGRATION_KEY, FENCE_KEY_BYTES) == 0)
         return value.count <= FENCE_NUMBER_BYTES + FENCE_MAP_BYTES_MAX;
     return memcmp(key.data, FENCE_GENERATION_KEY, FENCE_KEY_BYTES) == 0 &&
            value.count == FENCE_NUMBER_BYTES;

@@ -8,6 +8,7 @@
 
 #define FENCE_GENERATION_KEY "pg"
 #define FENCE_MAP_KEY "pm"
+#define FENCE_MIGRATION_KEY "pe" /* replica/compat/migration.h */
 #define FENCE_KEY_BYTES 2u
 #define FENCE_NUMBER_BYTES 4u
 
@@ -19,7 +20,7 @@ uint32_t fence_record_get(struct store_table *table, const char *key, struct byt
 
 /* fence_is_in - whether a table of sessions has a map or a generation. */
 bool fence_is_in(struct store_table *table);
-/* fence_owns - whether a pair from a checkpoint is one of the two above. */
+/* fence_owns - whether a pair from a checkpoint is one of the three above. */
 bool fence_owns(struct bytes key, struct bytes value);
 
 #endif

@@ -16,6 +16,7 @@
 #include "base/amount.h"
 #include "base/mutation.h"
 #include "replica/history/folder.h"
+#include "replica/send/busy.h"
 #include "replica/snapshot/checkpoint.h"
 #include "base/sometimes.h"
 #include "replica/history/recorder.h"
@@ -416,6 +417,8 @@ checkpoint_run(void *arg)
     while (!host->ending && !skein_cancelled()) {
         struct skein_list *first = list_pop_front(&host->checkpoints.due);
         struct replica *replica = first ? LIST_ENTRY(first, struct replica, checkpoint.link) : NULL;
+        if (replica && due(replica))
+            busy_expect(host, busy_capture_ms(replica));
         if (!replica)
             wait_for_work(host);
         else if (due(replica) && !replica->checkpoint.busy) /* an abandoned backup may be writing */

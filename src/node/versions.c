@@ -1,0 +1,511 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/versions.h"
+
+#include <string.h>
+
+#include "base/crc32c.h"
+#include "base/mem.h"
+#include "cluster/partition/node.h"
+#include "cluster/partition/internal.h"
+#include "core/housekeeping.h"
+#include "disk/smallfile.h"
+#include "node/service.h"
+#include "replica/control.h"
+#include "replica/inspect.h"
+#include "replica/reconfig/steer.h"
+#include "replica/snapshot/backup.h"
+#include "skein/shard.h"
+
+#define FILE_NAME "versions"
+#define FILE_VERSION 1
+#define FILE_BYTES_MAX ((size_t)64 << 20)
+#define FORMER_COUNT_MAX 4
+#define CALL_NS UINT64_C(500000000)
+#define ROUND_NS UINT64_C(500000000)
+/* Between rounds while writes wait for the first. */
+#define FIRST_ROUND_NS UINT64_C(20000000)
+
+enum call_kind { CALL_HELLO, CALL_TRY };
+
+static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'V', 'E', 'R'};
+
+static uint16_t
+larger(uint16_t a, uint16_t b)
+{
+    return a > b ? a : b;
+}
+
+static bool
+is_same(struct bytes a, struct bytes b)
+{
+    return skein_bytes_equal(bytes_to_public(a), bytes_to_public(b));
+}
+
+static uint16_t
+own_edition(const struct skein_node *node)
+{
+    return larger(node->options.machine->edition, 1);
+}
+
+static struct partition_shard *
+shard_of(const struct skein_node *node)
+{
+    return partition_host_shard(node->replicas.host);
+}
+
+static bool
+is_partitioned(const struct skein_node *node)
+{
+    return !node->replicas.root || (node->replicas.host && partition_shard_map(shard_of(node)));
+}
+
+/* A witness applies nothing, so it does not know which edition is in force. */
+static uint16_t
+highest_in_force(const struct skein_node *node)
+{
+    const struct replica *root = node->replicas.root;
+    uint16_t known = larger(node->versions.highest, node->machine.adapter->upgrade.highest_edition);
+    return larger(known, root && !control_is_witness(root) ? replica_edition(root).machine : 1);
+}
+
+/* ---- the list ---- */
+
+bool
+node_version_matters(const struct skein_node *node, const struct node_version *version)
+{
+    /* A program below the edition in force cannot run any more. */
+    return version->node != 0 && version->description.count > 0 &&
+           version->edition <= own_edition(node) && version->edition >= highest_in_force(node) &&
+           !is_same(version->description, node->versions.description);
+}
+
+bool
+node_versions_have_changed(const struct node_versions *versions)
+{
+    for (size_t i = 0; i < versions->count; i++)
+        if (!is_same(versions->list[i].description, versions->description))
+            return true;
+    return false;
+}
+
+static void
+judge(struct skein_node *node)
+{
+    struct node_versions *versions = &node->versions;
+    versions->is_mixed = false;
+    for (size_t i = 0; i < versions->count; i++)
+        versions->is_mixed |= node_version_matters(node, &versions->list[i]);
+}
+
+static struct node_version *
+find(const struct node_versions *versions, uint32_t number)
+{
+    for (size_t i = 0; i < versions->count; i++)
+        if (versions->list[i].node == number)
+            return &versions->list[i];
+    return NULL;
+}
+
+static struct node_version *
+add(struct node_versions *versions, uint32_t number, uint16_t edition, struct bytes description)
+{
+    mem_grow(&versions->list, &versions->capacity, versions->count, sizeof *versions->list);
+    versions->list[versions->count] = (struct node_version){
+        number, edition, .description = bytes_copy(description.data, description.count)};
+    return &versions->list[versions->count++];
+}
+
+/* Records that there has been a version of which nothing more is known. */
+static void
+note_unknown_past(struct node_versions *versions)
+{
+    if (versions->description.count == 0 || node_versions_have_changed(versions))
+        return;
+    add(versions, 0, 0, bytes_borrow("", 0));
+    versions->is_unsaved = true;
+}
+
+/* The node of @version runs it no more. Sessions may still hold its commands, so the latest few
+ * descriptions stay. */
+static void
+retire(struct node_versions *versions, struct node_version *version)
+{
+    struct node_version *unwanted = NULL, *end = versions->list + versions->count;
+    size_t former_count = 0;
+    for (struct node_version *other = versions->list; other < end; other++) {
+        former_count += other->node == 0;
+        if (other->node == 0 && is_same(other->description, version->description))
+            unwanted = other;
+    }
+    if (!unwanted && former_count >= FORMER_COUNT_MAX)
+        unwanted = find(versions, 0);
+    version->node = 0;
+    versions->is_unsaved = true;
+    if (!unwanted)
+        return;
+    bytes_unref(&unwanted->description);
+    memmove(unwanted, unwanted + 1, (size_t)(end - unwanted - 1) * sizeof *unwanted);
+    versions->count--;
+}
+
+static void
+note(struct skein_node *node, uint32_t number, uint16_t edition, struct bytes description)
+{
+    struct node_versions *versions = &node->versions;
+    struct node_version *version = find(versions, number);
+    if (!version || version->edition != edition || !is_same(version->description, description)) {
+        if (version)
+            retire(versions, version);
+        version = add(versions, number, edition, description);
+        versions->is_unsaved = true;
+    }
+    version->is_greeted = true;
+    version->is_silent = false;
+    judge(node);
+}
+
+/* The file is only a cache, so a node without one starts as a new node does. */
+static void
+load(struct skein_node *node)
+{
+    struct bytes data = {0};
+    char why[512];
+    if (smallfile_read(skein_node_data_dir(node), FILE_NAME, magic, FILE_VERSION, FILE_BYTES_MAX,
+                       &data, why) < 0)
+        return;
+    struct wire_reader in = wire_reader_of(data.data, data.count);
+    while (wire_left(&in) > 0 && !in.failed) {
+        uint32_t number = wire_get_u32(&in);
+        uint16_t edition = wire_get_u16(&in);
+        size_t count = wire_get_u32(&in);
+        const uint8_t *description = wire_get_raw(&in, count);
+        if (!in.failed)
+            add(&node->versions, number, edition, bytes_borrow(description, count));
+    }
+    node->versions.is_known = !in.failed;
+    bytes_unref(&data);
+}
+
+static void
+save(struct skein_node *node)
+{
+    struct node_versions *versions = &node->versions;
+    struct wire_writer out = {0};
+    if (!versions->is_unsaved || !versions->is_known || versions->description.count == 0)
+        return;
+    for (size_t i = 0; i < versions->count; i++) {
+        const struct node_version *version = &versions->list[i];
+        wire_put_u32(&out, version->node);
+        wire_put_u16(&out, version->edition);
+        wire_put_u32(&out, (uint32_t)version->description.count);
+        wire_put_raw(&out, version->description.data, version->description.count);
+    }
+    versions->is_unsaved = false;
+    if (smallfile_write(skein_node_data_dir(node), FILE_NAME, magic, FILE_VERSION, out.data,
+                        out.count) < 0)
+        versions->is_unsaved = true;
+    wire_writer_deinit(&out);
+}
+
+/* ---- calls ---- */
+
+static void
+put_hello(const struct skein_node *node, struct wire_writer *out)
+{
+    wire_put_u32(out, node->node.settings->replica.node);
+    wire_put_u16(out, own_edition(node));
+    wire_put_u16(out, highest_in_force(node));
+    wire_put_u16(out, node->versions.lowest);
+    wire_put_u8(out, node_versions_have_changed(&node->versions));
+    wire_put_raw(out, node->versions.description.data, node->versions.description.count);
+}
+
+/* **Returns** the sender's edition, or 0 if the bytes are malformed. */
+static uint16_t
+take_hello(struct skein_node *node, struct bytes hello)
+{
+    struct node_versions *versions = &node->versions;
+    struct wire_reader in = wire_reader_of(hello.data, hello.count);
+    uint32_t number = wire_get_u32(&in);
+    uint16_t edition = wire_get_u16(&in), highest = wire_get_u16(&in), lowest = wire_get_u16(&in);
+    bool have_changed = wire_get_u8(&in) != 0;
+    size_t count = wire_left(&in);
+    if (in.failed || number == 0 || number > UINT16_MAX || count > NODE_DESCRIPTION_BYTES_MAX)
+        return 0;
+    versions->highest = larger(versions->highest, highest);
+    versions->lowest = larger(versions->lowest, lowest);
+    /* A node without a description has no fiber that would prune the list. */
+    if (versions->description.count > 0)
+        note(node, number, edition, bytes_borrow(wire_get_raw(&in, count), count));
+    if (have_changed)
+        note_unknown_past(versions);
+    return edition;
+}
+
+int
+node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply)
+{
+    struct skein_node *node = owner;
+    const struct node_versions *versions = &node->versions;
+    if (!versions->is_running)
+        return -SKEIN_ENOTLEADER;
+    if (request.count < 2)
+        return -SKEIN_EPROTO;
+    struct bytes body = bytes_borrow(request.data + 2, request.count - 2);
+    if (request.data[1] == CALL_TRY && versions->encode_again) {
+        /* The caller may not know yet that this node has restarted with another version. */
+        if (body.count < 4 || wire_load(body.data, 4) != crc32c(0, versions->description.data,
+                                                                versions->description.count))
+            return -SKEIN_EIDENTITY;
+        if (!versions->encode_again(versions->arg, bytes_borrow(body.data + 4, body.count - 4),
+                                    reply))
+            reply->count = 0;
+        return 0;
+    }
+    if (request.data[1] != CALL_HELLO || take_hello(node, body) == 0)
+        return -SKEIN_EPROTO;
+    put_hello(node, reply);
+    return 0;
+}
+
+static struct partition_call
+call_to(uint32_t number, const struct wire_writer *request)
+{
+    return (struct partition_call){
+        PARTITION_SERVE,
+        PARTITION_LOCAL_REPORT,
+        number,
+        {.kind = REPLICA_READ, .command = bytes_borrow(request->data, request->count)}};
+}
+
+/* The node with @description that has the lowest number above @after; or 0. The list changes its
+ * order while a call is in progress. */
+static uint32_t
+next_to_ask(const struct node_versions *versions, struct bytes description, uint32_t after)
+{
+    uint32_t next = 0;
+    for (size_t i = 0; i < versions->count; i++) {
+        const struct node_version *version = &versions->list[i];
+        if (version->node > after && (next == 0 || version->node < next) && !version->is_silent &&
+            is_same(version->description, description))
+            next = version->node;
+    }
+    return next;
+}
+
+bool
+node_versions_try(struct skein_node *node, struct bytes description, struct bytes command,
+                  struct wire_writer *out)
+{
+    struct node_versions *versions = &node->versions;
+    struct wire_writer request = {0};
+    bool is_answered = false;
+    wire_put_raw(&request, (uint8_t[]){PARTITION_VERSIONS_MARK, CALL_TRY}, 2);
+    wire_put_u32(&request, crc32c(0, description.data, description.count));
+    wire_put_raw(&request, command.data, command.count);
+    uint32_t number = 0;
+    while (!is_answered && (number = next_to_ask(versions, description, number)) != 0) {
+        struct partition_call one = call_to(number, &request);
+        struct node_version *version;
+        partition_call_all(shard_of(node), &one, 1, skein_deadline_in(CALL_NS));
+        is_answered = one.call.status == 0;
+        if (is_answered)
+            wire_put_raw(out, one.call.reply.data, one.call.reply.count);
+        else if ((version = find(versions, one.node)))
+            version->is_silent = true;
+        bytes_unref(&one.call.reply);
+    }
+    wire_writer_deinit(&request);
+    return is_answered;
+}
+
+/* ---- rounds ---- */
+
+struct numbers {
+    uint32_t *list;
+    size_t count, capacity;
+};
+
+static bool
+has_number(const struct numbers *numbers, uint32_t number)
+{
+    for (size_t i = 0; i < numbers->count; i++)
+        if (numbers->list[i] == number)
+            return true;
+    return false;
+}
+
+static void
+add_number(struct numbers *numbers, uint32_t number)
+{
+    if (has_number(numbers, number))
+        return;
+    mem_grow(&numbers->list, &numbers->capacity, numbers->count, sizeof *numbers->list);
+    numbers->list[numbers->count++] = number;
+}
+
+/* This node comes first. */
+static struct numbers
+list_nodes(const struct skein_node *node)
+{
+    const struct partition_map *map = partition_shard_map(shard_of(node));
+    const struct roster *roster = node->replicas.root ? replica_roster(node->replicas.root) : NULL;
+    struct numbers numbers = {0};
+    add_number(&numbers, node->node.settings->replica.node);
+    for (uint32_t i = 0; roster && i < roster->count; i++)
+        add_number(&numbers, roster->peers[i].node);
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        if (!(partition_node_at(map, i)->flags & PARTITION_NODE_GONE))
+            add_number(&numbers, partition_node_at(map, i)->peer.node);
+    return numbers;
+}
+
+/* **Returns** the lowest edition among this node and those that were asked; 0 if one was silent. */
+static uint16_t
+greet(struct skein_node *node, const struct numbers *numbers, bool asks_all)
+{
+    struct partition_call *calls = mem_alloc(numbers->count * sizeof *calls);
+    struct wire_writer request = {0};
+    uint16_t common = own_edition(node);
+    uint32_t count = 0;
+    wire_put_raw(&request, (uint8_t[]){PARTITION_VERSIONS_MARK, CALL_HELLO}, 2);
+    put_hello(node, &request);
+    for (size_t i = 1; i < numbers->count; i++) {
+        const struct node_version *version = find(&node->versions, numbers->list[i]);
+        if (asks_all || !version || !version->is_greeted || node_version_matters(node, version))
+            calls[count++] = call_to(numbers->list[i], &request);
+    }
+    if (count > 0)
+        partition_call_all(shard_of(node), calls, count, skein_deadline_in(CALL_NS));
+    for (uint32_t i = 0; i < count; i++) {
+        uint16_t edition = calls[i].call.status == 0 ? take_hello(node, calls[i].call.reply) : 0;
+        if (edition < common)
+            common = edition;
+        bytes_unref(&calls[i].call.reply);
+    }
+    wire_writer_deinit(&request);
+    mem_free(calls);
+    return common;
+}
+
+static void
+reconsider(void *arg, struct replica *replica)
+{
+    adapter_reconsider_edition(replica);
+}
+
+/* Lets this node's leaders raise their editions up to @allowed, and finds out how far all have. */
+static void
+raise_partitions(struct skein_node *node, uint16_t allowed)
+{
+    struct node_versions *versions = &node->versions;
+    struct partition_editions editions;
+    node->machine.adapter->upgrade.edition_allowed = allowed;
+    if (allowed <= versions->lowest)
+        return;
+    struct partition_map *map = partition_map_ref(partition_shard_map(shard_of(node)));
+    for (uint32_t i = 0; i < map->count; i++)
+        (void)!partition_visit(node->replicas.host, partition_at(map, i)->id, reconsider, NULL);
+    partition_map_unref(map);
+    if (node->replicas.root)
+        adapter_reconsider_edition(node->replicas.root);
+    if (partition_api_editions(node->machine.partitions, NULL, &editions,
+                               skein_deadline_in(4 * CALL_NS)) < 0)
+        return;
+    versions->highest = larger(versions->highest, editions.highest);
+    /* Release 0.5.0 does not tell, and goes by the root's edition itself. */
+    versions->lowest =
+        larger(versions->lowest, editions.lowest ? editions.lowest : highest_in_force(node));
+}
+
+static void
+run_round(struct skein_node *node)
+{
+    struct node_versions *versions = &node->versions;
+    bool has_map = partition_shard_map(shard_of(node)) != NULL;
+    bool has_joined = node->replicas.root ? replica_leader(node->replicas.root) != 0 : has_map;
+    bool awaits_edition = has_map && versions->lowest < own_edition(node);
+    if (!awaits_edition && (versions->description.count == 0 || !has_joined)) {
+        node->machine.adapter->upgrade.edition_allowed = highest_in_force(node);
+        return;
+    }
+    struct numbers numbers = list_nodes(node);
+    uint16_t common = greet(node, &numbers, awaits_edition);
+    versions->is_known |= has_joined && !skein_cancelled();
+    for (size_t i = 0; i < versions->count && has_joined; i++)
+        if (versions->list[i].node != 0 && !has_number(&numbers, versions->list[i].node))
+            retire(versions, &versions->list[i]);
+    mem_free(numbers.list);
+    judge(node);
+    save(node);
+    /* Once one Raft group has an edition, there is no way back, and all others should follow. */
+    if (has_map)
+        raise_partitions(node, larger(awaits_edition ? common : 0, highest_in_force(node)));
+}
+
+static void
+run(void *arg)
+{
+    struct skein_node *node = arg;
+    do
+        run_round(node);
+    while (skein_sleep(node->versions.is_known ? housekeeping_deadline(ROUND_NS)
+                                               : skein_deadline_in(FIRST_ROUND_NS)) == 0);
+}
+
+int
+node_versions_start(struct skein_node *node)
+{
+    struct node_versions *versions = &node->versions;
+    bool is_described = versions->description.count > 0;
+    versions->lowest = 1;
+    versions->is_known = !is_described;
+    if (is_described) {
+        load(node);
+        if (!versions->is_known && !versions->is_directory_new)
+            note_unknown_past(versions);
+        note(node, node->node.settings->replica.node, own_edition(node), versions->description);
+    }
+    skein_scope_init(&versions->scope);
+    versions->is_running = true;
+    if (!is_described && (own_edition(node) == 1 || !node->machine.can_partition))
+        return 0;
+    return skein_spawn(&versions->scope, "versions", run, node, SKEIN_STACK_LARGE);
+}
+
+void
+node_versions_stop(struct skein_node *node)
+{
+    struct node_versions *versions = &node->versions;
+    if (!versions->is_running)
+        return;
+    versions->is_running = false;
+    skein_scope_cancel(&versions->scope);
+    skein_scope_join(&versions->scope);
+    save(node);
+    for (size_t i = 0; i < versions->count; i++)
+        bytes_unref(&versions->list[i].description);
+    mem_free(versions->list);
+    *versions = (struct node_versions){0};
+}
+
+/* ---- the edition ---- */
+
+uint16_t
+node_edition(struct skein_node *node)
+{
+    return is_partitioned(node) ? larger(node->versions.lowest, 1)
+                                : replica_edition(node->replicas.root).machine;
+}
+
+/* A partition that is down must not hold up the commands for the others. */
+bool
+node_has_edition(struct skein_node *node, uint16_t edition, struct bytes key, uint64_t deadline_ns)
+{
+    struct partition_editions editions;
+    if (node_edition(node) >= edition)
+        return true;
+    return is_partitioned(node) && highest_in_force(node) >= edition &&
+           partition_api_editions(node->machine.partitions, &key, &editions, deadline_ns) == 0 &&
+           editions.lowest >= edition;
+}
