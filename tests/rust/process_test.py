@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a real node of the Rust crate has its flags, calls, log and graceful stop; a panic or a stack
-overflow in apply is a fatal entry with its message; and a new command waits for its edition.
+overflow in apply is a fatal entry with its message; a new command waits for its edition; and a state
+that is slow to encode or cannot be decoded is reported, and does no harm.
 
     process_test.py SKEIN TEST_NODE        tools/check-rust runs it
 """
@@ -40,6 +41,9 @@ class Words(Cluster):
 
     def count_of(self, node, word):
         return until(lambda: (answer := self.ask(node, f"get {word}")).startswith("Ok") and answer, "a read")
+
+    def await_problem(self, text):
+        until(lambda: text in self.run("status", "--connect", self.url(1), check=False).stdout, f"status has: {text}")
 
     def halt_with(self, word):
         assert self.ask(1, f"add {word}") == ""
@@ -115,6 +119,7 @@ def upgrade():
             cluster.upgrade(node)
             cluster.await_ready(node)
         until(lambda: cluster.ask(1, "hurry new") == "Err(NotApplied(Edition))", "the command is refused")
+        cluster.await_problem("applied commands of edition 1")
         cluster.upgrade(3)
         until(lambda: cluster.ask(1, "add new").startswith("Ok"), "the command is accepted")
         # The state is a HashMap, which has another order on each node.
@@ -122,6 +127,23 @@ def upgrade():
         cluster.run("cluster", "verify", "--connect", cluster.url(1))
 
 
-for scenario in (command_line, life, fatal_entries, upgrade):
+def slow_digest():
+    with Words(3) as cluster:
+        until(lambda: cluster.ask(1, "add slow").startswith("Ok"), "a write")
+        cluster.ctl("verify", at=cluster.url(1))
+        cluster.await_problem("slow callback digest")
+        assert all(cluster.log(node).count("callback=digest") in (1, 2) for node in (1, 2, 3))
+
+
+def unreadable_state():
+    with Words(1, "--checkpoint-entries", 1) as cluster:
+        assert cluster.ask(1, "add unreadable") == "Ok(1)"
+        cluster.await_problem("checkpoints fail")
+        cluster.stop(1)
+        cluster.start(1)
+        assert cluster.count_of(1, "unreadable") == "Ok(1)"
+
+
+for scenario in (command_line, life, fatal_entries, upgrade, slow_digest, unreadable_state):
     scenario()
     print("ok", scenario.__name__, flush=True)

@@ -34,11 +34,13 @@ pub enum Reason {
     Stopped,
     /// The node could not prove that its state is fresh enough for the read.
     Stale,
-    /// The command needs an [edition](crate::Service::edition) that not every node runs yet.
+    /// The command needs an [edition](crate::Service::edition) that not every node runs yet, or
+    /// an older node would not understand all of it.
     Edition,
     /// The session is closed or has expired. An earlier attempt may have been applied.
     SessionExpired,
     /// The session has applied this sequence number or 32 higher ones, and has not kept the reply.
+    /// After an upgrade, it may also be unable to tell whether that was the same command.
     Repeated,
     /// The command is larger than the node's limit, which by default is 16 MiB.
     TooLarge,

@@ -10,7 +10,8 @@
 //! | make it a program | [`run`] |
 //! | write, read and wait for changes | [`Node`], and [`Error`] for what became of a write |
 //! | test it under crashes and faults | the module `sim` |
-//! | change your types in a later version | [`encoding`] and [`Service::edition`] |
+//! | test it on real nodes | [`Program::start`] |
+//! | change it in a later version | [`Service::EDITION`] and [`encoding`] |
 //! | spread it over many nodes and cores | [`Routing`] |
 //! | know why it is sound | [`rules`] |
 //!
@@ -92,11 +93,12 @@ mod service;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod table;
+mod versions;
 
 pub use error::{Error, Reason};
 pub use gateway::Call;
 pub use key::{Key, Lookup, WriteKey};
 pub use node::{Level, Node, Session, Status, Stopping, Watch};
-pub use program::{Program, run};
-pub use service::{Context, Routing, Service, State};
-pub use table::{Iter, Refused, Table};
+pub use program::{LocalNode, Program, run};
+pub use service::{Context, FromValue, Routing, Service, State};
+pub use table::{Iter, Migration, Refused, Table};

@@ -16,7 +16,7 @@ use skein_sys as sys;
 use crate::ffi::{self, Unwound};
 use crate::scratch::Scratch;
 use crate::service::{State, Storage};
-use crate::{Context, Service, encoding};
+use crate::{Context, Service, encoding, versions};
 
 /// The first byte of a reply: an encoded value follows, or a message.
 pub(crate) const REPLY_VALUE: u8 = 0;
@@ -28,7 +28,13 @@ thread_local! {
 
 pub(crate) struct Machine {
     pub(crate) raw: sys::skein_binding_machine,
+    pub(crate) extras: sys::skein_binding_extras,
     _name: CString,
+    #[cfg_attr(
+        not(feature = "sim"),
+        expect(dead_code, reason = "`extras` points to it")
+    )]
+    pub(crate) description: Vec<u8>,
 }
 
 impl Machine {
@@ -38,6 +44,10 @@ impl Machine {
             assert!(
                 is_table || S::ROUTING.is_none(),
                 "ROUTING needs a state that is a Table"
+            );
+            assert!(
+                is_table || S::FROM_VALUE.is_none(),
+                "FROM_VALUE needs a state that is a Table"
             );
         }
         // The library says what is wrong with a name, which an empty one also is.
@@ -59,13 +69,22 @@ impl Machine {
         if S::ROUTING.is_some() {
             raw.routing_key = Some(routing_key::<S>);
         }
-        Self { raw, _name: name }
+        let description = versions::describe::<S>();
+        Self {
+            raw,
+            extras: versions::extras::<S>(&description),
+            _name: name,
+            description,
+        }
     }
 }
 
 /// Runs a service's code. The error is a message, or `None` for an error of the table.
 #[inline]
-fn guarded<T>(name: &str, run: impl FnOnce() -> Result<T, String>) -> Result<T, Option<String>> {
+pub(crate) fn guarded<T>(
+    name: &str,
+    run: impl FnOnce() -> Result<T, String>,
+) -> Result<T, Option<String>> {
     #[cfg(feature = "sim")]
     let _clock = crate::sim::clock::enter_machine();
     match ffi::catch(run) {
@@ -79,7 +98,10 @@ fn guarded<T>(name: &str, run: impl FnOnce() -> Result<T, String>) -> Result<T, 
 ///
 /// `out_why` must be that of a callback.
 #[inline]
-unsafe fn report<T>(result: Result<T, Option<String>>, out_why: *mut c_char) -> Option<T> {
+pub(crate) unsafe fn report<T>(
+    result: Result<T, Option<String>>,
+    out_why: *mut c_char,
+) -> Option<T> {
     if let Err(Some(message)) = &result {
         // SAFETY: a callback's `out_why` has that room.
         unsafe { ffi::write_why(out_why, message) };
@@ -91,7 +113,7 @@ unsafe fn report<T>(result: Result<T, Option<String>>, out_why: *mut c_char) -> 
 ///
 /// `command` must be that of a callback, and the result must not outlive the callback.
 #[inline]
-unsafe fn unpack<'a>(command: *const sys::skein_command) -> (&'a [u8], Context) {
+pub(crate) unsafe fn unpack<'a>(command: *const sys::skein_command) -> (&'a [u8], Context) {
     // SAFETY: by the contract, the struct and its bytes are valid during the call.
     let (bytes, time_ms) = unsafe {
         (
@@ -109,7 +131,7 @@ unsafe fn unpack<'a>(command: *const sys::skein_command) -> (&'a [u8], Context) 
 ///
 /// `reply` must be that of a callback.
 #[inline]
-unsafe fn put(reply: *mut sys::skein_reply, bytes: &[u8]) {
+pub(crate) unsafe fn put(reply: *mut sys::skein_reply, bytes: &[u8]) {
     // SAFETY: the reply is valid or null, and the bytes are copied.
     unsafe { sys::skein_reply_put(reply, bytes.as_ptr().cast(), bytes.len()) };
 }
@@ -246,7 +268,7 @@ unsafe extern "C" fn routing_key<S: Service>(
 
 /// A value has no table, but safe code could throw an error that it caught from one. The library
 /// must not take that for success.
-fn with_message<T>(result: Result<T, Option<String>>) -> Result<T, Option<String>> {
+pub(crate) fn with_message<T>(result: Result<T, Option<String>>) -> Result<T, Option<String>> {
     result.map_err(|why| why.or_else(|| Some("the state's code was unwound".into())))
 }
 

@@ -14,7 +14,7 @@ use skein_sys as sys;
 
 use crate::gateway::{Call, Gateway, Request};
 use crate::machine::{REPLY_FAILURE, REPLY_VALUE};
-use crate::{Error, Reason, Service, encoding, ffi};
+use crate::{Error, Reason, Service, encoding, ffi, versions};
 
 /// A handle to this process's node. It is cheap to clone, and works on any thread and executor.
 ///
@@ -184,7 +184,6 @@ impl<S: Service> Node<S> {
         Watch {
             node: self.clone(),
             request: Self::encode_query(query),
-            change_count: 0,
             is_current: false,
             last: None,
         }
@@ -359,14 +358,15 @@ impl<'de> Deserialize<'de> for Session {
 
 /// The changing answer to a query, from [`Node::watch`].
 ///
-/// It asks again, at [`Level::Follower`], whenever this node has applied commands, and in a
-/// partitioned cluster every 50 ms. So it skips answers that were soon replaced. If you need every
-/// change, number the changes in the state, and query those after the last that you saw.
+/// It asks again, at [`Level::Follower`], when this node's state gives another answer, and once a
+/// second. The node looks for that in at most a twentieth of its time, so a thousand idle watches
+/// delay an answer by up to 100 ms. In a partitioned cluster it asks every 50 ms, and less often if
+/// there are many watches. So it skips answers that were soon replaced. If you need every change,
+/// number the changes in the state, and query those after the last that you saw.
 pub struct Watch<S: Service> {
     node: Node<S>,
     request: Result<Request, Error>,
-    change_count: u64,
-    /// The query was asked after the state had `change_count` changes.
+    /// The query was asked after the last wait.
     is_current: bool,
     last: Option<Vec<u8>>,
 }
@@ -376,11 +376,10 @@ impl<S: Service> Watch<S> {
     /// has no timeout. You may call it again after an error, or after dropping its future.
     pub async fn next(&mut self) -> Result<S::Answer, Error> {
         loop {
-            if self.is_current {
-                let mut raw = self.node.call(sys::SKEIN_GATEWAY_WAIT);
-                raw.number = self.change_count;
-                let wait = self.node.ask(raw, decode_number);
-                self.change_count = wait.await?;
+            if let (true, Some(last)) = (self.is_current, &self.last) {
+                let mut raw = self.node.call(sys::SKEIN_GATEWAY_WATCH);
+                raw.number = versions::hash(last);
+                Call::new(&self.node.gateway, raw, self.request.clone(), |_| Ok(())).await?;
                 self.is_current = false;
             }
             let read = Call::new(

@@ -133,8 +133,21 @@ impl Program {
         ffi::watch_panics();
         let node = Node::<S>::new();
         let failure = Arc::new(Mutex::new(None));
+        let mut arguments: Vec<_> = std::env::args_os().map(OsStringExt::into_vec).collect();
+        if arguments.is_empty() {
+            arguments.push(S::NAME.into());
+        }
         let status = match spawn_server(node.clone(), serve, failure.clone()) {
-            Ok(listeners) => self.run_node(&node, listeners),
+            Ok(listeners) => self.run_node(
+                &node,
+                listeners,
+                arguments,
+                |program, extras, argc, argv| {
+                    // SAFETY: all that the arguments point to outlives the call, and the library keeps
+                    // none of it. It aborts if it was called before, or if this thread is one of its own.
+                    unsafe { sys::skein_binding_main_with(program, extras, argc, argv) }
+                },
+            ),
             Err(error) => {
                 *ffi::lock(&failure) = Some(format!("cannot start a thread: {error}"));
                 1
@@ -147,7 +160,18 @@ impl Program {
         ExitCode::FAILURE
     }
 
-    fn run_node<S: Service>(&self, node: &Node<S>, listeners: mpsc::Sender<TcpListener>) -> c_int {
+    fn run_node<S: Service>(
+        &self,
+        node: &Node<S>,
+        listeners: mpsc::Sender<TcpListener>,
+        mut arguments: Vec<Vec<u8>>,
+        enter: impl FnOnce(
+            &sys::skein_binding_program,
+            &sys::skein_binding_extras,
+            c_int,
+            *mut *mut c_char,
+        ) -> c_int,
+    ) -> c_int {
         let machine = Machine::of::<S>();
         let rows: Vec<_> = self.rows.iter().enumerate().map(raw_row).collect();
         let mut values = vec![ptr::null::<c_char>(); rows.len()];
@@ -171,10 +195,6 @@ impl Program {
             settings_bytes: rows.len() * size_of::<*const c_char>(),
             env_prefix: pointer_to(&self.env_prefix),
         };
-        let mut arguments: Vec<_> = std::env::args_os().map(OsStringExt::into_vec).collect();
-        if arguments.is_empty() {
-            arguments.push(S::NAME.into());
-        }
         arguments.iter_mut().for_each(|argument| argument.push(0));
         let mut argv: Vec<_> = arguments
             .iter_mut()
@@ -182,9 +202,91 @@ impl Program {
             .collect();
         let argc = argv.len() as c_int;
         argv.push(ptr::null_mut());
-        // SAFETY: all that `program` and `argv` point to outlives the call, and the library keeps
-        // none of it. It aborts if it was called before, or if this thread is one of its own.
-        unsafe { sys::skein_binding_main(&program, argc, argv.as_mut_ptr()) }
+        enter(&program, &machine.extras, argc, argv.as_mut_ptr())
+    }
+
+    /// Starts a real node on a thread of this process, as a test needs it. It has `flags` in place
+    /// of the process's arguments, and one shard. A process may start any number, also of different
+    /// versions. Their log goes to `tracing`. There may be no leader yet.
+    ///
+    /// ```no_run
+    /// # async fn test<Bank: skein::Service<Command = u32>>() -> std::io::Result<()> {
+    /// let flags = ["--node=1", "--peers=1=127.0.0.1:7101", "--data=/tmp/bank", "--listen=127.0.0.1:0"];
+    /// let node = skein::Program::new().start::<Bank>(flags)?;
+    /// assert!(node.write(&500).await.is_ok());
+    /// node.stop()
+    /// # }
+    /// ```
+    pub fn start<S: Service>(
+        self,
+        flags: impl IntoIterator<Item: AsRef<str>>,
+    ) -> io::Result<LocalNode<S>> {
+        ffi::watch_panics();
+        let flags = flags
+            .into_iter()
+            .map(|flag| c_string(flag.as_ref()).into_bytes())
+            .collect();
+        let (node, (sender, listeners)) = (Node::<S>::new(), mpsc::channel());
+        let own = node.clone();
+        let thread = thread::Builder::new().name("node".into()).spawn(move || {
+            let mut why = [0; sys::SKEIN_WHY_BYTES_MAX as usize];
+            let rc = self.run_node(&own, sender, flags, |program, extras, argc, argv| {
+                // SAFETY: as in `run`, and `why` has the room that the function needs.
+                unsafe { sys::skein_binding_run(program, extras, argc, argv, why.as_mut_ptr()) }
+            });
+            // SAFETY: it began as zeros, and the library writes only a C string there.
+            (rc < 0).then(|| unsafe { ffi::string(why.as_ptr()) })
+        })?;
+        let Ok(listener) = listeners.recv() else {
+            return Err(io::Error::other(
+                thread.join().ok().flatten().unwrap_or_default(),
+            ));
+        };
+        Ok(LocalNode {
+            node,
+            listener,
+            thread: Some(thread),
+        })
+    }
+}
+
+/// A node of [`Program::start`], which has the methods of [`Node`]. Dropping it stops the node.
+#[derive(Debug)]
+pub struct LocalNode<S: Service> {
+    node: Node<S>,
+    listener: TcpListener,
+    /// Its result is why the node has failed.
+    thread: Option<thread::JoinHandle<Option<String>>>,
+}
+
+impl<S: Service> LocalNode<S> {
+    /// The non-blocking listener at `--listen`. Pass a clone to your `serve` function to test that.
+    pub fn listener(&self) -> &TcpListener {
+        &self.listener
+    }
+
+    /// Stops the node as SIGTERM would, and waits for that. The error says why it had failed.
+    pub fn stop(mut self) -> io::Result<()> {
+        self.end().map_or(Ok(()), |why| Err(io::Error::other(why)))
+    }
+
+    fn end(&mut self) -> Option<String> {
+        self.node.gateway().finish();
+        self.thread.take()?.join().ok()?
+    }
+}
+
+impl<S: Service> std::ops::Deref for LocalNode<S> {
+    type Target = Node<S>;
+
+    fn deref(&self) -> &Node<S> {
+        &self.node
+    }
+}
+
+impl<S: Service> Drop for LocalNode<S> {
+    fn drop(&mut self) {
+        self.end();
     }
 }
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::key::{self, Key};
-use crate::{Table, encoding};
+use crate::{Migration, Table, encoding};
 
 /// A replicated state machine.
 ///
@@ -24,12 +24,18 @@ pub trait Service: Sized + 'static {
     /// 1 to 32 letters, digits, `-`, `_` and `.`. A data directory belongs to one name.
     const NAME: &'static str;
 
-    /// Raise this in a version that adds a command, or changes what one does. See
-    /// [`edition`](Self::edition). An older program cannot rejoin once all nodes have run this one.
+    /// Raise this in a version that adds a command ([`edition`](Self::edition)), changes what one
+    /// does ([`Context::edition`]) or migrates the state ([`migrate`](Self::migrate)). It comes into
+    /// force once all nodes run this version, and from then on an older program cannot rejoin.
     const EDITION: u16 = 1;
 
     /// With this, a service whose state is a [`Table`] can be partitioned.
     const ROUTING: Option<Routing<Self>> = None;
+
+    /// For a state that was a value and is now a [`Table`]: fills the empty table from the value's
+    /// bytes, which [`encoding::decode`] reads. It runs when a node loads a backup or a checkpoint
+    /// of the earlier version. That cannot read a table, so the two must not run together.
+    const FROM_VALUE: Option<FromValue<Self>> = None;
 
     /// A [`Table`], or any value that has `Default`, `Serialize` and `Deserialize`.
     type State: State;
@@ -68,26 +74,55 @@ pub trait Service: Sized + 'static {
     }
 
     /// The first [`EDITION`](Self::EDITION) that understands this command. Its write waits until
-    /// every node runs that edition, or fails with [`Reason::Edition`](crate::Reason::Edition). So
-    /// you can upgrade one node at a time. Put new kinds of data into the state only from such
-    /// commands, because an older node drops unknown fields, and halts at an unknown command.
+    /// every node runs that edition, or fails with [`Reason::Edition`](crate::Reason::Edition). A
+    /// command that an older node could not decode whole waits in any case, but only an edition
+    /// keeps such a node from returning later.
     fn edition(command: &Self::Command) -> u16 {
         let _ = command;
         1
     }
+
+    /// Changes the state for a new edition. It runs like a command, on every replica, at the point
+    /// of the log where that edition comes into force. It is called for each edition from 2 on, in
+    /// order, also in a new cluster. A table is migrated in steps; see [`Migration::entries`].
+    fn migrate(state: &mut Self::State, migration: Migration<'_>, context: &Context) {
+        let _ = (state, migration, context);
+    }
 }
+
+/// The function of [`Service::FROM_VALUE`].
+pub type FromValue<S> = fn(&mut <S as Service>::State, &[u8]);
 
 /// What a [`Service`]'s function may know beside its state.
 #[derive(Clone, Debug)]
 pub struct Context {
     now: SystemTime,
+    edition: Option<u16>,
 }
 
 impl Context {
     /// A context for calling a service's functions in a unit test.
     #[inline]
     pub fn at(now: SystemTime) -> Self {
-        Self { now }
+        Self { now, edition: None }
+    }
+
+    /// The same under an edition. Otherwise a unit test sees `u16::MAX`.
+    pub fn with_edition(self, edition: u16) -> Self {
+        Self {
+            edition: Some(edition),
+            ..self
+        }
+    }
+
+    /// The [edition](Service::EDITION) that was in force when the command was committed. It is the
+    /// same on every replica and in every replay. A version that changes what a command does must
+    /// keep the old rule for lower editions. Ask at the start of `apply`, because a program that
+    /// applies such a command without ever having asked is reported.
+    pub fn edition(&self) -> u16 {
+        // SAFETY: any thread may call this at any time.
+        let ask = || unsafe { skein_sys::skein_command_edition() };
+        self.edition.unwrap_or_else(ask)
     }
 
     /// Log time: the leader's clock when it took the command, in whole milliseconds. It is the same
@@ -148,8 +183,8 @@ pub struct Routing<S: Service> {
 /// A value starts as its `Default`, and lives in memory. The node pauses while it encodes the whole
 /// value for a checkpoint, so use a table for more than some ten megabytes, and for partitions.
 /// Whatever `Serialize` skips is lost at a restart, and must not affect any result. While a value
-/// nests deeper than [`DEPTH_MAX`](crate::encoding::DEPTH_MAX), as a long linked list does, no
-/// checkpoint succeeds and the log grows.
+/// nests deeper than [`DEPTH_MAX`](crate::encoding::DEPTH_MAX), as a long linked list does, or
+/// cannot be decoded again, no checkpoint succeeds and the log grows.
 #[diagnostic::on_unimplemented(
     note = "a state is a `skein::Table`, or has `Default`, `Serialize`, `Deserialize` and `Send`"
 )]
@@ -163,6 +198,9 @@ pub trait State: Storage {
 
 /// How the library holds a state. It cannot be named outside the crate, which seals [`State`].
 pub trait Storage: Sized + 'static {
+    /// The value itself, or one of a table.
+    type Stored: Serialize + DeserializeOwned;
+
     /// `None` for a table.
     const CODEC: Option<Codec<Self>>;
 
@@ -188,6 +226,8 @@ impl<T: Default + Serialize + DeserializeOwned + Send + 'static> State for T {
 }
 
 impl<T: Default + Serialize + DeserializeOwned + Send + 'static> Storage for T {
+    type Stored = T;
+
     const CODEC: Option<Codec<T>> = Some(Codec {
         initial: T::default,
         encode: encoding::encode,
@@ -209,6 +249,8 @@ impl<K: Key, V: Serialize + DeserializeOwned + 'static> State for Table<K, V> {
 }
 
 impl<K: Key, V: Serialize + DeserializeOwned + 'static> Storage for Table<K, V> {
+    type Stored = V;
+
     const CODEC: Option<Codec<Self>> = None;
 
     unsafe fn with<R>(raw: *mut c_void, visit: impl FnOnce(&mut Self) -> R) -> R {

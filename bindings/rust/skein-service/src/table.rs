@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 use std::cell::RefCell;
-use std::ffi::c_int;
+use std::ffi::{c_int, c_void};
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
@@ -217,6 +217,49 @@ impl<K, V> Drop for Iter<'_, K, V> {
         cursors.retain(|cursor| *cursor != self.cursor);
         // SAFETY: the cursor is open, and the table will not close it now that it is unlisted.
         unsafe { sys::skein_table_cursor_close(self.cursor) };
+    }
+}
+
+/// One step of [`Service::migrate`](crate::Service::migrate).
+pub struct Migration<'a> {
+    pub(crate) edition: u16,
+    /// These two are the callback's.
+    pub(crate) step: &'a sys::skein_command,
+    pub(crate) next: *mut sys::skein_reply,
+}
+
+impl Migration<'_> {
+    /// The edition to migrate to.
+    pub fn edition(&self) -> u16 {
+        self.edition
+    }
+
+    /// Returns the next 256 entries, for you to change. If there are more, `migrate` is called
+    /// again. Commands run between the steps, so they meet entries of both forms, and so may a step.
+    pub fn entries<K: Key, V: DeserializeOwned>(self, table: &Table<K, V>) -> Vec<(K, V)> {
+        type Rows = Vec<(Vec<u8>, Vec<u8>)>;
+        unsafe extern "C" fn add(
+            rows: *mut c_void,
+            key: sys::skein_bytes,
+            value: sys::skein_bytes,
+        ) {
+            // SAFETY: `rows` is the vector below, and the entry is valid during the call.
+            unsafe { (*rows.cast::<Rows>()).push((view(&key).into(), view(&value).into())) };
+        }
+        let mut rows = Rows::new();
+        // SAFETY: the table is open and this thread's, and the lifetime keeps `self` in its callback.
+        is_found(unsafe {
+            sys::skein_table_migrate(
+                table.raw,
+                self.step,
+                self.next,
+                Some(add),
+                (&raw mut rows).cast(),
+            )
+        });
+        rows.into_iter()
+            .map(|(key, value)| (key::read_stored(&key), decode_stored(&value)))
+            .collect()
     }
 }
 

@@ -153,6 +153,26 @@ impl Default for skein_bytes {
 extern "C" {
     pub fn skein_bytes_unref(bytes: *mut skein_bytes);
 }
+extern "C" {
+    pub fn skein_command_edition() -> u16;
+}
+#[repr(C)]
+#[derive(Debug, Copy, Clone)]
+pub struct skein_table {
+    _unused: [u8; 0],
+}
+pub type skein_table_visit_fn = ::core::option::Option<
+    unsafe extern "C" fn(arg: *mut ::core::ffi::c_void, key: skein_bytes, value: skein_bytes),
+>;
+extern "C" {
+    pub fn skein_table_migrate(
+        table: *mut skein_table,
+        step: *const skein_command,
+        next: *mut skein_reply,
+        visit: skein_table_visit_fn,
+        arg: *mut ::core::ffi::c_void,
+    ) -> ::core::ffi::c_int;
+}
 #[repr(C)]
 pub struct skein_partition_request {
     pub key: *const ::core::ffi::c_void,
@@ -359,6 +379,58 @@ impl Default for skein_binding_machine {
         }
     }
 }
+pub const SKEIN_BINDING_COMMAND: skein_binding_type = 0;
+pub const SKEIN_BINDING_REPLY: skein_binding_type = 1;
+pub const SKEIN_BINDING_QUERY: skein_binding_type = 2;
+pub const SKEIN_BINDING_STORED: skein_binding_type = 3;
+pub type skein_binding_type = ::core::ffi::c_uint;
+pub const SKEIN_BINDING_UNFIT: skein_binding_fit = 0;
+pub const SKEIN_BINDING_FIT: skein_binding_fit = 1;
+pub const SKEIN_BINDING_UNSURE: skein_binding_fit = 2;
+pub type skein_binding_fit = ::core::ffi::c_uint;
+#[repr(C)]
+pub struct skein_binding_extras {
+    pub struct_bytes: usize,
+    pub migrate: ::core::option::Option<
+        unsafe extern "C" fn(
+            state: *mut ::core::ffi::c_void,
+            edition: u16,
+            step: *const skein_command,
+            next: *mut skein_reply,
+            out_why: *mut ::core::ffi::c_char,
+        ),
+    >,
+    pub convert: skein_binding_run_fn,
+    pub encode_again: ::core::option::Option<
+        unsafe extern "C" fn(
+            type_: skein_binding_type,
+            data: *const ::core::ffi::c_void,
+            count: usize,
+            out: *mut skein_reply,
+        ) -> bool,
+    >,
+    pub project: ::core::option::Option<
+        unsafe extern "C" fn(
+            description: *const ::core::ffi::c_void,
+            description_bytes: usize,
+            command: *const ::core::ffi::c_void,
+            count: usize,
+            out: *mut skein_reply,
+        ) -> skein_binding_fit,
+    >,
+    pub description: *const ::core::ffi::c_void,
+    pub description_bytes: usize,
+    pub state_tag: u16,
+}
+impl Default for skein_binding_extras {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
 pub type skein_binding_log_fn = ::core::option::Option<
     unsafe extern "C" fn(
         level: skein_log_level,
@@ -387,6 +459,7 @@ pub const SKEIN_GATEWAY_SESSION_OPEN: skein_gateway_kind = 3;
 pub const SKEIN_GATEWAY_SESSION_CLOSE: skein_gateway_kind = 4;
 pub const SKEIN_GATEWAY_WAIT: skein_gateway_kind = 5;
 pub const SKEIN_GATEWAY_STATUS: skein_gateway_kind = 6;
+pub const SKEIN_GATEWAY_WATCH: skein_gateway_kind = 7;
 pub type skein_gateway_kind = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_gateway_call {
@@ -470,6 +543,23 @@ extern "C" {
         argv: *mut *mut ::core::ffi::c_char,
     ) -> ::core::ffi::c_int;
 }
+extern "C" {
+    pub fn skein_binding_main_with(
+        program: *const skein_binding_program,
+        extras: *const skein_binding_extras,
+        argc: ::core::ffi::c_int,
+        argv: *mut *mut ::core::ffi::c_char,
+    ) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_binding_run(
+        program: *const skein_binding_program,
+        extras: *const skein_binding_extras,
+        argc: ::core::ffi::c_int,
+        argv: *mut *mut ::core::ffi::c_char,
+        out_why: *mut ::core::ffi::c_char,
+    ) -> ::core::ffi::c_int;
+}
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct skein_binding_simulation {
@@ -517,13 +607,33 @@ extern "C" {
         out_result: *mut skein_sim_result,
     ) -> ::core::ffi::c_int;
 }
-extern "C" {
-    pub fn skein_crash(message: *const ::core::ffi::c_char);
-}
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
-pub struct skein_table {
-    _unused: [u8; 0],
+pub struct skein_binding_upgrade {
+    pub machine: *const skein_binding_machine,
+    pub extras: *const skein_binding_extras,
+    pub on_done: ::core::option::Option<unsafe extern "C" fn(arg: *mut ::core::ffi::c_void)>,
+}
+impl Default for skein_binding_upgrade {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_binding_simulate_with(
+        simulation: *const skein_binding_simulation,
+        extras: *const skein_binding_extras,
+        upgrade: *const skein_binding_upgrade,
+        options: *const skein_sim_options,
+        out_result: *mut skein_sim_result,
+    ) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_crash(message: *const ::core::ffi::c_char);
 }
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]

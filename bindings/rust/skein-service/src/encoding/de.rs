@@ -16,7 +16,7 @@ pub(super) fn decode<T: DeserializeOwned>(input: &[u8], limit: usize) -> Result<
 }
 
 /// The head of a data item, with the content of a string.
-enum Item<'de> {
+pub(super) enum Item<'de> {
     Unsigned(u128),
     Negative(i128),
     Bytes(&'de [u8]),
@@ -30,7 +30,7 @@ enum Item<'de> {
     Float64(f64),
 }
 
-struct Decoder<'de> {
+pub(super) struct Decoder<'de> {
     input: &'de [u8],
     depth: usize,
     limit: usize,
@@ -38,7 +38,7 @@ struct Decoder<'de> {
 
 impl<'de> Decoder<'de> {
     #[inline]
-    fn new(input: &'de [u8], limit: usize) -> Self {
+    pub(super) fn new(input: &'de [u8], limit: usize) -> Self {
         Self {
             input,
             depth: 0,
@@ -95,7 +95,7 @@ impl<'de> Decoder<'de> {
     }
 
     #[inline]
-    fn item(&mut self) -> Result<Item<'de>, Error> {
+    pub(super) fn item(&mut self) -> Result<Item<'de>, Error> {
         let (first, number) = self.head()?;
         Ok(match (first >> 5, first) {
             (UNSIGNED, _) => Item::Unsigned(number.into()),
@@ -115,6 +115,24 @@ impl<'de> Decoder<'de> {
             (_, FLOAT64) => Item::Float64(f64::from_bits(number)),
             _ => return Err(Error::new("a tag or a simple value is unknown")),
         })
+    }
+
+    /// Reads a whole value. Returns its head, and the bytes of each value within it.
+    pub(super) fn split(&mut self) -> Result<(Item<'de>, Vec<&'de [u8]>), Error> {
+        let item = self.item()?;
+        let count = match item {
+            Item::Array(count) => count,
+            Item::Map(count) => count.saturating_mul(2),
+            Item::Some => 1,
+            _ => 0,
+        };
+        let mut inner = Vec::new();
+        for _ in 0..count {
+            let before = self.input;
+            self.deserialize_any(de::IgnoredAny)?;
+            inner.push(&before[..before.len() - self.input.len()]);
+        }
+        Ok((item, inner))
     }
 
     /// Every way into a further `Deserialize` passes here, also those that consume no input.

@@ -31,9 +31,12 @@
 //!
 //! Logs, checkpoints and backups hold what earlier versions of your program wrote. Since names are
 //! stored, you may reorder fields and variants, widen an integer, make a field an `Option`, and add
-//! a field that is an `Option` or has `#[serde(default)]`. Rename with `#[serde(alias)]`, and do
-//! not remove a command. See [`Service::EDITION`](crate::Service::EDITION) for upgrading a running
-//! cluster.
+//! a field that is an `Option` or has `#[serde(default)]`. Do not remove a command.
+//!
+//! While an older node runs, a write that it would not understand whole waits for the upgrade. The
+//! state has no such guard. Keep its stored names with `#[serde(rename = "old")]`, because an older
+//! node drops a name that it does not know, and give it new kinds of data only under a new
+//! [edition](crate::Context::edition). Commands may also be renamed with `#[serde(alias)]`.
 //!
 //! ```
 //! let bytes = skein::encoding::encode(&("fig", 3))?;
@@ -43,6 +46,8 @@
 //! ```
 
 mod de;
+mod probe;
+mod schema;
 mod ser;
 
 use std::fmt;
@@ -52,6 +57,7 @@ use serde::de::DeserializeOwned;
 
 #[cfg(feature = "sim")]
 pub(crate) use de::describe;
+pub(crate) use schema::Schema;
 
 /// How deep a command or a query may nest. Each struct, collection, newtype, `Some` and variant
 /// with data is a level.

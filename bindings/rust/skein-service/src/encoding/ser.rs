@@ -16,7 +16,7 @@ where
 }
 
 #[inline]
-fn put_head(out: &mut Vec<u8>, major: u8, value: u64) {
+pub(super) fn put_head(out: &mut Vec<u8>, major: u8, value: u64) {
     let (info, count) = match value {
         0..24 => return out.push((major << 5) | value as u8),
         24..0x100 => (24, 1),

@@ -99,6 +99,7 @@ pub struct Simulation<S: Service> {
     duration: Duration,
     faults: Vec<CString>,
     flags: Vec<CString>,
+    old: Option<fn() -> Machine>,
     service: PhantomData<fn() -> S>,
 }
 
@@ -157,6 +158,7 @@ impl<S: Service> Simulation<S> {
             duration: Duration::from_secs(10),
             faults: Vec::new(),
             flags: Vec::new(),
+            old: None,
             service: PhantomData,
         }
     }
@@ -218,6 +220,22 @@ impl<S: Service> Simulation<S> {
             flag.replacen(' ', "=", 1)
         };
         self.flags.push(c_string(&flag));
+        self
+    }
+
+    /// Begins with the version `Old` on every node, and upgrades under the faults. All nodes but one
+    /// are upgraded, rolled back and upgraded again. Then the last one is upgraded, the state is
+    /// migrated, and a node restarts. [`World::is_calm`] waits for all that.
+    ///
+    /// The run also fails if the versions differ in a command's reply or in the state after it, or
+    /// if one cannot read what the other has stored. Clients use the new types, and get
+    /// [`Reason::Edition`](crate::Reason::Edition) for what has to wait. A migration is the same on
+    /// every replica even if it is wrong, so let them check what they know of the state.
+    ///
+    /// It sets the [`duration`](Self::duration) to at least 30 seconds.
+    pub fn upgrade_from<Old: Service>(mut self) -> Self {
+        self.old = Some(Machine::of::<Old>);
+        self.duration = self.duration.max(Duration::from_secs(30));
         self
     }
 
@@ -309,7 +327,13 @@ impl<S: Service> Simulation<S> {
         let options = self.options(seed)?;
         let _clock = clock::enter_run(seed);
         let (machine, node) = (Machine::of::<S>(), Node::<S>::new());
+        let old = self.old.map(|machine| machine());
+        let upgrade = old
+            .as_ref()
+            .map(|old| upgrade_of(old, &machine))
+            .transpose()?;
         let run = Run {
+            is_upgrading: Cell::new(old.is_some()),
             executor: Rc::new(Executor::new(seed)),
             has_ended: Rc::default(),
             failure: RefCell::default(),
@@ -336,7 +360,15 @@ impl<S: Service> Simulation<S> {
         let mut result = sys::skein_sim_result::default();
         // SAFETY: all that `simulation` points to outlives the call, whose callbacks run on this
         // thread. The library keeps nothing, and no other simulation runs meanwhile.
-        let rc = unsafe { sys::skein_binding_simulate(&simulation, &options, &mut result) };
+        let rc = unsafe {
+            sys::skein_binding_simulate_with(
+                &simulation,
+                &machine.extras,
+                upgrade.as_ref().map_or(ptr::null(), ptr::from_ref),
+                &options,
+                &mut result,
+            )
+        };
         run.executor.clear();
         if let Some(message) = run.failure.take() {
             return Err(message);
@@ -353,6 +385,26 @@ impl<S: Service> Simulation<S> {
             trace_hash: result.trace_hash,
         })
     }
+}
+
+/// The clients cannot write a command that the new version has lost, but a real log may have one.
+fn upgrade_of(old: &Machine, new: &Machine) -> Result<sys::skein_binding_upgrade, String> {
+    let [before, after] = [old, new].map(|machine| encoding::Schema::decode(&machine.description));
+    if let Some(name) = before.lost_in(&after) {
+        return Err(format!(
+            "the new version's commands lack `{name}`, which the log may hold; keep it, or add an alias"
+        ));
+    }
+    Ok(sys::skein_binding_upgrade {
+        machine: &old.raw,
+        extras: &old.extras,
+        on_done: Some(on_upgraded),
+    })
+}
+
+unsafe extern "C" fn on_upgraded(arg: *mut c_void) {
+    // SAFETY: `arg` is the `Run` of `run_seed`, on this thread.
+    unsafe { &*arg.cast::<Run>() }.is_upgrading.set(false);
 }
 
 fn number_in(variable: &str) -> Option<u64> {
@@ -378,6 +430,7 @@ unsafe extern "C" fn pass_line(
 
 /// The `arg` of the callbacks.
 struct Run {
+    is_upgrading: Cell<bool>,
     executor: Rc<Executor>,
     has_ended: Rc<Cell<bool>>,
     /// The first one.
@@ -414,7 +467,10 @@ unsafe extern "C" fn poll(arg: *mut c_void, sim: *mut sys::skein_sim, now_ns: u6
         }
     }
     let _clock = clock::enter_clients(wall_ns);
-    let message = match ffi::catch(|| run.executor.turn(now_ns, is_calm)) {
+    let message = match ffi::catch(|| {
+        run.executor
+            .turn(now_ns, is_calm && !run.is_upgrading.get())
+    }) {
         Ok(_) if run.has_ended.get() => return 0,
         Ok(next_ns) => return next_ns,
         Err(Unwound::Panic(message)) => format!("a client {message}"),

@@ -102,8 +102,8 @@ impl<S: Service> World<S> {
         Duration::from_nanos(self.executor.now_ns.get() - start_ns)
     }
 
-    /// Whether the faults have ended. Nodes may need some more seconds to restart and to elect a
-    /// leader, so [`retry`](Self::retry) the last reads.
+    /// Whether the faults and any upgrade have ended. Nodes may need some more seconds to restart
+    /// and to elect a leader, so [`retry`](Self::retry) the last reads.
     pub fn is_calm(&self) -> bool {
         self.executor.is_calm.get()
     }

@@ -18,6 +18,20 @@ use tracing::span::{Attributes, Id, Record};
 /// Counts words. The two editions stand for two versions of a program.
 struct Words<const EDITION: u16>;
 
+/// Two words make the state slow to encode, and impossible to decode.
+#[derive(Default, serde::Deserialize)]
+struct Counts(HashMap<String, u64>);
+
+impl serde::Serialize for Counts {
+    fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        if self.0.contains_key("slow") {
+            thread::sleep(Duration::from_secs(2));
+        }
+        let counts = Some(&self.0).filter(|counts| !counts.contains_key("unreadable"));
+        counts.serialize(out)
+    }
+}
+
 fn recurse(depth: u64) -> u64 {
     match std::hint::black_box(depth) {
         0 => 0,
@@ -28,13 +42,13 @@ fn recurse(depth: u64) -> u64 {
 impl<const EDITION: u16> Service for Words<EDITION> {
     const NAME: &str = "words";
     const EDITION: u16 = EDITION;
-    type State = HashMap<String, u64>;
+    type State = Counts;
     type Command = String;
     type Reply = u64;
     type Query = String;
     type Answer = u64;
 
-    fn apply(counts: &mut Self::State, word: String, _: &Context) -> u64 {
+    fn apply(Counts(counts): &mut Self::State, word: String, _: &Context) -> u64 {
         assert!(word != "panic" || EDITION > 1, "no such w\u{f6}rd");
         assert!(
             word != "new" || EDITION > 1,
@@ -47,7 +61,7 @@ impl<const EDITION: u16> Service for Words<EDITION> {
             .or_insert(1)
     }
 
-    fn query(counts: &Self::State, word: String, _: &Context) -> u64 {
+    fn query(Counts(counts): &Self::State, word: String, _: &Context) -> u64 {
         assert!(word != "rude", "a rude question");
         counts.get(&word).copied().unwrap_or(0)
     }

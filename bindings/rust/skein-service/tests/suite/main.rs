@@ -3,11 +3,13 @@
 //! with real processes.
 #![forbid(unsafe_code)]
 
+mod bank;
 mod determinism;
 mod encoding;
 mod services;
 mod soundness;
 mod tables;
+mod upgrades;
 
 use std::time::Duration;
 
