@@ -73,6 +73,8 @@ endif
 if build_tests
   test('app/flags', executable('app_flags_test', app_flag_sources, 'flags_test.c',
     dependencies: [kv, replica, cmocka]), suite: 'unit', protocol: 'exitcode')
+  test('app/progress', executable('app_progress_test', 'progress.c', 'progress_test.c',
+    dependencies: [kv_machine_fixture, kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('app/tell', executable('app_tell_test', 'cluster/tell.c', 'cluster/tell_test.c',
     include_directories: inc, dependencies: cmocka), suite: 'unit', protocol: 'exitcode')
 endif

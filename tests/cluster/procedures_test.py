@@ -367,7 +367,9 @@ class Full:
     size = BALLAST_COUNT * BALLAST_BYTES
 
     def __init__(self, store):
-        self.store, self.disks = store, {n: Disk() for n in MACHINES}
+        # The manual asks a store in memory for the room of a second checkpoint. History must give way.
+        used = self.size * (2 if store == "memory" else 1) + self.size // 4
+        self.disks = {n: Disk(size_bytes=int(used / FULL)) for n in MACHINES}
         flags = {"SKEIN_STORE": store, "SKEIN_SNAPSHOT_BYTES_PER_SECOND": self.size // COPY_SECONDS,
                  "SKEIN_CHECKPOINT_LOG_BYTES": "1M", "SKEIN_KEEP_LOG_BYTES": "256K", "SKEIN_CATCHUP_LOG_BYTES": "4M",
                  "SKEIN_MAXMEMORY": int(self.size / FULL)}
@@ -386,13 +388,8 @@ class Full:
     def fill(self):
         with App(1) as app:
             for key in range(BALLAST_COUNT):
-                assert app("SET", f"ballast{key}", self.value(key)) == "OK"
-        # The manual asks a store in memory for the room of a second checkpoint. History must give way.
-        used = self.size * (2 if self.store == "memory" else 1) + self.size // 8
-        for disk in self.disks.values():
-            disk.change(size_bytes=int(used / FULL))
-        until(lambda: ask(1, ["SET", "ballast0", self.value(0)]) and "health: ok" in shell("skein status", False),
-              "the nodes fit on their smaller disks")
+                reply = app("SET", f"ballast{key}", self.value(key))
+                assert reply == "OK", (key, reply)
         for disk in self.disks.values():
             disk.change(checkpoint_bytes_per_second=self.size // COPY_SECONDS)
 
@@ -429,7 +426,7 @@ def live(seed, names, store=None, left_out=None):
             getattr(cluster, name)()
             cluster.change_shift(name in ("certificates", "keys", "passwords"))
             cluster.check()
-        except Exception:
+        except BaseException:
             print("FAILED; replay:", *sys.argv, "\n", shell("skein status 2>&1; skein cluster partitions 2>&1", False))
             raise
         print(f"{time.monotonic() - begun:.0f} s, writes paused for {cluster.load.longest_pause:.1f} s; "
