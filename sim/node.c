@@ -245,6 +245,21 @@ probe_health(void *arg)
     sim_oracle_health(process->node, process->admin);
 }
 
+/* In a large run no node stays away, so one that seems to be gone is only loading. */
+static void
+probe_detector(void *arg)
+{
+    struct process *process = arg;
+    struct sim_cluster *cluster = process->node->cluster;
+    struct node_replicas *own = kv_node_replicas(process->kv);
+    while (skein_sleep(skein_deadline_in(SIM_SECOND)) == 0 && !cluster->workload_stopping)
+        for (uint32_t node = 1; replica_leads(own->root) && node <= cluster->plan.founder_count;
+             node++)
+            if (detector_judge(&own->detector, own->root, node, false) == DETECTOR_GONE)
+                sim_violation(cluster, SIM_LIVENESS, "node %u is taken for gone while it loads",
+                              node);
+}
+
 static void
 take_digests(void *arg)
 {
@@ -272,6 +287,8 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
     if (rc == 0 && process->admin && kv_node_partitions(process->kv) &&
         kv_node_replica(process->kv))
         rc = skein_spawn(scope, "health", probe_health, process, SKEIN_STACK_LARGE);
+    if (rc == 0 && node->cluster->plan.large)
+        rc = skein_spawn(scope, "detector", probe_detector, process, SKEIN_STACK_SMALL);
     /* The first digest raises the log edition, so the other runs keep the lower ones covered. */
     if (node->cluster->plan.seed % 2 == 0 || node->cluster->plan.large ||
         !kv_node_replica(process->kv) || sim_node_is_witness(node))
@@ -336,7 +353,8 @@ choose_build(struct sim_node *node, struct kv_node_options *options,
              struct replica_machine_ops *out_machine)
 {
     const struct sim_cluster *cluster = node->cluster;
-    node->is_wrong_build = cluster->plan.seed % 8 == 5 && cluster->faults_on && node->crashes > 0 &&
+    node->is_wrong_build = cluster->plan.seed % 8 == 5 && !cluster->plan.large &&
+                           cluster->faults_on && node->crashes > 0 &&
                            (node->crashes + node->exits) % 3 == 1 &&
                            options->store == KV_STORE_MEMORY;
     *out_machine = kv_machine_ops;

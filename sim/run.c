@@ -382,6 +382,8 @@ run_safety(struct sim_cluster *cluster)
     run_until(cluster, SIM_TIME_START + (plan->large ? SIM_SECOND : plan->safety_ns));
     while (plan->large && cluster->verdict == SIM_PASSED && sim_operator_is_busy(cluster))
         run_until(cluster, cluster->world.now_ns + SIM_SECOND);
+    if (plan->large)
+        cluster->plan.safety_ns = cluster->world.now_ns - SIM_TIME_START;
 }
 
 static bool

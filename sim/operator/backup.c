@@ -18,10 +18,10 @@
 
 /* The file comes in pieces, and OK ends it. An older tool may get one string. */
 static bool
-fetch(struct kv_client *client, struct wire_writer *file)
+fetch(const struct sim_plan *plan, struct kv_client *client, struct wire_writer *file)
 {
     bool in_pieces = false, complete = false, goes_on = true;
-    bool client_is_old = skein_random() % 4 == 0;
+    bool client_is_old = skein_random() % 4 == 0 && !plan->large; /* it needs room for a file */
     operator_send(client, client_is_old ? "SKEIN SNAPSHOT" : "SKEIN SNAPSHOT PIECES");
     while (goes_on) {
         struct kv_reply reply = {0};
@@ -145,7 +145,7 @@ operator_back_up(struct sim_operator *admin)
     memcpy(banks, admin->cluster->banks, sizeof banks);
     struct kv_client *client = operator_connect(admin, 0);
     struct wire_writer file = {0};
-    bool saved = client && fetch(client, &file);
+    bool saved = client && fetch(&admin->cluster->plan, client, &file);
     if (client)
         kv_client_close(client);
     const struct oracle_ledger after = admin->ledger;

@@ -134,6 +134,15 @@ has_caught_up(const struct drill *drill)
 }
 
 static bool
+catches_up(const struct drill *drill)
+{
+    while (!has_caught_up(drill))
+        if (!waits(drill))
+            return false;
+    return true;
+}
+
+static bool
 back_up(struct drill *drill)
 {
     return operator_back_up(drill->admin);
@@ -145,34 +154,11 @@ crash(void *node)
     sim_node_crash(node, false, SIM_SECOND);
 }
 
-static void
-ask_detector(void *arg)
-{
-    const struct drill *drill = arg;
-    struct sim_node *leader = sim_leader_of(drill->cluster, 0);
-    uint32_t number = drill->node->host->number;
-    if (!leader)
-        return;
-    struct node_replicas *replicas = kv_node_replicas(leader->kv);
-    struct sim_context context = sim_host_enter(leader->host);
-    enum detector_verdict verdict =
-        detector_judge(&replicas->detector, replicas->root, number, false);
-    sim_host_leave(context);
-    if (verdict == DETECTOR_GONE)
-        sim_violation(drill->cluster, SIM_LIVENESS, "node %u is taken for gone while it loads",
-                      number);
-}
-
 static bool
 restart(struct drill *drill)
 {
     operator_act(drill->admin, crash, drill->node);
-    while (!has_caught_up(drill)) {
-        operator_act(drill->admin, ask_detector, drill);
-        if (!waits(drill))
-            return false;
-    }
-    return true;
+    return catches_up(drill);
 }
 
 static void
@@ -190,10 +176,7 @@ replace_disk(struct drill *drill)
     operator_nap(SIM_LARGE_COPY_NS);
     if (skein_random() % 2)
         operator_ask(drill->admin, reply, "SKEIN TRANSFER %u", drill->node->host->number % 3 + 1);
-    while (!has_caught_up(drill))
-        if (!waits(drill))
-            return false;
-    return true;
+    return catches_up(drill);
 }
 
 static void
@@ -217,10 +200,7 @@ add_node(struct drill *drill)
     if (!drill->node || !succeeds(drill, argv, BASE_COUNT_OF(argv)))
         return false;
     drill->node = spare;
-    while (!has_caught_up(drill))
-        if (!waits(drill))
-            return false;
-    return true;
+    return catches_up(drill);
 }
 
 struct task {
@@ -258,6 +238,7 @@ operator_large_main(void *arg)
     perform(admin, (struct task){"fill the store", fill});
     for (uint64_t i = 0; i < TASK_COUNT; i++)
         perform(admin, tasks[(admin->cluster->plan.seed + i * stride) % BASE_COUNT_OF(tasks)]);
+    admin->cluster->plan.think_ns_max = 200 * SIM_MS; /* each client must soon show a write */
     admin->task = NULL;
     admin->fiber_count--;
 }
@@ -270,7 +251,8 @@ sim_large_draw(struct sim_plan *plan)
     plan->founder_count = SPARE_NODE - 1;
     plan->node_count = SPARE_NODE;
     plan->client_count = 3;
-    plan->think_ns_max = 400 * SIM_MS;
+    /* Each write takes a block of the log, which should grow at a tenth of a copy's speed. */
+    plan->think_ns_max = 1500 * SIM_MS;
     plan->tick_ns = 100 * SIM_MS;
     plan->command_timeout_ns = 5 * SIM_SECOND;
     plan->piece_bytes_max = 65536;

@@ -129,7 +129,7 @@ work(struct sim_operator *admin)
     while (!admin->stopping || admin->fiber_count > 0) {
         hurried = is_handing_over(admin) ? hurried + 1 : 0;
         for (int i = 0; i < 10 && (hurried == 0 || hurried > 50); i++) {
-            operator_nap(25 * SIM_MS);
+            operator_nap((admin->cluster->plan.large ? 400 : 25) * SIM_MS);
             hurried += is_handing_over(admin);
         }
         if (!client && !(client = operator_connect(admin, 0)))

@@ -159,7 +159,7 @@ void
 sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
 {
     const struct sim_plan *plan = &cluster->plan;
-    if (plan->calm)
+    if (plan->calm || plan->large)
         return;
     int rc = skein_spawn(scope, "pipelines", pipelines_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0)

@@ -218,5 +218,7 @@ GUARD(ssize_t, writev, (int file, const struct iovec *parts, int count), (file, 
       admit_write(file, AT_POSITION, bytes_of(parts, count), 0))
 GUARD(ssize_t, preadv64v2, (int file, const struct iovec *parts, int count, off64_t at, int flags),
       (file, parts, count, at, flags), pace_checkpoint(file, bytes_of(parts, count)))
+GUARD(ssize_t, preadv64, (int file, const struct iovec *parts, int count, off64_t at),
+      (file, parts, count, at), pace_checkpoint(file, bytes_of(parts, count)))
 GUARD(int, fsync, (int file), (file), await_sync())
 GUARD(int, fdatasync, (int file), (file), await_sync())
