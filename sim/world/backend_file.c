@@ -3,6 +3,7 @@
 #include <string.h>
 #include <sys/inotify.h>
 
+#include "base/amount.h"
 #include "sim/world/backend.h"
 #include "sim/world/disk.h"
 
@@ -33,9 +34,14 @@ copy_ns(struct sim_op *sop)
         return 0;
     if (faults->copy_busy_until_ns < host->world->now_ns)
         faults->copy_busy_until_ns = host->world->now_ns;
+    uint64_t bytes = 0;
+    struct skein_stat stat = {0};
     for (int i = 0; i < op->iov_count; i++)
-        faults->copy_busy_until_ns +=
-            op->iov[i].iov_len * SIM_SECOND / faults->copy_bytes_per_second;
+        bytes += op->iov[i].iov_len;
+    if (op->kind == BACKEND_READ && sim_disk_stat(host->disk, path, &stat) == 0 &&
+        op->offset + bytes > stat.size_bytes)
+        bytes = amount_less(stat.size_bytes, op->offset);
+    faults->copy_busy_until_ns += bytes * SIM_SECOND / faults->copy_bytes_per_second;
     return faults->copy_busy_until_ns - host->world->now_ns;
 }
 

@@ -395,7 +395,9 @@ class Full:
 
     def check(self, node):
         with App(node) as app:
-            assert all(app("GET", f"ballast{key}") == self.value(key) for key in range(BALLAST_COUNT))
+            for first in range(0, BALLAST_COUNT, 50):
+                keys = range(first, first + 50)
+                assert app("MGET", *(f"ballast{key}" for key in keys)) == list(map(self.value, keys))
 
 
 def test_order():
