@@ -221,9 +221,10 @@ manage_send_hedged(const struct admin_request *request, struct manage_result *ou
     return out_result->response != NULL;
 }
 
-void
+bool
 manage_prefer_most_advanced(void)
 {
+    bool is_store = false;
     int64_t best = 0;
     for (uint32_t at = 0; at < run.nodes->count; at++) {
         struct manage_result result;
@@ -232,8 +233,10 @@ manage_prefer_most_advanced(void)
             best = admin_integer(view, "applied_index");
             run.last = at;
         }
+        is_store |= admin_is_true(view, "is_store");
         json_decref(view);
     }
+    return is_store;
 }
 
 bool

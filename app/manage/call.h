@@ -43,8 +43,6 @@ bool manage_send(const struct admin_request *request, struct manage_result *out_
  * that hangs or is cut off, but asks the next one too, and takes the first answer. */
 bool manage_send_hedged(const struct admin_request *request, struct manage_result *out_result,
                         uint64_t deadline_ns);
-/* manage_prefer_most_advanced - have manage_send begin with the node that has applied the most. */
-void manage_prefer_most_advanced(void);
 /* manage_uses_resp - whether --connect has client addresses. */
 bool manage_uses_resp(void);
 /* manage_take_json - the body of a successful response, which ends; otherwise NULL. */

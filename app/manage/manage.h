@@ -16,6 +16,10 @@ int manage_open(const char *command, struct nodes *nodes, const char *secret,
                 struct skein_tls *tls) SKEIN_MUST_CHECK;
 void manage_close(void);
 
+/* manage_prefer_most_advanced - have requests begin with the node that has applied the most.
+ * **Returns** whether the nodes are a store. */
+bool manage_prefer_most_advanced(void);
+
 /* These are whole commands, and return the exit status. */
 /* manage_keys - get, set or del, which is @argv[0]. */
 int manage_keys(uint32_t argc, const char *const *argv, uint64_t deadline_ns);

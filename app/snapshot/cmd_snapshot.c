@@ -12,6 +12,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/history/history.h"
+#include "app/manage/manage.h"
 #include "app/output.h"
 #include "app/progress.h"
 #include "app/snapshot/download.h"
@@ -384,6 +385,12 @@ save(const struct snapshot_options *options)
 {
     struct saving saving = {.options = options};
     struct skein_scope watch;
+    /* A store's management API authorizes an admin only with a majority. */
+    if (options->stale && options->nodes.path != NODES_RESP && manage_prefer_most_advanced()) {
+        fprintf(stderr, "skein snapshot: for a store, --stale needs client addresses in --connect, "
+                        "not those of the management API\n");
+        return FLAGS_EXIT_USAGE;
+    }
     skein_scope_init(&saving.work);
     skein_scope_init(&watch);
     int rc = skein_spawn(&watch, "signals", watch_signals, &saving, SKEIN_STACK_SMALL);

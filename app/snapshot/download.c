@@ -195,8 +195,6 @@ fetch_by_api(struct download *download)
         admin_operation_find("stream-backup"),
         json_pack("{s:b,s:b}", "pieces", true, "stale", download->job->is_stale)};
     int rc;
-    if (download->job->is_stale)
-        manage_prefer_most_advanced();
     if (manage_send(&request, &result, deadline_ns(download))) {
         download->response = result.response;
         if ((rc = read_line(download)) == 0)
