@@ -166,11 +166,15 @@ request_admit_writes(struct replica *replica)
         if (request->kind != REPLICA_WRITE || request->admitted_term == own.term)
             continue;
         request->admitted_term = own.term;
-        /* A caller on this shard takes its write out of the queue when it gives up. */
-        if (!request->keeps_stamp && own.serial > 0)
-            (void)order_take_serial(replica, own);
-        else if (request->keeps_stamp && !is_in_order(replica, request, own.term))
+        if (!request->keeps_stamp) {
+            /* A caller on this shard takes its write out of the queue when it gives up. The write
+             * can still be abandoned in the log, where reads do not see it yet. */
+            request->stamp = own;
+            if (own.serial > 0)
+                (void)order_take_serial(replica, own);
+        } else if (!is_in_order(replica, request, own.term)) {
             request_finish(replica, request, -SKEIN_ESTALE, NULL, 0);
+        }
     }
 }
 

@@ -65,7 +65,7 @@ struct request {
     struct group_commit_write wave;
 
     /* replica/order.h */
-    struct order_stamp stamp; /* as it came, or else as it was last forwarded */
+    struct order_stamp stamp; /* as it came, or as it was last forwarded or admitted */
     uint64_t admitted_term;   /* in which it was admitted at its place in the queue; or 0 */
 
     /* where it came from; 0: here */
