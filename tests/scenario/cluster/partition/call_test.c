@@ -123,6 +123,57 @@ PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANG
     await_leaders();
 }
 
+static void
+increment_briefly(struct skein_partitions *node)
+{
+    t.result = (int)skein_partitions_write(node, "\1", 1, "\1", 1, &t.counts[1], 8, in_ms(300));
+}
+
+/* A service's write waits in a leader that pauses, and that would relay it when it wakes. */
+static void
+expect_no_overtaking(uint32_t origin, uint32_t leader)
+{
+    EXPECT_IS(run_on(origin, increment_briefly), 8);
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    sim_host_pause(host_of(leader), 8 * SIM_SECOND);
+    mem_arena_set_current(arena);
+    EXPECT_IS(run_on(origin, increment_briefly), -SKEIN_EUNKNOWN);
+    for (int turn = 0; run_on(origin, increment_briefly) != 8; turn++)
+        EXPECT(turn < 20);
+    sleep_ms(12000);
+    EXPECT_IS(read_counter(1), t.counts[1]);
+}
+
+/* And one waits in a link that is down, while later ones go around it. */
+static void
+expect_no_late_arrival(uint32_t origin, uint32_t leader)
+{
+    EXPECT_IS(run_on(origin, increment_briefly), 8);
+    cut(origin, leader);
+    EXPECT_IS(run_on(origin, increment_briefly), -SKEIN_EUNKNOWN);
+    for (int turn = 0; run_on(origin, increment_briefly) != 8; turn++)
+        EXPECT(turn < 20);
+    heal();
+    sleep_ms(10000);
+    EXPECT_IS(read_counter(1), t.counts[1]);
+}
+
+PARTITION_SCENARIO(abandon_on_a_follower, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t leader = move_away(NODE_COUNT), follower = t.all[0].nodes[1];
+    expect_no_late_arrival(follower, leader);
+    await_leaders();
+    expect_no_overtaking(follower, leader);
+}
+
+PARTITION_SCENARIO(abandon_without_a_replica, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t leader = move_away(NODE_COUNT);
+    expect_no_late_arrival(2, leader);
+    await_leaders();
+    expect_no_overtaking(2, leader);
+}
+
 /* A long command takes longer to send, so it is given more time before it goes elsewhere. */
 PARTITION_SCENARIO(wait_for_long_commands, {3, .manual = true}, SKEIN_PARTITION_RANGES)
 {

@@ -201,6 +201,25 @@ PARTITION_SCENARIO(recover_beside_corrupt_logs, {0}, SKEIN_PARTITION_RANGES)
     await_replicas();
 }
 
+PARTITION_SCENARIO(recover_beside_corrupt_directories, {0}, SKEIN_PARTITION_RANGES)
+{
+    char path[256];
+    (void)settle(ROOT_COUNT);
+    sleep_ms(1000);
+    for (uint32_t number = 2; number <= 3; number++) {
+        set_running(number, false);
+        t.nodes[number].damage = DAMAGE_CORRUPT;
+    }
+    set_running(2, true);
+    set_running(3, true);
+    sleep_ms(10000);
+    EXPECT(find_names(2, "data/partitions", ".damaged", path) == 0);
+    EXPECT(recover_from(t.all[0].id, 2) < 0);
+    EXPECT(recover_from(t.all[0].id, 1) == 0);
+    (void)settle(ROOT_COUNT);
+    await_replicas();
+}
+
 PARTITION_SCENARIO(replace_logs, {0}, SKEIN_PARTITION_RANGES)
 {
     char path[256];
