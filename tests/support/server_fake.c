@@ -551,6 +551,12 @@ partition_is_removed(const struct partition_shard *shard)
     return false;
 }
 
+bool
+partition_lacks_leader(struct partition_shard *shard, uint32_t id)
+{
+    return false;
+}
+
 uint32_t
 partition_leader(struct partition_shard *shard, const struct partition *partition)
 {

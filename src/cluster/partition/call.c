@@ -89,6 +89,17 @@ set_hint(struct partition_shard *shard, uint32_t partition, uint32_t leader)
     shard->hints[partition % PARTITION_HINT_COUNT].term = term_of(shard, partition);
     shard->hints[partition % PARTITION_HINT_COUNT].partition = partition;
     shard->hints[partition % PARTITION_HINT_COUNT].leader = leader;
+    shard->hints[partition % PARTITION_HINT_COUNT].is_set = true;
+}
+
+bool
+partition_lacks_leader(struct partition_shard *shard, uint32_t id)
+{
+    const struct replica *replica = partition_local(shard, id);
+    uint32_t at = id % PARTITION_HINT_COUNT;
+    if (replica && replica_phase(replica) != REPLICA_FORMING)
+        return replica_leader(replica) == 0;
+    return shard->hints[at].is_set && shard->hints[at].partition == id && !shard->hints[at].leader;
 }
 
 uint32_t

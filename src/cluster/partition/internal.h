@@ -100,6 +100,7 @@ struct partition_shard {
     struct {
         uint32_t partition, leader;
         uint64_t term; /* for stamps, as the last refusal has named it */
+        bool is_set;
     } hints[PARTITION_HINT_COUNT];
 };
 

@@ -157,6 +157,8 @@ int partition_visit(struct partition_host *host, uint32_t id,
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
+/* partition_lacks_leader - whether this shard's replica, or else the last reply, knew no leader. */
+bool partition_lacks_leader(struct partition_shard *shard, uint32_t id);
 /* partition_node_is_up - whether the root's leader heard @node lately, or without such a leader
  * whether this node reaches it. Runs on shard 0 only. */
 bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);

@@ -14,9 +14,8 @@
  *  turn    +-----the brief wait on another shard is over--------> HANDED_OVER, to shard 0
  *
  * Invariants:
- * 1. Only an attempt pops, and only this node makes one, so nothing is popped for a waiting client
- *    that is known to have left. A second fiber reads ahead, because only a read notices a
- * disconnect.
+ * 1. Only an attempt pops, and only this node makes one. None begins for a waiting client that is
+ *    known to have left. A second fiber reads ahead, because only a read notices a disconnect.
  * 2. A turn is only a hint. An attempt without one, or a turn that is lost, changes only the order
  *    in which clients are served.
  * 3. The waiter's id is the client's place in the queues. It stays the same through all attempts,
@@ -37,6 +36,7 @@
 #include <stdio.h>
 
 #include "base/spare.h"
+#include "cluster/partition/node.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
 #include "kv/server/conn.h"
@@ -74,7 +74,7 @@ struct kv_block {
     uint64_t retry_ns;          /* when to attempt the command again, even without a turn */
     bool has_waited;            /* the client counts as blocked */
     const char *ending;         /* the reply with which another fiber has ended the wait, or NULL */
-    struct skein_waitq changed; /* one of the last three fields */
+    struct skein_waitq changed; /* one of the last three fields, or has_input_ended */
 };
 
 static const char timed_out[] = "*-1\r\n";
@@ -218,6 +218,21 @@ return_session(struct kv_blocked *blocked, const struct kv_block_session *sessio
     blocked->sessions[blocked->session_count++] = *session;
 }
 
+/* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
+static int
+submit_until_certain(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
+{
+    struct kv_server *server = block->conn->server;
+    for (;;) {
+        uint64_t until_ns = skein_deadline_in(server->options.command_timeout_ns / 4);
+        int rc = kv_submit(server, block->slots, call, until_ns);
+        if ((rc != -SKEIN_EUNKNOWN && rc != -SKEIN_ENOLEADER) || server->stopping ||
+            skein_now_ns() >= deadline_ns)
+            return rc;
+        (void)skein_sleep(skein_deadline_in(RETRY_NS));
+    }
+}
+
 /* Invariant 6: learn the outcome of the cancelled attempt @call, without letting it pop now. A
  * batch that leaves the queues takes the attempt's number in the session. If the number is taken
  * already, the attempt was applied, and repeating it fetches its reply. */
@@ -230,9 +245,10 @@ withdraw(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns
     build_batch(block, block->wanted.id, NULL, 0);
     leave.command = block->batch;
     skein_shield(true);
-    int rc = kv_submit(server, block->slots, &leave, deadline_ns);
+    int rc = submit_until_certain(block, &leave, deadline_ns);
     if (rc == -SKEIN_EINVALID)
-        rc = kv_submit(server, block->slots, call, deadline_ns);
+        rc = kv_submit(server, block->slots, call,
+                       skein_deadline_in(server->options.command_timeout_ns));
     else
         rc = rc == 0 ? -SKEIN_ECANCELED : -SKEIN_EUNKNOWN;
     skein_shield(false);
@@ -554,20 +570,29 @@ serve(struct kv_block *block)
     return state;
 }
 
-/* Whether the running attempt goes on after the end of the input. A first attempt does, as any
- * other command would, and so does a transaction, which has no session to withdraw it in. Without
- * a leader, though, the client has probably given up, and a later pop would lose the element. */
 static bool
-outlasts_input(const struct kv_block *block)
+lacks_leader(const struct kv_conn *conn, uint16_t slot)
 {
-    struct replica *root = block->conn->server->options.replica;
+    const struct kv_server *server = conn->server;
+    const struct kv_part *part = kv_layout_owner(server->layout, slot);
     struct replica_status status;
-    if (block->has_waited && !(block->is_attempting && is_wide(block)))
+    if (server->layout->epoch)
+        return partition_lacks_leader(server->partitions, part->id);
+    /* The replicas of a fixed layout can be asked only on shard 0. */
+    if (!part->replica || conn->migration.current)
         return false;
-    if (!root || block->conn->migration.current)
-        return true;
-    replica_status(root, &status);
-    return status.leader_node != 0;
+    replica_status(part->replica, &status);
+    return status.leader_node == 0;
+}
+
+/* An attempt goes on after the end of the input, because a session keeps only short replies, and a
+ * transaction has none. Without a leader, though, the client has probably given up, and a later pop
+ * would lose the element. */
+static bool
+is_stranded(const struct kv_block *block)
+{
+    return block->is_attempting && (lacks_leader(block->conn, block->slots.first) ||
+                                    lacks_leader(block->conn, block->slots.last));
 }
 
 /* Invariant 1. */
@@ -583,7 +608,8 @@ read_ahead(void *arg)
     if (conn_input_fill_ahead(conn))
         return;
     block->has_input_ended = true;
-    while (outlasts_input(block))
+    skein_wake_all(&block->changed);
+    while (!is_stranded(block))
         if (skein_sleep(skein_deadline_in(RETRY_NS)) == -SKEIN_ECANCELED)
             return;
     skein_scope_cancel(&conn->scope);
@@ -620,9 +646,9 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
     skein_scope_join(&scope);
     if (!skein_cancelled())
         return state == GIVEN_UP && block.has_input_ended ? -SKEIN_ECLOSED : 0;
-    if (state == ANSWERED && block.has_input_ended) { /* invariant 6 */
+    if (block.has_input_ended) { /* invariant 6, also for the client's earlier pops */
         skein_shield(true);
-        (void)!conn_output_send(conn);
+        (void)!(state == ANSWERED ? conn_output_flush(conn) : conn_output_drain(conn));
         skein_shield(false);
     }
     return -SKEIN_ECLOSED;
