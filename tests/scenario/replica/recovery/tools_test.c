@@ -551,6 +551,7 @@ REPLICA_SCENARIO(commit_beyond_the_log, 1)
     struct wal_recovery recovery;
     struct skein_scope scope;
     struct wal *wal;
+    options.progress = NULL; /* it ends with the node */
     test_write_ids(cluster, 1, 0, 3);
     struct raft_hard_state hard_state = test_status(cluster, 1).raft.hard_state;
     test_cut(cluster, 1);
