@@ -124,8 +124,13 @@ static int64_t
 transfer_at_offset(const struct backend_op *op)
 {
     off_t offset = (off_t)op->offset;
+#if HAVE_PWRITEV2
+    ssize_t n = op->kind == BACKEND_WRITE ? pwritev2(op->handle, op->iov, op->iov_count, offset, 0)
+                                          : preadv2(op->handle, op->iov, op->iov_count, offset, 0);
+#else
     ssize_t n = op->kind == BACKEND_WRITE ? pwritev(op->handle, op->iov, op->iov_count, offset)
                                           : preadv(op->handle, op->iov, op->iov_count, offset);
+#endif
     return n < 0 ? -errno : n;
 }
 
