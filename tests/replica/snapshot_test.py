@@ -41,7 +41,7 @@ def half_a_backup(cluster):
             client.sendall(b"$13\r\nrole:leader\r\n\r\n")
         with server.accept()[0] as client:
             client.recv(4096)
-            client.sendall(b"$1000000\r\nSKEIN")
+            client.sendall(b"+PIECES 0\r\n$3000000\r\n" + bytes(2_000_000))
             yield
 
 

@@ -72,7 +72,7 @@ wal_move_due(struct wal *wal)
         if (group->pin_count == 0 || group->pins[0].segment != oldest->number)
             continue;
         bytes += group->pins[0].bytes;
-        is_held |= group->held_index > 0;
+        is_held |= group->held_index > 0 && group->held_index + 1 < group->state.start_index;
         are_busy &= group->pins[group->pin_count - 1].segment + 1 >= wal->carried;
     }
     /* If most of the log is obsolete, move even a full segment. Otherwise a group that wrote much

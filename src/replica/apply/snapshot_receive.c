@@ -133,7 +133,9 @@ make_room(struct replica *replica, uint64_t bytes)
 {
     uint64_t missing_bytes = room_expect_snapshot(replica, bytes);
     if (missing_bytes > 0)
-        obs_log(OBS_WARN, "replica", "the disk has no room for a snapshot; enlarge it",
+        obs_log(OBS_WARN, "replica",
+                "the disk has no room for a snapshot; enlarge it, or empty this node's data "
+                "directory if skein cluster can-stop allows",
                 "node=%u group=%u missing_bytes=%" PRIu64, replica->host->options.node,
                 replica->group, missing_bytes);
     else if (replica->host->options.account)

@@ -225,6 +225,7 @@ replica_backup_send(struct replica *any, struct backup_sink *sink, uint64_t dead
 
 struct saving {
     struct replica *replica;
+    const char *path;
     uint64_t deadline_ns;
 };
 
@@ -232,7 +233,11 @@ static int
 make_saved(void *arg, struct backup_sink *sink, char out_why[512])
 {
     const struct saving *saving = arg;
-    return replica_backup_send(saving->replica, sink, saving->deadline_ns, out_why);
+    char why[512];
+    int rc = replica_backup_send(saving->replica, sink, saving->deadline_ns, why);
+    if (rc < 0)
+        snprintf(out_why, 512, "cannot write the backup %.160s: %.320s", saving->path, why);
+    return rc;
 }
 
 int
@@ -244,7 +249,7 @@ replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
         return -SKEIN_ECLOSED;
     }
     host->requests.local_count++; /* makes replica_stop wait for this backup */
-    int rc = backup_save(path, make_saved, &(struct saving){any, deadline_ns}, out_why);
+    int rc = backup_save(path, make_saved, &(struct saving){any, path, deadline_ns}, out_why);
     if (--host->requests.local_count == 0)
         skein_wake_all(&host->requests.idle_wake);
     return rc;

@@ -25,6 +25,17 @@ log_hold_bytes_after(const struct replica *replica, uint64_t index)
     return extent_at(replica, index).after_bytes;
 }
 
+bool
+log_hold_has_lost(const struct replica *replica, uint64_t index)
+{
+    uint64_t base_index, base_term;
+    raft_log_base(replica->raft, &base_index, &base_term);
+    if (index >= base_index || index >= replica->checkpoint.index)
+        return false;
+    uint64_t first_index = extent_at(replica, index).first_index;
+    return first_index == 0 || first_index > index + 1;
+}
+
 /* Whether the disk has the entries above @index, within @bytes_max. They pin the other Raft groups'
  * entries in their segments too, so those get the same limit on average. */
 static bool
@@ -48,7 +59,7 @@ static bool
 can_hold_for_absent(struct replica *replica)
 {
     uint64_t catchup_bytes = replica->host->options.catchup_log_bytes;
-    if (catchup_bytes == 0 || witness_is_self(replica))
+    if (catchup_bytes == 0 || replica->hold.resume_index > 0 || witness_is_self(replica))
         return false;
     uint64_t state_bytes = state_stream_expected_bytes(replica);
     return can_hold(replica, replica->hold.index,
@@ -60,6 +71,25 @@ advance(struct replica *replica, uint64_t index)
 {
     if (replica->hold.index < index)
         replica->hold.index = index;
+}
+
+static void
+note_replicated(struct replica *replica)
+{
+    uint64_t index = raft_replicated_index(replica->raft, replica->hold.index);
+    advance(replica, index);
+    if (index >= replica->hold.resume_index)
+        replica->hold.resume_index = 0;
+}
+
+/* Freeing segments takes time, so the hold leaves a margin before writes would be refused. */
+static bool
+has_room(struct replica *replica, uint64_t pinned_bytes)
+{
+    bool may_hold = room_may_hold_log(replica, pinned_bytes);
+    const struct account_disk disk = account_disk(replica->host->options.account);
+    return pinned_bytes == 0 ||
+           (may_hold && disk.items[ACCOUNT_HELD_LOG] <= disk.slack_bytes / 4 * 3);
 }
 
 /* The lowest index above which a member or a transfer needs the entries, at most the checkpoint's.
@@ -86,17 +116,17 @@ void
 log_hold_update(struct replica *replica)
 {
     struct log_hold *hold = &replica->hold;
-    advance(replica, raft_replicated_index(replica->raft, hold->index));
+    note_replicated(replica);
     uint64_t start = replica->checkpoint.index, index = lowest_needed(replica);
     uint64_t pinned_bytes = index < start ? extent_at(replica, index).pinned_bytes : 0;
     sometimes_if(pinned_bytes > 0 && hold->index < start, "log_hold.for_absent_member");
-    if (!room_may_hold_log(replica, pinned_bytes) && pinned_bytes > 0) {
+    if (!has_room(replica, pinned_bytes)) {
         obs_log(OBS_WARN, "replica",
                 "the disk has no room for the log that a member lacks; it will get a snapshot",
                 "node=%u group=%u bytes=%" PRIu64, replica->host->options.node, replica->group,
                 pinned_bytes);
         advance(replica, start);
-        index = start;
+        index = hold->resume_index = start;
         (void)room_may_hold_log(replica, 0);
     }
     const struct raft_snapshot *newest = raft_newest_snapshot(replica->raft);
@@ -116,7 +146,7 @@ log_hold_tick(struct replica *replica)
     if (replica->hold.is_set)
         log_hold_update(replica);
     else
-        advance(replica, raft_replicated_index(replica->raft, replica->hold.index));
+        note_replicated(replica);
 }
 
 void

@@ -2,6 +2,7 @@
 #ifndef REPLICA_SNAPSHOT_LOG_HOLD_H
 #define REPLICA_SNAPSHOT_LOG_HOLD_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /*
@@ -20,5 +21,7 @@ void log_hold_tick(struct replica *replica);
 void log_hold_give_up(struct replica *replica, uint64_t index);
 /* log_hold_bytes_after - about the size of the entries on disk above @index. */
 uint64_t log_hold_bytes_after(const struct replica *replica, uint64_t index);
+/* log_hold_has_lost - whether entries above @index are neither in memory nor on disk. */
+bool log_hold_has_lost(const struct replica *replica, uint64_t index);
 
 #endif

@@ -75,7 +75,8 @@ struct snapshot_chunks {
 };
 
 /* snapshot_chunks_send - send the source until the peer has it durably. **Returns** 0;
- * -SKEIN_ECORRUPT if the peer refuses it; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; the source's error.
+ * -SKEIN_ECORRUPT if the peer refuses it; -SKEIN_ENOTFOUND if the log after a stream is gone;
+ * -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; the source's error.
  */
 int snapshot_chunks_send(struct snapshot_send *send) SKEIN_MUST_CHECK;
 

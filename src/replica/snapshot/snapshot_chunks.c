@@ -14,6 +14,7 @@
 #include "base/sometimes.h"
 #include "core/backoff.h"
 #include "replica/send/outbox.h"
+#include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/send.h"
 #include "skein/shard.h"
 
@@ -151,6 +152,10 @@ stream(struct snapshot_send *send)
             sometimes("snapshot.sender_deposed");
             return -SKEIN_ECANCELED;
         }
+        /* The follower would need a second snapshot, and then the room for both. */
+        if (send->source.end == UINT64_MAX && !send->is_copy &&
+            log_hold_has_lost(send->replica, send->snapshot.index))
+            return -SKEIN_ENOTFOUND;
         uint64_t acked = chunks->acked;
         bool was_probing = chunks->phase == SEND_PROBING;
         bool asks = chunks->phase != SEND_STREAMING;

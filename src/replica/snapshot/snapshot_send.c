@@ -249,6 +249,12 @@ send_snapshot(struct snapshot_send *send)
             rc < 0 ? skein_error_name(rc) : "whole", chunks->resumed,
             chunks->acked > chunks->resumed ? chunks->acked - chunks->resumed : 0,
             (skein_now_ns() - begun_ns) / SEND_MS_NS, origin == SNAPSHOT_OF_STREAM);
+    if (rc == -SKEIN_ENOTFOUND)
+        obs_log(OBS_WARN, "replica",
+                "clients write more during a snapshot than the log can keep; another one follows",
+                "node=%u to=%u fix=\"free disk space, or raise --snapshot-bytes-per-second or "
+                "--catchup-log-bytes\"",
+                replica->host->options.node, send->node);
     if (is_file && (rc == -ENOENT || rc == -SKEIN_ECORRUPT))
         check_own_file(send);
     note_outcome(send, origin, rc);

@@ -57,6 +57,8 @@ struct log_hold {
     uint64_t index; /* the members that can still catch up from the log all have this entry */
     /* The newest checkpoint that is not after it. Its own entry may be gone. */
     uint64_t start_index, start_term;
+    /* After a lack of room, nothing is held for absent members until all have this entry. */
+    uint64_t resume_index;
     uint32_t transfer_count; /* of running transfers, which hold the log too */
     bool is_set;             /* in the write-ahead log */
 };

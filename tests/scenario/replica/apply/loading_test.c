@@ -114,10 +114,13 @@ is_sending(struct test_cluster *cluster, uint64_t node)
     return fixture_replica(cluster, (uint32_t)node)->host->sends.active > 0;
 }
 
-static uint64_t
-held_index(struct test_cluster *cluster)
+/* Whether the leader keeps entries from before its checkpoint. */
+static bool
+holds_log(struct test_cluster *cluster)
 {
-    return wal_groups_find(&fixture_replica(cluster, 1)->host->wal->groups, 0)->held_index;
+    const struct replica *leader = fixture_replica(cluster, 1);
+    uint64_t index = wal_groups_find(&leader->host->wal->groups, 0)->held_index;
+    return index > 0 && index + 1 < leader->checkpoint.index;
 }
 
 static void
@@ -126,8 +129,8 @@ tune_small_chunks(struct replica_options *options)
     options->snapshot_chunk_bytes = 16 << 10;
 }
 
-/* The leader keeps its log for a slow transfer until its groups have each logged, on average, more
- * than the snapshot has. Here the last group does all the writing. */
+/* The leader keeps its log for a slow transfer until its groups have each logged, on average, much
+ * more than the snapshot has. Here the last group does all the writing. */
 static void
 outgrow_snapshot(struct test_cluster *cluster, uint32_t group_count)
 {
@@ -137,9 +140,11 @@ outgrow_snapshot(struct test_cluster *cluster, uint32_t group_count)
     (void)start_behind(cluster);
     struct replica *leader = fixture_replica(cluster, 1);
     fixture_await(cluster, is_sending, 1);
-    EXPECT(held_index(cluster) == leader->checkpoint.index);
+    EXPECT(fixture_write(leader, 1, 100) == 0);
+    fixture_checkpoint(cluster, 1);
+    EXPECT(holds_log(cluster));
     sleep_ms(FIXTURE_TICK_MS); /* for the chunks that the rate allows at once */
-    for (uint32_t i = 0; i < 30 * group_count; i++)
+    for (uint32_t i = 0; i < 70 * group_count; i++)
         EXPECT(fixture_write(replica_group(leader, group_count - 1), 1, 20000) == 0);
 }
 
@@ -147,14 +152,14 @@ REPLICA_SCENARIO(log_is_released_by_a_checkpoint, 3)
 {
     outgrow_snapshot(cluster, 1);
     fixture_checkpoint(cluster, 1);
-    EXPECT(is_sending(cluster, 1) && held_index(cluster) == 0);
+    EXPECT(is_sending(cluster, 1) && !holds_log(cluster));
 }
 
-REPLICA_SCENARIO(log_is_released_by_a_chunk, 3)
+REPLICA_SCENARIO(log_is_released_for_another_group, 3)
 {
     outgrow_snapshot(cluster, 2);
     sleep_ms(1000);
-    EXPECT(is_sending(cluster, 1) && held_index(cluster) == 0);
+    EXPECT(is_sending(cluster, 1) && !holds_log(cluster));
 }
 
 static bool

@@ -436,7 +436,7 @@ REPLICA_SCENARIO(odd_backups, 1)
     snprintf(path + sizeof path - sizeof "test/b.part" + 1, sizeof "test/b", "test/b");
     EXPECT(replica_backup_save(replica, path, SKEIN_NEVER, fixture_why) == -ENAMETOOLONG);
     fixture_checkpoint(cluster, 1);
-    fixture_delay(BACKEND_WRITE, "backup", 100);
+    fixture_delay(BACKEND_READ, ".skc", 100);
     skein_scope_init(&writers);
     EXPECT(skein_spawn(&writers, "cut", cut_checkpoint, cluster, SKEIN_STACK_LARGE) == 0);
     EXPECT(replica_backup_save(replica, "/test/backup", skein_deadline_in(SIM_SECOND),

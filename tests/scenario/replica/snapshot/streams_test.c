@@ -200,6 +200,19 @@ REPLICA_SCENARIO(new_disk_needs_no_file, 3)
     EXPECT(cluster->persist_count > 0);
 }
 
+/* A stream whose log is gone is not finished, so the new disk stays empty for the next. */
+REPLICA_SCENARIO(stream_outgrown_by_the_log, 3)
+{
+    cluster->persists = true;
+    begin_stream(cluster, true);
+    write_entries(40);
+    fixture_checkpoint(cluster, t.leader);
+    t.silent_from = 0;
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(logged_count("than the log can keep") == 1);
+    EXPECT(test_status(cluster, t.follower).snapshots_installed == 1);
+}
+
 REPLICA_SCENARIO(new_disk_loses_its_sender, 3)
 {
     begin_stream(cluster, true);
