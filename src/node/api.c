@@ -239,6 +239,12 @@ skein_node_close(struct skein_node *node)
     USAGE_REQUIRE(node->waiter_count == 0,
                   "a fiber is in skein_node_wait; cancel and join it first");
     stop(node);
+    node_release(node);
+}
+
+void
+node_release(struct skein_node *node)
+{
     owner_hold_release(&node->hold);
     destroy(node);
 }

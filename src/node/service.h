@@ -53,4 +53,7 @@ void node_record_request(void *node, bool is_write, uint64_t began_ns, int rc);
 /* node_command_deadline - @deadline_ns, or the end of --command-timeout-ms if that comes first. */
 uint64_t node_command_deadline(struct skein_node *node, uint64_t deadline_ns);
 
+/* node_release - free a node of skein_node_open after node_stop. */
+void node_release(struct skein_node *node);
+
 #endif

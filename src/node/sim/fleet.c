@@ -134,7 +134,11 @@ serve(struct agent *agent, char out_why[512])
         rc = skein_node_wait(agent->node, out_why);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    skein_node_close(agent->node);
+    /* A pause or a slow disk can outlast a step of the shutdown. A real process then ends at once,
+     * and this is how a simulated one does. */
+    if (node_stop(&agent->node->node, NULL, NULL) < 0)
+        mem_exhausted("the node did not stop in time");
+    node_release(agent->node);
     return rc;
 }
 
