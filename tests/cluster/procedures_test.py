@@ -12,6 +12,7 @@ numbers, and two administrators take turns, each with a copy of the folder.
 
 In the full form each copy of the data takes 70 s ($COPY_SECONDS), which outlasts every default
 timeout. The disks are 70 % full, as is --maxmemory, and no write may be refused for lack of room.
+A restore or a recovery needs larger disks, so those come last.
 """
 import base64
 import collections
@@ -45,6 +46,7 @@ BULK = {f"bulk{i}": f"{i}." * 200 for i in range(300)}
 COPY_SECONDS = int(os.environ.get("COPY_SECONDS", "70")) if sys.argv[2] == "full" else 0
 BALLAST_COUNT, BALLAST_BYTES = 1000, 32_000
 FULL = 0.7
+DISASTERS = ("restore", "recover", "take_over")
 
 
 def until(condition, what):
@@ -393,6 +395,11 @@ class Full:
         for disk in self.disks.values():
             disk.change(checkpoint_bytes_per_second=self.size // COPY_SECONDS)
 
+    def enlarge(self):
+        """These procedures keep the old data, and LMDB is then filled from a file beside it."""
+        for disk in self.disks.values():
+            disk.change(size_bytes=disk.limits["size_bytes"] + 3 * self.size)
+
     def check(self, node):
         with App(node) as app:
             for first in range(0, BALLAST_COUNT, 50):
@@ -421,7 +428,9 @@ def live(seed, names, store=None, left_out=None):
         Node(i, [], program=["true"])
     guide_test.furnish()
     cluster = Cluster(seed, store and Full(store))
-    for name in shuffled(names, chance):
+    for name in sorted(shuffled(names, chance), key=lambda name: bool(store) and name in DISASTERS):
+        if store and name in DISASTERS:
+            cluster.full.enlarge()
         begun, cluster.load.longest_pause = time.monotonic(), 0
         print(f"{name}: ", end="", flush=True)
         try:

@@ -230,10 +230,12 @@ class Drill(Cluster):
         self.versions = restored
 
     def grow_again(self):
+        # As the manual says, a restored cluster commits nothing while its second node gets the data.
+        self.start(2)
+        self.await_ready(2)
         self.write_through(1)
-        for node in (2, 3):
-            self.start(node)
-        self.await_ready(2, 3)
+        self.start(3)
+        self.await_ready(3)
         self.tool("cluster", "can-stop", 1, "--wait")
         self.compare()
         self.write_through(None)
