@@ -7,6 +7,7 @@
 import os
 import pathlib
 import random
+import re
 import shutil
 import sys
 
@@ -29,12 +30,12 @@ def checkpoints(cluster, node):
     return list(pathlib.Path(cluster.data(node)).glob("checkpoint-*"))
 
 
-def come_back(cluster, node, leader):
-    """Returns the number of snapshots that it took."""
+def come_back(cluster, node, leader, snapshot_count):
     index = int(cluster.info(leader, "skein")["applied"])
     cluster.start(node)
     until(lambda: int(cluster.info(node, "skein")["applied"]) >= index, "it has caught up")
-    return int(cluster.info(node, "skein")["snapshots_installed"])
+    until(lambda: int(cluster.info(node, "skein")["snapshots_installed"]) == snapshot_count,
+          f"it has installed {snapshot_count} snapshots")
 
 
 def check_store(store):
@@ -52,7 +53,7 @@ def check_store(store):
 
         cluster.kill(follower)
         shutil.rmtree(cluster.data(follower))
-        assert come_back(cluster, follower, leader) == 1
+        come_back(cluster, follower, leader, 1)
         assert not checkpoints(cluster, leader)
         assert store == "memory" or not checkpoints(cluster, follower)
 
@@ -60,7 +61,7 @@ def check_store(store):
         fill(cluster, leader, KEY_COUNT // 4)
         for node in cluster.running():
             assert cluster.ask(node, "SAVE") == "OK"
-        assert come_back(cluster, follower, leader) == 0
+        come_back(cluster, follower, leader, 0)
         cluster.ctl("verify")
 
 
@@ -72,4 +73,28 @@ def in_lmdb():
     check_store("lmdb")
 
 
-run_cases([in_memory, in_lmdb], sys.argv[2:])
+def with_partitions():
+    """The shared logs keep what node 3 has missed, through checkpoints and a crash."""
+    with Cluster(SKEIN, 3, *FLAGS) as cluster:
+        cluster.ctl("rebalance", "--partitions", 4)
+        fill(cluster, 1, KEY_COUNT)
+        cluster.ctl("verify")
+        cluster.stop(3)
+        fill(cluster, 1, KEY_COUNT // 4)
+        for node in (1, 2):
+            cluster.run("api", "take-snapshot", "--connect", cluster.url(node))
+        for node in (1, 2):
+            cluster.kill(node)
+            cluster.start(node)
+        cluster.await_serving(1, 2)
+        before = len(cluster.log(3))
+        cluster.start(3)
+        cluster.await_serving(3)
+        until(lambda: cluster.ctl("verify", check=False).returncode == 0, "the replicas agree")
+        # The root is so small that its snapshot is cheaper.
+        sizes = re.findall(r"snapshot coming in.* bytes=(\d+)", cluster.log(3)[before:])
+        assert sum(map(int, sizes)) < 100_000, sizes
+        until(lambda: "missed entries sent" in cluster.log(1) + cluster.log(2), "the log has served")
+
+
+run_cases([in_memory, in_lmdb, with_partitions], sys.argv[2:])

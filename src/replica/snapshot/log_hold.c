@@ -43,8 +43,11 @@ can_hold(const struct replica *replica, uint64_t index, uint64_t bytes_max)
 {
     const struct replica_options *options = &replica->host->options;
     struct wal_extent extent = extent_at(replica, index);
-    uint64_t group_count =
-        options->log ? replica->host->driver->host_count : replica->host->group_count;
+    struct wal_stats stats;
+    wal_stats(replica->host->wal, &stats);
+    /* The log's own count, because at a start the other partitions are not open yet. A shared log
+     * has two groups for each. */
+    uint64_t group_count = options->log ? (stats.group_count + 1) / 2 : stats.group_count;
     uint64_t slack_bytes = options->catchup_log_bytes + 2 * options->segment_bytes;
     if (extent.first_index == 0 || extent.first_index > index + 1 || extent.after_bytes > bytes_max)
         return false;
@@ -98,8 +101,11 @@ static uint64_t
 lowest_needed(struct replica *replica)
 {
     uint64_t start = replica->checkpoint.index;
-    if (replica->hold.index < start && !can_hold_for_absent(replica))
-        advance(replica, start);
+    /* After a start or an election, nobody may know how far an absent member is. The hold then
+     * loses only its oldest part. */
+    bool is_known = raft_replicated_index(replica->raft, replica->hold.index) > 0;
+    while (replica->hold.index < start && !can_hold_for_absent(replica))
+        advance(replica, is_known ? start : start - (start - replica->hold.index) * 3 / 4);
     uint64_t lowest = replica->hold.index < start ? replica->hold.index : start;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct snapshot_send *send = view_at(replica, i)->send;
