@@ -72,7 +72,7 @@ free_bytes_at(const char *dir)
     struct statvfs disk = {0};
     while (statvfs(path.text, &disk) < 0 && strrchr(path.text, '/'))
         *strrchr(path.text, '/') = '\0';
-    return (json_int_t)(disk.f_bavail * disk.f_frsize);
+    return (json_int_t)disk.f_bavail * (json_int_t)disk.f_frsize;
 }
 
 /* With several Raft groups, these are sums. They are missing if the log cannot be read. */
