@@ -146,11 +146,11 @@ cluster_inspect(struct cluster *cluster)
 /* ---- set-aside ---- */
 
 static bool
-stays(const char *name, bool keeps_partitions)
+stays(const char *name, bool rejoins)
 {
     return strncmp(name, ASIDE_PREFIX, strlen(ASIDE_PREFIX)) == 0 || name[0] == '.' ||
            strstr("/LOCK/lost+found/node.key/backups/", folder_format("/%s/", name).text) ||
-           (keeps_partitions && strcmp(name, PARTITION_FOLDER) == 0);
+           (rejoins && (strcmp(name, PARTITION_FOLDER) == 0 || strcmp(name, MARK) == 0));
 }
 
 /* A rename must never replace what an earlier run has kept. */
@@ -174,7 +174,7 @@ move_in(const char *dir, const char *name)
 
 /* The identity goes first, so that what a crash leaves is no member with half of its files. */
 static int
-move_all(const char *dir, bool keeps_partitions)
+move_all(const char *dir, bool rejoins)
 {
     struct skein_names names = {0};
     struct tm now;
@@ -182,7 +182,7 @@ move_all(const char *dir, bool keeps_partitions)
     int rc = move_in(dir, "identity");
     rc = rc ? rc : skein_file_list(dir, &names);
     for (size_t i = 0; rc == 0 && i < names.count; i++)
-        if (!stays(names.names[i], keeps_partitions))
+        if (!stays(names.names[i], rejoins))
             rc = move_in(dir, names.names[i]);
     skein_names_deinit(&names);
     if (rc < 0 || !log_check_exists(dir, ASIDE_UNFINISHED))

@@ -2,6 +2,7 @@
 #include "app/cluster/rebuild.h"
 
 #include <inttypes.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "app/folder/revision.h"
@@ -55,9 +56,13 @@ set_aside(struct rebuild *rebuild)
     /* Without a mark, the partitions stay. Once a cluster is founded, they may be its own. */
     if (rebuild->backup && !rebuild->is_founded)
         mark = folder_format("%s-%u", rebuild->backup_id, rebuild->cluster->options.attempt);
+    rebuild_for_each (site, rebuild)
+        if (mark.text[0] && !strstr(mark.text, admin_text(site->facts, "cluster")))
+            mark = folder_format("%s-%s", mark.text, admin_text(site->facts, "cluster"));
     rebuild_for_each (site, rebuild) {
         struct folder_text command = folder_format("skein cluster set-aside %s --data %s",
-                                                   mark.text, remote_quote(site->dir.text).text);
+                                                   mark.text[0] ? remote_quote(mark.text).text : "",
+                                                   remote_quote(site->dir.text).text);
         if (site->is_kept || (!rebuild->backup && (site == rebuild->founder || site->is_data_node)))
             continue;
         if (!site_run(rebuild, site, (struct shell){command.text}))
@@ -88,6 +93,29 @@ restore_founder(const struct rebuild *rebuild)
     return site_run(rebuild, site, (struct shell){command.text, rebuild->backup, &advice});
 }
 
+/* A shell would misread, or even run, a file that is written for systemd. So it gets the variables
+ * quoted, and as input, because they may be secret. **Returns** a file to close, or -1. */
+static int
+export_variables(const struct folder *folder, uint32_t node)
+{
+    struct lines env;
+    struct lines_variable variable;
+    if (!folder_load(folder, folder_file(folder, node, "env").text, &env))
+        return -1;
+    int file = memfd_create("variables", MFD_CLOEXEC);
+    if (file < 0)
+        folder_say(folder, "cannot make a temporary file: %s", strerror(errno));
+    for (size_t i = 0; file >= 0 && i < env.count; i++) {
+        if (!lines_parse(env.list[i], &variable))
+            continue;
+        dprintf(file, "export %s=", variable.name);
+        for (char *rest = variable.value, *part; (part = strsep(&rest, "'"));)
+            dprintf(file, "'%s'%s", part, rest ? "\\'" : "\n");
+    }
+    lines_deinit(&env);
+    return file;
+}
+
 /* Its report is shown, because it names the writes of a fatal entry that are left out. */
 static bool
 recover_founder(const struct rebuild *rebuild)
@@ -97,16 +125,20 @@ recover_founder(const struct rebuild *rebuild)
     struct folder_text dir = remote_quote(site->dir.text);
     struct folder_text command =
         folder_format("skein cluster recover --data %s --accept-loss", dir.text);
-    struct folder_text env =
-        folder_format("/etc/skein/%s", folder_file(folder, site->machine.node, "env").text);
-    /* A service's state machine may need its options, which it reads once it is given any. */
-    if (folder->kind != FOLDER_STORE)
-        command =
-            folder_format("set -a; [ ! -e %s ] || . %s; %s recover %s --accept-loss --node %u",
-                          env.text, env.text, folder->program, dir.text, site->machine.node);
     printf("recovering on %s; this command also takes the steps that the report advises\n",
            site->machine.host);
-    return site_run(rebuild, site, (struct shell){command.text});
+    if (folder->kind == FOLDER_STORE)
+        return site_run(rebuild, site, (struct shell){command.text});
+    /* A service's state machine may need its options, which it reads once it is given any. */
+    command = folder_format("eval \"$(cat)\" && %s recover %s --accept-loss --node %u",
+                            folder->program, dir.text, site->machine.node);
+    int variables = export_variables(folder, site->machine.node);
+    if (variables < 0)
+        return false;
+    struct folder_text input = folder_format("/proc/self/fd/%d", variables);
+    bool ok = site_run(rebuild, site, (struct shell){command.text, input.text});
+    close(variables);
+    return ok;
 }
 
 /* A restore empties all directories first, so that no old node is left once a new cluster exists. A
@@ -170,6 +202,18 @@ start_and_admit(struct rebuild *rebuild)
     return (is_complete || rebuild_run_here(rebuild, set.text)) && recover_partitions(rebuild);
 }
 
+/* With a wrong DATA, every step succeeds, and the old cluster serves again. */
+static bool
+founder_runs(struct rebuild *rebuild)
+{
+    struct site *site = rebuild->founder;
+    return site_survey(rebuild, site) &&
+           (admin_is_true(site->facts, "running") ||
+            folder_say(&rebuild->folder,
+                       "no node runs in %s on %s; check DATA and START with skein setup commands",
+                       site->dir.text, site->machine.host));
+}
+
 static bool
 run(struct rebuild *rebuild)
 {
@@ -184,7 +228,8 @@ run(struct rebuild *rebuild)
         return folder_say(
             folder,
             "no data was changed, but nodes may be stopped; start them, or repeat the command");
-    if (!hand_out_files(rebuild) || !found(rebuild) || !start_and_admit(rebuild))
+    if (!hand_out_files(rebuild) || !found(rebuild) || !start_and_admit(rebuild) ||
+        !founder_runs(rebuild))
         return folder_say(folder, "not finished; remove the cause, and repeat the same command");
     if (rebuild->backup && !was_founded)
         printf("If the cluster had partitions, run skein cluster rebalance; then start and attach "

@@ -26,6 +26,7 @@ struct site {
     struct folder_text dir;
     bool is_data_node;
     json_t *facts; /* from skein cluster inspect */
+    bool serves;   /* its node had a majority when the command began */
     bool is_kept;  /* its directory belongs to the new cluster already */
 };
 

@@ -95,9 +95,11 @@ agrees_with_nodes(struct rebuild *rebuild)
         json_t *view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(ASK_NS));
         ok = !view || agrees_with_node(rebuild, nodes->hosts[at], view);
         /* A node may still name a leader that is gone. An admin's read needs a majority. */
-        if (admin_integer(view, "leader") && !rebuild->has_majority) {
+        if (admin_integer(view, "leader")) {
             json_t *proof = manage_ask(at, "get-access", NULL, &result, skein_deadline_in(ASK_NS));
-            rebuild->has_majority = proof != NULL;
+            rebuild->has_majority |= proof != NULL;
+            rebuild_for_each (site, rebuild)
+                site->serves |= proof && site->machine.node == admin_integer(view, "node");
             json_decref(proof);
         }
         json_decref(view);
@@ -171,7 +173,7 @@ refuse_two_clusters(const struct rebuild *rebuild, const struct site *site)
                       site->machine.host, rebuild->founder->machine.host);
 }
 
-/* The mark is BACKUP-ATTEMPT. */
+/* The mark is BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace. */
 static unsigned long
 attempt_of(const struct rebuild *rebuild, const struct site *site)
 {
@@ -189,7 +191,9 @@ choose_for_restore(struct rebuild *rebuild)
     const struct cluster_options *options = &rebuild->cluster->options;
     rebuild_for_each (site, rebuild) {
         bool is_marked = attempt_of(rebuild, site) >= options->attempt;
-        if (is_marked && admin_is_true(site->facts, "admitted")) {
+        /* An emptied node that was started beside the old cluster has joined that again. */
+        if (is_marked && admin_is_true(site->facts, "admitted") &&
+            !strstr(admin_text(site->facts, "restored_from"), cluster_of(site))) {
             rebuild->founder = site;
             rebuild->is_founded = true;
             return true;
@@ -248,6 +252,43 @@ is_ahead(const struct site *a, const struct site *b)
                  : admin_integer(a->facts, "last_index") > admin_integer(b->facts, "last_index");
 }
 
+/* Whether the founder's recovery is outdated: since it was interrupted, the cluster of @site has
+ * gone on without it, or could have. */
+static bool
+has_gone_on(struct rebuild *rebuild, const struct site *site)
+{
+    const struct site *founder = rebuild->founder;
+    bool is_same = strcmp(cluster_of(site), cluster_of(founder)) == 0;
+    uint32_t member_count = 0;
+    if (site == founder || !cluster_of(site)[0] || (is_same && rebuild->is_founded))
+        return false;
+    if (site->serves)
+        return true;
+    if (is_same && admin_integer(founder->facts, "last_index") > 0)
+        return !admin_is_true(site->facts, "witness") && is_ahead(site, founder);
+    /* Two logs that cannot be compared leave the decision to the operator. */
+    rebuild_for_each (other, rebuild)
+        member_count += admin_is_true(other->facts, "admitted") &&
+                        strcmp(cluster_of(other), cluster_of(site)) == 0;
+    bool is_successor =
+        !is_same && admin_text(site->facts, "recovered_from")[0] && is_survivor(rebuild, site);
+    return (is_successor || 2 * member_count > count_members(rebuild)) &&
+           !rebuild->cluster->options.force;
+}
+
+static bool
+may_resume(struct rebuild *rebuild)
+{
+    rebuild_for_each (site, rebuild)
+        if (has_gone_on(rebuild, site))
+            return folder_say(&rebuild->folder,
+                              "a recovery was begun on %s, but %s may have newer writes. On the "
+                              "side that you do not want, stop the nodes and run: skein cluster "
+                              "set-aside --data DIR",
+                              rebuild->founder->machine.host, site->machine.host);
+    return true;
+}
+
 static bool
 choose_for_recovery(struct rebuild *rebuild)
 {
@@ -257,7 +298,7 @@ choose_for_recovery(struct rebuild *rebuild)
     rebuild_for_each (site, rebuild) {
         if (admin_is_true(site->facts, "recovering")) {
             rebuild->founder = site;
-            return true;
+            return may_resume(rebuild);
         }
         if (!is_survivor(rebuild, site))
             continue;
@@ -276,6 +317,8 @@ choose_for_recovery(struct rebuild *rebuild)
      */
     rebuild->is_founded =
         recovered && (rebuild->has_majority || !admin_is_true(recovered->facts, "started"));
+    if (recovered && !may_resume(rebuild))
+        return false;
     if (rebuild->is_founded)
         return true;
     if (rebuild->has_majority)

@@ -11,7 +11,8 @@ run_for(const struct rebuild *rebuild, const struct site *site, struct shell she
 {
     /* Otherwise ssh would swallow the operator's answer. */
     shell.input = shell.input ? shell.input : "/dev/null";
-    remote_export(&rebuild->folder, site->machine.node, site->machine.host);
+    shell.dir = rebuild->folder.dir;
+    remote_export_inside(&rebuild->folder, site->machine.node, site->machine.host);
     return shell_run(&shell) || folder_say(&rebuild->folder, "%s: this command %s: %s",
                                            site->machine.host, shell.why.text, what);
 }

@@ -243,12 +243,17 @@ run_command(struct restart *restart, const char *host)
     const struct cluster *cluster = restart->cluster;
     struct shell shell = {restart->checks.command.text, .shows_as_error = cluster->options.json,
                           .signals = cluster->signals};
-    if (!shell.command[0])
+    const struct folder *folder = cluster->options.nodes.folder;
+    if (shell.command[0]) {
+        shell.dir = folder->dir;
+        remote_export_inside(folder, (uint32_t)restart->node, host);
+    } else {
         shell.command = admin_text(cluster->args, "command");
+        remote_export(folder, (uint32_t)restart->node, host);
+    }
     take_signal(restart, skein_now_ns());
     if (restart->is_interrupted)
         return restart_fail(restart, "interrupted");
-    remote_export(cluster->options.nodes.folder, (uint32_t)restart->node, host);
     return shell_run(&shell) || restart_fail(restart, "the command for node %" PRId64 " %s",
                                              restart->node, shell.why.text);
 }

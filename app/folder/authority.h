@@ -60,6 +60,8 @@ bool issued_record(const struct folder *folder, const struct authority_request *
 bool issued_revoke(const struct authority *authority, const char *name);
 /* issued_renew_list - make that list last as long as the authority, if there is one. */
 bool issued_renew_list(const struct authority *authority);
+/* issued_is_revoked - whether the certificate in the folder's @file is. */
+bool issued_is_revoked(const struct folder *folder, const char *file);
 /* issued_print - a table. It changes nothing. */
 bool issued_print(const struct folder *folder);
 

@@ -115,22 +115,22 @@ folder_credential(const struct folder *folder, uint32_t node, const char *name)
 }
 
 static void
-append_file(const struct folder *folder, const char *name, struct folder_list *list)
+append_file(const struct folder *folder, const char *name, bool is_inside, struct folder_list *list)
 {
     if (folder_has(folder, name))
-        folder_append(list, " ", folder_path(folder, name).text);
+        folder_append(list, " ", is_inside ? name : folder_path(folder, name).text);
 }
 
 struct folder_list
-folder_files_of(const struct folder *folder, uint32_t node, const char *host)
+folder_files_of(const struct folder *folder, uint32_t node, const char *host, bool is_inside)
 {
     static const char *const endings[] = {"env", "secrets", "service"};
     struct folder_list list = {""};
     for (size_t i = 0; i < BASE_COUNT_OF(endings); i++)
-        append_file(folder, folder_file(folder, node, endings[i]).text, &list);
+        append_file(folder, folder_file(folder, node, endings[i]).text, is_inside, &list);
     if (strcasecmp(host, folder->backup_host) == 0) {
-        append_file(folder, FOLDER_BACKUP_ENV, &list);
-        append_file(folder, FOLDER_BACKUP_SECRETS, &list);
+        append_file(folder, FOLDER_BACKUP_ENV, is_inside, &list);
+        append_file(folder, FOLDER_BACKUP_SECRETS, is_inside, &list);
     }
     return list;
 }

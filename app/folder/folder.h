@@ -103,8 +103,9 @@ struct folder_text folder_variable(const struct folder *folder, const char *flag
 /* folder_credential - where the node's unit shows it the file @name of its secrets. */
 struct folder_text folder_credential(const struct folder *folder, uint32_t node, const char *name);
 /* folder_files_of - the paths of all that belongs in a machine's /etc/skein, with spaces between.
- */
-struct folder_list folder_files_of(const struct folder *folder, uint32_t node, const char *host);
+ * With @is_inside, they are relative to the folder. */
+struct folder_list folder_files_of(const struct folder *folder, uint32_t node, const char *host,
+                                   bool is_inside);
 /* folder_entry - "1=KEY@db1:7101" */
 struct folder_text folder_entry(const struct folder_machine *machine);
 /* folder_connect - a value for --connect: the client ports of a store, or with @wants_http and for

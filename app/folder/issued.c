@@ -180,40 +180,93 @@ write_revoked(const struct authority *authority, const struct lines *list)
     return ok;
 }
 
-/* Whether writing the list anew loses nothing. It may be an earlier authority's, or the operator's.
- */
+/* Another copy of the folder may have issued it, and then only its serial is known. */
+static void
+note_revoked(struct lines *list, const uint8_t *serial, size_t bytes)
+{
+    struct issued one, found = {.last_day = "-", .name = "?"};
+    for (size_t i = 0; i < bytes; i++)
+        snprintf(found.serial + 2 * i, 3, "%02x", serial[i]);
+    for (size_t i = list->count; i-- > 0;) {
+        if (parse(list->list[i], &one) && strcmp(one.serial, found.serial) == 0) {
+            found = one;
+            lines_remove(list, i);
+        }
+    }
+    lines_add(list, "revoked %s %s %s", found.serial, found.last_day, found.name);
+}
+
+/* Takes the revocations of @file into @list. **Returns** false if replacing the file would still
+ * lose some, such as those of another authority. */
 static bool
-may_replace_list(const struct authority *authority, const struct lines *list)
+adopt(const struct authority *authority, const char *file, struct lines *list)
 {
     gnutls_x509_crl_t crl = NULL;
     char *data = NULL;
     size_t bytes = 0;
-    int revoked_count = 0;
-    if (!folder_has(authority->folder, FOLDER_REVOKED))
+    if (!folder_has(authority->folder, file))
         return true;
-    for (size_t i = 0; i < list->count; i++)
-        revoked_count += strncmp(list->list[i], "revoked ", 8) == 0;
-    bool is_ours =
-        lines_read_file(folder_path(authority->folder, FOLDER_REVOKED).text, &data, &bytes) == 0 &&
-        gnutls_x509_crl_init(&crl) == 0 &&
-        gnutls_x509_crl_import(crl, &(gnutls_datum_t){(uint8_t *)data, (unsigned)bytes},
-                               GNUTLS_X509_FMT_PEM) == 0 &&
-        gnutls_x509_crl_check_issuer(crl, authority->chain[0]) &&
-        gnutls_x509_crl_get_crt_count(crl) <= revoked_count;
+    bool ok = lines_read_file(folder_path(authority->folder, file).text, &data, &bytes) == 0 &&
+              gnutls_x509_crl_init(&crl) == 0 &&
+              gnutls_x509_crl_import(crl, &(gnutls_datum_t){(uint8_t *)data, (unsigned)bytes},
+                                     GNUTLS_X509_FMT_PEM) == 0 &&
+              gnutls_x509_crl_check_issuer(crl, authority->chain[0]);
+    const char *end = ok ? strstr(data, "-----END") : NULL;
+    ok = end && !strstr(end, "-----BEGIN");
+    for (int i = 0; ok && i < gnutls_x509_crl_get_crt_count(crl); i++) {
+        uint8_t serial[SERIAL_BYTES_MAX];
+        bytes = sizeof(serial);
+        ok = gnutls_x509_crl_get_crt_serial(crl, (unsigned)i, serial, &bytes, NULL) >= 0;
+        if (ok)
+            note_revoked(list, serial, bytes);
+    }
     gnutls_x509_crl_deinit(crl);
     mem_free(data);
-    return is_ours;
+    return ok;
+}
+
+/* The machines' lists are replaced too, and may have been made by hand or fetched from there.
+ * **Returns** the first file that must not be replaced, or "". */
+static struct folder_text
+adopt_all(const struct authority *authority, struct lines *list)
+{
+    struct folder_text file = {FOLDER_REVOKED};
+    if (!adopt(authority, file.text, list))
+        return file;
+    folder_for_each (machine, authority->folder->machines) {
+        file = folder_secret(authority->folder, machine->node, FOLDER_REVOKED);
+        if (!adopt(authority, file.text, list))
+            return file;
+    }
+    return (struct folder_text){""};
 }
 
 bool
 issued_renew_list(const struct authority *authority)
 {
-    struct lines list = {0};
-    bool ok = !folder_has(authority->folder, FOLDER_REVOKED) ||
-              (load(authority->folder, &list) &&
-               (!may_replace_list(authority, &list) || write_revoked(authority, &list)));
+    const struct folder *folder = authority->folder;
+    struct lines list;
+    bool ok = load(folder, &list);
+    if (ok && !adopt_all(authority, &list).text[0])
+        ok = folder_write_lines(folder, LIST, &list) &&
+             (!folder_has(folder, FOLDER_REVOKED) || write_revoked(authority, &list));
     lines_deinit(&list);
     return ok;
+}
+
+bool
+issued_is_revoked(const struct folder *folder, const char *file)
+{
+    struct lines list, own = {0};
+    struct issued one;
+    bool is_revoked = false, ok = load(folder, &list);
+    add_file(folder, &own, true, "?", file);
+    for (size_t i = 0; ok && i < list.count; i++)
+        is_revoked |= parse(list.list[i], &one) && strcmp(one.kind, "revoked") == 0 &&
+                      has_serial(&own, one.serial);
+    lines_deinit(&own);
+    lines_deinit(&list);
+    return is_revoked;
 }
 
 bool
@@ -227,10 +280,13 @@ issued_revoke(const struct authority *authority, const char *name)
     if (!(usage & GNUTLS_KEY_CRL_SIGN))
         return folder_say(folder, "the authority in " FOLDER_AUTHORITY
                                   " may not sign revocation lists; it needs cRLSign");
-    bool ok = load(folder, &list) &&
-              (may_replace_list(authority, &list) ||
-               folder_say(folder, FOLDER_REVOKED " has revocations that this folder's authority "
-                                                 "has not made; move it away to end them"));
+    bool ok = load(folder, &list);
+    struct folder_text foreign = adopt_all(authority, &list);
+    if (ok && foreign.text[0])
+        ok = folder_say(folder,
+                        "%s has revocations that this folder's authority has not made; move it "
+                        "away to end them",
+                        foreign.text);
     for (size_t i = list.count; ok && i-- > 0;) {
         if (!parse(list.list[i], &one) || strcmp(one.kind, "server") == 0 ||
             strcmp(one.name, name) != 0)

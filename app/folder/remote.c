@@ -122,7 +122,14 @@ remote_export(const struct folder *folder, uint32_t node, const char *host)
     if (!folder)
         return;
     setenv("UNIT", folder_unit(folder, node).text, 1);
-    setenv("FILES", folder_files_of(folder, node, host).text, 1);
+    setenv("FILES", folder_files_of(folder, node, host, false).text, 1);
+}
+
+void
+remote_export_inside(const struct folder *folder, uint32_t node, const char *host)
+{
+    remote_export(folder, node, host);
+    setenv("FILES", folder_files_of(folder, node, host, true).text, 1);
 }
 
 /* The end is kept, because a login may print a banner first. */
@@ -177,6 +184,7 @@ shell_run(struct shell *shell)
     struct skein_child_options options = {
         .path = "/bin/sh",
         .argv = argv,
+        .directory = shell->dir,
         .streams = {shell->input ? SKEIN_CHILD_HANDLE : SKEIN_CHILD_INHERIT, SKEIN_CHILD_INHERIT,
                     SKEIN_CHILD_INHERIT},
         .handles = {input, STDERR_FILENO}};

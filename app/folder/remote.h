@@ -37,12 +37,17 @@ struct folder_text remote_quote(const char *text);
  * part of a command's text, so the shell cannot run them. */
 void remote_export(const struct folder *folder, uint32_t node, const char *host);
 
+/* remote_export_inside - the same for a remembered command, which runs in the folder. So it means
+ * the same from anywhere, and the spaces of the folder's path do not split $FILES. */
+void remote_export_inside(const struct folder *folder, uint32_t node, const char *host);
+
 struct shell {
     const char *command;
     const char *input;             /* a file for standard input; NULL: our own */
     struct folder_list *output;    /* gets the end of standard output; NULL: it is shown */
     bool shows_as_error;           /* because our standard output is for JSON */
     struct skein_signals *signals; /* any of these ends the command; may be NULL */
+    const char *dir;               /* where it runs; NULL: here */
     /* After shell_run. */
     int status;             /* -1 unless it has exited */
     struct folder_text why; /* such as "exited with 3" */

@@ -164,7 +164,9 @@ setup_revoke(struct setup *setup)
     folder_for_each (machine, folder->machines)
         if (machine_has_files(folder, machine->node) && !hand_out_revoked(folder, machine->node))
             return false;
-    printf("Every certificate of %s is on the revocation list.\n", name);
+    printf("The certificates of %s that skein setup show lists are revoked. It lacks those that\n"
+           "another copy of the folder has issued, or that release 0.5.0 has replaced.\n",
+           name);
     print_restart(setup);
     return true;
 }
@@ -176,6 +178,10 @@ renew_clients(const struct setup *setup)
     bool ok = folder_list_files(&setup->folder, CLIENT_PREFIX, ".pem", &files);
     for (size_t i = 0; ok && i < files.count; i++) {
         const char *name = files.list[i] + strlen(CLIENT_PREFIX);
+        if (issued_is_revoked(&setup->folder, files.list[i])) {
+            printf("%s is revoked, and is not renewed; delete it and its key.\n", files.list[i]);
+            continue;
+        }
         ok = setup_issue_client(setup, folder_format("%.*s", (int)strlen(name) - 4, name).text);
         if (ok)
             printf("%s is valid until %s; give it and its key to the client.\n", files.list[i],

@@ -3,7 +3,7 @@
 """Goal: the mistakes of a cluster's later days do no harm. Outdated copies of the folder and bad files
 reach no node, and a restore or a recovery that is repeated keeps what was written since.
 
-    later_days_test.py SKEIN copies|restore|recover|guards
+    later_days_test.py SKEIN copies|restore|recover|overtaken|revoked|guards
 
 The machines are loopback addresses, and procedures_test.py has the ordinary course of events.
 """
@@ -151,6 +151,64 @@ def test_recover():
     sh(f"rm ../fail-*; {recover}")
     assert sh("skein get greeting; skein get later") == "hello\n1\n"
     assert sh("skein cluster members").count(" voter ") == 3
+
+
+def await_value(key, value):
+    until(lambda: sh(f"skein get {key}", None) == f"{value}\n", f"{key} is {value}")
+
+
+def await_admission(node):
+    until(lambda: '"admitted": true' in sh(f"skein cluster inspect --data ../data{node}"), f"node {node} is admitted")
+
+
+def recovery_is_overtaken():
+    """It is interrupted on node 1, and the machines that were thought lost go on without that."""
+    unit("stop", 1)
+    sh("mkdir ../data1/recovery")
+    until(lambda: sh("skein set later 1", None) == "OK\n", "the others serve")
+    for step in ":", "skein cluster recover --data ../data1 --accept-loss":
+        refused(f"{step}; skein cluster recover --yes --force", "may have newer writes")
+        unit("stop", 2, 3)
+        refused("skein cluster recover --yes", "may have newer writes")
+        unit("start", 2, 3)
+        await_value("later", 1)
+
+
+def test_overtaken():
+    found()
+    sh("skein set greeting hello; skein snapshot save ../backup; skein set greeting mistake")
+    recovery_is_overtaken()
+
+    # A restore has emptied one node when the machines reboot, so that one joins the old cluster.
+    restore = "skein cluster restore backup --yes --context"
+    sh("""cp -r . ../bad; cp -r . "../Ann's copy"; cd ../bad
+          skein setup commands run='case $NODE$COMMAND in 2*set-aside*) exit 1; esac; sh ../unit.sh run'""")
+    assert "repeat the same" in sh(f"{restore} bad", 1, ".")
+    unit("start", 1, 2, 3)
+    until(lambda: "tolerated: 1" in sh("skein status", None), "node 1 is back")
+    await_admission(1)
+    assert "REPLACES ALL DATA" in sh(f"touch fail-start-1; {restore} admin", 1, ".")
+    sh(f"""rm fail-start-1; {restore} "Ann's copy" """, cwd=".")
+    assert sh("skein get greeting; skein set later 2") == "hello\nOK\n"
+
+    # The others know of the restore even when its founder has lost its disk.
+    unit("stop", 1)
+    sh(f"rm -r data1; {restore} admin", cwd=".")
+    await_value("later", 2)
+
+    unit("stop", 1, 2, 3)
+    assert "check DATA" in sh(f"skein setup commands --context admin data=$TOP/wrong'$NODE'; {restore} admin", 1, ".")
+
+
+def test_revoked():
+    """A copy that is brought up to date from the machines' files ends no revocation."""
+    sh("skein setup new 127.0.0.1 --program skein-etcd --context admin", cwd=".")
+    sh("for name in ann bob eve; do skein setup client $name; done; cp -r . ../copy; skein setup client late")
+    sh("skein setup revoke eve --offline; skein setup revoke late --offline; cp -r etcd-1.* ../copy")
+    sh("skein setup revoke bob --offline", cwd="copy")
+    assert "client-eve.pem is revoked" in sh("skein setup renew --offline", cwd="copy")
+    assert sh("openssl crl -in etcd-1.secrets/crl.pem -noout -text", cwd="copy").count("Serial Number") == 3
+    assert "move it away" in sh("cat crl.pem >>etcd-1.secrets/crl.pem; skein setup revoke ann --offline", 1)
 
 
 def full_member_returns_as_witness():

@@ -31,7 +31,8 @@ if have_tls and have_quic
     test('cluster/setup_' + case, find_program('setup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach
-  foreach case, tier : {'copies': 'long', 'restore': 'long', 'recover': 'full', 'guards': 'full'}
+  foreach case, tier : {'copies': 'long', 'restore': 'long', 'recover': 'full', 'guards': 'full',
+      'overtaken': 'full', 'revoked': 'long'}
     test('cluster/later_days_' + case, find_program('later_days_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
