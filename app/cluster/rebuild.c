@@ -31,6 +31,17 @@ stop_old_nodes(struct rebuild *rebuild)
     return true;
 }
 
+/* Halfway through a rotation the list has the old key, of which a new cluster knows nothing. */
+static bool
+update_key(const struct folder *folder, struct site *site)
+{
+    struct folder_machine *machine = &site->machine;
+    if (!folder_path_for(folder, machine->node, "previous-key").text[0] ||
+        (site->is_kept && site->serves && !site->has_new_key))
+        return true;
+    return folder_public_key(folder, machine->node, "node.key", machine->key);
+}
+
 /* The lost machines leave the list, and those that were awaited become founding members. */
 static bool
 hand_out_files(struct rebuild *rebuild)
@@ -39,6 +50,8 @@ hand_out_files(struct rebuild *rebuild)
     folder->machines.count = 0;
     rebuild_for_each (site, rebuild) {
         site->machine.is_awaited = site->is_data_node;
+        if (!update_key(folder, site))
+            return false;
         folder->machines.list[folder->machines.count++] = site->machine;
     }
     if (!folder_delete(folder, FOLDER_UNFINISHED) || !folder_save(folder))
@@ -102,6 +115,7 @@ export_variables(const struct folder *folder, uint32_t node)
     struct lines_variable variable;
     if (!folder_load(folder, folder_file(folder, node, "env").text, &env))
         return -1;
+    lines_unfold(&env);
     int file = memfd_create("variables", MFD_CLOEXEC);
     if (file < 0)
         folder_say(folder, "cannot make a temporary file: %s", strerror(errno));

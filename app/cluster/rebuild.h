@@ -25,9 +25,10 @@ struct site {
     struct folder_machine machine;
     struct folder_text dir;
     bool is_data_node;
-    json_t *facts; /* from skein cluster inspect */
-    bool serves;   /* its node had a majority when the command began */
-    bool is_kept;  /* its directory belongs to the new cluster already */
+    json_t *facts;    /* from skein cluster inspect */
+    bool serves;      /* its node had a majority when the command began */
+    bool has_new_key; /* some node knows it by another key than the folder's list */
+    bool is_kept;     /* its directory belongs to the new cluster already */
 };
 
 struct rebuild {

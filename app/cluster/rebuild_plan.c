@@ -98,8 +98,11 @@ agrees_with_nodes(struct rebuild *rebuild)
         if (admin_integer(view, "leader")) {
             json_t *proof = manage_ask(at, "get-access", NULL, &result, skein_deadline_in(ASK_NS));
             rebuild->has_majority |= proof != NULL;
-            rebuild_for_each (site, rebuild)
+            rebuild_for_each (site, rebuild) {
+                const char *key = admin_text(served_node(view, site->machine.node), "key");
                 site->serves |= proof && site->machine.node == admin_integer(view, "node");
+                site->has_new_key |= key[0] && strcmp(key, site->machine.key) != 0;
+            }
             json_decref(proof);
         }
         json_decref(view);

@@ -88,7 +88,6 @@ check_and_show_files(struct restart *restart)
 {
     const struct folder *folder = folder_of(restart);
     bool ok = true;
-    served_add_options(&restart->cluster->options.nodes, restart->view);
     folder_for_each (machine, folder->machines) {
         if (!served_node(restart->view, machine->node) || !restart_wants(restart, machine->node) ||
             !folder_has(folder, folder_file(folder, machine->node, "env").text))
@@ -227,7 +226,11 @@ restart_check_login(struct restart *restart)
 bool
 restart_check_all(struct restart *restart)
 {
-    if (!choose_command(restart) || !restart_check_folder(restart))
+    if (!choose_command(restart))
+        return false;
+    if (folder_of(restart) && may_copy(restart))
+        served_add_options(&restart->cluster->options.nodes, restart->view);
+    if (!restart_check_folder(restart))
         return false;
     if (folder_of(restart) && may_copy(restart) &&
         !(check_and_show_files(restart) && record_revisions(restart)))

@@ -25,6 +25,7 @@ make_environment(const struct folder *folder, uint32_t node, struct lines *out_v
     struct lines env;
     struct lines_variable variable;
     bool ok = folder_load(folder, file.text, &env);
+    lines_unfold(&env);
     *out_variables = (struct lines){0};
     lines_add(out_variables, "%s=%u", folder_variable(folder, "node").text, node);
     lines_add(out_variables, "%s=%s", folder_variable(folder, "data").text,

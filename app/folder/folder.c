@@ -183,9 +183,9 @@ folder_setting(const struct folder *folder, uint32_t node, const char *flag)
 {
     struct lines env;
     struct lines_variable variable;
-    bool is_set =
-        lines_load(&env, folder_path(folder, folder_file(folder, node, "env").text).text) == 0 &&
-        lines_get(&env, folder_variable(folder, flag).text, &variable);
+    int rc = lines_load(&env, folder_path(folder, folder_file(folder, node, "env").text).text);
+    lines_unfold(&env);
+    bool is_set = rc == 0 && lines_get(&env, folder_variable(folder, flag).text, &variable);
     lines_deinit(&env);
     return folder_format("%s", is_set ? variable.value : "");
 }

@@ -129,6 +129,23 @@ lines_sort(struct lines *lines)
         qsort(lines->list, lines->count, sizeof(*lines->list), compare_lines);
 }
 
+void
+lines_unfold(struct lines *lines)
+{
+    for (size_t i = lines->count; i-- > 1;) {
+        char *line = lines->list[i - 1];
+        size_t bytes = strlen(line), backslash_count = 0;
+        while (backslash_count < bytes && line[bytes - 1 - backslash_count] == '\\')
+            backslash_count++;
+        if (backslash_count % 2 == 0 || strchr("#;", line[strspn(line, " \t")]))
+            continue;
+        lines_add(lines, "%.*s%s", (int)bytes - 1, line, lines->list[i]);
+        lines->list[i - 1] = lines->list[--lines->count];
+        lines->list[i][0] = '\0';
+        mem_free(line);
+    }
+}
+
 char *
 lines_trim(char *line)
 {

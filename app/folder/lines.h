@@ -40,6 +40,8 @@ void lines_add(struct lines *lines, const char *format, ...) __attribute__((form
 void lines_remove(struct lines *lines, size_t at);
 bool lines_contain(const struct lines *lines, const char *line);
 void lines_sort(struct lines *lines);
+/* lines_unfold - join a line that ends in a backslash with the next, which is left empty. */
+void lines_unfold(struct lines *lines);
 
 /* lines_trim - @line without the white space around it, and "" if it is a comment. */
 char *lines_trim(char *line);

@@ -20,6 +20,7 @@ list_variables(const struct folder *folder, uint32_t node, struct lines *content
     struct lines_variable variable;
     if (lines_load(&env, folder_path(folder, folder_file(folder, node, "env").text).text) < 0)
         return;
+    lines_unfold(&env);
     lines_set(&env, folder_variable(folder, FLAG).text, NULL);
     lines_set(&env, folder_variable(folder, "peers").text, NULL);
     lines_set(&env, folder_variable(folder, "previous-key").text, NULL);

@@ -32,7 +32,7 @@ bool revision_refuse(const struct folder *folder, uint32_t node);
 json_t *served_node(const json_t *view, int64_t node);
 /* served_place - where the machine stands in --connect, or -1. */
 int served_place(const struct nodes *nodes, const char *host);
-/* served_add_options - ask each node for its options, inside nodes_run. */
+/* served_add_options - ask each node for its options and files, inside nodes_run. */
 void served_add_options(const struct nodes *nodes, json_t *view);
 /* served_find_lacking - a node of the folder for which revision_is_lacking, or 0. */
 uint32_t served_find_lacking(const struct folder *folder, const json_t *view);

@@ -46,6 +46,14 @@ served_add_options(const struct nodes *nodes, json_t *view)
         json_t *config = manage_take_json(&result, skein_deadline_in(ASK_NS));
         json_object_set(node, "options", json_object_get(config, "options"));
         json_decref(config);
+        /* What the other nodes have heard of it may be missing, or from its previous process. */
+        json_t *own = result.status > 0 ? manage_ask((uint32_t)at, "get-cluster", NULL, &result,
+                                                     skein_deadline_in(ASK_NS))
+                                        : NULL;
+        const json_t *self = served_node(own, machine->node);
+        json_object_set(node, "files", json_object_get(self, "files"));
+        json_object_set(node, "certificates", json_object_get(self, "certificates"));
+        json_decref(own);
     }
 }
 

@@ -7,6 +7,7 @@ reach no node, and a restore or a recovery that is repeated keeps what was writt
 
 The machines are loopback addresses, and procedures_test.py has the ordinary course of events.
 """
+import base64
 import os
 import pathlib
 import shutil
@@ -84,7 +85,7 @@ def test_copies():
         refused(f"rm -rf ../bad; cp -r . ../bad; cd ../bad; {edit}; skein cluster restart", cause, "failed")
 
     # An edit by hand is shown and applied, and outdates the other copy.
-    sh("sed -i /^leaver/d 2.secrets/users; printf 'SKEIN_MAX_MEMORY=1G\\nSKEIN_CLIENTS_MAX=321\\n' >>2.env")
+    sh("sed -i /^leaver/d 2.secrets/users; printf 'SKEIN_MAX_MEMORY=1G\\nSKEIN_CLIENTS_MAX=3\\\\\\n21\\n' >>2.env")
     before = contents("admin")
     shown = sh("skein setup show")
     assert contents("admin") == before and shown.count("runs this folder's files") == 2, shown
@@ -112,7 +113,8 @@ def test_copies():
 
 def test_restore():
     found()
-    sh("skein set greeting hello; skein snapshot save ../backup; skein set greeting mistake; cp -r . ../copy")
+    sh("skein set greeting hello; skein snapshot save ../backup; skein set greeting mistake")
+    sh("skein setup keys; cp -r . ../copy")  # a rotation that no restart has finished
     restore = "skein cluster restore ../backup"
     refused("head -c 100 ../backup >../torn; skein cluster restore ../torn --yes", "nothing was changed")
     refused(f"echo no | {restore}", "REPLACES ALL DATA", "not confirmed")
@@ -137,6 +139,7 @@ def test_restore():
 def test_recover():
     found(5)
     refused("skein cluster recover --yes", "has its majority")
+    sh("skein setup keys")
     unit("stop", 1)
     sh("skein set greeting hello --timeout-ms 2m")
     until(lambda: "hello" in sh("skein get greeting --read-level follower --connect $(sed -n s/.*ADVERTISE=//p 2.env)",
@@ -207,7 +210,9 @@ def test_revoked():
     sh("skein setup revoke eve --offline; skein setup revoke late --offline; cp -r etcd-1.* ../copy")
     sh("skein setup revoke bob --offline", cwd="copy")
     assert "client-eve.pem is revoked" in sh("skein setup renew --offline", cwd="copy")
-    assert sh("openssl crl -in etcd-1.secrets/crl.pem -noout -text", cwd="copy").count("Serial Number") == 3
+    served = base64.b64decode(sh("grep -v ^- etcd-1.secrets/crl.pem", cwd="copy"))
+    serials = {line.split()[3]: bytes.fromhex(line.split()[1]) for line in sh("cat issued").splitlines()}
+    assert {name for name, serial in serials.items() if serial in served} == {"bob", "eve", "late"}
     assert "move it away" in sh("cat crl.pem >>etcd-1.secrets/crl.pem; skein setup revoke ann --offline", 1)
 
 

@@ -132,6 +132,7 @@ guide_etcd_disasters() {
         must "ssh root@db$node 'systemctl stop skein-etcd@$node && rm -r /var/lib/skein-etcd/$node'"
     done
     must 'skein snapshot save rescue.snap --stale' && printed 'may lack acknowledged writes'
+    must "echo \"NOTE=\\\"Ann's node\\\"\" >>etcd-3.env"
     must 'skein cluster recover --yes' && must "$get $root" && printed aGVsbG8=
     say "ok skein-etcd was restored and recovered, and refuses a revoked client"
 }
