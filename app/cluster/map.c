@@ -12,18 +12,16 @@
 int
 cluster_fetch_map(struct cluster *cluster, json_t **out_map)
 {
-    const struct nodes *nodes = &cluster->options.nodes;
-    uint32_t first = cluster->leader_at;
     int rc = -SKEIN_ENOTFOUND;
     *out_map = NULL;
-    for (uint32_t i = 0; i < nodes->count && !admin_is_true(*out_map, "current"); i++) {
+    struct tour tour = tour_begin(&cluster->options.nodes, cluster->leader_at, SKEIN_NEVER);
+    do {
         struct manage_result result;
-        uint32_t at = (first + i) % nodes->count;
-        json_t *map = cluster_ask(cluster, at, "list-partitions", NULL, &result, ASK_NS);
+        json_t *map = cluster_ask(cluster, tour.at, "list-partitions", NULL, &result, ASK_NS);
         if (map) {
             json_decref(*out_map);
             *out_map = map;
-            cluster->leader_at = at;
+            cluster->leader_at = tour.at;
         } else if (result.status > 0 && result.status < 500 && !*out_map) {
             snprintf(cluster->note, sizeof(cluster->note), "%.383s",
                      manage_lacks_operation(&result)
@@ -33,7 +31,7 @@ cluster_fetch_map(struct cluster *cluster, json_t **out_map)
         } else {
             rc = result.status < 0 ? result.status : -SKEIN_ENOLEADER;
         }
-    }
+    } while (!admin_is_true(*out_map, "current") && !tour_ends_round(&tour) && tour_next(&tour));
     if (!*out_map)
         snprintf(cluster->note, sizeof(cluster->note), "no node answers at --connect (%s)",
                  nodes_error_text(rc));

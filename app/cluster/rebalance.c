@@ -215,10 +215,12 @@ give_order(struct cluster *cluster)
     /* The first attempt may have been executed although its reply was lost. */
     bool repeatable = !is_action(cluster, "split") && !is_action(cluster, "move") &&
                       !is_action(cluster, "recover-partition");
-    for (uint32_t at = cluster->leader_at;; at = (at + 1) % cluster->options.nodes.count) {
+    struct tour tour =
+        tour_begin(&cluster->options.nodes, cluster->leader_at, cluster->deadline_ns);
+    do {
         struct manage_result result;
-        json_t *map = cluster_ask(cluster, at, cluster->operation->name, cluster->args, &result,
-                                  CLUSTER_ORDER_NS);
+        json_t *map = cluster_ask(cluster, tour.at, cluster->operation->name, cluster->args,
+                                  &result, CLUSTER_ORDER_NS);
         json_decref(map);
         if (result.status > 0 && result.status < 300)
             return 0;
@@ -233,10 +235,10 @@ give_order(struct cluster *cluster)
                      skein_error_text(result.status));
         if (!elsewhere && !unknown)
             return finish(cluster, "refused");
-        if ((unknown && !repeatable) || nodes_denied() ||
-            skein_sleep(skein_deadline_in(PAUSE_NS)) < 0 || skein_now_ns() >= cluster->deadline_ns)
-            return finish(cluster, "failed");
-    }
+        if (unknown && !repeatable)
+            break;
+    } while (!nodes_denied() && tour_next(&tour));
+    return finish(cluster, "failed");
 }
 
 static void

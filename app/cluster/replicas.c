@@ -76,15 +76,14 @@ cluster_show_partition(struct cluster *cluster)
     json_t *args = json_pack("{s:O}", "partition", json_object_get(cluster->args, "partition"));
     json_t *map = NULL;
     bool exists = true;
-    for (uint32_t i = 0; i < cluster->options.nodes.count && !map && exists && !nodes_denied();
-         i++) {
+    struct tour tour = tour_begin(&cluster->options.nodes, cluster->leader_at, SKEIN_NEVER);
+    do {
         struct manage_result result;
-        uint32_t at = (cluster->leader_at + i) % cluster->options.nodes.count;
-        map = cluster_ask(cluster, at, "list-partitions", args, &result, ASK_NS);
+        map = cluster_ask(cluster, tour.at, "list-partitions", args, &result, ASK_NS);
         exists = result.status != 404 || manage_lacks_operation(&result);
         if (!exists)
             snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
-    }
+    } while (!map && exists && !nodes_denied() && !tour_ends_round(&tour) && tour_next(&tour));
     if (map && cluster->options.json)
         cluster_print_json(map);
     else if (map)

@@ -19,12 +19,12 @@ static json_t *
 fetch(struct cluster *cluster)
 {
     json_t *state = NULL;
-    for (uint32_t i = 0; !state && i < cluster->options.nodes.count; i++) {
+    struct tour tour = tour_begin(&cluster->options.nodes, cluster->leader_at, SKEIN_NEVER);
+    do {
         struct manage_result result;
-        uint32_t at = (cluster->leader_at + i) % cluster->options.nodes.count;
-        if ((state = cluster_ask(cluster, at, "get-verification", NULL, &result, 0)))
-            cluster->leader_at = at;
-    }
+        if ((state = cluster_ask(cluster, tour.at, "get-verification", NULL, &result, 0)))
+            cluster->leader_at = tour.at;
+    } while (!state && !tour_ends_round(&tour) && tour_next(&tour));
     return state;
 }
 
