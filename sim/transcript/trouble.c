@@ -135,6 +135,13 @@ fill_disk(struct transcript *transcript, const struct transcript_words *words)
         sim_disk_used_bytes(disk) + transcript_number(transcript, words, 2, UINT32_MAX);
 }
 
+static void
+size_disk(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_disk_faults(host_of(transcript, words, 1)->disk)->size_bytes =
+        transcript_number(transcript, words, 2, UINT32_MAX);
+}
+
 static int
 fail_at_path(void *owner, const struct backend_op *op)
 {
@@ -328,6 +335,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"rot", 4, rot},
                                                            {"usage", 2, show_usage},
                                                            {"fill", 3, fill_disk},
+                                                           {"disk", 3, size_disk},
                                                            {"break-after", 3, break_disk_later},
                                                            {"break-reads", 2, break_reads},
                                                            {0}};

@@ -216,7 +216,8 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     if (options->resources.process_bytes_max)
         node->script_pool.bytes_max =
             kv_budget_bytes(options->resources.process_bytes_max, KV_BUDGET_SCRIPT_HEAP);
-    kv_room_init(&node->room, options->resources.process_bytes_max,
+    uint64_t machine_bytes = options->resources.machine_bytes;
+    kv_room_init(&node->room, machine_bytes ? machine_bytes : options->resources.process_bytes_max,
                  options->resources.measure_headroom);
     node->options.resources.room = options->resources.measure_headroom ? &node->room : NULL;
     struct kv_machine_config machine = {

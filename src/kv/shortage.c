@@ -212,7 +212,7 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
                 "the process is near its memory limit: refusing writes that add data",
                 "used_bytes=%" PRIu64 " limit_bytes=%" PRIu64
                 " fix=\"delete keys, or raise the limit\"",
-                shortage->memory_bytes, shortage->resources.process_bytes_max);
+                shortage->memory_bytes, shortage->memory.room->process_bytes_max);
     else if (begun & KV_SHORT_OF_MEMORY)
         obs_log(OBS_WARN, "kv", "memory is short: refusing writes that add data",
                 "used_bytes=%" PRIu64 " maxmemory=%" PRIu64
@@ -437,8 +437,8 @@ static const struct skein_metric rows[] = {
     {"skein_kv_maxmemory_bytes", "The limit of the table's memory; 0 if there is none.",
      SKEIN_GAUGE, offsetof(struct kv_shortage, maxmemory_bytes), sizeof(uint64_t)},
     {"skein_kv_memory_room_bytes",
-     "What large writes may still take of the voter with the least memory; 0 if none has a limit.",
-     SKEIN_GAUGE, offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
+     "What large writes may still take of the voter with the least memory.", SKEIN_GAUGE,
+     offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
     {"skein_kv_disk_free_bytes", "Free space on the file system of the data directory.",
      SKEIN_GAUGE, .read = read_free},
 };

@@ -3,7 +3,9 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "cluster/partition/node.h"
+#include "disk/account.h"
 #include "net/addr.h"
 #include "node/service.h"
 #include "replica/control.h"
@@ -105,6 +107,15 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     out_status->leads = replica_leads(root);
 }
 
+/* It is rounded, and never 0, which would mean no limit. */
+static uint64_t
+disk_room(const struct account *account)
+{
+    const uint64_t step_bytes = UINT64_C(256) << 10;
+    uint64_t bytes = account_disk(account).slack_bytes;
+    return bytes < ACCOUNT_NEAR_BYTES ? bytes - bytes % step_bytes + 1 : UINT64_MAX;
+}
+
 uint64_t
 skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes)
 {
@@ -113,8 +124,11 @@ skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes)
     struct replica *root = node->replicas.root;
     if (!root)
         return UINT64_MAX;
+    uint64_t disk_bytes = disk_room(node->replicas.account);
+    if (disk_bytes < (room_bytes ? room_bytes : UINT64_MAX))
+        room_bytes = disk_bytes;
     replica_report_room(root, room_bytes);
-    return replica_peer_room(root);
+    return amount_min(replica_peer_room(root), disk_bytes);
 }
 
 struct skein_replica *

@@ -85,9 +85,12 @@ replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline
         /* A file that is being written may do, and then no second one is needed. */
         replica->checkpoint.wanted |= replica->room.file.index < wanted;
         checkpoint_signal(replica);
+        uint64_t failures = replica->checkpoint.failures;
         rc = skein_wait(&replica->checkpoint.ended, deadline_ns);
         if (rc == -SKEIN_ECANCELED)
             abandon(replica);
+        if (rc == 0 && replica->checkpoint.failures > failures && persist_is_machines(replica))
+            rc = replica->checkpoint.failure == -ENOSPC ? -ENOSPC : 0;
         if (rc < 0)
             return rc;
     }

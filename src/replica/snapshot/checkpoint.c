@@ -30,6 +30,7 @@
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
@@ -99,7 +100,11 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
             checkpoint_pace_write_ns(&save->pace, save->written_bytes, skein_now_ns());
         save->replica->room.file.written_bytes = save->written_bytes;
         room_post(save->replica);
-        pin_look(&save->pin, save->written_bytes);
+        /* Where the table is on disk, the log can be cut without this file. */
+        if (persist_is_machines(save->replica))
+            rc = pin_check(&save->pin, save->written_bytes, NULL, 0);
+        else
+            pin_look(&save->pin, save->written_bytes);
         (void)!pause_for(&save->pace, pin_is_urgent(&save->pin) ? 0 : pause_ns);
     }
     /* Keep persisting during a long write, or newly applied changes would pile up in memory. */
@@ -249,6 +254,16 @@ checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_i
     memcpy(out_info->cluster, replica->host->identity.map.cluster, 16);
 }
 
+/* A copy of a table on disk must not be why writes are refused. */
+static bool
+has_room_for_copy(const struct replica *replica)
+{
+    const struct account_disk disk = account_disk(replica->host->options.account);
+    uint64_t bytes = replica->room.is_measured ? replica->room.state_bytes : 0;
+    return bytes <= amount_less(disk.freeable_bytes, disk.reserve_bytes / 2) &&
+           (bytes < disk.slack_bytes || disk.slack_bytes == 0);
+}
+
 static int
 take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
 {
@@ -301,7 +316,15 @@ take(struct replica *replica)
     struct raft_snapshot snapshot, persisted;
     uint64_t log_bytes = replica->checkpoint.log_bytes, begun_ns = skein_now_ns();
     replica->checkpoint.begun_ns = begun_ns;
-    int rc = is_file ? take_file(replica, &snapshot) : 0;
+    int rc = 0, file_rc = 0;
+    if (is_file)
+        rc = own && !has_room_for_copy(replica) ? -ENOSPC : take_file(replica, &snapshot);
+    /* The table is persisted all the same. Whoever still wants a file asks again. */
+    if (own && (rc == -ENOSPC || rc == -SKEIN_ENOMEM)) {
+        is_file = replica->checkpoint.wanted = false;
+        file_rc = rc;
+        rc = 0;
+    }
     if (rc == 0 && own)
         rc = persist_now(replica, &persisted);
     if (rc < 0)
@@ -316,7 +339,7 @@ take(struct replica *replica)
     obs_log(OBS_INFO, "replica", is_file ? "checkpoint" : "persisted",
             "node=%u index=%" PRIu64 " ms=%" PRIu64, replica->host->options.node, snapshot.index,
             (skein_now_ns() - begun_ns) / 1000000);
-    return 0;
+    return file_rc;
 }
 
 static bool

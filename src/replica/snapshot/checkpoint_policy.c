@@ -98,9 +98,12 @@ is_log_long(const struct replica *replica)
     uint64_t log_bytes = replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes;
     if (log_bytes >= growth_wanted(replica) && !can_wait(replica, log_bytes))
         return true;
-    uint64_t bytes = amount_min(obsolete_bytes(replica, log_bytes), log_bytes);
-    return bytes >= options->segment_bytes &&
-           bytes >= room_share_of(replica, account_disk(options->account).slack_bytes);
+    uint64_t bytes = obsolete_bytes(replica, log_bytes);
+    if (bytes < options->segment_bytes)
+        return false;
+    const struct account_disk disk = account_disk(options->account);
+    return bytes >= room_share_of(replica, disk.slack_bytes) &&
+           disk.freeable_bytes >= replica->room.needed.bytes;
 }
 
 bool
