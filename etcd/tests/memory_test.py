@@ -7,7 +7,7 @@ import re
 import sys
 import unittest
 
-from nodes import Cluster, grpc, until
+from nodes import Cluster, grpc, harness, until
 
 PROGRAM = sys.argv[1]
 LIMIT_BYTES = 300_000_000
@@ -117,6 +117,20 @@ class SmallestVoter(unittest.TestCase):
         until(lambda: unlimited.DeleteRange(**ALL))
         until(lambda: unlimited.Put(key=b"large", value=LARGE))
         self.assertIsNone(cluster.processes[1].poll())
+
+    def test_a_full_disk_refuses_growth_until_keys_are_deleted(self):
+        disk = harness.Disk(size_bytes=90 << 20)
+        cluster = Cluster(PROGRAM, 1)
+        self.addCleanup(cluster.close)
+        cluster.spawn(0, cluster.commands[0], env=disk.attach(cluster.dir / "0"), stderr=None)
+        client, = cluster.start()
+        with self.assertRaises(grpc.RpcError) as caught:
+            for i in range(100):
+                client.Put(key=b"large/%d" % i, value=LARGE)
+        self.assertIn("database space exceeded", caught.exception.details())
+        self.assertGreaterEqual(client.Range(count_only=True, **ALL).count, 5)
+        client.Compact(revision=until(lambda: client.DeleteRange(**ALL)).header.revision)
+        until(lambda: client.Put(key=b"large", value=LARGE))
 
 
 if __name__ == "__main__":

@@ -179,8 +179,8 @@ void skein_node_status(struct skein_node *node, struct skein_node_status *out_st
  * should refuse, before it submits it, what the member with the least room cannot take.
  * @room_bytes: 0 for no limit. Each change costs a message to every member, so round it.
  * **Runs on** shard 0, and does not suspend.
- * **Returns** the least that another voter that is up has told; UINT64_MAX if none has a limit, and
- * on a data node.
+ * **Returns** the least that another voter that is up has told, or that the disk of this node or of
+ * such a voter can still take once that is below 512 MiB; else, and on a data node, UINT64_MAX.
  */
 uint64_t skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes);
 

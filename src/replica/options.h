@@ -41,7 +41,9 @@
         64 << 10, UINT64_C(64) << 30, \
         .notes = "With keys in LMDB, it also sets how much is buffered in memory between " \
         "flushes. If the last checkpoint is larger than 256 MiB, the log must also have grown by " \
-        "a quarter of its size. The log since the last checkpoint is also held in memory while a " \
+        "a quarter of its size. Such a checkpoint, and any at 64M or more, also waits while the " \
+        "log is mostly live data, as after a bulk load. " \
+        "The log since the last checkpoint is also held in memory while a " \
         "member lacks it, and with partitions. With several Raft groups, each gets an equal " \
         "share of this limit, but at least 256 KiB."}, \
     {"checkpoint-entries", "N", "0", \

@@ -165,6 +165,8 @@ struct wal_extent wal_extent(const struct wal *wal, uint32_t group, uint64_t ind
 int wal_read(struct wal *wal, uint32_t group, uint64_t from,
              struct wal_group_recovery *out_run) SKEIN_MUST_CHECK;
 
+/* wal_take_written - the bytes, with their padding, that were written since anybody last asked. */
+uint64_t wal_take_written(struct wal *wal);
 /* wal_free_space - the disk is nearly full, so for some seconds the log keeps no file for recycling
  * and deletes without pauses. **Returns** whether it still has such files to delete. */
 bool wal_free_space(struct wal *wal);

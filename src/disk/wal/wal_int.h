@@ -55,6 +55,7 @@ struct wal {
     struct wal_reached reached; /* wal_reached.c */
     int newest_handle;          /* wal_newest.c */
 
+    uint64_t taken_bytes; /* wal_take_written */
     struct wal_stats stats;
     struct sync_meter sync_meter;
     struct progress_task reading;

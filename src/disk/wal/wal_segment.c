@@ -284,6 +284,14 @@ is_tight(const struct wal *wal)
     return wal->spare.tight_until_ns && skein_now_ns() < wal->spare.tight_until_ns;
 }
 
+uint64_t
+wal_take_written(struct wal *wal)
+{
+    uint64_t bytes = wal->stats.write_bytes - wal->taken_bytes;
+    wal->taken_bytes += bytes;
+    return bytes;
+}
+
 bool
 wal_free_space(struct wal *wal)
 {

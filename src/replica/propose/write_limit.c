@@ -10,8 +10,10 @@
 #include "replica/request/request.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
+#include "skein/shard.h"
 
 #define PAUSE_NS_MAX UINT64_C(500000000)
+#define STEP_BYTES (UINT64_C(128) << 10)
 #define LOG_GAP_NS UINT64_C(10000000000)
 
 static uint64_t
@@ -39,17 +41,35 @@ own_rate(struct host *host, uint64_t now_ns)
     return least;
 }
 
-void
-write_limit_tick(struct host *host, uint64_t now_ns)
+/* **Returns** whether the peers are to be told. */
+static bool
+update(struct host *host, uint64_t now_ns)
 {
     struct host_room *room = &host->room;
     uint64_t rate = own_rate(host, now_ns);
     /* Each change costs a message to every peer. */
-    if (rate < room->own_rate / 8 * 7 || rate / 8 * 7 > room->own_rate) {
+    bool has_changed = rate < room->own_rate / 8 * 7 || rate / 8 * 7 > room->own_rate;
+    if (has_changed) {
         room->own_rate = rate;
         host->status_msg.next_ns = 0;
     }
     room->rate = status_msg_write_rate(host, now_ns);
+    return has_changed;
+}
+
+/* A bulk load writes tens of megabytes between two ticks. */
+void
+write_limit_on_applied(struct host *host, uint64_t before_bytes, uint64_t after_bytes)
+{
+    if (before_bytes / STEP_BYTES != after_bytes / STEP_BYTES && !list_is_empty(&host->room.pins) &&
+        update(host, skein_now_ns()))
+        status_msg_tick(host, skein_now_ns());
+}
+
+void
+write_limit_tick(struct host *host, uint64_t now_ns)
+{
+    (void)update(host, now_ns);
     if (host->wal && account_is_tight(host->options.account))
         (void)wal_free_space(host->wal);
 }
@@ -80,6 +100,7 @@ write_limit_admits(struct replica *replica, uint64_t bytes, uint64_t now_ns)
     }
     if (room->admitted_bytes == 0) {
         uint64_t queued_bytes = survey_queue(replica, &until_ns);
+        until_ns = amount_min(until_ns, now_ns + replica->host->options.tick_ns); /* it may end */
         if (group_commit_until(replica, until_ns, now_ns)) {
             room->held_since_ns = room->held_since_ns ? room->held_since_ns : now_ns;
             return false;

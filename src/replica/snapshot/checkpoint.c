@@ -16,6 +16,7 @@
 #include "base/amount.h"
 #include "base/mutation.h"
 #include "replica/history/folder.h"
+#include "replica/propose/write_limit.h"
 #include "replica/send/busy.h"
 #include "replica/snapshot/checkpoint.h"
 #include "base/sometimes.h"
@@ -52,7 +53,6 @@ struct save_sink {
     uint64_t since_pause_bytes;
     uint64_t written_bytes;
     struct checkpoint_pace pace;
-    struct replica_pin pin;
 };
 
 static int
@@ -88,6 +88,7 @@ static int
 write_piece(struct replica_sink *sink, const void *data, size_t count)
 {
     struct save_sink *save = BASE_CONTAINER_OF(sink, struct save_sink, base);
+    struct replica_pin *pin = &save->replica->room.file.pin;
     int rc = save->replica->checkpoint.is_abandoned ? -SKEIN_ECANCELED : create(save);
     if (rc == 0)
         rc = checkpoint_write(save->writer, data, count);
@@ -102,10 +103,10 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
         room_post(save->replica);
         /* Where the table is on disk, the log can be cut without this file. */
         if (persist_is_machines(save->replica))
-            rc = pin_check(&save->pin, save->written_bytes, NULL, 0);
+            rc = pin_check(pin, save->written_bytes, NULL, 0);
         else
-            pin_look(&save->pin, save->written_bytes);
-        (void)!pause_for(&save->pace, pin_is_urgent(&save->pin) ? 0 : pause_ns);
+            pin_look(pin, save->written_bytes);
+        (void)!pause_for(&save->pace, pin_is_urgent(pin) ? 0 : pause_ns);
     }
     /* Keep persisting during a long write, or newly applied changes would pile up in memory. */
     if (rc == 0 && persist_is_machines(save->replica) && checkpoint_is_time(save->replica))
@@ -181,11 +182,12 @@ begin_file(struct replica *replica)
     const struct replica_checkpoint *checkpoint = &replica->checkpoint;
     const struct replica_options *options = &replica->host->options;
     struct replica_room *room = &replica->room;
+    pin_begin(&room->file.pin, replica, "checkpoint");
+    room->file.pin.is_checkpoint = true;
     room->file.index = replica->applied_index;
     room->file.bytes = room->state_bytes;
     room->file.written_bytes = 0;
-    room->file.freed_bytes =
-        checkpoint->file_bytes + checkpoint->log_bytes - checkpoint->covered_log_bytes;
+    room->file.freed_bytes = checkpoint->file_bytes + room_log_bytes(replica);
     if (options->checkpoints_kept > 1 &&
         replica->counters.checkpoints_taken < options->checkpoints_kept)
         room->file.freed_bytes -= checkpoint->file_bytes;
@@ -202,6 +204,7 @@ end_file(struct replica *replica)
         if (skein_sleep(skein_deadline_in(FREEING_NS)) < 0 || !has_more)
             break;
     }
+    pin_end(&replica->room.file.pin);
     replica->room.file.index = 0;
 }
 
@@ -278,15 +281,14 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     if (mutation_on(MUTATION_LOG_CUT_EARLY))
         wal_compact(replica->host->wal, replica->log_group, out_snapshot->index,
                     out_snapshot->term);
-    pin_begin(&sink.pin, replica, "checkpoint");
-    sink.pin.is_checkpoint = true;
     begin_file(replica);
     replica_progress_begin(replica, &sink.task, PROGRESS_CHECKPOINT, 0);
     progress_phase(&sink.task, "writing", replica->room.state_bytes);
     int rc = save(replica, &sink);
     progress_end(&sink.task);
-    pin_end(&sink.pin);
     struct replica_room *room = &replica->room;
+    if (rc < 0 || persist_is_machines(replica))
+        pin_end(&room->file.pin);
     if (rc == 0 && room->is_measured)
         room->other_bytes = amount_less(sink.written_bytes + room->other_bytes, room->file.bytes);
     room->file.bytes = room->spare_file_bytes = 0;
@@ -381,7 +383,10 @@ take_turn(struct replica *replica)
 {
     replica->checkpoint.busy = true;
     replica->checkpoint.is_abandoned = false;
+    uint64_t padded_bytes = replica->room.padded_bytes;
     int rc = take(replica);
+    if (rc == 0 && !persist_is_machines(replica))
+        replica->room.covered_padded_bytes = padded_bytes;
     if (rc == -SKEIN_ECANCELED && replica->checkpoint.is_abandoned)
         rc = 0;
     if (replica->room.file.index)
@@ -453,7 +458,11 @@ void
 checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes)
 {
     checkpoint_note_log(replica, index, bytes);
+    if (replica->host->wal)
+        replica->room.padded_bytes += wal_take_written(replica->host->wal);
     room_post(replica);
+    write_limit_on_applied(replica->host, replica->checkpoint.log_bytes - bytes,
+                           replica->checkpoint.log_bytes);
     if (due(replica))
         checkpoint_signal(replica);
     else if (replica->host->options.checkpoint_interval_ns &&

@@ -57,10 +57,11 @@ growth_wanted(const struct replica *replica)
     return is_large && file / 4 > least ? file / 4 : least;
 }
 
-/* What a checkpoint would free on the disk, after @log_bytes since the last. */
+/* What a checkpoint would free on the disk. */
 static uint64_t
-obsolete_bytes(const struct replica *replica, uint64_t log_bytes)
+obsolete_bytes(const struct replica *replica)
 {
+    uint64_t log_bytes = room_log_bytes(replica);
     if (persist_is_machines(replica) || !replica->room.is_measured)
         return log_bytes;
     return amount_less(replica->checkpoint.file_bytes + log_bytes, replica->room.state_bytes);
@@ -86,7 +87,7 @@ can_wait(const struct replica *replica, uint64_t log_bytes)
     if (log_bytes >= amount_max(REPLAY_FACTOR * least, file_bytes) ||
         log_bytes >= room_share_of(replica, account_memory_room(options->account)) / 2)
         return false;
-    return obsolete_bytes(replica, log_bytes) < replica->room.state_bytes / 2;
+    return obsolete_bytes(replica) < replica->room.state_bytes / 2;
 }
 
 /* It is due early once the obsolete bytes have taken half of the room that there was for them. Less
@@ -98,11 +99,11 @@ is_log_long(const struct replica *replica)
     uint64_t log_bytes = replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes;
     if (log_bytes >= growth_wanted(replica) && !can_wait(replica, log_bytes))
         return true;
-    uint64_t bytes = obsolete_bytes(replica, log_bytes);
+    uint64_t bytes = obsolete_bytes(replica);
     if (bytes < options->segment_bytes)
         return false;
     const struct account_disk disk = account_disk(options->account);
-    return bytes >= room_share_of(replica, disk.slack_bytes) &&
+    return bytes >= room_share_of(replica, amount_less(disk.slack_bytes, options->segment_bytes)) &&
            disk.freeable_bytes >= replica->room.needed.bytes;
 }
 

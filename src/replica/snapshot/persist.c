@@ -70,6 +70,7 @@ persist_take(struct replica *replica, const struct checkpoint_info *info)
     skein_assert(info->snapshot.index == replica->applied_index || replica->load);
     replica->checkpoint.persist_wanted = false;
     replica->checkpoint.covered_log_bytes = replica->checkpoint.log_bytes;
+    replica->room.covered_padded_bytes = replica->room.padded_bytes;
     replica->checkpoint.persisted_index = info->snapshot.index;
     replica->checkpoint.begun_ns = skein_now_ns();
     checkpoint_header_encode(unit, info);

@@ -24,7 +24,7 @@
 #define ALLOWED_BYTES_MIN (UINT64_C(256) << 10)
 /* A changed row takes about 128 bytes of memory at least, and its flush may copy a page. */
 #define PAGE_BYTES_PER_CHANGED 32u
-#define WRITE_RATE_MIN (UINT64_C(16) << 10)
+#define WRITE_RATE_MIN (UINT64_C(1) << 10)
 
 struct usage {
     uint64_t pinned_bytes, allowed_bytes;
@@ -54,6 +54,7 @@ pin_begin(struct replica_pin *pin, struct replica *replica, const char *what)
                                 .what = what,
                                 .begun = {.ns = skein_now_ns(),
                                           .log_bytes = replica->checkpoint.log_bytes,
+                                          .padded_bytes = replica->room.padded_bytes,
                                           .state_bytes = replica->room.state_bytes,
                                           .old_memory_bytes = size.old_memory_bytes,
                                           .unused_bytes = size.unused_bytes,
@@ -112,9 +113,11 @@ disk_usage(struct replica_pin *pin, const struct store_size *size)
         return table_usage(pin, size, &disk);
     if (!pin->is_checkpoint)
         return usage_of(0, 0);
-    return usage_of(replica->checkpoint.log_bytes - pin->begun.log_bytes +
+    /* The log takes a whole segment at once. */
+    uint64_t room_bytes = amount_less(disk.slack_bytes, replica->host->options.segment_bytes);
+    return usage_of(replica->room.padded_bytes - pin->begun.padded_bytes +
                         amount_less(replica->room.state_bytes, pin->begun.state_bytes),
-                    room_share_of(replica, disk.slack_bytes));
+                    room_share_of(replica, room_bytes));
 }
 
 void

@@ -80,6 +80,14 @@ room_withdraw(struct replica *replica)
     account_post(account, ACCOUNT_HELD_LOG, &replica->room.held, 0);
 }
 
+/* The padding of what an earlier process wrote is unknown. */
+uint64_t
+room_log_bytes(const struct replica *replica)
+{
+    return amount_max(replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes,
+                      replica->room.padded_bytes - replica->room.covered_padded_bytes);
+}
+
 uint64_t
 room_share_of(const struct replica *replica, uint64_t bytes)
 {

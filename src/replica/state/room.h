@@ -26,7 +26,7 @@ struct replica_pin {
     bool is_checkpoint; /* likewise: it keeps the log from being cut, too */
     uint64_t done_bytes;
     struct {
-        uint64_t ns, log_bytes, state_bytes;
+        uint64_t ns, log_bytes, padded_bytes, state_bytes;
         uint64_t old_memory_bytes, unused_bytes, flush_count; /* as in struct store_size */
         uint64_t memory_room_bytes, freeable_bytes;           /* as in the account */
     } begun;
@@ -65,10 +65,14 @@ struct replica_room {
     uint64_t other_bytes;      /* of that, outside the machine's tables */
     bool is_measured;          /* the machine has tables; otherwise state_bytes is a guess */
     uint64_t spare_file_bytes; /* of the file that the next checkpoint overwrites */
+    /* Like checkpoint.log_bytes and covered_log_bytes, but as the disk has them: each sync takes
+     * whole blocks. A log that groups share is charged to whichever applies next. */
+    uint64_t padded_bytes, covered_padded_bytes;
     /* From the capture of a checkpoint file until what it replaces has been freed. */
     struct {
         uint64_t index; /* 0: there is none */
         uint64_t bytes, written_bytes, freed_bytes;
+        struct replica_pin pin;
     } file;
     /* For propose/write_limit.h. */
     uint64_t next_write_ns, admitted_bytes, held_since_ns;
@@ -80,6 +84,8 @@ bool room_measure(const struct replica *replica, struct store_size *out_size);
 void room_post(struct replica *replica);
 /* room_withdraw - remove them. */
 void room_withdraw(struct replica *replica);
+/* room_log_bytes - about what the log since the last checkpoint takes on the disk. */
+uint64_t room_log_bytes(const struct replica *replica);
 /* room_share_of - this replica's part of @bytes of the node's, by the room that it needs. */
 uint64_t room_share_of(const struct replica *replica, uint64_t bytes);
 
