@@ -61,6 +61,9 @@ int
 sim_digests_start_verifier(struct sim_node *node, struct skein_admin *admin)
 {
     node->verification = (struct admin_verification){2 * SIM_SECOND, BYTES_PER_SECOND};
+    /* A low rate makes short ranges, so that even a small state has several. */
+    if (node->cluster->plan.seed / 8 % 2)
+        node->verification.bytes_per_second = 2048;
     return admin_start_verifier(admin, &node->verification);
 }
 
@@ -74,7 +77,7 @@ sim_digests_run(struct sim_node *node, struct replica *root, const struct skein_
             check_findings(node, admin);
         /* The run ends once the nodes have come to rest. */
         if (!node->cluster->faults_on) {
-            node->verification.interval_ns = 0;
+            node->verification.interval_ns = node->verification.bytes_per_second = 0;
             continue;
         }
         if (replica_leads(replica))

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/wire.h"
 #include "skein/error.h"
@@ -55,36 +56,56 @@ int
 table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
                   table_stream_write_fn write, void *context)
 {
-    return table_stream_save_mapped(table, snapshot, NULL, write, context);
+    return table_stream_save_mapped(table, snapshot, NULL, NULL, write, context);
+}
+
+static void
+stop_before(struct table_range *range, struct bytes key, uint64_t saved_count, uint64_t all_count)
+{
+    if (range->divided_table == 0) {
+        range->divided_table = range->table_count;
+        range->rows_left = 2 * all_count;
+    }
+    range->rows_left = amount_less(range->rows_left, saved_count);
+    range->has_more = range->rows_left > 0;
+    bytes_unref(&range->next_key);
+    range->next_key = bytes_copy(key.data, key.count);
 }
 
 int
 table_stream_save_mapped(struct store_table *table, struct store_snapshot *snapshot,
-                         table_stream_map_fn map, table_stream_write_fn write, void *context)
+                         struct table_range *range, table_stream_map_fn map,
+                         table_stream_write_fn write, void *context)
 {
     struct saver saver = {.write = write, .context = context};
     saver.chunk =
         (struct wire_writer){.data = mem_alloc(CHUNK_BEGIN_BYTES), .capacity = CHUNK_BEGIN_BYTES};
-    struct store_cursor *cursor = table->ops->cursor_drain
-                                      ? table->ops->cursor_drain(snapshot)
-                                      : table->ops->cursor_open(table, snapshot, NULL, 0);
-    struct bytes key, value;
-    uint64_t key_count = 0;
+    if (range && ++range->table_count != range->divided_table && range->divided_table != 0)
+        range = NULL;
+    struct bytes key = range ? range->next_key : (struct bytes){0}, value;
+    struct store_cursor *cursor =
+        table->ops->cursor_drain && !range
+            ? table->ops->cursor_drain(snapshot)
+            : table->ops->cursor_open(table, snapshot, key.data, key.count);
+    uint64_t key_count = table->ops->snapshot_key_count(snapshot), saved_count = 0, row_bytes = 0;
     int rc = 0;
     wire_put_u32(&saver.chunk, 0);
-    while (rc == 0) {
-        rc = table->ops->cursor_next(cursor, &key, &value);
-        if (rc == -SKEIN_ENOTFOUND)
+    while (rc == 0 && (rc = table->ops->cursor_next(cursor, &key, &value)) == 0) {
+        if (range && row_bytes >= range->bytes_max) {
+            stop_before(range, key, saved_count, key_count);
+            range->row_bytes = row_bytes;
             break;
-        if (rc == 0)
-            rc = save_entry(&saver, key, map ? map(context, value) : value);
-        key_count++;
+        }
+        value = map ? map(context, value) : value;
+        row_bytes += ENTRY_HEAD_BYTES + key.count + value.count;
+        rc = save_entry(&saver, key, value);
+        saved_count++;
         if (rc == 0 && saver.chunk.count == EMPTY_CHUNK_BYTES && table->ops->disk &&
             table->ops->disk->is_cold(table))
             table->ops->disk->warm_from(table, key, 2 * TABLE_STREAM_CHUNK_BYTES);
     }
     if (rc == -SKEIN_ENOTFOUND)
-        rc = key_count == table->ops->snapshot_key_count(snapshot) ? 0 : -SKEIN_ECORRUPT;
+        rc = saved_count == key_count || (range && range->divided_table) ? 0 : -SKEIN_ECORRUPT;
     if (rc == 0)
         rc = flush(&saver, (struct bytes){0});
     if (rc == 0) {

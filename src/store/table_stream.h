@@ -35,12 +35,24 @@ typedef int (*table_stream_check_fn)(void *context, struct bytes key, struct byt
 int table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
                       table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;
 
-/* table_stream_save_mapped - the same with what @map, unless it is NULL, returns in place of each
- * value. That must last until its next call. */
+/* The place of a reader that takes a new snapshot for each round of rows. It starts zeroed. Of the
+ * tables that are saved in a round, the first one that exceeds bytes_max is divided. */
+struct table_range {
+    uint64_t bytes_max;     /* set before each round, and table_count and has_more to 0 */
+    uint32_t table_count;   /* saved in this round */
+    uint32_t divided_table; /* its place among them, from 1; 0: none */
+    bool has_more;
+    uint64_t row_bytes;    /* of that table, in this round */
+    uint64_t rows_left;    /* so that a table which keeps growing has an end */
+    struct bytes next_key; /* bytes_unref at the end */
+};
+
+/* table_stream_save_mapped - the same for the next rows of @range, with what @map returns in place
+ * of each value, which must last until its next call. Either may be NULL. */
 typedef struct bytes (*table_stream_map_fn)(void *context, struct bytes value);
 int table_stream_save_mapped(struct store_table *table, struct store_snapshot *snapshot,
-                             table_stream_map_fn map, table_stream_write_fn write,
-                             void *context) SKEIN_MUST_CHECK;
+                             struct table_range *range, table_stream_map_fn map,
+                             table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;
 
 struct table_stream_limits {
     size_t key_bytes_max;   /* at most STORE_KEY_BYTES_MAX */

@@ -55,7 +55,7 @@ def the_smallest_voter_bounds_a_write(nodes):
     nodes.start(2, *flags)
     small = nodes.start(3, *flags, "--priority", 0, memory_bytes=200_000_000)
     nodes.await_serving(1, 2, 3)
-    until(lambda: all(nodes.info(n)["memory_room"] != "0" for n in (1, 2)), "the limit is known")
+    until(lambda: all(0 < int(nodes.info(n)["memory_room"]) < 1 << 30 for n in (1, 2)), "the limit is known")
     bits = [f"SETBIT seen:{i} 100000000 1" for i in range(100)]
     # The cluster may still be at its first edition, which refuses a whole batch.
     assert nodes.pipeline(1, ["SETRANGE big 400000000 x", "SETRANGE big 300000000 x"])[0].startswith("-OOM")

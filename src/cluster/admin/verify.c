@@ -245,8 +245,8 @@ note_findings(struct verifier *verifier, const struct comparison *found)
 /* ---- replacing ---- */
 
 /* A node that is down counts with the version that it last reported. */
-static bool
-has_one_version(const struct skein_admin *admin)
+bool
+verify_has_one_version(const struct skein_admin *admin)
 {
     struct admin_nodes nodes;
     admin_nodes(admin, &nodes);
@@ -266,7 +266,7 @@ may_replace(struct verifier *verifier, uint32_t node)
     char why[512];
     if (verifier->record.is_replacing || skein_now_ns() < verifier->retry_ns)
         return false;
-    if (has_one_version(verifier->admin) &&
+    if (verify_has_one_version(verifier->admin) &&
         partition_can_stop(verifier->admin->partitions, node, why) == 0)
         return true;
     verifier->retry_ns = skein_deadline_in(REFUSED_NS);

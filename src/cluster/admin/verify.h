@@ -84,6 +84,7 @@ int64_t verify_next_group(const struct skein_admin *admin, uint32_t from);
 struct verify_replicas verify_list_replicas(const struct skein_admin *admin, uint32_t group);
 /* verify_node_is_up - whether it is worth asking. */
 bool verify_node_is_up(const struct skein_admin *admin, uint32_t node);
+bool verify_has_one_version(const struct skein_admin *admin);
 struct verify_outcome verify_judge(const struct digest_result *results, uint32_t count);
 /* verify_compare - take a digest on all @replicas, and judge it. It suspends, and now and then
  * calls

@@ -2,6 +2,7 @@
 /* One digest of one Raft group: who has replicas, what they answer, and who differs. */
 #include "cluster/admin/internal.h"
 #include "core/backoff.h"
+#include "replica/edition.h"
 #include "replica/membership/witness.h"
 #include "replica/reconfig/steer.h"
 
@@ -118,10 +119,11 @@ verify_judge(const struct digest_result *results, uint32_t count)
 
 /* Any replica passes the command on to its leader. **Returns** the digest's index, or 0. */
 static uint64_t
-begin(struct skein_admin *admin, const struct verify_replicas *replicas)
+ask_any(struct skein_admin *admin, const struct verify_replicas *replicas,
+        struct verify_request request)
 {
-    const struct verify_request request = {VERIFY_BEGIN, replicas->group,
-                                           admin->verification->bytes_per_second};
+    request.group = replicas->group;
+    request.number = admin->verification->bytes_per_second;
     struct verify_reply reply = {0};
     /* Another node's reply would come while this one is blocked, and the digest be begun again. */
     for (uint32_t i = 0; i < replicas->count && digest_may_block(admin->replica); i++)
@@ -131,6 +133,19 @@ begin(struct skein_admin *admin, const struct verify_replicas *replicas)
         if (verify_node_is_up(admin, replicas->nodes[i]))
             verify_call(admin->partitions, &request, &replicas->nodes[i], 1, &reply);
     return reply.index;
+}
+
+/* Data nodes may be older than the root's members. */
+static uint64_t
+begin(struct skein_admin *admin, const struct verify_replicas *replicas)
+{
+    uint64_t index = 0;
+    if (replica_edition(admin->replica).log >= REPLICA_EDITION_RANGES)
+        index = ask_any(admin, replicas, (struct verify_request){VERIFY_BEGIN_RANGE});
+    if (index == 0 && (replica_edition(admin->replica).log < REPLICA_EDITION_RANGES ||
+                       !verify_has_one_version(admin)))
+        index = ask_any(admin, replicas, (struct verify_request){VERIFY_BEGIN});
+    return index;
 }
 
 static uint64_t
@@ -158,7 +173,8 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
         if (is_open(&results[i]) && !digest_may_block(admin->replica) &&
             !verify_node_is_up(admin, replicas->nodes[i]))
             results[i].state = DIGEST_MISSED;
-        if (!is_open(&results[i]))
+        /* A replica that waits for the next range gives up unless it is asked. */
+        if (!is_open(&results[i]) && results[i].state != DIGEST_PARTIAL)
             continue;
         places[count] = i;
         nodes[count++] = replicas->nodes[i];
@@ -167,6 +183,9 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
                 nodes, count, replies);
     for (uint32_t i = 0; i < count; i++) {
         struct digest_result *result = &results[places[i]];
+        /* It has not applied the command for this range yet. */
+        if (replies[i].result.state == DIGEST_PARTIAL && replies[i].result.range < result->range)
+            replies[i].is_answered = false;
         if (replies[i].is_answered)
             *result = replies[i].result;
         if (replies[i].is_answered && result->state == DIGEST_RUNNING)
@@ -178,24 +197,57 @@ poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, 
     return has_open;
 }
 
-struct verify_outcome
-verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas,
-               bool (*goes_on)(void *arg), void *arg)
+/* **Returns** false if the verifier is to stop. */
+static bool
+await_results(struct skein_admin *admin, const struct verify_replicas *replicas, uint64_t index,
+              struct digest_result *results, bool (*goes_on)(void *arg), void *arg)
 {
-    struct digest_result results[RAFT_MEMBERS_MAX];
-    uint64_t until_ns[RAFT_MEMBERS_MAX];
-    for (uint32_t i = 0; i < replicas->count; i++) {
-        bool is_up = verify_node_is_up(admin, replicas->nodes[i]);
-        results[i] = (struct digest_result){is_up ? DIGEST_WAITING : DIGEST_MISSED};
-    }
-    uint64_t index = goes_on(arg) ? begin(admin, replicas) : 0, begun_ns = skein_now_ns();
-    if (index == 0)
-        return (struct verify_outcome){0};
+    uint64_t until_ns[RAFT_MEMBERS_MAX], begun_ns = skein_now_ns();
     for (uint32_t i = 0; i < replicas->count; i++)
         until_ns[i] = begun_ns + patience_ns(admin);
     while (poll_results(admin, replicas, index, results, until_ns)) {
         uint64_t pause_ns = backoff_since(begun_ns, POLL_NS_MIN, POLL_NS_MAX);
         if (skein_sleep(skein_deadline_in(pause_ns)) < 0 || !goes_on(arg))
+            return false;
+    }
+    return true;
+}
+
+/* **Returns** whether some replica has more rows. One that has ended before the others differs. */
+static bool
+reopen_partial(struct digest_result *results, uint32_t count, uint32_t range)
+{
+    bool has_more = false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (results[i].state != DIGEST_PARTIAL)
+            continue;
+        results[i] = (struct digest_result){DIGEST_WAITING, .range = range};
+        has_more = true;
+    }
+    return has_more;
+}
+
+struct verify_outcome
+verify_compare(struct skein_admin *admin, const struct verify_replicas *replicas,
+               bool (*goes_on)(void *arg), void *arg)
+{
+    struct digest_result results[RAFT_MEMBERS_MAX];
+    for (uint32_t i = 0; i < replicas->count; i++) {
+        bool is_up = verify_node_is_up(admin, replicas->nodes[i]);
+        results[i] = (struct digest_result){is_up ? DIGEST_WAITING : DIGEST_MISSED};
+    }
+    uint64_t index = goes_on(arg) ? begin(admin, replicas) : 0;
+    if (index == 0 || !await_results(admin, replicas, index, results, goes_on, arg))
+        return (struct verify_outcome){0};
+    for (uint32_t range = 1; reopen_partial(results, replicas->count, range); range++) {
+        const struct verify_request next = {VERIFY_BEGIN_RANGE, .index = index, .range = range};
+        /* An election must not cost hours of work. */
+        uint64_t until_ns = skein_deadline_in(PATIENCE_NS);
+        while (!goes_on(arg) || ask_any(admin, replicas, next) == 0)
+            if (!goes_on(arg) || skein_now_ns() >= until_ns ||
+                skein_sleep(skein_deadline_in(POLL_NS_MAX)) < 0)
+                return (struct verify_outcome){0};
+        if (!await_results(admin, replicas, index, results, goes_on, arg))
             return (struct verify_outcome){0};
     }
     struct verify_outcome outcome = verify_judge(results, replicas->count);

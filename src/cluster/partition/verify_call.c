@@ -4,7 +4,8 @@
  * first byte for an unknown version of that, and refuses them.
  *
  *   request: u8 0x80 | u8 action | u32 group | u64 number | u8 count x u16 node
- *   reply:   u8 state | u64 index | u64 hash | u16 machine edition
+ *            | only to begin a range: u64 index | u32 range
+ *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | since 0.6.0: u32 range
  */
 #include "cluster/partition/verify_call.h"
 
@@ -24,6 +25,7 @@ decode_reply(struct bytes data)
     reply.index = wire_get_u64(&in);
     reply.result.hash = wire_get_u64(&in);
     reply.result.edition = wire_get_u16(&in);
+    reply.result.range = wire_left(&in) > 0 ? wire_get_u32(&in) : 0;
     reply.is_answered = true;
     return in.failed || reply.result.state >= DIGEST_STATE_END ? (struct verify_reply){0} : reply;
 }
@@ -42,6 +44,10 @@ verify_call(struct partition_shard *shard, const struct verify_request *request,
     wire_put_u8(&out, (uint8_t)request->distrusted_count);
     for (uint32_t i = 0; i < request->distrusted_count; i++)
         wire_put_u16(&out, request->distrusted[i]);
+    if (request->action == VERIFY_BEGIN_RANGE) {
+        wire_put_u64(&out, request->index);
+        wire_put_u32(&out, request->range);
+    }
     for (uint32_t i = 0; i < count; i++)
         calls[i] = (struct partition_call){
             PARTITION_SERVE,
@@ -78,6 +84,10 @@ decode_request(struct bytes data, struct verify_request *out_request)
         return false;
     for (uint32_t i = 0; i < out_request->distrusted_count; i++)
         out_request->distrusted[i] = wire_get_u16(&in);
+    if (out_request->action == VERIFY_BEGIN_RANGE) {
+        out_request->index = wire_get_u64(&in);
+        out_request->range = wire_get_u32(&in);
+    }
     return wire_done(&in) && out_request->action < VERIFY_ACTION_END;
 }
 
@@ -89,6 +99,13 @@ run_job(void *arg, struct replica *replica)
     if (request->action == VERIFY_BEGIN) {
         job->reply.is_answered = digest_begin(replica, request->number, skein_deadline_in(BEGIN_NS),
                                               &job->reply.index) == 0;
+        return;
+    }
+    if (request->action == VERIFY_BEGIN_RANGE) {
+        job->reply.index = request->index;
+        job->reply.is_answered =
+            digest_begin_range(replica, request->number, request->range,
+                               skein_deadline_in(BEGIN_NS), &job->reply.index) == 0;
         return;
     }
     if (request->action == VERIFY_REPLACE)
@@ -122,5 +139,6 @@ verify_serve(struct partition_host *host, struct bytes request, struct wire_writ
     wire_put_u64(reply, job.reply.index);
     wire_put_u64(reply, job.reply.result.hash);
     wire_put_u16(reply, job.reply.result.edition);
+    wire_put_u32(reply, job.reply.result.range);
     return 0;
 }

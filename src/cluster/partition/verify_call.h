@@ -15,6 +15,7 @@ enum verify_action {
     VERIFY_MARK_ODD,
     VERIFY_UNMARK,
     VERIFY_REPLACE,
+    VERIFY_BEGIN_RANGE, /* like VERIFY_BEGIN; releases up to 0.5.0 do not answer */
     VERIFY_ACTION_END
 };
 
@@ -24,6 +25,8 @@ struct verify_request {
     uint64_t number;
     uint32_t distrusted_count; /* for VERIFY_REPLACE */
     uint16_t distrusted[RAFT_MEMBERS_MAX];
+    uint64_t index; /* for VERIFY_BEGIN_RANGE, as digest_begin_range takes them */
+    uint32_t range;
 };
 
 struct verify_reply {

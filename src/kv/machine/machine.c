@@ -376,7 +376,7 @@ kv_machine_digest(void *opaque, struct replica_sink *sink)
 {
     struct store_table *table = kv_machine_of(opaque)->keys.table;
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    int rc = table_stream_save(table, snapshot, write_to_sink, sink);
+    int rc = table_stream_save_mapped(table, snapshot, sink->range, NULL, write_to_sink, sink);
     table->ops->snapshot_release(snapshot);
     return rc;
 }

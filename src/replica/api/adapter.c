@@ -73,6 +73,12 @@ skein_sink_put(struct skein_sink *sink, const void *data, size_t count)
     return rc < 0 ? rc : sink->inner->write(sink->inner, data, count);
 }
 
+struct table_range *
+adapter_sink_range(const struct skein_sink *sink)
+{
+    return sink->inner->range;
+}
+
 int
 skein_source_get(struct skein_source *source, void *data, size_t count)
 {

@@ -89,6 +89,9 @@ int adapter_save(void *machine, struct replica_sink *inner) SKEIN_MUST_CHECK;
 int adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_source *source),
                       struct replica_source *inner) SKEIN_MUST_CHECK;
 
+/* adapter_sink_range - the rows that a digest wants of a table; NULL: all. */
+struct table_range *adapter_sink_range(const struct skein_sink *sink);
+
 /* adapter_cluster_id - the id that the public headers speak of. */
 uint64_t adapter_cluster_id(const struct adapted *adapted);
 

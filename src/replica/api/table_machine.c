@@ -2,6 +2,7 @@
 /* A table as the state of a machine: saving and loading it, and the machine that is only that. */
 #include "replica/api/table_machine.h"
 
+#include "replica/api/adapter.h"
 #include "store/api.h"
 #include "store/table_stream.h"
 
@@ -21,7 +22,8 @@ skein_table_save(struct skein_table *table, struct skein_sink *sink)
     TABLE_CHECK_CURRENT(table);
     OBJECT_CHECK_LENT(sink);
     struct skein_table *frozen = skein_table_snapshot(table);
-    int rc = table_stream_save(table->store, frozen->snapshot, write_to_sink, sink);
+    int rc = table_stream_save_mapped(table->store, frozen->snapshot, adapter_sink_range(sink),
+                                      NULL, write_to_sink, sink);
     skein_table_close(frozen);
     return rc;
 }

@@ -4,15 +4,18 @@
  *
  * Invariant: the machine captures its state after the entry that asks for the digest, and before
  * the next one. `awaits_capture` holds the next entry back until the fiber is about to call the
- * machine, and nothing suspends between there and the capture.
+ * machine, and nothing suspends between there and the capture. The same holds for each range of a
+ * digest, and between two ranges nothing is captured.
  */
 #include "replica/digest.h"
 
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sha1.h"
+#include "disk/progress.h"
 #include "obs/log.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control.h"
@@ -20,12 +23,17 @@
 #include "replica/send/busy.h"
 #include "skein/error.h"
 #include "skein/shard.h"
+#include "store/table_stream.h"
 
 /* The fiber pauses after this many bytes, to share the shard. */
 #define PIECE_BYTES ((size_t)64 << 10)
 #define ABANDONED_NS UINT64_C(30000000000)
 #define REPLY_NS UINT64_C(10000000)
 #define LOOK_NS UINT64_C(1000000000)
+#define RANGE_BYTES_MIN (UINT64_C(1) << 10)
+#define RANGE_BYTES_MAX (UINT64_C(64) << 20)
+#define WHOLE_BODY_BYTES 8u
+#define RANGE_BODY_BYTES 28u
 
 struct digest_sink {
     struct replica_sink base;
@@ -34,6 +42,10 @@ struct digest_sink {
     struct throttle throttle;
     uint8_t *piece; /* the hash of the previous piece, and up to PIECE_BYTES of the state */
     uint64_t bytes;
+    struct table_range range;
+    uint64_t repeated_bytes; /* that the machine writes beside each range */
+    struct replica_pin pin;
+    struct progress_task task;
 };
 
 /* ---- the fiber ---- */
@@ -53,13 +65,16 @@ pause_after_piece(struct digest_sink *sink)
     uint64_t until_ns =
         skein_deadline_in(throttle_take(&sink->throttle, PIECE_BYTES, skein_now_ns()));
     skein_yield();
-    while (is_wanted(sink) && skein_now_ns() < until_ns) {
-        uint64_t look_ns = skein_deadline_in(LOOK_NS);
+    progress_reach(&sink->task, sink->bytes);
+    int rc;
+    while ((rc = pin_check(&sink->pin, sink->bytes, NULL, 0)) == 0 && is_wanted(sink) &&
+           skein_now_ns() < until_ns && !pin_is_urgent(&sink->pin)) {
+        uint64_t look_ns = skein_deadline_in(PIN_CHECK_NS);
         if (skein_wait(&sink->replica->digest.changed, look_ns < until_ns ? look_ns : until_ns) ==
             -SKEIN_ECANCELED)
             return -SKEIN_ECANCELED;
     }
-    return is_wanted(sink) ? 0 : -SKEIN_ECANCELED;
+    return rc == 0 && is_wanted(sink) ? 0 : -SKEIN_ECANCELED;
 }
 
 /* A CRC would not do: it is the same for all values of one length that end with their own CRC. */
@@ -91,25 +106,79 @@ add_bytes(struct replica_sink *base, const void *data, size_t count)
 }
 
 static void
+await_entry(struct replica *replica)
+{
+    /* The driver may be paused in the middle of the entry, or of a read after it. */
+    while (replica->applied_index < replica->digest.range_index && replica->digest.index != 0 &&
+           !replica_is_halted(replica) && !replica->load &&
+           skein_sleep(skein_deadline_in(replica->host->options.tick_ns)) == 0)
+        continue;
+    /* The verifier gets its reply first, and the peers a notice that covers any callback. */
+    if (digest_may_block(replica) && skein_sleep(skein_deadline_in(REPLY_NS)) == 0)
+        busy_expect(replica->host, BUSY_MS_MAX);
+}
+
+static int
+read_range(struct digest_sink *sink, uint32_t number)
+{
+    struct replica *replica = sink->replica;
+    struct digest_job *job = &replica->digest;
+    uint64_t before_bytes = sink->bytes;
+    job->awaits_capture = false;
+    replica_signal(replica);
+    if (!is_wanted(sink) || replica->phase == REPLICA_FAILED ||
+        replica->applied_index != job->range_index || job->result.range != number)
+        return -SKEIN_ECANCELED;
+    if (sink->throttle.bytes_per_second != job->bytes_per_second)
+        throttle_init(&sink->throttle, job->bytes_per_second, skein_now_ns());
+    sink->base.range = job->range_bytes ? &sink->range : NULL;
+    sink->range.bytes_max = amount_max(job->range_bytes, sink->repeated_bytes);
+    sink->range.table_count = 0;
+    sink->range.has_more = false;
+    pin_begin(&sink->pin, replica, "comparison");
+    sink->pin.is_optional = true;
+    int rc = replica->host->options.machine_ops->digest(replica->machine, &sink->base);
+    pin_end(&sink->pin);
+    sink->repeated_bytes = amount_less(sink->bytes - before_bytes, sink->range.row_bytes);
+    return rc;
+}
+
+/* If another digest is wanted meanwhile, `awaits_capture` stays set for that one. */
+static bool
+await_range(struct digest_sink *sink)
+{
+    struct digest_job *job = &sink->replica->digest;
+    if (!is_wanted(sink))
+        return false;
+    job->result.state = DIGEST_PARTIAL;
+    while (is_wanted(sink) && !job->awaits_capture)
+        if (skein_wait(&job->changed, skein_deadline_in(LOOK_NS)) == -SKEIN_ECANCELED)
+            return false;
+    if (is_wanted(sink))
+        await_entry(sink->replica);
+    return is_wanted(sink);
+}
+
+static void
 take(struct replica *replica)
 {
     struct digest_job *job = &replica->digest;
     struct digest_sink sink = {.base.write = add_bytes, .replica = replica, .index = job->index};
-    throttle_init(&sink.throttle, job->bytes_per_second, skein_now_ns());
     sink.piece = mem_zalloc(SHA1_BYTES + PIECE_BYTES);
-    job->awaits_capture = false;
-    replica_signal(replica);
-    int rc = -SKEIN_ECANCELED;
-    if (is_wanted(&sink) && replica->phase != REPLICA_FAILED &&
-        replica->applied_index == sink.index)
-        rc = replica->host->options.machine_ops->digest(replica->machine, &sink.base);
+    replica_progress_begin(replica, &sink.task, PROGRESS_VERIFY, 0);
+    progress_phase(&sink.task, "reading", replica->room.state_bytes);
+    int rc = read_range(&sink, 0);
+    for (uint32_t number = 1; rc == 0 && sink.range.has_more; number++)
+        rc = await_range(&sink) ? read_range(&sink, number) : -SKEIN_ECANCELED;
+    progress_end(&sink.task);
+    bytes_unref(&sink.range.next_key);
     hash_piece(&sink, sink.bytes % PIECE_BYTES);
     uint64_t hash = wire_load(sink.piece, 8);
     mem_free(sink.piece);
     if (job->index != sink.index)
         return;
     if (rc == 0)
-        job->result = (struct digest_result){DIGEST_DONE, hash};
+        job->result = (struct digest_result){DIGEST_DONE, hash, .range = job->result.range};
     else
         job->result.state = rc == -SKEIN_ECORRUPT ? DIGEST_DAMAGED : DIGEST_MISSED;
     obs_log(rc == 0 || rc == -SKEIN_ECANCELED ? OBS_DEBUG : OBS_ERROR, "replica", "digest taken",
@@ -124,18 +193,27 @@ run(void *arg)
     struct replica *replica = arg;
     struct digest_job *job = &replica->digest;
     while (job->awaits_capture) {
-        /* The driver may be paused in the middle of the entry, or of a read after it. */
-        if (replica->applied_index < job->index && replica->phase != REPLICA_FAILED &&
-            replica->quarantine.cause == QUARANTINE_NONE && !replica->load &&
-            skein_sleep(skein_deadline_in(replica->host->options.tick_ns)) == 0)
-            continue;
-        /* The verifier gets its reply first, and the peers a notice that covers any callback. */
-        if (digest_may_block(replica) && skein_sleep(skein_deadline_in(REPLY_NS)) == 0)
-            busy_expect(replica->host, BUSY_MS_MAX);
+        await_entry(replica);
         take(replica);
     }
     job->is_running = false;
     skein_wake_all(&job->changed);
+}
+
+/* Whether the command for that range of the digest at @index makes this replica go on. A replica
+ * that cannot do so now must never, because the others read the range as of this entry. */
+static bool
+continues(struct digest_job *job, uint64_t index, uint32_t range)
+{
+    if (index == 0 || job->index != index || range <= job->result.range)
+        return false;
+    if (job->result.state == DIGEST_PARTIAL && range == job->result.range + 1)
+        return true;
+    if (job->result.state == DIGEST_PARTIAL || job->result.state == DIGEST_RUNNING) {
+        job->index = 0;
+        skein_wake_all(&job->changed);
+    }
+    return false;
 }
 
 int
@@ -143,21 +221,29 @@ digest_take(struct replica *replica, uint64_t index, struct bytes body, struct b
 {
     struct digest_job *job = &replica->digest;
     uint8_t reply[8];
-    if (replica->edition.log < REPLICA_EDITION_DIGESTS || body.count != 8)
+    bool has_range =
+        replica->edition.log >= REPLICA_EDITION_RANGES && body.count == RANGE_BODY_BYTES;
+    if (replica->edition.log < REPLICA_EDITION_DIGESTS ||
+        (body.count != WHOLE_BODY_BYTES && !has_range))
         return -SKEIN_EINVALID;
     wire_store(reply, index, sizeof reply);
     *out_reply = bytes_copy(reply, sizeof reply);
     /* Without a Raft core, a tool is replaying the log of a stopped node. */
     if (!digest_is_offered(replica) || !replica->raft)
         return 0;
+    uint32_t range = has_range ? (uint32_t)wire_load(body.data + 24, 4) : 0;
+    if (range > 0 && !continues(job, wire_load(body.data + 16, 8), range))
+        return 0;
     if (!job->is_running &&
         skein_spawn(&replica->host->scope, "digest", run, replica, SKEIN_STACK_LARGE) < 0)
         return 0;
     job->is_running = job->awaits_capture = true;
-    job->index = index;
+    job->index = range > 0 ? job->index : index;
+    job->range_index = index;
+    job->range_bytes = has_range ? wire_load(body.data + 8, 8) : 0;
     job->bytes_per_second = wire_load(body.data, 8);
     job->asked_ns = skein_now_ns();
-    job->result = (struct digest_result){DIGEST_RUNNING};
+    job->result = (struct digest_result){DIGEST_RUNNING, .range = range};
     skein_wake_all(&job->changed);
     return 0;
 }
@@ -188,23 +274,46 @@ digest_may_block(const struct replica *replica)
     return busy_capture_ms(replica) > 0;
 }
 
-int
-digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t deadline_ns,
-             uint64_t *out_index)
+static int
+submit(struct replica *replica, struct bytes body, uint64_t deadline_ns, uint64_t *out_index)
 {
     struct bytes reply = {0};
-    uint8_t body[8];
-    wire_store(body, bytes_per_second, sizeof body);
     int rc = edition_await_control(replica, deadline_ns);
+    if (replica->edition.log < REPLICA_EDITION_RANGES)
+        body.count = WHOLE_BODY_BYTES;
     if (rc == 0)
-        rc = control_submit(replica, CONTROL_DIGEST, bytes_borrow(body, sizeof body), deadline_ns,
-                            &reply);
+        rc = control_submit(replica, CONTROL_DIGEST, body, deadline_ns, &reply);
     if (rc == 0 && reply.count != 8)
         rc = -SKEIN_EPROTO;
     if (rc == 0)
         *out_index = wire_load(reply.data, 8);
     bytes_unref(&reply);
     return rc == -SKEIN_EINVALID ? -SKEIN_EFORMAT : rc;
+}
+
+int
+digest_begin(struct replica *replica, uint64_t bytes_per_second, uint64_t deadline_ns,
+             uint64_t *out_index)
+{
+    uint8_t body[WHOLE_BODY_BYTES];
+    wire_store(body, bytes_per_second, sizeof body);
+    return submit(replica, bytes_borrow(body, sizeof body), deadline_ns, out_index);
+}
+
+int
+digest_begin_range(struct replica *replica, uint64_t bytes_per_second, uint32_t range,
+                   uint64_t deadline_ns, uint64_t *index)
+{
+    uint8_t body[RANGE_BODY_BYTES];
+    uint64_t bytes = bytes_per_second ? bytes_per_second / 2 : RANGE_BYTES_MAX, entry_index;
+    if (range > 0 && replica->edition.log < REPLICA_EDITION_RANGES)
+        return -SKEIN_EFORMAT;
+    wire_store(body, bytes_per_second, 8);
+    wire_store(body + 8, amount_min(amount_max(bytes, RANGE_BYTES_MIN), RANGE_BYTES_MAX), 8);
+    wire_store(body + 16, range > 0 ? *index : 0, 8);
+    wire_store(body + 24, range, 4);
+    return submit(replica, bytes_borrow(body, sizeof body), deadline_ns,
+                  range > 0 ? &entry_index : index);
 }
 
 struct digest_result

@@ -10,10 +10,10 @@ struct digest_job {
     uint64_t bytes_per_second;
     uint64_t asked_ns; /* when its result was last asked for */
     struct digest_result result;
-    struct table_range *range; /* NULL if it reads the whole state at once */
-    uint64_t range_index;      /* of the state that the present range is of */
-    bool awaits_capture; /* no further entry is applied until the fiber has captured the state */
-    bool is_running;     /* the fiber exists, and may be reading the machine */
+    uint64_t range_bytes; /* 0: it reads the whole state at once */
+    uint64_t range_index; /* of the state that the present range is of */
+    bool awaits_capture;  /* no further entry is applied until the fiber has captured the state */
+    bool is_running;      /* the fiber exists, and may be reading the machine */
     struct skein_waitq changed;
 };
 
