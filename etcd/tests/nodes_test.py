@@ -260,9 +260,11 @@ class Operations(Case):
         self.assertEqual([e.kv.mod_revision for e in c.watch(**ALL, start_revision=1).events(200)], [*range(2, 202)])
 
     def test_a_damaged_table_is_repaired(self):
-        cluster, port = self.cluster(3), free_port()
+        cluster, port = self.cluster(3, "--verify-bytes-per-second=4K"), free_port()
         cluster.commands[2] += [f"--http={port}"]
         nodes = cluster.start()
+        for i in range(10):  # several ranges at that rate
+            nodes[0].Put(key=b"a%d" % i, value=bytes(1000))
 
         def skein(*words):
             return subprocess.run([SKEIN, *words, f"--connect=http://127.0.0.1:{port}"], capture_output=True,

@@ -59,7 +59,7 @@
         "How many of the newest checkpoint files to keep. Each one is a valid backup.", \
         skein_option_number, SKEIN_OPTION_FIELD(type, in checkpoints_kept), 1, 1000, .live = true, \
         .notes = "One more file of up to 256 MiB may be kept under a temporary name, for the " \
-        "next checkpoint to overwrite."}, \
+        "next checkpoint to overwrite. Older files go early if the next one would not fit."}, \
     {"catchup-log-bytes", "BYTES", "256M", \
         "How much log to keep in memory for a follower that is absent or receiving a snapshot. " \
         "The disk keeps up to the size of the data. With 0, no log from before a checkpoint " \

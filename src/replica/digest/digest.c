@@ -30,6 +30,7 @@
 #define ABANDONED_NS UINT64_C(30000000000)
 #define REPLY_NS UINT64_C(10000000)
 #define LOOK_NS UINT64_C(1000000000)
+#define QUICK_CAPTURE_MS 50u
 #define RANGE_BYTES_MIN (UINT64_C(1) << 10)
 #define RANGE_BYTES_MAX (UINT64_C(64) << 20)
 #define WHOLE_BODY_BYTES 8u
@@ -113,6 +114,9 @@ await_entry(struct replica *replica)
            !replica_is_halted(replica) && !replica->load &&
            skein_sleep(skein_deadline_in(replica->host->options.tick_ns)) == 0)
         continue;
+    /* The last range has shown that the callback is quick. */
+    if (replica->digest.result.range > 0 && busy_capture_ms(replica) < QUICK_CAPTURE_MS)
+        return;
     /* The verifier gets its reply first, and the peers a notice that covers any callback. */
     if (digest_may_block(replica) && skein_sleep(skein_deadline_in(REPLY_NS)) == 0)
         busy_expect(replica->host, BUSY_MS_MAX);

@@ -15,6 +15,7 @@
  */
 #include "base/amount.h"
 #include "base/mutation.h"
+#include "core/io/space.h"
 #include "replica/history/folder.h"
 #include "replica/propose/write_limit.h"
 #include "replica/send/busy.h"
@@ -175,12 +176,40 @@ prune(struct replica *replica)
         replica->room.spare_file_bytes = spare_bytes;
 }
 
+/* Whether the next checkpoint, and the log until then, would not fit even without the history. */
+static bool
+is_crowded(const struct replica *replica)
+{
+    const struct account_disk disk = account_disk(replica->host->options.account);
+    struct backend_space space;
+    /* The account does not know yet of what has just been deleted. */
+    if (disk.total_bytes == 0 || file_space(replica->dir, &space) < 0)
+        return false;
+    return space.free_bytes + disk.items[ACCOUNT_HISTORY] + replica->room.spare_file_bytes <
+           amount_less(disk.floor_bytes, replica->room.needed.bytes) +
+               replica->room.state_bytes / 4 * 5;
+}
+
+/* The older files of checkpoints_kept give way, or no log could ever be cut again. */
+static void
+thin_out(struct replica *replica)
+{
+    const struct replica_options *options = &replica->host->options;
+    uint32_t count = options->checkpoints_kept;
+    while (count > 1 && is_crowded(replica) && !replica->receive.receiver) {
+        count -= count / 8 + 1;
+        (void)!checkpoint_prune(replica->dir, count, NULL);
+    }
+    if (count < options->checkpoints_kept)
+        obs_log(OBS_WARN, "replica", "disk space is short: fewer checkpoints are kept",
+                "node=%u group=%u kept=%u", options->node, replica->group, count);
+}
+
 /* Tells the account of the file, and of the older file and the log that it replaces. */
 static void
 begin_file(struct replica *replica)
 {
     const struct replica_checkpoint *checkpoint = &replica->checkpoint;
-    const struct replica_options *options = &replica->host->options;
     struct replica_room *room = &replica->room;
     pin_begin(&room->file.pin, replica, "checkpoint");
     room->file.pin.is_checkpoint = true;
@@ -188,9 +217,6 @@ begin_file(struct replica *replica)
     room->file.bytes = room->state_bytes;
     room->file.written_bytes = 0;
     room->file.freed_bytes = checkpoint->file_bytes + room_log_bytes(replica);
-    if (options->checkpoints_kept > 1 &&
-        replica->counters.checkpoints_taken < options->checkpoints_kept)
-        room->file.freed_bytes -= checkpoint->file_bytes;
 }
 
 /* The next checkpoint's room is claimed only once the log has been freed, or writes would be
@@ -203,6 +229,10 @@ end_file(struct replica *replica)
         bool has_more = wal_free_space(host->wal);
         if (skein_sleep(skein_deadline_in(FREEING_NS)) < 0 || !has_more)
             break;
+    }
+    if (host->options.checkpoints_kept > 1 && checkpoint_lacks_room(replica)) {
+        thin_out(replica);
+        (void)!skein_sleep(skein_deadline_in(FREEING_NS));
     }
     pin_end(&replica->room.file.pin);
     replica->room.file.index = 0;

@@ -100,6 +100,8 @@ is_log_long(const struct replica *replica)
     if (log_bytes >= growth_wanted(replica) && !can_wait(replica, log_bytes))
         return true;
     uint64_t bytes = obsolete_bytes(replica);
+    if (options->checkpoints_kept > 1) /* a checkpoint may free older files too */
+        bytes = amount_max(bytes, log_bytes);
     if (bytes < options->segment_bytes)
         return false;
     const struct account_disk disk = account_disk(options->account);

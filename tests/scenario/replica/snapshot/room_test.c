@@ -11,7 +11,6 @@
 #include "base/arena.h"
 #include "core/io/space.h"
 #include "replica/snapshot/backup.h"
-#include "replica/snapshot/checkpoint.h"
 #include "sim/world/disk.h"
 #include "store/size.h"
 
