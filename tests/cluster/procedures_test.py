@@ -127,7 +127,7 @@ class Load:
     def run(self, pairs, lock, chance):
         apps = {}
         while True:
-            time.sleep(0.03)
+            time.sleep(0.3 if COPY_SECONDS else 0.03)  # the log must grow much more slowly than a copy
             with lock:
                 for step in (self.write, self.read):
                     node = chance.choice(self.cluster.nodes())
