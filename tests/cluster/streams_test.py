@@ -12,7 +12,7 @@ import shutil
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import Cluster, run_cases, until
+from harness import Cluster, Disk, run_cases, until
 
 SKEIN = os.path.abspath(sys.argv[1])
 KEY_COUNT = 1200
@@ -97,4 +97,39 @@ def with_partitions():
         until(lambda: "missed entries sent" in cluster.log(1) + cluster.log(2), "the log has served")
 
 
-run_cases([in_memory, in_lmdb, with_partitions], sys.argv[2:])
+def on_a_small_disk():
+    """LMDB has room for its data once, and not for one and a half times as much."""
+    key_count, data_bytes = 4000, 48 << 20
+    with Cluster(SKEIN, 3, "--store", "lmdb", "--checkpoint-log-bytes", "1M", "--disk-reserve-bytes", "2M",
+                 "--snapshot-bytes-per-second", "20M", *FLAGS) as cluster:
+        leader = cluster.leading()
+        node, disk = leader % 3 + 1, Disk(size_bytes=data_bytes * 10 // 7)
+        cluster.kill(node)
+        shutil.rmtree(cluster.data(node))
+        fill(cluster, leader, key_count)
+
+        # What an interrupted load has left is room for the next.
+        cluster.start(node, disk=disk)
+        until(lambda: any(file.stat().st_size > data_bytes * 2 // 3 for file in cluster.data(node).glob("*/*.mdb")),
+              "most of the table is loaded")
+        cluster.kill(node)
+        cluster.start(node, disk=disk)
+        cluster.await_ready(node)
+        until(lambda: cluster.ctl("verify", check=False).returncode == 0, "the replicas agree")
+
+        answer = cluster.http(node, "POST", "/api/v1/backups", {})
+        assert answer.status >= 500 and b"lacks about" in answer.body, answer
+
+        # The snapshot's file would fit, but loading it would stop the node.
+        cluster.kill(node)
+        fill(cluster, leader, key_count // 10)
+        for other in cluster.running():
+            cluster.run("api", "compact-log", "--connect", cluster.url(other))
+        disk.change(size_bytes=data_bytes * 9 // 4)
+        cluster.start(node, disk=disk)
+        cluster.logged(node, "no room for a snapshot")
+        disk.change(size_bytes=data_bytes * 4)
+        cluster.logged(node, "(?s)no room for a snapshot.*snapshot installed")
+
+
+run_cases([in_memory, in_lmdb, with_partitions, on_a_small_disk], sys.argv[2:])

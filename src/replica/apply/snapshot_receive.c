@@ -14,6 +14,7 @@
 #include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "core/io/space.h"
 #include "obs/log.h"
 #include "replica/apply/early_load.h"
 #include "replica/apply/load.h"
@@ -23,6 +24,7 @@
 #include "skein/error.h"
 #include "skein/group.h"
 #include "skein/shard.h"
+#include "store/size.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -58,8 +60,7 @@ end_transfer(struct replica *replica, bool keep_part)
 {
     struct snapshot_receive *receive = &replica->receive;
     progress_end(&receive->task);
-    if (receive->early)
-        (void)room_expect_snapshot(replica, 0);
+    (void)room_expect_snapshot(replica, 0);
     early_load_close(receive->early);
     receive->early = NULL;
     if (receive->receiver && keep_part)
@@ -143,20 +144,54 @@ make_room(struct replica *replica, uint64_t bytes)
     (void)room_expect_snapshot(replica, 0);
 }
 
+/* By how much a table's files grow at least when @bytes more are loaded. A load reuses the free
+ * pages, and those that an interrupted load has filled. */
+static uint64_t
+table_growth(const struct replica *replica, uint64_t bytes)
+{
+    struct store_size size;
+    (void)room_measure(replica, &size);
+    return amount_less(bytes, amount_less(size.file_bytes, size.stream_bytes));
+}
+
+/* The old rows stay until the new ones are complete. A load that runs out of room stops the node,
+ * and does so again at every start. */
+static bool
+can_load_file(const struct replica *replica, uint64_t bytes)
+{
+    struct account *account = replica->host->options.account;
+    if (!account || !persist_is_machines(replica) || !replica->room.is_measured)
+        return true;
+    struct backend_space space;
+    if (file_space(replica->dir, &space) < 0 || space.total_bytes == 0)
+        return true;
+    /* The account does not know yet of what the file has reserved. */
+    const struct account_disk disk = account_disk(account);
+    return table_growth(replica, bytes) <= space.free_bytes + disk.freeable_bytes - disk.free_bytes;
+}
+
+/* With -ENOSPC, @out_needed_bytes is the room that it takes. */
 static int
-open_receiver(struct replica *replica, const struct envelope_chunk *chunk)
+open_receiver(struct replica *replica, const struct envelope_chunk *chunk,
+              uint64_t *out_needed_bytes)
 {
     struct snapshot_receive *receive = &replica->receive;
     uint64_t bytes = checkpoint_expected_bytes(&chunk->file);
+    *out_needed_bytes = persist_is_machines(replica) ? table_growth(replica, bytes) : 0;
     if (persist_is_machines(replica) && early_load_suits(replica, bytes)) {
-        if (room_expect_snapshot(replica, bytes) > 0)
+        if (room_expect_snapshot(replica, *out_needed_bytes) > 0)
             return -ENOSPC;
         (void)room_expect_snapshot(replica, 0);
         receive->receiver = checkpoint_receive_unstored(&chunk->file);
         return early_load_open(&receive->early, replica, &chunk->snapshot);
     }
+    *out_needed_bytes += bytes;
     receive->busy = true;
     int rc = checkpoint_receive_begin(&receive->receiver, replica->dir, &chunk->file);
+    if (rc == 0 && !can_load_file(replica, bytes)) {
+        end_transfer(replica, false);
+        rc = -ENOSPC;
+    }
     receive->busy = false;
     if (rc == 0 && !persist_is_machines(replica) &&
         checkpoint_receive_offset(receive->receiver) == 0 && early_load_suits(replica, bytes))
@@ -169,10 +204,10 @@ begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk
 {
     struct snapshot_receive *receive = &replica->receive;
     end_transfer(replica, true);
-    uint64_t expected_bytes = checkpoint_expected_bytes(&chunk->file);
-    int rc = open_receiver(replica, chunk);
+    uint64_t expected_bytes = checkpoint_expected_bytes(&chunk->file), needed_bytes;
+    int rc = open_receiver(replica, chunk, &needed_bytes);
     if (rc == -ENOSPC)
-        make_room(replica, expected_bytes);
+        make_room(replica, needed_bytes);
     if (rc < 0)
         return rc;
     replica_progress_begin(replica, &receive->task, PROGRESS_RECEIVE, from);
@@ -235,9 +270,11 @@ take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool beg
     }
     answer->offset = checkpoint_receive_offset(receive->receiver);
     progress_reach(&receive->task, answer->offset);
-    if (receive->early && persist_is_machines(replica)) /* no file has reserved the room */
-        (void)room_expect_snapshot(
-            replica, amount_less(checkpoint_expected_bytes(&receive->file), answer->offset));
+    if (persist_is_machines(replica)) { /* nothing has reserved the table's room */
+        uint64_t left_bytes = amount_less(checkpoint_expected_bytes(&receive->file),
+                                          receive->early ? answer->offset : 0);
+        (void)room_expect_snapshot(replica, table_growth(replica, left_bytes));
+    }
     answer->state = begun || chunk->data.count == 0 ? ENVELOPE_ACK_RESUME : ENVELOPE_ACK_MORE;
     if (!checkpoint_receive_is_whole(receive->receiver))
         return 0;

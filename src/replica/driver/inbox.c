@@ -134,6 +134,16 @@ is_genuine(struct replica *replica, uint32_t from, const struct raft_message *me
     return message->type != RAFT_STORAGE_APPENDED;
 }
 
+/* Entries stay in memory until a load has ended, and a whole transfer's may be waiting. */
+static bool
+has_room_for_entries(const struct replica *replica)
+{
+    if (backlog_is_long(replica))
+        return false;
+    return !replica->load || raft_figures(replica->raft).log_bytes <=
+                                 account_memory_room(replica->host->options.account) / 2;
+}
+
 /* A snapshot's file has to be here; who loads one does not take over, and who is far behind with
  * applying takes no more. */
 static bool
@@ -141,7 +151,7 @@ may_step(const struct replica *replica, const struct raft_message *message)
 {
     if (message->type == RAFT_SNAPSHOT)
         return snapshot_receive_may_step(replica, message->snapshot);
-    if (message->type == RAFT_APPEND && message->entry_count > 0 && backlog_is_long(replica))
+    if (message->type == RAFT_APPEND && message->entry_count > 0 && !has_room_for_entries(replica))
         return false;
     return message->type != RAFT_TIMEOUT_NOW || (!replica->load && !quarantine_is_unfit(replica));
 }

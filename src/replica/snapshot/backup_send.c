@@ -7,11 +7,13 @@
  * after the call, so it has every write that was acknowledged before.
  */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "core/io/space.h"
 #include "replica/control.h"
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
@@ -229,12 +231,41 @@ struct saving {
     uint64_t deadline_ns;
 };
 
+/* A file on the node's own disk must not be why writes are refused. A file system of the same size
+ * is taken for that disk. */
+static int
+check_room(const struct saving *saving, char out_why[512])
+{
+    const struct host *host = saving->replica->host;
+    char part[4096];
+    struct backend_space space;
+    uint64_t bytes = 0;
+    snprintf(part, sizeof part, "%.4000s.part", saving->path);
+    if (!host->options.account || replica_check_unpartitioned(saving->replica) < 0 ||
+        file_space(part, &space) < 0)
+        return 0;
+    for (uint32_t i = 0; i < host->group_count; i++)
+        bytes += state_stream_expected_bytes(host->groups[i]);
+    const struct account_disk disk = account_disk(host->options.account);
+    uint64_t room_bytes = disk.slack_bytes + amount_less(space.free_bytes, disk.free_bytes);
+    room_bytes = amount_min(room_bytes, space.free_bytes + disk.freeable_bytes - disk.free_bytes);
+    if (disk.total_bytes == 0 || space.total_bytes != disk.total_bytes || bytes <= room_bytes)
+        return 0;
+    snprintf(out_why, 512,
+             "node %u lacks about %" PRIu64
+             " MiB of disk space; skein snapshot save of the node's version needs none",
+             host->options.node, ((bytes - room_bytes) >> 20) + 1);
+    return -ENOSPC;
+}
+
 static int
 make_saved(void *arg, struct backup_sink *sink, char out_why[512])
 {
     const struct saving *saving = arg;
     char why[512];
-    int rc = replica_backup_send(saving->replica, sink, saving->deadline_ns, why);
+    int rc = check_room(saving, why);
+    if (rc == 0)
+        rc = replica_backup_send(saving->replica, sink, saving->deadline_ns, why);
     if (rc < 0)
         snprintf(out_why, 512, "cannot write the backup %.160s: %.320s", saving->path, why);
     return rc;

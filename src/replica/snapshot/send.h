@@ -84,7 +84,8 @@ int snapshot_chunks_send(struct snapshot_send *send) SKEIN_MUST_CHECK;
 
 /* What the follower has answered to appends since the transfer began. */
 struct follower_log {
-    uint64_t index; /* it has the leader's log up to here */
+    uint64_t index;        /* it has the leader's log up to here */
+    uint64_t confirmed_ns; /* when it last said so */
     bool has_answered;
     bool lacks_position; /* it has rejected the entry at snapshot_send_position */
     bool takes_no_log;   /* it needs a snapshot first */

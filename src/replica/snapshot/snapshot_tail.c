@@ -9,6 +9,7 @@
  */
 #include <inttypes.h>
 
+#include "base/amount.h"
 #include "base/sometimes.h"
 #include "obs/log.h"
 #include "raft/inspect.h"
@@ -35,6 +36,8 @@ struct tail {
     size_t accepted, sent;              /* how many entries of `run` */
     uint64_t in_flight_bytes;           /* sent and not yet accepted */
     uint64_t match, moved_ns, again_ns; /* the match index, its last advance, and the last resend */
+    uint64_t asked_ns;                  /* whether it is still there */
+    bool is_resending;                  /* one message at a time, until one is accepted */
     uint64_t count, bytes;              /* of the entries that were sent */
     struct link_window window;
     /* One message at a time is timed, for the window. */
@@ -70,6 +73,8 @@ snapshot_send_on_response(struct replica *replica, uint32_t from,
         follower->index = message->index;
         follower->lacks_position = false;
     }
+    if (!message->reject && message->index == snapshot_send_position(send))
+        follower->confirmed_ns = skein_now_ns();
 }
 
 static void
@@ -174,6 +179,7 @@ note_accepted(struct tail *tail, uint64_t match, uint64_t now_ns)
 {
     if (match > tail->match) {
         tail->match = match;
+        tail->is_resending = false;
         tail->moved_ns = tail->again_ns = now_ns;
     }
     if (tail->timed.index != 0 && match >= tail->timed.index) {
@@ -227,14 +233,34 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
         rc = read_run(tail, position, status->first_index);
     } else if (again) {
         sometimes("snapshot.tail_resent");
+        tail->is_resending = true;
         tail->sent = tail->accepted;
         tail->in_flight_bytes = tail->timed.index = 0;
         link_window_lose(&tail->window);
     }
     while (rc == 0 && tail->sent < tail->run.entry_count &&
-           tail->in_flight_bytes < tail->window.bytes)
+           tail->in_flight_bytes < (tail->is_resending ? 1 : tail->window.bytes))
         send_one(tail, status->hard_state.commit);
     return rc;
+}
+
+/* A follower drops entries while it is far behind with applying or loading, which can take minutes.
+ * It still answers an empty append, and ending its hold then would cost it another snapshot. A
+ * quarantined one applies nothing before it gets a copy, which has to wait for this transfer. */
+static bool
+keeps_waiting(struct tail *tail, uint64_t now_ns)
+{
+    const struct snapshot_send *send = tail->send;
+    if (now_ns - amount_max(tail->moved_ns, tail->asked_ns) >= AGAIN_NS / 2) {
+        uint64_t term = known_term(tail, tail->match);
+        tail->asked_ns = now_ns;
+        if (term != 0)
+            send_append(send, (struct raft_message){.index = tail->match, .log_term = term});
+    }
+    if (now_ns - tail->moved_ns < SEND_SILENCE_NS)
+        return true;
+    return now_ns - send->follower.confirmed_ns < SEND_SILENCE_NS &&
+           !quarantine_peer_is_unfit(tail->replica, send->node);
 }
 
 /* After entries from the disk, it goes on until Raft has sent what it had in memory then. Otherwise
@@ -258,7 +284,7 @@ follow(struct tail *tail)
             target = status.last_index;
         if (core_has_next && tail->match >= target)
             return 0;
-        if (now_ns - tail->moved_ns >= SEND_SILENCE_NS)
+        if (!keeps_waiting(tail, now_ns))
             return -SKEIN_ETIMEDOUT;
         if (!core_has_next)
             rc = send_some(tail, &status, now_ns);

@@ -21,14 +21,17 @@ static struct run {
     uint32_t leader, follower, third, id_count;
     uint64_t chunk_bytes, append_bytes; /* sent to the follower */
     uint64_t silent_from;               /* no chunk arrives after so many bytes */
+    bool drops_entries;                 /* as the follower does with a long backlog */
 } t;
 
 static bool
 passes(uint32_t from, uint32_t to, struct bytes message)
 {
     struct envelope_chunk chunk;
-    if (to == t.follower && message.data[0] == ENVELOPE_RAFT && message.count >= ENTRY_BYTES)
+    if (to == t.follower && message.data[0] == ENVELOPE_RAFT && message.count >= ENTRY_BYTES) {
         t.append_bytes += message.count;
+        return !t.drops_entries;
+    }
     if (message.data[0] != ENVELOPE_SNAP_CHUNK || envelope_get_chunk(message, &chunk) < 0)
         return true;
     t.chunk_bytes += chunk.data.count;
@@ -225,6 +228,45 @@ REPLICA_SCENARIO(new_disk_loses_its_sender, 3)
     fixture_start(cluster, t.follower);
     fixture_await(cluster, has_all, t.follower);
     EXPECT(test_status(cluster, t.follower).snapshots_installed == 0);
+}
+
+/* Without memory for the tail it drops entries, and the leader keeps them for it. */
+REPLICA_SCENARIO(long_load_with_little_memory, 3)
+{
+    begin_stream(cluster, false);
+    write_entries(15);
+    fixture_checkpoint(cluster, t.leader);
+    struct replica *follower = fixture_replica(cluster, t.follower);
+    fixture_host()->memory_bytes_max = 1;
+    room_withdraw(follower);
+    struct account *account = follower->host->options.account = account_open("/", 1 << 20);
+    cluster->load_held = true;
+    t.silent_from = 0;
+    sleep_ms(30000);
+    EXPECT(follower->load && raft_figures(follower->raft).log_bytes > 0);
+    uint64_t last_index = raft_figures(follower->raft).last_index;
+    write_entries(5);
+    EXPECT(raft_figures(follower->raft).last_index == last_index);
+    cluster->load_held = false;
+    skein_wake_all(&cluster->load_wake);
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(test_status(cluster, t.follower).snapshots_installed == 1);
+    test_stop_all(cluster);
+    account_close(account);
+}
+
+/* Only the transfer holds the log, because the follower has missed too much. */
+REPLICA_SCENARIO(tail_waits_for_a_busy_follower, 3)
+{
+    begin_stream(cluster, false);
+    write_entries(10);
+    fixture_checkpoint(cluster, t.leader);
+    t.drops_entries = true;
+    t.silent_from = 0;
+    sleep_ms(50000);
+    t.drops_entries = false;
+    fixture_await(cluster, has_all, t.follower);
+    EXPECT(test_status(cluster, t.follower).snapshots_installed == 1);
 }
 
 /* ---- backups ---- */

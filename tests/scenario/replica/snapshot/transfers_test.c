@@ -29,6 +29,7 @@ static struct transfer {
     uint64_t lost_chunk, lost_append, append_count; /* by their number, from 1 */
     uint64_t silent_from;                           /* the offset from which no chunk arrives */
     bool loses_appends, loses_notice;               /* the second: Raft's own message, once */
+    bool loses_answers;                             /* to appends */
     struct wire_writer lost;
 } t;
 
@@ -50,6 +51,8 @@ passes(uint32_t from, uint32_t to, struct bytes message)
     struct envelope_ack ack;
     if (message.data[0] == ENVELOPE_RAFT && to == t.follower)
         return passes_append(message);
+    if (t.loses_answers && from == t.follower)
+        return fixture_raft_count(message, RAFT_APPEND_RESPONSE) == 0;
     if (message.data[0] == ENVELOPE_SNAP_ACK && envelope_get_ack(message, &ack) == 0) {
         t.ack_counts[ack.state]++;
         t.acked = ack.offset > t.acked ? ack.offset : t.acked;
@@ -518,9 +521,11 @@ REPLICA_SCENARIO(tail_unanswered, 3)
     write_meanwhile(cluster, 20);
     t.loses_appends = true;
     fixture_await(cluster, has_installed, 1);
+    sleep_ms(FIXTURE_TICK_MS);
+    t.loses_answers = true;
     EXPECT_IN(fixture_await(cluster, has_given_up, 0), 19900, 20200);
     EXPECT_IN(t.append_count, 19, 21);
-    t.loses_appends = false;
+    t.loses_appends = t.loses_answers = false;
     fixture_await(cluster, has_installed, 2);
     wire_writer_deinit(&t.lost);
 }
