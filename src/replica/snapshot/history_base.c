@@ -68,6 +68,16 @@ read_time(const struct replica_backup_file *file, uint64_t *out_time_ms)
     return rc;
 }
 
+/* During an upgrade the node may go back to release 0.5.0, which recycles a file with two names. */
+static bool
+may_link(const struct replica *replica)
+{
+    const struct replica_edition edition = replica->edition;
+    if (edition.log >= REPLICA_EDITION_CONTROL)
+        return edition.log >= REPLICA_EDITION_RANGES;
+    return edition.machine >= replica->host->options.machine_ops->edition;
+}
+
 /* The checkpoint is open as a backup, so it is not recycled before it has the new name. */
 static int
 link_checkpoint(const struct replica *replica, const struct history_name *name)
@@ -161,7 +171,7 @@ store_checkpoint(struct replica *replica, const struct history_base_order *order
         file.index == replica->recorder.run)
         name->kind = HISTORY_FILE_FIRST_BASE;
     rc = file.bytes > order->bytes_max ? -SKEIN_ETOOBIG : read_time(&file, &name->time_ms);
-    if (rc == 0 && link_checkpoint(replica, name) < 0)
+    if (rc == 0 && (!may_link(replica) || link_checkpoint(replica, name) < 0))
         rc = store(replica, &file, name);
     replica_backup_close(replica, &file);
     return rc;

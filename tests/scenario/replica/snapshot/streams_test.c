@@ -6,8 +6,10 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "base/mem.h"
+#include "core/io/space.h"
 #include "disk/read_ahead.h"
 #include "replica/control.h"
+#include "replica/history/folder.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "store/size.h"
@@ -291,6 +293,26 @@ REPLICA_SCENARIO(backup_beside_a_slow_checkpoint, 3)
     EXPECT(fixture_write(fixture_replica(cluster, t.leader), t.id_count++, ENTRY_BYTES) == 0);
     EXPECT(replica_backup_save(follower, "/test/backup", skein_deadline_in(SIM_SECOND), why) == 0);
     EXPECT(backup_read_state("/test/backup", check_state, NULL, why) == 0);
+}
+
+/* A node that may still go back to release 0.5.0 copies it. */
+REPLICA_SCENARIO(base_is_linked_only_after_an_upgrade, 3)
+{
+    static char dir[] = "/test/history";
+    struct history_folder folder = {.dir = dir, .is_on = true};
+    const struct history_base_order order = {.wants_fresh = true, .bytes_max = UINT64_MAX};
+    struct backend_space space;
+    begin(cluster);
+    struct replica *replica = fixture_replica(cluster, t.follower);
+    replica->host->options.history = &folder;
+    for (uint16_t log = REPLICA_EDITION_DIGESTS; log <= REPLICA_EDITION_RANGES; log++) {
+        replica->edition.log = log;
+        EXPECT(history_store_base(replica, &order) == 0);
+        EXPECT(file_space(fixture_checkpoint_path(cluster, t.follower), &space) == 0);
+        EXPECT(space.link_count == (log == REPLICA_EDITION_RANGES ? 2 : 1));
+        sleep_ms(FIXTURE_TICK_MS);
+    }
+    test_stop_all(cluster);
 }
 
 static int
