@@ -38,7 +38,7 @@ has_other_voters(const struct host *host)
     bool others = host->identity.map.count > 1 || host->identity.state == BOOTSTRAP_JOINING;
     for (uint32_t i = 0; i < host->group_count; i++)
         others |= raft_config_count(&host->groups[i]->config, RAFT_VOTER | RAFT_OUTGOING) > 1;
-    return others && (host->options.is_partition || host->options.peer_count > 1);
+    return others;
 }
 
 static int
@@ -141,6 +141,10 @@ aside_check(const struct host *host, char why[512])
         tell_simulator(host, &host->identity, AUDIT_DAMAGE);
     if (!has_other_voters(host))
         return refuse(host, why, "no other voter is known to have the data", REMEDY_EITHER);
+    /* With an empty directory, such a node would found a second cluster. */
+    if (!host->options.is_partition && host->options.peer_count <= 1)
+        return refuse(host, why, "--peers names no other node",
+                      "nothing was changed; start it with all members in --peers");
     if (host->options.refuse_damaged)
         return refuse(host, why, "--refuse-damaged", REMEDY_ANEW);
     return check_first_time(host, why);

@@ -344,6 +344,8 @@ REPLICA_SCENARIO(grown_cluster, 3)
     EXPECT(fixture_replica(cluster, 1)->roster.count == 3);
     test_stop(cluster, 1);
     test_remove("/test/1/wal");
+    EXPECT(fixture_try_start(cluster, 1) < 0 && strstr(fixture_why, "all members in --peers"));
+    cluster->founder_count = 3;
     fixture_start(cluster, 1);
     const struct identity *identity = &fixture_replica(cluster, 1)->host->identity;
     EXPECT(identity->rejoined && identity->group_count == 2);
