@@ -394,6 +394,23 @@ reconsider(void *arg, struct replica *replica)
     adapter_reconsider_edition(replica);
 }
 
+static void
+note_edition(void *highest, struct replica *replica)
+{
+    if (!control_is_witness(replica))
+        *(uint16_t *)highest = larger(*(uint16_t *)highest, replica_edition(replica).machine);
+}
+
+static void
+visit_replicas(struct skein_node *node, void (*visit)(void *arg, struct replica *replica),
+               void *arg)
+{
+    struct partition_map *map = partition_map_ref(partition_shard_map(shard_of(node)));
+    for (uint32_t i = 0; i < map->count; i++)
+        (void)!partition_visit(node->replicas.host, partition_at(map, i)->id, visit, arg);
+    partition_map_unref(map);
+}
+
 /* Lets this node's leaders raise their editions up to @allowed, and finds out how far all have. */
 static void
 raise_partitions(struct skein_node *node, uint16_t allowed)
@@ -403,10 +420,7 @@ raise_partitions(struct skein_node *node, uint16_t allowed)
     node->machine.adapter->upgrade.edition_allowed = allowed;
     if (allowed <= versions->lowest)
         return;
-    struct partition_map *map = partition_map_ref(partition_shard_map(shard_of(node)));
-    for (uint32_t i = 0; i < map->count; i++)
-        (void)!partition_visit(node->replicas.host, partition_at(map, i)->id, reconsider, NULL);
-    partition_map_unref(map);
+    visit_replicas(node, reconsider, NULL);
     if (node->replicas.root)
         adapter_reconsider_edition(node->replicas.root);
     if (partition_api_editions(node->machine.partitions, NULL, &editions,
@@ -438,6 +452,12 @@ run_round(struct skein_node *node)
     mem_free(numbers.list);
     judge(node);
     save(node);
+    /* Nodes of release 0.5.0 do not tell a data node which edition is in force. */
+    if (awaits_edition && common == 0 && !node->replicas.root) {
+        uint16_t highest = 0;
+        visit_replicas(node, note_edition, &highest);
+        versions->highest = larger(versions->highest, highest);
+    }
     /* Once one Raft group has an edition, there is no way back, and all others should follow. */
     if (has_map)
         raise_partitions(node, larger(awaits_edition ? common : 0, highest_in_force(node)));
