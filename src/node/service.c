@@ -196,10 +196,23 @@ open_service(struct node *node, char out_why[512])
 
 /* ---- management ---- */
 
+#define EDITIONS_NS UINT64_C(2000000000)
+
 static int
 save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
 {
     struct skein_node *user = arg;
+    struct partition_editions editions;
+    /* Such a partition would refuse too, but could not say why. */
+    if (user->machine.adapter->extras.migrate && user->options.machine->edition > 1 &&
+        partition_api_editions(user->machine.partitions, NULL, &editions,
+                               skein_deadline_in(EDITIONS_NS)) == 0 &&
+        editions.is_migrating) {
+        snprintf(out_why, 512,
+                 "the state is being migrated to edition %u; try again when that has ended",
+                 editions.highest);
+        return -SKEIN_EREFUSED;
+    }
     return node_backup_send(&user->replicas.access, user->options.machine->name,
                             user->node.settings->command_timeout_ns, sink, out_why);
 }

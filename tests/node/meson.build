@@ -22,6 +22,9 @@ test('node/binding', executable('node_binding_test', 'binding_test.c',
 if jansson.found()
   test('node/fatal', executable('node_fatal_test', 'fatal_test.c',
     dependencies: [node, sim_user, cmocka]), suite: ['unit', 'unsanitized'], timeout: 180)
+  test('node/migration', find_program('migration_test.py'),
+    args: [skein_exe, executable('node_migrating', 'migrating.c', dependencies: node)],
+    suite: ['program', 'long'], timeout: 300)
   fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources, dependencies: node)
   foreach scenario : ['service', 'partitions', 'killed', 'store']
     test('node/fatal_' + scenario, find_program('fatal_test.py'),
