@@ -139,10 +139,11 @@ struct skein_bytes skein_command_keep(const void *data, size_t count);
 
 /*
  * skein_command_edition - in `apply`, get the edition that was in force at the command's log entry;
- * in `query`, that of the state. It rises to skein_machine_ops.edition once every node runs that
- * version, and is the same whenever and wherever the command is applied. So a version that changes
- * a rule keeps the old one for lower editions.
- * **Returns** the edition; UINT16_MAX outside the library's calls, as in a unit test.
+ * in `query`, `migrate` and `next_timer_ms`, that of the state. It rises to
+ * skein_machine_ops.edition once every node runs that version, and is the same whenever and
+ * wherever the command is applied. So a version that changes a rule keeps the old one for lower
+ * editions.
+ * **Returns** the edition; UINT16_MAX anywhere else, as in a unit test.
  */
 uint16_t skein_command_edition(void);
 

@@ -21,8 +21,8 @@ extern "C" {
  *     rc = skein_upgrade_simulate(&upgrade, &sim_options, &result);
  *
  * Every node writes all the time, under the simulator's faults. All nodes but one are upgraded,
- * rolled back and upgraded again. Then the last one is upgraded, the state is migrated, and a node
- * restarts. The run fails if:
+ * rolled back and upgraded again. Then the last one is upgraded, and the state is migrated. A node
+ * restarts during the migration, and one after it. The run fails if:
  *
  * - a command has another reply on another replica, or when it is replayed by either version;
  * - after a command, two replicas answer a query differently;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: transactions through skein/node.h are atomic and exactly-once on every node and shard,
- * before, while and after the cluster splits.
+ * before, while and after the cluster splits, and while its edition rises.
  */
 #include <errno.h>
 #include <setjmp.h>
@@ -13,6 +13,7 @@
 
 #include "skein/call.h"
 #include "skein/fiber.h"
+#include "skein/machine.h"
 #include "skein/memory.h"
 #include "skein/node.h"
 #include "skein/sim.h"
@@ -253,9 +254,99 @@ pairs_stay_equal_through_splits(void **state)
     }
 }
 
+/* ---- an upgrade: a command has a key, and the edition that its transaction has read ---- */
+
+static unsigned applied_counts[3], divided_count;
+
+static void
+edition_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    applied_counts[skein_command_edition()]++;
+    divided_count += ((const uint8_t *)command->data)[1] != skein_command_edition();
+}
+
+static void
+edition_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
+{
+    skein_reply_put(reply, &(uint8_t){(uint8_t)skein_command_edition()}, 1);
+}
+
+static int
+write_edition(struct skein_transaction *transaction, void *arg)
+{
+    uint8_t command[2] = {(uint8_t)skein_random()};
+    ssize_t n = skein_transaction_read(transaction, command, 1, command + 1, 1);
+    return n < 0 ? (int)n : skein_transaction_write(transaction, command, 2);
+}
+
+static void
+transact_until_upgraded(void *partitions)
+{
+    while (applied_counts[2] < 100)
+        (void)!skein_partitions_transact(partitions, write_edition, NULL, patient());
+}
+
+/* The last node is upgraded while the others hold locks without a break. */
+static int
+upgrading_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct skein_machine_ops ops = counters_ops;
+    const struct skein_node_options options = {.machine = &ops,
+                                               .drop = counters_drop,
+                                               .merge = counters_merge,
+                                               .key_of = key_of,
+                                               .transaction_edition = 1};
+    struct skein_node *node = NULL;
+    struct skein_scope scope;
+    char flags[160], *argv[8], why[SKEIN_REPLICA_WHY_BYTES];
+    ops.apply = edition_apply;
+    ops.query = edition_query;
+    if (number == NODE_COUNT &&
+        CHECK(&check, open_node(&node, &options, number, flags, argv, why) == 0)) {
+        while (applied_counts[1] < 100)
+            pause_briefly();
+        skein_node_close(node);
+    }
+    ops.edition = 2;
+    if (CHECK(&check, open_node(&node, &options, number, flags, argv, why) == 0)) {
+        skein_scope_init(&scope);
+        for (unsigned i = 0; i < 4; i++)
+            CHECK(&check, skein_spawn(&scope, "client", transact_until_upgraded,
+                                      skein_node_partitions(node), SKEIN_STACK_LARGE) == 0);
+        skein_scope_join(&scope);
+        for (stepping_count--; stepping_count > 0;)
+            pause_briefly();
+        skein_node_close(node);
+    }
+    closed_count++;
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static void
+a_key_is_read_and_written_under_one_edition(void **state)
+{
+    for (uint64_t seed = 1; seed <= 3; seed++) {
+        struct skein_sim_result result;
+        const struct skein_sim_options options = {.seed = seed,
+                                                  .node_count = NODE_COUNT,
+                                                  .shard_count = 1,
+                                                  .node_main = upgrading_main,
+                                                  .workload_main = workload_main,
+                                                  .faults_ns = 1};
+        closed_count = applied_counts[1] = applied_counts[2] = 0;
+        stepping_count = NODE_COUNT;
+        assert_int_equal(skein_sim_run(&options, &result), 0);
+        assert_string_equal(result.why, "");
+        assert_int_equal(check.failed_count, 0);
+        assert_int_equal(divided_count, 0);
+    }
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(pairs_stay_equal_through_splits)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(pairs_stay_equal_through_splits),
+        cmocka_unit_test(a_key_is_read_and_written_under_one_edition)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

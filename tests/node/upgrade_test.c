@@ -29,7 +29,7 @@ enum { OWNER, ACCOUNT, VERB, AMOUNT, COMMAND_BYTES };
 enum { DEPOSIT, EMPTY };
 
 static enum mistake mistake;
-static unsigned later_step_count, refusal_count, late_old_row_count;
+static unsigned later_step_count, refusal_count, late_old_row_count, between_count;
 static uint64_t last_step_index;
 
 /* The first version stores 4 bytes of euros, and the second 8 bytes of cents. */
@@ -78,6 +78,7 @@ second_apply(void *table, const struct skein_command *command, struct skein_repl
     bool is_new = skein_command_edition() >= 2;
     if (last_step_index && command->index > last_step_index)
         late_old_row_count += skein_table_read(table, data, 2, &(uint64_t){0}, 8) == 4;
+    between_count += is_new && later_step_count == 0;
     if (data[VERB] == EMPTY)
         put_euros(table, data, 0, is_new);
     else if (data[AMOUNT] > 100 && (is_new || mistake == RULE_TOO_EARLY))
@@ -175,7 +176,7 @@ simulate(enum mistake made, uint64_t seed, uint32_t node_count, const char *flag
     options.seed = seed;
     options.node_count = node_count;
     mistake = made;
-    last_step_index = later_step_count = refusal_count = late_old_row_count = 0;
+    last_step_index = later_step_count = refusal_count = late_old_row_count = between_count = 0;
     assert_int_equal(skein_upgrade_simulate(&upgrade, &options, &result), 0);
     return result;
 }
@@ -198,7 +199,16 @@ a_correct_version_passes(void **state)
         assert_string_equal(result.why, "");
         assert_true(result.faults > 0 && refusal_count > 0 && last_step_index > 0);
         assert_int_equal(late_old_row_count, 0);
+        assert_true(between_count >= 20); /* commands have met a half-migrated table */
     }
+}
+
+static void
+a_table_on_disk_restarts_in_its_migration(void **state)
+{
+    struct skein_sim_result result = simulate(NONE, 4, 3, "--store=lmdb");
+    assert_string_equal(result.why, "");
+    assert_true(last_step_index > 0 && late_old_row_count == 0);
 }
 
 /* With five nodes, some partitions lack the last one, and must wait for it all the same. */
@@ -302,6 +312,50 @@ a_new_format_of_snapshots_must_wait(void **state)
         fail_msg("\"%s\"", result.why);
 }
 
+static unsigned timer_counts[3]; /* by the edition */
+
+/* The timer is due while the count is odd. */
+static uint64_t
+second_timer_ms(void *count)
+{
+    return skein_command_edition() >= 2 && *(uint64_t *)count % 2 ? 0 : UINT64_MAX;
+}
+
+static void
+timed_apply(void *count, const struct skein_command *command, struct skein_reply *reply)
+{
+    timer_counts[skein_command_edition()] += command->count == 1;
+    if (command->count > 1 || *(uint64_t *)count % 2)
+        counter_apply(count, command, reply);
+}
+
+static void
+a_new_timer_can_wait_for_the_edition(void **state)
+{
+    const struct skein_machine_ops first = {"counter",  counter_open, timed_apply, counter_query,
+                                            first_save, first_load,   mem_free};
+    struct skein_machine_ops second = first;
+    struct skein_machine_extras timed = SKEIN_MACHINE_EXTRAS_INIT;
+    second.edition = 2;
+    timed.next_timer_ms = second_timer_ms;
+    timed.timer_command = "T";
+    timed.timer_command_bytes = 1;
+    const struct skein_upgrade_options upgrade = {
+        {&(struct skein_node_options){&first}, NULL, first_command},
+        {&(struct skein_node_options){&second}, &timed, first_command},
+        random_query,
+        NULL,
+        skein_sim_run};
+    struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
+    struct skein_sim_result result;
+    for (options.seed = 1; options.seed <= 2; options.seed++) {
+        assert_int_equal(skein_upgrade_simulate(&upgrade, &options, &result), 0);
+        assert_string_equal(result.why, "");
+    }
+    assert_int_equal(timer_counts[1], 0);
+    assert_true(timer_counts[2] > 0);
+}
+
 int
 main(void)
 {
@@ -309,6 +363,8 @@ main(void)
         cmocka_unit_test(missing_callbacks_are_named),
         cmocka_unit_test(a_correct_version_passes),
         cmocka_unit_test(partitions_can_go_back_until_the_last_node),
+        cmocka_unit_test(a_table_on_disk_restarts_in_its_migration),
+        cmocka_unit_test(a_new_timer_can_wait_for_the_edition),
         cmocka_unit_test(each_mistake_is_found),
         cmocka_unit_test(a_new_format_of_snapshots_must_wait),
     };

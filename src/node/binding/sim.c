@@ -273,6 +273,7 @@ skein_binding_simulate_with(const struct skein_binding_simulation *simulation,
         gateway_abandon(run.gateway);
     for (uint32_t number = 1; number <= SKEIN_SIM_NODES_MAX; number++)
         binding_close_values(&run.checks, number);
+    fleet_end();
     history_deinit(&run.checks.history);
     binding_use_in_simulation(NULL);
     return rc;

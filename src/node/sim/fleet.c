@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cluster/partition/node.h"
 #include "node/service.h"
+#include "replica/api/table_machine.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
 
@@ -29,6 +30,13 @@ fleet_init(struct fleet *fleet, const struct skein_sim_options *options, bool up
                             .is_done = !upgrades};
     for (size_t i = 0; i < BASE_COUNT_OF(fleet->nodes); i++)
         fleet->nodes[i].wants_old = upgrades;
+    table_machine_rehearse(upgrades ? &fleet->is_paused : NULL);
+}
+
+void
+fleet_end(void)
+{
+    table_machine_rehearse(NULL);
 }
 
 /* ---- a node ---- */
@@ -112,8 +120,10 @@ follow_orders(void *arg)
         if (asks && partition_api_editions(node->machine.partitions, NULL, &editions,
                                            skein_deadline_in(GAP_NS_MIN)) == 0) {
             self->has_served = self->begun_order == self->order_count && node->versions.is_known;
-            fleet->is_migrated |= fleet->has_only_new && !editions.is_migrating &&
-                                  editions.lowest >= node->options.machine->edition;
+            if (fleet->has_only_new && editions.lowest >= node->options.machine->edition) {
+                fleet->is_raised = true;
+                fleet->is_migrated |= !editions.is_migrating;
+            }
         }
         if (skein_sleep(skein_deadline_in(LOOK_NS)) < 0)
             return;
@@ -207,10 +217,17 @@ fleet_upgrade(void *arg)
         restart(&schedule, first + i, false);
     for (uint32_t i = 0; i + 1 < count; i++)
         restart(&schedule, first + i, true);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
+        fleet->is_paused = i + 1 == count;
         restart(&schedule, first + i, false);
+    }
     fleet->has_only_new = true;
-    await(&schedule, &fleet->is_migrated);
+    await(&schedule, &fleet->is_raised);
+    if (!fleet->is_migrated) {
+        restart(&schedule, skein_random(), false);
+        fleet->is_paused = false;
+        await(&schedule, &fleet->is_migrated);
+    }
     restart(&schedule, first, false);
     fleet->is_done = !skein_cancelled();
 }

@@ -25,7 +25,9 @@ struct fleet {
     uint64_t faults_ns;
     bool upgrades;
     bool is_calm, has_only_new;
-    bool is_migrated; /* the new edition is in force everywhere, and no step remains */
+    bool is_raised;   /* the new edition is in force everywhere */
+    bool is_paused;   /* the migration waits after its first step */
+    bool is_migrated; /* the edition is raised, and no step remains */
     bool is_done;
     struct fleet_node nodes[SKEIN_SIM_NODES_MAX + 1];
 };
@@ -33,6 +35,8 @@ struct fleet {
 /* fleet_init - with @upgrades, the nodes begin on the old version. @flags are borrowed. */
 void fleet_init(struct fleet *fleet, const struct skein_sim_options *options, bool upgrades,
                 const char *const *flags, size_t flag_count);
+/* fleet_end - after the run, because this thread's migrations refer to the fleet. */
+void fleet_end(void);
 
 /* fleet_begin_node - node @number starts. **Returns** whether it is to run the old version. */
 bool fleet_begin_node(struct fleet *fleet, uint32_t number);

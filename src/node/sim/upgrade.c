@@ -224,6 +224,7 @@ skein_upgrade_simulate(const struct skein_upgrade_options *upgrade,
         admin_use_resources(NULL);
         current = NULL;
     }
+    fleet_end();
     history_deinit(&run.history);
     if (run.why[0]) {
         out_result->verdict = SKEIN_SIM_SAFETY;

@@ -146,7 +146,7 @@ skein_machine_fail(int code, const char *format, ...)
  */
 static _Thread_local const struct bytes *applying;
 
-/* The machine whose `apply`, `query` or `migrate` runs. */
+/* The machine whose `apply`, `query`, `migrate` or `next_timer_ms` runs. */
 static _Thread_local struct adapted *running;
 
 uint16_t
@@ -177,7 +177,10 @@ static uint64_t
 next_timer_ms(void *machine)
 {
     struct adapted *adapted = machine;
-    return adapted->timer_ms = adapted->adapter->extras.next_timer_ms(adapted->user);
+    running = adapted;
+    adapted->timer_ms = adapted->adapter->extras.next_timer_ms(adapted->user);
+    running = NULL;
+    return adapted->timer_ms;
 }
 
 static void
@@ -365,8 +368,10 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     struct table_guard guard = {0};
     if (step->edition > adapter->upgrade.highest_edition)
         adapter->upgrade.highest_edition = step->edition;
-    if (!adapter->extras.migrate)
+    if (!adapter->extras.migrate) { /* a timer may depend on the edition alone */
+        check_alarm(adapted, step->time_ms);
         return;
+    }
     uint64_t begun_ns = skein_now_ns();
     owner_forbid_suspending("a state machine's migrate callback suspended; do not sleep, wait or "
                             "do I/O in it, and divide long work into steps");

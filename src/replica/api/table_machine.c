@@ -3,6 +3,7 @@
 #include "replica/api/table_machine.h"
 
 #include "replica/api/adapter.h"
+#include "replica/compat/migration.h"
 #include "store/api.h"
 #include "store/table_stream.h"
 
@@ -70,6 +71,12 @@ skein_table_load(struct skein_table *table, struct skein_source *source)
     return rc;
 }
 
+void
+table_machine_rehearse(const bool *is_paused)
+{
+    migration_rehearse(is_paused);
+}
+
 int
 skein_table_migrate(struct skein_table *table, const struct skein_command *step,
                     struct skein_reply *next, skein_table_visit_fn *visit, void *arg)
@@ -83,7 +90,8 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
         skein_table_cursor_open(frozen, step->count ? step->data : "", step->count);
     struct skein_bytes key = {0}, value;
     int rc = skein_table_cursor_next(cursor, &key, &value);
-    for (unsigned count = 0; rc == 0 && count < MIGRATE_VISIT_COUNT; count++) {
+    unsigned count_max = step->count == 0 && migration_is_rehearsed() ? 1 : MIGRATE_VISIT_COUNT;
+    for (unsigned count = 0; rc == 0 && count < count_max; count++) {
         visit(arg, key, value);
         rc = skein_table_cursor_next(cursor, &key, &value);
     }

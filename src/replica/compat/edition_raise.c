@@ -14,6 +14,7 @@
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/request.h"
+#include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -23,6 +24,9 @@
 #define LOOK_NS UINT64_C(1000000000)
 /* Long enough for two status messages of every member that is up. */
 #define AWAIT_NS UINT64_C(2500000000)
+/* A lock may be stuck behind a partition that is down, so new transactions wait only in turns. */
+#define DRAIN_NS UINT64_C(1000000000)
+#define DRAIN_REST_NS UINT64_C(5000000000)
 
 int
 edition_explain(const struct host *host, struct replica_edition edition, char out_why[512])
@@ -142,6 +146,26 @@ edition_heard(struct host *host)
     }
 }
 
+bool
+edition_drains_locks(const struct replica *replica)
+{
+    return replica->edition_drain_until_ns && skein_now_ns() < replica->edition_drain_until_ns;
+}
+
+/* Whether @next could come between a transaction's reads and its writes, which the new rules might
+ * then refuse in one partition alone. Any entry that is not yet applied may take a lock. */
+static bool
+would_divide_transaction(const struct replica *replica, struct replica_edition next)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    struct raft_status status;
+    if (!ops->upgrade || !ops->txn_edition || replica->edition.machine < ops->txn_edition ||
+        next.machine <= replica->edition.machine || migration_is_pending(replica))
+        return false;
+    raft_status(replica->raft, &status);
+    return replica->applied_index < status.last_index || txn_held_locks(replica);
+}
+
 void
 edition_tick(struct replica *replica, uint64_t now_ns)
 {
@@ -155,6 +179,16 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
     next = common(replica);
+    if (would_divide_transaction(replica, next)) {
+        uint64_t *until_ns = &replica->edition_drain_until_ns;
+        if (*until_ns == 0 || now_ns >= *until_ns + DRAIN_REST_NS)
+            *until_ns = now_ns + DRAIN_NS;
+        replica->next_edition_ns = 0;
+        return;
+    }
+    replica->edition_drain_until_ns = 0;
+    if (migration_is_pending(replica) && migration_is_paused())
+        return;
     if (migration_is_pending(replica))
         next = replica->edition; /* the same entry again runs the next step */
     else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))

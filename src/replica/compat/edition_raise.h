@@ -23,6 +23,9 @@ bool edition_admits(const struct replica *replica, uint32_t node);
 void edition_heard(struct host *host);
 /* edition_tick - a leader raises the edition when all members read the next one. */
 void edition_tick(struct replica *replica, uint64_t now_ns);
+/* edition_drains_locks - whether the leader must begin no transaction, because a user's machine is
+ * to change its rules. Once no lock is held, it must propose nothing until the edition's entry. */
+bool edition_drains_locks(const struct replica *replica);
 /* edition_holds_sessions - whether the leader must keep its queue back because a session write is
  * in it and the edition in which sessions compare commands is about to be set. A new cluster starts
  * at edition 1. The wait is bounded, because a member that is down keeps the edition low. */

@@ -11,6 +11,26 @@
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 
+static _Thread_local const bool *rehearsal_is_paused;
+
+void
+migration_rehearse(const bool *is_paused)
+{
+    rehearsal_is_paused = is_paused;
+}
+
+bool
+migration_is_rehearsed(void)
+{
+    return rehearsal_is_paused != NULL;
+}
+
+bool
+migration_is_paused(void)
+{
+    return rehearsal_is_paused && *rehearsal_is_paused;
+}
+
 bool
 migration_is_pending(const struct replica *replica)
 {

@@ -19,6 +19,7 @@
 #include "replica/propose/resolve.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
+#include "replica/txn/participant.h"
 #include "replica/state/trusted_time.h"
 #include "skein/error.h"
 
@@ -224,7 +225,10 @@ propose_queue(struct replica *replica)
     if (replica_is_halted(replica) || backlog_is_long(replica) || awaits_clocks(replica, now_ns) ||
         edition_holds_sessions(replica, now_ns))
         return;
-    if (!list_is_empty(&replica->parking.parked))
+    bool drains = edition_drains_locks(replica);
+    if (drains && !txn_held_locks(replica))
+        return;
+    if (drains || !list_is_empty(&replica->parking.parked))
         txn_arrange_queue(replica);
     request_admit_writes(replica);
     /* Group commit: while the log is busy with two writes, the next one collects writes. */

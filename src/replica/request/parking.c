@@ -67,6 +67,8 @@ static bool
 is_held_back(const struct replica *replica, const struct request *request)
 {
     const struct txn_parking *parking = &replica->parking;
+    if (replica->edition_drain_until_ns && skein_now_ns() < replica->edition_drain_until_ns)
+        return begins_transaction(replica, request);
     return parking->starved_order &&
            (request->wait.order == 0 || request->wait.order > parking->starved_order) &&
            skein_now_ns() < parking->starved_until_ns && begins_transaction(replica, request);

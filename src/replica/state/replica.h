@@ -116,6 +116,7 @@ struct replica {
     struct fence fence;
     bool wants_control;                /* REPLICA_EDITION_CONTROL is to be set */
     uint64_t edition_awaited_until_ns; /* see edition_holds_sessions; 0: not begun */
+    uint64_t edition_drain_until_ns;   /* see edition_drains_locks; 0: not begun */
 
     struct peer_view views[REPLICA_NODES_MAX];
     uint64_t accepted_count; /* acknowledgements by all of them */

@@ -129,8 +129,8 @@ fn the_upgrade_keeps_the_money() {
                 total += u64::from(euros) * 100;
             }
             world.sleep(Duration::from_millis(50)).await;
+            assert_eq!(world.retry(|node| node.read(&())).await, total);
         }
-        assert_eq!(world.retry(|node| node.read(&())).await, total);
     });
 }
 
