@@ -101,6 +101,11 @@ struct skein_binding_extras {
         sizeof(struct skein_binding_extras), NULL, NULL, NULL, NULL, NULL, 0, 0 \
     }
 
+/* skein_binding_report_unreadable - in a callback that has stored a value in its table, report that
+ * the value does not decode. The node logs @why, at most once a minute on each shard, and lists the
+ * problem unreadable_value. A simulation fails. */
+void skein_binding_report_unreadable(const char *why);
+
 /* Takes a log line without its time and newline. Returns false to leave it to the usual output. */
 typedef bool skein_binding_log_fn(enum skein_log_level level, const char *module, const char *text);
 

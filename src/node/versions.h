@@ -21,8 +21,9 @@ struct skein_node;
 struct node_version {
     uint32_t node; /* 0: a version that some node ran earlier */
     uint16_t edition;
-    bool is_greeted;          /* since this process began */
-    bool is_silent;           /* it has missed a call since its last greeting */
+    bool is_greeted;  /* since this process began */
+    bool is_silent;   /* it has missed a call since its last greeting */
+    bool has_misread; /* a command, although its description gave no reason to expect that */
     struct bytes description; /* of its commands; may be empty */
 };
 

@@ -23,6 +23,7 @@
 #define WRITE_COUNT 50
 
 static int value_count;
+static bool is_unreadable;
 static uint64_t drift; /* makes every application differ, if it is not 0 */
 
 static void *
@@ -61,6 +62,8 @@ apply(void *total, const struct skein_command *command, struct skein_reply *repl
 {
     volatile char more_than_a_fiber_has[1 << 19];
     more_than_a_fiber_has[0] = 1;
+    if (is_unreadable)
+        skein_binding_report_unreadable("no total");
     *(uint64_t *)total += drift ? drift++ : (uint64_t)more_than_a_fiber_has[0];
     save(total, reply, out_why);
 }
@@ -109,6 +112,7 @@ open_client(void **state)
 {
     client = (struct client){0};
     drift = 0;
+    is_unreadable = false;
     skein_gateway_init(&client.gateway);
     return sem_init(&client.answered, 0, 0);
 }
@@ -162,6 +166,13 @@ replicas_that_differ_fail_the_run(void **state)
 {
     drift = 1;
     assert_non_null(strstr(simulate().why, "not deterministic"));
+}
+
+static void
+an_unreadable_value_fails_the_run(void **state)
+{
+    is_unreadable = true;
+    assert_non_null(strstr(simulate().why, "no total"));
 }
 
 static void
@@ -287,6 +298,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_missing_callback_is_named), TEST(replicas_that_differ_fail_the_run),
-        TEST(writes_survive_crashes), TEST(a_thread_writes_and_then_stops_the_node)};
+        TEST(an_unreadable_value_fails_the_run), TEST(writes_survive_crashes),
+        TEST(a_thread_writes_and_then_stops_the_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,6 +22,9 @@ test('node/binding', executable('node_binding_test', 'binding_test.c',
 if jansson.found()
   test('node/fatal', executable('node_fatal_test', 'fatal_test.c',
     dependencies: [node, sim_user, cmocka]), suite: ['unit', 'unsanitized'], timeout: 180)
+  test('node/slow_digest', executable('node_slow_digest_test', 'slow_digest_test.c',
+    dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180,
+    env: {'LSAN_OPTIONS': 'detect_leaks=0'})
   test('node/migration', find_program('migration_test.py'),
     args: [skein_exe, executable('node_migrating', 'migrating.c', dependencies: node)],
     suite: ['program', 'long'], timeout: 300)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* For migration_test.py: a service of $EDITION, whose migration goes on until a node is started
- * with $FINISH. Each node keeps printing the state. */
+ * with $FINISH. Each node keeps printing the state. With $UNREADABLE, no digest can read it. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,6 +55,12 @@ migrate(void *table, uint16_t edition, const struct skein_command *step, struct 
     (void)!skein_table_write(table, "k", 1, &state, sizeof state);
 }
 
+static bool
+refuse_value(const void *value, size_t count, struct skein_reply *out)
+{
+    return false;
+}
+
 static size_t
 key_of(const void *data, size_t count, const void **out_key)
 {
@@ -99,5 +105,6 @@ main(int argc, char **argv)
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     extras.routing_key = key_of;
     extras.migrate = migrate;
+    extras.digest_value = getenv("UNREADABLE") ? refuse_value : NULL;
     return skein_node_main_with(&options, &extras, argc, argv);
 }

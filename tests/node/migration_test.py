@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a migration goes on at its next step after a crash, from a backup and from history, and an
 old command keeps its edition there. A partitioned service says why it makes no backup meanwhile.
+A value that a digest cannot read is listed as a problem.
 
     migration_test.py SKEIN MIGRATING
 """
@@ -11,7 +12,7 @@ import shutil
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import Cluster, run
+from harness import Cluster, run, until
 
 SKEIN, MIGRATING = (os.path.abspath(path) for path in sys.argv[1:3])
 
@@ -63,3 +64,9 @@ with Service() as service:
     assert refusal.returncode and "being migrated to edition 2" in refusal.stderr, refusal
     service.finish()
     service.finish(backup)
+
+with Service() as service:
+    service.reach("begun=0 finished=0", EDITION="1", UNREADABLE="1")
+    assert "unreadable_value" not in str(service.api(1, "GET", "cluster"))
+    service.manage("cluster", "verify")
+    until(lambda: "unreadable_value" in str(service.api(1, "GET", "cluster")), "the problem is listed")

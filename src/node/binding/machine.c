@@ -4,16 +4,19 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/usage.h"
 #include "core/fiber/deep_stack.h"
 #include "node/versions.h"
 #include "obs/log.h"
 #include "replica/api/adapter.h"
 #include "skein/process.h"
+#include "skein/shard.h"
 #include "store/api.h"
 
 _Static_assert(SKEIN_BINDING_STACK_BYTES == DEEP_STACK_BYTES, "as the public header says");
 
 #define CHUNK_BYTES ((size_t)1 << 20)
+#define REPORT_GAP_NS UINT64_C(60000000000)
 
 enum frame_kind { FRAME_PLAIN, FRAME_KEYED, FRAME_TIMER };
 
@@ -395,6 +398,24 @@ digest_value(const void *value, size_t count, struct skein_reply *out)
 {
     return binding_encode_again(current(), SKEIN_BINDING_STORED, bytes_borrow(value, count),
                                 out->out);
+}
+
+void
+skein_binding_report_unreadable(const char *why)
+{
+    static _Thread_local uint64_t next_line_ns;
+    struct binding *binding = current();
+    char quoted[SKEIN_WHY_BYTES_MAX + 100];
+    USAGE_REQUIRE(binding && why,
+                  "no callback runs, or `why` is NULL; pass a text from a callback");
+    adapter_note_unreadable();
+    if (binding->checks) {
+        binding->checks->fail(binding->checks, why, NULL);
+    } else if (skein_now_ns() >= next_line_ns) {
+        next_line_ns = skein_deadline_in(REPORT_GAP_NS);
+        obs_log(OBS_ERROR, "service", "a stored value cannot be read back", "why=%s",
+                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    }
 }
 
 static uint64_t

@@ -88,6 +88,25 @@ binding_attach(struct binding *binding, struct skein_node *node)
 
 /* ---- forms of a command ---- */
 
+static void
+note_misreading(struct node_versions *versions, struct bytes description)
+{
+    for (size_t i = 0; i < versions->count; i++)
+        versions->list[i].has_misread |= is_equal(versions->list[i].description, description);
+}
+
+/* Whether a node runs a version that is known to differ where @description hides the type. */
+static bool
+has_misread(const struct node_versions *versions, struct bytes description)
+{
+    for (size_t i = 0; i < versions->count; i++) {
+        const struct node_version *version = &versions->list[i];
+        if (version->node && version->has_misread && is_equal(version->description, description))
+            return true;
+    }
+    return false;
+}
+
 /* Replaces @form by what the version of @description would write. **Returns** whether that is still
  * the same command. */
 static bool
@@ -98,10 +117,17 @@ translate(struct skein_node *node, struct bytes description, struct wire_writer 
     struct coding it = {&binding->own, view(form), {&projected}, .description = description};
     deep_stack_call(call_project, &it);
     struct bytes result = view(&projected);
-    if (it.fit == SKEIN_BINDING_UNSURE && node_versions_try(node, description, result, &tried))
+    bool is_unsure = it.fit == SKEIN_BINDING_UNSURE;
+    bool is_tried = is_unsure && node_versions_try(node, description, result, &tried);
+    /* Silence alone holds nothing back, because that node may run another build of this source. */
+    if (is_tried)
         result = view(&tried);
+    else if (is_unsure && has_misread(&node->versions, description))
+        it.fit = SKEIN_BINDING_UNFIT;
     bool is_whole = it.fit != SKEIN_BINDING_UNFIT &&
                     binding_is_same(binding, SKEIN_BINDING_COMMAND, view(form), result);
+    if (is_tried && !is_whole)
+        note_misreading(&node->versions, description);
     form->count = 0;
     wire_put_raw(form, result.data, result.count);
     wire_writer_deinit(&projected);

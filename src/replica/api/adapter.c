@@ -160,6 +160,13 @@ skein_command_edition(void)
     return adapter_edition(running);
 }
 
+void
+adapter_note_unreadable(void)
+{
+    if (running)
+        running->adapter->upgrade.unreadable_ns = skein_now_ns();
+}
+
 struct skein_bytes
 skein_command_keep(const void *data, size_t count)
 {

@@ -33,7 +33,7 @@ struct adapter_upgrade {
     _Atomic uint16_t highest_edition; /* that one of them was raised to */
     _Atomic uint16_t old_edition;     /* of a command that was applied before has_asked; or 0 */
     _Atomic bool has_asked;           /* for skein_command_edition */
-    _Atomic uint64_t unreadable_ns;   /* when digest_value last failed; or 0 */
+    _Atomic uint64_t unreadable_ns;   /* when a value last failed to decode; or 0 */
     const char *_Atomic slow_callback;
     _Atomic uint64_t slow_ms, slow_at_ns;
 };
@@ -111,6 +111,8 @@ void adapter_reconsider_edition(struct replica *replica);
 
 /* adapter_note_unasked - a command was applied, and the program has never asked for an edition. */
 void adapter_note_unasked(struct adapted *adapted);
+/* adapter_note_unreadable - the callback that runs has stored a value that it cannot decode. */
+void adapter_note_unreadable(void);
 /* adapter_note_duration - the user's @callback, a literal, has held the thread for @ns. */
 void adapter_note_duration(struct adapted *adapted, const char *callback, uint64_t ns);
 

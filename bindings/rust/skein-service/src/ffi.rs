@@ -31,7 +31,7 @@ pub(crate) unsafe fn string(text: *const c_char) -> String {
 
 /// `text` as one line of ASCII that fits an `out_why`, with its zero. The library shortens and
 /// stores such lines by bytes, so they must not have characters that could be cut.
-fn line_of(text: &str) -> Vec<u8> {
+pub(crate) fn line_of(text: &str) -> Vec<u8> {
     let mut line = Vec::new();
     for character in text.chars().take(sys::SKEIN_WHY_BYTES_MAX as usize) {
         match character {

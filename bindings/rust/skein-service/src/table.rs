@@ -107,6 +107,9 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     }
 
     /// Inserts or replaces an entry.
+    ///
+    /// A value that does not decode again is stored all the same, but the node logs an error and
+    /// lists the problem `unreadable_value`, and a simulation fails.
     pub fn insert(&mut self, key: &(impl Lookup<K> + ?Sized), value: &V) -> Result<(), Refused> {
         let mut bytes = key::scratch_of(key);
         let key_bytes = bytes.len();
@@ -118,7 +121,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
             let (key_at, value_at) = (key.as_ptr().cast(), value.as_ptr().cast());
             sys::skein_table_write(self.raw, key_at, key.len(), value_at, value.len())
         };
-        outcome_of_change(rc).map(drop)
+        outcome_of_change(rc).map(|_| read_back::<V>(value))
     }
 
     /// Removes an entry, and returns whether there was one.
@@ -281,6 +284,21 @@ impl Drop for Value {
 unsafe fn view(bytes: &sys::skein_bytes) -> &[u8] {
     // SAFETY: the caller promises that.
     unsafe { ffi::slice(bytes.data.cast(), bytes.count) }
+}
+
+/// This only reports. A refusal would change the outcome of commands that release 0.5.0 committed.
+fn read_back<V: DeserializeOwned>(bytes: &[u8]) {
+    let error = match ffi::catch(|| encoding::decode::<V>(bytes).map(drop)) {
+        Ok(Err(error)) => error.to_string(),
+        Err(ffi::Unwound::Panic(message)) => message,
+        _ => return,
+    };
+    let name = std::any::type_name::<V>();
+    let line = ffi::line_of(&format!(
+        "the table was given a {name} that does not decode: {error}"
+    ));
+    // SAFETY: the line ends with a zero, and a table exists only within a callback.
+    unsafe { sys::skein_binding_report_unreadable(line.as_ptr().cast()) };
 }
 
 fn decode_stored<V: DeserializeOwned>(bytes: &[u8]) -> V {

@@ -431,6 +431,9 @@ impl Default for skein_binding_extras {
         }
     }
 }
+extern "C" {
+    pub fn skein_binding_report_unreadable(why: *const ::core::ffi::c_char);
+}
 pub type skein_binding_log_fn = ::core::option::Option<
     unsafe extern "C" fn(
         level: skein_log_level,

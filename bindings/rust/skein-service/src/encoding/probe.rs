@@ -22,6 +22,8 @@ pub(super) enum Found {
     Plain(&'static str, usize),
     /// A struct or an enum, with the name of its type unless it is a variant.
     Named(&'static str, Option<&'static str>, Names),
+    /// The tag of an enum must be one of these.
+    Variants(Names),
     /// The struct needs this field too.
     Missing(&'static str),
     /// It has been given a field under two of its names.
@@ -132,7 +134,12 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 
     serde::forward_to_deserialize_any!(identifier ignored_any);
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Found> {
+    /// An enum with `#[serde(tag)]` misses its tag, and lists its variants when given a wrong one.
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Found> {
+        if let Self::Path([], given) = self {
+            let entries = given.unwrap_or_default().iter().map(|tag| (*tag, "\0"));
+            visitor.visit_map(MapDeserializer::<_, Found>::new(entries))?;
+        }
         Err(Found::Hidden)
     }
 
@@ -274,6 +281,10 @@ impl de::Error for Found {
 
     fn missing_field(field: &'static str) -> Self {
         Self::Missing(field)
+    }
+
+    fn unknown_variant(_: &str, variants: Names) -> Self {
+        Self::Variants(variants)
     }
 
     fn duplicate_field(_: &'static str) -> Self {

@@ -16,6 +16,8 @@ const SHAPE_COUNT_MAX: usize = 4096;
 const HIDDEN: &str = "hidden";
 /// A struct that may require more fields than are known.
 const OPEN_STRUCT: &str = "open struct";
+/// An enum whose variant is named by its one required field. The variants' own fields are hidden.
+const TAGGED: &str = "tagged";
 
 /// The first shape is the type itself.
 pub(crate) struct Schema(Vec<Shape>);
@@ -38,11 +40,18 @@ impl Explorer {
     fn explore(&mut self, path: &[usize]) -> usize {
         let place = self.shapes.len();
         let has_room = path.len() < PATH_LENGTH_MAX && place < SHAPE_COUNT_MAX;
-        let found = if has_room {
+        let mut found = if has_room {
             (self.probe)(path, None)
         } else {
             Found::Hidden
         };
+        let mut required = Vec::new();
+        if let Found::Missing(tag) = found {
+            if let Found::Variants(names) = (self.probe)(path, Some(&[tag])) {
+                found = Found::Named(TAGGED, None, names);
+                required.push(vec![tag.into()]);
+            }
+        }
         if let Some((_, place)) = self.seen.iter().find(|(seen, _)| *seen == found) {
             return *place;
         }
@@ -57,7 +66,7 @@ impl Explorer {
         let mut shape = Shape {
             kind: kind.into(),
             parts: Vec::new(),
-            required: Vec::new(),
+            required,
         };
         if kind == "struct" && !self.find_required(path, &names, &mut shape.required) {
             shape.kind = OPEN_STRUCT.into();
@@ -245,6 +254,11 @@ impl Projection<'_> {
                 self.add(variant(inner[0])?, inner[1], depth + 1)?;
             }
             ("struct" | OPEN_STRUCT, Item::Map(_)) => self.add_struct(shape, &inner, depth)?,
+            (TAGGED, Item::Map(_)) => {
+                let tag = shape.required.first()?.first()?;
+                let entry = inner.chunks(2).find(|entry| is_name(entry[0], tag))?;
+                self.add(variant(entry[1])?, value, depth + 1)?;
+            }
             ("list" | "tuple" | "map" | "enum" | "struct" | OPEN_STRUCT, _) => return None,
             (kind, item) => {
                 match takes(kind, &item) {

@@ -3,9 +3,11 @@
 //! `tests/rust/readme_test.py` checks that its code is that of this file.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::task::{self, Poll, Wake};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -176,7 +178,9 @@ impl Cluster {
     /// The ports are on an address from which nothing connects, so that they stay free.
     fn new(count: usize) -> Self {
         let id = std::process::id();
-        let host = format!("127.{count}.{}.{}:0", id / 250 % 250, id % 250 + 1);
+        static NEXT: AtomicU8 = AtomicU8::new(1);
+        let serial = NEXT.fetch_add(1, Relaxed);
+        let host = format!("127.{serial}.{}.{}:0", id / 250 % 250, id % 250 + 1);
         let ports: Vec<_> = (0..count)
             .map(|_| TcpListener::bind(&host).unwrap())
             .collect();
@@ -184,7 +188,7 @@ impl Cluster {
             .iter()
             .zip(1..)
             .map(|(port, node)| format!("{node}={}", port.local_addr().unwrap()));
-        let dir = std::env::temp_dir().join(format!("skein-bank-{id}-{count}"));
+        let dir = std::env::temp_dir().join(format!("skein-bank-{id}-{serial}"));
         fs::create_dir(&dir).unwrap();
         Self {
             dir,
@@ -193,6 +197,10 @@ impl Cluster {
     }
 
     fn start<S: Service>(&self, node: u32) -> LocalNode<S> {
+        self.start_with(node, None)
+    }
+
+    fn start_with<S: Service>(&self, node: u32, flag: Option<String>) -> LocalNode<S> {
         let flags = [
             format!("--node={node}"),
             format!("--peers={}", self.peers),
@@ -201,7 +209,7 @@ impl Cluster {
             "--segment-bytes=1M".into(),
             "--shutdown-timeout-ms=60000".into(),
         ];
-        let node = Program::new().start(flags).unwrap();
+        let node = Program::new().start(flags.into_iter().chain(flag)).unwrap();
         assert_ne!(node.listener().local_addr().unwrap().port(), 0);
         node
     }
@@ -308,4 +316,101 @@ fn the_checkpoint_of_a_clean_stop_becomes_a_table() {
     let sample = b"\x01\0\0\0\x01\0\x0a\0\0\0\x82\xf6\x81\x83\x63u32\x80\x80";
     let stored = fs::read(cluster.dir.join("1/versions")).unwrap();
     assert!(stored.windows(sample.len()).any(|bytes| bytes == sample));
+}
+
+#[derive(Serialize, Deserialize)]
+struct Job {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    tags: Vec<u8>,
+}
+
+crate::service!(
+    Jobs(Table<u8, Job>),
+    |jobs, tags: Vec<u8>| -> bool { jobs.insert(&0, &Job { tags }).is_ok() },
+    |jobs, _: ()| -> usize { jobs.len() }
+);
+
+#[test]
+fn a_row_that_does_not_decode_is_a_problem_at_once() {
+    let mut cluster = Cluster::new(2);
+    let peers = cluster.peers.clone();
+    let (own, http) = peers.split_once(",2=").unwrap();
+    cluster.peers = own.into();
+    let node = cluster.start_with::<Jobs>(1, Some(format!("--http={http}")));
+    let is_listed = || {
+        let (mut stream, mut answer) = (TcpStream::connect(http).unwrap(), String::new());
+        write!(
+            stream,
+            "GET /api/v1/cluster HTTP/1.0\r\nHost: {http}\r\n\r\n"
+        )
+        .unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains("\"leader\""), "{answer}");
+        answer.contains("unreadable_value")
+    };
+    assert!(write(&node, &vec![1]) && !is_listed());
+    assert!(write(&node, &vec![]));
+    let start = Instant::now();
+    while !is_listed() {
+        assert!(start.elapsed().as_secs() < 60);
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn a_row_that_does_not_decode_fails_a_simulation() {
+    let result = crate::brief::<Jobs>().try_run(async |world| {
+        world.retry(|node| node.write(&vec![])).await;
+    });
+    let message = result.unwrap_err().message;
+    assert!(message.contains("missing field `tags`"), "{message}");
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum OldTagged {
+    Add {},
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum NewTagged {
+    Add { bonus: Option<u8> },
+    Double,
+}
+
+crate::service!(Older(u8), |_, _: OldTagged| -> () {}, |_, _: ()| -> () {});
+crate::service!(Newer(u8), |_, _: NewTagged| -> () {}, |_, _: ()| -> () {});
+
+#[test]
+fn tagged_commands_wait_for_an_old_node_that_is_down() {
+    let cluster = Cluster::new(3);
+    let old = cluster.start::<Older>(3);
+    let [one, _two] = [1, 2].map(|node| cluster.start::<Newer>(node));
+    let [plain, wider] = [None, Some(1)].map(|bonus| NewTagged::Add { bonus });
+    let hasty = one.with_timeout(Duration::from_secs(1));
+    let waits = |command| {
+        retry(|| async {
+            match hasty.write(command).await {
+                Err(Error::NotApplied(Reason::Edition)) => Ok(true),
+                result => result.map(|()| false),
+            }
+        })
+    };
+    write(&old, &OldTagged::Add {});
+    write(&one, &plain);
+    old.stop().unwrap();
+    assert!(waits(&NewTagged::Double));
+    write(&one, &plain);
+
+    // A hidden field is held back only once the old node has been seen to lose it.
+    let old = cluster.start::<Older>(3);
+    write(&old, &OldTagged::Add {});
+    assert!((0..10_000).any(|_| waits(&wider)));
+    old.stop().unwrap();
+    assert!(waits(&wider));
+
+    let _three = cluster.start::<Newer>(3);
+    write(&one, &wider);
+    write(&one, &NewTagged::Double);
 }

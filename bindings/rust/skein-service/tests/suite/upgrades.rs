@@ -14,7 +14,7 @@ use crate::{brief, service};
 const PAUSE: Duration = Duration::from_millis(50);
 
 macro_rules! commands {
-    ($module:ident, $simulation:expr, $(#[$form:meta])*) => {
+    ($module:ident, $is_hidden:expr, $simulation:expr, $(#[$form:meta])*) => {
         mod $module {
             use super::*;
 
@@ -61,16 +61,18 @@ macro_rules! commands {
                 let add = |amount, bonus, parts| New::Add { bonus, parts, amount, owner: None };
                 $simulation.run(async move |world| {
                     let nested = |inner| add(1, None, vec![("part".into(), inner)]);
-                    let (plain, mut waits) = (nested(add(255, None, vec![])), 0);
+                    let (plain, mut waits, mut plain_waits) = (nested(add(255, None, vec![])), 0, 0);
                     let others = [New::Double, nested(New::Double), add(256, None, vec![]), add(1, Some(1), vec![])];
                     while !world.is_calm() {
                         let refused = Err(Error::NotApplied(Reason::Edition));
-                        assert_ne!(world.any_node().write(&plain).await, refused);
+                        plain_waits += u32::from(world.any_node().write(&plain).await == refused);
                         let other = &others[world.random(0..4) as usize];
                         waits += u32::from(world.any_node().write(other).await == refused);
                         world.sleep(PAUSE).await;
                     }
                     assert!(waits > 10);
+                    // With hidden fields, all commands wait while the last old node restarts.
+                    assert!(plain_waits <= if $is_hidden { waits / 4 } else { 0 }, "{plain_waits}, {waits}");
                     for command in &others {
                         world.retry(|node| node.write(command)).await;
                     }
@@ -82,10 +84,11 @@ macro_rules! commands {
 
 commands!(
     plain,
+    false,
     Simulation::<Second>::new().seeds(2).upgrade_from::<First>(),
 );
 // A node of the old version must be asked about these, so there are no faults.
-commands!(tagged, Simulation::<Second>::new().seeds(1).upgrade_from::<First>().duration(Duration::ZERO), #[serde(tag = "type")]);
+commands!(tagged, true, Simulation::<Second>::new().seeds(1).upgrade_from::<First>().duration(Duration::ZERO), #[serde(tag = "type")]);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Plain {
