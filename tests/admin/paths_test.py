@@ -69,6 +69,11 @@ def rows():
                  for methods in document["paths"].values() for one in methods.values()}
         assert set(re.findall(r"^\S+", cluster.run("api").stdout, re.M)) == table.keys()
         token = cluster.api(1, "POST", "access/tokens", {"name": "t", "role": "admin"})["token"]
+        # A reply of SKEIN API needs its length first, so RESP streams a backup with SKEIN SNAPSHOT.
+        stream = table.pop("stream-backup")
+        for path, address in paths(cluster).items():
+            error = outcome(cluster, ["--connect", address, "--token", token], "stream-backup", stream, None)
+            assert "use HTTP or QUIC" in error if path == "resp" else not error, error
         for name, operation in table.items():
             # One path may change what the next finds, or meet a partition that is still starting.
             until(lambda name=name, operation=operation: len({
