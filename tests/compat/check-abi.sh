@@ -12,6 +12,8 @@ printf '[suppress_function]\nsymbol_name_regexp = ^skein__\n[suppress_variable]\
     >"$dir/internal"
 # abidiff knows a public header only by its base name, which private ones such as msg/socket.h share.
 printf '[suppress_type]\nsource_location_not_regexp = include/skein/\n' >>"$dir/internal"
+# The rule above misses this enum of the private core/backend.h, which no installed header names.
+printf '[suppress_type]\nname = backend_op_kind\n' >>"$dir/internal"
 # This struct begins with its size, so that it can grow at its end.
 printf '[suppress_type]\nname = skein_machine_extras\nhas_data_member_inserted_at = end\n' >>"$dir/internal"
 soname() { objdump -p "$1" | awk '$1 == "SONAME" { print $2 }'; }

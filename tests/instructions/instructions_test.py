@@ -141,9 +141,10 @@ class Run:
                    "--cache-sim=no", "--vgdb=no", f"--{tool}-out-file={self.out}",
                    folder / Path(self.words[0]).name]
         command += [word.format(port=port, peer_port=port + 1, folder=folder) for word in self.words[1:]]
+        # The harness's preloaded disk would be counted too.
         with open(self.log, "wb") as log:
             self.server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                           env=ENVIRONMENT)
+                                           env=ENVIRONMENT | {"LD_PRELOAD": ""})
 
     def __enter__(self):
         return self
