@@ -230,10 +230,9 @@ class Drill(Cluster):
         self.versions = restored
 
     def grow_again(self):
-        # As the manual says, a restored cluster commits nothing while its second node gets the data.
+        self.write_through(1)
         self.start(2)
         self.await_ready(2)
-        self.write_through(1)
         self.start(3)
         self.await_ready(3)
         self.tool("cluster", "can-stop", 1, "--wait")

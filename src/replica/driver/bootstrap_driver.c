@@ -27,6 +27,8 @@
 #define GOSSIP_NS_MIN (5 * UINT64_C(1000000))
 #define GOSSIP_UNINITIALIZED_NS (100 * UINT64_C(1000000))
 #define GOSSIP_JOINING_NS (500 * UINT64_C(1000000))
+/* A smaller state is copied long before a write times out. */
+#define LONG_COPY_BYTES (UINT64_C(4) << 20)
 
 static void
 tell(struct host *host, uint32_t node, bool join)
@@ -174,6 +176,41 @@ refuses_witness(struct replica *replica, int old, uint64_t applicant)
     return true;
 }
 
+/* Whether a cluster that grows from one node, as after a restore, would commit nothing until one
+ * more voter had the data. Only the first Raft group's roster can promise a later vote, and a group
+ * that sleeps would not keep that promise. */
+static bool
+must_learn_first(const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    if (host->identity.map.count != 1 || host->options.is_partition || host->group_count > 1 ||
+        host->options.quiesce_ticks || replica->edition.log < REPLICA_EDITION_KEYS ||
+        replica->room.state_bytes < LONG_COPY_BYTES)
+        return false;
+    struct raft_status status;
+    uint32_t voter_count = 1, ready_count = 0;
+    raft_status(replica->raft, &status);
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        uint64_t id = id_at(&replica->config, i);
+        const struct raft_peer_status *peer = raft_status_peer(&status, id);
+        if (!(replica->config.roles[i] & RAFT_VOTER))
+            continue;
+        voter_count++;
+        ready_count += id == host->raft_id || (peer && peer->state == RAFT_REPLICATE);
+    }
+    return ready_count <= voter_count / 2;
+}
+
+/* The promise is in the log, so it outlasts this leader. members_turn keeps it. */
+static void
+promise_vote(const struct replica *replica, uint32_t node, struct wire_writer *out)
+{
+    struct roster roster = *members_roster(replica);
+    for (uint32_t i = 0; i < roster.count; i++)
+        roster.peers[i].to_promote |= roster.peers[i].node == node;
+    roster_encode(out, &roster);
+}
+
 /* The leader replaces a node's disk: the old one out, then the new one in, one change at a time. */
 static void
 let_in(struct replica *replica, uint64_t applicant)
@@ -211,8 +248,15 @@ let_in(struct replica *replica, uint64_t applicant)
         change.changes[change.change_count++] =
             (struct raft_change){RAFT_CHANGE_ADD_LEARNER, applicant};
     }
+    struct wire_writer roster = {0};
+    if (change.changes[0].type == RAFT_CHANGE_ADD_VOTER && must_learn_first(replica)) {
+        promise_vote(replica, replica_raft_node(applicant), &roster);
+        change.changes[0].type = RAFT_CHANGE_ADD_LEARNER;
+        change.context = bytes_borrow(roster.data, roster.count);
+    }
     uint64_t index, term;
     int rc = raft_propose_config(replica->raft, &change, &index, &term);
+    wire_writer_deinit(&roster);
     replica_signal(replica);
     obs_log(OBS_INFO, "replica", old >= 0 ? "old disk out" : "new disk in",
             "node=%u of=%u result=%s", host->options.node, replica_raft_node(applicant),

@@ -535,12 +535,51 @@ is_copying(struct replica *replica)
     return replica->host->sends.active > 0;
 }
 
+/* Gives the learner at @place in the roster its promised vote, if it has caught up. It takes one
+ * entry and no change of members, which would wait for all the other nodes to return. */
+static void
+promote_returned(struct replica *replica, uint32_t place)
+{
+    struct roster roster = replica->roster;
+    struct replica_peer *listed = roster_at(&roster, place);
+    int at = members_find(replica, listed->node);
+    if (at < 0 || replica->config.roles[at] != RAFT_LEARNER || !replica_is_leader(replica) ||
+        raft_config_joint(&replica->config) || !members_answers(replica, listed->node))
+        return;
+    struct raft_status status;
+    raft_status(replica->raft, &status);
+    const struct raft_peer_status *peer = raft_status_peer(&status, replica->config.ids[at]);
+    if (!peer || peer->state != RAFT_REPLICATE ||
+        !is_caught_up(replica, place, peer, status.last_index))
+        return;
+    struct wire_writer out = {0};
+    listed->to_promote = false;
+    roster_encode(&out, &roster);
+    struct raft_conf_change conf = {.v1 = true,
+                                    .changes = {{RAFT_CHANGE_ADD_VOTER, peer->id}},
+                                    .change_count = 1,
+                                    .context = bytes_borrow(out.data, out.count)};
+    uint64_t index, term;
+    int rc = raft_propose_config(replica->raft, &conf, &index, &term);
+    wire_writer_deinit(&out);
+    if (rc < 0) /* the next tick tries again */
+        return;
+    obs_log(OBS_INFO, "replica", "promoting a node that has caught up", "node=%u of=%u",
+            replica->host->options.node, listed->node);
+    replica_signal(replica);
+}
+
 void
 members_turn(struct replica *replica, uint64_t now_ns)
 {
     struct member_change *change = &replica->change;
-    if (change->status.state != REPLICA_CHANGE_RUNNING)
+    if (change->status.state != REPLICA_CHANGE_RUNNING) {
+        /* keys.c promotes the nodes that have a ticket. */
+        for (uint32_t i = 0; i < replica->roster.count && !replica->host->options.is_partition; i++)
+            if (replica->roster.peers[i].to_promote && !replica->roster.peers[i].ticket)
+                promote_returned(replica, i);
         return;
+    }
     int rc = step(replica, now_ns);
     if (is_copying(replica))
         change->sent_ns = now_ns;
