@@ -132,4 +132,23 @@ def on_a_small_disk():
         cluster.logged(node, "(?s)no room for a snapshot.*snapshot installed")
 
 
-run_cases([in_memory, in_lmdb, with_partitions, on_a_small_disk], sys.argv[2:])
+def restored_on_a_small_disk():
+    """The restored file fits, but not the table beside it."""
+    with Cluster(SKEIN, 1, "--store", "lmdb", *FLAGS) as cluster:
+        backup = cluster.dir / "backup"
+        fill(cluster, 1, KEY_COUNT)
+        cluster.run("snapshot", "save", backup, "--connect", cluster.address(1))
+        cluster.kill(1)
+        shutil.rmtree(cluster.data(1))
+        cluster.run("snapshot", "restore", backup, "--data", cluster.data(1), "--node", 1)
+        cluster.start(1, disk=(disk := Disk(size_bytes=backup.stat().st_size * 10 // 7)))
+        cluster.await_exit(1, status=1)
+        assert re.search(r"lacks at least \d+ MiB to build the table", cluster.log(1)), cluster.log(1)
+        disk.change(size_bytes=backup.stat().st_size * 5)
+        cluster.start(1, disk=disk)
+        cluster.await_ready(1)
+        with cluster.client(1) as client:
+            assert client("DBSIZE") == KEY_COUNT
+
+
+run_cases([in_memory, in_lmdb, with_partitions, on_a_small_disk, restored_on_a_small_disk], sys.argv[2:])

@@ -2,9 +2,11 @@
 /* Starts Raft from a data directory: loads the newest checkpoint, opens the log, and reconciles the
  * two. A crash can leave the checkpoint ahead of the log. The log never starts after the
  * checkpoint, unless files were lost. */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "core/io/space.h"
 #include "replica/apply/fatal.h"
 #include "replica/apply/load.h"
 #include "replica/reconfig/members.h"
@@ -22,6 +24,7 @@
 #include "raft/inspect.h"
 #include "replica/recovery/log_repair.h"
 #include "skein/error.h"
+#include "store/size.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -55,6 +58,31 @@ judge_failed_load(const struct replica *replica, const char *path, int code, cha
     return -SKEIN_EFORMAT;
 }
 
+/* The first start after a restore fills a table on disk from the file at @path, which stays until
+ * the table is durable. That may take an hour, so a load that cannot fit does not begin. */
+static int
+check_room_for_table(const struct replica *replica, const char *path, char out_why[512])
+{
+    const struct host *host = replica->host;
+    struct store_size size;
+    struct skein_stat stat;
+    struct backend_space space;
+    if (host->identity.log_begun || host->options.is_partition || !persist_is_machines(replica) ||
+        !room_measure(replica, &size) || skein_file_stat(path, &stat) < 0 ||
+        file_space(replica->dir, &space) < 0 || space.total_bytes == 0)
+        return 0;
+    /* The pages of an interrupted load are reused. */
+    uint64_t missing_bytes = amount_less(stat.size_bytes, space.free_bytes + size.file_bytes);
+    if (missing_bytes == 0)
+        return 0;
+    snprintf(out_why, 512,
+             "%.250s: the disk lacks at least %" PRIu64
+             " MiB to build the table beside the restored file; "
+             "enlarge it or free some space, and start again",
+             replica->dir, (missing_bytes >> 20) + 1);
+    return -ENOSPC;
+}
+
 int
 recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, char out_why[512])
 {
@@ -84,6 +112,9 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
         snprintf(out_why, 512, "%.400s: cannot be listed (%s)", replica->dir, skein_error_name(rc));
         return rc;
     }
+    rc = check_room_for_table(replica, path, out_why);
+    if (rc < 0)
+        return rc;
     rc = load_at_start(replica, path, &info, out_why);
     if (rc < 0)
         return judge_failed_load(replica, path, rc, out_why);
