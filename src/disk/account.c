@@ -9,6 +9,7 @@
 #include "core/housekeeping.h"
 #include "core/io/space.h"
 #include "core/process/headroom.h"
+#include "disk/shortfall.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/metrics.h"
@@ -28,6 +29,7 @@ struct account {
     _Atomic uint64_t free_bytes, total_bytes, reserve_bytes;
     _Atomic uint64_t headroom_bytes, next_headroom_ns;
     _Atomic uint64_t slowed_ns;
+    _Atomic uint64_t shortfall_bytes, shortfall_until_ns;
     atomic_bool is_busy; /* something was posted since the fiber's last turn */
     uint64_t auto_reserve_bytes, memory_bound_bytes;
 
@@ -88,6 +90,22 @@ account_disk(const struct account *account)
     disk.room_bytes = room_with(&disk, disk.free_bytes);
     disk.slack_bytes = room_with(&disk, disk.freeable_bytes);
     return disk;
+}
+
+void
+account_note_shortfall(struct account *account, uint64_t bytes, uint64_t until_ns)
+{
+    if (!account)
+        return;
+    account->shortfall_bytes = bytes;
+    account->shortfall_until_ns = until_ns;
+}
+
+uint64_t
+account_shortfall(const struct account *account)
+{
+    uint64_t bytes = account ? account->shortfall_bytes : 0;
+    return bytes > 0 && skein_now_ns() < account->shortfall_until_ns ? bytes : 0;
 }
 
 bool

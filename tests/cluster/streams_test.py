@@ -128,8 +128,14 @@ def on_a_small_disk():
         disk.change(size_bytes=data_bytes * 9 // 4)
         cluster.start(node, disk=disk)
         cluster.logged(node, "no room for a snapshot")
+
+        def is_listed():
+            status = cluster.run("status", "--connect", cluster.address(leader), check=False).output
+            return re.search(rf"(?s)node {node} cannot catch up: its disk lacks \d+ MiB.*enlarge its disk", status)
+        until(is_listed, "the status names the missing room")
         disk.change(size_bytes=data_bytes * 4)
         cluster.logged(node, "(?s)no room for a snapshot.*snapshot installed")
+        until(lambda: not is_listed(), "the problem is gone")
 
 
 def restored_on_a_small_disk():

@@ -126,6 +126,14 @@ judge_resources(struct health *health, const struct health_node *node)
         health_add(health, warning(node, "disk_space", "free some space, or enlarge the disk"),
                    "node %u has only %" PRId64 " MiB of disk space left", node->number,
                    free_bytes >> 20);
+    int64_t missing_mib = admin_integer(report, "snapshot_missing_mib");
+    if (missing_mib > 0)
+        health_add(health,
+                   warning(node, "snapshot_space",
+                           "enlarge its disk; or, if skein cluster can-stop allows, stop it, empty "
+                           "its data directory and start it"),
+                   "node %u cannot catch up: its disk lacks %" PRId64 " MiB for a snapshot",
+                   node->number, missing_mib);
     if (admin_integer(report, "memory_bytes") >
         admin_integer_or(report, "memory_total_bytes", INT64_MAX) / 100 * MEMORY_PERCENT_MAX)
         health_add(health, warning(node, "memory", "delete data, or add memory"),

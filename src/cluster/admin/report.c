@@ -10,6 +10,7 @@
 #include "core/io/space.h"
 #include "obs/metric.h"
 #include "replica/api/adapter.h"
+#include "replica/apply/shortfall.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
 #include "replica/peer/slow_disk.h"
@@ -270,6 +271,10 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
             texts, json_string("a table has a damaged value, and waits for a peer's data"));
     admin_judge_credentials(admin, texts);
     json_object_set_new(report, "troubles", texts);
+    uint64_t missing_bytes = admin->replica ? replica_snapshot_shortfall(admin->replica) : 0;
+    if (missing_bytes > 0)
+        json_object_set_new(report, "snapshot_missing_mib",
+                            json_integer((json_int_t)(missing_bytes >> 20) + 1));
 }
 
 static void

@@ -15,9 +15,11 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/io/space.h"
+#include "disk/shortfall.h"
 #include "obs/log.h"
 #include "replica/apply/early_load.h"
 #include "replica/apply/load.h"
+#include "replica/apply/shortfall.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
@@ -33,6 +35,8 @@
 /* How often an idle transfer checks whether the log has made it unnecessary. */
 #define LOOK_NS UINT64_C(250000000)
 #define MAKE_ROOM_NS UINT64_C(3000000000)
+/* Longer than the sender's longest pause between two attempts. */
+#define SHORTFALL_NS UINT64_C(45000000000)
 
 static void
 ack(struct replica *replica, uint32_t to, uint64_t transfer, enum envelope_ack_state state,
@@ -128,11 +132,19 @@ snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes data)
     snapshot_receive_signal(replica);
 }
 
+uint64_t
+replica_snapshot_shortfall(const struct replica *replica)
+{
+    return account_shortfall(replica->host->options.account);
+}
+
 /* The history and held logs make way for the sender's next attempt. */
 static void
 make_room(struct replica *replica, uint64_t bytes)
 {
     uint64_t missing_bytes = room_expect_snapshot(replica, bytes);
+    account_note_shortfall(replica->host->options.account, missing_bytes,
+                           skein_deadline_in(SHORTFALL_NS));
     if (missing_bytes > 0)
         obs_log(OBS_WARN, "replica",
                 "the disk has no room for a snapshot; enlarge it, or empty this node's data "
@@ -210,6 +222,7 @@ begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk
         make_room(replica, needed_bytes);
     if (rc < 0)
         return rc;
+    account_note_shortfall(replica->host->options.account, 0, 0);
     replica_progress_begin(replica, &receive->task, PROGRESS_RECEIVE, from);
     checkpoint_receive_report(receive->receiver, &receive->task);
     progress_phase(&receive->task, "receiving", expected_bytes);
