@@ -98,7 +98,7 @@ def follow(text, folder, shell):
 def install(build, root):
     subprocess.run(["meson", "install", "-C", build, "--no-rebuild", "--quiet", "--destdir", root],
                    check=True)
-    prefix = next(root.rglob("bin/skein")).parents[2]
+    prefix = next(root.rglob("bin/skein")).parents[1]
     for file in root.rglob("*.pc"):
         file.write_text(re.sub(r"^prefix=.*", f"prefix={prefix}", file.read_text(), flags=re.M))
     packages = next(root.rglob("skein.pc")).parent
