@@ -257,7 +257,8 @@ def case_lagging_member():
         store.kill(3, signal.SIGTERM)
         await_no(store, 1, "node 3 does not answer")
         store.ctl("can-stop", 3, "--wait")
-        store.fill(10000)
+        for _ in range(8):  # so that the log it misses is larger than a snapshot
+            store.fill(10000)
         await_checkpoints(store, (1, 2), "*.skc")
         for node in (1, 2):
             until(lambda node=node: int(store.info(node)["log_first"]) > 10, "the log is cut")

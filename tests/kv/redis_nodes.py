@@ -72,8 +72,8 @@ def upgrade(old, new):
         def is_ready(self, node):
             return self.client(node)("EVAL", "return 1", 0) == 1
 
-        def spawn(self, name, arguments):
-            super().spawn(name, ["4194304" if word == "4M" else word for word in arguments])
+        def spawn(self, name, arguments, env=None, **options):
+            return super().spawn(name, ["4194304" if word == "4M" else word for word in arguments], env, **options)
 
     with Old(old, 3) as servers:
         count = 0
