@@ -137,6 +137,11 @@ REPLICA_SCENARIO(waves, 1)
         EXPECT(skein_spawn(&scope, "writer", write_some, &writers[i], SKEIN_STACK_LARGE) == 0);
     }
     skein_scope_join(&scope);
+    /* Whether a write is held depends on the time since the last wave. */
+    if (!cluster->is_simulated) {
+        expect_ids(cluster, 1, GROUPS + WRITERS * WRITES_EACH);
+        return;
+    }
     EXPECT(wave->number - before <= WRITERS * WRITES_EACH / 2);
 
     uint32_t id = GROUPS + WRITERS * WRITES_EACH;
