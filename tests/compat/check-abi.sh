@@ -8,14 +8,15 @@ here=${BASH_SOURCE%/*}
 command -v abidiff >/dev/null || { echo "abidiff is not installed"; exit 77; }
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-printf '[suppress_function]\nsymbol_name_regexp = ^skein__\n[suppress_variable]\nsymbol_name_regexp = ^skein__\n' \
-    >"$dir/internal"
-# abidiff knows a public header only by its base name, which private ones such as msg/socket.h share.
-printf '[suppress_type]\nsource_location_not_regexp = include/skein/\n' >>"$dir/internal"
-# struct backend is opaque to programs, but the rule above misses the enum behind it.
-printf '[suppress_type]\nname_regexp = ^backend(_op|_ops|_op_kind)?$\ndrop = yes\n' >>"$dir/internal"
-# This struct begins with its size, so that it can grow at its end.
-printf '[suppress_type]\nname = skein_machine_extras\nhas_data_member_inserted_at = end\n' >>"$dir/internal"
+{
+    printf '[suppress_function]\nsymbol_name_regexp = ^skein__\n[suppress_variable]\nsymbol_name_regexp = ^skein__\n'
+    # abidiff knows a public header only by its base name, which private ones such as msg/socket.h share.
+    printf '[suppress_type]\nsource_location_not_regexp = include/skein/\n'
+    # struct backend is opaque to programs, but the rule above misses the enum behind it.
+    printf '[suppress_type]\nname_regexp = ^backend(_op|_ops|_op_kind)?$\ndrop = yes\n'
+    # This struct begins with its size, so that it can grow at its end.
+    printf '[suppress_type]\nname = skein_machine_extras\nhas_data_member_inserted_at = end\n'
+} >"$dir/internal"
 soname() { objdump -p "$1" | awk '$1 == "SONAME" { print $2 }'; }
 # functions LIBRARY: those that it exports. libskein.so.N stands for the parts that it loads.
 functions() {

@@ -141,10 +141,10 @@ class Run:
                    "--cache-sim=no", "--vgdb=no", f"--{tool}-out-file={self.out}",
                    folder / Path(self.words[0]).name]
         command += [word.format(port=port, peer_port=port + 1, folder=folder) for word in self.words[1:]]
-        # The harness's preloaded disk would be counted too.
+        # The harness's preloaded disk and meson's filling of allocations would be counted too.
         with open(self.log, "wb") as log:
             self.server = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                           env=ENVIRONMENT | {"LD_PRELOAD": ""})
+                                           env=ENVIRONMENT | {"LD_PRELOAD": "", "MALLOC_PERTURB_": "0"})
 
     def __enter__(self):
         return self
