@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "replica/wire/envelope.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"

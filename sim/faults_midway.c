@@ -4,7 +4,7 @@
  * lost between the steps of an operation, and a follower that hears its leader's heartbeats while
  * its log still has a stale tail beyond the matched index.
  */
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "sim/sites.h"

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "replica/white_box.h"
 #include "sim/commands/commands.h"
 #include "sim/faults.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "cluster/partition/owner.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/machine/machine.h"

@@ -2,7 +2,7 @@
 #ifndef SIM_OPERATOR_H
 #define SIM_OPERATOR_H
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "db/redis/client.h"
 #include "sim/oracle/oracle.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/oracle/oracle.h"
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "core/sched/internal.h"
 
 #include <stdarg.h>

@@ -8,7 +8,7 @@
 
 #include <string.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 
 #define FORMED_NS (SIM_TIME_START + 4 * SIM_SECOND)
 #define SETTLED_NS (2 * SIM_SECOND)

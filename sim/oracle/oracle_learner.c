@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A learner never gets a vote in a partition, and one that was a voter loses its votes. */
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "sim/oracle/oracle.h"
 
 static bool

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "kv/group/layout.h"
 #include "kv/machine/keyspace.h"
 #include "sim/oracle/oracle.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A node that reports itself ready has all that was applied anywhere before its process began. */
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "sim/oracle/oracle.h"
 
 void

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/router.h"
+#include "cluster/partition/transport/router.h"
 #include "core/housekeeping.h"
 #include "kv/server/acl_cache.h"
 #include "kv/command/budget.h"

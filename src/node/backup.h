@@ -3,7 +3,7 @@
 #define NODE_BACKUP_H
 
 #include "cluster/admin/root.h"
-#include "cluster/partition/transfer.h"
+#include "cluster/partition/backup/transfer.h"
 #include "replica/snapshot/backup_sink.h"
 
 /*

@@ -7,7 +7,7 @@
 #include "cluster/history/keeper.h"
 #include "replica/membership/peers.h"
 #include "replica/replica.h"
-#include "cluster/partition/load.h"
+#include "cluster/partition/planner/load.h"
 
 /*
  * The replicas of one node: its member of the root, and its partitions on all shards. A service

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzz target: a partition map. Whatever decodes can be planned on and encoded. */
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
 

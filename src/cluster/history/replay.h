@@ -3,7 +3,7 @@
 #define HISTORY_REPLAY_H
 
 #include "cluster/history/archive.h"
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "replica/driver/offline.h"
 
 /*

@@ -21,7 +21,7 @@
 #include "base/assert.h"
 #include "base/sometimes.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"

@@ -2,7 +2,7 @@
 #ifndef PARTITION_NODE_H
 #define PARTITION_NODE_H
 
-#include "cluster/partition/load.h"
+#include "cluster/partition/planner/load.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/replica.h"
 

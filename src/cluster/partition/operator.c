@@ -6,7 +6,7 @@
 
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 #include "cluster/partition/redundancy.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"

@@ -20,7 +20,7 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/operator.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 #include "cluster/partition/redundancy.h"
 #include "obs/log.h"
 #include "replica/control.h"

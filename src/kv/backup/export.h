@@ -2,13 +2,13 @@
 #ifndef KV_BACKUP_EXPORT_H
 #define KV_BACKUP_EXPORT_H
 
-#include "cluster/partition/transfer.h"
+#include "cluster/partition/backup/transfer.h"
 #include "replica/snapshot/backup_sink.h"
 #include "kv/command/route.h"
 
 /*
  * All partitions of the store, at one instant, as one RDB file (docs/design/0010-backups.md).
- * Each partition comes by a transfer (cluster/partition/transfer.h).
+ * Each partition comes by a transfer (cluster/partition/backup/transfer.h).
  */
 
 /* ---- the node that was asked (export.c) ---- */

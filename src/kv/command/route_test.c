@@ -10,7 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "kv/group/layout.h"
 
 static struct kv_arg

@@ -2,7 +2,7 @@
 #include "kv/group/layout.h"
 
 #include "base/mem.h"
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 
 static struct kv_layout *
 create(uint32_t capacity, uint32_t epoch, uint32_t group_count)

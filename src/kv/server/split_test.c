@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "kv/server/submit.h"
 #include "tests/support/server_fake.h"
 #include "tests/support/fence.h"

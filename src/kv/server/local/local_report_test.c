@@ -6,7 +6,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 #include "kv/server/local.h"
 #include "tests/support/server_fake.h"
 #include "tests/support/fence.h"

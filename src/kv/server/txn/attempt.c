@@ -18,7 +18,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "cluster/partition/node.h"
-#include "cluster/partition/router.h"
+#include "cluster/partition/transport/router.h"
 #include "kv/command/edition.h"
 #include "kv/command/room.h"
 #include "kv/machine/scripting.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the functions of skein/partition.h accept what lies at their limits, refuse what lies
  * beyond with the documented code and a reason, and describe the map as it is. */
-#include "cluster/partition/transfer.h"
+#include "cluster/partition/backup/transfer.h"
 #include "replica/reconfig/steer.h"
 #include "tests/scenario/fixture/partitions.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: each single rule of the planner holds at its edges, on a small map that is made by hand. */
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 #include "tests/scenario/fixture/partitions.h"
 
 static struct partition_map *map;

@@ -2,7 +2,7 @@
 /* Goal: a backup gets the content of each partition intact and without needless waits, goes on with
  * a spare or a second attempt, says why it gives up, and leaves no source behind. The content is
  * made up, so that a scenario decides its length, its pace and its failures. */
-#include "cluster/partition/transfer_part.h"
+#include "cluster/partition/backup/transfer_part.h"
 #include "replica/txn/participant.h"
 #include "tests/scenario/fixture/partitions.h"
 #include "sim/world/disk.h"

@@ -9,7 +9,7 @@
 #include "base/amount.h"
 #include "base/assert.h"
 #include "base/mem.h"
-#include "cluster/partition/transfer.h"
+#include "cluster/partition/backup/transfer.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/snapshot/backup.h"

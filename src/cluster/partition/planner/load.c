@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/load.h"
+#include "cluster/partition/planner/load.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
 #ifndef PARTITION_PLAN_H
 #define PARTITION_PLAN_H
 
-#include "cluster/partition/load.h"
+#include "cluster/partition/planner/load.h"
 
 /* Placement. Pure: each function edits a map, which its caller then stores as the next epoch. */
 

@@ -7,7 +7,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/halted.h"
 #include "cluster/partition/operator.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 #include "replica/control.h"
 #include "replica/membership/roster.h"
 

@@ -2,7 +2,7 @@
 #ifndef PARTITION_TRANSFER_PART_H
 #define PARTITION_TRANSFER_PART_H
 
-#include "cluster/partition/transfer.h"
+#include "cluster/partition/backup/transfer.h"
 
 /* What the files of the asking side share. */
 

@@ -5,7 +5,7 @@
 
 #include "base/hash_slot.h"
 #include "base/usage.h"
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 
 _Static_assert(SKEIN_PARTITION_SLOT_COUNT == HASH_SLOT_COUNT, "the slots are those of Redis");
 

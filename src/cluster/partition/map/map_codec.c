@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 
 #define MAP_VERSION 1
 #define HOME_COUNT_MAX 256u

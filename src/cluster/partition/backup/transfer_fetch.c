@@ -7,7 +7,7 @@
 
 #include "base/amount.h"
 #include "base/crc32c.h"
-#include "cluster/partition/transfer_part.h"
+#include "cluster/partition/backup/transfer_part.h"
 #include "disk/explain.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"

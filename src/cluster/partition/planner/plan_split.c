@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Where a partition is divided, and which nodes get the new half. */
-#include "cluster/partition/planner.h"
+#include "cluster/partition/planner/planner.h"
 
 #define LANE_COUNT 4096u
 

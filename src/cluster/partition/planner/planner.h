@@ -2,7 +2,7 @@
 #ifndef PARTITION_PLANNER_H
 #define PARTITION_PLANNER_H
 
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 
 /* What plan.c, which places replicas, shares with plan_split.c and plan_leaders.c. A `place` is one
  * in map->nodes. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a key's history leads only along endorsements that its previous keys have signed. */
-#include "cluster/partition/succession.h"
+#include "cluster/partition/transport/succession.h"
 
 #include <errno.h>
 #include <setjmp.h>

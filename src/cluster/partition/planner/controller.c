@@ -8,7 +8,7 @@
 
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 #include "replica/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"

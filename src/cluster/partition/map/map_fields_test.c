@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/delta.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 
 /* The root's group keeps the keys before @start, and a partition replica on node 1 gets the others.
  */

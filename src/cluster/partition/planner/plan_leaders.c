@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "cluster/partition/planner.h"
+#include "cluster/partition/planner/planner.h"
 
 /* The weight of an average partition's leadership. Its steps are coarser than the noise. */
 #define LEADER_UNITS 8

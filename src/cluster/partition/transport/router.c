@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/router.h"
+#include "cluster/partition/transport/router.h"
 
 #include "base/mem.h"
 #include "cluster/partition/internal.h"

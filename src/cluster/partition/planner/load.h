@@ -2,7 +2,7 @@
 #ifndef PARTITION_LOAD_H
 #define PARTITION_LOAD_H
 
-#include "cluster/partition/map.h"
+#include "cluster/partition/map/map.h"
 
 /*
  * What partitions hold and serve, as their leaders report it with each poll, and what the planner

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 
 #include <string.h>
 
 #include "base/mem.h"
-#include "cluster/partition/planner.h"
+#include "cluster/partition/planner/planner.h"
 
 #define MOVE_COUNT_DEFAULT 2u
 /* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */

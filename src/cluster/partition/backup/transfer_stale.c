@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cluster/partition/transfer_part.h"
+#include "cluster/partition/backup/transfer_part.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS UINT64_C(200000000)

@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/delta.h"
-#include "cluster/partition/plan.h"
+#include "cluster/partition/planner/plan.h"
 
 static uint8_t health[SKEIN_PARTITION_NODES_MAX];
 static uint16_t shard_count;

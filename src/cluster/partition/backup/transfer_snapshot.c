@@ -16,8 +16,8 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
-#include "cluster/partition/router.h"
-#include "cluster/partition/transfer_part.h"
+#include "cluster/partition/transport/router.h"
+#include "cluster/partition/backup/transfer_part.h"
 #include "replica/txn/txn_snapshot.h"
 #include "skein/shard.h"
 
