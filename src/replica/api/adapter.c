@@ -10,7 +10,7 @@
 #include "base/usage.h"
 #include "core/owner.h"
 #include "core/why.h"
-#include "obs/log.h"
+#include "replica/state/log.h"
 #include "replica/api/table_machine.h"
 #include "replica/log_timer.h"
 #include "replica/state/replica.h"
@@ -335,7 +335,8 @@ guard_end(struct adapted *adapted, const struct table_guard *guard, uint64_t tim
     if (!guard->refused || time_ms < adapted->next_complaint_ms)
         return;
     adapted->next_complaint_ms = time_ms + COMPLAINT_GAP_MS;
-    obs_log(OBS_ERROR, "replica", "a change of the state machine's table was refused", "why=\"%s\"",
+    obs_log(OBS_ERROR, "replica", "a change of the state machine's table was refused",
+            "group=%u why=\"%s\"", adapted->replica ? replica_number(adapted->replica) : 0,
             guard->refused);
 }
 

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "obs/log.h"
+#include "replica/state/log.h"
 #include "replica/api/adapter.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/migration.h"
@@ -145,8 +145,9 @@ adapter_note_duration(struct adapted *adapted, const char *callback, uint64_t ns
     upgrade->slow_callback = callback;
     upgrade->slow_ms = ns / 1000000;
     upgrade->slow_at_ns = skein_now_ns();
-    obs_log(OBS_WARN, "service", "a slow callback has held up the node", "callback=%s ms=%" PRIu64,
-            callback, ns / 1000000);
+    obs_log(OBS_WARN, "service", "a slow callback has held up the node",
+            "group=%u callback=%s ms=%" PRIu64,
+            adapted->replica ? replica_number(adapted->replica) : 0, callback, ns / 1000000);
 }
 
 static void

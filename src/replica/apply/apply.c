@@ -16,9 +16,9 @@
 #include "replica/request/parking.h"
 #include "replica/request/request.h"
 #include "replica/snapshot/checkpoint.h"
+#include "replica/state/log.h"
 #include "replica/txn/participant.h"
 #include "skein/shard.h"
-#include "obs/log.h"
 #include "raft/codec.h"
 #include "raft/confchange.h"
 #include "replica/control.h"
@@ -206,10 +206,10 @@ apply_config(struct replica *replica, const struct raft_entry *entry)
         members_apply_roster(replica, entry, &before);
         members_sync_peers(replica->host);
     }
-    obs_log(OBS_INFO, "replica", "configuration changed",
-            "node=%u index=%" PRIu64 " voters=%u members=%u result=%s", replica->host->options.node,
-            entry->index, raft_config_count(&replica->config, RAFT_VOTER), replica->config.count,
-            rc < 0 ? skein_error_name(rc) : "applied");
+    replica_log(replica, OBS_INFO, "configuration changed",
+                "index=%" PRIu64 " voters=%u members=%u result=%s", entry->index,
+                raft_config_count(&replica->config, RAFT_VOTER), replica->config.count,
+                rc < 0 ? skein_error_name(rc) : "applied");
     membership_refresh(replica);
 }
 
@@ -359,7 +359,7 @@ edition_apply(struct replica *replica, const struct raft_entry *entry)
     migration_step(replica, entry, before.machine);
     if (edition_covers(before, replica->edition))
         return;
-    obs_log(OBS_INFO, "replica", "entries may be of a newer edition",
-            "node=%u group=%u index=%" PRIu64 " edition=%u.%u", replica->host->options.node,
-            replica->group, entry->index, replica->edition.log, replica->edition.machine);
+    replica_log(replica, OBS_INFO, "entries may be of a newer edition",
+                "index=%" PRIu64 " edition=%u.%u", entry->index, replica->edition.log,
+                replica->edition.machine);
 }

@@ -19,7 +19,7 @@
 #include "core/backoff.h"
 #include "disk/crash_log.h"
 #include "disk/smallfile.h"
-#include "obs/log.h"
+#include "replica/state/log.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -112,9 +112,8 @@ save(const struct replica *replica)
         rc = skein_file_sync_directory(replica->dir);
     wire_writer_deinit(&out);
     if (rc < 0 && rc != -ENOENT)
-        obs_log(OBS_WARN, "replica", "the count of crashes cannot be stored",
-                "node=%u file=%.400s error=%s", replica->host->options.node, path,
-                skein_error_name(rc));
+        replica_log(replica, OBS_WARN, "the count of crashes cannot be stored",
+                    "file=%.400s error=%s", path, skein_error_name(rc));
 }
 
 void
@@ -206,7 +205,7 @@ fatal_load(struct replica *replica, uint64_t last_index)
     if (!log)
         return;
     read_file(replica);
-    bool is_news = crash_log_death(log, lineage_of(replica), running_group(replica), &death) &&
+    bool is_news = crash_log_death(log, lineage_of(replica), replica_number(replica), &death) &&
                    death.id != replica->fatal.counted_death &&
                    death.entry.index > replica->applied_index;
     if (is_news)
@@ -303,10 +302,10 @@ fatal_check(struct replica *replica, const struct raft_entry *entry)
         replica->fatal.retry_ns = skein_deadline_in(
             backoff_doubled(RETRY_NS_MIN, suspect->death_count - DEATH_COUNT_FATAL, RETRY_NS_MAX));
     set_halted(replica, entry->index);
-    obs_log(OBS_ERROR, "replica", "halted at a fatal entry",
-            "node=%u group=%u index=%" PRIu64 " deaths=%u cause=%s fix=\"see skein status\"",
-            replica->host->options.node, running_group(replica), entry->index, suspect->death_count,
-            obs_quote(quoted, sizeof quoted, suspect->cause, strlen(suspect->cause)));
+    replica_log(replica, OBS_ERROR, "halted at a fatal entry",
+                "index=%" PRIu64 " deaths=%u cause=%s fix=\"see skein status\"", entry->index,
+                suspect->death_count,
+                obs_quote(quoted, sizeof quoted, suspect->cause, strlen(suspect->cause)));
     snprintf(why, sizeof why, "entry %" PRIu64 " has ended the process %u times", entry->index,
              suspect->death_count);
     quarantine_begin(replica, QUARANTINE_FATAL_ENTRY, why);
@@ -330,7 +329,7 @@ fatal_is_halted(const struct replica *replica, struct fatal_halt *out_halt)
     uint64_t now_ns = skein_now_ns();
     skein_assert(suspect);
     *out_halt =
-        (struct fatal_halt){running_group(replica), fatal->halted_index, suspect->death_count};
+        (struct fatal_halt){replica_number(replica), fatal->halted_index, suspect->death_count};
     if (fatal->retry_ns != SKEIN_NEVER)
         out_halt->retry_in_s =
             1 + (uint32_t)(fatal->retry_ns > now_ns ? (fatal->retry_ns - now_ns) / SECOND_NS : 0);
@@ -356,8 +355,8 @@ fatal_tick(struct replica *replica, uint64_t now_ns)
     }
     if (!is_halted(replica) || now_ns < fatal->retry_ns)
         return;
-    obs_log(OBS_WARN, "replica", "trying a fatal entry again", "node=%u group=%u index=%" PRIu64,
-            replica->host->options.node, running_group(replica), fatal->halted_index);
+    replica_log(replica, OBS_WARN, "trying a fatal entry again", "index=%" PRIu64,
+                fatal->halted_index);
     fatal->excused_index = fatal->halted_index;
     set_halted(replica, 0);
     quarantine_lift(replica);

@@ -78,8 +78,6 @@ fatal_leave(struct replica *replica)
 
 /* running_activity - for a fiber that works for the host which it makes the subject. */
 struct crash_activity running_activity(void);
-/* running_group - the number by which an operator knows the replica's Raft group. */
-uint32_t running_group(const struct replica *replica);
 /* running_place - @entry of the replica, at its first command. */
 struct crash_entry running_place(const struct replica *replica, const struct raft_entry *entry);
 /* running_machine_command - what the state machine would get of a command; empty if nothing. */

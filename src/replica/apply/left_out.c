@@ -15,6 +15,7 @@
 #include "replica/apply/fatal.h"
 #include "replica/registry.h"
 #include "replica/session/sessions_internal.h"
+#include "replica/state/log.h"
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 
@@ -71,7 +72,7 @@ list_transaction(const struct replica *replica, const struct txn_request *commit
     bool has_others = false;
     for (size_t i = 0; i < commit->participants.count / TXN_PARTICIPANT_BYTES; i++) {
         uint32_t partition = txn_participant_at(commit->participants, i).partition;
-        if (partition != running_group(replica)) {
+        if (partition != replica_number(replica)) {
             put_text(out, "%s%" PRIu32, has_others ? ", " : lead, partition);
             has_others = true;
         }
@@ -170,7 +171,8 @@ put_record(struct replica *replica, const struct left_out *left_out)
 {
     struct wire_writer value = {0}, update = {0};
     char name[REGISTRY_KEY_BYTES_MAX];
-    format_name(replica->host->identity.map.cluster, running_group(replica), left_out->index, name);
+    format_name(replica->host->identity.map.cluster, replica_number(replica), left_out->index,
+                name);
     wire_put_u8(&value, RECORD_VERSION);
     wire_put_u64(&value, left_out->term);
     wire_put_u32(&value, left_out->first);
@@ -203,7 +205,7 @@ left_out_begin(struct replica *replica, const struct raft_entry *entry)
     put_text(fatal->lost_writes,
              "Entry %" PRIu64 " of Raft group %" PRIu32
              " is fatal (%s). Its writes that are left out:\n",
-             entry->index, running_group(replica), suspect->cause);
+             entry->index, replica_number(replica), suspect->cause);
     return true;
 }
 

@@ -11,7 +11,6 @@
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "raft/inspect.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
@@ -22,6 +21,7 @@
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
 #include "replica/snapshot/persist.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -332,8 +332,8 @@ end_quarantine(struct replica *replica)
         return;
     quarantine_lift(replica);
     replica->counters.states_replaced++;
-    obs_log(OBS_INFO, "replica", "the quarantined state is replaced", "node=%u group=%u from=%u",
-            replica->host->options.node, replica->group, replica->receive.from);
+    replica_log(replica, OBS_INFO, "the quarantined state is replaced", "from=%u",
+                replica->receive.from);
 }
 
 void
@@ -357,8 +357,8 @@ load_complete(struct replica *replica)
     apply_forget_proposals(replica, index);
     raft_applied(replica->raft, index);
     replica->counters.snapshots_installed++;
-    obs_log(OBS_INFO, "replica", "snapshot installed", "node=%u index=%" PRIu64 " behind=%zu",
-            replica->host->options.node, index, load->entry_count);
+    replica_log(replica, OBS_INFO, "snapshot installed", "index=%" PRIu64 " behind=%zu", index,
+                load->entry_count);
     members_sync_peers(replica->host);
     membership_refresh(replica);
     end_quarantine(replica);

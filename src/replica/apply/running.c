@@ -6,14 +6,9 @@
 #include "replica/apply/fatal.h"
 #include "replica/control.h"
 #include "replica/request/request.h"
+#include "replica/state/log.h"
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
-
-uint32_t
-running_group(const struct replica *replica)
-{
-    return replica->host->options.partition + replica->group;
-}
 
 struct crash_entry
 running_place(const struct replica *replica, const struct raft_entry *entry)
@@ -22,7 +17,7 @@ running_place(const struct replica *replica, const struct raft_entry *entry)
     return (struct crash_entry){.lineage = wire_load(cluster, 8) ^ wire_load(cluster + 8, 8),
                                 .index = entry->index,
                                 .term = entry->term,
-                                .group = running_group(replica)};
+                                .group = replica_number(replica)};
 }
 
 struct bytes
@@ -91,7 +86,7 @@ describe(const void *subject, struct crash_record *record)
     if (running->entry) {
         note_entry(running, record);
     } else if (request) {
-        record->entry.group = running_group(request->replica);
+        record->entry.group = replica_number(request->replica);
         record->has_group = true;
         note_command(request->replica, request->command, request->in_session, record);
     }

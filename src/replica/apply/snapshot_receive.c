@@ -16,12 +16,12 @@
 #include "base/sometimes.h"
 #include "core/io/space.h"
 #include "disk/shortfall.h"
-#include "obs/log.h"
 #include "replica/apply/early_load.h"
 #include "replica/apply/load.h"
 #include "replica/apply/shortfall.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/send/outbox.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/group.h"
@@ -146,11 +146,10 @@ make_room(struct replica *replica, uint64_t bytes)
     account_note_shortfall(replica->host->options.account, missing_bytes,
                            skein_deadline_in(SHORTFALL_NS));
     if (missing_bytes > 0)
-        obs_log(OBS_WARN, "replica",
-                "the disk has no room for a snapshot; enlarge it, or empty this node's data "
-                "directory if skein cluster can-stop allows",
-                "node=%u group=%u missing_bytes=%" PRIu64, replica->host->options.node,
-                replica->group, missing_bytes);
+        replica_log(replica, OBS_WARN,
+                    "the disk has no room for a snapshot; enlarge it, or empty this node's data "
+                    "directory if skein cluster can-stop allows",
+                    "missing_bytes=%" PRIu64, missing_bytes);
     else if (replica->host->options.account)
         (void)!skein_sleep(skein_deadline_in(MAKE_ROOM_NS));
     (void)room_expect_snapshot(replica, 0);
@@ -234,9 +233,9 @@ begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk
     uint64_t offset = checkpoint_receive_offset(receive->receiver);
     replica->counters.snapshots_resumed += offset > 0;
     sometimes_if(offset > 0, "snapshot.resumed");
-    obs_log(OBS_INFO, "replica", "snapshot coming in",
-            "node=%u from=%u index=%" PRIu64 " bytes=%" PRIu64 " have=%" PRIu64,
-            replica->host->options.node, from, chunk->snapshot.index, expected_bytes, offset);
+    replica_log(replica, OBS_INFO, "snapshot coming in",
+                "from=%u index=%" PRIu64 " bytes=%" PRIu64 " have=%" PRIu64, from,
+                chunk->snapshot.index, expected_bytes, offset);
     return 0;
 }
 
@@ -256,9 +255,8 @@ finish(struct replica *replica)
     if (rc == 0)
         receive->installed = receive->snapshot;
     else
-        obs_log(OBS_WARN, "replica", "snapshot refused", "node=%u error=%s why=%s",
-                replica->host->options.node, skein_error_name(rc),
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        replica_log(replica, OBS_WARN, "snapshot refused", "error=%s why=%s", skein_error_name(rc),
+                    obs_quote(quoted, sizeof quoted, why, strlen(why)));
     end_transfer(replica, false);
     return rc;
 }
@@ -315,8 +313,8 @@ process(struct replica *replica, uint32_t from, struct bytes data)
         rc = take_chunk(replica, &chunk, begun, &answer);
     receive->progress_ns = skein_now_ns();
     if (rc < 0) {
-        obs_log(OBS_WARN, "replica", "snapshot failed", "node=%u from=%u error=%s",
-                replica->host->options.node, from, skein_error_name(rc));
+        replica_log(replica, OBS_WARN, "snapshot failed", "from=%u error=%s", from,
+                    skein_error_name(rc));
         end_transfer(replica, false);
         sometimes("snapshot.receive_failed");
         answer.state = ENVELOPE_ACK_FAILED;

@@ -9,11 +9,11 @@
 #include <stdio.h>
 
 #include "base/mutation.h"
-#include "obs/log.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/request.h"
+#include "replica/state/log.h"
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
@@ -124,10 +124,10 @@ edition_admits(const struct replica *replica, uint32_t node)
         return false;
     if (edition_covers(peer->edition, replica->edition))
         return true;
-    obs_log(OBS_ERROR, "replica", "a node of an older version is not admitted",
-            "node=%u from=%u reads=%u.%u edition=%u.%u remedy=\"start it with the newer version\"",
-            replica->host->options.node, node, peer->edition.log, peer->edition.machine,
-            replica->edition.log, replica->edition.machine);
+    replica_log(replica, OBS_ERROR, "a node of an older version is not admitted",
+                "from=%u reads=%u.%u edition=%u.%u remedy=\"start it with the newer version\"",
+                node, peer->edition.log, peer->edition.machine, replica->edition.log,
+                replica->edition.machine);
     return false;
 }
 

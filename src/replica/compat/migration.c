@@ -4,10 +4,10 @@
 #include <inttypes.h>
 
 #include "base/mem.h"
-#include "obs/log.h"
 #include "replica/fence.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 
@@ -80,9 +80,9 @@ migration_step(struct replica *replica, const struct raft_entry *entry, uint16_t
     } else if (pending && !replica_is_halted(replica)) {
         int rc = table->ops->remove(table, FENCE_MIGRATION_KEY, FENCE_KEY_BYTES);
         skein_assert(rc == 0);
-        obs_log(OBS_INFO, "replica", "the state is migrated",
-                "node=%u index=%" PRIu64 " edition=%u dir=%s", replica->host->options.node,
-                entry->index, replica->edition.machine, replica->dir);
+        replica_log(replica, OBS_INFO, "the state is migrated",
+                    "index=%" PRIu64 " edition=%u dir=%s", entry->index, replica->edition.machine,
+                    replica->dir);
     }
     bytes_unref(&step.data);
     wire_writer_deinit(&next);

@@ -16,11 +16,11 @@
 #include "base/mem.h"
 #include "base/sha1.h"
 #include "disk/progress.h"
-#include "obs/log.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control.h"
 #include "replica/digest/internal.h"
 #include "replica/send/busy.h"
+#include "replica/state/log.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 #include "store/table_stream.h"
@@ -185,10 +185,9 @@ take(struct replica *replica)
         job->result = (struct digest_result){DIGEST_DONE, hash, .range = job->result.range};
     else
         job->result.state = rc == -SKEIN_ECORRUPT ? DIGEST_DAMAGED : DIGEST_MISSED;
-    obs_log(rc == 0 || rc == -SKEIN_ECANCELED ? OBS_DEBUG : OBS_ERROR, "replica", "digest taken",
-            "node=%u group=%u index=%" PRIu64 " bytes=%" PRIu64 " hash=%016" PRIx64 " result=%s",
-            replica->host->options.node, replica->group, sink.index, sink.bytes, hash,
-            rc < 0 ? skein_error_name(rc) : "whole");
+    replica_log(replica, rc == 0 || rc == -SKEIN_ECANCELED ? OBS_DEBUG : OBS_ERROR, "digest taken",
+                "index=%" PRIu64 " bytes=%" PRIu64 " hash=%016" PRIx64 " result=%s", sink.index,
+                sink.bytes, hash, rc < 0 ? skein_error_name(rc) : "whole");
 }
 
 static void
@@ -344,9 +343,9 @@ void
 digest_mark_odd(struct replica *replica, bool is_odd)
 {
     if (is_odd && !quarantine_is_unfit(replica))
-        obs_log(
-            OBS_ERROR, "replica", "the state differs from the other replicas', and must not lead",
-            "node=%u group=%u dir=%s", replica->host->options.node, replica->group, replica->dir);
+        replica_log(replica, OBS_ERROR,
+                    "the state differs from the other replicas', and must not lead", "dir=%s",
+                    replica->dir);
     replica->quarantine.odd_until_ns = is_odd ? skein_deadline_in(DIGEST_ODD_NS) : 0;
     replica_signal(replica);
 }

@@ -10,8 +10,8 @@
 #include "replica/reconfig/roles.h"
 #include "replica/recovery/startup.h"
 #include "replica/send/outbox.h"
+#include "replica/state/log.h"
 #include "skein/shard.h"
-#include "obs/log.h"
 #include "raft/confchange.h"
 #include "raft/quiesce.h"
 #include "replica/reconfig/hint.h"
@@ -68,8 +68,8 @@ finish_bootstrap(struct host *host, enum bootstrap_state state, const struct boo
     host->identity = next;
     bootstrap_done(&host->bootstrap, state, map);
     members_sync_peers(host);
-    obs_log(OBS_INFO, "replica", "bootstrapped", "node=%u as=%s members=%u", host->options.node,
-            bootstrap_state_name(state), map->count);
+    host_log(host, OBS_INFO, "bootstrapped", "as=%s members=%u", bootstrap_state_name(state),
+             map->count);
     rc = recover_start(host, why);
     if (rc < 0)
         host_fail(host, rc, "%s", why);
@@ -87,8 +87,7 @@ note_let_in(struct replica *replica)
     next.let_in_index = replica->applied_index;
     int rc = identity_write(host->data_dir, &next);
     if (rc < 0) /* the next process tries again */
-        obs_log(OBS_WARN, "replica", "identity cannot be written", "node=%u error=%s",
-                host->options.node, skein_error_name(rc));
+        host_log(host, OBS_WARN, "identity cannot be written", "error=%s", skein_error_name(rc));
     host->identity.let_in_index = next.let_in_index;
 }
 
@@ -168,10 +167,10 @@ refuses_witness(struct replica *replica, int old, uint64_t applicant)
         return false;
     if (peer && peer->refused_witness != applicant) {
         peer->refused_witness = applicant;
-        obs_log(OBS_ERROR, "replica", "a full member cannot return as a witness",
-                "node=%u of=%u fix=\"empty its directory and start it without --witness, or remove "
-                "the member and add it again\"",
-                replica->host->options.node, peer->node);
+        replica_log(replica, OBS_ERROR, "a full member cannot return as a witness",
+                    "of=%u fix=\"empty its directory and start it without --witness, or remove "
+                    "the member and add it again\"",
+                    peer->node);
     }
     return true;
 }
@@ -258,9 +257,8 @@ let_in(struct replica *replica, uint64_t applicant)
     int rc = raft_propose_config(replica->raft, &change, &index, &term);
     wire_writer_deinit(&roster);
     replica_signal(replica);
-    obs_log(OBS_INFO, "replica", old >= 0 ? "old disk out" : "new disk in",
-            "node=%u of=%u result=%s", host->options.node, replica_raft_node(applicant),
-            rc < 0 ? skein_error_name(rc) : "proposed");
+    host_log(host, OBS_INFO, old >= 0 ? "old disk out" : "new disk in", "of=%u result=%s",
+             replica_raft_node(applicant), rc < 0 ? skein_error_name(rc) : "proposed");
 }
 
 void
@@ -275,10 +273,10 @@ membership_on_message(struct host *host, uint32_t from, struct bytes data)
     }
     bootstrap_step(&host->bootstrap, from, &message, skein_random(), &outcome);
     if (outcome.refused)
-        obs_log(OBS_ERROR, "replica", "peer is configured differently",
-                "node=%u from=%u why=\"its cluster name, its list of nodes or its number of groups "
-                "is another one\"",
-                host->options.node, from);
+        host_log(host, OBS_ERROR, "peer is configured differently",
+                 "from=%u why=\"its cluster name, its list of nodes or its number of groups "
+                 "is another one\"",
+                 from);
     foreign_cluster_on_message(host, from, &message);
     if (outcome.adopt)
         finish_bootstrap(host, BOOTSTRAP_MEMBER, &outcome.map);

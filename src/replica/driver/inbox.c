@@ -2,7 +2,6 @@
 /* Messages from the link. */
 #include "base/mem.h"
 #include "base/mutation.h"
-#include "obs/log.h"
 #include "raft/codec.h"
 #include "replica/apply/snapshot_receive.h"
 #include "replica/audit.h"
@@ -23,6 +22,7 @@
 #include "replica/send/outbox.h"
 #include "replica/send/pause.h"
 #include "replica/snapshot/transfer.h"
+#include "replica/state/log.h"
 #include "replica/state/prefetch.h"
 #include "replica/recovery/log_repair.h"
 #include "replica/state/replica.h"
@@ -119,9 +119,8 @@ is_genuine(struct replica *replica, uint32_t from, const struct raft_message *me
     struct host *host = replica->host;
     if (message->to != host->raft_id) {
         if (replica_raft_node(message->to) == host->options.node && !host->other_disk_logged)
-            obs_log(OBS_WARN, "replica", "messages for another disk of this node",
-                    "node=%u from=%u why=\"a new disk has taken its place, or is being replaced\"",
-                    host->options.node, from);
+            host_log(host, OBS_WARN, "messages for another disk of this node",
+                     "from=%u why=\"a new disk has taken its place, or is being replaced\"", from);
         if (replica_raft_node(message->to) == host->options.node)
             members_note_other_disk(replica, message->commit);
         host->other_disk_logged = true;
@@ -226,8 +225,7 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
     if (!was_only_beat(replica, type))
         replica_signal(replica);
     if (rc < 0)
-        obs_log(OBS_DEBUG, "replica", "message dropped", "node=%u from=%u type=%d",
-                host->options.node, from, (int)type);
+        host_log(host, OBS_DEBUG, "message dropped", "from=%u type=%d", from, (int)type);
     raft_message_deinit(&message);
 }
 

@@ -3,7 +3,6 @@
  */
 #include "base/mem.h"
 #include "disk/explain.h"
-#include "obs/log.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
 #include "replica/apply/load.h"
@@ -18,6 +17,7 @@
 #include "replica/send/commit_notice.h"
 #include "replica/send/outbox.h"
 #include "replica/send/deferred_append.h"
+#include "replica/state/log.h"
 #include "replica/wire/entry.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
@@ -201,7 +201,7 @@ announce(struct replica *replica)
     replica->leader_changes++;
     obs_log(OBS_INFO, "raft", raft_role_name(raft_role(replica->raft)),
             "node=%u group=%u term=%" PRIu64 " leader=%u", replica->host->options.node,
-            replica->group, raft_term(replica->raft), replica_raft_node(leader));
+            replica_number(replica), raft_term(replica->raft), replica_raft_node(leader));
     forward_retry_reads(replica, replica_raft_node(leader));
     forward_give_up(replica, replica->leader_since_ns);
     if (!list_is_empty(&replica->queue))

@@ -29,8 +29,8 @@
 #include "replica/send/commit_notice.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"
+#include "replica/state/log.h"
 #include "skein/shard.h"
-#include "obs/log.h"
 #include "replica/peer/status_msg.h"
 #include "replica/peer/former.h"
 #include "replica/reconfig/hint.h"
@@ -133,13 +133,13 @@ watch_clock(struct host *host, uint64_t now_ns)
     bool was_ahead = host->clock_is_ahead;
     host->clock_is_ahead = log_ms >= wall_ms + CLOCK_AHEAD_MS;
     if (host->clock_is_ahead && !was_ahead)
-        obs_log(
-            OBS_WARN, "replica", "log time is ahead of this node's clock",
-            "node=%u ahead_s=%" PRIu64 " why=\"the clock of a leader was wrong, or this node's is: "
+        host_log(
+            host, OBS_WARN, "log time is ahead of this node's clock",
+            "ahead_s=%" PRIu64 " why=\"the clock of a leader was wrong, or this node's is: "
             "keys that are to expire at a given time do so too early\" remedy=\"set the clocks of "
             "all nodes right; log time then falls back by a second in 64, or at once with skein "
             "snapshot restore --reset-clock\"",
-            host->options.node, (log_ms - wall_ms) / 1000);
+            (log_ms - wall_ms) / 1000);
 }
 
 static void

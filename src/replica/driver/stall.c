@@ -6,8 +6,8 @@
  */
 #include <inttypes.h>
 
-#include "obs/log.h"
 #include "replica/driver/round.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -47,7 +47,7 @@ stall_tick(struct replica *replica, uint64_t now_ns)
     replica->writes.moved_ns = now_ns - (STALL_TIMEOUTS - 1) * timeout_ns;
     int rc = raft_transfer(replica->raft, RAFT_NONE);
     replica_signal(replica);
-    obs_log(OBS_WARN, "replica", "the disk does not answer; another node is to lead",
-            "node=%u group=%u term=%" PRIu64 " result=%s", options->node, replica->group,
-            raft_term(replica->raft), rc < 0 ? skein_error_name(rc) : "begun");
+    replica_log(replica, OBS_WARN, "the disk does not answer; another node is to lead",
+                "term=%" PRIu64 " result=%s", raft_term(replica->raft),
+                rc < 0 ? skein_error_name(rc) : "begun");
 }

@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -159,8 +159,7 @@ balance_turn(struct host *host, uint64_t now_ns)
     host->balance.next_ns = now_ns + KNOWN_MS * MS_NS;
     host->balance.leaders_moved += rc == 0;
     replica_signal(best.replica);
-    obs_log(OBS_INFO, "replica", "hands over to a node that has less to do",
-            "node=%u group=%u to=%u load=%" PRIu64 " of=%" PRIu64 " result=%s", host->options.node,
-            best.replica->group, replica_raft_node(best.heir), best.load, host->balance.load,
-            rc < 0 ? skein_error_name(rc) : "begun");
+    replica_log(best.replica, OBS_INFO, "hands over to a node that has less to do",
+                "to=%u load=%" PRIu64 " of=%" PRIu64 " result=%s", replica_raft_node(best.heir),
+                best.load, host->balance.load, rc < 0 ? skein_error_name(rc) : "begun");
 }

@@ -6,10 +6,10 @@
 #include <string.h>
 
 #include "disk/smallfile.h"
-#include "obs/log.h"
 #include "replica/reconfig/admission.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/witness.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -114,11 +114,10 @@ foreign_cluster_on_message(struct host *host, uint32_t from,
         return;
     if (watch->heard_ns == 0 || now_ns - watch->heard_ns > ASK_NS) {
         watch->heard_since_ns = now_ns;
-        obs_log(
-            OBS_ERROR, "replica", "a peer belongs to another cluster",
-            "node=%u peer=%u fix=\"restore a backup on one node only; start the others on empty "
-            "data directories\"",
-            host->options.node, from);
+        host_log(host, OBS_ERROR, "a peer belongs to another cluster",
+                 "peer=%u fix=\"restore a backup on one node only; start the others on empty "
+                 "data directories\"",
+                 from);
     }
     watch->heard_ns = now_ns;
     /* Claims settle it between two that serve, unless neither id has a time. */

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "obs/log.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
@@ -12,6 +11,7 @@
 #include "replica/peer/foreign_cluster.h"
 #include "replica/peer/slow_disk.h"
 #include "replica/send/outbox.h"
+#include "replica/state/log.h"
 #include "replica/state/reach.h"
 #include "replica/state/replica.h"
 #include "replica/peer/twin.h"
@@ -344,7 +344,6 @@ status_msg_yield(struct replica *replica, uint64_t now_ns)
     status_msg_has_yielded(replica, now_ns);
     int rc = raft_transfer(replica->raft, heir);
     replica_signal(replica);
-    obs_log(OBS_INFO, "replica", "hands over to a node of higher priority",
-            "node=%u group=%u to=%u result=%s", options->node, replica->group,
-            replica_raft_node(heir), rc < 0 ? skein_error_name(rc) : "begun");
+    replica_log(replica, OBS_INFO, "hands over to a node of higher priority", "to=%u result=%s",
+                replica_raft_node(heir), rc < 0 ? skein_error_name(rc) : "begun");
 }

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/peer/twin.h"
 
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -83,9 +83,8 @@ twin_heard(struct host *host, struct peer *peer, const struct envelope_status_ms
         return !was_known; /* late, or it is to name the second, or the second is to be told */
     }
     if (peer->has_twin)
-        obs_log(
-            OBS_ERROR, "replica", "two processes run as one node",
-            "node=%u twice=%u remedy=\"the one that came last is told to end: keep one of them\"",
-            host->options.node, peer->node);
+        host_log(host, OBS_ERROR, "two processes run as one node",
+                 "twice=%u remedy=\"the one that came last is told to end: keep one of them\"",
+                 peer->node);
     return other_named || peer->has_twin;
 }

@@ -4,10 +4,10 @@
 #include <inttypes.h>
 
 #include "base/amount.h"
-#include "obs/log.h"
 #include "replica/peer/status_msg.h"
 #include "replica/request/group_commit.h"
 #include "replica/request/request.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 #include "skein/shard.h"
@@ -34,10 +34,10 @@ own_rate(struct host *host, uint64_t now_ns)
     }
     if (cause && now_ns >= host->room.next_log_ns) {
         host->room.next_log_ns = now_ns + LOG_GAP_NS;
-        obs_log(OBS_WARN, "replica", "writes are slowed down, so that background work can finish",
-                "node=%u work=\"%s\" short_of=%s bytes_per_second=%" PRIu64 " room_bytes=%" PRIu64,
-                host->options.node, cause->what, cause->is_of_disk ? "disk" : "memory", least,
-                amount_less(cause->allowed_bytes, cause->pinned_bytes));
+        host_log(host, OBS_WARN, "writes are slowed down, so that background work can finish",
+                 "work=\"%s\" short_of=%s bytes_per_second=%" PRIu64 " room_bytes=%" PRIu64,
+                 cause->what, cause->is_of_disk ? "disk" : "memory", least,
+                 amount_less(cause->allowed_bytes, cause->pinned_bytes));
     }
     return least;
 }

@@ -27,12 +27,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "obs/log.h"
 #include "raft/confchange.h"
 #include "replica/reconfig/guard.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -75,10 +75,10 @@ end(struct replica *replica, int failure)
     change->status.state = failure ? REPLICA_CHANGE_FAILED : REPLICA_CHANGE_DONE;
     /* A leader that leaves hands the rest of the change to its successor, which is no fault. */
     bool is_handed_over = failure == -SKEIN_ENOTLEADER && replica_is_leader(replica);
-    obs_log(failure && !is_handed_over ? OBS_WARN : OBS_INFO, "replica", "change of members ended",
-            "node=%u result=%s note=%s", replica->host->options.node,
-            failure ? skein_error_name(failure) : "done",
-            obs_quote(quoted, sizeof quoted, change->status.note, strlen(change->status.note)));
+    replica_log(replica, failure && !is_handed_over ? OBS_WARN : OBS_INFO,
+                "change of members ended", "result=%s note=%s",
+                failure ? skein_error_name(failure) : "done",
+                obs_quote(quoted, sizeof quoted, change->status.note, strlen(change->status.note)));
     members_sync_peers(replica->host);
 }
 
@@ -177,8 +177,8 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     int rc = raft_propose_config(replica->raft, &conf, &index, &term);
     wire_writer_deinit(&out);
     change->awaited_index = rc == 0 ? index : UINT64_MAX;
-    obs_log(OBS_INFO, "replica", "change of members", "node=%u changes=%u result=%s",
-            replica->host->options.node, count, rc < 0 ? skein_error_name(rc) : "proposed");
+    replica_log(replica, OBS_INFO, "change of members", "changes=%u result=%s", count,
+                rc < 0 ? skein_error_name(rc) : "proposed");
     if (rc == 0) {
         change->moved_ns = skein_now_ns();
         replica_signal(replica);
@@ -564,8 +564,7 @@ promote_returned(struct replica *replica, uint32_t place)
     wire_writer_deinit(&out);
     if (rc < 0) /* the next tick tries again */
         return;
-    obs_log(OBS_INFO, "replica", "promoting a node that has caught up", "node=%u of=%u",
-            replica->host->options.node, listed->node);
+    replica_log(replica, OBS_INFO, "promoting a node that has caught up", "of=%u", listed->node);
     replica_signal(replica);
 }
 

@@ -10,11 +10,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "obs/log.h"
 #include "replica/reconfig/guard.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/reconfig/roles.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -379,8 +379,8 @@ members_begin(struct replica *replica, const struct roster *target,
     begun->status.id = skein_random() | 1;
     begun->status.state = REPLICA_CHANGE_RUNNING;
     snprintf(begun->status.note, sizeof begun->status.note, "has begun");
-    obs_log(OBS_INFO, "replica", "change of members begun", "node=%u nodes=%u force=%d",
-            replica->host->options.node, target->count, force);
+    replica_log(replica, OBS_INFO, "change of members begun", "nodes=%u force=%d", target->count,
+                force);
     members_sync_peers(replica->host);
     replica_signal(replica);
     return begun->status.id;

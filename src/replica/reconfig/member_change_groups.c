@@ -5,10 +5,10 @@
 
 #include "base/mutation.h"
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/reads.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -98,8 +98,8 @@ members_follow(struct replica *replica, uint64_t now_ns)
     sometimes_if(replica->change.status.state == REPLICA_CHANGE_RUNNING,
                  "members.group_target_superseded");
     replica->change = wanted;
-    obs_log(OBS_INFO, "replica", "follows the first group's members", "node=%u group=%u nodes=%u",
-            replica->host->options.node, replica->group, wanted.target.count);
+    replica_log(replica, OBS_INFO, "follows the first group's members", "nodes=%u",
+                wanted.target.count);
     members_sync_peers(replica->host);
 }
 

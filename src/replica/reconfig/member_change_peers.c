@@ -12,7 +12,6 @@
  */
 #include "base/mutation.h"
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "raft/codec.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
@@ -23,6 +22,7 @@
 #include "replica/request/forward.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -48,8 +48,7 @@ forget_peer(struct host *host, struct peer *peer)
     for (uint32_t i = 0; i < host->group_count; i++)
         forward_lost(host->groups[i], peer->node);
     peer->gone = true;
-    obs_log(OBS_INFO, "replica", "no peer any more", "node=%u peer=%u", host->options.node,
-            peer->node);
+    host_log(host, OBS_INFO, "no peer any more", "peer=%u", peer->node);
 }
 
 /* Whether no snapshot transfer still uses the peer slot @slot. */
@@ -96,8 +95,8 @@ take_peer(struct host *host, const struct replica_peer *wanted)
     peer->leaving_ns = 0;
     int rc = host->link->ops->set_peer ? host->link->ops->set_peer(host->link, wanted) : 0;
     if (rc < 0)
-        obs_log(OBS_ERROR, "replica", "no way to a peer", "node=%u peer=%u error=%s",
-                host->options.node, wanted->node, skein_error_name(rc));
+        host_log(host, OBS_ERROR, "no way to a peer", "peer=%u error=%s", wanted->node,
+                 skein_error_name(rc));
 }
 
 /* Frees a peer slot by dropping a node of the cluster from which this one was recovered. */
@@ -197,8 +196,8 @@ members_apply_roster(struct replica *replica, const struct raft_entry *entry,
     if (raft_decode_conf_change(entry->type, entry->data, &change) < 0 || !change.context.count)
         return;
     if (roster_decode(change.context, &roster) < 0) {
-        obs_log(OBS_ERROR, "replica", "ignoring a malformed member list in a configuration entry",
-                "index=%" PRIu64, entry->index);
+        replica_log(replica, OBS_ERROR, "ignoring a malformed member list in a configuration entry",
+                    "index=%" PRIu64, entry->index);
         return;
     }
     if (keys_revokes(members_roster(replica), &roster))
@@ -444,13 +443,14 @@ membership_refresh(struct replica *replica)
         raft_config_find(&replica->config, host->raft_id) >= 0 ? REPLICA_RUNNING : REPLICA_JOINING;
     if (phase == REPLICA_RUNNING && replica->phase == REPLICA_JOINING) {
         replica->host->let_in_here = true;
-        obs_log(OBS_INFO, "replica", "was admitted", "node=%u", host->options.node);
+        obs_log(OBS_INFO, "replica", "was admitted", "node=%u group=%u", host->options.node,
+                host->options.partition);
     }
     if (phase == REPLICA_JOINING && replica->phase == REPLICA_RUNNING &&
         !host->groups[0]->removal.stop_ns)
         obs_log(OBS_WARN, "replica", "this disk was taken out of the cluster",
-                "node=%u remedy=\"empty the data directory to join with a new one\"",
-                host->options.node);
+                "node=%u group=%uremedy=\"empty the data directory to join with a new one\"",
+                host->options.node, host->options.partition);
     replica->phase = phase;
     if (replica->group == 0)
         members_wake_followers(replica->host);

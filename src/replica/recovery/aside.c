@@ -7,10 +7,10 @@
 #include <string.h>
 
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "replica/apply/fatal.h"
 #include "replica/audit.h"
 #include "replica/recovery/put_back.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -155,12 +155,11 @@ aside_take(const struct host *host, const struct identity *damaged, const char w
 {
     skein_assert(host->lock >= 0 && !host->groups[0]->raft && !host->groups[0]->machine);
     tell_simulator(host, damaged, AUDIT_QUARANTINE);
-    obs_log(OBS_ERROR, "replica", "the damaged directory is quarantined; this node joins anew",
-            "node=%u raft_id=%" PRIx64 " why=\"%.400s\"", host->options.node,
-            bootstrap_raft_id(damaged->node, damaged->incarnation), why);
+    host_log(host, OBS_ERROR, "the damaged directory is quarantined; this node joins anew",
+             "raft_id=%" PRIx64 " why=\"%.400s\"",
+             bootstrap_raft_id(damaged->node, damaged->incarnation), why);
     int rc = become_new(host, damaged);
     if (rc < 0)
-        obs_log(OBS_ERROR, "replica", "it cannot be quarantined", "node=%u error=%s",
-                host->options.node, skein_error_name(rc));
+        host_log(host, OBS_ERROR, "it cannot be quarantined", "error=%s", skein_error_name(rc));
     return rc;
 }

@@ -19,10 +19,10 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "core/backoff.h"
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/recovery/aside.h"
 #include "replica/send/outbox.h"
+#include "replica/state/log.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -134,11 +134,10 @@ static void
 report_waiting(const struct host *host, const char *why)
 {
     char quoted[600];
-    obs_log(OBS_ERROR, "replica",
-            "the damaged directory is kept until a majority serves without it",
-            "node=%u why=%s fix=\"start the other nodes; if a majority is lost, see skein cluster "
-            "recover\"",
-            host->options.node, obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    host_log(host, OBS_ERROR, "the damaged directory is kept until a majority serves without it",
+             "why=%s fix=\"start the other nodes; if a majority is lost, see skein cluster "
+             "recover\"",
+             obs_quote(quoted, sizeof quoted, why, strlen(why)));
 }
 
 static bool

@@ -8,7 +8,7 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "disk/smallfile.h"
-#include "obs/log.h"
+#include "replica/state/log.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
@@ -99,10 +99,9 @@ repair_on_damage(void *owner, const struct wal_damage *damage)
         replica->promise.start_index = before.start_index;
     if (again && is_later(&before.hard_state, &damage->hard_state))
         replica->promise.hard_state = before.hard_state;
-    obs_log(OBS_WARN, "replica", "the log is damaged; its peers are to repair it",
-            "node=%u term=%" PRIu64 " last_index=%" PRIu64 " why=\"%.300s\"",
-            replica->host->options.node, replica->promise.hard_state.term,
-            replica->promise.last_index, damage->why);
+    replica_log(replica, OBS_WARN, "the log is damaged; its peers are to repair it",
+                "term=%" PRIu64 " last_index=%" PRIu64 " why=\"%.300s\"",
+                replica->promise.hard_state.term, replica->promise.last_index, damage->why);
     /* Further damage never takes back a promise. */
     skein_assert(!again || !is_longer(&before, &replica->promise));
     skein_assert(!again || replica->promise.hard_state.term >= before.hard_state.term);
@@ -169,8 +168,8 @@ repair_turn(struct replica *replica)
     replica->repairing = false;
     sometimes("repair.finished");
     replica->counters.repairs++;
-    obs_log(OBS_INFO, "replica", "the log is repaired", "node=%u last_index=%" PRIu64,
-            replica->host->options.node, replica->promise.last_index);
+    replica_log(replica, OBS_INFO, "the log is repaired", "last_index=%" PRIu64,
+                replica->promise.last_index);
 }
 
 void
@@ -192,9 +191,10 @@ repair_on_commit(struct replica *replica, uint64_t commit)
     uint64_t last = raft_figures(replica->raft).last_index;
     if (replica->repairing || commit <= last)
         return;
-    obs_log(OBS_WARN, "replica", "this disk has forgotten what it had acknowledged",
-            "node=%u group=%u acknowledged=%" PRIu64 " last_index=%" PRIu64
-            " why=\"an older copy of the directory, or a disk that lost synced writes; the leader "
-            "sends them again\"",
-            replica->host->options.node, replica->group, commit, last);
+    replica_log(
+        replica, OBS_WARN, "this disk has forgotten what it had acknowledged",
+        "acknowledged=%" PRIu64 " last_index=%" PRIu64
+        " why=\"an older copy of the directory, or a disk that lost synced writes; the leader "
+        "sends them again\"",
+        commit, last);
 }

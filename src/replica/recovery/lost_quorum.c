@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/send/beat.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -60,9 +60,9 @@ lost_quorum_note(struct host *host, uint64_t applicant)
     if (!host->groups[0]->raft || !text[0] || host->lost_quorum_said)
         return;
     host->lost_quorum_said = true;
-    obs_log(OBS_ERROR, "replica", "a majority of the voters has lost its disks: nothing is served",
-            "node=%u waiting_for=\"%s\" remedy=\"stop those nodes and put their directories back "
-            "(skein cluster put-back, if quarantined); if that cannot be, stop all and use skein "
-            "cluster recover\"",
-            host->options.node, text);
+    host_log(host, OBS_ERROR, "a majority of the voters has lost its disks: nothing is served",
+             "waiting_for=\"%s\" remedy=\"stop those nodes and put their directories back "
+             "(skein cluster put-back, if quarantined); if that cannot be, stop all and use skein "
+             "cluster recover\"",
+             text);
 }

@@ -60,6 +60,6 @@ machine_name_write(const char *dir, const char *name)
     int rc =
         smallfile_write(dir, FILE_NAME, magic, FILE_VERSION, name, strnlen(name, NAME_BYTES_MAX));
     if (rc < 0)
-        obs_log(OBS_WARN, "replica", "cannot record the name of the state machine", "error=%s",
-                skein_error_name(rc));
+        obs_log(OBS_WARN, "replica", "cannot record the name of the state machine",
+                "error=%s dir=%s", skein_error_name(rc), dir);
 }

@@ -7,9 +7,9 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "replica/recovery/scrub.h"
 #include "replica/snapshot/log_hold.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -72,9 +72,8 @@ scrub_group(struct replica *replica)
         return;
     sometimes("checkpoint.scrub_found_corruption");
     replica->counters.scrub_findings++;
-    obs_log(OBS_ERROR, "replica", "the checkpoint is damaged, another one is made",
-            "node=%u group=%u index=%" PRIu64 " cause=%s", host->options.node, replica->group,
-            index, skein_error_name(rc));
+    replica_log(replica, OBS_ERROR, "the checkpoint is damaged, another one is made",
+                "index=%" PRIu64 " cause=%s", index, skein_error_name(rc));
     scrub_on_rot(host, replica->group);
 }
 

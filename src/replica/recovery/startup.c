@@ -15,12 +15,12 @@
 #include "replica/recovery/startup.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/persist.h"
+#include "replica/state/log.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
-#include "obs/log.h"
 #include "raft/inspect.h"
 #include "replica/recovery/log_repair.h"
 #include "skein/error.h"
@@ -355,10 +355,9 @@ start_replica(struct replica *replica, struct wal_group_recovery *recovery,
     int rc = open_raft(replica, recovery, snapshot, out_why);
     if (rc < 0)
         return rc;
-    obs_log(OBS_INFO, "replica", "directory read",
-            "node=%u group=%u term=%" PRIu64 " checkpoint=%" PRIu64 " entries=%zu",
-            replica->host->options.node, replica->group, recovery->hard_state.term, snapshot->index,
-            recovery->entry_count);
+    replica_log(replica, OBS_INFO, "directory read",
+                "term=%" PRIu64 " checkpoint=%" PRIu64 " entries=%zu", recovery->hard_state.term,
+                snapshot->index, recovery->entry_count);
     log_hold_begin(replica);
     replica->phase = REPLICA_FORMING;
     membership_refresh(replica);

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "replica/request/request.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -145,7 +146,7 @@ emit(const struct request *request, int status, const struct trace_stages *stage
         trace_end_at(&trace->forward, -SKEIN_ENOTLEADER, timing->begun_ns, sent_ns);
     }
     skein_span_set_number(&trace->whole, "skein.node", request->replica->host->options.node);
-    skein_span_set_number(&trace->whole, "skein.group", request->replica->group);
+    skein_span_set_number(&trace->whole, "skein.group", replica_number(request->replica));
     trace_end_at(&trace->whole, status, timing->begun_ns, end_ns);
 }
 

@@ -25,10 +25,10 @@
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/persist.h"
 #include "replica/snapshot/transfer.h"
+#include "replica/state/log.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
-#include "obs/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -201,8 +201,8 @@ thin_out(struct replica *replica)
         (void)!checkpoint_prune(replica->dir, count, NULL);
     }
     if (count < options->checkpoints_kept)
-        obs_log(OBS_WARN, "replica", "disk space is short: fewer checkpoints are kept",
-                "node=%u group=%u kept=%u", options->node, replica->group, count);
+        replica_log(replica, OBS_WARN, "disk space is short: fewer checkpoints are kept", "kept=%u",
+                    count);
 }
 
 /* Tells the account of the file, and of the older file and the log that it replaces. */
@@ -368,9 +368,9 @@ take(struct replica *replica)
     /* Do not compact if a newer snapshot from the leader has arrived meanwhile. */
     if (snapshot.index >= replica->checkpoint.index && (is_file || !is_file_needed(replica)))
         cut(replica, &snapshot, log_bytes, is_file);
-    obs_log(OBS_INFO, "replica", is_file ? "checkpoint" : "persisted",
-            "node=%u index=%" PRIu64 " ms=%" PRIu64, replica->host->options.node, snapshot.index,
-            (skein_now_ns() - begun_ns) / 1000000);
+    replica_log(replica, OBS_INFO, is_file ? "checkpoint" : "persisted",
+                "index=%" PRIu64 " ms=%" PRIu64, snapshot.index,
+                (skein_now_ns() - begun_ns) / 1000000);
     return file_rc;
 }
 
@@ -401,11 +401,10 @@ note_outcome(struct replica *replica, int rc)
     replica->checkpoint.failure = rc;
     if (rc == 0)
         obs_log(OBS_INFO, "replica", "checkpoints succeed again", "node=%u group=%u",
-                replica->host->options.node, replica->group);
+                replica->host->options.node, replica_number(replica));
     else
-        obs_log(OBS_ERROR, "replica", "no checkpoint can be written: the log grows until one can",
-                "node=%u group=%u error=%s dir=%s", replica->host->options.node, replica->group,
-                skein_error_name(rc), replica->dir);
+        replica_log(replica, OBS_ERROR, "no checkpoint can be written: the log grows until one can",
+                    "error=%s dir=%s", skein_error_name(rc), replica->dir);
 }
 
 static void

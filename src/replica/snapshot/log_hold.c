@@ -5,10 +5,10 @@
 #include <inttypes.h>
 
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
 #include "replica/snapshot/send.h"
+#include "replica/state/log.h"
 
 /* This much is held however small the state is, because the state may yet grow. */
 #define HELD_BYTES_MIN (UINT64_C(64) << 10)
@@ -127,10 +127,9 @@ log_hold_update(struct replica *replica)
     uint64_t pinned_bytes = index < start ? extent_at(replica, index).pinned_bytes : 0;
     sometimes_if(pinned_bytes > 0 && hold->index < start, "log_hold.for_absent_member");
     if (!has_room(replica, pinned_bytes)) {
-        obs_log(OBS_WARN, "replica",
-                "the disk has no room for the log that a member lacks; it will get a snapshot",
-                "node=%u group=%u bytes=%" PRIu64, replica->host->options.node, replica->group,
-                pinned_bytes);
+        replica_log(replica, OBS_WARN,
+                    "the disk has no room for the log that a member lacks; it will get a snapshot",
+                    "bytes=%" PRIu64, pinned_bytes);
         advance(replica, start);
         index = hold->resume_index = start;
         (void)room_may_hold_log(replica, 0);

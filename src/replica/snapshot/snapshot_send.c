@@ -18,12 +18,12 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/backoff.h"
-#include "obs/log.h"
 #include "raft/inspect.h"
 #include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/send.h"
+#include "replica/state/log.h"
 #include "skein/group.h"
 #include "skein/shard.h"
 
@@ -202,9 +202,8 @@ check_own_file(struct snapshot_send *send)
     if (rc != -SKEIN_ECORRUPT && rc != -ENOENT)
         return;
     if (rc == -SKEIN_ECORRUPT)
-        obs_log(OBS_ERROR, "replica", "a checkpoint is damaged, another one is made",
-                "node=%u why=%s", replica->host->options.node,
-                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        replica_log(replica, OBS_ERROR, "a checkpoint is damaged, another one is made", "why=%s",
+                    obs_quote(quoted, sizeof quoted, why, strlen(why)));
     sometimes("snapshot.own_file_unusable");
     want_file(replica);
 }
@@ -242,19 +241,20 @@ send_snapshot(struct snapshot_send *send)
     if (rc == 0)
         rc = snapshot_chunks_send(send);
     snapshot_source_close(&send->source);
-    obs_log(rc == 0 ? OBS_INFO : OBS_WARN, "replica", "snapshot sent",
-            "node=%u to=%u index=%" PRIu64 " result=%s from=%" PRIu64 " bytes=%" PRIu64
-            " ms=%" PRIu64 " streamed=%d",
-            replica->host->options.node, send->node, send->snapshot.index,
-            rc < 0 ? skein_error_name(rc) : "whole", chunks->resumed,
-            chunks->acked > chunks->resumed ? chunks->acked - chunks->resumed : 0,
-            (skein_now_ns() - begun_ns) / SEND_MS_NS, origin == SNAPSHOT_OF_STREAM);
+    replica_log(replica, rc == 0 ? OBS_INFO : OBS_WARN, "snapshot sent",
+                "to=%u index=%" PRIu64 " result=%s from=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64
+                " streamed=%d",
+                send->node, send->snapshot.index, rc < 0 ? skein_error_name(rc) : "whole",
+                chunks->resumed,
+                chunks->acked > chunks->resumed ? chunks->acked - chunks->resumed : 0,
+                (skein_now_ns() - begun_ns) / SEND_MS_NS, origin == SNAPSHOT_OF_STREAM);
     if (rc == -SKEIN_ENOTFOUND)
-        obs_log(OBS_WARN, "replica",
-                "clients write more during a snapshot than the log can keep; another one follows",
-                "node=%u to=%u fix=\"free disk space, or raise --snapshot-bytes-per-second or "
-                "--catchup-log-bytes\"",
-                replica->host->options.node, send->node);
+        replica_log(
+            replica, OBS_WARN,
+            "clients write more during a snapshot than the log can keep; another one follows",
+            "to=%u fix=\"free disk space, or raise --snapshot-bytes-per-second or "
+            "--catchup-log-bytes\"",
+            send->node);
     if (is_file && (rc == -ENOENT || rc == -SKEIN_ECORRUPT))
         check_own_file(send);
     note_outcome(send, origin, rc);

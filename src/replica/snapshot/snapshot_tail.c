@@ -11,11 +11,11 @@
 
 #include "base/amount.h"
 #include "base/sometimes.h"
-#include "obs/log.h"
 #include "raft/inspect.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/send.h"
+#include "replica/state/log.h"
 #include "skein/shard.h"
 
 #define MESSAGE_BYTES ((uint64_t)1 << 20)
@@ -323,9 +323,9 @@ snapshot_tail_send(struct snapshot_send *send)
     else if (has_snapshot)
         text = "entries behind a snapshot sent from the disk";
     if (tail.count > 0 || is_gone || rc == -SKEIN_ECORRUPT)
-        obs_log(rc == 0 ? OBS_INFO : OBS_WARN, "replica", text,
-                "node=%u to=%u result=%s entries=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64,
-                replica->host->options.node, send->node, rc < 0 ? skein_error_name(rc) : "whole",
-                tail.count, tail.bytes, (skein_now_ns() - begun_ns) / SEND_MS_NS);
+        replica_log(replica, rc == 0 ? OBS_INFO : OBS_WARN, text,
+                    "to=%u result=%s entries=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64, send->node,
+                    rc < 0 ? skein_error_name(rc) : "whole", tail.count, tail.bytes,
+                    (skein_now_ns() - begun_ns) / SEND_MS_NS);
     return rc;
 }

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "obs/log.h"
 #include "replica/membership/indexes.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 
 struct peer *
@@ -47,8 +47,8 @@ host_fail(struct host *host, int code, const char *format, ...)
     vsnprintf(host->why, sizeof host->why, format, args);
     va_end(args);
     char quoted[600];
-    obs_log(OBS_ERROR, "replica", "failed", "node=%u error=%s why=%s", host->options.node,
-            skein_error_name(code), obs_quote(quoted, sizeof quoted, host->why, strlen(host->why)));
+    host_log(host, OBS_ERROR, "failed", "error=%s why=%s", skein_error_name(code),
+             obs_quote(quoted, sizeof quoted, host->why, strlen(host->why)));
     host->failure = code;
     for (uint32_t i = 0; i < host->group_count; i++) {
         host->groups[i]->phase = REPLICA_FAILED;

@@ -13,7 +13,7 @@
 #include <stdio.h>
 
 #include "base/amount.h"
-#include "obs/log.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -182,9 +182,8 @@ pin_check(struct replica_pin *pin, uint64_t done_bytes, char *out_why, size_t wh
              replica->host->options.node, missing_bytes / MIB + 1,
              pin->is_of_disk ? "disk space" : "memory", pin->what);
     if (!pin->is_too_much)
-        obs_log(OBS_WARN, "replica", "background work is given up for lack of room",
-                "group=%u pinned_bytes=%" PRIu64 " why=\"%s\"", replica->group, pin->pinned_bytes,
-                why);
+        replica_log(replica, OBS_WARN, "background work is given up for lack of room",
+                    "pinned_bytes=%" PRIu64 " why=\"%s\"", pin->pinned_bytes, why);
     pin->is_too_much = true;
     if (out_why)
         snprintf(out_why, why_bytes, "%s", why);

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "obs/log.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -24,10 +24,9 @@ quarantine_begin(struct replica *replica, enum quarantine_cause cause, const cha
     quarantine->distrusted_count = quarantine->source = 0;
     quarantine->source_until_ns = quarantine->next_announcement_ns = 0;
     quarantine->useless_since_ns = quarantine->hopeless_since_ns = 0;
-    obs_log(OBS_ERROR, "replica", "the state is quarantined until a peer's replaces it",
-            "node=%u group=%u applied=%" PRIu64 " dir=%s why=%s", replica->host->options.node,
-            replica->group, replica->applied_index, replica->dir,
-            obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    replica_log(replica, OBS_ERROR, "the state is quarantined until a peer's replaces it",
+                "applied=%" PRIu64 " dir=%s why=%s", replica->applied_index, replica->dir,
+                obs_quote(quoted, sizeof quoted, why, strlen(why)));
     replica_signal(replica);
 }
 
