@@ -23,7 +23,7 @@ sim_is_midway(const struct sim_node *node, uint32_t group, const struct replica 
         return midway;
     /* The root's first group stores every step of a split. */
     bool splits = map->split.pending &&
-                  (group == 0 || group == map->split.parent || partition == &map->split.child);
+                  (group == 0 || group == map->split.parent || partition_is_child(map, partition));
     return midway || splits || partition->moving || partition->pruning;
 }
 

@@ -153,8 +153,9 @@ sim_describe_replicas(const struct sim_cluster *cluster)
     if (map)
         fprintf(stderr, "map: epoch=%u rebalancing=%d replicas=%u splits=%d\n", map->epoch,
                 map->rebalancing, map->policy.replica_count, map->split.pending);
-    for (uint32_t i = 0; map && i < map->count + map->split.pending; i++)
-        describe_partition(i < map->count ? &map->partitions[i] : &map->split.child);
+    for (uint32_t i = 0; map && i < map->count + partition_child_count(map); i++)
+        describe_partition(i < map->count ? &map->partitions[i]
+                                          : partition_child_at(map, i - map->count));
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         const struct sim_node *node = &cluster->nodes[i];
         const struct partition_node *listed = map ? partition_map_node(map, i + 1) : NULL;

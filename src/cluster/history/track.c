@@ -170,7 +170,7 @@ open_partition(struct replaying *replaying, const struct partition *partition,
                const struct partition_map *old)
 {
     struct start_wish wish = {partition->id, .time_ms = replaying->result->time_ms};
-    bool is_founded = old && old->split.pending && old->split.child.id == partition->id;
+    bool is_founded = old && partition_is_child(old, partition);
     const struct track *parent = is_founded ? track_find(replaying, old->split.parent) : NULL;
     wish.base_ms_max = parent ? replica_log_time_ms(parent->replica) : 0;
     wish.is_founded = parent != NULL;

@@ -69,7 +69,7 @@ needs_barrier(struct partition_shard *shard, const struct part_replica_dir *dir)
     const struct partition *partition = partition_map_find(shard->map, dir->id);
     if (!partition)
         return dir->since > shard->map->epoch;
-    return !partition->recovering && partition != &shard->map->split.child;
+    return !partition->recovering && !partition_is_child(shard->map, partition);
 }
 
 static bool

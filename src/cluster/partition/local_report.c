@@ -391,7 +391,7 @@ is_needed(const struct partition_shard *shard, const struct replica_report *repl
         shard->map ? partition_map_find(shard->map, replica_report->partition) : NULL;
     const struct partition_holder *holder = needed_holder(shard, partition);
     return holder && holder->since == replica_report->since &&
-           partition != &shard->map->split.child;
+           !partition_is_child(shard->map, partition);
 }
 
 bool
@@ -465,7 +465,7 @@ copy_holder(const struct partition_shard *shard, struct partition *partition)
     const struct partition_holder *holder =
         partition ? partition_holder(partition, shard->node) : NULL;
     if (!holder || holder->role != PARTITION_LEARNER || partition_is_home(shard->map, partition) ||
-        partition == &shard->map->split.child)
+        partition_is_child(shard->map, partition))
         return NULL;
     return holder;
 }

@@ -121,7 +121,7 @@ static void
 finish(struct part_replica *part_replica, struct partition_map *map, struct partition *partition,
        uint64_t deadline_ns)
 {
-    if (!confirm_members(part_replica->replica, partition == &map->split.child, deadline_ns)) {
+    if (!confirm_members(part_replica->replica, partition_is_child(map, partition), deadline_ns)) {
         sometimes("move.confirmation_failed");
         return;
     }
@@ -198,7 +198,7 @@ move_step(struct part_replica *part_replica, const struct partition_map *map,
           struct partition *partition)
 {
     const struct partition_holder *self = partition_holder(partition, part_replica->shard->node);
-    skein_assert(self && partition->moving && partition != &map->split.child);
+    skein_assert(self && partition->moving && !partition_is_child(map, partition));
     if (has_nowhere_to_go(part_replica, map, partition)) {
         (void)!partition_update(part_replica->shard, edit_taken_back, part_replica,
                                 skein_deadline_in(STEP_NS));

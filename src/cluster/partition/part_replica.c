@@ -153,7 +153,7 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
     options.ticket = (struct bytes){0};
     options.link = &part_replica->peers;
     struct replica *replica = NULL;
-    bool is_copy = partition == &part_replica->shard->map->split.child;
+    bool is_copy = partition_is_child(part_replica->shard->map, partition);
     uint32_t least_generation = is_copy ? partition->generation + 1 : 0;
     skein_shield(true);
     int rc = given->hooks->open
@@ -197,8 +197,8 @@ open_if_listed(struct part_replica *part_replica, bool is_dispensable, char out_
     const struct partition *partition = part_replica_partition(part_replica, map);
     if (!partition || skein_cancelled() || awaits_recovery(part_replica))
         return 0;
-    bool is_split_source =
-        partition == &map->split.child && partition->holders[0].node == part_replica->shard->node;
+    bool is_split_source = partition_is_child(map, partition) &&
+                           partition->holders[0].node == part_replica->shard->node;
     if (found == -ENOENT && (is_split_source || !is_wanted(part_replica)))
         return 0;
     if (found < 0 && found != -ENOENT && found != -SKEIN_ECORRUPT)
@@ -442,7 +442,7 @@ run(struct part_replica *part_replica, char out_why[512])
         }
         const struct partition *partition = part_replica_partition(part_replica, shard->map);
         bool busy = partition && (partition->moving || partition->pruning ||
-                                  partition == &shard->map->split.child);
+                                  partition_is_child(shard->map, partition));
         struct skein_waitq *dormancy =
             is_settled(part_replica, busy) ? replica_dormancy(part_replica->replica) : NULL;
         if (shard->map->epoch == epoch && dormancy)
@@ -505,7 +505,7 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
                                           .is_home = is_home,
                                           .opened_ns = skein_now_ns(),
                                           .replica = home};
-    if (partition == &shard->map->split.child)
+    if (partition_is_child(shard->map, partition))
         part_replica->fence_generation = partition->generation + 1;
     skein_scope_init(&part_replica->users);
     int rc = skein_spawn(&shard->part_replica_fibers, "partition-replica", part_replica_main,
@@ -538,6 +538,6 @@ part_replicas_follow_map(struct partition_shard *shard)
         return;
     for (uint32_t i = 0; i < map->count; i++)
         start_if_missing(shard, partition_at(map, i));
-    if (map->split.pending)
-        start_if_missing(shard, &map->split.child);
+    for (uint32_t i = 0; i < partition_child_count(map); i++)
+        start_if_missing(shard, partition_child_at(map, i));
 }

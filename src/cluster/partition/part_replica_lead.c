@@ -98,7 +98,7 @@ part_replica_lead(struct part_replica *part_replica)
     struct partition_map *map = partition_map_ref(part_replica->shard->map);
     struct partition *partition = part_replica_partition(part_replica, map);
     bool more = false;
-    if (partition == &map->split.child) {
+    if (partition_is_child(map, partition)) {
         if (partition->moving)
             move_members(part_replica, partition);
     } else if (partition && fence_generation(replica) < partition->generation) {

@@ -85,7 +85,7 @@ judge(struct partition_host *host, struct partition_map *map, const struct part_
     struct partition *partition = partition_map_find(map, dir->id);
     /* part_replica_dir_drop_copy and part_replicas_sweep handle the child of an aborted split. */
     if (dir->kind != PART_REPLICA_DIR_PLAIN || !part_replica_dir_is_unlisted(host, map, dir) ||
-        !partition || partition == &map->split.child || partition_is_home(map, partition))
+        !partition || partition_is_child(map, partition) || partition_is_home(map, partition))
         return VERDICT_KEEP;
     struct usage usage = {host, dir, asking, map->epoch, partition->recovering};
     partition_on_all(look_for_user, &usage);

@@ -26,7 +26,7 @@ kv_part_replica_slots(const struct kv_part_replica *part_replica)
         return part_replica->is_home && generation == 0 ? part_replica->first_slots : KV_SLOTS_NONE;
     /* A map that is newer than the replica shows no more slots than it has. */
     const struct partition *partition = partition_map_find(map, part_replica->id);
-    bool is_known = partition && partition != &map->split.child &&
+    bool is_known = partition && !partition_is_child(map, partition) &&
                     partition->generation >= generation && !partition_is_empty(map, partition);
     return is_known ? kv_layout_slots(map, partition) : KV_SLOTS_NONE;
 }

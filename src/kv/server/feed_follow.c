@@ -121,7 +121,7 @@ adopt_map(struct kv_server *server)
     uint32_t known_count = follower->stream_count;
     for (uint32_t id = known_count; id < map->next_id; id++) {
         const struct partition *partition = partition_map_find(map, id);
-        if (!partition || partition == &map->split.child)
+        if (!partition || partition_is_child(map, partition))
             continue;
         uint32_t slot = first_slot_of(partition);
         struct kv_stream *parent = known_count ? owner_of(follower, slot) : NULL;

@@ -237,7 +237,7 @@ apply(struct partition_map *map, void *arg)
     } else if (order->kind == PARTITION_ORDER_DRAIN || order->kind == PARTITION_ORDER_UNDRAIN ||
                order->kind == PARTITION_ORDER_FORGET) {
         edit->objection = set_use(map, order->peer.node, order->kind, edit->promotes_learners);
-    } else if (!partition || partition == &map->split.child) {
+    } else if (!partition || partition_is_child(map, partition)) {
         edit->objection = "there is no such partition";
     } else if (order->kind == PARTITION_ORDER_RECOVER) {
         if (edit->tried && partition->generation != edit->tried_generation)
@@ -363,7 +363,7 @@ prepare_recovery(struct partition_shard *shard, struct edit *edit)
     struct replica_reports replica_reports = {0};
     int rc = 0;
     /* Otherwise the edit has the objection. */
-    if (partition && !partition_is_home(map, partition) && partition != &map->split.child) {
+    if (partition && !partition_is_home(map, partition) && !partition_is_child(map, partition)) {
         replica_reports_collect(shard, map, partition->id, &replica_reports);
         rc = choose_source(edit, &replica_reports, shard->node);
         if (rc == 0 && edit->order->peer.node != 0)

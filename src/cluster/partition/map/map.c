@@ -68,7 +68,46 @@ partition_map_find(struct partition_map *map, uint32_t id)
     for (uint32_t i = 0; i < map->count; i++)
         if (partition_at(map, i)->id == id)
             return &map->partitions[i];
-    return map->split.pending && map->split.child.id == id ? &map->split.child : NULL;
+    return partition_map_child(map, id);
+}
+
+struct partition *
+partition_child_at(const struct partition_map *map, uint32_t place)
+{
+    skein_assert(place < partition_child_count(map));
+    const struct partition *child = place ? &map->split.siblings[place - 1] : &map->split.child;
+    return (struct partition *)(uintptr_t)child;
+}
+
+struct partition *
+partition_map_child(const struct partition_map *map, uint32_t id)
+{
+    for (uint32_t i = 0; i < partition_child_count(map); i++)
+        if (partition_child_at(map, i)->id == id)
+            return partition_child_at(map, i);
+    return NULL;
+}
+
+bool
+partition_is_child(const struct partition_map *map, const struct partition *partition)
+{
+    return partition && partition_map_child(map, partition->id);
+}
+
+void
+partition_map_add_child(struct partition_map *map, const struct partition *parent,
+                        const struct partition *child)
+{
+    uint32_t place = partition_child_count(map);
+    skein_assert(place < PARTITION_SPLIT_CHILDREN_MAX && !map->split.begun);
+    skein_assert(place == 0 || map->split.parent == parent->id);
+    map->split.pending = true;
+    map->split.parent = parent->id;
+    map->split.sibling_count = place;
+    struct partition *added = partition_child_at(map, place);
+    *added = *child;
+    added->id = map->next_id++;
+    added->generation = parent->generation;
 }
 
 bool
@@ -120,8 +159,9 @@ partition_holder(struct partition *partition, uint32_t node)
 uint32_t
 partition_map_holds(const struct partition_map *map, uint32_t node)
 {
-    struct partition child = map->split.child;
-    uint32_t count = map->split.pending && partition_holder(&child, node);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < partition_child_count(map); i++)
+        count += partition_holder(partition_child_at(map, i), node) != NULL;
     for (uint32_t i = 0; i < map->count; i++)
         count += partition_holder(&map->partitions[i], node) != NULL;
     return count;
@@ -209,13 +249,18 @@ void
 partition_map_commit_split(struct partition_map *map)
 {
     skein_assert(map->split.pending);
-    map->partitions = mem_realloc(map->partitions, (map->count + 1) * sizeof *map->partitions);
-    struct partition *parent = partition_map_find(map, map->split.parent), *child = parent + 1;
-    memmove(child + 1, child, (size_t)(map->partitions + map->count++ - child) * sizeof *child);
-    *child = map->split.child;
-    child->generation = ++parent->generation;
+    uint32_t count = partition_child_count(map);
+    map->partitions = mem_realloc(map->partitions, (map->count + count) * sizeof *map->partitions);
+    struct partition *parent = partition_map_find(map, map->split.parent), *first = parent + 1;
+    memmove(first + count, first, (size_t)(map->partitions + map->count - first) * sizeof *first);
+    map->count += count;
+    parent->generation++;
     parent->pruning = true;
-    child->pruning = !partition_is_empty(map, parent);
+    for (uint32_t i = 0; i < count; i++) {
+        first[i] = *partition_child_at(map, i);
+        first[i].generation = parent->generation;
+        first[i].pruning = count > 1 || !partition_is_empty(map, parent);
+    }
     map->split = (struct partition_split){0};
 }
 

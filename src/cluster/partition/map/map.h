@@ -18,6 +18,7 @@
 #define PARTITION_HOLDERS_MAX REPLICA_NODES_MAX
 #define PARTITION_MAP_BYTES_MAX (256u << 10)
 #define PARTITION_SLOT_SHIFT 50
+#define PARTITION_SPLIT_CHILDREN_MAX 16u
 
 /* Positions compare as byte strings. Those of the hashed schemes are 8 bytes, big-endian. */
 struct partition_bound {
@@ -91,6 +92,11 @@ struct partition_split {
     uint32_t parent;
     /* Its first holder also has the source replica of the parent, and performs the split. */
     struct partition child;
+    /* Further children, with ascending starts and the same holders. Releases up to 0.5.0 cannot
+     * read a map that has any. */
+    uint32_t sibling_count;
+    struct partition siblings[PARTITION_SPLIT_CHILDREN_MAX - 1];
+    bool is_seeding; /* the holders are writing the children's first states, so none opens yet */
 };
 
 struct partition_map {
@@ -193,6 +199,24 @@ partition_holder_at(const struct partition *partition, uint32_t place)
     skein_assert(place < partition->holder_count);
     return &partition->holders[place];
 }
+
+/* The children of the pending split, which divide the top of its parent's range. */
+
+static inline uint32_t
+partition_child_count(const struct partition_map *map)
+{
+    return map->split.pending ? 1 + map->split.sibling_count : 0;
+}
+
+struct partition *partition_child_at(const struct partition_map *map, uint32_t place);
+/* partition_map_child - NULL unless partition @id is one of them. */
+struct partition *partition_map_child(const struct partition_map *map, uint32_t id);
+/* partition_is_child - @partition may be NULL. */
+bool partition_is_child(const struct partition_map *map, const struct partition *partition);
+/* partition_map_add_child - begin a split of @parent, or extend it. It gives the copy of @child its
+ * id and generation. */
+void partition_map_add_child(struct partition_map *map, const struct partition *parent,
+                             const struct partition *child);
 
 /* partition_holder - NULL if @node is not listed. */
 struct partition_holder *partition_holder(struct partition *partition, uint32_t node);

@@ -157,7 +157,8 @@ partition_map_encode(struct wire_writer *out, const struct partition_map *map)
     wire_put_u8(out, (uint8_t)map->scheme);
     wire_put_u8(out, (uint8_t)(map->rebalancing | policy->manual << 1 | map->split.pending << 2 |
                                map->split.begun << 3 | map->has_chosen_leaders << 4 |
-                               map->keeps_spare_copies << 5));
+                               map->keeps_spare_copies << 5 | map->split.is_seeding << 6 |
+                               (partition_child_count(map) > 1) << 7));
     wire_put_u32(out, policy->replica_count);
     wire_put_u32(out, policy->read_replica_count);
     wire_put_u32(out, policy->partition_count);
@@ -177,6 +178,10 @@ partition_map_encode(struct wire_writer *out, const struct partition_map *map)
         wire_put_u32(out, map->split.parent);
         put_partition(out, &map->split.child);
     }
+    if (partition_child_count(map) > 1)
+        wire_put_u8(out, (uint8_t)map->split.sibling_count);
+    for (uint32_t i = 1; i < partition_child_count(map); i++)
+        put_partition(out, partition_child_at(map, i));
 }
 
 static bool
@@ -226,6 +231,25 @@ get_split(struct wire_reader *in, struct partition_map *map)
 }
 
 static bool
+get_siblings(struct wire_reader *in, struct partition_map *map)
+{
+    struct partition_split *split = &map->split;
+    uint32_t count = wire_get_u8(in);
+    if (!split->pending || count == 0 || count > BASE_COUNT_OF(split->siblings))
+        return false;
+    for (; split->sibling_count < count; split->sibling_count++) {
+        const struct partition *last = partition_child_at(map, split->sibling_count);
+        struct partition *next = &split->siblings[split->sibling_count];
+        if (!get_partition(in, map, next) || next->id <= last->id ||
+            next->holders[0].node != last->holders[0].node ||
+            partition_bound_compare(&last->start, &next->start) >= 0 ||
+            partition_map_owner(map, &next->start)->id != split->parent)
+            return false;
+    }
+    return true;
+}
+
+static bool
 get_map(struct wire_reader *in, struct partition_map *map)
 {
     struct skein_partition_policy *policy = &map->policy;
@@ -238,6 +262,7 @@ get_map(struct wire_reader *in, struct partition_map *map)
     map->has_chosen_leaders = flags & 16;
     map->keeps_spare_copies = flags & 32;
     map->split.begun = (flags & 12) == 12;
+    map->split.is_seeding = map->split.begun && (flags & 64);
     policy->replica_count = wire_get_u32(in);
     policy->read_replica_count = wire_get_u32(in);
     policy->partition_count = wire_get_u32(in);
@@ -253,7 +278,7 @@ get_map(struct wire_reader *in, struct partition_map *map)
         return false;
     map->scheme = scheme;
     return get_nodes(in, map) && get_partitions(in, map) && (!(flags & 4) || get_split(in, map)) &&
-           wire_done(in);
+           (!(flags & 128) || get_siblings(in, map)) && wire_done(in);
 }
 
 bool

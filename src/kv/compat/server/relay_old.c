@@ -17,11 +17,10 @@
 static bool
 speaks(const struct kv_part_replica *part_replica)
 {
-    const struct partition_split *split =
-        &partition_shard_map(part_replica->shard->partitions)->split;
+    const struct partition *child =
+        partition_map_child(partition_shard_map(part_replica->shard->partitions), part_replica->id);
     return replica_leads(part_replica->replica) &&
-           !(split->pending && split->child.id == part_replica->id &&
-             fence_generation(part_replica->replica) <= split->child.generation);
+           !(child && fence_generation(part_replica->replica) <= child->generation);
 }
 
 /* After a split, a key of the other half may expire before it is pruned. */
