@@ -37,7 +37,11 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
     }
     for (size_t i = 0; i < count; i++) {
         at[i] = node_search_heads(nodes[i], keys[i].data, keys[i].count, &equal[i]);
-        __builtin_prefetch(node_records(nodes[i]) + at[i]);
+        if (equal[i])
+            __builtin_prefetch(node_records(nodes[i]) + at[i]);
+        else /* an insertion moves all that follow */
+            mem_prefetch(node_records(nodes[i]) + at[i],
+                         (nodes[i]->count - at[i] + 1) * sizeof(struct record *));
     }
     /* The branches need not be searched again, nor the leaf for a key that is present. */
     for (size_t i = 0; i < count; i++) {

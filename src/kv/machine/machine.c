@@ -80,10 +80,19 @@ check_batch(struct machine *machine, struct bytes batch)
     if (rc == 0 && reader.edition > machine->edition_max)
         rc = -SKEIN_EFORMAT;
     if (rc == 0 && kv_machine_is_long_batch(machine, &reader))
-        return kv_machine_prepare_long(machine, &reader);
+        rc = kv_machine_prepare_long(machine, &reader);
     while (rc == 0)
         rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc);
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+static inline void
+prepare_next(struct machine *machine, const struct kv_batch_reader *reader)
+{
+    if (!kv_machine_is_long_batch(machine, reader))
+        return;
+    struct kv_batch_reader ahead = *reader;
+    (void)kv_machine_prepare_long(machine, &ahead);
 }
 
 static __attribute__((noinline)) void
@@ -156,8 +165,9 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
     int rc = kv_batch_open(&reader, command->data);
     if (rc < 0)
         return rc;
-    if (!may_write && kv_machine_is_long_batch(machine, &reader)) /* else check_batch has done it */
-        (void)kv_machine_prepare_long(machine, &reader);
+    if (!may_write) /* else check_batch has done it */
+        prepare_next(machine, &reader);
+    uint32_t done_count = 0;
     if (machine->replaces)
         reader.edition = machine->replacement_edition;
     size_t start = reply ? reply->count : 0;
@@ -189,6 +199,8 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
         if (machine->keys.failure == -SKEIN_ENOMEM && may_refuse)
             refuse_read(&exec, mark);
         machine->keys.command_count += may_write;
+        if (++done_count % KV_PREPARED_COMMANDS == 0)
+            prepare_next(machine, &reader);
     }
     machine->keys.db = 0;
     machine->keys.origin = 0;

@@ -104,9 +104,10 @@ void kv_machine_each_key(struct machine *machine, const struct bytes *commands, 
 bool kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count);
 /* kv_machine_is_long_batch - kv_machine_prepare leaves it to kv_machine_prepare_long. */
 bool kv_machine_is_long_batch(const struct machine *machine, const struct kv_batch_reader *reader);
-/* kv_machine_prepare_long - prefetch the keys of a batch that is about to run. **Returns** 0, or
- * -SKEIN_EPROTO if one of its commands cannot be read. */
-int kv_machine_prepare_long(struct machine *machine, const struct kv_batch_reader *reader);
+/* kv_machine_prepare_long - read the next few commands of a batch, and prefetch their keys. More
+ * would leave the cache before their turn. **Returns** the last result of kv_batch_next. */
+int kv_machine_prepare_long(struct machine *machine, struct kv_batch_reader *reader);
+#define KV_PREPARED_COMMANDS 32u
 
 /* machine_disk.c: what it does on a table that keeps itself on disk. */
 /*

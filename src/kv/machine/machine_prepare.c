@@ -4,7 +4,6 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/txn_commands.h"
-#include "skein/error.h"
 
 /* Handed to the table at once, and what of a key counts. */
 #define PREFETCH_KEYS_MAX 64u
@@ -30,19 +29,20 @@ visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t 
         visit(owner, space, argv[kv_key_at(keys, n)]);
 }
 
-/* 0, or -SKEIN_EPROTO at the first command that cannot be read. */
+/* Visits at most @count commands. **Returns** the last result of kv_batch_next. */
 static inline int
-visit_batch(struct machine *machine, struct kv_batch_reader reader, kv_machine_key_fn *visit,
-            void *owner)
+visit_batch(struct machine *machine, struct kv_batch_reader *reader, uint32_t count,
+            kv_machine_key_fn *visit, void *owner)
 {
     uint32_t argc;
-    int rc;
-    while ((rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
-        machine->keys.db = reader.context.db;
+    int rc = 0;
+    while (count-- > 0 &&
+           (rc = kv_batch_next(reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
+        machine->keys.db = reader->context.db;
         visit_command(&machine->keys, machine->argv, argc, visit, owner);
     }
     machine->keys.db = 0;
-    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+    return rc;
 }
 
 void
@@ -52,7 +52,7 @@ kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_
     struct kv_batch_reader reader;
     for (size_t i = 0; i < count; i++)
         if (kv_batch_open(&reader, commands[i]) == 0)
-            (void)visit_batch(machine, reader, visit, owner);
+            (void)visit_batch(machine, &reader, UINT32_MAX, visit, owner);
 }
 
 uint64_t
@@ -128,19 +128,19 @@ kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count)
     prefetching.count = 0;
     for (size_t i = 0; i < count; i++)
         if (kv_batch_open(&reader, commands[i]) == 0 && !kv_machine_is_long_batch(machine, &reader))
-            (void)visit_batch(machine, reader, add_key, &prefetching);
+            (void)visit_batch(machine, &reader, UINT32_MAX, add_key, &prefetching);
     if (prefetching.count > 0)
         prefetch(&prefetching);
     return false;
 }
 
 int
-kv_machine_prepare_long(struct machine *machine, const struct kv_batch_reader *reader)
+kv_machine_prepare_long(struct machine *machine, struct kv_batch_reader *reader)
 {
     struct prefetching prefetching;
     prefetching.table = machine->keys.table;
     prefetching.count = 0;
-    int rc = visit_batch(machine, *reader, add_key, &prefetching);
+    int rc = visit_batch(machine, reader, KV_PREPARED_COMMANDS, add_key, &prefetching);
     if (prefetching.count > 0)
         prefetch(&prefetching);
     return rc;
