@@ -306,6 +306,9 @@ kv_batch_next_costly(struct kv_batch_reader *reader, struct kv_arg **argv, size_
             at += 4 + wire_load(data + at, 4);
         if (left > 0 || at > end) /* also after a reference */
             break;
+        /* A replayed batch is not in the cache, and the next commands are mostly equally long. */
+        if (at + 16 * (at - begin) < end)
+            __builtin_prefetch(data + at + 16 * (at - begin));
         begin = (size_t)at;
         reader->left--;
     }
