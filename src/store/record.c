@@ -68,6 +68,10 @@ record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes 
         external ? record_external_offset(key_bytes) + sizeof(value) : key_bytes + value.count);
     if (!large)
         return NULL;
+    /* While a table grows, malloc hands out neighbouring blocks. */
+    if (key_bytes + value.count <= 1024)
+        mem_prefetch((const void *)((uintptr_t)large + 1024),
+                     sizeof(*large) + key_bytes + value.count);
     large->value_bytes = external ? RECORD_EXTERNAL : (uint32_t)value.count;
     if (external)
         *record_external(&large->head) = bytes_ref(value);
