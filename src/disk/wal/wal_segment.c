@@ -26,6 +26,7 @@
 #include "skein/shard.h"
 
 #define FILL_BYTES (256u << 10)
+#define BULK_WRITE_BYTES (256u << 10)
 #define TIGHT_NS UINT64_C(5000000000)
 
 /* A deleted segment that is still open, so that its blocks can be freed in steps. */
@@ -36,7 +37,7 @@ struct remains {
 };
 
 static int segment_renew(struct wal *wal, int handle, uint32_t number);
-static int segment_fill(struct wal *wal, int handle, uint32_t number);
+static int segment_fill(struct wal *wal, int handle, uint32_t number, bool is_new);
 static int oldest_remove(struct wal *wal, struct remains *remains);
 static bool oldest_unneeded(const struct wal *wal);
 
@@ -77,7 +78,8 @@ segment_open(struct wal *wal, uint32_t number)
         name, recycles ? flags : flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     if (handle < 0)
         return handle;
-    int rc = recycles ? segment_renew(wal, handle, number) : segment_fill(wal, handle, number);
+    int rc =
+        recycles ? segment_renew(wal, handle, number) : segment_fill(wal, handle, number, true);
     if (rc == 0)
         rc = segment_publish(wal, handle, name, number);
     if (rc < 0) {
@@ -161,7 +163,7 @@ segment_renew(struct wal *wal, int handle, uint32_t number)
         if (rc < 0)
             obs_log(OBS_WARN, "wal", "a removed segment is damaged and filled anew", "cause=%s",
                     skein_error_name(rc));
-        rc = segment_fill(wal, handle, number);
+        rc = segment_fill(wal, handle, number, false);
     }
     mem_free(block);
     return rc;
@@ -190,14 +192,17 @@ fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes)
 }
 
 /* Allocates the file in one piece and then zeroes it, so that later syncs need no metadata
- * update. */
+ * update. In a bulk load those updates cost less than writing everything twice, and allocated
+ * blocks read as zeros anyway. */
 static int
-segment_fill(struct wal *wal, int handle, uint32_t number)
+segment_fill(struct wal *wal, int handle, uint32_t number, bool is_new)
 {
     uint64_t bytes = wal->options.segment_bytes;
     int rc = skein_file_allocate(handle, 0, bytes);
     if (rc < 0 && rc != -EOPNOTSUPP && rc != -ENOSYS && rc != -EINVAL)
         return rc;
+    if (rc == 0 && is_new && wal->spare.is_bulk)
+        bytes = WAL_BLOCK_BYTES;
     uint64_t chunk_bytes = bytes < FILL_BYTES ? bytes : FILL_BYTES;
     uint8_t *chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, chunk_bytes);
     memset(chunk, 0, chunk_bytes);
@@ -255,7 +260,10 @@ wal_segment_advance(struct wal *wal)
     if (wal->active.handle >= 0) {
         (void)skein_close(wal->active.handle);
         wal->segments.items[wal->segments.count - 1].used_blocks = wal->active.next_block;
+        wal->spare.is_bulk = (uint64_t)wal->active.next_block * WAL_BLOCK_BYTES >
+                             (wal->stats.writes - wal->spare.begun_writes) * BULK_WRITE_BYTES;
     }
+    wal->spare.begun_writes = wal->stats.writes;
     wal->active.handle = wal->spare.handle;
     wal->active.generation = wal->spare.generation;
     wal->active.block_count = wal->spare.block_count;

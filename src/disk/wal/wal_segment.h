@@ -36,6 +36,8 @@ struct wal_spare {
     uint32_t free_numbers[WAL_FREE_MAX]; /* the files <number>.wal.free, which can be recycled */
     uint32_t free_count;
     uint64_t tight_until_ns; /* wal_free_space */
+    uint64_t begun_writes;   /* stats.writes when the active segment began */
+    bool is_bulk;            /* the segment before it was filled by large writes */
 };
 
 /* wal_free_note - keep the file <@number>.wal.free for recycling, or delete it if it has the wrong

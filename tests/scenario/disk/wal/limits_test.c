@@ -456,6 +456,17 @@ REPLICA_SCENARIO(reuse_of_an_older_format, 1)
     log_close();
 }
 
+REPLICA_SCENARIO(bulk_load_is_written_once, 1)
+{
+    const uint64_t segment_bytes = 2 << 20;
+    log_begin(600 << 10);
+    log_fixture.options.segment_bytes = segment_bytes;
+    log_open();
+    log_append(0, 16);
+    EXPECT_IN(log_stats().fill_bytes, 2 * segment_bytes, 3 * segment_bytes - 1);
+    log_close_and_verify();
+}
+
 REPLICA_SCENARIO(carry_fills_its_batch, 1)
 {
     log_start(100);
