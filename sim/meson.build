@@ -100,5 +100,5 @@ if build_tests
   test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)
   test('sim/run', executable('sim_run_test', 'run_test.c', dependencies: [sim, cmocka]),
-    suite: ['unit', 'long'], protocol: 'exitcode', timeout: 1200, priority: 1)
+    suite: ['unit', 'full'], protocol: 'exitcode', timeout: 1200, priority: 1)
 endif
