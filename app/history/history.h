@@ -27,7 +27,7 @@ void history_print_reach(const struct json_t *described);
 
 struct history_save {
     struct moment moment;
-    const char *history; /* pieces; NULL: the cluster's own history */
+    const char *history; /* pieces, or stopped nodes' directories; NULL: the cluster */
     const char *program; /* of a service; may be NULL */
     bool is_stale;       /* as for history_fetch_moment */
     uint64_t timeout_ns;

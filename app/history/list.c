@@ -13,6 +13,7 @@
 #include "app/manage/call.h"
 #include "base/escape.h"
 #include "cluster/history/archive.h"
+#include "cluster/history/stopped.h"
 #include "kv/command/glob.h"
 #include "kv/machine/machine.h"
 
@@ -326,10 +327,17 @@ scan_all(const struct history_listing *listing, struct write_scan *scan, char ou
     uint64_t from_ms = listing->from_ms > HISTORY_SKEW_MS ? listing->from_ms - HISTORY_SKEW_MS : 0;
     struct api_source source = api_source_of(listing->timeout_ns);
     struct archive archive;
-    if (!listing->history)
-        return history_fetch_entries(&source.base, from_ms, listing->until_ms, scan->machine,
-                                     write_scan_block, scan, out_why);
-    int rc = archive_open(&archive, listing->history, out_why);
+    struct stopped_source stopped = {0};
+    int rc = listing->history ? stopped_source_open(&stopped, listing->history, out_why) : 1;
+    bool has_pieces = rc == 0;
+    if (rc == 1)
+        rc = history_fetch_entries(listing->history ? &stopped.base : &source.base, from_ms,
+                                   listing->until_ms, scan->machine, write_scan_block, scan,
+                                   out_why);
+    stopped_source_close(&stopped);
+    if (!has_pieces)
+        return rc;
+    rc = archive_open(&archive, listing->history, out_why);
     memcpy(scan->machine, archive.machine, sizeof scan->machine);
     if (rc == 0)
         rc = archive_visit(&archive, from_ms, listing->until_ms, write_scan_block, scan, out_why);

@@ -9,6 +9,7 @@
 #include "app/history/history.h"
 #include "app/manage/call.h"
 #include "app/snapshot/pipe.h"
+#include "cluster/history/stopped.h"
 #include "disk/explain.h"
 #include "kv/backup/past.h"
 #include "kv/machine/machine.h"
@@ -112,6 +113,8 @@ advise(const struct history_save *save, const struct history_fetched *fetched, i
     const char *advice = "";
     if (rc == 0)
         advice = " Later writes may be missing.";
+    else if (!save->is_stale && save->history)
+        advice = " For a later moment, --stale takes what these directories have.";
     else if (!save->is_stale && manage_uses_resp())
         advice = " For a later moment, --stale takes what the nodes that answer have.";
     else if (save->is_stale && save->moment.kind != MOMENT_LATEST)
@@ -130,10 +133,13 @@ fetch_and_replay(const struct history_save *save, const char *dir, char out_why[
     struct api_source source = api_source_of(save->timeout_ns);
     struct history_fetched fetched = {0};
     char *piece = history_path(dir, "history");
-    const char *history = save->history ? save->history : piece;
-    int rc = save->history ? 0
-                           : history_fetch_moment(&source.base, &save->moment, save->is_stale,
-                                                  piece, &fetched, out_why);
+    struct stopped_source stopped = {0};
+    int rc = save->history ? stopped_source_open(&stopped, save->history, out_why) : 1;
+    const char *history = rc == 0 ? save->history : piece;
+    if (rc == 1)
+        rc = history_fetch_moment(save->history ? &stopped.base : &source.base, &save->moment,
+                                  save->is_stale, piece, &fetched, out_why);
+    stopped_source_close(&stopped);
     if (rc == 0)
         rc = save->program ? run_program(save, history, dir, out_why)
                            : replay_store(save, history, dir, out_why);

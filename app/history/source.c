@@ -148,10 +148,12 @@ history_print_reach(const json_t *described)
         printf("history: reaches back %" PRId64 " min %" PRId64 " s, to %s", age_s / 60, age_s % 60,
                moment_format_time((uint64_t)from_ms, text));
     else if (is_kept)
-        printf("history: none yet; partition %" PRId64
-               " has no checkpoint to start from (if that lasts, raise --history-disk-bytes; LMDB "
-               "above 1 GiB needs skein-backup ship)",
-               admin_integer(described, "partition"));
+        printf(
+            "history: none yet, so no undo; partition %" PRId64
+            " has no checkpoint to start from (if that lasts, allow a disk of six times the data, "
+            "raise a lowered --history-disk-bytes, or run skein-backup ship, as LMDB above 1 GiB "
+            "must)",
+            admin_integer(described, "partition"));
     else
         printf("history: none, because --history-ms is 0");
     if (held_ms > 0)

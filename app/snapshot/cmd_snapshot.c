@@ -71,7 +71,8 @@ static const struct flags_row rows[] = {
      "\"latest\", or \"before ID\" with an ID from skein history list.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, at)},
     {"history", "PATH", NULL,
-     "save --at: replay this piece of history, or this folder of pieces, without a cluster.",
+     "save --at: replay this piece of history, folder of pieces or stopped node's directory, "
+     "without a cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, past.history)},
     {"program", "PATH", NULL,
      "save --at: the program that replays, if the service is not the store; such as skein-etcd.",
@@ -610,10 +611,8 @@ cmd_snapshot(int argc, char **argv)
     if (!load_flags_fit(&options))
         return FLAGS_EXIT_USAGE;
     /* --program may stand in the environment of all commands, as it does in the chart. */
-    if ((options.at && options.action != save) ||
-        (options.past.history && (!options.at || options.stale))) {
-        fprintf(stderr,
-                "skein snapshot: --at is for save, and --history needs --at without --stale\n");
+    if ((options.at && options.action != save) || (options.past.history && !options.at)) {
+        fprintf(stderr, "skein snapshot: --at is for save, and --history needs --at\n");
         return FLAGS_EXIT_USAGE;
     }
     return options.action == save ? run_save(&options) : run_reader(&options);

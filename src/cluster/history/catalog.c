@@ -63,6 +63,27 @@ history_files_deinit(struct history_files *files)
     *files = (struct history_files){0};
 }
 
+int
+history_file_read(const char *dir, const struct history_name *name, uint64_t offset, uint64_t index,
+                  struct wire_writer *reply)
+{
+    struct history_block block;
+    char *path = history_name_path(dir, name);
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    mem_free(path);
+    if (handle < 0)
+        return handle == -ENOENT ? -SKEIN_ENOTFOUND : handle;
+    while (name->kind == HISTORY_FILE_LOG && index > 0 &&
+           history_read_head(handle, offset, &block) == 0 && block.index + block.count <= index)
+        offset += HISTORY_HEAD_BYTES + block.body_bytes;
+    wire_put_u64(reply, offset);
+    ssize_t got = skein_file_pread(handle, wire_put_space(reply, HISTORY_READ_BYTES),
+                                   HISTORY_READ_BYTES, offset);
+    reply->count -= HISTORY_READ_BYTES - (got > 0 ? (size_t)got : 0);
+    skein_close(handle);
+    return got < 0 ? (int)got : 0;
+}
+
 bool
 history_shelf_next(const struct history_files *files, struct history_shelf *shelf)
 {
@@ -299,8 +320,8 @@ is_open(const struct history_survey *survey, const struct history_shelf *shelf)
 }
 
 /* The entry after a base shows that the base was current until then. */
-static uint64_t
-begin_of(const struct history_shelf *shelf)
+uint64_t
+history_shelf_begin_ms(const struct history_shelf *shelf)
 {
     const struct history_file *base = shelf->oldest_base;
     uint64_t from_ms = base->name.kept_ms;
@@ -323,9 +344,9 @@ reach_of(const struct history_survey *survey, const struct history_shelf *shelve
         before_ms = from_ms;
         for (size_t i = 0; i < count; i++) {
             const struct history_shelf *shelf = &shelves[i];
-            if (shelf->oldest_base && begin_of(shelf) < from_ms &&
+            if (shelf->oldest_base && history_shelf_begin_ms(shelf) < from_ms &&
                 (shelf->modified_ms >= from_ms || is_open(survey, shelf)))
-                from_ms = begin_of(shelf);
+                from_ms = history_shelf_begin_ms(shelf);
         }
     }
     return from_ms;

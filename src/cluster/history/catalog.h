@@ -6,10 +6,11 @@
 
 /*
  * What the nodes' folders of history hold (docs/design/0086-history.md). The files' names say
- * nearly all, so nothing else is stored. Everything here but history_files_list is pure.
+ * nearly all, so nothing else is stored. Only the functions that take a folder suspend.
  */
 
 #define HISTORY_MACHINE_BYTES 64u
+#define HISTORY_READ_BYTES ((size_t)1 << 20)
 
 struct history_file {
     struct history_name name;
@@ -28,6 +29,10 @@ struct history_files {
 int history_files_list(const char *dir, uint32_t node,
                        struct history_files *out_files) SKEIN_MUST_CHECK;
 void history_files_deinit(struct history_files *files);
+/* history_file_read - the reply to HISTORY_READ (request.h), without the blocks that end before
+ * @index. **Returns** 0; -SKEIN_ENOTFOUND; -errno. */
+int history_file_read(const char *dir, const struct history_name *name, uint64_t offset,
+                      uint64_t index, struct wire_writer *reply) SKEIN_MUST_CHECK;
 
 /* The files of one chain on one node: those from `first` up to `end`. */
 struct history_shelf {
@@ -41,6 +46,8 @@ struct history_shelf {
 
 /* history_shelf_next - move @shelf, which begins zeroed, to the next one. False at the end. */
 bool history_shelf_next(const struct history_files *files, struct history_shelf *shelf);
+/* history_shelf_begin_ms - from when on a shelf that has a base can restore its chain. */
+uint64_t history_shelf_begin_ms(const struct history_shelf *shelf);
 /* history_log_follows - whether @log may have an entry after @index. */
 bool history_log_follows(const struct history_shelf *shelf, const struct history_file *log,
                          uint64_t index);

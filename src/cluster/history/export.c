@@ -5,6 +5,7 @@
  * Invariants:
  * - For each chain, the pieces together have every entry from its first base up to the cursor.
  * - The cursor's time rises only to where every partition has a mark that its entries have reached.
+ * - A streamed base is newer than the marks so far, so another survey follows it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -23,6 +24,7 @@ struct run {
     struct history_export *export;
     struct fetcher fetcher;
     uint64_t until_ms;
+    struct history_files streamed; /* the bases that are in the piece already, unsorted */
 };
 
 static bool
@@ -111,9 +113,68 @@ choose_base(const struct run *run, const struct history_chain *chain, bool wants
 
 /* ---- waiting for bases ---- */
 
+static int
+lack_base(struct run *run, uint32_t partition, bool has_leader)
+{
+    const char *cause = "no node has stored a checkpoint of it; see the nodes' logs and free space";
+    if (!has_leader || run->fetcher.trouble[0])
+        cause = has_leader ? run->fetcher.trouble : "it has no leader";
+    snprintf(run->fetcher.why, 512, "cannot begin the history of partition %" PRIu32 ": %s",
+             partition, cause);
+    return -SKEIN_EAGAIN;
+}
+
+static void
+begin_piece(struct run *run)
+{
+    const struct history_survey *survey = &run->fetcher.survey;
+    uint8_t *timeline = run->export->cursor.timeline;
+    if (!run->fetcher.path) {
+        memcpy(timeline, survey->timeline, sizeof survey->timeline);
+        fetcher_begin(&run->fetcher, run->export->path);
+    } else if (memcmp(timeline, survey->timeline, sizeof survey->timeline) != 0) {
+        snprintf(run->fetcher.why, 512, "the cluster was restored or recovered during the export");
+        run->fetcher.failure = -SKEIN_EAGAIN;
+    }
+}
+
+static const struct history_file *
+find_streamed(const struct run *run, const struct history_chain *chain)
+{
+    for (size_t i = 0; i < run->streamed.count; i++)
+        if (history_chain_compare(&run->streamed.list[i].name.chain, chain) == 0)
+            return &run->streamed.list[i];
+    return NULL;
+}
+
+/* False if none of the chain's replicas can stream. A failure is left in the fetcher. */
+static bool
+stream_base(struct run *run, const struct history_chain *chain)
+{
+    struct fetcher *fetcher = &run->fetcher;
+    struct history_files *streamed = &run->streamed;
+    bool has_failed = false;
+    begin_piece(run);
+    mem_grow(&streamed->list, &streamed->capacity, streamed->count, sizeof *streamed->list);
+    for (size_t i = 0; i < fetcher->survey.mark_count && !fetcher->failure; i++) {
+        const struct history_mark *mark = &fetcher->survey.marks[i];
+        if (!mark->time_ms || history_chain_compare(&mark->chain, chain) != 0)
+            continue;
+        int rc = fetcher_stream_base(fetcher, mark, &streamed->list[streamed->count]);
+        if (rc == 0) {
+            streamed->count++;
+            return true;
+        }
+        has_failed |= rc != -SKEIN_ENOTFOUND;
+    }
+    if (has_failed && !fetcher->failure)
+        fetcher->failure = lack_base(run, chain->partition, true);
+    return fetcher->failure != 0;
+}
+
 /* **Returns** how long the piece should wait for the partition. */
 static uint64_t
-prepare(struct run *run, uint32_t partition)
+prepare(struct run *run, uint32_t partition, uint64_t waited_ns)
 {
     const struct history_survey *survey = &run->fetcher.survey;
     const struct history_mark *mark = best_mark(survey, partition);
@@ -122,10 +183,15 @@ prepare(struct run *run, uint32_t partition)
     if (!mark || !mark->time_ms)
         return SETTLE_NS;
     bool needs_base = run->export->wants_base || !position_in(run, &mark->chain);
-    if (!needs_base || choose_base(run, &mark->chain, false))
+    if (!needs_base || find_streamed(run, &mark->chain) || choose_base(run, &mark->chain, false))
         return 0;
     if (!is_in_map(survey, partition))
         return SETTLE_NS;
+    /* The first base of a new chain is worth a wait, because a later one leaves out some time. */
+    if (!run->export->wants_base && waited_ns < SETTLE_NS)
+        return UINT64_MAX;
+    if (stream_base(run, &mark->chain))
+        return 0;
     /* A failure shows as a base that does not come. */
     (void)run->fetcher.source->ask(run->fetcher.source,
                                    &(struct history_request){HISTORY_LEND, mark->node, partition},
@@ -140,7 +206,7 @@ survey_until_ready(struct run *run)
     const struct history_cursor *after = run->export->after;
     const struct history_survey *survey = &run->fetcher.survey;
     char now[HISTORY_LINEAGE_TEXT_BYTES], before[HISTORY_LINEAGE_TEXT_BYTES];
-    uint64_t begun_ns = skein_now_ns();
+    uint64_t first_ns = skein_now_ns(), begun_ns = first_ns;
     for (int rc; (rc = fetcher_survey(&run->fetcher)) == 0 || !skein_cancelled();) {
         if (rc < 0)
             return rc;
@@ -155,11 +221,18 @@ survey_until_ready(struct run *run)
         size_t count;
         uint32_t *ids = list_partitions(survey, &count);
         uint64_t patience_ns = 0;
-        for (size_t i = 0; i < count; i++) {
-            uint64_t own_ns = prepare(run, ids[i]);
+        size_t streamed_count = run->streamed.count;
+        for (size_t i = 0; i < count && !run->fetcher.failure; i++) {
+            uint64_t own_ns = prepare(run, ids[i], skein_now_ns() - first_ns);
             patience_ns = own_ns > patience_ns ? own_ns : patience_ns;
         }
         mem_free(ids);
+        if (run->fetcher.failure)
+            return run->fetcher.failure;
+        if (run->streamed.count > streamed_count) {
+            begun_ns = skein_now_ns();
+            continue;
+        }
         const struct history_export *export = run->export;
         if (patience_ns > SETTLE_NS && export->has_advanced && export->has_advanced(export->arg))
             begun_ns = skein_now_ns();
@@ -176,24 +249,14 @@ survey_until_ready(struct run *run)
 static const struct history_file *
 copy_base(struct run *run, const struct history_chain *chain, bool wants_oldest)
 {
+    const struct history_file *streamed = find_streamed(run, chain);
     struct history_file *base;
-    while (!run->fetcher.failure && (base = choose_base(run, chain, wants_oldest))) {
+    while (!streamed && !run->fetcher.failure && (base = choose_base(run, chain, wants_oldest))) {
         if (fetcher_copy_base(&run->fetcher, base))
             return base;
         base->is_doomed = true;
     }
-    return NULL;
-}
-
-static int
-lack_base(struct run *run, uint32_t partition, bool has_leader)
-{
-    const char *cause = "no node has stored a checkpoint of it; see the nodes' logs and free space";
-    if (!has_leader || run->fetcher.trouble[0])
-        cause = has_leader ? run->fetcher.trouble : "it has no leader";
-    snprintf(run->fetcher.why, 512, "cannot begin the history of partition %" PRIu32 ": %s",
-             partition, cause);
-    return -SKEIN_EAGAIN;
+    return streamed;
 }
 
 /* The entries are lost if the nodes that answer have only later ones. */
@@ -289,19 +352,21 @@ history_export(struct history_export *export, char out_why[512])
     export->wants_base |= !export->after;
     export->is_complete = true;
     int rc = survey_until_ready(&run);
-    if (rc < 0)
+    if (rc < 0) {
+        history_files_deinit(&run.streamed);
         return fetcher_end(&run.fetcher, rc, 0, NULL);
+    }
     size_t count;
     uint32_t *ids = list_partitions(survey, &count);
     /* A partition that is founded after the survey has begun is not in this piece. */
     run.until_ms = survey->nodes[0].now_ms;
     /* Entries have log time. If that is far ahead, the node's clock would leave out the last. */
     run.until_ms += fetcher_ahead_ms(&run.fetcher);
-    memcpy(export->cursor.timeline, survey->timeline, sizeof survey->timeline);
-    fetcher_begin(&run.fetcher, export->path);
+    begin_piece(&run);
     for (size_t i = 0; i < count && rc == 0 && !run.fetcher.failure; i++)
         rc = export_partition(&run, ids[i], export->bytes_max / count);
     mem_free(ids);
+    history_files_deinit(&run.streamed);
     export->cursor.until_ms = run.until_ms > after_ms ? run.until_ms : after_ms;
     if (!export->wants_base)
         export->from_ms = after_ms;

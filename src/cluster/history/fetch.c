@@ -300,7 +300,8 @@ history_fetch_moment(struct history_source *source, const struct moment *moment,
     struct history_cursor cursor = {0};
     uint32_t partition;
     *out_fetched = (struct history_fetched){0};
-    int rc = is_stale ? fetcher_survey(&fetcher) : survey_after_elections(&fetcher);
+    int rc = is_stale || source->is_stopped ? fetcher_survey(&fetcher)
+                                            : survey_after_elections(&fetcher);
     if (rc < 0)
         return fetcher_end(&fetcher, rc, 0, NULL);
     memcpy(cursor.timeline, fetcher.survey.timeline, sizeof cursor.timeline);

@@ -10,6 +10,7 @@
 #include "replica/driver/offline.h"
 #include "replica/wire/entry.h"
 #include "skein/file.h"
+#include "skein/shard.h"
 
 /* ---- asking ---- */
 
@@ -49,7 +50,9 @@ note_trouble(struct fetcher *fetcher, const struct history_file *file, const cha
 {
     char name[HISTORY_NAME_BYTES];
     snprintf(fetcher->trouble, sizeof fetcher->trouble, "%s on node %" PRIu32 ": %.100s",
-             history_name_format(&file->name, name), file->node, what);
+             history_name_is_stream(&file->name) ? "its state"
+                                                 : history_name_format(&file->name, name),
+             file->node, what);
 }
 
 /* Appends the next bytes of @file to @out, from *@offset on, which it advances. False at its end.
@@ -170,49 +173,88 @@ fetcher_end(struct fetcher *fetcher, int rc, uint64_t from_ms, const struct hist
 
 /* ---- bases ---- */
 
+/* It completes the name of a stream. */
 static bool
-is_intact(struct fetcher *fetcher, const struct history_file *base, struct checkpoint_part part)
+is_intact(struct fetcher *fetcher, struct history_name *name, struct checkpoint_part part)
 {
     struct checkpoint_reader *reader;
     struct checkpoint_info info;
     char why[512];
-    if (base->bytes == 0)
-        return base->name.index == 0;
-    if (checkpoint_open_part(&reader, fetcher->path, part, base->name.chain.lineage, &info, why) <
-        0)
+    if (part.begin == part.end)
+        return name->index == 0 && !history_name_is_stream(name);
+    if (checkpoint_open_part(&reader, fetcher->path, part, name->chain.lineage, &info, why) < 0)
         return false;
+    checkpoint_read_ahead(reader);
     int rc = checkpoint_verify(reader);
     checkpoint_close(reader);
-    return rc == 0 && info.snapshot.index == base->name.index;
+    if (history_name_is_stream(name)) {
+        name->index = info.snapshot.index;
+        name->time_ms = info.time_ms;
+    }
+    return rc == 0 && info.snapshot.index == name->index;
+}
+
+/* The head is written last, because a stream's length and index are not known before. */
+static bool
+copy_base(struct fetcher *fetcher, struct history_file *base, uint64_t kept_ms)
+{
+    static const uint8_t zeros[HISTORY_HEAD_BYTES + CHECKPOINT_UNIT_BYTES];
+    const uint64_t begin = fetcher->bytes;
+    bool is_stream = history_name_is_stream(&base->name);
+    /* A checkpoint is read with direct I/O. */
+    uint32_t padding = base->bytes ? -(begin + HISTORY_HEAD_BYTES) % CHECKPOINT_UNIT_BYTES : 0;
+    struct wire_writer piece = {0};
+    uint64_t offset = 0;
+    size_t failed_count = fetcher->failed_count;
+    append(fetcher, zeros, HISTORY_HEAD_BYTES + padding);
+    struct checkpoint_part part = {fetcher->bytes};
+    while (!fetcher->failure && offset < base->bytes) {
+        piece.count = 0;
+        bool has_more = read_more(fetcher, base, 0, &offset, &piece);
+        append(fetcher, piece.data, piece.count);
+        if (is_stream && piece.count < HISTORY_READ_BYTES && fetcher->failed_count == failed_count)
+            base->bytes = offset;
+        if (!has_more)
+            break;
+    }
+    wire_writer_deinit(&piece);
+    part.end = fetcher->bytes;
+    fetcher->bytes = begin;
+    if (fetcher->failure || part.end - part.begin != base->bytes)
+        return false;
+    if (!is_intact(fetcher, &base->name, part)) {
+        note_trouble(fetcher, base, "it is damaged");
+        return false;
+    }
+    base->name.kept_ms = kept_ms;
+    append_head(fetcher, &(struct history_block){HISTORY_BASE, base->name.chain, base->name.index,
+                                                 base->name.time_ms, kept_ms, padding + base->bytes,
+                                                 padding});
+    fetcher->bytes = part.end;
+    return !fetcher->failure;
 }
 
 bool
 fetcher_copy_base(struct fetcher *fetcher, const struct history_file *base)
 {
-    static const uint8_t zeros[CHECKPOINT_UNIT_BYTES];
-    const uint64_t begin = fetcher->bytes;
-    /* A checkpoint is read with direct I/O. */
-    uint32_t padding = base->bytes ? -(begin + HISTORY_HEAD_BYTES) % CHECKPOINT_UNIT_BYTES : 0;
-    struct wire_writer piece = {0};
-    uint64_t offset = 0;
-    append_head(fetcher, &(struct history_block){HISTORY_BASE, base->name.chain, base->name.index,
-                                                 base->name.time_ms, base->name.kept_ms,
-                                                 padding + base->bytes, padding});
-    append(fetcher, zeros, padding);
-    struct checkpoint_part part = {fetcher->bytes, fetcher->bytes + base->bytes};
-    while (!fetcher->failure && offset < base->bytes &&
-           read_more(fetcher, base, 0, &offset, &piece)) {
-        append(fetcher, piece.data, piece.count);
-        piece.count = 0;
-    }
-    wire_writer_deinit(&piece);
-    bool is_whole = !fetcher->failure && fetcher->bytes == part.end;
-    if (is_whole && is_intact(fetcher, base, part))
-        return true;
-    if (is_whole)
-        note_trouble(fetcher, base, "it is damaged");
-    fetcher->bytes = begin;
-    return false;
+    struct history_file copy = *base;
+    return copy_base(fetcher, &copy, base->name.kept_ms);
+}
+
+int
+fetcher_stream_base(struct fetcher *fetcher, const struct history_mark *mark,
+                    struct history_file *out_base)
+{
+    *out_base =
+        (struct history_file){{mark->chain, HISTORY_FILE_LENT_BASE, .kept_ms = skein_random()},
+                              .bytes = UINT64_MAX,
+                              .node = mark->node};
+    if (copy_base(fetcher, out_base, fetcher->survey.nodes[0].now_ms))
+        return 0;
+    if (out_base->bytes > 0)
+        return -SKEIN_EAGAIN;
+    fetcher->trouble[0] = '\0';
+    return -SKEIN_ENOTFOUND;
 }
 
 /* ---- entries ---- */

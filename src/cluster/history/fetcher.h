@@ -38,6 +38,11 @@ int fetcher_survey(struct fetcher *fetcher) SKEIN_MUST_CHECK;
 void fetcher_begin(struct fetcher *fetcher, const char *path);
 /* fetcher_copy_base - false, and the piece is as before, if it cannot be had intact. */
 bool fetcher_copy_base(struct fetcher *fetcher, const struct history_file *base);
+/* fetcher_stream_base - the present state of the replica of @mark, which *@out_base then describes.
+ * **Returns** 0; -SKEIN_ENOTFOUND if that node cannot stream; -SKEIN_EAGAIN, with `trouble`. The
+ * piece is then as before. */
+int fetcher_stream_base(struct fetcher *fetcher, const struct history_mark *mark,
+                        struct history_file *out_base) SKEIN_MUST_CHECK;
 /* fetcher_copy_entries - as far as they follow each other. */
 void fetcher_copy_entries(struct fetcher *fetcher, struct stretch *stretch);
 /* fetcher_put_mark - the latest of the chain's marks below @next_index. **Returns** its time, or 0

@@ -25,6 +25,13 @@
 #define AWAIT_NS (3000 * HISTORY_MS_NS)
 /* Until then the node may not know its map, and so which partitions it has. */
 #define SETTLE_NS (5000 * HISTORY_MS_NS)
+/* After a start, an operator has one window to hold the history, within these bounds. */
+#define GRACE_MS_MIN 30000u
+#define GRACE_MS_MAX 900000u
+/* A history that is missing for a shorter time counts as starting. */
+#define LASTING_NS (3000 * HISTORY_MS_NS)
+/* A whole window has three bases, and the entries between them. */
+#define BUDGET_PER_STATE 4u
 #define FILE_BYTES_MIN (4 * KIB)
 #define FILE_BYTES_MAX (64 * MIB)
 /* Of a file system that does not tell, such as the simulator's. */
@@ -120,15 +127,40 @@ run_job(void *arg, struct replica *replica)
     job->rc = history_store_base(replica, &job->order);
 }
 
+static enum history_condition
+state_after(int failure)
+{
+    switch (failure) {
+    case -EFBIG:
+        return HISTORY_LARGE_TABLE;
+    case -SKEIN_ETOOBIG:
+    case -ENOSPC:
+    case -EDQUOT:
+        return HISTORY_NO_ROOM;
+    case -EIO:
+    case -EACCES:
+    case -EPERM:
+    case -EROFS:
+    case -ENOTDIR:
+        return HISTORY_WRITE_FAILED;
+    default:
+        return HISTORY_STARTING;
+    }
+}
+
 static void
 storing_main(void *arg)
 {
     struct storing *storing = arg;
     struct history_keeper *keeper = storing->keeper;
+    int first_failure = 0;
     for (size_t i = 0; i < storing->count && keeper->folder.is_on && !skein_cancelled(); i++) {
         struct base_job *job = &storing->jobs[i];
         if (keeper_visit(keeper, job->partition, run_job, job) < 0 || job->rc < 0) {
-            keeper->has_missed_bases |= !job->order.has_base && job->rc != -SKEIN_ETOOBIG;
+            bool is_too_large = job->rc == -SKEIN_ETOOBIG || job->rc == -EFBIG;
+            keeper->has_missed_bases |= !job->order.has_base && !is_too_large;
+            if (!job->order.has_base && state_after(job->rc) != HISTORY_STARTING)
+                first_failure = job->rc;
             continue;
         }
         keeper->wants_look = true;
@@ -139,6 +171,7 @@ storing_main(void *arg)
     mem_free(storing->jobs);
     mem_free(storing);
     keeper->is_storing = keeper->is_storing_first = false;
+    keeper->first_failure = first_failure;
     skein_wake_all(&keeper->stored);
     if (keeper->wants_look)
         skein_wake_one(&keeper->wake);
@@ -190,32 +223,69 @@ order_bases(struct history_keeper *keeper, const struct history_files *files)
 
 /* ---- looking at the folder ---- */
 
+/* A deletion shrinks the data just when its old bases are needed, so the budget follows late. */
+static void
+follow_state(struct history_keeper *keeper, uint64_t kept_bytes, uint64_t now_ms)
+{
+    uint64_t bytes = keeper->folder.state_bytes;
+    uint64_t since_ms = amount_max(keeper->peak_ms, keeper->retention.last_held_ms);
+    if (keeper->peak_ms == 0) /* the previous process had a reason to keep so much */
+        bytes = amount_max(bytes, kept_bytes / (BUDGET_PER_STATE - 1));
+    if (bytes >= keeper->peak_bytes || now_ms > since_ms + 2 * keeper->options.window_ms) {
+        keeper->peak_bytes = bytes;
+        keeper->peak_ms = now_ms;
+    }
+}
+
+/* Entries without a base serve only a shipper, and get no more than the quarter. */
+static uint64_t
+budget_of(const struct history_keeper *keeper, uint64_t all_bytes, uint64_t room_bytes,
+          bool has_base)
+{
+    if (keeper->options.budget_bytes)
+        return keeper->options.budget_bytes;
+    bool may_get_base = keeper->first_failure != -EFBIG &&
+                        retention_needed_bytes(keeper->folder.state_bytes) <= room_bytes;
+    if (!has_base && !may_get_base)
+        return all_bytes / 4;
+    return amount_max(all_bytes / 4, BUDGET_PER_STATE * keeper->peak_bytes);
+}
+
 static void
 plan(struct history_keeper *keeper, const struct history_files *files)
 {
     account_refresh(keeper->account);
     const struct account_disk disk = account_disk(keeper->account);
     uint64_t free_bytes = disk.total_bytes ? disk.free_bytes : ASSUMED_FREE_BYTES, bytes = 0;
+    bool has_base = false;
     keeper->base_bytes = 0;
     for (struct history_shelf shelf = {0}; history_shelf_next(files, &shelf);) {
         bytes += shelf.bytes;
+        has_base |= shelf.newest_base != NULL;
         keeper->base_bytes += shelf.newest_base ? shelf.newest_base->bytes : 0;
     }
     uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / HISTORY_MS_NS;
     uint64_t room_bytes = amount_less(all_bytes, disk.floor_bytes + disk.floor_bytes / 8);
-    uint64_t budget = keeper->options.budget_bytes ? keeper->options.budget_bytes : all_bytes / 4;
-    uint64_t last_held_ms = keeper->held_since_ms ? now_ms : keeper->retention.last_held_ms;
+    follow_state(keeper, bytes, now_ms);
+    uint64_t budget = budget_of(keeper, all_bytes, room_bytes, has_base);
+    uint64_t last_held_ms =
+        keeper->held_since_ms || keeper->is_in_grace ? now_ms : keeper->retention.last_held_ms;
+    keeper->is_in_grace &= (skein_now_ns() - keeper->started_ns) / HISTORY_MS_NS <
+                           clamp(keeper->options.window_ms, GRACE_MS_MIN, GRACE_MS_MAX);
     if (now_ms >= keeper->held_until_ms)
         keeper->held_since_ms = keeper->held_until_ms = 0;
-    keeper->retention = (struct retention){.now_ms = now_ms,
-                                           .window_ms = keeper->options.window_ms,
-                                           .limit_bytes = budget < room_bytes ? budget : room_bytes,
-                                           .room_bytes = room_bytes,
-                                           .held_since_ms = keeper->held_since_ms,
-                                           .last_held_ms = last_held_ms,
-                                           .keeps_lent = keeper->is_storing ||
-                                                         skein_now_ns() < keeper->lent_until_ns,
-                                           .is_hosted = is_hosted};
+    keeper->retention = (struct retention){
+        .now_ms = now_ms,
+        .window_ms = keeper->options.window_ms,
+        .limit_bytes = budget < room_bytes ? budget : room_bytes,
+        .room_bytes = room_bytes,
+        .held_since_ms = keeper->held_since_ms,
+        .last_held_ms = last_held_ms,
+        .is_in_grace = keeper->is_in_grace,
+        .lent_since_ms =
+            skein_now_ns() < keeper->lent_until_ns ? keeper->lent_since_ms : UINT64_MAX,
+        .keeps_lent = keeper->is_storing || skein_now_ns() < keeper->lent_until_ns,
+        .is_hosted = is_hosted};
 }
 
 /* Bases go first, so that none is left without the entries after it. */
@@ -257,6 +327,59 @@ steer_recorders(struct history_keeper *keeper)
     folder->file_ms_max = retention->window_ms / 8;
 }
 
+/* @files is NULL if the folder cannot be listed. */
+static void
+note_standing(struct history_keeper *keeper, const struct history_files *files)
+{
+    struct history_standing standing = {keeper->options.window_ms};
+    size_t count;
+    uint32_t *ids = keeper_partitions(keeper, &count);
+    for (size_t i = 0; files && i < count && standing.state == HISTORY_KEPT; i++) {
+        const struct history_shelf shelf = retention_current(files, ids[i]);
+        uint64_t from_ms = shelf.oldest_base ? history_shelf_begin_ms(&shelf) : UINT64_MAX;
+        if (from_ms == 0) /* the time before its split may be on other nodes */
+            from_ms = standing.from_ms ? standing.from_ms : shelf.oldest_base->name.kept_ms;
+        if (from_ms > standing.from_ms) {
+            standing.from_ms = from_ms;
+            standing.partition = ids[i];
+        }
+        if (!shelf.oldest_base)
+            standing.state = HISTORY_STARTING;
+    }
+    mem_free(ids);
+    if (standing.window_ms == 0 || count == 0)
+        standing.state = HISTORY_OFF;
+    else if (!keeper->folder.is_on && keeper->erasing_count == 0)
+        standing.state = HISTORY_NO_ROOM;
+    else if (!files || keeper->folder.failing_count > 0)
+        standing.state = HISTORY_WRITE_FAILED;
+    else
+        standing.is_recording = true;
+    if (standing.state != HISTORY_KEPT)
+        standing.from_ms = 0;
+    if (keeper->standing.state == HISTORY_KEPT || keeper->standing.state == HISTORY_OFF)
+        keeper->lacking_ns = skein_now_ns();
+    keeper->standing = standing;
+}
+
+struct history_standing
+history_keeper_standing(const struct history_keeper *keeper)
+{
+    if (!keeper)
+        return (struct history_standing){.state = HISTORY_OFF};
+    struct history_standing standing = keeper->standing;
+    if (standing.state == HISTORY_KEPT || standing.state == HISTORY_OFF)
+        return standing;
+    if (skein_now_ns() - keeper->lacking_ns < LASTING_NS)
+        standing.state = HISTORY_STARTING;
+    else if (standing.state == HISTORY_STARTING)
+        standing.state = state_after(keeper->first_failure);
+    standing.wanted_bytes = retention_needed_bytes(keeper->folder.state_bytes);
+    standing.is_budget = keeper->options.budget_bytes > 0 &&
+                         keeper->options.budget_bytes < keeper->retention.room_bytes;
+    return standing;
+}
+
 static void
 look(struct history_keeper *keeper)
 {
@@ -268,7 +391,8 @@ look(struct history_keeper *keeper)
     keeper->has_missed_bases |= atomic_exchange(&keeper->folder.has_new_run, false);
     keeper->looked_ns = skein_now_ns();
     keeper->looked_written_bytes = keeper->folder.written_bytes;
-    if (history_files_list(keeper->folder.dir, keeper->replica->node, &files) == 0) {
+    int rc = history_files_list(keeper->folder.dir, keeper->replica->node, &files);
+    if (rc == 0) {
         plan(keeper, &files);
         keeper->kept_bytes = retention_doom(&keeper->retention, &files);
         delete_doomed(keeper, &files);
@@ -279,6 +403,7 @@ look(struct history_keeper *keeper)
         if (keeper->folder.is_on && may_order)
             order_bases(keeper, &files);
     }
+    note_standing(keeper, rc == 0 ? &files : NULL);
     history_files_deinit(&files);
     keeper->done_count++;
     skein_wake_all(&keeper->looked);
@@ -311,6 +436,7 @@ keeper_main(void *arg)
     while (!skein_cancelled()) {
         if (is_due(keeper))
             look(keeper);
+        keeper_close_streams(keeper);
         if (!keeper->wants_look)
             (void)!skein_wait(&keeper->wake, housekeeping_deadline(TURN_NS));
     }
@@ -362,6 +488,7 @@ keeper_hold(struct history_keeper *keeper, uint64_t duration_ms)
     if (keeper->held_since_ms == 0 || duration_ms == 0)
         keeper->held_since_ms = duration_ms ? now_ms : 0;
     keeper->held_until_ms = duration_ms ? now_ms + duration_ms : 0;
+    keeper->is_in_grace = false;
     keeper->wants_look = true;
     wire_store(data, keeper->held_since_ms, 8);
     wire_store(data + 8, keeper->held_until_ms, 8);
@@ -409,11 +536,14 @@ history_keeper_open(const struct history_options *options, const struct replica_
     skein_waitq_init(&keeper->wake);
     skein_waitq_init(&keeper->looked);
     skein_waitq_init(&keeper->stored);
+    skein_waitq_init(&keeper->streamed);
+    keeper->standing.state = HISTORY_OFF;
     /* A node that was emptied may join another cluster, whose past this is not. */
     if (exists(data_dir, "identity") || exists(data_dir, "partitions") || exists(data_dir, "wal"))
         read_hold(keeper);
     else if (exists(data_dir, HISTORY_FOLDER_NAME))
         (void)!skein_file_remove_tree(keeper->folder.dir);
+    keeper->is_in_grace = exists(data_dir, HISTORY_FOLDER_NAME);
     return keeper;
 }
 
@@ -448,6 +578,7 @@ history_keeper_stop(struct history_keeper *keeper)
     keeper->folder.is_closing = true;
     skein_scope_cancel(&keeper->scope);
     skein_scope_join(&keeper->scope);
+    keeper_close_streams(keeper);
     skein_metrics_remove(skein_shard_metrics(), keeper);
     account_post(keeper->account, ACCOUNT_HISTORY, &keeper->posted, 0);
     keeper->host = NULL;

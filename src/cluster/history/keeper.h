@@ -17,7 +17,7 @@ struct partition_host;
 
 struct history_options {
     uint64_t window_ms;    /* 0: no history */
-    uint64_t budget_bytes; /* 0: a quarter of the free space; a simulated node then keeps none */
+    uint64_t budget_bytes; /* 0: by the free space and the data; a simulated node then keeps none */
 };
 
 /* history_keeper_open - suspends. @replica is borrowed until the keeper is closed. **Returns** NULL
@@ -34,6 +34,30 @@ int history_keeper_start(struct history_keeper *keeper, struct replica *root,
 void history_keeper_update(struct history_keeper *keeper, const struct history_options *options);
 void history_keeper_stop(struct history_keeper *keeper);
 void history_keeper_close(struct history_keeper *keeper);
+
+enum history_condition {
+    HISTORY_KEPT,
+    HISTORY_OFF,      /* by the settings, or the node has no replica with data */
+    HISTORY_STARTING, /* a base is on its way, or one of the following has only just begun */
+    HISTORY_NO_ROOM,
+    HISTORY_WRITE_FAILED,
+    HISTORY_LARGE_TABLE /* the entries are kept for shipping, but no bases */
+};
+
+/* What this node alone can restore. */
+struct history_standing {
+    uint64_t window_ms, from_ms; /* from_ms is 0 unless it is HISTORY_KEPT */
+    enum history_condition state;
+    uint32_t partition; /* that has no base, or the shortest history */
+    bool is_recording;  /* so it can be shipped, even without room for bases */
+    /* For HISTORY_NO_ROOM: about what the history needs, and whether the budget is too small for
+     * that, and not the disk. */
+    uint64_t wanted_bytes;
+    bool is_budget;
+};
+
+/* history_keeper_standing - as of the last look. It does not suspend, and accepts NULL. */
+struct history_standing history_keeper_standing(const struct history_keeper *keeper);
 
 /* history_keeper_call - pass @request to the node that it names, or to all (serve.c). Suspends.
  * **Returns** 0; -SKEIN_ENOTFOUND if the file is gone; as partition_call_all. */

@@ -7,9 +7,22 @@
 #include "cluster/partition/node.h"
 #include "disk/account.h"
 
-/* What keeper.c and serve.c share. */
+/* What keeper.c, serve.c and streams.c share. */
 
 #define HISTORY_MS_NS UINT64_C(1000000)
+
+#define HISTORY_STREAM_COUNT_MAX 4u
+
+struct base_stream {
+    struct history_name name;
+    struct state_stream *state; /* NULL once it has ended; only for `shard` */
+    unsigned shard;
+    uint8_t *piece; /* NULL if the slot is unused */
+    size_t piece_bytes;
+    uint64_t offset, used_ns; /* of that piece */
+    int failure;
+    bool is_busy;
+};
 
 struct history_keeper {
     struct history_folder folder;
@@ -31,14 +44,22 @@ struct history_keeper {
     uint64_t kept_bytes, base_bytes;
     uint64_t held_since_ms, held_until_ms;
     uint32_t erasing_count;
+    bool is_in_grace; /* it has found a history at its start, and lets none expire yet */
+    uint64_t peak_bytes, peak_ms; /* the largest recent size of the node's data */
+    struct history_standing standing;
+    uint64_t lacking_ns; /* when that last became something other than HISTORY_KEPT */
 
     /* The fiber that stores bases. */
     bool is_storing, has_missed_bases;
     bool is_storing_first; /* one of those bases is the first of its chain */
+    int first_failure;     /* why the last round could not store such a base, or 0 */
     struct skein_waitq stored;
     uint32_t *borrowed; /* the partitions whose bases a tool has asked for */
     size_t borrowed_count, borrowed_capacity;
-    uint64_t lent_until_ns;
+    uint64_t lent_since_ms, lent_until_ns;
+
+    struct base_stream streams[HISTORY_STREAM_COUNT_MAX];
+    struct skein_waitq streamed;
 };
 
 /* All but the first suspend. */
@@ -52,5 +73,10 @@ int keeper_visit(const struct history_keeper *keeper, uint32_t partition,
 void keeper_await_look(struct history_keeper *keeper);
 /* keeper_hold - for @duration_ms from now, durably. */
 int keeper_hold(struct history_keeper *keeper, uint64_t duration_ms) SKEIN_MUST_CHECK;
+/* keeper_read_stream - as history_file_read, for the name of a stream. */
+int keeper_read_stream(struct history_keeper *keeper, const struct history_name *name,
+                       uint64_t offset, struct wire_writer *reply) SKEIN_MUST_CHECK;
+/* keeper_close_streams - those that were abandoned, or all if the folder is closing. */
+void keeper_close_streams(struct history_keeper *keeper);
 
 #endif

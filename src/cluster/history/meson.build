@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 history_lib = static_library('skein_history',
-  'catalog.c', 'retention.c', 'keeper.c', 'serve.c',
+  'catalog.c', 'retention.c', 'keeper.c', 'serve.c', 'streams.c', 'stopped.c',
   'moment.c', 'cursor.c', 'fetcher.c', 'fetch.c', 'export.c',
   'archive.c', 'start.c', 'track.c', 'replay.c',
   include_directories: inc)

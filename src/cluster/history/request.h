@@ -4,9 +4,16 @@
 
 #include "cluster/history/catalog.h"
 
-/* What can be asked of the nodes' history. No request leaves state for a later one. */
+/* What can be asked of the nodes' history. Only a stream leaves state for a later request. */
 
-#define HISTORY_READ_BYTES ((size_t)1 << 20)
+/* Reading a lent base with the index 0 gives a stream of the chain's present state, as a checkpoint
+ * that ends with a short reply. The reader draws the name's kept_ms at random. A node that cannot
+ * stream, such as one of release 0.5.0, has no such file. */
+static inline bool
+history_name_is_stream(const struct history_name *name)
+{
+    return name->kind == HISTORY_FILE_LENT_BASE && name->index == 0;
+}
 
 /* The values are sent between nodes. All but READ and LEND go to every node, and the reply is a
  * survey (catalog.h). */
@@ -33,6 +40,7 @@ struct history_source {
     /* It may suspend. **Returns** 0, with the reply appended; or an error with @out_why. */
     int (*ask)(struct history_source *source, const struct history_request *request,
                struct wire_writer *reply, char out_why[512]);
+    bool is_stopped; /* so no leader will come */
 };
 
 #endif

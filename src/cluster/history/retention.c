@@ -110,7 +110,9 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
         if (is_kept_base(file))
             file->is_doomed = !start || file < start;
         else if (is_log(file) && (!start || precedes(shelf, file, start)))
-            file->is_doomed = is_older(retention, file->modified_ms, retention->window_ms);
+            file->is_doomed =
+                is_older(retention, file->modified_ms, retention->window_ms) &&
+                !(retention->keeps_lent && file->modified_ms >= retention->lent_since_ms);
     }
 }
 
@@ -162,8 +164,9 @@ retention_doom(const struct retention *retention, struct history_files *files)
     while (history_shelf_next(files, &shelf)) {
         bool lives = is_live(retention, files, &shelf);
         bool is_over = retention->window_ms == 0 ||
-                       (!lives && is_older(retention, shelf.modified_ms, retention->window_ms));
-        if (!is_held)
+                       (!lives && !retention->is_in_grace &&
+                        is_older(retention, shelf.modified_ms, retention->window_ms));
+        if (!is_held && !retention->is_in_grace)
             expire(retention, &shelf);
         for (struct history_file *file = shelf.first; file < shelf.end; file++) {
             bool is_lent = file->name.kind == HISTORY_FILE_LENT_BASE;
@@ -238,6 +241,8 @@ retention_wants_base(const struct retention *retention, const struct history_fil
         out_order->wants_fresh =
             is_older(retention, base->name.kept_ms, retention->window_ms / 2) ||
             base->name.kept_ms > retention->now_ms + FUTURE_MS;
+        /* It could push the oldest out of the budget. */
+        out_order->wants_fresh &= !retention->is_in_grace;
         if (bytes == 0 || retention->held_since_ms || !(is_long || out_order->wants_fresh))
             return false;
     }

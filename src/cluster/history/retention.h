@@ -13,10 +13,20 @@ struct retention {
     uint64_t room_bytes;    /* for all */
     uint64_t held_since_ms; /* 0: not held. Otherwise only room_bytes counts. */
     uint64_t last_held_ms;  /* when a hold was last in force; may be 0 */
+    bool is_in_grace;       /* nothing expires by its age */
     bool keeps_lent;
+    uint64_t lent_since_ms; /* with keeps_lent, the entries since then do not expire */
     /* Whether the node is to have a replica of that partition. */
     bool (*is_hosted)(const struct retention *retention, uint32_t partition);
 };
+
+/* retention_needed_bytes - the least limit under which so much data gets bases: two of them, and
+ * some entries. */
+static inline uint64_t
+retention_needed_bytes(uint64_t state_bytes)
+{
+    return state_bytes / 2 * 5;
+}
 
 /* retention_doom - set is_doomed in the files to delete. **Returns** the bytes of the others. */
 uint64_t retention_doom(const struct retention *retention, struct history_files *files);

@@ -145,38 +145,33 @@ list(struct history_keeper *keeper, enum history_action action, struct wire_writ
     return rc;
 }
 
+static void
+note_lending(struct history_keeper *keeper)
+{
+    if (skein_now_ns() >= keeper->lent_until_ns)
+        keeper->lent_since_ms = skein_wall_ns() / HISTORY_MS_NS;
+    keeper->lent_until_ns = skein_deadline_in(LEND_NS);
+}
+
 static int
 read_file(struct history_keeper *keeper, const struct history_request *request,
           struct wire_writer *reply)
 {
     struct history_name name;
-    struct history_block block;
     uint64_t offset = request->offset;
     if (!history_name_parse(request->file, &name) || offset > INT64_MAX / 2)
         return -SKEIN_EINVALID;
     if (name.kind == HISTORY_FILE_LENT_BASE)
-        keeper->lent_until_ns = skein_deadline_in(LEND_NS);
-    char *path = history_path(keeper->folder.dir, request->file);
-    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
-    mem_free(path);
-    if (handle < 0)
-        return handle == -ENOENT ? -SKEIN_ENOTFOUND : handle;
-    while (name.kind == HISTORY_FILE_LOG && request->number > 0 &&
-           history_read_head(handle, offset, &block) == 0 &&
-           block.index + block.count <= request->number)
-        offset += HISTORY_HEAD_BYTES + block.body_bytes;
-    wire_put_u64(reply, offset);
-    ssize_t got = skein_file_pread(handle, wire_put_space(reply, HISTORY_READ_BYTES),
-                                   HISTORY_READ_BYTES, offset);
-    reply->count -= HISTORY_READ_BYTES - (got > 0 ? (size_t)got : 0);
-    skein_close(handle);
-    return got < 0 ? (int)got : 0;
+        note_lending(keeper);
+    if (history_name_is_stream(&name))
+        return keeper_read_stream(keeper, &name, offset, reply);
+    return history_file_read(keeper->folder.dir, &name, offset, request->number, reply);
 }
 
 static int
 lend(struct history_keeper *keeper, uint32_t partition)
 {
-    keeper->lent_until_ns = skein_deadline_in(LEND_NS);
+    note_lending(keeper);
     for (size_t i = 0; i < keeper->borrowed_count; i++)
         if (keeper->borrowed[i] == partition)
             return 0;

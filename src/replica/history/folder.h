@@ -28,6 +28,8 @@ struct history_folder {
     /* Set by the replicas. */
     atomic_bool has_new_run; /* a chain has begun, or has a gap, and so needs a base */
     _Atomic uint64_t queued_bytes, written_bytes;
+    _Atomic uint64_t state_bytes;   /* about what one base of each would take */
+    _Atomic uint32_t failing_count; /* of those whose last write has failed */
 };
 
 /* These run on the replica's shard, and all but the first suspend. */
@@ -49,7 +51,8 @@ struct history_base_order {
 
 /* history_store_base - link a checkpoint into the folder, and if there is no fitting one, write it
  * first. Only one replica of a node may do that at a time. **Returns** 0; -SKEIN_ETOOBIG;
- * -SKEIN_EAGAIN if the replica has no state now, or none that is newer; as replica_backup. */
+ * -EFBIG for a table on disk that is too large to be copied regularly; -SKEIN_EAGAIN if the replica
+ * has no state now, or none that is newer; as replica_backup. */
 int history_store_base(struct replica *replica,
                        const struct history_base_order *order) SKEIN_MUST_CHECK;
 

@@ -310,6 +310,10 @@ note_outcome(struct writing *writing, int rc)
         obs_log(OBS_WARN, "replica", "the history has a gap", "node=%u group=%u error=%s dir=%s",
                 replica->host->options.node, history_chain_of(replica).partition,
                 skein_error_name(rc), folder_of(replica)->dir);
+    if ((rc < 0) != (recorder->failure < 0)) {
+        folder_of(replica)->failing_count += rc < 0 ? 1 : -1;
+        folder_of(replica)->has_new_run = true;
+    }
     recorder->failure = rc < 0 ? rc : 0;
     if (rc < 0)
         recorder->next_index = 0;
@@ -329,6 +333,13 @@ release(struct replica *replica, struct recorded_entry *entries, size_t count, u
         folder_of(replica)->queued_bytes -= bytes;
 }
 
+void
+recorder_post_size(struct replica *replica)
+{
+    folder_of(replica)->state_bytes += replica->room.state_bytes - replica->recorder.state_bytes;
+    replica->recorder.state_bytes = replica->room.state_bytes;
+}
+
 static void
 write_queue(struct replica *replica)
 {
@@ -340,6 +351,7 @@ write_queue(struct replica *replica)
     recorder->count = recorder->capacity = recorder->queued_bytes = 0;
     recorder->is_urgent = false;
     recorder->taken_count++;
+    recorder_post_size(replica);
     struct writing *writing = folder_of(replica)->is_on ? mem_try_alloc(sizeof *writing) : NULL;
     if (writing) {
         writing->replica = replica;
@@ -453,4 +465,8 @@ recorder_deinit(struct replica *replica)
     struct recorder *recorder = &replica->recorder;
     release(replica, recorder->queue, recorder->count, recorder->queued_bytes);
     mem_free(recorder->path);
+    if (folder_of(replica)) {
+        folder_of(replica)->state_bytes -= recorder->state_bytes;
+        folder_of(replica)->failing_count -= recorder->failure < 0;
+    }
 }

@@ -18,6 +18,8 @@ void recorder_add(struct replica *replica, const struct raft_entry *entry);
 /* recorder_sync - make the entries so far durable soon. After a restart the replica applies only
  * those behind its checkpoint again, so this comes with each checkpoint. */
 void recorder_sync(struct replica *replica);
+/* recorder_post_size - tell the folder how large the state is. */
+void recorder_post_size(struct replica *replica);
 /* recorder_end_file - put further entries into a new file, so that this one can expire. */
 void recorder_end_file(struct replica *replica);
 

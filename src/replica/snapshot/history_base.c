@@ -42,14 +42,20 @@ table_bytes(const struct replica *replica)
 }
 
 /* So that no checkpoint is written in vain. */
-static bool
-may_fit(const struct replica *replica, const struct history_base_order *order, uint64_t index_min)
+static int
+check_fit(const struct replica *replica, const struct history_base_order *order, uint64_t index_min)
 {
-    if (!persist_is_machines(replica) || replica->checkpoint.file_index >= index_min ||
-        !replica->host->options.machine_ops->directory)
-        return replica->checkpoint.file_bytes <= order->bytes_max;
-    uint64_t bytes = table_bytes(replica);
-    return bytes <= order->bytes_max && (order->is_lent || bytes <= TABLE_BYTES_MAX);
+    uint64_t bytes = replica->checkpoint.file_bytes;
+    bool needs_file = replica->checkpoint.file_index < index_min;
+    if (needs_file && persist_is_machines(replica) &&
+        replica->host->options.machine_ops->directory) {
+        bytes = table_bytes(replica);
+        if (!order->is_lent && bytes > TABLE_BYTES_MAX)
+            return -EFBIG;
+    }
+    if (needs_file && replica->room.is_measured)
+        bytes = replica->room.state_bytes;
+    return bytes <= order->bytes_max ? 0 : -SKEIN_ETOOBIG;
 }
 
 static int
@@ -157,7 +163,10 @@ store_checkpoint(struct replica *replica, const struct history_base_order *order
 {
     const struct history_folder *folder = replica->host->options.history;
     struct replica_backup_file file;
-    int rc = may_fit(replica, order, index_min) ? -SKEIN_ETIMEDOUT : -SKEIN_ETOOBIG;
+    int rc = check_fit(replica, order, index_min);
+    if (rc < 0)
+        return rc;
+    rc = -SKEIN_ETIMEDOUT;
     while (rc == -SKEIN_ETIMEDOUT && !folder->is_closing && folder->is_on) {
         rc = replica_backup_since(replica, index_min, skein_deadline_in(LOOK_NS), &file);
         if (rc == -SKEIN_ETIMEDOUT && (replica->checkpoint.failure || replica_is_halted(replica)))
@@ -185,6 +194,7 @@ history_store_base(struct replica *replica, const struct history_base_order *ord
     if (applied_index == 0 || witness_is_self(replica) || replica->load ||
         replica_is_halted(replica) || (order->has_base && applied_index <= order->newest_index))
         return -SKEIN_EAGAIN;
+    recorder_post_size(replica);
     int rc = history_flush(replica, skein_deadline_in(FLUSH_NS));
     if (rc < 0)
         return rc;

@@ -15,6 +15,7 @@ struct recorder {
     struct recorded_entry *queue;
     size_t count, capacity;
     uint64_t queued_bytes;
+    uint64_t state_bytes;             /* its part of the folder's sum */
     uint64_t taken_count, done_count; /* queues that the fiber has begun and finished to write */
     bool is_running, is_urgent, wants_sync, wants_new_file;
     struct skein_waitq wake, progress;
@@ -25,6 +26,7 @@ struct recorder {
     uint64_t run;        /* the index before its first entry */
     char *path;          /* of the file that is being appended to; may be NULL */
     uint64_t file_bytes, synced_bytes, file_begun_ns;
+    uint64_t cached_bytes;       /* of the unsynced ones, those in the page cache */
     uint32_t uncompressed_count; /* blocks until compression is tried again */
     int failure;                 /* of the last write */
 };
