@@ -19,6 +19,8 @@ struct progress {
     bool is_led;        /* the partition that is recovered */
     bool lacks_readers; /* some partition has fewer than --read-replicas */
     bool lacks_voters;  /* some partition has fewer than --replicas */
+    bool lacks_room;
+    char obstacle[256]; /* that lack, or why the last split was aborted */
     /* The node that is drained. */
     struct {
         unsigned node, replica_count;
@@ -56,11 +58,24 @@ finish_with(struct cluster *cluster, const char *result, const char *note)
     return finish(cluster, result);
 }
 
+static void
+read_outlook(const json_t *outlook, struct progress *progress)
+{
+    const char *reason = admin_text(outlook, "abort_reason");
+    progress->lacks_room = admin_text(outlook, "lack")[0] != '\0';
+    if (progress->lacks_room)
+        snprintf(progress->obstacle, sizeof progress->obstacle, "%s", admin_text(outlook, "lack"));
+    else if (reason[0])
+        snprintf(progress->obstacle, sizeof progress->obstacle, "a split was aborted by %s",
+                 reason);
+}
+
 static struct progress
 read_progress(const struct cluster *cluster, const json_t *map)
 {
     struct progress progress = {.lacks_voters = cluster_map_lacks_voters(map)};
     size_t reader_count = (size_t)admin_integer(json_object_get(map, "policy"), "read_replicas");
+    read_outlook(json_object_get(map, "outlook"), &progress);
     cluster_for_each (partition, map, "partitions") {
         bool has_leader = admin_integer(partition, "leader") != 0;
         progress.count++;
@@ -101,6 +116,10 @@ read_progress(const struct cluster *cluster, const json_t *map)
 static void
 describe(const struct progress *progress, char out[256])
 {
+    if (progress->obstacle[0] && (progress->lacks_room || progress->moving_count == 0)) {
+        snprintf(out, 256, "%s", progress->obstacle);
+        return;
+    }
     int at = progress->subject.node
                  ? snprintf(out, 256, "node %u has %u replicas left", progress->subject.node,
                             progress->subject.replica_count)
@@ -122,7 +141,9 @@ conclude(struct cluster *cluster, const struct progress *now, const struct progr
     if (now->down_node)
         snprintf(down, sizeof down, ", and node %u is down", now->down_node);
     if (is_action(cluster, "split") && now->count <= before->count)
-        return finish_with(cluster, "failed", "a node failed, so the split was abandoned");
+        return finish_with(cluster, "failed",
+                           now->obstacle[0] ? now->obstacle
+                                            : "a node failed, so the split was abandoned");
     if (is_action(cluster, "drain") && now->subject.is_active)
         return finish_with(cluster, "failed", "somebody has undrained the node");
     if (is_action(cluster, "drain"))
@@ -190,6 +211,14 @@ await(struct cluster *cluster, const struct progress *before)
         /* The map also settles when a replica has nowhere to go, until a node returns. */
         if (settled && !now.subject.is_draining && !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);
+        /* After a split, a node may only be slow to free what the parent has dropped. */
+        if (now.lacks_room && now.count == before->count &&
+            !is_action(cluster, "recover-partition")) {
+            progress_bar_clear(&cluster->wait.bar);
+            snprintf(cluster->note, sizeof(cluster->note),
+                     "%s; the cluster goes on once there is room", now.obstacle);
+            return finish(cluster, "failed");
+        }
         describe(&now, note);
         down_node = now.moving_count ? now.down_node : 0;
         cluster_tell(cluster, note);
@@ -202,7 +231,7 @@ await(struct cluster *cluster, const struct progress *before)
                 "cluster drain %u\n",
                 down_node, down_node);
     snprintf(cluster->note, sizeof(cluster->note),
-             "not finished within --timeout-ms (%.120s); the cluster goes on, and skein cluster "
+             "not finished within --timeout-ms (%.255s); the cluster goes on, and skein cluster "
              "partitions shows how far it is",
              note);
     return finish(cluster, "failed");

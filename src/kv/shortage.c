@@ -109,6 +109,7 @@ survey_part_replicas(struct kv_shortage *shortage)
     shortage->part_replicas_want_checkpoint = false;
     kv_part_replicas_survey(shortage->shards, &survey);
     shortage->part_replica_stats = survey.stats;
+    shortage->part_replica_surplus = survey.surplus;
 }
 
 static void
@@ -227,6 +228,24 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
         obs_log(OBS_INFO, "kv", "there is room for writes again", NULL);
 }
 
+/* What counts against --maxmemory. What only a checkpoint, a backup or a split holds counts against
+ * the process's room instead. */
+static uint64_t
+counted_bytes(const struct kv_shortage *shortage, const struct store_stats *table)
+{
+    struct kv_surplus surplus = {0};
+    if (shortage->shards)
+        surplus = kv_part_replicas_surplus(shortage->shards, shortage->part_replica_surplus);
+    uint64_t bytes = amount_less(table->memory_bytes, surplus.memory_bytes);
+    if (table->snapshot_count > 0)
+        bytes = amount_min(bytes, amount_less(table->current_bytes, surplus.current_bytes));
+    if (!surplus.is_mixed)
+        return bytes;
+    /* The last figure stands in, so that a full node stays full. No eviction could lower it. */
+    uint64_t last_bytes = amount_min(shortage->memory_bytes, kv_shortage_level(shortage));
+    return amount_max(bytes, amount_min(last_bytes, table->memory_bytes));
+}
+
 /* Judges the present data against the last measurement of the disk. Returns the room left. */
 static uint64_t
 judge(struct kv_shortage *shortage)
@@ -234,13 +253,11 @@ judge(struct kv_shortage *shortage)
     struct kv_machine_stats stats = stats_of(shortage);
     /* A table on disk bounds its own memory, by holding writers back. */
     bool limited = shortage->maxmemory_bytes && !stats.on_disk;
-    shortage->memory_bytes = stats.table.memory_bytes;
     if (stats.table.memory_bytes > shortage->highest_memory_bytes)
         shortage->highest_memory_bytes = stats.table.memory_bytes;
     shortage->evicts = limited && shortage->policy != KV_EVICT_NONE;
-    /* What only a checkpoint or a backup holds counts against the process's room instead. */
-    if (limited && stats.table.snapshot_count > 0)
-        shortage->memory_bytes = amount_min(shortage->memory_bytes, stats.table.current_bytes);
+    shortage->memory_bytes =
+        limited ? counted_bytes(shortage, &stats.table) : stats.table.memory_bytes;
     uint64_t memory_room =
         limited ? amount_less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
     memory_room = amount_min(memory_room, process_room(shortage, &stats));
@@ -253,8 +270,10 @@ judge(struct kv_shortage *shortage)
     /* A byte that is written takes room in the log and in the data, with their overheads. */
     uint64_t room = amount_min(memory_room, shortage->disk_room_bytes);
     shortage->allowance_bytes = shortage->peers ? 0 : room / 4;
-    if (shortage->shards)
+    if (shortage->shards) {
         shortage->shards->room_bytes = room;
+        shortage->shards->limit_bytes = kv_shortage_level(shortage);
+    }
     return room;
 }
 

@@ -222,6 +222,23 @@ list_reservations(struct health *health)
     }
 }
 
+static void
+list_obstacles(struct health *health)
+{
+    const struct replica_context *context = health->map.replica_reports.context;
+    if (!context)
+        return;
+    const struct partition_outlook *outlook = &context->outlook;
+    if (outlook->lack[0])
+        health_add(health, (struct health_problem){HEALTH_WARNING, "no_room"}, "%s", outlook->lack);
+    if (outlook->abort_count >= OUTLOOK_ABORT_COUNT_LISTED)
+        health_add(health,
+                   (struct health_problem){HEALTH_WARNING, "split_aborts", 0,
+                                           "remove the cause; the cluster tries again by itself"},
+                   "a split was aborted %u times in a row: %s", outlook->abort_count,
+                   outlook->abort_reason[0] ? outlook->abort_reason : "one of its nodes failed");
+}
+
 static bool
 has_halted_replica(const struct health *health)
 {
@@ -392,6 +409,7 @@ health_judge_groups(struct health *health)
     for (uint32_t i = 0; i < health->node_count; i++)
         judge_replicas_of(health, &health->nodes[i]);
     list_reservations(health);
+    list_obstacles(health);
     list_outages(health, &found);
     list_risks(health, &found);
     judge_learners(health);

@@ -53,6 +53,15 @@ describe_replica(const struct replica_report *one)
         "last_term", (json_int_t)one->last_term, "last_index", (json_int_t)one->last_index);
 }
 
+static json_t *
+describe_outlook(const struct replica_context *context)
+{
+    const struct partition_outlook none = {0}, *outlook = context ? &context->outlook : &none;
+    return json_pack("{s:I,s:o,s:I,s:o}", "left_bytes", (json_int_t)outlook->left_bytes, "lack",
+                     text_or_null(outlook->lack), "aborts", (json_int_t)outlook->abort_count,
+                     "abort_reason", text_or_null(outlook->abort_reason));
+}
+
 /* Frees @map_status. */
 static void
 reply_with_map(struct admin_call *call, struct partition_map_status map_status)
@@ -72,10 +81,11 @@ reply_with_map(struct admin_call *call, struct partition_map_status map_status)
                   (int)map_status.policy.move_count_max);
     admin_reply(
         call,
-        json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o}", "partitioned", map_status.epoch > 0,
+        json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o,s:o}", "partitioned", map_status.epoch > 0,
                   "epoch", (json_int_t)map_status.epoch, "current", map_status.current, "settled",
                   map_status.settled, "policy", policy, "partitions", partitions, "nodes", nodes,
-                  "replicas", replicas, "best_replica",
+                  "outlook", describe_outlook(map_status.replica_reports.context), "replicas",
+                  replicas, "best_replica",
                   admin_json_count(map_status.best_node ? (int64_t)map_status.best_node : -1)));
     if (call->is_command) /* only its reply says who has answered */
         json_object_set_new(call->json, "node", json_integer(map_status.node));

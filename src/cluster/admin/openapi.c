@@ -94,7 +94,11 @@ static const struct {
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
     {"Map", "The partition map. It is `current` if the root has confirmed that none is newer.",
      "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
-     "partitions:Range[] nodes:Host[] replicas:Replica[] best_replica:integer?"},
+     "partitions:Range[] nodes:Host[] outlook:Outlook replicas:Replica[] best_replica:integer?"},
+    {"Outlook",
+     "What splits and moves still have to copy, the room that they wait for, and how many splits "
+     "in a row were aborted.",
+     "left_bytes:integer lack:string? aborts:integer abort_reason:string?"},
     {"Replica",
      "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
      "behind, empty, leaderless, closed, unknown, unlisted or quarantined.",

@@ -48,6 +48,18 @@ struct admission {
     struct skein_waitq refused;
 };
 
+/* How far a replica has followed the splits of its partition (part_replica_room.c). */
+struct pruned {
+    uint32_t generation; /* in which it is known to have only its own keys */
+    uint64_t peak_bytes; /* since the splits began; 0 once its files have been told to shrink */
+    bool has_shrunk;
+};
+
+/* The data of a shard's replicas, and what the store takes for a part of it (measure.c). */
+struct partition_holdings {
+    uint64_t bytes, sampled_bytes, stored_bytes;
+};
+
 /* This node's replica of one partition, with the fiber that looks after it. */
 struct part_replica {
     struct skein_list link, bucket_link;
@@ -72,6 +84,7 @@ struct part_replica {
     bool is_corrupt;  /* its directory was, at the last attempt to open it */
     bool awaits_room; /* it has logged that the disk is full */
     struct currency currency;
+    struct pruned pruned;
 };
 
 struct partition_shard {
@@ -97,6 +110,7 @@ struct partition_shard {
     uint64_t last_call_id;
     uint32_t relay_node;  /* the last one that has answered a call in a leader's place */
     uint64_t reported_ns; /* when its partitions were last measured for the root */
+    struct partition_holdings holdings;
     struct {
         uint32_t partition, leader;
         uint64_t term; /* for stamps, as the last refusal has named it */
@@ -137,6 +151,7 @@ struct partition_host {
     struct skein_scope agent;
     struct skein_waitq root_changed;
     struct controller *controller;
+    struct partition_outlook outlook;
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
     struct admission admission;
@@ -261,7 +276,27 @@ void reserve_bar_nodes(const struct reservations *reservations, const struct par
 /* reserve_turn - on a member. The leader ends a reservation that is over. Suspends. */
 void reserve_turn(struct partition_host *host);
 
+/* ---- measure.c ---- */
+#define LOCAL_ROOM 0x82u /* like LOCAL_PRESENCE */
+/* measure_bytes - the data of @replica; 0 if that is unknown. */
+uint64_t measure_bytes(const struct partition_host *host, struct replica *replica);
+/* measure_disk_room - what copies may still take of this node's disk. */
+uint64_t measure_disk_room(const struct partition_host *host);
+/* measure_put_report, measure_serve - run on shard 0, and suspend. */
+struct partition_room measure_put_report(struct partition_host *host, bool is_poll,
+                                         struct wire_writer *out);
+void measure_serve(struct partition_host *host, struct wire_writer *reply);
+/* measure_ask - the measures and rooms of the nodes that answer. Suspends. **Ownership**:
+ * partition_load_deinit. */
+struct partition_load measure_ask(struct partition_host *host, const struct partition_map *map);
+
+/* ---- part_replica_room.c ---- */
+/* part_replica_follow_pruning - for an open replica, after each change of the map. Suspends. */
+void part_replica_follow_pruning(struct part_replica *part_replica);
+
 /* ---- controller.c ---- */
+/* controller_is_current - whether it has planned for this node's map. */
+bool controller_is_current(const struct partition_host *host);
 /* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
 void controller_turn(struct partition_host *host);
 /* controller_heard - @report is the rest of @node's poll. */

@@ -3,11 +3,11 @@
  * A node's report on its own replicas. A follower cannot tell from its log whether it lags, so a
  * replica counts as current only after a read barrier that began after the question.
  *
- *   request: u8 version | u32 partition, or REPLICA_REPORTS_ALL | u8 asks for the links
+ *   request: u8 version | u32 partition, or REPLICA_REPORTS_ALL | u8 enum extras
  *   reply:   for each replica, u32 partition | u32 since | u8 state | u64 lineage |
  *            u64 last term | u64 last index | u64 commit | u64 applied |
  *            u64 keys | u8 count x (u16 node | u8 roles);
- *            then the links (local_links.c)
+ *            then the outlook (outlook.h) and the links (local_links.c)
  *
  * A request of release 0.4.0 ends with the partition, and such a node ignores the rest.
  */
@@ -30,6 +30,9 @@
 #define COPY_BARRIER_NS (30000 * PARTITION_MS)
 #define COPY_GAP_NS_PER_PARTITION (20 * PARTITION_MS)
 #define LOOK_NS (2 * PARTITION_MS)
+
+/* Each includes those before it. Release 0.5.0 knows only the links. */
+enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK };
 
 struct subject;
 
@@ -231,7 +234,7 @@ local_report_request(struct wire_writer *out, uint32_t partition)
 {
     wire_put_u8(out, LOCAL_REPORT_VERSION);
     wire_put_u32(out, partition);
-    wire_put_u8(out, partition == REPLICA_REPORTS_ALL);
+    wire_put_u8(out, partition == REPLICA_REPORTS_ALL ? EXTRAS_OUTLOOK : EXTRAS_NONE);
 }
 
 static void
@@ -261,6 +264,10 @@ local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *o
     bool has_current_root = false;
     while (!in.failed && wire_left(&in) > 0) {
         uint32_t partition = wire_get_u32(&in);
+        if (partition == OUTLOOK_MARK && out->context) {
+            outlook_merge(&out->context->outlook, &in);
+            continue;
+        }
         if (partition == LOCAL_LINKS_MARK && out->context) {
             local_links_decode(&in, node, has_current_root, out->context);
             break;
@@ -320,6 +327,10 @@ local_report_serve(struct partition_host *host, struct bytes request, struct wir
     struct replica_reports found = {0};
     struct link_trial trial = {.shard = host->shards[0]};
     uint8_t version = wire_get_u8(&in);
+    if (version == LOCAL_ROOM) {
+        measure_serve(host, reply);
+        return 0;
+    }
     if (version == LOCAL_PRESENCE) {
         local_presence_serve(host, wire_get_u8(&in) != 0, reply);
         return 0;
@@ -329,7 +340,8 @@ local_report_serve(struct partition_host *host, struct bytes request, struct wir
     if (in.failed || version != LOCAL_REPORT_VERSION)
         return -SKEIN_EPROTO;
     visit.leaderless_until_ns = skein_deadline_in(TRANSFER_NS);
-    bool asks_links = wire_get_u8(&in) != 0;
+    uint8_t extras = wire_get_u8(&in);
+    bool asks_links = extras >= EXTRAS_LINKS;
     if (asks_links)
         visit_with_links(&visit, &trial);
     else
@@ -337,6 +349,8 @@ local_report_serve(struct partition_host *host, struct bytes request, struct wir
     int rc = part_replica_dirs_describe(host, visit.partition, &found);
     for (size_t i = 0; i < found.count; i++)
         put_replica_report(reply, &found.list[i]);
+    if (extras >= EXTRAS_OUTLOOK)
+        outlook_put(host, reply);
     if (asks_links)
         local_links_put(host, &trial.cuts, reply);
     wire_writer_deinit(&trial.cuts);

@@ -52,6 +52,10 @@ struct partition_hooks {
      * for. They must not suspend, and may be NULL. */
     uint64_t (*count_bytes)(struct replica *replica);
     uint64_t (*room_bytes)(void *owner);
+    /* Likewise: what the store takes for that state, in memory or on disk, and on shard 0 how much
+     * all replicas may take in memory, or 0. */
+    uint64_t (*count_stored_bytes)(struct replica *replica);
+    uint64_t (*limit_bytes)(void *owner);
     /* As replica_machine_ops.has_room, for a long reply from another node. It may be NULL. */
     bool (*has_room)(void *owner, uint64_t reply_bytes);
     /* Answer a PARTITION_SERVE. It may suspend, is cancelled if the replica closes, and returns 0
@@ -144,6 +148,16 @@ int partition_await_map(struct partition_shard *shard, uint32_t epoch,
 /* partition_local - the open replica of partition @id on this shard, or NULL. The pointer is valid
  * until the caller suspends. */
 struct replica *partition_local(struct partition_shard *shard, uint32_t id);
+
+enum partition_contents {
+    PARTITION_HAS_OWN,    /* the keys of its range */
+    PARTITION_HAS_GAPS,   /* the same, among the gaps that a split has left */
+    PARTITION_HAS_COPIES, /* only keys that count elsewhere, as the child of a pending split has */
+    PARTITION_HAS_BOTH    /* after a split, until it has dropped the others' keys */
+};
+/* partition_contents - of partition_local(@id). */
+enum partition_contents partition_contents(struct partition_shard *shard, uint32_t id);
+
 /* partition_spawn - start a fiber that may use partition_local(@id), which must not be NULL. It is
  * cancelled and awaited before that replica closes. **Returns** as skein_spawn. */
 int partition_spawn(struct partition_shard *shard, uint32_t id, const char *name,

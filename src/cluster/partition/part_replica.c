@@ -392,7 +392,8 @@ is_settled(const struct part_replica *part_replica, bool busy)
 {
     const struct partition *partition =
         part_replica_partition(part_replica, part_replica->shard->map);
-    if (busy || !partition || !part_replica->replica || part_replica->is_home)
+    if (busy || !partition || !part_replica->replica || part_replica->is_home ||
+        part_replica->pruned.generation != partition->generation)
         return false;
     return !replica_leads(part_replica->replica) ||
            (partition->holders[0].node == part_replica->shard->node &&
@@ -439,6 +440,7 @@ run(struct part_replica *part_replica, char out_why[512])
             if (part_replica_lead(part_replica))
                 continue;
             split_tend_copy(part_replica);
+            part_replica_follow_pruning(part_replica);
         }
         const struct partition *partition = part_replica_partition(part_replica, shard->map);
         bool busy = partition && (partition->moving || partition->pruning ||
@@ -507,6 +509,7 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
                                           .replica = home};
     if (partition_is_child(shard->map, partition))
         part_replica->fence_generation = partition->generation + 1;
+    part_replica->pruned.generation = partition->generation - partition->pruning;
     skein_scope_init(&part_replica->users);
     int rc = skein_spawn(&shard->part_replica_fibers, "partition-replica", part_replica_main,
                          part_replica, SKEIN_STACK_LARGE);

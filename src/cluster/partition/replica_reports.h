@@ -3,6 +3,7 @@
 #define PARTITION_REPLICA_REPORTS_H
 
 #include "cluster/partition/node.h"
+#include "cluster/partition/outlook.h"
 #include "disk/sync_meter.h"
 #include "replica/reconfig/reservations.h"
 
@@ -78,6 +79,7 @@ struct replica_context {
     size_t cut_count, cut_capacity;
     struct reservations reservations;
     struct partition_split split;
+    struct partition_outlook outlook;
     bool has_leader; /* the root's leader has reported, and has passed a read barrier */
     /* The voters that every Raft group of the root is to have. */
     uint32_t future_count;

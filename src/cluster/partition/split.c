@@ -502,6 +502,8 @@ abort_split(struct split *split)
     obs_log(OBS_WARN, "partition", "split aborted", "node=%u parent=%u child=%u state=%s why=%s",
             shard->node, split->parent->id, split->child.id, steps[split->state].name,
             obs_quote(quoted, sizeof quoted, split->why, strlen(split->why)));
+    if (is_pending(shard->map, split->child.id))
+        outlook_note_abort(shard->host, split->child.id, split->why);
     while (is_pending(shard->map, split->child.id) &&
            partition_update(shard, edit_abort, &split->child.id, skein_deadline_in(STEP_NS)) < 0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
@@ -550,14 +552,23 @@ split_tend_copy(struct part_replica *part_replica)
     struct partition_shard *shard = part_replica->shard;
     bool is_copy = is_pending(shard->map, part_replica->id);
     fence_set_disposable(part_replica->replica, is_copy);
-    if (!is_copy || spare_allows_copy())
+    if (!is_copy)
         return;
+    const char *why;
+    if (!spare_allows_copy())
+        why = "the copy leaves too little memory";
+    else if (measure_disk_room(shard->host) == 0 &&
+             measure_bytes(shard->host, part_replica->replica) >= PARTITION_SMALL_BYTES)
+        why = "the copy leaves too little disk space";
+    else
+        return;
+    outlook_note_abort(shard->host, shard->map->split.child.id, why);
     if (partition_update(shard, edit_abort, &part_replica->id, skein_deadline_in(STEP_NS)) >= 0 &&
         !partition_map_find(shard->map, part_replica->id))
         obs_log(OBS_WARN, "partition", "split aborted",
-                "node=%u child=%u why=\"the copy leaves too little memory\" "
+                "node=%u child=%u why=\"%s\" "
                 "fix=\"delete keys, or raise the limit\"",
-                shard->node, part_replica->id);
+                shard->node, part_replica->id, why);
 }
 
 void

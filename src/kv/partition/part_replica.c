@@ -2,6 +2,7 @@
 /* The machine of one partition on this node, and what runs beside it. */
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "kv/command/edition.h"
 #include "kv/group/group_stats.h"
 #include "kv/machine/exec.h"
@@ -217,6 +218,59 @@ reclaim_some(struct kv_shard *shard)
     return false;
 }
 
+static void
+add_surplus(struct kv_surplus *surplus, const struct kv_part_replica *part_replica,
+            const struct store_stats *table)
+{
+    struct partition_shard *partitions = part_replica->shard->partitions;
+    enum partition_contents contents =
+        partitions ? partition_contents(partitions, part_replica->id) : PARTITION_HAS_OWN;
+    if (contents == PARTITION_HAS_GAPS) {
+        surplus->memory_bytes += amount_less(table->memory_bytes, table->current_bytes);
+    } else if (contents != PARTITION_HAS_OWN) {
+        surplus->memory_bytes += table->memory_bytes;
+        surplus->current_bytes += table->current_bytes;
+        surplus->is_mixed |= contents == PARTITION_HAS_BOTH;
+    }
+}
+
+static uint32_t
+partition_count_of(const struct kv_shard *shard)
+{
+    const struct partition_map *map =
+        shard->partitions ? partition_shard_map(shard->partitions) : NULL;
+    return map ? map->count : 0;
+}
+
+struct kv_surplus
+kv_part_replicas_surplus(struct kv_shards *shards, struct kv_surplus surveyed)
+{
+    const struct kv_shard *shard = shards->of[0];
+    /* By maps from before and after a commit, a key would count in the parent and in the child. */
+    if (surveyed.partition_count != partition_count_of(shard))
+        return (struct kv_surplus){UINT64_MAX, UINT64_MAX, .is_mixed = true};
+    list_for_each (link, &shard->part_replicas) {
+        const struct kv_part_replica *part_replica = LIST_ENTRY(link, struct kv_part_replica, link);
+        struct kv_machine_stats stats;
+        if (!part_replica->is_home || surveyed.partition_count == 0)
+            continue;
+        kv_machine_stats(replica_machine(part_replica->replica), &stats);
+        add_surplus(&surveyed, part_replica, &stats.table);
+    }
+    return surveyed;
+}
+
+static void
+add_shard(struct kv_survey *survey, const struct kv_shard *shard)
+{
+    kv_stats_add(&survey->stats, &shard->stats);
+    survey->surplus.memory_bytes += shard->surplus.memory_bytes;
+    survey->surplus.current_bytes += shard->surplus.current_bytes;
+    survey->surplus.is_mixed |= shard->surplus.is_mixed;
+    if (survey->surplus.partition_count != partition_count_of(shard))
+        survey->surplus.partition_count = 0;
+}
+
 struct visit {
     struct kv_shards *shards;
     struct kv_survey *survey;
@@ -243,12 +297,13 @@ survey_shard(void *arg)
     struct kv_survey *survey = visit->survey;
     struct kv_shard *shard = kv_shard_here(visit->shards);
     if (survey->may_reuse && !survey->checkpoints && has_fresh_stats(shard)) {
-        kv_stats_add(&survey->stats, &shard->stats);
+        add_shard(survey, shard);
         return 0;
     }
     while (survey->tends && reclaim_some(shard))
         skein_yield();
     shard->stats = (struct kv_machine_stats){0};
+    shard->surplus = (struct kv_surplus){0};
     shard->stats_ns = survey->tends ? skein_now_ns() : shard->stats_ns;
     list_for_each (link, &shard->part_replicas) {
         const struct kv_part_replica *part_replica = LIST_ENTRY(link, struct kv_part_replica, link);
@@ -261,8 +316,9 @@ survey_shard(void *arg)
             replica_want_checkpoint(part_replica->replica);
         kv_machine_stats(replica_machine(part_replica->replica), &stats);
         kv_stats_add(&shard->stats, &stats);
+        add_surplus(&shard->surplus, part_replica, &stats.table);
     }
-    kv_stats_add(&survey->stats, &shard->stats);
+    add_shard(survey, shard);
     return 0;
 }
 
@@ -271,6 +327,7 @@ kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey)
 {
     struct partition_shard *partitions = shards->of[0]->partitions;
     survey->stats = (struct kv_machine_stats){0};
+    survey->surplus = (struct kv_surplus){.partition_count = partition_count_of(shards->of[0])};
     if (partitions && partition_shard_map(partitions))
         partition_on_all(survey_shard, &(struct visit){shards, survey});
 }

@@ -84,6 +84,20 @@ count_bytes(struct replica *replica)
 }
 
 static uint64_t
+count_stored_bytes(struct replica *replica)
+{
+    struct kv_machine_stats stats;
+    kv_machine_stats(replica_machine(replica), &stats);
+    return stats.on_disk ? stats.disk.used_bytes : stats.table.current_bytes;
+}
+
+static uint64_t
+limit_bytes(void *owner)
+{
+    return ((const struct kv_shards *)owner)->limit_bytes;
+}
+
+static uint64_t
 room_bytes(void *owner)
 {
     return ((const struct kv_shards *)owner)->room_bytes;
@@ -103,6 +117,8 @@ static const struct partition_hooks hooks = {.open = kv_part_replica_open,
                                              .count_keys = count_keys,
                                              .count_bytes = count_bytes,
                                              .room_bytes = room_bytes,
+                                             .count_stored_bytes = count_stored_bytes,
+                                             .limit_bytes = limit_bytes,
                                              .has_room = has_room,
                                              .serve = kv_serve,
                                              .on_map = on_map,

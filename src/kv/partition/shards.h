@@ -9,6 +9,7 @@
 #include "kv/group/long_read.h"
 #include "kv/server/server.h"
 #include "kv/server/node_options.h"
+#include "kv/server/shortage.h"
 #include "skein/admin.h"
 #include "skein/call.h"
 
@@ -54,7 +55,8 @@ struct kv_shard {
     uint64_t feed_bytes;
     bool is_alone;                 /* its map has one node */
     struct kv_machine_stats stats; /* of its partition replicas, by the last survey */
-    uint64_t stats_ns;             /* when they were last tended */
+    struct kv_surplus surplus;
+    uint64_t stats_ns; /* when they were last tended */
     struct kv_long_reads long_reads;
     struct transfer_sources sources;
 };
@@ -75,7 +77,8 @@ struct kv_shards {
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
-    uint64_t room_bytes; /* as kv/server/shortage.h last judged */
+    uint64_t room_bytes;  /* as kv/server/shortage.h last judged */
+    uint64_t limit_bytes; /* of the data in memory, above which it evicts or refuses writes */
     uint8_t reported_shortage;
     uint64_t reported_ns;
     struct {
@@ -120,7 +123,10 @@ struct kv_survey {
     bool checkpoints;
     bool may_reuse;                /* the last result of a shard whose replicas are all dormant */
     struct kv_machine_stats stats; /* set: the sum */
+    struct kv_surplus surplus;     /* set: of that */
 };
+/* kv_part_replicas_surplus - on shard 0: @surveyed, with what the root's Raft groups have now. */
+struct kv_surplus kv_part_replicas_surplus(struct kv_shards *shards, struct kv_surplus surveyed);
 /* kv_part_replicas_survey - on shard 0. Suspends. */
 void kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey);
 /* kv_part_replicas_visit - for kv_server_options. It omits the root's Raft groups. */

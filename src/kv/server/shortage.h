@@ -65,6 +65,13 @@ struct kv_room_watch {
     bool is_exhausted; /* even small writes are refused */
 };
 
+/* What splits hold of the tables' memory. It does not count against --maxmemory. */
+struct kv_surplus {
+    uint64_t memory_bytes, current_bytes; /* as in struct store_stats */
+    bool is_mixed;            /* it includes keys that do count, and cannot be told apart yet */
+    uint32_t partition_count; /* in the maps that it was measured by; 0 if those differed */
+};
+
 struct kv_shortage {
     uint64_t allowance_bytes;
     uint64_t refused_total;
@@ -85,6 +92,7 @@ struct kv_shortage {
     struct replica *replica;  /* NULL on a data node */
     struct kv_shards *shards; /* NULL without the partition library */
     struct kv_machine_stats part_replica_stats;
+    struct kv_surplus part_replica_surplus;
     bool part_replicas_want_checkpoint;
     const struct replica_options *options;
     struct kv_resources resources;
@@ -98,5 +106,12 @@ struct kv_shortage {
     uint64_t compacted_state;   /* changes whenever a checkpoint could free more; 0: none yet */
     uint64_t compacted_ns;
 };
+
+/* kv_shortage_level - the memory above which keys are evicted, or else writes are refused. */
+static inline uint64_t
+kv_shortage_level(const struct kv_shortage *shortage)
+{
+    return shortage->maxmemory_bytes - (shortage->evicts ? shortage->maxmemory_bytes / 16 : 0);
+}
 
 #endif

@@ -6,11 +6,11 @@
  * root.
  *
  *   poll:  u32 epoch | the node's description | u8 takes a delta | its report (load.h) |
- *          u8 election rank | u8 no leader has answered this process yet
+ *          u8 election rank | u8 no leader has answered this process yet | its room (room.h)
  *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
  *
  * A poll of version 0.2.0 ends after the description, and such a leader ignores the rest. One of
- * 0.3.0 ends before the rank.
+ * 0.3.0 ends before the rank, and one of 0.5.0 before the room.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -31,8 +31,6 @@
 #define HOLD_NS PARTITION_SECOND
 #define POLL_NS (3 * PARTITION_SECOND)
 #define RETRY_NS (50 * PARTITION_MS)
-/* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
-#define DORMANT_REPORT_NS (2500 * PARTITION_MS)
 #define TURN_NS (100 * PARTITION_MS)
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
@@ -200,61 +198,6 @@ record_owner(struct partition_host *host)
         partition_owner_write(host->root_dir, &owner) == 0;
 }
 
-struct measuring {
-    struct partition_host *host;
-    struct partition_reports led;
-};
-
-static bool
-has_reported_lately(const struct partition_shard *shard)
-{
-    const struct replica *any =
-        list_is_empty(&shard->part_replicas)
-            ? NULL
-            : LIST_ENTRY(shard->part_replicas.prev, struct part_replica, link)->replica;
-    return any && skein_now_ns() < shard->reported_ns + DORMANT_REPORT_NS &&
-           replica_driver_was_dormant(any, shard->reported_ns);
-}
-
-/* A partition that is still dropping the other half's keys would seem to need another split. */
-static int64_t
-measure_shard(void *arg)
-{
-    struct measuring *measuring = arg;
-    struct partition_shard *shard = partition_host_shard(measuring->host);
-    const struct partition_hooks *hooks = measuring->host->options.hooks;
-    if (has_reported_lately(shard))
-        return 0;
-    shard->reported_ns = skein_now_ns();
-    list_for_each (link, &shard->part_replicas) {
-        const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
-        struct replica *replica = part_replica->replica;
-        if (!replica || !replica_leads(replica) || !replica_machine_is_whole(replica))
-            continue;
-        const struct partition *partition = part_replica_partition(part_replica, shard->map);
-        if (partition && !partition->pruning)
-            partition_reports_put(&measuring->led,
-                                  &(struct partition_measure){
-                                      .id = part_replica->id,
-                                      .generation = fence_generation(replica),
-                                      .bytes = hooks->count_bytes ? hooks->count_bytes(replica) : 0,
-                                      .requests = replica_load(replica)});
-    }
-    return 0;
-}
-
-static void
-put_report(struct partition_host *host, struct wire_writer *out)
-{
-    const struct partition_options *options = &host->options;
-    struct measuring measuring = {.host = host};
-    partition_on_all(measure_shard, &measuring);
-    partition_report_encode(
-        out, options->hooks->room_bytes ? options->hooks->room_bytes(options->owner) : UINT64_MAX,
-        &measuring.led);
-    partition_reports_deinit(&measuring.led);
-}
-
 static void
 poll_once(struct partition_host *host)
 {
@@ -264,9 +207,10 @@ poll_once(struct partition_host *host)
     wire_put_u32(&out, base ? base->epoch : 0);
     partition_node_encode(&out, &host->options.self);
     wire_put_u8(&out, !host->wants_whole_map);
-    put_report(host, &out);
+    const struct partition_room room = measure_put_report(host, true, &out);
     wire_put_u8(&out, (uint8_t)host->options.replica.election_rank);
     wire_put_u8(&out, host->silent_until_ns == 0);
+    partition_room_encode(&out, &room);
     struct partition_call call = {
         PARTITION_POLL,
         PARTITION_DIRECTORY,

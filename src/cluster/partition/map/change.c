@@ -200,7 +200,11 @@ move(struct edit *edit, struct partition_map *map, struct partition *partition)
     const struct partition_order *order = edit->order;
     if (reservations_hold(&edit->reservations, order->to))
         return "the second node is reserved for a stop";
-    return partition_plan_move(map, partition, order->peer.node, order->to);
+    struct partition_load load = measure_ask(edit->host, map);
+    const struct partition_lack lack = partition_plan_move_lack(map, &load, partition, order->to);
+    partition_load_deinit(&load);
+    const char *objection = partition_plan_move(map, partition, order->peer.node, order->to);
+    return objection || !lack.bytes ? objection : partition_lack_format(&lack, edit->text);
 }
 
 static const char *
@@ -208,7 +212,27 @@ split(struct edit *edit, struct partition_map *map, struct partition *partition)
 {
     uint8_t health[SKEIN_PARTITION_NODES_MAX] = {PARTITION_UP};
     reserve_bar_nodes(&edit->reservations, map, health);
-    return partition_plan_split(map, health, partition, edit->order->at);
+    struct partition_load load = measure_ask(edit->host, map);
+    const char *objection =
+        partition_plan_split_within(map, health, &load, partition, edit->order->at, edit->text);
+    partition_load_deinit(&load);
+    return objection;
+}
+
+/* Partitioning cannot be undone, so no first map is stored whose first split cannot begin. */
+static const char *
+check_first_split(struct edit *edit, const struct partition_map *map)
+{
+    struct partition_forecast forecast = {0};
+    struct partition_map *trial = mem_alloc(sizeof *trial);
+    struct partition_load load = measure_ask(edit->host, map);
+    /* With only the root's groups, a plan changes no partition and no node. */
+    skein_assert(map->count == map->home_count);
+    *trial = *map;
+    (void)partition_plan_forecast(trial, NULL, &load, &forecast);
+    mem_free(trial);
+    partition_load_deinit(&load);
+    return forecast.lack.bytes ? partition_lack_format(&forecast.lack, edit->text) : NULL;
 }
 
 static int
@@ -228,6 +252,8 @@ apply(struct partition_map *map, void *arg)
         map->rebalancing = true;
     } else if (order->kind == PARTITION_ORDER_REBALANCE) {
         edit->objection = rebalance(map, order);
+        if (!edit->objection && map->epoch == 0)
+            edit->objection = check_first_split(edit, map);
     } else if (order->kind == PARTITION_ORDER_POLICY) {
         edit->objection = set_policy(map, order->policy);
     } else if (order->kind == PARTITION_ORDER_ATTACH) {

@@ -9,12 +9,15 @@
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/planner/plan.h"
+#include "obs/log.h"
 #include "replica/control.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
 
 /* The rates of requests need this long to show the effect of a change of the map. */
 #define CALM_NS (10 * PARTITION_SECOND)
+/* A node needs this long to free what the last step has left, and to report that. */
+#define FREE_NS (2500 * PARTITION_MS)
 #define TRANSFER_NS (5 * PARTITION_SECOND)
 /* An operator who moves to another region has this long between promoting and demoting. */
 #define SPARE_COPIES_NS (300 * PARTITION_SECOND)
@@ -25,8 +28,15 @@ struct controller {
     struct partition_backoff backoff;
     uint64_t calm_since_ns; /* when the map last changed */
     uint32_t calm_epoch;
-    bool has_started_node; /* since the last decision */
+    bool has_started_node;                                  /* since the last decision */
+    struct partition_room rooms[SKEIN_PARTITION_NODES_MAX]; /* by place among the sightings */
 };
+
+static struct partition_room *
+room_of(struct partition_host *host, const struct sighting *sighting)
+{
+    return &host->controller->rooms[sighting - host->options.detector->sightings];
+}
 
 static struct sighting *
 sighting_of(struct partition_host *host, uint32_t node)
@@ -48,6 +58,14 @@ controller_heard(struct partition_host *host, uint32_t node, struct wire_reader 
                                                    sighting->polled_ns, &sighting->room_bytes);
     sighting->rank = wire_get_u8(report);
     host->controller->has_started_node |= wire_get_u8(report) != 0;
+    *room_of(host, sighting) = partition_room_decode(report);
+}
+
+bool
+controller_is_current(const struct partition_host *host)
+{
+    const struct partition_map *map = host->shards[0]->map;
+    return host->controller && map && host->controller->calm_epoch == map->epoch;
 }
 
 void
@@ -193,7 +211,7 @@ count_newcomers(struct partition_host *host, const struct partition_map *map, co
             health[i] == PARTITION_UP && !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
 }
 
-/* **Ownership**: mem_free its measures. */
+/* **Ownership**: partition_load_deinit. */
 static struct partition_load
 load_of(struct partition_host *host, const struct partition_map *map, const uint8_t *health)
 {
@@ -205,9 +223,12 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
     struct partition_load load = {.limits = host->options.limits,
                                   .room_bytes = UINT64_MAX,
                                   .is_complete = now_ns - controller->calm_since_ns >= CALM_NS};
+    load.rooms = mem_zalloc(map->node_count * sizeof *load.rooms);
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct sighting *sighting = sighting_of(host, partition_node_at(map, i)->peer.node);
         load.ranks[i] = sighting->rank;
+        if (sighting->polled_ns)
+            load.rooms[i] = *room_of(host, sighting);
         if (!partition_node_may_vote(&map->nodes[i]) || health[i] == PARTITION_DEAD)
             continue;
         load.is_complete &= health[i] == PARTITION_UP && sighting->has_reported;
@@ -228,6 +249,30 @@ bar_leaving_members(const struct replica *root, const struct partition_map *map,
         if (replica_assignment(root, partition_node_at(map, i)->peer.node).is_leaving &&
             health[i] == PARTITION_UP)
             health[i] = PARTITION_SILENT;
+}
+
+static void
+note_outlook(struct partition_host *host, const struct partition_map *map,
+             const struct partition_forecast *forecast)
+{
+    const struct controller *controller = host->controller;
+    struct partition_outlook *outlook = &host->outlook;
+    bool is_at_rest = !map->split.pending && skein_now_ns() - controller->calm_since_ns >= FREE_NS;
+    bool is_tried = !partition_map_is_settled(map) ||
+                    skein_now_ns() < controller->backoff.until_ns + 2 * CALM_NS;
+    bool was_lacking = outlook->lack[0];
+    for (uint32_t i = 0; i < map->count; i++)
+        is_at_rest &= !partition_at(map, i)->moving && !partition_at(map, i)->pruning;
+    outlook->left_bytes = forecast->left_bytes;
+    outlook->abort_count = is_tried ? controller->backoff.pause_count : 0;
+    outlook->lack[0] = '\0';
+    if (!forecast->lack.bytes || !is_at_rest)
+        return;
+    partition_lack_format(&forecast->lack, outlook->lack);
+    if (!was_lacking)
+        obs_log(OBS_WARN, "partition", "a split or move waits for room",
+                "node=%u partition=%u why=\"%s\"", host->options.replica.node,
+                forecast->lack.partition, outlook->lack);
 }
 
 static bool
@@ -252,13 +297,15 @@ decide(struct partition_host *host, struct partition_map *map)
     count_newcomers(host, map, health);
     bar_leaving_members(host->options.root, map, health);
     struct partition_load load = load_of(host, map, health);
-    bool changed = partition_plan(map, health, &load);
+    struct partition_forecast forecast = {0};
+    bool changed = partition_plan_forecast(map, health, &load, &forecast);
+    note_outlook(host, map, &forecast);
     if (!changed && map->keeps_spare_copies &&
         skein_now_ns() - host->controller->calm_since_ns >= SPARE_COPIES_NS) {
         partition_plan_release_copies(map);
         changed = true;
     }
-    mem_free(load.measures);
+    partition_load_deinit(&load);
     return changed;
 }
 

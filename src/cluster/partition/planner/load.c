@@ -97,6 +97,13 @@ partition_load_fill(struct partition_load *load, const struct partition_map *map
     }
 }
 
+void
+partition_load_deinit(struct partition_load *load)
+{
+    mem_free(load->measures);
+    mem_free(load->rooms);
+}
+
 static double
 measure_of(const struct partition_measure *measure, bool of_requests)
 {
@@ -188,7 +195,7 @@ partition_backoff_holds(struct partition_backoff *backoff, const struct partitio
 {
     /* Each split takes an id, and no partition ever leaves the map. So this also counts a split
      * that began and ended between two calls. */
-    uint32_t aborted_count = map->next_id - map->count - map->split.pending;
+    uint32_t aborted_count = map->next_id - map->count - partition_child_count(map);
     if (map->count != backoff->partition_count) {
         *backoff = (struct partition_backoff){.partition_count = map->count};
     } else if (aborted_count != backoff->aborted_count) {

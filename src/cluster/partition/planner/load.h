@@ -3,6 +3,7 @@
 #define PARTITION_LOAD_H
 
 #include "cluster/partition/map/map.h"
+#include "cluster/partition/planner/room.h"
 
 /*
  * What partitions hold and serve, as their leaders report it with each poll, and what the planner
@@ -40,6 +41,7 @@ struct partition_load {
     /* The map has just changed. An operator's transfer may end before --priority undoes it. */
     bool holds_leaders;
     uint8_t ranks[SKEIN_PARTITION_NODES_MAX]; /* election ranks, by place in map->nodes */
+    struct partition_room *rooms;             /* by place in map->nodes; may be NULL */
 };
 
 /* The pause after aborted splits. Zeroed, it has seen no map. */
@@ -60,9 +62,10 @@ void partition_reports_put(struct partition_reports *reports,
 void partition_reports_deinit(struct partition_reports *reports);
 
 /* partition_load_fill - set load->measures from the reports that are recent and of the map's
- * generation, and clear load->is_complete if one lacks. **Ownership**: mem_free load->measures. */
+ * generation, and clear load->is_complete if one lacks. **Ownership**: partition_load_deinit. */
 void partition_load_fill(struct partition_load *load, const struct partition_map *map,
                          const struct partition_reports *reports, uint64_t now_ns);
+void partition_load_deinit(struct partition_load *load);
 
 /* partition_load_weigh - each partition's part of the whole: for placing its replicas, and for its
  * leader. Without @load, or while little is stored and served, these are its part of the keys, and

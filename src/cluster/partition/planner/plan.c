@@ -7,12 +7,9 @@
 #include "cluster/partition/planner/planner.h"
 
 #define MOVE_COUNT_DEFAULT 2u
-/* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */
-#define REPLICAS_PER_NODE 4u
 /* With the most voters and read replicas, this leaves a partition one holder for a move. */
 #define LEARNER_COPY_COUNT_MAX \
     (PARTITION_HOLDERS_MAX - SKEIN_PARTITION_REPLICAS_MAX - SKEIN_PARTITION_READ_REPLICAS_MAX - 1)
-#define EPSILON 1e-9
 /* Below the share of any partition, so that the spread over shards only breaks ties. */
 #define SHARD_WEIGHT 1e-8
 
@@ -91,6 +88,8 @@ planner_open(struct partition_map *map, const uint8_t *health, const struct part
         if (one->holder_count)
             (void)planner_count_leader(p, one, true);
     }
+    p->lacks = mem_zalloc(sizeof *p->lacks);
+    planner_count_room(p);
     return p;
 }
 
@@ -98,6 +97,7 @@ void
 planner_close(struct planner *p)
 {
     mem_free(p->held_parts);
+    mem_free(p->lacks);
     mem_free(p);
 }
 
@@ -176,12 +176,21 @@ int
 planner_best_node(const struct planner *p, struct partition *partition, uint8_t role,
                   uint32_t except)
 {
+    return planner_best_node_for(p, partition, role, except, partition,
+                                 planner_bytes_of(p, partition));
+}
+
+int
+planner_best_node_for(const struct planner *p, struct partition *partition, uint8_t role,
+                      uint32_t except, struct partition *origin, uint64_t bytes)
+{
     int best = -1;
     uint32_t best_mates = 0;
     double best_load = 0;
     for (uint32_t i = 0; i < p->map->node_count; i++) {
         if (partition->holder_count == PARTITION_HOLDERS_MAX || !is_eligible(p, i) ||
-            !is_up(p, i) || partition_holder(partition, p->map->nodes[i].peer.node))
+            !is_up(p, i) || partition_holder(partition, p->map->nodes[i].peer.node) ||
+            !planner_fits(p, i, origin, bytes))
             continue;
         uint32_t mates = zone_mates(p, partition, role, i, except);
         double load = p->loads[i] + SHARD_WEIGHT * held_beside(p, i, partition->lane);
@@ -462,6 +471,7 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     }
     if (partition->moving ? !barred || partition->recovering : !planner_has_majority(p, partition))
         return false;
+    p->lacks->last.bytes = 0;
     int to = barred || count < wanted
                  ? planner_best_node(p, partition, role, barred ? worst->node : 0)
                  : -1;
@@ -485,6 +495,8 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
         lower_holder(partition, worst, worsts_next_role);
         return true;
     }
+    if (to < 0 && p->lacks->last.bytes)
+        p->lacks->blocking = p->lacks->last;
     if (to >= 0)
         planner_add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
     if (to >= 0 && barred)
@@ -531,39 +543,6 @@ drop_learners_copy(const struct planner *p, struct partition *partition)
         }
     }
     return false;
-}
-
-static uint32_t
-wanted_partition_count(const struct planner *p)
-{
-    uint32_t copies = p->wanted[PARTITION_VOTER] + p->wanted[PARTITION_LEARNER], count = 1;
-    if (p->map->scheme == SKEIN_PARTITION_RANGES)
-        return 1;
-    /* A power of two, because halving then leaves all partitions the same size. */
-    while (copies && p->eligible_count > copies &&
-           count * copies < REPLICAS_PER_NODE * p->eligible_count)
-        count *= 2;
-    uint32_t asked = p->map->policy.partition_count;
-    return smaller(count > asked ? count : asked, p->map->count_max);
-}
-
-/* The partition that rebalancing should split next, or NULL. */
-static struct partition *
-next_to_split(const struct planner *p)
-{
-    struct partition_map *map = p->map;
-    struct partition *widest = NULL;
-    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        if (partition_is_home(map, one) && !partition_is_empty(map, one))
-            return one;
-        double more = widest ? partition_share(map, one) - partition_share(map, widest) : 1;
-        if (more > EPSILON || (more > -EPSILON && (widest->moving || widest->pruning)))
-            widest = one;
-    }
-    /* The child would lack the spare copies. */
-    if (map->keeps_spare_copies)
-        return NULL;
-    return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
 }
 
 enum target { TO_NEW_NODE, TO_SPARE_COPY };
@@ -661,18 +640,37 @@ partition_plan_release_copies(struct partition_map *map)
     map->keeps_spare_copies = false;
 }
 
+/* After a split, the sizes are known once the parent has dropped its children's keys. */
+static bool
+awaits_measures(const struct planner *p)
+{
+    for (uint32_t i = 0; planner_has_data(p) && i < p->map->count; i++) {
+        const struct partition *one = partition_at(p->map, i);
+        if (!planner_is_measured(p, one) && planner_has_majority(p, one) &&
+            (one->pruning || p->load->holds_leaders))
+            return true;
+    }
+    return false;
+}
+
 static bool
 rebalance(struct planner *p, uint32_t moving_count, bool may_move)
 {
     struct partition_map *map = p->map;
-    struct partition *parent = next_to_split(p);
+    struct partition *parent = planner_next_to_split(p);
     if (map->split.pending)
         return false;
-    if (parent)
-        return !planner_split(p, parent, partition_is_home(map, parent) ? &parent->start : NULL);
+    if (parent && planner_divide(p, parent))
+        return true;
+    /* Splits come first, so that only the keys that move are sent. But moves can make room. */
+    if ((parent && !p->lacks->blocking.bytes) || awaits_measures(p))
+        return false;
+    p->lacks->last.bytes = 0;
     if (may_move && balance_replicas(p, TO_NEW_NODE))
         return true;
-    if (moving_count > 0 || p->is_held_back)
+    /* A node may still be freeing what it has just given away. */
+    bool awaits_room = p->lacks->last.bytes && p->load->holds_leaders;
+    if (parent || moving_count > 0 || p->is_held_back || awaits_room)
         return false;
     if (!map->has_chosen_leaders) {
         (void)planner_lead_by_priority(p);
@@ -741,7 +739,7 @@ plan(struct planner *p)
     if (may_move && p->has_spare_copies && use_spare_copies(p))
         return true;
     /* Votes come first, and a copy that is made before a split would be made again after it. */
-    if (may_move && !map->split.pending && !(map->rebalancing && next_to_split(p)))
+    if (may_move && !map->split.pending && !(map->rebalancing && planner_next_to_split(p)))
         for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
             if (add_learners_copy(p, one))
                 return true;
@@ -754,8 +752,16 @@ plan(struct planner *p)
 bool
 partition_plan(struct partition_map *map, const uint8_t *health, const struct partition_load *load)
 {
+    return partition_plan_forecast(map, health, load, &(struct partition_forecast){0});
+}
+
+bool
+partition_plan_forecast(struct partition_map *map, const uint8_t *health,
+                        const struct partition_load *load, struct partition_forecast *out)
+{
     struct planner *p = planner_open(map, health, load);
     bool changed = plan(p);
+    out->lack = changed ? (struct partition_lack){0} : p->lacks->blocking;
     planner_close(p);
     return changed;
 }

@@ -18,10 +18,31 @@ enum partition_health { PARTITION_UP, PARTITION_SILENT, PARTITION_DEAD };
 bool partition_plan(struct partition_map *map, const uint8_t *health,
                     const struct partition_load *load);
 
+struct partition_forecast {
+    struct partition_lack lack; /* of a split or a repair that is due */
+    uint64_t left_bytes;        /* that splits and moves still have to copy */
+};
+
+/* partition_plan_forecast - partition_plan, which also tells what lies ahead. */
+bool partition_plan_forecast(struct partition_map *map, const uint8_t *health,
+                             const struct partition_load *load, struct partition_forecast *out);
+
 /* partition_plan_split - the positions from @at on are to become a new partition. A NULL @at is the
  * middle. @health may be NULL. **Returns** NULL, or the objection. */
 const char *partition_plan_split(struct partition_map *map, const uint8_t *health,
                                  struct partition *parent, const struct partition_bound *at);
+
+/* partition_plan_split_within - the same within the room that @load reports. The objection may be
+ * @text. */
+const char *partition_plan_split_within(struct partition_map *map, const uint8_t *health,
+                                        const struct partition_load *load, struct partition *parent,
+                                        const struct partition_bound *at,
+                                        char text[PARTITION_REASON_BYTES]);
+
+/* partition_plan_move_lack - what node @to lacks for a replica of @partition. */
+struct partition_lack partition_plan_move_lack(struct partition_map *map,
+                                               const struct partition_load *load,
+                                               struct partition *partition, uint32_t to);
 
 /* partition_plan_move - the replica on @from is to move to @to. **Returns** NULL or the objection.
  */

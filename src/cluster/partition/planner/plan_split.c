@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Where a partition is divided, and which nodes get the new half. */
+#include "base/amount.h"
 #include "cluster/partition/planner/planner.h"
 
 #define LANE_COUNT 4096u
+/* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */
+#define REPLICAS_PER_NODE 4u
 
 /* A node that has the parent's data, is up, and if possible may keep the child. */
 static int
@@ -71,9 +74,12 @@ begin_split(const struct planner *p, struct partition *parent, const struct part
         return "the cluster has as many partitions as it can have";
     if (source < 0 || !planner_has_majority(p, parent))
         return "too few of the nodes that have this partition are up";
+    uint64_t bytes = planner_bytes_of(p, parent);
+    if (!planner_fits(p, (uint32_t)source, parent, bytes))
+        return "a node lacks room";
     planner_add_holder(map, &child, map->nodes[source].peer.node, PARTITION_VOTER);
     while (child.holder_count < p->wanted[PARTITION_VOTER] &&
-           (place = planner_best_node(p, &child, PARTITION_VOTER, 0)) >= 0)
+           (place = planner_best_node_for(p, &child, PARTITION_VOTER, 0, parent, bytes)) >= 0)
         planner_add_holder(map, &child, map->nodes[place].peer.node, PARTITION_VOTER);
     if (child.holder_count < p->wanted[PARTITION_VOTER])
         return "too few nodes are up to give the new partition all its replicas";
@@ -104,10 +110,63 @@ const char *
 partition_plan_split(struct partition_map *map, const uint8_t *health, struct partition *parent,
                      const struct partition_bound *at)
 {
-    struct planner *p = planner_open(map, health, NULL);
+    return partition_plan_split_within(map, health, NULL, parent, at, NULL);
+}
+
+const char *
+partition_plan_split_within(struct partition_map *map, const uint8_t *health,
+                            const struct partition_load *load, struct partition *parent,
+                            const struct partition_bound *at, char text[PARTITION_REASON_BYTES])
+{
+    struct planner *p = planner_open(map, health, load);
     const char *objection = planner_split(p, parent, at);
+    if (objection && p->lacks->last.bytes)
+        objection = partition_lack_format(&p->lacks->last, text);
     planner_close(p);
     return objection;
+}
+
+static uint32_t
+wanted_partition_count(const struct planner *p)
+{
+    uint32_t copies = p->wanted[PARTITION_VOTER] + p->wanted[PARTITION_LEARNER], count = 1;
+    if (p->map->scheme == SKEIN_PARTITION_RANGES)
+        return 1;
+    /* A power of two, because halving then leaves all partitions the same size. */
+    while (copies && p->eligible_count > copies &&
+           count * copies < REPLICAS_PER_NODE * p->eligible_count)
+        count *= 2;
+    uint32_t asked = p->map->policy.partition_count;
+    return (uint32_t)amount_min(amount_max(count, asked), p->map->count_max);
+}
+
+struct partition *
+planner_next_to_split(const struct planner *p)
+{
+    struct partition_map *map = p->map;
+    struct partition *widest = NULL;
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        if (partition_is_home(map, one) && !partition_is_empty(map, one))
+            return one;
+        double more = widest ? partition_share(map, one) - partition_share(map, widest) : 1;
+        if (more > EPSILON || (more > -EPSILON && (widest->moving || widest->pruning)))
+            widest = one;
+    }
+    /* The child would lack the spare copies. */
+    if (map->keeps_spare_copies)
+        return NULL;
+    return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
+}
+
+bool
+planner_divide(const struct planner *p, struct partition *parent)
+{
+    p->lacks->last.bytes = 0;
+    if (!planner_split(p, parent, partition_is_home(p->map, parent) ? &parent->start : NULL))
+        return true;
+    if (p->lacks->last.bytes)
+        p->lacks->blocking = p->lacks->last;
+    return false;
 }
 
 bool

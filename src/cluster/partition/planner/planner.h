@@ -4,14 +4,27 @@
 
 #include "cluster/partition/planner/plan.h"
 
-/* What plan.c, which places replicas, shares with plan_split.c and plan_leaders.c. A `place` is one
+/* What plan.c, which places replicas, shares with the other plan_*.c. A `place` is one
  * in map->nodes. */
 
 #define SHARD_COUNT_MAX 64u
+#define EPSILON 1e-9
 /* Measurements vary, so a move must gain this part of a node's mean load: while the map is
  * rebalancing, and otherwise. */
 #define REBALANCE_GAIN 0.1
 #define FOLLOW_GAIN 0.25
+
+struct planner_room {
+    uint64_t listed_bytes[SKEIN_PARTITION_NODES_MAX]; /* of the measured partitions on a node */
+    uint64_t held_bytes_max;
+    uint16_t percents[2]; /* the highest that is reported, by is_on_disk */
+    bool divides;         /* on every node that is up */
+};
+
+struct planner_lacks {
+    struct partition_lack last;     /* that planner_fits has found */
+    struct partition_lack blocking; /* of a step that is not optional */
+};
 
 struct planner {
     struct partition_map *map;
@@ -28,6 +41,8 @@ struct planner {
     struct shard_load {
         uint16_t held, led;
     } shards[SKEIN_PARTITION_NODES_MAX][SHARD_COUNT_MAX];
+    struct planner_room room;
+    struct planner_lacks *lacks;
 };
 
 static inline uint32_t
@@ -94,10 +109,37 @@ bool planner_has_majority(const struct planner *p, const struct partition *parti
 bool planner_has_room_for(const struct planner *p, const struct partition *partition);
 int planner_best_node(const struct planner *p, struct partition *partition, uint8_t role,
                       uint32_t except);
+/* planner_best_node_for - the same for a @partition that gets @bytes of the data of @origin. */
+int planner_best_node_for(const struct planner *p, struct partition *partition, uint8_t role,
+                          uint32_t except, struct partition *origin, uint64_t bytes);
 void planner_add_holder(const struct partition_map *map, struct partition *partition, uint32_t node,
                         uint8_t role);
 
+/* ---- plan_room.c; a partition is an element of map->partitions ---- */
+void planner_count_room(struct planner *p);
+bool planner_node_has(const struct planner *p, uint32_t place, struct partition *partition);
+bool planner_is_measured(const struct planner *p, const struct partition *partition);
+/* planner_bytes_of - its data, or without a measure the most that it can have. */
+uint64_t planner_bytes_of(const struct planner *p, struct partition *partition);
+/* planner_lack - of the node at @place, for a copy of @bytes of @partition. */
+struct partition_lack planner_lack(const struct planner *p, uint32_t place,
+                                   struct partition *partition, uint64_t bytes);
+/* planner_fits - whether there is no such lack. It notes one in p->lacks->last. */
+bool planner_fits(const struct planner *p, uint32_t place, struct partition *partition,
+                  uint64_t bytes);
+
+/* Whether copies cost anything. */
+static inline bool
+planner_has_data(const struct planner *p)
+{
+    return p->room.held_bytes_max >= PARTITION_SMALL_BYTES;
+}
+
 /* ---- plan_split.c ---- */
+/* planner_next_to_split - the partition that rebalancing should split next, or NULL. */
+struct partition *planner_next_to_split(const struct planner *p);
+/* planner_divide - begin that split. **Returns** whether it could. */
+bool planner_divide(const struct planner *p, struct partition *parent);
 /* planner_split - like partition_plan_split. */
 const char *planner_split(const struct planner *p, struct partition *parent,
                           const struct partition_bound *at);

@@ -89,7 +89,7 @@ evict_in(struct kv_server *server, struct kv_slots slots, uint64_t wanted_bytes)
 static uint64_t
 excess_bytes(const struct kv_shortage *shortage)
 {
-    uint64_t level = shortage->maxmemory_bytes - shortage->maxmemory_bytes / 16;
+    uint64_t level = kv_shortage_level(shortage);
     return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
 }
 

@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The room that a split takes on one node: which replicas hold second copies of keys, and when
+ * the parent's files can shrink.
+ */
+#include "base/amount.h"
+#include "cluster/partition/internal.h"
+#include "replica/control.h"
+#include "replica/inspect.h"
+
+#define BARRIER_NS (250 * PARTITION_MS)
+/* A smaller loss is not worth a checkpoint. */
+#define SHRUNK_BYTES_MIN (UINT64_C(1) << 20)
+
+enum partition_contents
+partition_contents(struct partition_shard *shard, uint32_t id)
+{
+    const struct part_replica *part_replica = part_replica_find(shard, id);
+    const struct partition *partition =
+        part_replica ? part_replica_partition(part_replica, shard->map) : NULL;
+    if (!partition)
+        return shard->map ? PARTITION_HAS_COPIES : PARTITION_HAS_OWN;
+    if (partition_is_child(shard->map, partition))
+        return PARTITION_HAS_COPIES;
+    if (partition->pruning || part_replica->pruned.generation != partition->generation)
+        return PARTITION_HAS_BOTH;
+    if (partition_is_empty(shard->map, partition))
+        return PARTITION_HAS_COPIES;
+    return part_replica->pruned.has_shrunk ? PARTITION_HAS_GAPS : PARTITION_HAS_OWN;
+}
+
+void
+part_replica_follow_pruning(struct part_replica *part_replica)
+{
+    struct partition_shard *shard = part_replica->shard;
+    struct replica *replica = part_replica->replica;
+    struct pruned *pruned = &part_replica->pruned;
+    const struct partition *partition = part_replica_partition(part_replica, shard->map);
+    if (!partition || partition_is_child(shard->map, partition))
+        return;
+    uint32_t generation = partition->generation;
+    bool is_splitting = shard->map->split.pending && shard->map->split.parent == partition->id;
+    /* A parent that is split in several passes would be written after each. */
+    bool is_final = partition_is_empty(shard->map, partition) || !shard->map->rebalancing;
+    if (is_splitting || pruned->generation != generation)
+        pruned->peak_bytes = amount_max(pruned->peak_bytes, measure_bytes(shard->host, replica));
+    if (is_splitting || partition->pruning)
+        return;
+    /* The map shows only that the leader has dropped the keys. */
+    if (pruned->generation != generation && pruned->peak_bytes >= PARTITION_SMALL_BYTES &&
+        (!replica_leader(replica) || control_catch_up(replica, skein_deadline_in(BARRIER_NS)) < 0))
+        return;
+    pruned->generation = generation;
+    if (pruned->peak_bytes == 0)
+        return;
+    uint64_t lost_bytes = amount_less(pruned->peak_bytes, measure_bytes(shard->host, replica));
+    pruned->has_shrunk |= lost_bytes > amount_max(pruned->peak_bytes / 32, PARTITION_SMALL_BYTES);
+    if (!is_final)
+        return;
+    if (lost_bytes > amount_max(pruned->peak_bytes / 3, SHRUNK_BYTES_MIN))
+        replica_want_checkpoint(replica);
+    pruned->peak_bytes = 0;
+}

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a node tells the planner: the measures of the partitions that it leads (load.h), and its
+ * room (room.h). Both come with each poll. An operator's order is checked on the node that takes
+ * it, and perhaps before there is a map, so that node asks:
+ *
+ *   request: u8 LOCAL_ROOM        reply: the report | the room
+ */
+#include "base/amount.h"
+#include "cluster/partition/internal.h"
+#include "disk/account.h"
+#include "replica/control.h"
+#include "replica/inspect.h"
+
+/* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
+#define DORMANT_REPORT_NS (2500 * PARTITION_MS)
+#define ASK_NS (750 * PARTITION_MS)
+/* A table on disk may have much garbage, or many changes that are not written yet. */
+#define PERCENT_MAX 300u
+#define PERCENT_ON_DISK_MIN 100u
+
+struct measuring {
+    struct partition_host *host;
+    bool is_poll;
+    struct partition_reports led;
+    struct partition_holdings all;
+};
+
+static bool
+has_reported_lately(const struct partition_shard *shard)
+{
+    const struct replica *any =
+        list_is_empty(&shard->part_replicas)
+            ? NULL
+            : LIST_ENTRY(shard->part_replicas.prev, struct part_replica, link)->replica;
+    return any && skein_now_ns() < shard->reported_ns + DORMANT_REPORT_NS &&
+           replica_driver_was_dormant(any, shard->reported_ns);
+}
+
+uint64_t
+measure_bytes(const struct partition_host *host, struct replica *replica)
+{
+    const struct partition_hooks *hooks = host->options.hooks;
+    if (!hooks->count_bytes || control_is_witness(replica) || !replica_machine_is_whole(replica))
+        return 0;
+    return hooks->count_bytes(replica);
+}
+
+/* A partition that is still dropping the other half's keys would seem to need another split. */
+static void
+measure_replica(struct measuring *measuring, uint32_t id, struct replica *replica, bool is_settled)
+{
+    const struct partition_hooks *hooks = measuring->host->options.hooks;
+    struct partition_holdings *holdings = &partition_host_shard(measuring->host)->holdings;
+    uint64_t bytes = measure_bytes(measuring->host, replica);
+    holdings->bytes += bytes;
+    if (!is_settled)
+        return;
+    if (bytes >= PARTITION_SMALL_BYTES && hooks->count_stored_bytes) {
+        holdings->sampled_bytes += bytes;
+        holdings->stored_bytes += hooks->count_stored_bytes(replica);
+    }
+    if (replica_leads(replica) && replica_machine_is_whole(replica))
+        partition_reports_put(&measuring->led,
+                              &(struct partition_measure){.id = id,
+                                                          .generation = fence_generation(replica),
+                                                          .bytes = bytes,
+                                                          .requests = replica_load(replica)});
+}
+
+static void
+measure_replicas(struct measuring *measuring, struct partition_shard *shard)
+{
+    struct replica *root = shard->map || shard->index ? NULL : shard->host->options.root;
+    shard->holdings = (struct partition_holdings){0};
+    if (measuring->is_poll)
+        shard->reported_ns = skein_now_ns();
+    for (uint32_t i = 0; root && i < replica_group_count(root); i++)
+        measure_replica(measuring, i, replica_group(root, i), true);
+    list_for_each (link, &shard->part_replicas) {
+        const struct part_replica *one = LIST_ENTRY(link, struct part_replica, link);
+        const struct partition *partition = part_replica_partition(one, shard->map);
+        if (one->replica)
+            measure_replica(measuring, one->id, one->replica, partition && !partition->pruning);
+    }
+}
+
+static int64_t
+measure_shard(void *arg)
+{
+    struct measuring *measuring = arg;
+    struct partition_shard *shard = partition_host_shard(measuring->host);
+    if (!measuring->is_poll || !has_reported_lately(shard))
+        measure_replicas(measuring, shard);
+    measuring->all.bytes += shard->holdings.bytes;
+    measuring->all.sampled_bytes += shard->holdings.sampled_bytes;
+    measuring->all.stored_bytes += shard->holdings.stored_bytes;
+    return 0;
+}
+
+/* The history and held logs give way to a copy, and a copy gives way before writes do. */
+uint64_t
+measure_disk_room(const struct partition_host *host)
+{
+    const struct account_disk disk = account_disk(host->options.replica.account);
+    return amount_less(disk.slack_bytes, disk.reserve_bytes / 4);
+}
+
+struct partition_room
+measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer *out)
+{
+    const struct partition_options *options = &host->options;
+    const struct partition_hooks *hooks = options->hooks;
+    struct measuring measuring = {host, is_poll};
+    partition_on_all(measure_shard, &measuring);
+    partition_report_encode(out, hooks->room_bytes ? hooks->room_bytes(options->owner) : UINT64_MAX,
+                            &measuring.led);
+    partition_reports_deinit(&measuring.led);
+    struct partition_room room = {.is_on_disk = options->replica.machine_ops->persist != NULL,
+                                  .held_bytes = measuring.all.bytes,
+                                  .limit_bytes =
+                                      hooks->limit_bytes ? hooks->limit_bytes(options->owner) : 0,
+                                  .memory_bytes = account_memory_room(options->replica.account),
+                                  .disk_bytes = measure_disk_room(host)};
+    if (room.is_on_disk)
+        room.limit_bytes = 0;
+    if (measuring.all.sampled_bytes) {
+        uint64_t percent = 100 * measuring.all.stored_bytes / measuring.all.sampled_bytes + 1;
+        percent = amount_max(percent, room.is_on_disk ? PERCENT_ON_DISK_MIN : 0);
+        room.percent = (uint16_t)amount_min(percent, PERCENT_MAX);
+    }
+    return room;
+}
+
+void
+measure_serve(struct partition_host *host, struct wire_writer *reply)
+{
+    const struct partition_room room = measure_put_report(host, false, reply);
+    partition_room_encode(reply, &room);
+}
+
+struct inquiry {
+    struct partition_host *host;
+    const struct partition_map *map;
+    struct partition_load *load;
+};
+
+static int64_t
+ask_nodes(void *arg)
+{
+    static const uint8_t request = LOCAL_ROOM;
+    const struct inquiry *inquiry = arg;
+    const struct partition_map *map = inquiry->map;
+    struct partition_shard *shard = inquiry->host->shards[0];
+    struct partition_call *calls = mem_alloc(map->node_count * sizeof *calls);
+    struct partition_reports reports = {0};
+    uint32_t count = 0;
+    for (uint32_t i = 0; inquiry->host->options.hooks->count_bytes && i < map->node_count; i++) {
+        const struct partition_node *node = partition_node_at(map, i);
+        if (!(node->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
+            partition_node_is_up(shard, node->peer.node))
+            calls[count++] = (struct partition_call){
+                PARTITION_SERVE,
+                PARTITION_LOCAL_REPORT,
+                node->peer.node,
+                {.kind = REPLICA_READ, .command = bytes_borrow(&request, 1)}};
+    }
+    partition_call_all(shard, calls, count, skein_deadline_in(ASK_NS));
+    for (uint32_t i = 0; i < count; i++) {
+        struct bytes *reply = &calls[i].call.reply;
+        struct wire_reader in = wire_reader_of(reply->data, reply->count);
+        if (partition_report_take(&reports, &in, skein_now_ns(), &(uint64_t){0}))
+            inquiry->load->rooms[partition_map_node(map, calls[i].node) - map->nodes] =
+                partition_room_decode(&in);
+        bytes_unref(reply);
+    }
+    partition_load_fill(inquiry->load, map, &reports, skein_now_ns());
+    partition_reports_deinit(&reports);
+    mem_free(calls);
+    return 0;
+}
+
+struct partition_load
+measure_ask(struct partition_host *host, const struct partition_map *map)
+{
+    struct partition_load load = {.rooms = mem_zalloc(map->node_count * sizeof *load.rooms)};
+    partition_on_shard(0, ask_nodes, &(struct inquiry){host, map, &load});
+    return load;
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_ROOM_H
+#define PARTITION_ROOM_H
+
+#include "base/wire.h"
+
+/*
+ * A node's room for splits and moves, as it reports it (docs/design/0045-partitions.md). Pure.
+ *
+ *   u8 flags (1 on disk, 2 divides) | u16 percent | u64 held | u64 limit | u64 memory | u64 disk
+ */
+
+/* Copying less than this costs no more than an empty replica does. */
+#define PARTITION_SMALL_BYTES (UINT64_C(256) << 10)
+#define PARTITION_REASON_BYTES 240
+
+struct partition_room {
+    bool is_known;        /* releases up to 0.5.0 report none */
+    bool is_on_disk;      /* it keeps the data there, and not in memory */
+    bool divides;         /* a split gives each child only its own keys */
+    uint16_t percent;     /* what its store takes for 100 bytes of data; 0 if it cannot tell */
+    uint64_t held_bytes;  /* the data of all its replicas */
+    uint64_t limit_bytes; /* if its store takes more, it evicts or refuses writes; 0: no limit */
+    uint64_t memory_bytes, disk_bytes; /* what copies may still take */
+};
+
+/* What a node is short of. */
+struct partition_lack {
+    uint64_t bytes; /* 0: nothing */
+    uint32_t node, partition;
+    enum { PARTITION_LACKS_MEMORY, PARTITION_LACKS_DISK, PARTITION_LACKS_LIMIT } resource;
+    bool is_for_split;
+};
+
+void partition_room_encode(struct wire_writer *out, const struct partition_room *room);
+/* partition_room_decode - the room is unknown if @in ends too early. */
+struct partition_room partition_room_decode(struct wire_reader *in);
+/* partition_room_lack - for a copy that takes @stored_bytes in the node's store. */
+struct partition_lack partition_room_lack(const struct partition_room *room, uint64_t stored_bytes);
+/* partition_lack_format - a sentence with the amount and the remedy. **Returns** @out. */
+const char *partition_lack_format(const struct partition_lack *lack,
+                                  char out[PARTITION_REASON_BYTES]);
+
+#endif
