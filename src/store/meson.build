@@ -12,6 +12,7 @@ endif
 lmdb = dependency('lmdb')
 store_lmdb_lib = static_library('skein_store_lmdb',
   'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_format.c', 'lmdb/lmdb_length.c',
+  'lmdb/lmdb_shrink.c',
   'lmdb/lmdb_level.c', 'lmdb/lmdb_simulated.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
   'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c', 'lmdb/lmdb_journal.c', 'lmdb/lmdb_prefetch.c',
   'lmdb/lmdb_write.c', 'lmdb/lmdb_large.c',

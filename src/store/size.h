@@ -11,6 +11,7 @@ struct store_size {
     uint64_t old_memory_bytes; /* memory that the current versions do not need */
     /* Of tables on disk. */
     uint64_t changed_bytes; /* in memory, and not written yet */
+    uint64_t page_bytes;    /* of new pages, that writing those may take */
     uint64_t file_bytes, tree_bytes;
     uint64_t unused_bytes; /* free pages, and those that only snapshots need */
     uint64_t flush_count;
@@ -30,6 +31,7 @@ store_size_add(struct store_size *size, struct store_table *table)
     size->stream_bytes += stats.data_bytes + stats.key_count * STORE_SIZE_BYTES_PER_KEY;
     size->old_memory_bytes += amount_less(stats.memory_bytes, stats.current_bytes + changed_bytes);
     size->changed_bytes += changed_bytes;
+    size->page_bytes += disk.page_bytes;
     size->file_bytes += disk.file_bytes;
     size->tree_bytes += disk.tree_bytes;
     size->unused_bytes += amount_less(disk.file_bytes, disk.used_bytes);

@@ -43,6 +43,7 @@ struct store_disk_stats {
     uint64_t file_bytes;
     uint64_t used_bytes; /* of the file; the rest is free pages */
     uint64_t tree_bytes; /* of those, without the pages of large values */
+    uint64_t page_bytes; /* of new pages, that writing the changes in memory may take */
     uint64_t flush_total;
     uint64_t warm_total;      /* keys that were read ahead */
     uint64_t slow_read_total; /* reads that held the shard up */

@@ -102,8 +102,9 @@ is_log_long(const struct replica *replica)
     uint64_t bytes = obsolete_bytes(replica);
     if (options->checkpoints_kept > 1) /* a checkpoint may free older files too */
         bytes = amount_max(bytes, log_bytes);
-    if (bytes < options->segment_bytes)
+    if (bytes < options->segment_bytes && replica->room.page_bytes == 0)
         return false;
+    bytes += replica->room.page_bytes;
     const struct account_disk disk = account_disk(options->account);
     return bytes >= room_share_of(replica, amount_less(disk.slack_bytes, options->segment_bytes)) &&
            disk.freeable_bytes >= replica->room.needed.bytes;

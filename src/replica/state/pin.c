@@ -22,8 +22,6 @@
 #define MIB (UINT64_C(1) << 20)
 /* A node without any room takes hardly any writes, and can still be backed up. */
 #define ALLOWED_BYTES_MIN (UINT64_C(256) << 10)
-/* A changed row takes about 128 bytes of memory at least, and its flush may copy a page. */
-#define PAGE_BYTES_PER_CHANGED 32u
 #define WRITE_RATE_MIN (UINT64_C(1) << 10)
 
 struct usage {
@@ -83,7 +81,7 @@ memory_usage(const struct replica_pin *pin, const struct store_size *size)
 }
 
 /* No page that is freed after the capture can be reused. A flush that finds no room would stop the
- * node, so the next one counts in advance. The first would need its room without the pin too. */
+ * node, so the next one counts in advance. The first has its room in the account, if it fits. */
 static struct usage
 table_usage(struct replica_pin *pin, const struct store_size *size, const struct account_disk *disk)
 {
@@ -93,14 +91,13 @@ table_usage(struct replica_pin *pin, const struct store_size *size, const struct
     pin->reusable_bytes =
         amount_less(pin->reusable_bytes, (size->flush_count - pin->flush_count) * pin->flush_bytes);
     pin->flush_count = size->flush_count;
-    pin->flush_bytes =
-        amount_max(pin->flush_bytes,
-                   size->changed_bytes +
-                       amount_min(size->tree_bytes, PAGE_BYTES_PER_CHANGED * size->changed_bytes));
+    pin->flush_bytes = amount_max(
+        pin->flush_bytes, size->changed_bytes + amount_min(size->tree_bytes, size->page_bytes));
     struct usage usage =
         usage_of(amount_less(size->unused_bytes, pin->begun.unused_bytes), room_bytes);
-    if (size->flush_count != pin->begun.flush_count)
-        usage.pinned_bytes += amount_less(pin->flush_bytes, pin->reusable_bytes);
+    uint64_t next_bytes = amount_less(pin->flush_bytes, pin->reusable_bytes);
+    if (size->flush_count != pin->begun.flush_count || next_bytes > disk->freeable_bytes)
+        usage.pinned_bytes += next_bytes;
     return usage;
 }
 
@@ -126,7 +123,8 @@ pin_look(struct replica_pin *pin, uint64_t done_bytes)
     struct store_size size;
     pin->done_bytes = done_bytes;
     /* Whatever else has taken room, an unchanged state keeps nothing. */
-    if (pin->replica->checkpoint.log_bytes == pin->begun.log_bytes)
+    if (pin->replica->checkpoint.log_bytes == pin->begun.log_bytes &&
+        pin->replica->room.page_bytes == 0)
         return;
     (void)room_measure(pin->replica, &size);
     const struct usage memory = memory_usage(pin, &size), disk = disk_usage(pin, &size);

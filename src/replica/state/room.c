@@ -10,6 +10,8 @@
 #define STEP_BYTES UINT64_C(4096)
 /* A small change in the log may cost a table on disk a whole page. */
 #define PAGE_BYTES_PER_LOGGED 64u
+/* The least that is kept for the pages of changes to come, unless the table is tiny. */
+#define STANDING_BYTES_MIN (UINT64_C(16) << 20)
 
 bool
 room_measure(const struct replica *replica, struct store_size *out_size)
@@ -19,17 +21,22 @@ room_measure(const struct replica *replica, struct store_size *out_size)
     return ops->measure && replica->machine && ops->measure(replica->machine, out_size);
 }
 
-/* LMDB copies each page that it changes, and reuses it two transactions later. */
+/* LMDB copies each page that it changes, and reuses it two transactions later. Room for all
+ * pages twice would leave the data a third of the disk, so the need follows the changes. */
 static uint64_t
-needed_for_flushes(const struct replica *replica, const struct store_size *size)
+needed_for_flushes(struct replica *replica, const struct store_size *size)
 {
     const struct host *host = replica->host;
     uint64_t log_bytes =
         host->options.checkpoint_log_bytes / amount_max(host->driver->host_count, 1);
     if (!replica->room.is_measured)
         return 2 * (replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes);
-    return 2 *
-           (amount_min(size->tree_bytes, PAGE_BYTES_PER_LOGGED * log_bytes) + size->changed_bytes);
+    uint64_t most_bytes = 2 * amount_min(size->tree_bytes, PAGE_BYTES_PER_LOGGED * log_bytes);
+    uint64_t standing_bytes =
+        amount_min(most_bytes, amount_max(size->tree_bytes / 8, STANDING_BYTES_MIN));
+    replica->room.page_bytes =
+        amount_less(amount_min(most_bytes, size->page_bytes), standing_bytes);
+    return standing_bytes + replica->room.page_bytes + 2 * size->changed_bytes;
 }
 
 /* The log is cut only when a checkpoint is complete, beside the last one. While one is written,

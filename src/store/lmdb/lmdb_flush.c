@@ -38,8 +38,10 @@ write_active(struct lmdb_table *table, const struct bytes *note)
     int rc = lmdb_write(table, note, &root);
     if (rc == 0)
         rc = swap(table, root);
-    if (rc == 0 && note)
+    if (rc == 0 && note) {
         table->persisted_root = root;
+        rc = lmdb_shrink(table, *note);
+    }
     if (rc < 0)
         table->failure = rc;
     table->writing = false;

@@ -166,6 +166,7 @@ struct lmdb_table {
     uint64_t view_count;
     uint64_t key_count, data_bytes; /* of the current version */
     uint64_t persisted_root; /* the record's; another than the view's: a load is in progress */
+    uint64_t peak_row_bytes; /* the most that a persist has left in the file; UINT64_MAX: unknown */
 
     bool writing;
     double progress;    /* of that, from 0 to 1; 1 if it is one transaction */
@@ -301,5 +302,15 @@ int lmdb_large_check(struct lmdb_view *view, struct bytes key, MDB_val stored,
                      struct bytes *out_value) SKEIN_MUST_CHECK;
 /* lmdb_large_lend - @value, which lies in the map, with a reference that keeps @view. */
 struct bytes lmdb_large_lend(struct lmdb_table *table, struct lmdb_view *view, struct bytes value);
+
+/* The pages that one step of a flush copies. */
+#define LMDB_STEP_BYTES_MAX ((uint64_t)8 << 20)
+
+/* ---- lmdb_shrink.c; both suspend ---- */
+/* lmdb_shrink - at the end of a persist with @note. A copy that fails is only given up.
+ * **Returns** 0, or an error after which the table must not be written. */
+int lmdb_shrink(struct lmdb_table *table, struct bytes note) SKEIN_MUST_CHECK;
+/* lmdb_shrink_clean - delete what a crash has left of a copy. */
+void lmdb_shrink_clean(struct lmdb_table *table);
 
 #endif

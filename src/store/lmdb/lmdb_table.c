@@ -278,6 +278,22 @@ lmdb_note(struct store_table *base, struct bytes *out_note)
     return lmdb_note_read(lmdb_table_of(base), out_note);
 }
 
+/* A put may split its page. A removal only copies one, and the second step after it reuses the
+ * original, unless a snapshot still reads that. */
+static uint64_t
+page_bytes_of(const struct lmdb_table *table, const struct lmdb_level *level, uint64_t page_bytes)
+{
+    struct store_stats puts, removed;
+    if (!level)
+        return 0;
+    level->puts->ops->stats(level->puts, &puts);
+    level->removed->ops->stats(level->removed, &removed);
+    uint64_t copied_bytes = removed.key_count * page_bytes;
+    if (table->snapshot_count == 0 && copied_bytes > 2 * LMDB_STEP_BYTES_MAX)
+        copied_bytes = 2 * LMDB_STEP_BYTES_MAX;
+    return puts.key_count * page_bytes + copied_bytes;
+}
+
 static void
 lmdb_disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
 {
@@ -292,6 +308,8 @@ lmdb_disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
     if (table->view && table->view->txn && mdb_stat(table->view->txn, table->dbi, &stat_now) == 0) {
         uint64_t pages = stat_now.ms_branch_pages + stat_now.ms_leaf_pages;
         out_stats->tree_bytes = pages * stat_now.ms_psize;
+        out_stats->page_bytes = page_bytes_of(table, table->active, stat_now.ms_psize) +
+                                page_bytes_of(table, table->frozen, stat_now.ms_psize);
         out_stats->used_bytes = (pages + stat_now.ms_overflow_pages) * stat_now.ms_psize;
     }
 }
@@ -336,6 +354,7 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
     table->locks = options->locks;
     table->lends = options->lends;
     table->lock_file = -1;
+    table->peak_row_bytes = UINT64_MAX;
     table->base.ops = &lmdb_ops;
     table->dir = mem_strdup(options->dir);
     table->map_bytes = options->map_bytes;
@@ -351,6 +370,7 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
         lmdb_table_close(&table->base);
         return rc;
     }
+    lmdb_shrink_clean(table);
     *out_table = &table->base;
     return 0;
 }

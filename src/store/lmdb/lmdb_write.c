@@ -25,7 +25,6 @@
 #include "skein/shard.h"
 #include "store/lmdb/lmdb_int.h"
 
-#define STEP_BYTES_MAX ((uint64_t)8 << 20)
 #define PREFETCH_COUNT 256u
 /* After a step that read more pages than this from the disk, the next one reads ahead. */
 #define COLD_READS 16u
@@ -200,8 +199,8 @@ static int
 explain_short_write(const struct flush *flush, int rc)
 {
     struct statvfs disk;
-    const char *dir;
-    if (rc != -EIO || mdb_env_get_path(flush->env, &dir) != 0 || statvfs(dir, &disk) != 0)
+    int file;
+    if (rc != -EIO || mdb_env_get_fd(flush->env, &file) != 0 || fstatvfs(file, &disk) != 0)
         return rc;
     return (uint64_t)disk.f_bavail * disk.f_frsize < ROOM_BYTES_MIN ? -ENOSPC : rc;
 }
@@ -241,8 +240,8 @@ plan(struct flush *flush, struct lmdb_table *table)
     level->removed->ops->stats(level->removed, &removed);
     flush->change_count = puts.key_count + removed.key_count;
     flush->step_bytes = table->memory_bytes_max / 2;
-    if (flush->step_bytes > STEP_BYTES_MAX)
-        flush->step_bytes = STEP_BYTES_MAX;
+    if (flush->step_bytes > LMDB_STEP_BYTES_MAX)
+        flush->step_bytes = LMDB_STEP_BYTES_MAX;
     if (level->hides)
         flush->at.root = 0;
     if (flush->at.root == 0)

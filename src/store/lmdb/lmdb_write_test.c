@@ -2,7 +2,7 @@
 /*
  * Goal: a flush of many transactions is atomic wherever it is interrupted, also twice in a row; a
  * stored journal is replayed, and a corrupt one refused; prefetching finds the right pages; a
- * value that is lent outlasts later flushes.
+ * value that is lent outlasts later flushes; a file that is mostly unused shrinks.
  *
  *   lmdb_write_test SAMPLE.xz
  *   lmdb_write_test SAMPLE --write
@@ -232,6 +232,41 @@ check_loan(void)
     table->ops->close(table);
 }
 
+static uint64_t
+file_bytes_of(const char *name)
+{
+    char path[300];
+    struct stat status;
+    snprintf(path, sizeof(path), "%s/%s", top, name);
+    return stat(path, &status) == 0 ? (uint64_t)status.st_size : 0;
+}
+
+static void
+check_shrinking(void)
+{
+    static uint8_t large[20 << 20];
+    const struct store_lmdb_options options = {.dir = top};
+    struct store_table *table;
+    char leftover[300];
+    recording = NULL;
+    skein_assert(open_image(&table, bytes_borrow("", 0)) == 0);
+    skein_assert(table->ops->put(table, "k", 1, bytes_borrow(large, sizeof(large))) == 0);
+    run_round(table, 1);
+    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    skein_assert(table->ops->remove(table, "k", 1) == 0);
+    run_round(table, 2);
+    skein_assert(file_bytes_of("data.mdb") > sizeof(large));
+    table->ops->snapshot_release(snapshot);
+    run_round(table, 3);
+    skein_assert(file_bytes_of("data.mdb") < 1 << 20 && check_round(table) == 3);
+    run_round(table, 4);
+    table->ops->close(table);
+    snprintf(leftover, sizeof(leftover), "%s/smaller", top);
+    skein_assert(mkdir(leftover, 0700) == 0 && store_lmdb_open(&table, &options, why) == 0);
+    skein_assert(check_round(table) == 4 && access(leftover, F_OK) != 0);
+    table->ops->close(table);
+}
+
 static int
 run(void *sample)
 {
@@ -241,6 +276,7 @@ run(void *sample)
     if (!sample_to_write)
         check_sample(sample);
     check_loan();
+    check_shrinking();
     return 0;
 }
 

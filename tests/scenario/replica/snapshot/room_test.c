@@ -120,6 +120,7 @@ REPLICA_SCENARIO(a_pin_leaves_room_for_the_next_flush, 1)
     tables.flush_count++;
     EXPECT(pin_check(&pin, 0, NULL, 0) == 0);
     tables.changed_bytes = 2 * MEGA;
+    tables.page_bytes = 64 * MEGA;
     EXPECT(pin_check(&pin, 0, NULL, 0) == -ENOSPC);
     pin_end(&pin);
     end(cluster);
