@@ -19,6 +19,7 @@ struct progress {
     bool is_led;        /* the partition that is recovered */
     bool lacks_readers; /* some partition has fewer than --read-replicas */
     bool lacks_voters;  /* some partition has fewer than --replicas */
+    uint64_t left_bytes;
     bool lacks_room;
     char obstacle[256]; /* that lack, or why the last split was aborted */
     /* The node that is drained. */
@@ -62,6 +63,7 @@ static void
 read_outlook(const json_t *outlook, struct progress *progress)
 {
     const char *reason = admin_text(outlook, "abort_reason");
+    progress->left_bytes = (uint64_t)admin_integer(outlook, "left_bytes");
     progress->lacks_room = admin_text(outlook, "lack")[0] != '\0';
     if (progress->lacks_room)
         snprintf(progress->obstacle, sizeof progress->obstacle, "%s", admin_text(outlook, "lack"));
@@ -134,6 +136,30 @@ describe(const struct progress *progress, char out[256])
              progress->catching_up_count);
 }
 
+/* The whole order's progress. The bar shows only its present step. */
+struct estimate {
+    uint64_t begun_ns, total_bytes;
+};
+
+static void
+append_estimate(struct estimate *estimate, const struct progress *now, char note[256])
+{
+    char figures[PROGRESS_TEXT_BYTES];
+    size_t at = strlen(note);
+    if (now->left_bytes > estimate->total_bytes)
+        estimate->total_bytes = now->left_bytes;
+    if (now->left_bytes == 0 || now->obstacle[0])
+        return;
+    uint64_t done_bytes = estimate->total_bytes - now->left_bytes;
+    /* Less than this may be only a change of the measures. */
+    int64_t left_s = -1;
+    if (done_bytes > estimate->total_bytes / 50)
+        left_s =
+            progress_left_s(done_bytes, estimate->total_bytes, skein_now_ns() - estimate->begun_ns);
+    snprintf(note + at, 256 - at, "; %s",
+             progress_format(done_bytes, estimate->total_bytes, left_s, figures));
+}
+
 static int
 conclude(struct cluster *cluster, const struct progress *now, const struct progress *before)
 {
@@ -188,6 +214,7 @@ static int
 await(struct cluster *cluster, const struct progress *before)
 {
     char note[256] = "no node has answered";
+    struct estimate estimate = {.begun_ns = skein_now_ns()};
     uint32_t down_node = 0;
     do {
         json_t *map;
@@ -220,6 +247,7 @@ await(struct cluster *cluster, const struct progress *before)
             return finish(cluster, "failed");
         }
         describe(&now, note);
+        append_estimate(&estimate, &now, note);
         down_node = now.moving_count ? now.down_node : 0;
         cluster_tell(cluster, note);
     } while (skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/sometimes.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/planner/plan.h"
@@ -235,6 +236,7 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
         if (sighting->room_bytes < load.room_bytes)
             load.room_bytes = sighting->room_bytes;
     }
+    load.divides_small = map->rebalancing && buggify("split.in_place_when_small");
     load.holds_leaders = now_ns - controller->calm_since_ns < TRANSFER_NS;
     load.holds_splits = partition_backoff_holds(&controller->backoff, map, now_ns);
     partition_load_fill(&load, map, &controller->reports, now_ns);

@@ -42,6 +42,7 @@ struct partition_load {
     bool holds_leaders;
     uint8_t ranks[SKEIN_PARTITION_NODES_MAX]; /* election ranks, by place in map->nodes */
     struct partition_room *rooms;             /* by place in map->nodes; may be NULL */
+    bool divides_small;                       /* split in place however little data there is */
 };
 
 /* The pause after aborted splits. Zeroed, it has seen no map. */

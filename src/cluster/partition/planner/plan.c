@@ -7,9 +7,6 @@
 #include "cluster/partition/planner/planner.h"
 
 #define MOVE_COUNT_DEFAULT 2u
-/* With the most voters and read replicas, this leaves a partition one holder for a move. */
-#define LEARNER_COPY_COUNT_MAX \
-    (PARTITION_HOLDERS_MAX - SKEIN_PARTITION_REPLICAS_MAX - SKEIN_PARTITION_READ_REPLICAS_MAX - 1)
 /* Below the share of any partition, so that the spread over shards only breaks ties. */
 #define SHARD_WEIGHT 1e-8
 
@@ -551,8 +548,7 @@ enum target { TO_NEW_NODE, TO_SPARE_COPY };
 static bool
 balance_replicas(const struct planner *p, enum target target)
 {
-    double mean = (double)(p->wanted[PARTITION_VOTER] + p->wanted[PARTITION_LEARNER]) /
-                  (p->eligible_count ? p->eligible_count : 1);
+    double mean = mean_load(p);
     double least =
         !p->is_measured ? EPSILON : mean * (p->map->rebalancing ? REBALANCE_GAIN : FOLLOW_GAIN);
     struct partition_map *map = p->map;
@@ -760,6 +756,7 @@ partition_plan_forecast(struct partition_map *map, const uint8_t *health,
                         const struct partition_load *load, struct partition_forecast *out)
 {
     struct planner *p = planner_open(map, health, load);
+    out->left_bytes = planner_bytes_to_split(p) + planner_bytes_to_move(p);
     bool changed = plan(p);
     out->lack = changed ? (struct partition_lack){0} : p->lacks->blocking;
     planner_close(p);

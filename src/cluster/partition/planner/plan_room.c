@@ -52,24 +52,49 @@ planner_count_room(struct planner *p)
 {
     struct partition_map *map = p->map;
     struct planner_room *all = &p->room;
-    all->divides = true;
+    double measured_share = 0;
+    all->divides = all->takes_siblings = true;
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct partition_room *room = room_of(p, i);
         all->held_bytes_max = amount_max(all->held_bytes_max, room->held_bytes);
         if (room->percent > all->percents[room->is_on_disk])
             all->percents[room->is_on_disk] = room->percent;
-        if (is_up(p, i) && !(map->nodes[i].flags & (PARTITION_NODE_NO_DATA | PARTITION_NODE_GONE)))
+        bool is_witness = (map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+                          (map->nodes[i].flags & PARTITION_NODE_NO_DATA);
+        if (is_witness || (map->nodes[i].flags & PARTITION_NODE_GONE))
+            continue;
+        all->takes_siblings &= room->divides;
+        if (is_up(p, i) && !(map->nodes[i].flags & PARTITION_NODE_NO_DATA))
             all->divides &= room->divides;
     }
     if (!planner_has_data(p))
         return;
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         uint64_t bytes = planner_is_measured(p, one) ? planner_bytes_of(p, one) : 0;
+        all->total_bytes += (double)bytes;
+        measured_share += planner_is_measured(p, one) ? partition_share(map, one) : 0;
         for (uint32_t i = 0; i < one->holder_count; i++)
             all->listed_bytes[place_of(p, one->holders[i].node)] += bytes;
         for (uint32_t i = 0; partition_is_home(map, one) && i < map->node_count; i++)
             all->listed_bytes[i] += planner_node_has(p, i, one) ? bytes : 0;
     }
+    all->total_bytes =
+        measured_share > 0 ? all->total_bytes / measured_share : (double)all->held_bytes_max;
+}
+
+uint64_t
+planner_bytes_to_move(const struct planner *p)
+{
+    const struct partition_map *map = p->map;
+    double part = 0;
+    for (uint32_t i = 0; i < map->count; i++)
+        part += partition_at(map, i)->moving ? p->held_parts[i] : 0;
+    for (uint32_t i = 0; map->rebalancing && i < map->node_count; i++) {
+        double fair = is_eligible(p, i) ? mean_load(p) : 0;
+        if (!is_learner(p, i) && p->loads[i] > fair * (1 + REBALANCE_GAIN))
+            part += p->loads[i] - fair;
+    }
+    return (uint64_t)(part * p->room.total_bytes);
 }
 
 static uint64_t

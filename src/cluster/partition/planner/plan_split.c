@@ -1,11 +1,42 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Where a partition is divided, and which nodes get the new half. */
+/*
+ * Where a partition is divided, and which nodes get the children. A split in place leaves them on
+ * nodes that have the parent, and makes as many at once as there is room for. Otherwise a partition
+ * is halved, and the child goes straight to the idlest nodes: that is best if there is hardly any
+ * data, or if each child is a whole copy anyway.
+ */
 #include "base/amount.h"
 #include "cluster/partition/planner/planner.h"
 
 #define LANE_COUNT 4096u
 /* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */
 #define REPLICAS_PER_NODE 4u
+/* One split copies at most this part of the data in a node's memory, or so many bytes. */
+#define PASS_DIVISOR 5u
+#define PASS_BYTES_MIN (UINT64_C(64) << 20)
+
+/* The children that are wanted, from the top of the parent's range down. */
+struct division {
+    struct partition *parent;
+    struct partition_bound starts[PARTITION_SPLIT_CHILDREN_MAX];
+    uint32_t count;
+    double part; /* of the parent, that each copies */
+};
+
+static bool
+splits_in_place(const struct planner *p)
+{
+    return p->load && p->room.divides && (planner_has_data(p) || p->load->divides_small);
+}
+
+/* The source holds every child, which would have to move again from a node that has its share. */
+static bool
+is_idler(const struct planner *p, uint32_t place, uint32_t other)
+{
+    if (splits_in_place(p))
+        return p->loads[place] < p->loads[other] - EPSILON;
+    return p->led[place] < p->led[other];
+}
 
 /* A node that has the parent's data, is up, and if possible may keep the child. */
 static int
@@ -20,10 +51,16 @@ choose_source(const struct planner *p, struct partition *parent)
                             : holder && holder->role == PARTITION_VOTER && !is_learner(p, i);
         if (has_data && is_up(p, i) &&
             (best < 0 || is_eligible(p, i) > is_eligible(p, (uint32_t)best) ||
-             (is_eligible(p, i) && p->led[i] < p->led[best])))
+             (is_eligible(p, i) && is_idler(p, i, (uint32_t)best))))
             best = (int)i;
     }
     return best;
+}
+
+static uint64_t
+last_position(const struct skein_partition_range *range)
+{
+    return range->endless ? UINT64_MAX : partition_bound_number(&range->end) - 1;
 }
 
 static const char *
@@ -32,7 +69,7 @@ find_middle(const struct skein_partition_range *range, struct partition_bound *o
     if (range->scheme == SKEIN_PARTITION_RANGES)
         return "a key range has no middle; name the key at which to split";
     uint64_t start = partition_bound_number(&range->start);
-    uint64_t last = range->endless ? UINT64_MAX : partition_bound_number(&range->end) - 1;
+    uint64_t last = last_position(range);
     uint64_t middle = start + (last - start) / 2 + 1;
     if (range->scheme == SKEIN_PARTITION_SLOTS)
         middle = middle >> PARTITION_SLOT_SHIFT << PARTITION_SLOT_SHIFT;
@@ -53,6 +90,12 @@ choose_lane(const struct planner *p, const struct partition *child)
         for (uint32_t i = 0; i < child->holder_count; i++)
             cost += SKEIN_PARTITION_COUNT_MAX *
                     (uint32_t)held_beside(p, place_of(p, child->holders[i].node), lane);
+        for (uint32_t i = 0; i < partition_child_count(p->map); i++) {
+            uint32_t taken = partition_child_at(p->map, i)->lane;
+            used[lane] |= taken == lane;
+            if (shard_of(p, source, taken) == shard_of(p, source, lane))
+                cost += SKEIN_PARTITION_COUNT_MAX * child->holder_count;
+        }
         if (!used[lane] && cost < best_cost) {
             best = lane;
             best_cost = cost;
@@ -61,49 +104,143 @@ choose_lane(const struct planner *p, const struct partition *child)
     return (uint16_t)best;
 }
 
-static const char *
-begin_split(const struct planner *p, struct partition *parent, const struct partition_bound *at)
+static uint64_t
+bytes_of_children(const struct planner *p, const struct division *division, uint32_t count)
 {
-    struct partition_map *map = p->map;
-    struct partition child = {.id = map->next_id, .generation = parent->generation, .start = *at};
-    bool whole = partition_bound_compare(at, &parent->start) == 0;
+    return (uint64_t)((double)planner_bytes_of(p, division->parent) * division->part * count);
+}
+
+/* The role that the node at @place has in @parent and keeps in its children, or PARTITION_LEAVING.
+ * The root's voters all have its keys, so the children are spread over those instead. */
+static uint8_t
+inherited_role(const struct planner *p, struct partition *parent, uint32_t place)
+{
+    if (!is_up(p, place) || !has_storage(p, place) || !planner_node_has(p, place, parent))
+        return PARTITION_LEAVING;
+    if (is_learner(p, place))
+        return PARTITION_LEARNER;
+    if (partition_is_home(p->map, parent))
+        return PARTITION_LEAVING;
+    return partition_holder(parent, p->map->nodes[place].peer.node)->role;
+}
+
+static void
+inherit_holders(const struct planner *p, const struct division *division, struct partition *child,
+                uint8_t role, uint32_t count_max)
+{
+    for (uint32_t i = 0; i < p->map->node_count && child->holder_count < count_max; i++) {
+        uint32_t node = partition_node_at(p->map, i)->peer.node;
+        if (inherited_role(p, division->parent, i) == role && !partition_holder(child, node) &&
+            planner_fits(p, i, division->parent, bytes_of_children(p, division, 1)))
+            planner_add_holder(p->map, child, node, role);
+    }
+}
+
+static const char *
+choose_holders(const struct planner *p, const struct division *division, struct partition *child)
+{
+    struct partition *parent = division->parent;
+    uint32_t voter_count = p->wanted[PARTITION_VOTER];
+    uint64_t bytes = bytes_of_children(p, division, 1);
     int source = choose_source(p, parent), place;
-    if (partition_map_owner(map, at) != parent || (whole && !partition_is_home(map, parent)))
-        return "that is not a point inside this partition";
-    if (!whole && partition_map_owning_count(map) >= map->count_max)
-        return "the cluster has as many partitions as it can have";
     if (source < 0 || !planner_has_majority(p, parent))
         return "too few of the nodes that have this partition are up";
-    uint64_t bytes = planner_bytes_of(p, parent);
     if (!planner_fits(p, (uint32_t)source, parent, bytes))
         return "a node lacks room";
-    planner_add_holder(map, &child, map->nodes[source].peer.node, PARTITION_VOTER);
-    while (child.holder_count < p->wanted[PARTITION_VOTER] &&
-           (place = planner_best_node_for(p, &child, PARTITION_VOTER, 0, parent, bytes)) >= 0)
-        planner_add_holder(map, &child, map->nodes[place].peer.node, PARTITION_VOTER);
-    if (child.holder_count < p->wanted[PARTITION_VOTER])
+    planner_add_holder(p->map, child, p->map->nodes[source].peer.node, PARTITION_VOTER);
+    if (splits_in_place(p))
+        inherit_holders(p, division, child, PARTITION_VOTER, voter_count);
+    while (child->holder_count < voter_count &&
+           (place = planner_best_node_for(p, child, PARTITION_VOTER, 0, parent, bytes)) >= 0)
+        planner_add_holder(p->map, child, p->map->nodes[place].peer.node, PARTITION_VOTER);
+    if (child->holder_count < voter_count)
         return "too few nodes are up to give the new partition all its replicas";
-    child.lane = choose_lane(p, &child);
-    child.moving = child.holder_count > 1;
-    map->split = (struct partition_split){.pending = true, .parent = parent->id, .child = child};
-    map->next_id++;
+    uint32_t reader_count = partition_is_home(p->map, parent) ? 0 : p->wanted[PARTITION_LEARNER];
+    if (splits_in_place(p))
+        inherit_holders(p, division, child, PARTITION_LEARNER,
+                        voter_count + reader_count + LEARNER_COPY_COUNT_MAX);
+    child->moving = child->holder_count > 1;
     return NULL;
+}
+
+/* Whether the holders of @child can take @count such children in one split. */
+static bool
+can_take(const struct planner *p, const struct division *division, const struct partition *child,
+         uint32_t count)
+{
+    struct partition *parent = division->parent;
+    uint64_t bytes = bytes_of_children(p, division, count);
+    /* Half a child more than its share is as near to it as half a child less. */
+    double added = p->held_parts[parent - p->map->partitions] * division->part * (count - 0.5);
+    for (uint32_t i = 0; i < child->holder_count; i++) {
+        uint32_t place = place_of(p, child->holders[i].node);
+        const struct partition_room *room = &p->load->rooms[place];
+        bool gains = partition_is_home(p->map, parent) || !planner_node_has(p, place, parent);
+        if (gains && is_eligible(p, place) && p->loads[place] + added > mean_load(p))
+            return false;
+        if (!room->is_on_disk &&
+            bytes > amount_max(room->held_bytes / PASS_DIVISOR, PASS_BYTES_MIN))
+            return false;
+        /* The sizes are estimates, and clients write meanwhile. */
+        if (planner_lack(p, place, parent, bytes + bytes / 4).bytes)
+            return false;
+    }
+    return true;
+}
+
+static const char *
+begin_split(const struct planner *p, const struct division *division)
+{
+    struct partition child = {0};
+    uint32_t count = 1;
+    const char *objection = choose_holders(p, division, &child);
+    if (objection)
+        return objection;
+    while (count < division->count && p->room.takes_siblings &&
+           can_take(p, division, &child, count + 1))
+        count++;
+    while (count > 0) {
+        child.start = division->starts[--count];
+        child.lane = choose_lane(p, &child);
+        partition_map_add_child(p->map, division->parent, &child);
+    }
+    return NULL;
+}
+
+static const char *
+check_parent(const struct planner *p, const struct partition *parent)
+{
+    if (p->map->split.pending || parent->moving || parent->pruning)
+        return "a split or move is in progress; wait for that";
+    if (p->load && p->load->holds_splits)
+        return "the last split was aborted a moment ago";
+    return partition_is_empty(p->map, parent) ? "this partition owns no keys" : NULL;
 }
 
 const char *
 planner_split(const struct planner *p, struct partition *parent, const struct partition_bound *at)
 {
     struct partition_map *map = p->map;
-    if (map->split.pending || parent->moving || parent->pruning)
-        return "a split or move is in progress; wait for that";
-    if (p->load && p->load->holds_splits)
-        return "the last split was aborted a moment ago";
-    if (partition_is_empty(map, parent))
-        return "this partition owns no keys";
+    struct division division = {.parent = parent, .count = 1, .part = 1};
     struct skein_partition_range range = partition_range(map, parent);
-    struct partition_bound middle;
-    const char *objection = at ? NULL : find_middle(&range, &middle);
-    return objection ? objection : begin_split(p, parent, at ? at : &middle);
+    struct partition_bound *start = &division.starts[0];
+    const char *objection = check_parent(p, parent);
+    if (at)
+        *start = *at;
+    else if (!objection)
+        objection = find_middle(&range, start);
+    if (objection)
+        return objection;
+    bool whole = partition_bound_compare(start, &parent->start) == 0;
+    if (partition_map_owner(map, start) != parent || (whole && !partition_is_home(map, parent)))
+        return "that is not a point inside this partition";
+    if (!whole && partition_map_owning_count(map) >= map->count_max)
+        return "the cluster has as many partitions as it can have";
+    /* Nothing tells how much of a range of keys lies above a point. */
+    if (splits_in_place(p) && map->scheme != SKEIN_PARTITION_RANGES && !whole)
+        division.part = (double)(last_position(&range) - partition_bound_number(start)) /
+                        (double)(last_position(&range) - partition_bound_number(&range.start));
+    return begin_split(p, &division);
 }
 
 const char *
@@ -158,11 +295,69 @@ planner_next_to_split(const struct planner *p)
     return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
 }
 
+/* Into how many equal parts rebalancing divides @parent. What a split leaves of it gives the same
+ * parts again, so nothing is remembered between the splits. */
+static uint32_t
+part_count_of(const struct planner *p, const struct partition *parent, uint32_t missing_count)
+{
+    uint32_t halves = (uint32_t)(2 * partition_share(p->map, parent) * wanted_partition_count(p));
+    return (uint32_t)amount_min(amount_max((halves + 1) / 2, 1), missing_count + 1);
+}
+
+static uint32_t
+missing_partition_count(const struct planner *p)
+{
+    return (uint32_t)amount_less(wanted_partition_count(p), partition_map_owning_count(p->map));
+}
+
+uint64_t
+planner_bytes_to_split(const struct planner *p)
+{
+    const struct partition_map *map = p->map;
+    uint32_t missing_count = missing_partition_count(p);
+    double part = 0;
+    for (uint32_t i = 0; map->rebalancing && i < map->count; i++) {
+        const struct partition *one = partition_at(map, i);
+        double kept = partition_is_home(map, one) ? 0 : 1.0 / part_count_of(p, one, missing_count);
+        part += p->held_parts[i] * (1 - kept);
+    }
+    return (uint64_t)(part * p->room.total_bytes);
+}
+
+/* The root's groups keep no part for themselves. */
+static const char *
+divide_evenly(const struct planner *p, struct partition *parent, uint32_t part_count)
+{
+    const struct skein_partition_range range = partition_range(p->map, parent);
+    struct division division = {.parent = parent, .part = 1.0 / part_count};
+    uint32_t kept_count = partition_is_home(p->map, parent) ? 0 : 1;
+    /* A part has at least 16 slots, so whole slots are fine enough for every hashed scheme. */
+    uint64_t first = partition_bound_number(&range.start) >> PARTITION_SLOT_SHIFT;
+    uint64_t width = (last_position(&range) >> PARTITION_SLOT_SHIFT) - first + 1;
+    skein_assert(range.scheme != SKEIN_PARTITION_RANGES && width >= part_count);
+    for (uint32_t i = part_count;
+         i-- > kept_count && division.count < PARTITION_SPLIT_CHILDREN_MAX;)
+        division.starts[division.count++] =
+            i == 0 ? parent->start : partition_bound_of_slot(first + width * i / part_count);
+    return begin_split(p, &division);
+}
+
 bool
 planner_divide(const struct planner *p, struct partition *parent)
 {
+    uint32_t part_count = part_count_of(p, parent, missing_partition_count(p));
+    const char *objection;
+    /* Its measure comes within a second of the last split. */
+    if (check_parent(p, parent) ||
+        (planner_has_data(p) && !planner_is_measured(p, parent) && p->load->holds_leaders))
+        return false;
     p->lacks->last.bytes = 0;
-    if (!planner_split(p, parent, partition_is_home(p->map, parent) ? &parent->start : NULL))
+    if (splits_in_place(p) && part_count > 1)
+        objection = divide_evenly(p, parent, part_count);
+    else
+        objection =
+            planner_split(p, parent, partition_is_home(p->map, parent) ? &parent->start : NULL);
+    if (!objection)
         return true;
     if (p->lacks->last.bytes)
         p->lacks->blocking = p->lacks->last;

@@ -8,6 +8,9 @@
  * in map->nodes. */
 
 #define SHARD_COUNT_MAX 64u
+/* With the most voters and read replicas, this leaves a partition one holder for a move. */
+#define LEARNER_COPY_COUNT_MAX \
+    (PARTITION_HOLDERS_MAX - SKEIN_PARTITION_REPLICAS_MAX - SKEIN_PARTITION_READ_REPLICAS_MAX - 1)
 #define EPSILON 1e-9
 /* Measurements vary, so a move must gain this part of a node's mean load: while the map is
  * rebalancing, and otherwise. */
@@ -17,8 +20,10 @@
 struct planner_room {
     uint64_t listed_bytes[SKEIN_PARTITION_NODES_MAX]; /* of the measured partitions on a node */
     uint64_t held_bytes_max;
+    double total_bytes; /* one copy of all data, if the unmeasured partitions are like the others */
     uint16_t percents[2]; /* the highest that is reported, by is_on_disk */
     bool divides;         /* on every node that is up */
+    bool takes_siblings;  /* every node can read a map that has a split into several parts */
 };
 
 struct planner_lacks {
@@ -93,6 +98,14 @@ is_eligible(const struct planner *p, uint32_t place)
     return has_storage(p, place) && !is_learner(p, place);
 }
 
+/* The load that each eligible node has once the shares are equal. */
+static inline double
+mean_load(const struct planner *p)
+{
+    return (double)(p->wanted[PARTITION_VOTER] + p->wanted[PARTITION_LEARNER]) /
+           (p->eligible_count ? p->eligible_count : 1);
+}
+
 static inline void
 make_first(struct partition *partition, struct partition_holder *holder)
 {
@@ -128,6 +141,9 @@ struct partition_lack planner_lack(const struct planner *p, uint32_t place,
 bool planner_fits(const struct planner *p, uint32_t place, struct partition *partition,
                   uint64_t bytes);
 
+/* planner_bytes_to_move - about what the moves that run or are due still send. */
+uint64_t planner_bytes_to_move(const struct planner *p);
+
 /* Whether copies cost anything. */
 static inline bool
 planner_has_data(const struct planner *p)
@@ -140,6 +156,8 @@ planner_has_data(const struct planner *p)
 struct partition *planner_next_to_split(const struct planner *p);
 /* planner_divide - begin that split. **Returns** whether it could. */
 bool planner_divide(const struct planner *p, struct partition *parent);
+/* planner_bytes_to_split - about what the splits that run or are due still copy. */
+uint64_t planner_bytes_to_split(const struct planner *p);
 /* planner_split - like partition_plan_split. */
 const char *planner_split(const struct planner *p, struct partition *parent,
                           const struct partition_bound *at);
