@@ -36,6 +36,7 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
     pool->options = *options;
     if (pool->options.free_count_max == 0)
         pool->options.free_count_max = FREE_COUNT_MAX_DEFAULT;
+    stack_budget_init(&pool->budget, pool->options.free_count_max);
     for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
         skein_assert(slab_class_bytes((enum skein_stack_class)i) / page_bytes() <=
                      PAGE_COUNT_MAX + STACK_GUARD_BYTES / page_bytes());
@@ -63,6 +64,7 @@ skein_stack_pool_close(struct skein_stack_pool *pool)
             slab_close(LIST_ENTRY(pool->classes[i].slabs.next, struct stack_slab, link));
     }
     skein_assert(pool->slab_count == 0);
+    stack_budget_deinit(&pool->budget);
     pool->magic = 0;
     mem_free(pool);
 }
@@ -125,7 +127,7 @@ stack_release(struct core_stack *stack, const char *name)
     context_forget_stack(stack->low, stack->usable_bytes + STACK_ROOM_BYTES);
     if (pool->options.measure)
         measure(state, stack, name);
-    if (state->free_count >= pool->options.free_count_max) {
+    if (state->free_count >= pool->budget.free_count_max) {
         slab_give(stack);
         return;
     }

@@ -31,7 +31,7 @@
  *
  * Nothing of it is in an arena, so a pool never points into a node that is gone. The guard is
  * installed with MADV_GUARD_INSTALL where the kernel has it: a million stacks stay few mappings.
- * Else it is mprotect, which splits the mapping; a pool then has at most STACK_SPLIT_COUNT_MAX.
+ * Else it is mprotect, which splits the mapping; stack_budget.h then limits the stacks.
  */
 
 #define STACK_GUARD_BYTES page_round_up(16384)
@@ -41,9 +41,6 @@
 #else
 #define STACK_ROOM_BYTES ((size_t)640)
 #endif
-/* Stacks of a pool when each guard splits a mapping (two mappings a stack; the kernel allows 65530
- * in a process, vm.max_map_count). */
-#define STACK_SPLIT_COUNT_MAX 30000
 
 struct skein_metrics;
 struct stack_slab;

@@ -106,10 +106,9 @@ slab_close(struct stack_slab *slab)
     list_remove(&slab->link);
     pool->slab_count--;
     pool->classes[slab->class].mapped_count -= slab->count;
-    if (pool->split_count > 0)
-        pool->split_count -= (size_t)__builtin_popcountll(slab->guarded);
     tool_deregister(slab);
     munmap(slab->base, slab->count * slab_class_bytes(slab->class));
+    stack_budget_release(&pool->budget, (size_t)__builtin_popcountll(slab->split));
     mem_free(slab);
 }
 
@@ -122,13 +121,27 @@ guard(struct stack_slab *slab, uint32_t index)
         return true;
     if (pool->options.guard == SKEIN_STACK_GUARD_SPLIT || !HAVE_LINUX_MADVISE ||
         madvise(low, STACK_GUARD_BYTES, MADVISE_GUARD_INSTALL) < 0) {
-        if (pool->split_count >= STACK_SPLIT_COUNT_MAX ||
-            mprotect(low, STACK_GUARD_BYTES, PROT_NONE) < 0)
+        if (!stack_budget_protect(&pool->budget, low, STACK_GUARD_BYTES))
             return false;
-        pool->split_count++;
+        slab->split |= 1ull << index;
     }
     slab->guarded |= 1ull << index;
     return true;
+}
+
+/* The kernel joins the mappings again, so another shard can have them although a few stacks keep
+ * this slab open. The first guard stays, and accounts for the slab's own mapping. */
+static void
+remove_split_guard(struct stack_slab *slab, uint32_t index)
+{
+    char *low = slab->base + index * slab_class_bytes(slab->class);
+    skein_assert(slab->cold >> index & 1);
+    if (index == 0 || !(slab->split >> index & 1) ||
+        mprotect(low, STACK_GUARD_BYTES, PROT_READ | PROT_WRITE) < 0)
+        return;
+    slab->split &= ~(1ull << index);
+    slab->guarded &= ~(1ull << index);
+    stack_budget_release(&slab->pool->budget, 1);
 }
 
 struct core_stack *
@@ -162,11 +175,13 @@ slab_give(struct core_stack *stack)
     uint32_t index = (uint32_t)((size_t)(low - slab->base) / bytes);
     skein_assert(index < slab->count);
     skein_assert(!(slab->cold >> index & 1));
-    /* The guard stays: the kernel keeps its markers when pages are dropped. */
+    /* The kernel keeps the markers of MADV_GUARD_INSTALL when pages are dropped. */
     madvise(stack->low, bytes - STACK_GUARD_BYTES, MADV_DONTNEED);
     if (slab->cold == 0)
         list_push_front(&pool->classes[slab->class].slabs, &slab->link);
     slab->cold |= 1ull << index;
     if ((uint32_t)__builtin_popcountll(slab->cold) == slab->count)
         slab_close(slab);
+    else
+        remove_split_guard(slab, index);
 }

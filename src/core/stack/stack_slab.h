@@ -3,6 +3,7 @@
 #define CORE_STACK_SLAB_H
 
 #include "core/stack/stack.h"
+#include "core/stack/stack_budget.h"
 
 /*
  * Slabs of stacks: core/stack/stack_slab.c maps, guards and unmaps them; core/stack/stack.c hands
@@ -16,6 +17,7 @@ struct stack_slab {
     uint32_t count;    /* stacks in it, at most 64 */
     uint64_t cold;     /* bit i: stack i is cold */
     uint64_t guarded;  /* bit i: its guard is installed */
+    uint64_t split;    /* bit i: by mprotect, from the budget */
     char *base;        /* guard and stack 0, guard and stack 1 ... */
     uint32_t *tool_id; /* valgrind's numbers for the stacks; NULL: it is not there */
 };
@@ -37,7 +39,7 @@ struct skein_stack_pool {
     struct skein_stack_pool_options options;
     struct stack_class_state classes[SKEIN_STACK_CLASS_COUNT];
     size_t slab_count;
-    size_t split_count; /* guards made by mprotect */
+    struct stack_budget budget;
 };
 
 /* slab_open - a new slab, all cold, in the pool's list. NULL: no memory. */

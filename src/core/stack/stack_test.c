@@ -7,6 +7,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -15,32 +16,80 @@
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 #include "core/stack/stack.h"
+#include "skein/log.h"
 #include "skein/metrics.h"
 
-#define LIMIT 30000
+#define COUNT_MAX 32765 /* two mappings each, of the kernel's default */
+
+static size_t
+exhaust(struct skein_stack_pool *pool, struct core_stack **out_stacks)
+{
+    size_t count = 0;
+    while (count < COUNT_MAX && (out_stacks[count] = stack_acquire(pool, SKEIN_STACK_TINY)))
+        count++;
+    return count;
+}
+
+static size_t
+count_mappings(void)
+{
+    size_t count = 0;
+    FILE *file = fopen("/proc/self/maps", "re");
+    if (!file)
+        return 0;
+    for (int c; (c = getc_unlocked(file)) != EOF;)
+        count += c == '\n';
+    fclose(file);
+    return count;
+}
 
 static void
-the_limit_of_split_guards_is_an_answer(void **state)
+note_remedy(void *is_named, const char *line, uint64_t bytes)
 {
-    struct skein_stack_pool_options options = {.guard = SKEIN_STACK_GUARD_SPLIT};
-    struct skein_stack_pool *pool = skein_stack_pool_open_with(&options);
-    static struct core_stack *stacks[LIMIT + 1];
-    size_t count = 0;
-    while (count <= LIMIT && (stacks[count] = stack_acquire(pool, SKEIN_STACK_TINY)))
-        count++;
-    assert_int_equal(count, LIMIT);
-    assert_null(stack_acquire(pool, SKEIN_STACK_LARGE)); /* of all classes together */
-    stack_release(stacks[--count], "last");
-    stacks[count] = stack_acquire(pool, SKEIN_STACK_TINY);
-    assert_non_null(stacks[count++]);
-    while (count > 0)
-        stack_release(stacks[--count], "any");
+    *(bool *)is_named |= memmem(line, bytes, "vm.max_map_count", 16) != NULL;
+}
+
+static void
+pools_share_the_mappings_of_the_process(void **state)
+{
+    static struct core_stack *first[COUNT_MAX], *second[COUNT_MAX];
+    const struct skein_stack_pool_options options = {.guard = SKEIN_STACK_GUARD_SPLIT};
+    struct skein_stack_pool *one = skein_stack_pool_open_with(&options);
+    struct skein_stack_pool *other = skein_stack_pool_open_with(&options);
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
+    bool is_named = false;
+    sink.owner = &is_named;
+    sink.write = note_remedy;
+    skein_log_set_sink(&sink);
+    size_t first_count = exhaust(one, first), second_count = exhaust(other, second);
+    bool is_limited = first_count < COUNT_MAX; /* some systems have raised the sysctl */
+    if (is_limited) {
+        assert_true(is_named && first_count > 29000);
+        assert_null(stack_acquire(one, SKEIN_STACK_LARGE));
+        assert_in_range(second_count, 1, 100); /* enough for a shard to start */
+        assert_true(count_mappings() < 62000);
+    }
+    while (second_count > 0)
+        stack_release(second[--second_count], "any");
+
+    /* A few fibers that live on, all over the first pool, do not keep the rest from the other. */
+    for (size_t i = 0; i < first_count; i++)
+        if (i % 50 != 0)
+            stack_release(first[i], "any");
+    second_count = exhaust(other, second);
+    assert_true(second_count > 26000);
+    assert_true(!is_limited || count_mappings() < 62000);
+    while (second_count > 0)
+        stack_release(second[--second_count], "any");
+    for (size_t i = 0; i < first_count; i += 50)
+        stack_release(first[i], "any");
     struct skein_stack_stats stats;
-    skein_stack_pool_stats(pool, SKEIN_STACK_TINY, &stats);
+    skein_stack_pool_stats(other, SKEIN_STACK_TINY, &stats);
     assert_int_equal(stats.used_count, 0);
-    assert_int_equal(stats.free_count, 1024);
-    assert_true(stats.mapped_count < LIMIT / 2); /* whole slabs went back */
-    skein_stack_pool_close(pool);
+    assert_true(stats.mapped_count < COUNT_MAX / 2); /* whole slabs went back */
+    skein_log_set_sink(NULL);
+    skein_stack_pool_close(one);
+    skein_stack_pool_close(other);
 }
 
 /* Whether the byte can be written: the kernel tells without a fault of ours. */
@@ -57,9 +106,9 @@ writable(char *at)
 }
 
 static void
-a_cold_stack_is_clean_and_guarded(void **state)
+check_cold_stack(enum skein_stack_guard guard)
 {
-    struct skein_stack_pool_options options = {.free_count_max = 1};
+    struct skein_stack_pool_options options = {.guard = guard, .free_count_max = 1};
     struct skein_stack_pool *pool = skein_stack_pool_open_with(&options);
     struct core_stack *stacks[3];
     for (int i = 0; i < 3; i++) {
@@ -82,6 +131,13 @@ a_cold_stack_is_clean_and_guarded(void **state)
     for (int i = 0; i < 3; i++)
         stack_release(stacks[i], "any");
     skein_stack_pool_close(pool);
+}
+
+static void
+a_cold_stack_is_clean_and_guarded(void **state)
+{
+    check_cold_stack(SKEIN_STACK_GUARD_AUTO);
+    check_cold_stack(SKEIN_STACK_GUARD_SPLIT);
 }
 
 static void
@@ -178,7 +234,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_limit_of_split_guards_is_an_answer),
+        cmocka_unit_test(pools_share_the_mappings_of_the_process),
         cmocka_unit_test(a_cold_stack_is_clean_and_guarded),
         cmocka_unit_test(depth_is_measured),
     };

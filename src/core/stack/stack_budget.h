@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_STACK_BUDGET_H
+#define CORE_STACK_BUDGET_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/*
+ * A guard page that is made by mprotect costs two mappings, and Linux allows a process only
+ * vm.max_map_count of them. At that limit malloc fails too, which ends the process. So all pools
+ * draw such guards from one budget, which leaves mappings for everything else.
+ */
+
+/* One pool's part of the budget. It belongs to the pool's thread. */
+struct stack_budget {
+    size_t guard_count;
+    size_t free_count_max; /* unused stacks of one class that may keep their guards */
+    uint64_t refused_count;
+};
+
+/* stack_budget_init - @free_count_max is lowered once the pool takes guards from the budget. */
+void stack_budget_init(struct stack_budget *budget, size_t free_count_max);
+void stack_budget_deinit(struct stack_budget *budget);
+/* stack_budget_protect - make a guard. False if the budget or the kernel refuses, which is logged.
+ */
+bool stack_budget_protect(struct stack_budget *budget, void *low, size_t bytes);
+/* stack_budget_release - so many guards were unmapped or removed. */
+void stack_budget_release(struct stack_budget *budget, size_t guard_count);
+
+#endif
