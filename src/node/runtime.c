@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "core/process/limits.h"
 #include "core/smp/placement.h"
 #include "obs/log.h"
 #include "skein/runtime.h"
@@ -11,6 +12,9 @@
 
 /* Listing directories, work ops and the log's zero-filling: rarely two at once. */
 #define HELPER_COUNT 2
+/* Over twice what an idle shard takes, as a cgroup and as a resource limit count it. */
+#define SHARD_TOUCHED_BYTES (8u << 20)
+#define SHARD_MAPPED_BYTES (56u << 20)
 
 int
 node_run_one_shard(const char *program, struct skein_backend_options wanted,
@@ -49,6 +53,21 @@ spans_numa_nodes(void)
     return spans;
 }
 
+/* A node that got all the shards of a careless --shards would run out of memory as it starts. */
+static unsigned
+fit_given_shards(unsigned shard_count)
+{
+    uint64_t limit_bytes = limits_memory();
+    bool counts_touched = limit_bytes == limits_cgroup_memory("");
+    uint64_t count = 2 + limit_bytes / (counts_touched ? SHARD_TOUCHED_BYTES : SHARD_MAPPED_BYTES);
+    if (limit_bytes == 0 || shard_count <= count)
+        return shard_count;
+    obs_log(OBS_WARN, "serve", "using fewer shards",
+            "shards=%u why=\"--shards %u does not fit the memory limit of %u MiB\"",
+            (unsigned)count, shard_count, (unsigned)(limit_bytes >> 20));
+    return (unsigned)count;
+}
+
 int
 node_run_shards(const char *program, unsigned shard_count, struct skein_backend_options wanted,
                 struct skein_backend_choice *out_choice, int (*main_fn)(void *arg), void *arg)
@@ -65,7 +84,7 @@ node_run_shards(const char *program, unsigned shard_count, struct skein_backend_
     /* Pinning hurts when other programs share the cores. It is worth that only on a NUMA machine,
      * where it keeps each shard beside its memory, and only if the node has all cores. */
     bool pins = shard_count == 0 && spans_numa_nodes();
-    struct skein_runtime_options options = {.shard_count = shard_count,
+    struct skein_runtime_options options = {.shard_count = fit_given_shards(shard_count),
                                             .pin = pins,
                                             .idle_poll_ns = pins ? 0 : SKEIN_IDLE_POLL_AUTO,
                                             .backend = wanted.kind,

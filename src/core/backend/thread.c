@@ -1,13 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/backend/thread.h"
 
+#include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/amount.h"
+#include "base/page.h"
 #include "core/fiber/overflow.h"
 
 #if HAVE_MEMPOLICY
 #include <sys/syscall.h>
 #endif
+
+#define STACK_BYTES_MIN ((size_t)1 << 20)
+#define STACK_SHARE 1024
 
 void
 thread_affinity_save(struct thread_affinity *affinity)
@@ -52,17 +58,37 @@ thread_unpin(void)
         thread_affinity_restore(unpinned);
 }
 
+/* A resource limit counts a thread's whole stack, usually 8 MiB, however little of it is touched.
+ * On musl and macOS, the default is instead too small for some libraries. */
+static void
+fit_stack(pthread_attr_t *attributes)
+{
+    struct rlimit data, mapped;
+    size_t bytes = 0;
+    (void)pthread_attr_getstacksize(attributes, &bytes);
+    if (getrlimit(RLIMIT_DATA, &data) == 0 && getrlimit(RLIMIT_AS, &mapped) == 0)
+        bytes = amount_min(bytes, amount_min(data.rlim_cur, mapped.rlim_cur) / STACK_SHARE);
+    (void)pthread_attr_setstacksize(attributes, bytes < STACK_BYTES_MIN ? STACK_BYTES_MIN
+                                                                        : page_round_up(bytes));
+}
+
 int
 thread_start(pthread_t *out_thread, void *(*run)(void *arg), void *arg)
 {
     struct thread_affinity own = {0};
     sigset_t before;
-    /* A thread inherits both from its creator. */
+    pthread_attr_t attributes;
+    int rc = pthread_attr_init(&attributes);
+    if (rc != 0)
+        return -rc;
+    fit_stack(&attributes);
+    /* A thread inherits its affinity and its signal mask from its creator. */
     if (unpinned)
         thread_affinity_save(&own);
     thread_unpin();
     signals_block(&before);
-    int rc = pthread_create(out_thread, NULL, run, arg);
+    rc = pthread_create(out_thread, &attributes, run, arg);
+    pthread_attr_destroy(&attributes);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     thread_affinity_restore(&own);
     return -rc;

@@ -74,14 +74,20 @@ headroom_with(const uint64_t used[FIELD_COUNT], uint64_t reusable)
                                  amount_less(mapped_bytes_max + reusable, used[MAPPED])));
 }
 
+static void
+read_used(uint64_t out_used[FIELD_COUNT])
+{
+    char line[160] = "", *at = line;
+    (void)!pread(statm_fd, line, sizeof line - 1, 0);
+    for (size_t i = 0; i < FIELD_COUNT; i++)
+        out_used[i] = strtoull(at, &at, 10) * page_bytes;
+}
+
 static uint64_t
 ask_kernel(void)
 {
-    char line[160] = "", *at = line;
     uint64_t used[FIELD_COUNT];
-    (void)!pread(statm_fd, line, sizeof line - 1, 0);
-    for (size_t i = 0; i < FIELD_COUNT; i++)
-        used[i] = strtoull(at, &at, 10) * page_bytes;
+    read_used(used);
     uint64_t bytes = headroom_with(used, 0);
     /* A heap of the machine's size takes long to walk, so that waits until it matters. */
     if (bytes > 4 * used[DATA] || (!is_limited && bytes > bound_bytes / 4))
@@ -111,7 +117,11 @@ find_limits(void)
     data_bytes_max = resource_limit(RLIMIT_DATA);
     mapped_bytes_max = resource_limit(RLIMIT_AS);
     statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    uint64_t used[FIELD_COUNT] = {0};
     if (statm_fd >= 0)
+        read_used(used);
+    /* A sandbox may report zeros, by which all memory would seem free for ever. */
+    if (used[DATA] > 0)
         bound_bytes = amount_min(touched_bytes_max, amount_min(data_bytes_max, mapped_bytes_max));
     is_limited = bound_bytes < machine_bytes;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/process/limits.h"
 
+#include <limits.h>
 #include <sched.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -10,6 +11,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "base/have.h"
 #include "skein/memory.h"
 
@@ -26,14 +28,19 @@ lower(uint64_t limit, uint64_t other)
     return other == 0 || other >= NONE_FROM || (limit && limit < other) ? limit : other;
 }
 
+struct controller {
+    const char *name, *file, *v1_file;
+};
+
 static uint64_t
-limit_of(const char *root, const char *cgroup, bool unified)
+limit_of(const char *root, const char *cgroup, bool unified, struct controller controller)
 {
     char path[1024], text[32] = "";
-    snprintf(path, sizeof path,
-             unified ? "%.400s/sys/fs/cgroup%.500s/memory.max"
-                     : "%.400s/sys/fs/cgroup/memory%.500s/memory.limit_in_bytes",
-             root, cgroup);
+    if (unified)
+        snprintf(path, sizeof path, "%.400s/sys/fs/cgroup%.500s/%s", root, cgroup, controller.file);
+    else
+        snprintf(path, sizeof path, "%.400s/sys/fs/cgroup/%s%.500s/%s", root, controller.name,
+                 cgroup, controller.v1_file);
     FILE *file = fopen(path, "re");
     if (!file)
         return 0;
@@ -42,8 +49,8 @@ limit_of(const char *root, const char *cgroup, bool unified)
     return bytes;
 }
 
-uint64_t
-limits_cgroup_memory(const char *root)
+static uint64_t
+cgroup_limit(const char *root, struct controller controller)
 {
     char line[600];
     uint64_t least = 0;
@@ -58,12 +65,13 @@ limits_cgroup_memory(const char *root)
         if (!cgroup)
             continue;
         bool unified = cgroup++ == controllers + 1;
-        if (!unified && !strstr(line, "memory:") && !strstr(line, "memory,"))
+        cgroup[-1] = '\0';
+        if (!unified && !strstr(controllers, controller.name))
             continue;
         /* A container may see only the root as its own. */
         for (char *end = cgroup + strcspn(cgroup, "\n"); end; end = strrchr(cgroup, '/')) {
             *end = '\0';
-            least = lower(least, limit_of(root, cgroup, unified));
+            least = lower(least, limit_of(root, cgroup, unified, controller));
         }
     }
     fclose(file);
@@ -71,14 +79,51 @@ limits_cgroup_memory(const char *root)
 }
 
 uint64_t
+limits_cgroup_memory(const char *root)
+{
+    return cgroup_limit(root, (struct controller){"memory", "memory.max", "memory.limit_in_bytes"});
+}
+
+static uint64_t
+resource_limit(int resource)
+{
+    struct rlimit limit;
+    return getrlimit(resource, &limit) == 0 ? lower(0, limit.rlim_cur) : 0;
+}
+
+uint64_t
 limits_memory(void)
 {
-    uint64_t least = limits_cgroup_memory("");
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_DATA, &limit) == 0)
-        least = lower(least, limit.rlim_cur);
-    if (getrlimit(RLIMIT_AS, &limit) == 0)
-        least = lower(least, limit.rlim_cur);
+    return lower(limits_cgroup_memory(""),
+                 lower(resource_limit(RLIMIT_DATA), resource_limit(RLIMIT_AS)));
+}
+
+/* Each share is several times what a shard with its helper threads takes before it holds any data.
+ * A resource limit also counts stacks and buffers that were never touched, and glibc reserves 64
+ * MiB of address space for each thread's heap. */
+unsigned
+limits_shard_count(const char *root, const char **out_limit)
+{
+    const struct {
+        const char *name;
+        uint64_t amount, share;
+    } limits[] = {
+        {"the cgroup's memory", limits_cgroup_memory(root), 64 << 20},
+        {"memory (ulimit -d)", resource_limit(RLIMIT_DATA), 128 << 20},
+        {"address space (ulimit -v)", resource_limit(RLIMIT_AS), 1024 << 20},
+        {"open files (ulimit -n)", resource_limit(RLIMIT_NOFILE), 16},
+        {"threads (ulimit -u)", resource_limit(RLIMIT_NPROC), 8},
+        {"the cgroup's threads",
+         cgroup_limit(root, (struct controller){"pids", "pids.max", "pids.max"}), 8},
+    };
+    unsigned least = UINT_MAX;
+    for (size_t i = 0; i < BASE_COUNT_OF(limits); i++) {
+        uint64_t count = (limits[i].amount + limits[i].share - 1) / limits[i].share;
+        if (count == 0 || count >= least)
+            continue;
+        least = (unsigned)count;
+        *out_limit = limits[i].name;
+    }
     return least;
 }
 

@@ -11,6 +11,9 @@
 uint64_t limits_cgroup_memory(const char *root);
 /* limits_memory - the lowest of that, RLIMIT_DATA and RLIMIT_AS; 0 if there is none. */
 uint64_t limits_memory(void);
+/* limits_shard_count - how many shards fit the limits on memory, threads and open files, at least
+ * one. @out_limit names the tightest limit. UINT_MAX if there is none. */
+unsigned limits_shard_count(const char *root, const char **out_limit);
 /* limits_address_space - how much address space files may be mapped into, in all: about half of
  * what the process has. */
 uint64_t limits_address_space(void);

@@ -76,37 +76,44 @@ placement_list_parse(const char *text, bool *out_set, unsigned count_max)
     return at[strspn(at, " \t\n")] == '\0' ? count : -SKEIN_EINVALID;
 }
 
-static int
-refuse(char why[SKEIN_WHY_BYTES], const char *root, const char *path, const char *what)
+static bool
+read_list(const char *root, const char *path, bool *out_set, unsigned count_max, char *text)
 {
-    snprintf(why, SKEIN_WHY_BYTES, "%s%s: %s", root, path, what);
-    return -SKEIN_EINVALID;
+    return read_text(root, path, text, TEXT_BYTES) > 0 &&
+           placement_list_parse(text, out_set, count_max) > 0;
 }
 
-/* The line "Cpus_allowed_list:\t0-1\n" of /proc/self/status. */
-static int
-read_allowed(const char *root, bool *allowed, char *text, char why[SKEIN_WHY_BYTES])
+static void
+ask_for_allowed(bool *allowed)
 {
-    static const char path[] = "/proc/self/status";
-    static const char key[] = "Cpus_allowed_list:";
-    /* Other systems have no such file, and every processor counts as a core of one node. */
-    if (!HAVE_AFFINITY && !root[0]) {
-        long count = sysconf(_SC_NPROCESSORS_ONLN);
-        for (long i = 0; i < (long)PLACEMENT_CPU_MAX; i++)
-            allowed[i] = i == 0 || i < count;
-        return 0;
+#if HAVE_AFFINITY
+    cpu_set_t cpus;
+    /* The process's first thread, as in /proc/self. */
+    if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0 && CPU_COUNT(&cpus) > 0) {
+        for (unsigned i = 0; i < PLACEMENT_CPU_MAX; i++)
+            allowed[i] = CPU_ISSET(i, &cpus);
+        return;
     }
-    int rc = read_text(root, path, text, TEXT_BYTES);
-    if (rc < 0)
-        return refuse(why, root, path, strerror(-rc));
+#endif
+    long count = sysconf(_SC_NPROCESSORS_ONLN);
+    for (long i = 0; i < (long)PLACEMENT_CPU_MAX; i++)
+        allowed[i] = i == 0 || i < count;
+}
+
+/* The line "Cpus_allowed_list:\t0-1\n" of /proc/self/status. gVisor lacks the line, and a chroot or
+ * another system the file. */
+static bool
+read_allowed(const char *root, bool *allowed, char *text)
+{
+    static const char key[] = "Cpus_allowed_list:";
+    if (read_text(root, "/proc/self/status", text, TEXT_BYTES) <= 0)
+        return false;
     char *line = strstr(text, key);
     if (!line)
-        return refuse(why, root, path, "no line Cpus_allowed_list");
+        return false;
     line += sizeof(key) - 1;
     line[strcspn(line, "\n")] = '\0';
-    if (placement_list_parse(line, allowed, PLACEMENT_CPU_MAX) < 0)
-        return refuse(why, root, path, "Cpus_allowed_list is no list of processors below 1024");
-    return 0;
+    return placement_list_parse(line, allowed, PLACEMENT_CPU_MAX) > 0;
 }
 
 static int
@@ -130,52 +137,39 @@ narrow(bool *allowed, const char *cpus, char why[SKEIN_WHY_BYTES])
 }
 
 /* The node of each processor; a machine without the files has one node. */
-static int
-read_nodes(const char *root, unsigned *nodes, char *text, char why[SKEIN_WHY_BYTES])
+static void
+read_nodes(const char *root, unsigned *nodes, char *text)
 {
-    static const char online_path[] = "/sys/devices/system/node/online";
     bool online[PLACEMENT_NODE_MAX];
     bool members[PLACEMENT_CPU_MAX];
-    int rc = read_text(root, online_path, text, TEXT_BYTES);
-    if (rc == -ENOENT)
-        return 0;
-    if (rc < 0 || placement_list_parse(text, online, PLACEMENT_NODE_MAX) < 0)
-        return refuse(why, root, online_path, "no list of nodes below 64");
+    if (!read_list(root, "/sys/devices/system/node/online", online, PLACEMENT_NODE_MAX, text))
+        return;
     for (unsigned node = 0; node < PLACEMENT_NODE_MAX; node++) {
         char path[80];
-        if (!online[node])
-            continue;
         snprintf(path, sizeof(path), "/sys/devices/system/node/node%u/cpulist", node);
-        rc = read_text(root, path, text, TEXT_BYTES);
-        if (rc >= 0 && strspn(text, " \t\n") == (size_t)rc)
-            continue; /* memory only */
-        if (rc < 0 || placement_list_parse(text, members, PLACEMENT_CPU_MAX) < 0)
-            return refuse(why, root, path, "no list of processors below 1024");
+        /* The list of a node that has only memory is empty. */
+        if (!online[node] || !read_list(root, path, members, PLACEMENT_CPU_MAX, text))
+            continue;
         for (unsigned i = 0; i < PLACEMENT_CPU_MAX; i++)
             if (members[i])
                 nodes[i] = node;
     }
-    return 0;
 }
 
 /* How many of the core's hardware threads come before this one. */
-static int
-read_thread(const char *root, unsigned number, unsigned *out_thread, char *text,
-            char why[SKEIN_WHY_BYTES])
+static unsigned
+read_thread(const char *root, unsigned number, char *text)
 {
     bool siblings[PLACEMENT_CPU_MAX];
     char path[100];
-    *out_thread = 0;
+    unsigned thread = 0;
     snprintf(path, sizeof(path), "/sys/devices/system/cpu/cpu%u/topology/thread_siblings_list",
              number);
-    int rc = read_text(root, path, text, TEXT_BYTES);
-    if (rc == -ENOENT)
+    if (!read_list(root, path, siblings, PLACEMENT_CPU_MAX, text))
         return 0;
-    if (rc < 0 || placement_list_parse(text, siblings, PLACEMENT_CPU_MAX) < 0)
-        return refuse(why, root, path, "no list of processors below 1024");
     for (unsigned i = 0; i < number; i++)
-        *out_thread += siblings[i];
-    return 0;
+        thread += siblings[i];
+    return thread;
 }
 
 int
@@ -187,22 +181,20 @@ placement_read(struct placement *out_placement, const char *root, const char *cp
     unsigned nodes[PLACEMENT_CPU_MAX] = {0};
     bool used[PLACEMENT_NODE_MAX] = {false};
     struct placement_cpu *cpu = out_placement->cpus;
-    int rc = read_allowed(root, allowed, text, out_why);
-    if (rc == 0 && cpus)
-        rc = narrow(allowed, cpus, out_why);
-    if (rc == 0)
-        rc = read_nodes(root, nodes, text, out_why);
-    for (unsigned i = 0; i < PLACEMENT_CPU_MAX && rc == 0; i++) {
+    if (!read_allowed(root, allowed, text))
+        ask_for_allowed(allowed);
+    if (cpus && narrow(allowed, cpus, out_why) < 0)
+        return -SKEIN_EINVALID;
+    read_nodes(root, nodes, text);
+    for (unsigned i = 0; i < PLACEMENT_CPU_MAX; i++) {
         if (!allowed[i])
             continue;
-        rc = read_thread(root, i, &cpu->thread, text, out_why);
+        cpu->thread = read_thread(root, i, text);
         cpu->number = i;
         cpu->node = nodes[i];
         used[cpu->node] = true;
         cpu++;
     }
-    if (rc < 0)
-        return rc;
     out_placement->cpu_count = (unsigned)(cpu - out_placement->cpus);
     out_placement->node_count = 0;
     for (unsigned i = 0; i < PLACEMENT_NODE_MAX; i++)

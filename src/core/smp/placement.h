@@ -15,7 +15,8 @@
  *   /sys/devices/system/node/online, nodeN/cpulist           NUMA nodes; none: one node
  *   /sys/devices/system/cpu/cpuN/topology/thread_siblings_list   who shares a core; none: nobody
  *
- * All of it is text from outside: what cannot be understood is an error with the file's name.
+ * A file that cannot be read or understood counts as absent. The cpuset then comes from a system
+ * call.
  */
 
 #define PLACEMENT_CPU_MAX 1024u
@@ -43,8 +44,8 @@ int placement_list_parse(const char *text, bool *out_set, unsigned count_max) SK
 /*
  * placement_read - the processors the process may use, by number.
  * @root: "" or a directory that stands for /. @cpus: a list that narrows them down, or NULL.
- * **Returns** 0; -SKEIN_EINVALID with the reason in @out_why: a list or a file makes no sense, or
- * @cpus names a processor that the process may not use.
+ * **Returns** 0; -SKEIN_EINVALID with the reason in @out_why: @cpus is no list, or names
+ * a processor that the process may not use.
  */
 int placement_read(struct placement *out_placement, const char *root, const char *cpus,
                    char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;

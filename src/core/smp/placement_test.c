@@ -153,10 +153,11 @@ a_machine_without_the_files_has_one_node(void **state)
     char why[SKEIN_WHY_BYTES];
     strcpy(fake.root, "/tmp/skein-placement-XXXXXX");
     assert_non_null(mkdtemp(fake.root));
-    assert_int_equal(placement_read(&placement, fake.root, NULL, why), -SKEIN_EINVALID);
-    assert_non_null(strstr(why, "/proc/self/status"));
+    assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
+    assert_in_range(placement.cpu_count, 1, sysconf(_SC_NPROCESSORS_ONLN));
     put(&fake, "/proc/self/status", "Name: x\n");
-    assert_int_equal(placement_read(&placement, fake.root, NULL, why), -SKEIN_EINVALID);
+    assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
+    assert_in_range(placement.cpu_count, 1, sysconf(_SC_NPROCESSORS_ONLN));
     put(&fake, "/proc/self/status", "Cpus_allowed_list:\t2-3");
     assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
     assert_int_equal(placement.node_count, 1);
@@ -166,7 +167,7 @@ a_machine_without_the_files_has_one_node(void **state)
 }
 
 static void
-nonsense_names_its_file(void **state)
+nonsense_counts_as_absent(void **state)
 {
     static const struct {
         const char *path;
@@ -183,8 +184,8 @@ nonsense_names_its_file(void **state)
         struct fake fake;
         two_nodes(&fake, "0-7");
         put(&fake, bad[i].path, bad[i].text);
-        assert_int_equal(placement_read(&placement, fake.root, NULL, why), -SKEIN_EINVALID);
-        assert_non_null(strstr(why, bad[i].path));
+        assert_int_equal(placement_read(&placement, fake.root, NULL, why), 0);
+        assert_true(i == 0 ? placement.cpu_count > 0 : placement.cpu_count == 8);
         remove_fake(&fake);
     }
 }
@@ -288,6 +289,24 @@ only_allowed_processors_count_as_idle(void **state)
 #endif
 }
 
+static void
+shards_fit_the_limits_of_the_cgroup(void **state)
+{
+    struct fake fake;
+    const char *limit = NULL;
+    two_nodes(&fake, "0-7");
+    put(&fake, "/proc/self/cgroup", "0::/pod\n");
+    put(&fake, "/sys/fs/cgroup/pod/pids.max", "max\n");
+    assert_true(limits_shard_count(fake.root, &limit) >= 8);
+    put(&fake, "/sys/fs/cgroup/pod/pids.max", "32\n");
+    assert_in_range(limits_shard_count(fake.root, &limit), 2, 7);
+    assert_non_null(strstr(limit, "threads"));
+    put(&fake, "/sys/fs/cgroup/memory.max", "20000000\n");
+    assert_int_equal(limits_shard_count(fake.root, &limit), 1);
+    assert_non_null(strstr(limit, "memory"));
+    remove_fake(&fake);
+}
+
 int
 main(void)
 {
@@ -296,7 +315,8 @@ main(void)
         cmocka_unit_test(whole_cores_come_first),
         cmocka_unit_test(only_the_cpuset_is_used),
         cmocka_unit_test(a_machine_without_the_files_has_one_node),
-        cmocka_unit_test(nonsense_names_its_file),
+        cmocka_unit_test(nonsense_counts_as_absent),
+        cmocka_unit_test(shards_fit_the_limits_of_the_cgroup),
         cmocka_unit_test(the_smallest_quota_counts),
         cmocka_unit_test(the_limit_of_the_address_space_counts),
         cmocka_unit_test(the_smallest_memory_limit_counts),

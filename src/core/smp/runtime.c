@@ -3,14 +3,15 @@
 #include "core/smp/runtime.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
-#include "core/fiber/overflow.h"
 #include "core/sched/internal.h"
 #include "core/mem/heap.h"
+#include "core/process/limits.h"
+#include "obs/log.h"
 
 #define HELPER_COUNT_DEFAULT 2
 #define HELPER_COUNT_MAX 64
@@ -57,7 +58,8 @@ open_shard(struct launch_shard *mine)
     const struct skein_runtime_options *options = mine->launch->options;
     unsigned helper_count = options->helper_count ? options->helper_count : HELPER_COUNT_DEFAULT;
     int rc = mine->launch->pin ? launch_pin(mine->cpu, mine->memory_node) : 0;
-    if (rc < 0) {
+    /* A sandbox may forbid pinning, which costs only speed. */
+    if (rc < 0 && rc != -EPERM && rc != -ENOSYS) {
         say(mine->launch, mine->index, "cannot be pinned to its processor", rc,
             "run with pin = false");
         return rc;
@@ -154,6 +156,19 @@ check_options(const struct skein_runtime_options *options, char why[SKEIN_WHY_BY
     return 0;
 }
 
+static unsigned
+default_shard_count(const char *root, unsigned cpu_count)
+{
+    const char *limit = NULL;
+    unsigned count = (unsigned)amount_min(cpu_count, placement_quota(root));
+    unsigned fitting_count = limits_shard_count(root, &limit);
+    if (count <= fitting_count)
+        return count;
+    obs_log(OBS_INFO, "runtime", "fewer shards than processors",
+            "shards=%u processors=%u limit=\"%s\"", fitting_count, count, limit);
+    return fitting_count;
+}
+
 static int
 place(struct launch *launch, char why[SKEIN_WHY_BYTES])
 {
@@ -169,7 +184,7 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
     launch->pin = options->pin;
     unsigned quota = options->shard_count || options->cpus
                          ? count
-                         : placement_quota(options->root ? options->root : "");
+                         : default_shard_count(options->root ? options->root : "", count);
     if (quota < count) {
         count = quota;
         launch->pin = false; /* or every container of the machine would pick the same processors */
@@ -214,16 +229,13 @@ copy_sink(struct launch *launch)
 static void
 start_threads(struct launch *launch)
 {
-    sigset_t before;
-    signals_block(&before);
     for (unsigned i = 1; i < launch->count; i++) {
         struct launch_shard *mine = &launch->shards[i];
-        int rc = pthread_create(&mine->thread, NULL, shard_thread, mine);
+        int rc = thread_start(&mine->thread, shard_thread, mine);
         mine->has_thread = rc == 0;
         if (rc != 0)
-            say(launch, i, "no thread", -rc, remedy_for(-rc));
+            say(launch, i, "no thread", rc, remedy_for(rc));
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
     pthread_mutex_lock(&launch->lock);
     launch->meeting_count = 1;
     for (unsigned i = 1; i < launch->count; i++)
