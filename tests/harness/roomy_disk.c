@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/vfs.h>
 
 #define SIZE_BYTES (128ULL << 30)
 
@@ -34,3 +35,17 @@ MEASURE(statvfs, const char *, statvfs, stat)
 MEASURE(statvfs64, const char *, statvfs64, stat)
 MEASURE(fstatvfs, int, statvfs, fstat)
 MEASURE(fstatvfs64, int, statvfs64, fstat)
+
+/* Its kind is unknown, or every node would give a notice where /tmp is a tmpfs or an overlay. */
+#define HIDE_KIND(name)                                                                     \
+    int name(const char *path, struct name *system)                                         \
+    {                                                                                       \
+        struct stat file;                                                                   \
+        int rc = (__extension__(__typeof__(name) *) dlsym(RTLD_NEXT, #name))(path, system); \
+        if (rc == 0 && stat(path, &file) == 0 && is_roomy(&file))                           \
+            system->f_type = 0;                                                             \
+        return rc;                                                                          \
+    }
+
+HIDE_KIND(statfs)
+HIDE_KIND(statfs64)

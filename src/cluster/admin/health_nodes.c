@@ -120,6 +120,13 @@ static void
 judge_resources(struct health *health, const struct health_node *node)
 {
     const json_t *report = node->report;
+    const json_t *risk = json_object_get(report, "storage_risk");
+    /* Only a notice, because a cache or a trial may be meant to run like that. */
+    if (risk)
+        health_add(health,
+                   (struct health_problem){HEALTH_NOTICE, "not_durable", node->number,
+                                           admin_text(risk, "fix")},
+                   "node %u: %s", node->number, admin_text(risk, "message"));
     int64_t free_bytes = admin_integer(report, "disk_free_bytes");
     if (free_bytes < admin_integer(report, "disk_total_bytes") / 100 * DISK_FREE_PERCENT_MIN &&
         free_bytes < DISK_FREE_BYTES_PLENTY)

@@ -11,7 +11,7 @@ admin_sources = admin_role_sources + files('admin.c', 'arguments.c', 'audit.c', 
   'op_node.c', 'op_partitions.c', 'op_settings.c', 'op_storage.c',
   'openapi.c', 'operations.c', 'peers.c',
   '../compat/admin/forward.c', '../compat/admin/reports.c', 'quic.c', 'report.c', 'rights.c', 'status.c',
-  'verify.c', 'verify_compare.c', 'verify_record.c', 'verify_report.c', 'watch.c', 'work.c')
+  'storage_risk.c', 'verify.c', 'verify_compare.c', 'verify_record.c', 'verify_report.c', 'watch.c', 'work.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
   input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
     'dashboard/keys.js', 'dashboard/view.js', 'dashboard/icon.svg'],

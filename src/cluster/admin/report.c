@@ -7,7 +7,9 @@
 #include "cluster/admin/internal.h"
 #include "cluster/admin/crashes.h"
 #include "cluster/admin/resources.h"
+#include "cluster/admin/storage_risk.h"
 #include "core/io/space.h"
+#include "obs/log.h"
 #include "obs/metric.h"
 #include "replica/api/adapter.h"
 #include "replica/apply/shortfall.h"
@@ -33,6 +35,8 @@ struct admin_meter {
     uint64_t latency_count, below[LIMIT_COUNT];
     uint64_t resources_ns, next_walk_ns;
     struct admin_resources resources;
+    bool has_judged_storage;
+    const struct storage_risk *storage_risk;
     struct skein_scope measuring;
     struct skein_waitq measured;
 };
@@ -150,6 +154,33 @@ measure_resources(void *arg)
     return 0;
 }
 
+struct storage_question {
+    const char *data_dir;
+    const struct storage_risk *risk;
+};
+
+static int64_t
+find_storage_risk(void *arg)
+{
+    struct storage_question *question = arg;
+    question->risk = storage_risk_find(question->data_dir);
+    return 0;
+}
+
+/* A simulated directory has nothing to do with the machine's directory of that name. */
+static void
+judge_storage_once(struct admin_meter *meter)
+{
+    struct storage_question question = {meter->resources.data_dir};
+    if (meter->has_judged_storage || skein_shard_backend()->ops->virtual_time)
+        return;
+    meter->has_judged_storage = skein_work(find_storage_risk, &question) == 0;
+    meter->storage_risk = question.risk;
+    if (question.risk)
+        obs_log(OBS_WARN, "serve", "storage is not durable", "why=\"%s\" fix=\"%s\"",
+                question.risk->message, question.risk->fix);
+}
+
 static void
 measure_main(void *arg)
 {
@@ -163,6 +194,7 @@ measure_main(void *arg)
         resources.disk_total_bytes = (int64_t)space.total_bytes;
     }
     meter->resources = resources;
+    judge_storage_once(meter);
     skein_wake_all(&meter->measured);
 }
 
@@ -324,6 +356,10 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         silent_members(admin));
     add_troubles(report, admin, meter);
     add_sync_speed(report, admin);
+    if (meter->storage_risk)
+        json_object_set_new(report, "storage_risk",
+                            json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",
+                                      meter->storage_risk->fix));
     admin_report_work(admin, report);
     if (admin->partitions)
         partition_measure_copies(admin->partitions, &admin->gauges.copies);
