@@ -97,6 +97,50 @@ a_failed_direct_path_returns_to_the_relay(struct check *check)
 }
 
 static void
+a_dialer_that_only_receives_returns_to_the_relay(struct check *check)
+{
+    struct relayed r;
+    struct quic_wire direct;
+    relayed_open(&r, true, NULL);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    quic_pair_connect(&r.pair, &direct.addr);
+    CHECK(check, talks(&r, 10));
+    for (int round = 0; round < 4; round++) {
+        /* Silence alone is no reason to leave the direct path. */
+        skein_sleep(skein_deadline_in(40 * SECOND));
+        for (int i = 0; i < 100; i++)
+            CHECK(check, !skein_sleep(skein_deadline_in(SECOND / 4)) && !is_relayed(&r));
+        direct.loss_percent = 100;
+        if (round == 2) /* the path fails while nobody sends */
+            skein_sleep(skein_deadline_in(60 * SECOND));
+        uint64_t begun_ns = skein_now_ns();
+        CHECK(check, quic_test_transfer(r.ends[1], r.ends[0], 10) && is_relayed(&r));
+        CHECK(check, skein_now_ns() - begun_ns < 8 * SECOND);
+        direct.loss_percent = 0;
+        skein_sleep(skein_deadline_in(60 * SECOND));
+    }
+    quic_wire_close(&direct);
+    relayed_close(&r);
+}
+
+static void
+a_path_is_kept_if_the_relay_has_no_other(struct check *check)
+{
+    struct relayed r;
+    struct quic_wire direct;
+    relayed_open(&r, true, NULL);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    quic_pair_connect(&r.pair, &direct.addr);
+    CHECK(check, talks(&r, 10) && !is_relayed(&r));
+    direct.loss_percent = r.nat.loss_percent = 100;
+    skein_sleep(skein_deadline_in(12 * SECOND));
+    direct.loss_percent = 0;
+    CHECK(check, talks(&r, 10) && !is_relayed(&r));
+    quic_wire_close(&direct);
+    relayed_close(&r);
+}
+
+static void
 the_relay_limits_each_key(struct check *check)
 {
     struct relayed r;
@@ -177,6 +221,8 @@ the_relay_checks_keys_and_messages(struct check *check)
 const struct quic_case relay_cases[] = {
     QUIC_CASE(a_relayed_connection_goes_direct, ANYWHERE),
     QUIC_CASE(a_failed_direct_path_returns_to_the_relay, IN_SIMULATOR),
+    QUIC_CASE(a_dialer_that_only_receives_returns_to_the_relay, IN_SIMULATOR),
+    QUIC_CASE(a_path_is_kept_if_the_relay_has_no_other, IN_SIMULATOR),
     QUIC_CASE(the_relay_limits_each_key, IN_SIMULATOR),
     QUIC_CASE(clients_survive_a_restart_of_the_relay, IN_SIMULATOR),
     QUIC_CASE(the_relay_checks_keys_and_messages, IN_SIMULATOR),

@@ -49,6 +49,8 @@ establish(struct skein_quic_conn *conn)
     uint64_t idle_ns = ngtcp2_conn_get_remote_transport_params(conn->ng)->max_idle_timeout;
     idle_ns = idle_ns ? MIN(idle_ns, conn->idle_timeout_ns) : conn->idle_timeout_ns;
     uint64_t keep_alive_ns = conn->keep_alive_ns ? conn->keep_alive_ns : idle_ns / 3;
+    if (keep_alive_ns != SKEIN_NEVER && conn->punch)
+        keep_alive_ns = quic_relay_watch(conn, keep_alive_ns);
     if (keep_alive_ns != SKEIN_NEVER)
         ngtcp2_conn_set_keep_alive_timeout(conn->ng, MAX(keep_alive_ns, 10 * QUIC_MS));
     conn->established = true;

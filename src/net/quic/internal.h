@@ -123,6 +123,9 @@ struct quic_punch {
     size_t hint_count;
     unsigned attempt_count;
     uint64_t next_ns;
+    uint64_t heard_ns;
+    bool is_suspect;  /* the direct path seems to have failed */
+    uint64_t ping_ns; /* the pause after which the dialer pings; 0: it does not */
     /* Sends since the peer was last heard. */
     unsigned unanswered_count;
     uint64_t first_unanswered_ns, last_unanswered_ns;
@@ -368,6 +371,8 @@ int quic_on_datagram(ngtcp2_conn *ng, uint32_t flags, const uint8_t *data, size_
 void quic_relay_send(struct skein_quic *quic, const struct skein_public_key *to, const void *data,
                      size_t count);
 bool quic_relay_owns(const struct skein_quic *quic, const struct skein_quic_conn *conn);
+/* Returns the keep-alive interval for a connection that has a `punch`, at most @keep_alive_ns. */
+uint64_t quic_relay_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
 /* Called on each visit of a connection that has a `punch`. Returns when to call again. */
 uint64_t quic_relay_tend(struct skein_quic_conn *conn, bool has_sent);
 void quic_relay_stop(struct skein_quic *quic);

@@ -84,8 +84,11 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
         return;
     }
     bool same_route = quic_route_equal(&route, &conn->route);
-    if (conn->punch && same_route)
+    if (conn->punch && same_route) {
         conn->punch->unanswered_count = 0;
+        conn->punch->is_suspect = false;
+        conn->punch->heard_ns = quic->now_ns;
+    }
     schedule_answer(conn, same_route, count);
 }
 

@@ -21,6 +21,7 @@
 /* Longer than ngtcp2 takes to give up on a path. */
 #define PUNCH_INTERVAL_NS (1500 * QUIC_MS)
 #define PUNCH_SLOW_INTERVAL_NS (30 * QUIC_SECOND)
+#define CALL_INTERVAL_NS (500 * QUIC_MS)
 #define PUNCH_FAST_ROUND_COUNT 4
 /* A direct path has failed when this many sends over this long a time got no answer. */
 #define SILENT_SEND_COUNT 3
@@ -85,8 +86,48 @@ return_to_relay(struct skein_quic_conn *conn)
     if (ngtcp2_conn_initiate_immediate_migration(conn->ng, &path.path, now_ns) < 0)
         return;
     conn->punch->attempt_count = conn->punch->unanswered_count = 0;
+    conn->punch->is_suspect = false;
     conn->punch->next_ns = now_ns + PUNCH_INTERVAL_NS;
     quic_conn_schedule(conn);
+}
+
+/* Only the dialer can migrate (RFC 9000, section 9). If it merely receives, it needs pings to tell
+ * a dead path from a quiet peer, and well before the idle timeout. */
+uint64_t
+quic_relay_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns)
+{
+    conn->punch->heard_ns = conn->quic->now_ns;
+    conn->punch->ping_ns = MIN(keep_alive_ns, SILENT_NS);
+    return conn->punch->ping_ns;
+}
+
+/* It leaves time for a ping and its answer. */
+static uint64_t
+quiet_deadline_ns(const struct quic_punch *punch)
+{
+    return punch->ping_ns ? punch->heard_ns + MAX(SILENT_NS, 2 * punch->ping_ns) : SKEIN_NEVER;
+}
+
+/* A silent path is left only once the peer answers a call. If the relay cannot reach the peer
+ * either, the direct path may still come back. */
+static uint64_t
+tend_direct_path(struct skein_quic_conn *conn, bool has_sent)
+{
+    struct skein_quic *quic = conn->quic;
+    struct quic_punch *punch = conn->punch;
+    if (has_sent && is_silent(punch, quic->now_ns))
+        punch->is_suspect = true;
+    if (quic->now_ns >= quiet_deadline_ns(punch))
+        punch->is_suspect = true;
+    if (!punch->is_suspect) {
+        punch->next_ns = 0;
+        return quiet_deadline_ns(punch);
+    }
+    if (punch->next_ns <= quic->now_ns) {
+        punch->next_ns = quic->now_ns + CALL_INTERVAL_NS;
+        send_message(quic, RELAY_CALL, &conn->route.key, NULL, 0);
+    }
+    return punch->next_ns;
 }
 
 uint64_t
@@ -96,11 +137,9 @@ quic_relay_tend(struct skein_quic_conn *conn, bool has_sent)
     struct quic_punch *punch = conn->punch;
     if (!conn->established || !quic->relay)
         return SKEIN_NEVER;
-    if (!conn->route.relayed) {
-        if (has_sent && is_silent(punch, quic->now_ns) && quic->relay->conn)
-            return_to_relay(conn);
-        return SKEIN_NEVER;
-    }
+    if (!conn->route.relayed)
+        return tend_direct_path(conn, has_sent);
+    punch->heard_ns = quic->now_ns; /* a new direct path gets its whole time */
     if (punch->next_ns <= quic->now_ns) {
         bool fast = ++punch->attempt_count < PUNCH_FAST_ROUND_COUNT * (punch->hint_count + 1);
         punch->next_ns = quic->now_ns + (fast ? PUNCH_INTERVAL_NS : PUNCH_SLOW_INTERVAL_NS);
@@ -136,6 +175,8 @@ on_signal(struct skein_quic *quic, enum relay_kind kind, const struct skein_publ
             continue;
         if (kind == RELAY_ANSWER && conn->punch && conn->route.relayed) {
             try_direct_path(conn, &route.remote);
+        } else if (kind == RELAY_ANSWER && conn->punch && conn->punch->is_suspect) {
+            return_to_relay(conn);
         } else if (kind == RELAY_CALL && !conn->dialed) {
             quic_send_loose(quic, &route, "", 1);
             send_message(quic, RELAY_ANSWER, from, NULL, 0);
