@@ -8,7 +8,9 @@
 #include "cluster/admin/insight.h"
 #include "cluster/admin/settings.h"
 #include "config/rows.h"
+#include "core/backend.h"
 #include "net/addr.h"
+#include "net/local_addr.h"
 #include "node/scrape.h"
 #include "obs/log.h"
 #include "skein/shard.h"
@@ -17,6 +19,8 @@
 /* Between two looks for names that do not resolve yet, and for a node assignment. */
 #define NAMES_NS UINT64_C(1000000000)
 #define ASSIGNMENT_NS UINT64_C(100000000)
+/* Less than the 90 s for which systemd waits for a start. */
+#define NETWORK_NS UINT64_C(60000000000)
 
 void
 node_init(struct node *node)
@@ -105,6 +109,45 @@ await_names(struct node *node, char out_why[512])
     return rc;
 }
 
+/* At boot, DHCP may be slower than the node. A host that has a route but not the address is more
+ * likely misconfigured, which listening then reports at once. */
+static int
+await_address(struct node *node, const struct skein_addr *addr, uint64_t deadline_ns,
+              char out_why[512])
+{
+    char text[NET_ADDR_TEXT_BYTES];
+    int rc = 0;
+    if (addr->port == 0 || net_addr_is_unspecified(addr) || net_addr_is_loopback(addr) ||
+        skein_now_ns() >= deadline_ns || !net_host_lacks_addr(*addr) ||
+        !net_host_lacks_route(*addr))
+        return 0;
+    obs_log(OBS_WARN, "serve", "waits for the network",
+            "addr=%s why=\"no interface has this address yet\"", net_addr_format(addr, text));
+    while (rc == 0 && !node->is_interrupted && skein_now_ns() < deadline_ns &&
+           net_host_lacks_addr(*addr))
+        rc = pause_for(node, ASSIGNMENT_NS, out_why);
+    return rc;
+}
+
+static int
+await_network(struct node *node, char out_why[512])
+{
+    const struct node_settings *settings = node->settings;
+    const struct skein_addr *own[] = {&settings->peer_listen, &settings->discovery.gossip,
+                                      &settings->listen, &settings->admin.http,
+                                      &settings->metrics.addr};
+    int rc = 0;
+    if (skein_shard_backend()->ops->virtual_time) /* a simulated host is made with its address */
+        return 0;
+    uint64_t deadline_ns = skein_deadline_in(NETWORK_NS);
+    for (uint32_t i = 0; i < settings->peers.count && !settings->peer_listen.port; i++)
+        if (settings->peers.list[i].node == settings->replica.node)
+            own[0] = &settings->peers.list[i].addr;
+    for (size_t i = 0; i < BASE_COUNT_OF(own) && rc == 0; i++)
+        rc = await_address(node, own[i], deadline_ns, out_why);
+    return rc;
+}
+
 /* Until this node is a founder or is invited. A standby stays here. */
 static int
 await_assignment(struct node *node, void (*on_standby)(void), char out_why[512])
@@ -127,7 +170,9 @@ node_find_place(struct node *node, void (*on_standby)(void), char out_why[512])
     int rc = node_keys_load(node, out_why);
     if (rc == 0 && node->settings->names.count > 0)
         rc = await_names(node, out_why);
-    if (rc == 0 && node->settings->discovery.discover)
+    if (rc == 0)
+        rc = await_network(node, out_why);
+    if (rc == 0 && node->settings->discovery.discover && !node->is_interrupted)
         rc = await_assignment(node, on_standby, out_why);
     return rc;
 }

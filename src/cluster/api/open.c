@@ -183,7 +183,7 @@ open_ports(struct skein_cluster *cluster, const struct skein_cluster_options *op
                                listen, skein_error_text(rc));
     if (!options->advertise)
         *own = cluster->bound;
-    cluster->addr_is_final = !net_addr_is_unspecified(own);
+    cluster->reach = net_addr_is_unspecified(own) ? CLUSTER_REACH_NONE : CLUSTER_REACH_CONFIGURED;
     return 0;
 }
 

@@ -13,7 +13,9 @@
 #include "obs/log.h"
 #include "skein/file.h"
 
-#define INTERFACES_MAX 16u
+/* Linux lets a socket join 20 groups by default. */
+#define INTERFACES_MAX 20u
+#define ADDRESSES_MAX 256u
 #define PACKET_BYTES 9000u
 #define MOMENT_NS (CLUSTER_SECOND_NS / 4)
 #define REMEMBER_NS (30 * CLUSTER_SECOND_NS)
@@ -51,12 +53,18 @@ interface_at(struct mdns *mdns, uint32_t place)
 }
 
 static struct interface *
+find_among(struct interface *list, uint32_t count, uint32_t index)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (list[i].index == index)
+            return &list[i];
+    return NULL;
+}
+
+static struct interface *
 find_interface(struct mdns *mdns, uint32_t index)
 {
-    for (uint32_t i = 0; i < mdns->interface_count; i++)
-        if (interface_at(mdns, i)->index == index)
-            return &mdns->interfaces[i];
-    return NULL;
+    return find_among(mdns->interfaces, mdns->interface_count, index);
 }
 
 static uint32_t
@@ -85,30 +93,61 @@ describe_interface(const struct mdns *mdns, int probe, struct ifreq request,
     return out_interface->index != 0;
 }
 
-/* getifaddrs would need a netlink socket, which service managers often forbid. */
+/* The usable interfaces, each with its primary address. The kernel lists them by age, so those
+ * beyond the limit are the bridges of containers rather than the host's own cards. getifaddrs would
+ * need a netlink socket, which service managers often forbid. **Returns** their number, or -1. */
+static int
+list_interfaces(const struct mdns *mdns, struct interface out_list[INTERFACES_MAX])
+{
+    struct ifreq requests[ADDRESSES_MAX];
+    struct ifconf list = {.ifc_len = sizeof requests, .ifc_req = requests};
+    uint32_t count = 0;
+    int probe = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (probe < 0)
+        return -1;
+    if (ioctl(probe, SIOCGIFCONF, &list) < 0)
+        list.ifc_len = 0;
+    for (size_t i = 0; i < (size_t)list.ifc_len / sizeof requests[0] && count < INTERFACES_MAX; i++)
+        if (describe_interface(mdns, probe, requests[i], &out_list[count]) &&
+            !find_among(out_list, count, out_list[count].index))
+            count++;
+    close(probe);
+    return (int)count;
+}
+
+static void
+use_interface(struct mdns *mdns, const struct interface *found)
+{
+    struct interface *known = find_interface(mdns, found->index);
+    bool is_news = !known || !cluster_same_addr(&known->addr, &found->addr);
+    if (known) {
+        known->addr = found->addr;
+        known->mask = found->mask;
+    } else {
+        if (skein_datagram_join(mdns->handle, &group, found->index) < 0)
+            return;
+        skein_assert(mdns->interface_count < INTERFACES_MAX);
+        mdns->interfaces[mdns->interface_count++] = *found;
+    }
+    /* The queries may have become rare while the host waited for this address. */
+    if (is_news)
+        mdns->next_query_ns = mdns->query_pause_ns = 0;
+}
+
 static void
 scan_interfaces(struct mdns *mdns)
 {
-    struct ifreq requests[4 * INTERFACES_MAX];
-    struct ifconf list = {.ifc_len = sizeof requests, .ifc_req = requests};
-    int probe = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (probe < 0 || ioctl(probe, SIOCGIFCONF, &list) < 0)
-        list.ifc_len = 0;
-    /* Backward, so that an interface ends up with its primary address. */
-    for (size_t i = (size_t)list.ifc_len / sizeof requests[0]; i-- > 0;) {
-        struct interface found, *known;
-        if (!describe_interface(mdns, probe, requests[i], &found))
+    struct interface found[INTERFACES_MAX];
+    int count = list_interfaces(mdns, found);
+    for (uint32_t i = mdns->interface_count; count >= 0 && i-- > 0;) {
+        uint32_t index = interface_at(mdns, i)->index;
+        if (find_among(found, (uint32_t)count, index))
             continue;
-        if ((known = find_interface(mdns, found.index))) {
-            known->addr = found.addr;
-            known->mask = found.mask;
-        } else if (mdns->interface_count < INTERFACES_MAX &&
-                   skein_datagram_join(mdns->handle, &group, found.index) == 0) {
-            mdns->interfaces[mdns->interface_count++] = found;
-        }
+        mdns->interfaces[i] = mdns->interfaces[--mdns->interface_count];
+        (void)!skein_datagram_leave(mdns->handle, &group, index);
     }
-    if (probe >= 0)
-        close(probe);
+    for (int i = 0; i < count; i++)
+        use_interface(mdns, &found[i]);
     if (!mdns->interface_count && !mdns->has_warned)
         obs_log(OBS_WARN, "cluster", "mDNS waits for an interface",
                 "why=\"the gossip address is on none that is up, with IPv4 and multicast\"");

@@ -9,6 +9,7 @@
 #include "base/usage.h"
 #include "cluster/node/node.h"
 #include "net/addr.h"
+#include "net/local_addr.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/tls.h"
@@ -45,16 +46,41 @@ make_proof(const struct skein_cluster *cluster, char role, const struct skein_pu
     digest_hmac_sha256(cluster->cluster_key, DIGEST_BYTES, text, sizeof text, out_proof);
 }
 
-/* A node that listens on a wildcard learns its address from its connections. */
+static enum cluster_reach
+reach_of(const struct skein_addr *local, const struct skein_addr *remote)
+{
+    static const uint8_t link_local[] = {[10] = 0xff, 0xff, 169, 254};
+    if (net_addr_is_loopback(local))
+        return CLUSTER_REACH_LOOPBACK;
+    if (memcmp(local->ip, remote->ip, sizeof local->ip) == 0)
+        return CLUSTER_REACH_HOST;
+    if (memcmp(local->ip, link_local, sizeof link_local) == 0)
+        return CLUSTER_REACH_LINK;
+    return CLUSTER_REACH_NETWORK;
+}
+
+/* A node that listens on a wildcard learns its address from its connections. It keeps the address
+ * until a connection shows a better one or the host loses it, so two networks do not take turns. */
 static void
-learn_address(struct skein_cluster *cluster, const struct skein_addr *local)
+learn_address(struct skein_cluster *cluster, const struct skein_addr *local,
+              const struct skein_addr *remote)
 {
     struct skein_addr *addr = &cluster->self.member.addr;
-    if (cluster->addr_is_final || memcmp(addr->ip, local->ip, sizeof addr->ip) == 0)
+    enum cluster_reach reach = reach_of(local, remote);
+    bool is_new = memcmp(addr->ip, local->ip, sizeof addr->ip) != 0;
+    if (cluster->reach == CLUSTER_REACH_CONFIGURED)
         return;
+    if (reach <= cluster->reach) {
+        const struct skein_addr old = *addr;
+        /* The question suspends, and another connection may replace the address meanwhile. */
+        if (!is_new || reach == CLUSTER_REACH_LOOPBACK || !net_host_lacks_addr(old) ||
+            (!cluster_same_addr(addr, &old) && reach <= cluster->reach))
+            return;
+    }
+    cluster->reach = reach;
     memcpy(addr->ip, local->ip, sizeof addr->ip);
-    cluster->addr_is_final = !net_addr_is_loopback(addr);
-    cluster_announce(cluster);
+    if (is_new)
+        cluster_announce(cluster);
 }
 
 static int
@@ -131,7 +157,7 @@ cluster_dial(struct skein_cluster *cluster, const struct skein_addr *addr,
         skein_stream_close(stream);
         return rc;
     }
-    learn_address(cluster, &local);
+    learn_address(cluster, &local, addr);
     *out_stream = stream;
     return 0;
 }
@@ -222,7 +248,7 @@ serve(void *arg)
     }
     const char *protocol = rc == 0 ? skein_stream_protocol(stream) : NULL;
     if (protocol)
-        learn_address(cluster, &local);
+        learn_address(cluster, &local, &visitor.addr);
     if (protocol && strcmp(protocol, CLUSTER_ALPN_MESSAGE) == 0) {
         cluster->take_message_stream(cluster->post, stream);
     } else {

@@ -48,6 +48,16 @@ struct cluster_refusal {
     uint64_t time_ns; /* 0: there was none */
 };
 
+/* From where this node is known to be reachable at an address. A later value is a better one. */
+enum cluster_reach {
+    CLUSTER_REACH_NONE,
+    CLUSTER_REACH_LOOPBACK,
+    CLUSTER_REACH_HOST, /* it may be that of a bridge, such as docker0, which every host has */
+    CLUSTER_REACH_LINK, /* 169.254.0.0/16, which a host takes while DHCP does not answer */
+    CLUSTER_REACH_NETWORK,
+    CLUSTER_REACH_CONFIGURED
+};
+
 struct skein_cluster {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
@@ -60,7 +70,7 @@ struct skein_cluster {
     uint8_t cluster_key[DIGEST_BYTES], packet_key[DIGEST_BYTES];
     struct cluster_meta self;
     struct skein_addr bound;
-    bool addr_is_final;
+    enum cluster_reach reach; /* of the address in `self` */
     struct cluster_counts counts;
     struct cluster_refusal refusal;
 
