@@ -5,7 +5,7 @@
 
 #include "app/folder/check.h"
 #include "base/mem.h"
-#include "skein/dial.h"
+#include "net/dial.h"
 #include "skein/shard.h"
 #include "skein/tls.h"
 
@@ -59,7 +59,7 @@ open_stream(struct login *login, const char *client)
         return fail(login, error.text);
     int handle = dial(login, host.text);
     if (handle < 0)
-        return fail(login, skein_error_text(handle));
+        return fail(login, net_dial_error_text(handle));
     login->stream = skein_stream_from_socket(handle);
     return skein_tls_connect(login->tls, &login->stream,
                              &(struct skein_tls_peer){.name = host.text}, &error,

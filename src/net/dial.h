@@ -23,4 +23,13 @@ struct net_race {
  * ended by then. */
 int net_race_run(const struct net_race *race, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* net_dial_error_text - what an error of skein_dial means. Some codes come from the lookup, and
+ * their usual texts would speak of a full queue or a missing item. */
+static inline const char *
+net_dial_error_text(int code)
+{
+    bool is_of_lookup = code == -SKEIN_EAGAIN || code == -SKEIN_ENOTFOUND || code == -SKEIN_EPROTO;
+    return is_of_lookup ? skein_dns_error_text(code) : skein_error_text(code);
+}
+
 #endif

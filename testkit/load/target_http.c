@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "http/url.h"
+#include "net/dial.h"
 #include "skein/tls.h"
 #include "testkit/load/load.h"
 
@@ -63,7 +64,7 @@ http_connect(struct skein_load_target *base, void **out_connection, uint64_t dea
         snprintf(out_why, WHY_BYTES, "%s",
                  rc == -SKEIN_EIDENTITY  ? "the certificate is not trusted, or is for another name"
                  : rc == -SKEIN_EINVALID ? "the method or a header is not valid in HTTP"
-                                         : skein_error_text(rc));
+                                         : net_dial_error_text(rc));
     if (rc < 0) {
         http_disconnect(c);
         return rc;

@@ -9,7 +9,7 @@
 #include "base/wire.h"
 #include "http/url.h"
 #include "resp/resp_reply.h"
-#include "skein/dial.h"
+#include "net/dial.h"
 #include "skein/file.h"
 #include "testkit/load/load.h"
 
@@ -225,8 +225,10 @@ resp_connect(struct skein_load_target *base, void **out_connection, uint64_t dea
 {
     struct resp_target *target = (struct resp_target *)base;
     int handle = skein_dial(target->dns, target->address.host, target->address.port, deadline_ns);
-    if (handle < 0)
+    if (handle < 0) {
+        snprintf(out_why, WHY_BYTES, "%s", net_dial_error_text(handle));
         return handle;
+    }
     struct connection *c = mem_alloc(sizeof(*c) + target->batch.count);
     *c = (struct connection){target, handle};
     memcpy(c->batch, target->batch.data, target->batch.count);

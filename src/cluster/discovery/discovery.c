@@ -42,19 +42,25 @@ struct discovery {
     struct contacts contacts, next;
     bool is_complete; /* every source answered in the last round */
     bool has_looked;
-    int failure;
-    const char *failed_name; /* in `sources`, or a constant */
+    struct source_failure failure;
     struct skein_addr hints[HINTS_MAX];
     uint32_t hint_count;
     uint64_t stored_digest;
     struct skein_addr wanted; /* port 0: none */
 };
 
-int
+static const char own_source[] = "the program's source";
+
+const char *
 discovery_failure(const struct discovery *discovery, const char **out_name)
 {
-    *out_name = discovery->failed_name;
-    return discovery->failure;
+    int code = discovery->failure.code;
+    *out_name = discovery->failure.name;
+    if (code == 0)
+        return NULL;
+    if (code == -SKEIN_ENOTFOUND)
+        return "no such record";
+    return *out_name == own_source ? skein_error_text(code) : skein_dns_error_text(code);
 }
 
 void
@@ -208,16 +214,19 @@ static void
 ask_sources(struct discovery *discovery)
 {
     struct skein_cluster_found found = {0};
-    const char *name = "the program's source";
+    struct source_failure failure;
     discovery->next.count = discovery->next.listed_count = 0;
     int rc = sources_find(&discovery->sources, discovery->dns, discovery->cluster->bound.port,
-                          &found, &name);
+                          &found, &failure);
     add_contacts(discovery, found.addrs, found.count, found.listed_count);
     if (discovery->find) {
         found = (struct skein_cluster_found){0};
         int own = discovery->find(discovery->arg, &found, skein_deadline_in(EXCHANGE_NS));
         add_contacts(discovery, found.addrs, own < 0 ? 0 : found.count, found.listed_count);
-        rc = rc < 0 ? rc : own;
+        if (rc == 0 && own < 0) {
+            rc = own;
+            failure = (struct source_failure){own, own_source};
+        }
     }
     if (discovery->mdns) {
         mdns_find(discovery->mdns, &found);
@@ -225,11 +234,12 @@ ask_sources(struct discovery *discovery)
     }
     if (is_alone(discovery->cluster))
         add_contacts(discovery, discovery->hints, discovery->hint_count, 0);
-    if (rc < 0 && rc != discovery->failure && !skein_cancelled())
+    bool has_changed = failure.code != discovery->failure.code;
+    discovery->failure = failure;
+    const char *name, *why = discovery_failure(discovery, &name);
+    if (why && has_changed && !skein_cancelled())
         obs_log(OBS_WARN, "cluster", "discovery has no answer", "name=\"%s\" why=\"%s\"", name,
-                rc == -SKEIN_ENOTFOUND ? "no such record" : skein_error_text(rc));
-    discovery->failure = rc;
-    discovery->failed_name = name;
+                why);
     discovery->is_complete = rc >= 0;
     discovery->contacts = discovery->next;
 }

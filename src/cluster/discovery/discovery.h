@@ -25,8 +25,8 @@ void discovery_exchange_soon(struct discovery *discovery, const struct skein_add
 
 /* discovery_listed_count - the length of the shared list. False until all sources have answered. */
 bool discovery_listed_count(const struct discovery *discovery, uint32_t *out_count);
-/* discovery_failure - why the source @out_name had no answer in the last round; 0 if all had. */
-int discovery_failure(const struct discovery *discovery, const char **out_name);
+/* discovery_failure - why the source @out_name had no answer in the last round; NULL if all had. */
+const char *discovery_failure(const struct discovery *discovery, const char **out_name);
 /* discovery_has_looked - whether every address that the sources gave has been tried once. */
 bool discovery_has_looked(const struct discovery *discovery);
 /* discovery_count_for - at how many listed addresses the node @id has answered. */

@@ -134,14 +134,16 @@ add_found(struct skein_cluster_found *found, struct skein_addr addr, uint16_t po
         found->addrs[found->count++] = addr;
 }
 
-static void
+static int
 find_host(struct skein_dns *dns, const char *host, uint16_t port, struct skein_cluster_found *found)
 {
     struct skein_dns_addresses addresses;
-    if (look_up(dns, host, &addresses) == 0)
+    int rc = look_up(dns, host, &addresses);
+    if (rc == 0)
         add_found(found, addresses.list[0], port);
     else
         found->listed_count++;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc; /* a node that has not started may have no name yet */
 }
 
 static int
@@ -153,7 +155,7 @@ find_item(const struct source_item *item, struct skein_dns *dns, uint16_t port,
     int rc = 0;
     switch (item->kind) {
     case SOURCE_SEED:
-        find_host(dns, item->host, port, found);
+        rc = find_host(dns, item->host, port, found);
         break;
     case SOURCE_DNS:
         rc = look_up(dns, item->host, &addresses);
@@ -163,7 +165,7 @@ find_item(const struct source_item *item, struct skein_dns *dns, uint16_t port,
     case SOURCE_SRV:
         rc = skein_dns_service(dns, item->host, &services, skein_deadline_in(LOOKUP_NS));
         for (uint32_t i = 0; rc == 0 && i < services.count; i++)
-            find_host(dns, services.list[i].name, services.list[i].port, found);
+            (void)find_host(dns, services.list[i].name, services.list[i].port, found);
         break;
     }
     return rc;
@@ -171,16 +173,17 @@ find_item(const struct source_item *item, struct skein_dns *dns, uint16_t port,
 
 int
 sources_find(const struct sources *sources, struct skein_dns *dns, uint16_t own_port,
-             struct skein_cluster_found *out_found, const char **out_name)
+             struct skein_cluster_found *out_found, struct source_failure *out_failure)
 {
     int failure = 0;
+    *out_failure = (struct source_failure){0};
     for (uint32_t i = 0; i < sources->count; i++) {
         const struct source_item *item = &sources->items[i];
         int rc = find_item(item, dns, item->port ? item->port : own_port, out_found);
-        if (rc < 0) {
+        if (rc < 0)
+            *out_failure = (struct source_failure){rc, item->host};
+        if (rc < 0 && item->kind != SOURCE_SEED)
             failure = rc;
-            *out_name = item->host;
-        }
     }
     return failure;
 }

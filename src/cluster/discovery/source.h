@@ -26,9 +26,18 @@ struct sources {
 /* sources_parse - **Returns** 0; -SKEIN_EINVALID with a line in @out_why. */
 int sources_parse(const char *text, struct sources *out_sources,
                   char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
-/* sources_find - resolve the items. A seed that does not resolve still counts as listed. Suspends.
- * **Returns** 0; an error of a dns: or srv: lookup, whose name is then in @out_name. */
+
+/* A lookup that has failed. */
+struct source_failure {
+    int code;         /* 0: none has */
+    const char *name; /* in the sources */
+};
+
+/* sources_find - resolve the items. A host that does not resolve still counts as listed, and only
+ * sets @out_failure if the name servers are at fault. Suspends.
+ * **Returns** 0; an error of a dns: or srv: lookup, which leaves the list incomplete. */
 int sources_find(const struct sources *sources, struct skein_dns *dns, uint16_t own_port,
-                 struct skein_cluster_found *out_found, const char **out_name) SKEIN_MUST_CHECK;
+                 struct skein_cluster_found *out_found,
+                 struct source_failure *out_failure) SKEIN_MUST_CHECK;
 
 #endif

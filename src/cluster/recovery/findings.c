@@ -47,13 +47,12 @@ find_in_discovery(const struct skein_cluster *cluster, const struct sink *sink)
 {
     char text[NET_ADDR_TEXT_BYTES];
     const char *name;
-    int rc = discovery_failure(cluster->discovery, &name);
-    if (rc < 0)
+    const char *why = discovery_failure(cluster->discovery, &name);
+    if (why)
         say(sink,
             (struct admin_finding){"discovery", false, name,
                                    "check that name and the resolver; new nodes need them"},
-            "discovery gets no answer for %s: %s", name,
-            rc == -SKEIN_ENOTFOUND ? "no such record" : skein_error_text(rc));
+            "discovery gets no answer for %s: %s", name, why);
     if (!is_recent(cluster->refusal.time_ns, REFUSAL_NS))
         return;
     /* The port of an incoming connection would only mislead. */

@@ -4,7 +4,7 @@
 
 #include "base/decimal.h"
 #include "db/redis/internal.h"
-#include "skein/dial.h"
+#include "net/dial.h"
 #include "skein/tls.h"
 
 #define IN_BYTES_MIN ((size_t)16 << 10)
@@ -229,9 +229,13 @@ redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct
     }
     if (redis->tls && wire->stream && skein_tls_info(wire->stream, &info) == 0)
         tls_error = *info.error;
-    const char *why = reply->type == SKEIN_REDIS_ERROR ? reply->data
-                      : tls_error.failure              ? tls_error.text
-                                                       : skein_error_text(rc);
+    const char *why = skein_error_text(rc);
+    if (reply->type == SKEIN_REDIS_ERROR)
+        why = reply->data;
+    else if (tls_error.failure)
+        why = tls_error.text;
+    else if (!wire->stream && !redis->connect)
+        why = net_dial_error_text(rc);
     if (node->port)
         redis_fail(reply, rc, "%s:%u: %s", node->host, node->port, why);
     else

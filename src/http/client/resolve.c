@@ -148,7 +148,7 @@ resolve(struct http_origin *origin, uint64_t deadline_ns)
         return http_origin_fail(origin, failure, "the %s cannot be resolved: %s",
                                 origin->proxy ? "proxy's name" : "name",
                                 failure == -SKEIN_ENOTFOUND ? "there is no such host"
-                                                            : skein_error_text(failure));
+                                                            : skein_dns_error_text(failure));
     }
     origin->resolved_until_ns =
         skein_deadline_in(found.ttl_ns > REFRESH_NS_MIN ? found.ttl_ns : REFRESH_NS_MIN);

@@ -17,6 +17,7 @@ struct dialer {
     const struct msg_ip_ops *ops;
     const struct skein_msg_place *place;
     struct skein_stream *stream;
+    bool has_tried; /* an address, so the name has resolved */
     int error;
     char why[SKEIN_MSG_WHY_BYTES];
 };
@@ -47,6 +48,7 @@ attempt(void *arg, const struct skein_addr *addr, uint64_t deadline_ns)
     struct dialer *dialer = arg;
     struct skein_stream *stream = NULL;
     char why[SKEIN_MSG_WHY_BYTES] = "";
+    dialer->has_tried = true;
     int rc = dialer->ops->connect(dialer->place, addr, &stream, why, deadline_ns);
     if (rc == 0 && dialer->stream) {
         skein_stream_close(stream);
@@ -86,6 +88,8 @@ msg_ip_connect(const struct msg_ip_ops *ops, enum skein_dns_family family,
         rc = msg_explain(dialer.error, out_why, "%s", dialer.why);
     else if (rc == -SKEIN_ENOTFOUND)
         msg_explain(rc, out_why, "the host name does not exist");
+    else if (race.name && !dialer.has_tried && rc != -SKEIN_ECANCELED)
+        msg_explain(rc, out_why, "%s", skein_dns_error_text(rc));
     return rc;
 }
 

@@ -23,7 +23,7 @@ HOST_SCENARIO(long_lists)
     struct check check = {0};
     struct dns_fake server;
     struct skein_dns *dns;
-    const char *name;
+    struct source_failure failure;
     EXPECT(dns_fake_open(&server, &check));
     options.servers = &server.addr;
     options.server_count = 1;
@@ -31,12 +31,12 @@ HOST_SCENARIO(long_lists)
     for (int i = 1; i <= 62; i++)
         snprintf(text + strlen(text), sizeof text - strlen(text), "10.0.1.%d,", i);
     EXPECT_IS(sources_parse(text, &sources, why), 0);
-    EXPECT_IS(sources_find(&sources, dns, 7, &found, &name), 0);
+    EXPECT_IS(sources_find(&sources, dns, 7, &found, &failure), 0);
     EXPECT(found.count == 64 && found.listed_count == 65);
     EXPECT(found.addrs[2].port == 3 && found.addrs[63].port == 7 && found.addrs[63].ip[15] == 61);
     /* The same array serves again, with its old addresses still in it. */
     found.count = found.listed_count = 0;
-    EXPECT(sources_find(&sources, dns, 7, &found, &name) == 0 && found.listed_count == 65);
+    EXPECT(sources_find(&sources, dns, 7, &found, &failure) == 0 && found.listed_count == 65);
     uint32_t listed_count;
     OPEN(&a, 1, .discover = "srv:_svc._tcp.test", .dns = dns); /* the program's own resolver */
     AWAIT(discovery_listed_count(a.cluster->discovery, &listed_count), SECOND);
