@@ -59,3 +59,15 @@ foreach store_kind, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G'
   test('operations/full_size_' + store_kind, full_size_test, args: [skein_exe, '--store', store_kind, sizes],
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach
+
+test('operations/overload', find_program('overload_test.py'),
+  args: executable('long_polls', 'long_polls.c', dependencies: http),
+  suite: ['program', 'full', 'unsanitized'], timeout: 600)
+host_cases = {
+  'long': ['data_on_tmpfs_is_a_notice', 'starts_without_proc', 'many_cores_fit_little_memory',
+           'a_dead_name_server_is_named', 'mdns_beside_bridges_with_late_addresses'],
+  'full': ['a_given_address_may_come_late', 'a_running_node_gets_another_address']}
+foreach suite, cases : host_cases
+  test('operations/host_' + suite, find_program('host_test.py'), args: [skein_exe, cases],
+    suite: ['program', suite, 'unsanitized'], timeout: 600)
+endforeach

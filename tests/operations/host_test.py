@@ -1,0 +1,126 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: a node fits a host that is not like a developer's, or says what is wrong with it: sandboxes,
+file systems, limits and untidy networks. Usage: host_test.py SKEIN [CASE...]"""
+import os
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster, enter_namespaces, run, run_cases, skip, until
+
+enter_namespaces()
+SKEIN = os.path.abspath(sys.argv[1])
+
+
+def after(script):
+    """A wrapper that changes the mounts of one process."""
+    return ["unshare", "--mount", "sh", "-ec", f'{script}; exec "$@"', "-"]
+
+
+def status(nodes, address=None):
+    return run(SKEIN, "status", "--connect", address or nodes.address(1), status=None).stdout
+
+
+def secret():
+    pathlib.Path("secret").touch(0o600)
+    pathlib.Path("secret").write_text("the secret of this test")
+    return "--secret-file", "secret"
+
+
+def data_on_tmpfs_is_a_notice(nodes):
+    os.mkdir("memory")
+    for kind in ("tmpfs", "ramfs"):
+        nodes.start(1, "--data", "memory/data", wrap=after(f"mount -t {kind} none memory"))
+        nodes.logged(1, f"storage is not durable.* on {kind}")
+        nodes.await_ready(1)
+        until(lambda: f"notice: node 1: the data directory is on {kind}" in status(nodes), "the notice")
+        until(lambda: "health: ok" in status(nodes), "the cluster is healthy")
+        nodes.stop(1)
+
+
+def starts_without_proc(nodes):
+    nodes.start(1, wrap=after("mount -t tmpfs none /proc; mount -t tmpfs none /sys"))
+    nodes.await_serving(1)
+    assert "using one shard" not in nodes.log(1)
+
+
+def many_cores_fit_little_memory(nodes):
+    pathlib.Path("status").write_text("Cpus_allowed_list:\t0-191\n")
+    nodes.start(1, wrap=after("mount --bind status /proc/$$/status"), memory_bytes=400 << 20)
+    nodes.await_serving(1)
+    with nodes.client() as client:
+        for key in range(300):
+            assert client("SET", key, "v" * 100000) == "OK"
+    assert "using one shard" not in nodes.log(1)
+    nodes.stop(1)
+    nodes.start(1, "--shards", 192, memory_bytes=400 << 20)
+    nodes.logged(1, "--shards 192 does not fit")
+    nodes.set_keys(1, {"key": "value"})
+
+
+def a_dead_name_server_is_named(nodes):
+    pathlib.Path("resolv.conf").write_text("nameserver 127.0.0.1\n")
+    dead = after("mount --bind resolv.conf /etc/resolv.conf")
+    for node, source in enumerate(("dns:db.test", "srv:_skein._udp.db.test", "seeds:db.test"), 1):
+        nodes.start(node, "--discover", source, "--expect", 3, *secret(), wrap=dead)
+        nodes.logged(node, "discovery has no answer.*db.test.*name servers")
+        nodes.stop(node)
+
+
+class Lan:
+    """Three hosts without an address on one link. Each has many bridges, with the same addresses."""
+
+    def __init__(self, nodes):
+        self.nodes = nodes
+        run("ip", "link", "del", "lan", status=None)
+        if run(*"ip link add lan up type bridge mcast_snooping 0".split(), status=None).returncode:
+            skip("this kernel has no bridges")
+        run(*"ip address add 10.9.0.254/24 dev lan".split())
+        for node in (1, 2, 3):
+            pid = nodes.spawn(f"host{node}", ["unshare", "--net", "sh", "-c", "echo made; exec sleep 600"]).pid
+            nodes.logged(f"host{node}", "made")
+            run(*f"ip link add v{pid} master lan up type veth peer name eth0 netns {pid}".split())
+            self.ip(node, "link set lo up", "link set eth0 up",
+                    *(f"link add br{i} up type bridge\naddress add 172.17.{i}.1/24 dev br{i}" for i in range(22)))
+
+    def on(self, node):
+        return ["nsenter", "--net", "--target", self.nodes.processes[f"host{node}"].pid]
+
+    def ip(self, node, *lines):
+        run(*self.on(node), "ip", "-batch", "-", stdin="\n".join(lines) + "\n")
+
+    def form(self, listen, sign):
+        for node in (1, 2, 3):
+            self.nodes.start(node, "--discover", "mdns", "--expect", 3, *secret(), "--shards", 1,
+                             "--listen", listen.format(node), "--allow-unauthenticated", wrap=self.on(node))
+        for node in (1, 2, 3):
+            self.nodes.logged(node, sign)
+            self.ip(node, f"address add 10.9.0.{node}/24 dev eth0")
+        self.await_health("10.9.0.3:7101")
+
+    def await_health(self, peer):
+        def is_healthy():
+            members = run(SKEIN, "cluster", "members", "--connect", "10.9.0.1:7001", status=None).stdout
+            return peer in members and "health: ok; failures tolerated: 1" in status(self.nodes, "10.9.0.1:7001")
+        until(is_healthy, f"the cluster is healthy with {peer}")
+
+
+def mdns_beside_bridges_with_late_addresses(nodes):
+    Lan(nodes).form("0.0.0.0:7001", "waiting")
+
+
+def a_given_address_may_come_late(nodes):
+    Lan(nodes).form("10.9.0.{}:7001", "waits for the network")
+
+
+def a_running_node_gets_another_address(nodes):
+    lan = Lan(nodes)
+    lan.form("0.0.0.0:7001", "waiting")
+    lan.ip(3, "address flush dev eth0", "address add 10.9.0.33/24 dev eth0")
+    lan.await_health("10.9.0.33:7101")
+
+
+run_cases([data_on_tmpfs_is_a_notice, starts_without_proc, many_cores_fit_little_memory, a_dead_name_server_is_named,
+           mdns_beside_bridges_with_late_addresses, a_given_address_may_come_late,
+           a_running_node_gets_another_address], sys.argv[2:], lambda: Cluster(SKEIN, started=False))
