@@ -31,6 +31,15 @@ vm_unpack() {
     echo '/dev/vda / ext4 defaults 0 0' >"$vm_root/etc/fstab"
 }
 
+# vm_install PROGRAM...: copies programs of this machine, and the libraries that the guest lacks.
+vm_install() {
+    local library
+    cp "$@" "$vm_root/usr/bin"
+    for library in $(ldd "$@" | awk '$2 == "=>" { print $3 }' | sort -u); do
+        [ -e "$vm_root$library" ] || cp "$library" "$vm_root/usr/lib/x86_64-linux-gnu"
+    done
+}
+
 # vm_pack SCRIPT SIZE: makes the root disk.
 vm_pack() {
     cat >"$vm_root/etc/systemd/system/guest.service" <<UNIT

@@ -3,7 +3,7 @@
 # Goal: the package works on Debian 12's kernel under systemd, through the whole life that the guide
 # to a secure cluster describes. Its machines share one file system and one systemd.
 # tools/vm runs this inside its virtual machine, once before a reboot and once after it, or with
-# the file "brief" or "drill" only once.
+# the file "brief", "kernel" or "drill" only once.
 set -uo pipefail
 exec 2>&1
 cd /root || exit 1
@@ -199,11 +199,27 @@ memory_limit() {
     say "ok under MemoryMax=192M, writes were refused after $keys keys, and nothing was killed"
 }
 
-# The page cache counts toward the limit, and a node's files exceed it.
+# What depends on the kernel's version: guard pages, io_uring, and durable writes. One failure does
+# not hide the others, because a boot takes long.
+kernel() {
+    local test failed=
+    for test in /usr/bin/{core,disk}_*_test conformance_backend_kernel_test\ {io_uring,epoll} \
+        'python3 tree/tests/operations/overload_test.py /usr/bin/long_polls'; do
+        if $test >/tmp/out 2>&1; then
+            say "ok $test on Linux $(uname -r)"
+        else
+            tail -n 40 /tmp/out
+            failed+=" $test;"
+        fi
+    done
+    [ -z "$failed" ] || fail "these have failed:$failed"
+}
+
+# drill STORE:SIZE...: the page cache counts toward the limit, and a node's files exceed it.
 drill() {
     local store
     echo +memory >/sys/fs/cgroup/cgroup.subtree_control
-    for store in memory:24M lmdb:64M; do
+    for store; do
         python3 tree/tests/operations/full_size_test.py /usr/bin/skein --store "${store%:*}" \
             --size "${store#*:}" --rate 100 --memory 192M --cgroup /sys/fs/cgroup ||
             fail "the drill has failed with $store"
@@ -238,9 +254,9 @@ etcd() {
     systemctl stop skein-etcd@{1,2,3}
 }
 
-if [ -e drill ]; then
-    dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
-    drill
+if [ -e kernel ] || [ -e drill ]; then
+    [ -e drill ] || kernel
+    drill memory:6M lmdb:10M
     say "all holds"
 elif [ -e brief ]; then
     dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
@@ -266,7 +282,7 @@ else
     systemctl stop skein@{1,2,3,4}
     etcd
     memory_limit
-    drill
+    drill memory:24M lmdb:64M
     numa
     say "all holds"
 fi
