@@ -498,6 +498,8 @@ HOST_SCENARIO(lists)
     expect_list("seeds:one,one:7302", &(struct source){2, 3, 5}, 6, 1);
     expect_list("seeds:one,one:7302", &(struct source){1, 3, 0}, 2, 1);
     expect_list(NULL, &(struct source){1, 64, 0}, 0, 0);
+    EXPECT_IS(logged_count("name=\"absent\" why=\"the name servers"), 1); /* as a seed */
+    forget_log();
     OPEN(&a, 1, .discover = "seeds:one;dns:absent;dns:one", .expect_count = 1, .data_dir = "/a");
     sleep_ns(30 * SECOND);
     EXPECT(logged_count("no answer\" name=\"absent\"") == 1 && !a.cluster->self.formed);
