@@ -40,7 +40,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
 sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
   'dense.c', 'hunt/kinds.c', 'transactions/crowd.c', 'transactions/abandoned.c',
   'faults_midway.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
-  'operator/backup.c', 'operator/careless.c', 'operator/careless_check.c',
+  'operator/backup.c', 'operator/bucket.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/large.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',
   'oracle/oracle_answers.c', 'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_health.c', 'oracle/oracle_learner.c',
@@ -56,7 +56,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'workload_tracking.c', 'workload_users.c',
   include_directories: inc, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
-  dependencies: [sim_counters, sim_world, sim_user, linear, partition, kv, db, replica, base, have_cluster ? recovery : []])
+  dependencies: [sim_counters, sim_world, sim_user, linear, shipping, partition, kv, db, replica, base, have_cluster ? recovery : []])
 
 if build_tests
   foreach t : ['disk', 'judge', 'net']
@@ -75,6 +75,10 @@ if build_tests
     test('sim/' + fs.name(t), executable('sim_' + fs.name(t) + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
+  bucket_test = executable('sim_bucket_test', 'operator/bucket_test.c', 'operator/bucket.c',
+    dependencies: shipping)
+  test('sim/bucket', bucket_test, suite: 'unit', timeout: 180)
+  test('sim/bucket_soak', bucket_test, args: ['31', '2000'], suite: 'soak', timeout: 1800)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   replies_test = executable('sim_replies_test', 'commands/replies_test.c',

@@ -176,14 +176,20 @@ operator_backup_main(void *arg)
     struct sim_operator *admin = arg;
     const struct sim_cluster *cluster = admin->cluster;
     uint32_t one_in = skein_random() % 3 == 0 ? 2 : 20;
+    struct shipping *shipping = NULL;
+    if (cluster->plan.history && cluster->plan.seed % 2 == 1)
+        shipping = operator_shipping_open(admin);
     while (cluster->plan.upkeep && !cluster->plan.large && cluster->faults_on) {
         /* Mostly while partitions split or move. */
         operator_nap(200 * SIM_MS);
         if (skein_random() % (is_changing(cluster) ? one_in : 4 * one_in) == 0)
             (void)operator_back_up(admin);
+        else if (shipping && skein_random() % 2 == 0)
+            operator_ship(shipping);
         else if (cluster->plan.history && skein_random() % 2 == 0)
             operator_undo(admin);
     }
+    operator_shipping_close(shipping);
     if (cluster->plan.history)
         operator_undo_after_faults(admin);
     admin->fiber_count--;

@@ -18,8 +18,8 @@
  *   backup.c    saves a backup, restores it on its own machine, and reads the ledger there
  *   ledger.c    increments and reads counters, so that a lost write shows at once
  *
- * undo.c makes backups of earlier moments, for the fiber of backup.c. careless.h has further
- * operators, who make mistakes.
+ * undo.c makes backups of earlier moments, for the fiber of backup.c, and shipping.c ships the
+ * history there. careless.h has further operators, who make mistakes.
  *
  * members.c, keys.c and upgrade.c, one folder up, change members, rotate keys and upgrade.
  */
@@ -100,6 +100,17 @@ void operator_journal_add(struct sim_operator *admin);
 void operator_undo(struct sim_operator *admin);
 /* operator_undo_after_faults - now the history must soon reach the present. */
 void operator_undo_after_faults(struct sim_operator *admin);
+/* operator_undo_from - restore that time from a folder of pieces. */
+void operator_undo_from(struct sim_operator *admin, const char *pieces, uint64_t time_ms);
+/* operator_export_history - history_export, at any node. */
+struct history_export;
+int operator_export_history(struct sim_operator *admin, struct history_export *export);
+
+/* shipping.c */
+struct shipping *operator_shipping_open(struct sim_operator *admin);
+/* operator_ship - run the shipper for a while, kill it, and judge the bucket. */
+void operator_ship(struct shipping *shipping);
+void operator_shipping_close(struct shipping *shipping);
 
 /* ledger.c */
 /* operator_read_ledger - all counters at once. False if there is no answer. */

@@ -66,24 +66,49 @@ ask(struct history_source *base, const struct history_request *request, struct w
     return rc < 0 && strstr(out_why, "is gone") ? -SKEIN_ENOTFOUND : rc;
 }
 
+int
+operator_export_history(struct sim_operator *admin, struct history_export *export)
+{
+    struct resp_source source = {{ask}, operator_connect(admin, 0)};
+    char why[512] = "";
+    if (!source.client)
+        return -SKEIN_ETIMEDOUT;
+    export->source = &source.base;
+    int rc = history_export(export, why);
+    export->source = NULL;
+    kv_client_close(source.client);
+    if (rc < 0)
+        operator_note(admin, why);
+    return rc;
+}
+
+static bool
+fetch(struct sim_operator *admin, const struct moment *moment, struct history_fetched *out_fetched,
+      char why[512])
+{
+    struct resp_source source = {{ask}, operator_connect(admin, 0)};
+    if (!source.client)
+        return false;
+    int rc = history_fetch_moment(&source.base, moment, false, PIECE_PATH, out_fetched, why);
+    kv_client_close(source.client);
+    return rc == 0;
+}
+
 /* The faults may keep the history from reaching a moment. Once it is fetched, nothing else fails.
  */
 static bool
-save(struct sim_operator *admin, struct moment *moment, struct wire_writer *file, char why[512])
+save(struct sim_operator *admin, const char *pieces, struct moment *moment,
+     struct wire_writer *file, char why[512])
 {
-    struct resp_source source = {{ask}, operator_connect(admin, 0)};
-    const struct replay_job job = {&kv_past_machine, PIECE_PATH, *moment, "/replay", PAST_PATH};
-    struct history_fetched fetched;
+    const struct replay_job job = {&kv_past_machine, pieces ? pieces : PIECE_PATH, *moment,
+                                   "/replay", PAST_PATH};
+    struct history_fetched fetched = {0};
     struct replay_report report;
     void *data;
     size_t bytes;
-    if (!source.client)
+    if (!pieces && !fetch(admin, moment, &fetched, why))
         return false;
-    int rc = history_fetch_moment(&source.base, &job.moment, false, PIECE_PATH, &fetched, why);
-    kv_client_close(source.client);
-    if (rc < 0)
-        return false;
-    rc = replay_backup(&job, &report, why);
+    int rc = replay_backup(&job, &report, why);
     if (rc == 0 && (rc = skein_file_load(PAST_PATH, FILE_BYTES_MAX, &data, &bytes)) == 0) {
         moment->time_ms = report.time_ms;
         wire_put_raw(file, data, bytes);
@@ -122,14 +147,15 @@ has_right_clocks(const struct sim_cluster *cluster)
     return cluster->clock_ahead_ns == 0 && cluster->clock_behind_ns == 0;
 }
 
+/* From the nodes, unless there are @pieces. */
 static bool
-undo(struct sim_operator *admin, struct moment moment, char why[512])
+undo(struct sim_operator *admin, const char *pieces, struct moment moment, char why[512])
 {
     struct sim_cluster *cluster = admin->cluster;
     uint64_t values[ORACLE_LEDGER_KEYS] = {0};
     struct wire_writer file = {0};
     snprintf(why, 512, "no connection");
-    bool is_saved = save(admin, &moment, &file, why);
+    bool is_saved = save(admin, pieces, &moment, &file, why);
     sim_trace_text(&cluster->world.trace, 0, "operator", "undo to %" PRIu64 ": %.150s",
                    moment.time_ms, is_saved ? "saved" : why);
     admin->counts[is_saved ? SIM_TASK_UNDO : SIM_TASK_UNDO_REFUSED]++;
@@ -146,6 +172,18 @@ undo(struct sim_operator *admin, struct moment moment, char why[512])
     return true;
 }
 
+/* With several Raft groups, a transaction or a split may end only in pieces that are yet to come.
+ */
+void
+operator_undo_from(struct sim_operator *admin, const char *pieces, uint64_t time_ms)
+{
+    struct sim_cluster *cluster = admin->cluster;
+    char why[512];
+    if (!undo(admin, pieces, (struct moment){MOMENT_TIME, time_ms}, why) &&
+        has_right_clocks(cluster) && !cluster->plan.partitions && cluster->plan.group_count == 1)
+        sim_violation(cluster, SIM_SAFETY, "the bucket claims a time that it lacks: %s", why);
+}
+
 void
 operator_undo(struct sim_operator *admin)
 {
@@ -157,7 +195,8 @@ operator_undo(struct sim_operator *admin)
         return;
     if (age_ms > now_ms - admin->journal[0].time_ms)
         age_ms = now_ms - admin->journal[0].time_ms;
-    (void)undo(admin, (struct moment){MOMENT_TIME, now_ms - skein_random() % (age_ms + 1)}, why);
+    (void)undo(admin, NULL, (struct moment){MOMENT_TIME, now_ms - skein_random() % (age_ms + 1)},
+               why);
 }
 
 void
@@ -166,7 +205,7 @@ operator_undo_after_faults(struct sim_operator *admin)
     uint64_t deadline_ns = skein_deadline_in(HEALED_NS);
     char why[512], reply[OPERATOR_REPLY_BYTES];
     bool is_held = false;
-    while (!undo(admin, (struct moment){MOMENT_LATEST}, why)) {
+    while (!undo(admin, NULL, (struct moment){MOMENT_LATEST}, why)) {
         /* A wrong clock leaves log times in the future, and a tight budget may hold no base. */
         if (!has_right_clocks(admin->cluster) || sim_plan_has_tight_history(&admin->cluster->plan))
             return;

@@ -74,6 +74,8 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_ACK_OF_LAST_INDEX] = "ack-of-last-index",
     [MUTATION_FAILOVER_BREAKS_LEASE] = "failover-breaks-lease",
     [MUTATION_UNDO_LATE_IS_LOST] = "undo-late-is-lost",
+    [MUTATION_SHIP_UPLOAD_UNCHECKED] = "ship-upload-unchecked",
+    [MUTATION_SHIP_EXPIRES_NEEDED] = "ship-expires-needed",
 };
 
 const char *

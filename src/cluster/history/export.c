@@ -271,6 +271,10 @@ explain_gap(struct run *run, const struct stretch *stretch, bool was_troubled)
              stretch->next_index, stretch->chain.partition,
              has_later ? "any more, so the history has a gap; export without --after" : "yet",
              run->fetcher.trouble[0] ? "; " : "", run->fetcher.trouble);
+    bool has_silent_node = false;
+    for (size_t i = 0; i < run->fetcher.survey.node_count; i++)
+        has_silent_node |= run->fetcher.survey.nodes[i].status < 0;
+    run->export->is_gap_unproven = !was_troubled && (has_silent_node || !has_later);
     return has_later && !was_troubled ? -SKEIN_ESTALE : -SKEIN_EAGAIN;
 }
 

@@ -53,6 +53,8 @@ struct history_export {
     struct history_cursor cursor;
     uint64_t from_ms, bytes;
     bool has_entries, has_data, has_more, is_complete;
+    /* After a failure: the nodes that answer lack the next entry, but it may yet turn up. */
+    bool is_gap_unproven;
 };
 
 /* history_export - write the next piece of a chain of pieces, and sync it. **Returns** 0;

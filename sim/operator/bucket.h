@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_BUCKET_H
+#define SIM_BUCKET_H
+
+#include "cluster/shipping/inventory.h"
+
+/*
+ * An object store in memory. Each call takes some time. A faulty one fails, loses its reply, or
+ * hangs until its deadline; and a write that has hung may take effect much later, after newer ones.
+ * A fiber that is cancelled stands for a killed process: it begins nothing more.
+ */
+
+struct sim_object {
+    char name[PLACE_PATH_BYTES];
+    struct bytes content;
+    uint64_t due_ns; /* of a write that is still on its way; 0 once it is stored */
+};
+
+struct sim_bucket {
+    struct place place; /* the owner sets `say` and `patience_ns` */
+    struct place truth; /* lists and reads at once, and without faults */
+    /* The content of a local file. **Ownership**: the caller's. */
+    struct bytes (*load)(const char *path);
+    uint32_t fault_per_mille;
+    struct sim_object *objects;
+    size_t count, capacity;
+};
+
+void sim_bucket_init(struct sim_bucket *bucket);
+/* sim_bucket_find - NULL if there is no such object. It is valid until the caller suspends. */
+struct sim_object *sim_bucket_find(struct sim_bucket *bucket, const char *name);
+void sim_bucket_drop(struct sim_bucket *bucket, const char *name);
+void sim_bucket_deinit(struct sim_bucket *bucket);
+
+#endif

@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Stores one piece after another. The shipper keeps nothing but that piece: the nodes keep the
+ * history, and the place keeps the cursor.
+ *
+ * Invariants:
+ * - A log begins no later than the pieces with the number before it end.
+ * - The cursor moves only after its piece is stored, so a crash at worst stores some writes twice.
+ * - A piece is replaced only by one that has all its entries, and never once a backup follows it.
+ * - A chain ends only when the nodes have said that they lack its next entry. No failure or silence
+ *   of the cluster or the place ends it, however long that lasts.
+ */
+#include <stdio.h>
+
+#include "base/mutation.h"
+#include "cluster/shipping/internal.h"
+
+/* Beside each partition's mark and line of the cursor. */
+#define IDLE_BYTES_MAX 32768u
+#define PARTITION_BYTES 160u
+#define ABSENT_NODE_MS_MAX 300000u
+
+static void
+end_idleness(struct ship_chain *chain)
+{
+    history_cursor_deinit(&chain->before);
+    chain->is_idle = false;
+}
+
+void
+ship_chain_deinit(struct ship_chain *chain)
+{
+    end_idleness(chain);
+    ship_head_deinit(&chain->head);
+    chain->timeline[0] = '\0';
+}
+
+/* ---- storing ---- */
+
+/* The nodes may have dropped what the piece holds, so it is never given up for a new export. */
+static bool
+retries(struct shipper *shipper, const char *name)
+{
+    place_say(shipper->place, PLACE_ERROR, "%s was not stored", name);
+    shipper->is_failing = true;
+    return !shipper->options->is_once && skein_sleep(skein_deadline_in(shipper->retry_ns)) == 0;
+}
+
+int
+ship_upload(struct shipper *shipper, const struct history_export *export, enum ship_kind kind,
+            uint64_t number, struct ship_piece *out_piece)
+{
+    struct place *place = shipper->place;
+    char timeline[SHIP_TIMELINE_BYTES];
+    history_lineage_format(export->cursor.timeline, timeline);
+    *out_piece = (struct ship_piece){number, export->from_ms, export->cursor.until_ms, kind,
+                                     strcmp(shipper->options->key, SHIP_KEY_NONE) != 0};
+    /* While the end does not move, different logs would get one name, and a late upload of a dead
+     * shipper could replace ours. Nothing relies on where a log's name says that it begins. */
+    if (kind == SHIP_LOG && out_piece->from_ms == out_piece->until_ms &&
+        export->from_ms > HISTORY_SKEW_MS)
+        out_piece->from_ms -= skein_random() % HISTORY_SKEW_MS;
+    const struct ship_text name = ship_piece_path(timeline, out_piece);
+    int rc;
+    do {
+        rc = place->upload(place, export->path, name.text, place_deadline(place, export->bytes));
+        if (mutation_on(MUTATION_SHIP_UPLOAD_UNCHECKED))
+            rc = 0;
+    } while (rc < 0 && retries(shipper, name.text));
+    shipper->cluster->discard(shipper->cluster, export->path);
+    if (rc == 0 && kind != SHIP_LOG)
+        shipper->cluster->tell_backup(shipper->cluster, timeline, out_piece);
+    return rc;
+}
+
+static int
+store_head(struct shipper *shipper, const char *timeline, const struct ship_head *head)
+{
+    struct place *place = shipper->place;
+    const struct ship_text name = ship_path(timeline, "cursor");
+    struct wire_writer text = {0};
+    ship_head_format(timeline, head, &text);
+    int rc;
+    do
+        rc = place->write(place, name.text, bytes_borrow(text.data, text.count),
+                          place_deadline(place, text.count));
+    while (rc < 0 && retries(shipper, name.text));
+    wire_writer_deinit(&text);
+    return rc;
+}
+
+/* Makes the piece the end of the chain. @export then has the chain's former cursor. */
+static int
+append(struct shipper *shipper, struct history_export *export, enum ship_kind kind, uint64_t number)
+{
+    struct ship_chain *chain = &shipper->chain;
+    struct ship_piece piece;
+    char timeline[SHIP_TIMELINE_BYTES];
+    int rc = ship_upload(shipper, export, kind, number, &piece);
+    if (rc < 0)
+        return rc;
+    /* A crash here leaves a piece beyond the cursor, and the next piece overlaps it. */
+    struct ship_head head = chain->head;
+    head.cursor = export->cursor;
+    ship_head_advance(&head, &piece, shipper->options->key);
+    rc = store_head(shipper, history_lineage_format(head.cursor.timeline, timeline), &head);
+    if (rc < 0)
+        return rc;
+    export->cursor = chain->head.cursor;
+    chain->head = head;
+    memcpy(chain->timeline, timeline, sizeof timeline);
+    chain->bytes = export->bytes;
+    chain->has_more = export->has_more;
+    chain->is_complete = export->is_complete;
+    chain->is_idle = kind == SHIP_LOG && !export->has_data && !export->has_more &&
+                     export->bytes < IDLE_BYTES_MAX + PARTITION_BYTES * head.cursor.count &&
+                     piece.until_ms - piece.from_ms < SHIP_HOUR_MS;
+    return 0;
+}
+
+/* ---- continuing ---- */
+
+/* So that an idle cluster adds few files. False if a new piece has to follow instead. */
+static bool
+replace_idle_piece(struct shipper *shipper)
+{
+    struct ship_chain *chain = &shipper->chain;
+    struct place *place = shipper->place;
+    struct history_export export = {.path = shipper->options->piece_path, .after = &chain->before};
+    const struct ship_piece idle = chain->head.last;
+    chain->is_replacing = true;
+    /* Only a later end proves that it has all that the idle piece has. */
+    bool is_replaced = shipper->cluster->export(shipper->cluster, &export) == 0 &&
+                       export.cursor.until_ms > idle.until_ms &&
+                       append(shipper, &export, SHIP_LOG, idle.number) == 0;
+    chain->is_replacing = false;
+    history_cursor_deinit(&export.cursor);
+    if (!is_replaced)
+        return false;
+    /* A failure or a crash leaves both pieces, which does no harm. */
+    struct place_files old = {0};
+    place_files_add(&old, ship_piece_path(chain->timeline, &idle).text, -1);
+    (void)place->remove(place, &old, place_deadline(place, 0));
+    place_files_deinit(&old);
+    return true;
+}
+
+/* A node that is down may have the entries that the others lack. But nothing is shipped meanwhile,
+ * and it may never return, so it gets about the time for a restart. */
+static int
+await_absent_node(struct shipper *shipper)
+{
+    struct ship_chain *chain = &shipper->chain;
+    uint64_t patience_ms = 2 * shipper->options->loss_ms;
+    if (patience_ms > ABSENT_NODE_MS_MAX)
+        patience_ms = ABSENT_NODE_MS_MAX;
+    if (chain->lacking_since_ns == 0)
+        chain->lacking_since_ns = skein_now_ns();
+    if (skein_now_ns() - chain->lacking_since_ns < patience_ms * SHIP_MS_NS)
+        return -SKEIN_EAGAIN;
+    return -SKEIN_ESTALE;
+}
+
+/* **Returns** as history_export. */
+static int
+continue_chain(struct shipper *shipper, uint64_t number)
+{
+    struct ship_chain *chain = &shipper->chain;
+    struct history_export export = {.path = shipper->options->piece_path,
+                                    .after = &chain->head.cursor};
+    end_idleness(chain);
+    int rc = shipper->cluster->export(shipper->cluster, &export);
+    if (rc < 0 && export.is_gap_unproven)
+        rc = await_absent_node(shipper);
+    else if (rc != -SKEIN_EIDENTITY)
+        chain->lacking_since_ns = 0;
+    if (rc == 0)
+        rc = append(shipper, &export, SHIP_LOG, number);
+    chain->before = export.cursor;
+    return rc;
+}
+
+/* ---- beginning ---- */
+
+static void
+adopt(struct ship_chain *chain, struct ship_timeline *timeline)
+{
+    ship_chain_deinit(chain);
+    chain->head = timeline->head;
+    timeline->head.cursor = (struct history_cursor){0};
+}
+
+static int
+store_start(struct shipper *shipper, struct history_export *export)
+{
+    struct ship_chain *chain = &shipper->chain;
+    struct ship_inventory inventory;
+    char id[SHIP_TIMELINE_BYTES];
+    struct ship_progress progress = {history_lineage_format(export->cursor.timeline, id)};
+    /* The export may have taken hours, so the number comes from a new listing. */
+    int rc = ship_inventory_read(shipper->place, false, &inventory);
+    struct ship_timeline *earlier = ship_inventory_find(&inventory, id);
+    if (earlier)
+        adopt(chain, earlier);
+    if (rc == 0 && shipper->cluster->tell_progress(shipper->cluster, &progress) == 0 &&
+        progress.parent[0])
+        memcpy(chain->head.parent, progress.parent, sizeof progress.parent);
+    if (rc == 0)
+        rc = append(shipper, export, SHIP_START, earlier ? earlier->last_number + 1 : 1);
+    if (rc == 0)
+        place_say(shipper->place, PLACE_INFO, "shipping timeline %.8s from %s", id,
+                  ship_time(export->from_ms).text);
+    if (rc == 0 && earlier && earlier->until_ms < export->from_ms)
+        place_say(shipper->place, PLACE_ERROR,
+                  "gap: the times from %s until then were not shipped, and cannot be restored",
+                  ship_time(earlier->until_ms).text);
+    if (rc == 0 && !earlier && inventory.count > 0 && !chain->head.parent[0])
+        place_say(shipper->place, PLACE_WARNING,
+                  "warning: this cluster is not known to continue timeline %.8s; if that has lost "
+                  "its disks, restore it before KEEP_DAYS have passed",
+                  inventory.timelines[inventory.count - 1].id);
+    ship_inventory_deinit(&inventory);
+    return rc;
+}
+
+static int
+begin_chain(struct shipper *shipper)
+{
+    struct history_export export = {.path = shipper->options->piece_path, .wants_base = true};
+    ship_chain_deinit(&shipper->chain);
+    shipper->chain.lacking_since_ns = 0;
+    int rc = shipper->cluster->export(shipper->cluster, &export);
+    if (rc == 0)
+        rc = store_start(shipper, &export);
+    history_cursor_deinit(&export.cursor);
+    shipper->maintenance.due_ns = 0;
+    return rc;
+}
+
+/* Continues the chain whose cursor the cluster accepts. **Returns** as history_export. */
+static int
+resume(struct shipper *shipper)
+{
+    struct ship_chain *chain = &shipper->chain;
+    struct ship_inventory inventory;
+    ship_chain_deinit(chain);
+    shipper->maintenance.gap_until_ms = 0; /* it may be another timeline's */
+    int rc = ship_inventory_read(shipper->place, false, &inventory);
+    if (rc == 0)
+        rc = -SKEIN_EIDENTITY;
+    else
+        chain->lacking_since_ns = 0;
+    for (size_t i = inventory.count; rc == -SKEIN_EIDENTITY && i-- > 0;) {
+        struct ship_timeline *timeline = &inventory.timelines[i];
+        if (timeline->head.last.number == 0)
+            continue;
+        adopt(chain, timeline);
+        /* A write that arrived late may have put an old cursor back. Going on with its number
+         * would give new entries to logs that a later backup is taken to cover. */
+        rc = continue_chain(shipper, timeline->last_number + 1);
+        if (rc == 0 && skein_now_ns() >= chain->warned_until_ns)
+            place_say(shipper->place, PLACE_INFO, "continuing timeline %.8s from %s, %s%s",
+                      timeline->id, ship_time(timeline->head.last.until_ms).text,
+                      chain->head.last.is_encrypted ? "encrypted for " : "NOT encrypted",
+                      chain->head.last.is_encrypted ? shipper->options->key : "");
+    }
+    ship_inventory_deinit(&inventory);
+    return rc;
+}
+
+/* Notices a second shipper by its cursor, and continues after that if it is further. Two that each
+ * went on from their own would give the same numbers to different times. */
+static void
+check_stored_head(struct shipper *shipper)
+{
+    struct ship_chain *chain = &shipper->chain;
+    struct place *place = shipper->place;
+    struct wire_writer text = {0};
+    struct ship_head stored = {0};
+    int order = 0;
+    int rc = place->read(place, ship_path(chain->timeline, "cursor").text, &text,
+                         place_deadline(place, 0));
+    if (rc == 0 && ship_head_parse(chain->timeline, bytes_borrow(text.data, text.count), &stored))
+        order = strcmp(ship_piece_name(chain->timeline, &stored.last).text,
+                       ship_piece_name(chain->timeline, &chain->head.last).text);
+    else if (rc == 0)
+        shipper->maintenance.due_ns = 0; /* more than the cursor may have gone */
+    ship_head_deinit(&stored);
+    wire_writer_deinit(&text);
+    if (order == 0)
+        return;
+    if (skein_now_ns() >= chain->warned_until_ns) {
+        place_say(place, PLACE_WARNING,
+                  "another skein-backup ship has stored this history in BACKUP_TO; run only one");
+        chain->warned_until_ns = skein_deadline_in(SHIP_HOUR_MS * SHIP_MS_NS);
+    }
+    end_idleness(chain);
+    if (order > 0)
+        ship_chain_deinit(chain);
+}
+
+int
+ship_chain_extend(struct shipper *shipper)
+{
+    struct ship_chain *chain = &shipper->chain;
+    int rc = -SKEIN_EIDENTITY;
+    if (chain->timeline[0])
+        check_stored_head(shipper);
+    if (chain->is_idle && replace_idle_piece(shipper))
+        return 0;
+    if (chain->timeline[0])
+        rc = continue_chain(shipper, chain->head.last.number + 1);
+    if (rc == -SKEIN_EIDENTITY)
+        rc = resume(shipper);
+    if (rc == -SKEIN_EIDENTITY || rc == -SKEIN_ESTALE)
+        rc = begin_chain(shipper);
+    return rc;
+}

@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SHIPPING_INVENTORY_H
+#define SHIPPING_INVENTORY_H
+
+#include "cluster/shipping/layout.h"
+
+/*
+ * What the shipped history can restore. It is judged by the files' names and the cursors alone,
+ * because the shipper has no private key. Only ship_inventory_read suspends.
+ */
+
+#define SHIP_KEYS_BYTES 256u
+
+/* A backup, and the logs that continue it. */
+struct ship_range {
+    struct ship_piece base;
+    uint64_t last_number, until_ms;
+};
+
+/* Pieces that were stored, and have gone. */
+struct ship_hole {
+    uint64_t first_number; /* 0: the backup before `last_number` */
+    uint64_t last_number, from_ms;
+};
+
+struct ship_timeline {
+    char id[SHIP_TIMELINE_BYTES];
+    struct ship_head head;
+    struct ship_piece *pieces; /* by number, kind and time */
+    size_t piece_count, piece_capacity;
+    bool has_parts; /* of interrupted uploads */
+
+    /* ship_timeline_judge derives the rest. */
+    struct ship_range *ranges;
+    size_t range_count, range_capacity;
+    struct ship_hole *holes;
+    size_t hole_count, hole_capacity;
+    uint64_t from_ms, until_ms; /* of all its pieces, restorable or not */
+    uint64_t begun_ms;          /* when its first piece was made */
+    uint64_t last_number;
+};
+
+struct ship_inventory {
+    struct ship_timeline *timelines; /* in the order in which they began */
+    size_t count, capacity;
+};
+
+/* ship_inventory_read - with @warns, it names foreign files and damaged cursors. Call deinit in
+ * either case. */
+int ship_inventory_read(struct place *place, bool warns,
+                        struct ship_inventory *out_inventory) SKEIN_MUST_CHECK;
+/* ship_inventory_find - NULL if it has no such timeline. */
+struct ship_timeline *ship_inventory_find(const struct ship_inventory *inventory, const char *id);
+void ship_inventory_deinit(struct ship_inventory *inventory);
+void ship_timeline_judge(struct ship_timeline *timeline);
+/* ship_timeline_present - the newest range, or NULL if none reaches the last piece. */
+const struct ship_range *ship_timeline_present(const struct ship_timeline *timeline);
+
+/* ---- periods.c ---- */
+
+struct ship_period {
+    enum { SHIP_RESTORABLE, SHIP_GAP, SHIP_MISSING } kind;
+    uint64_t from_ms, until_ms;
+    char detail[SHIP_KEYS_BYTES]; /* the keys that it needs, or the pieces that are missing */
+};
+
+/* ship_periods - the whole timeline, in order. **Ownership**: mem_free. */
+struct ship_period *ship_periods(const struct ship_timeline *timeline, size_t *out_count);
+/* ship_range_keys - those that a restore up to @until_ms needs; empty if it needs none. */
+void ship_range_keys(const struct ship_timeline *timeline, const struct ship_range *range,
+                     uint64_t until_ms, char out[SHIP_KEYS_BYTES]);
+struct ship_text ship_hole_text(const struct ship_hole *hole);
+
+/* ---- choice.c ---- */
+
+#define SHIP_LATEST UINT64_MAX
+
+struct ship_choice {
+    const struct ship_timeline *timeline;
+    const struct ship_range *range;
+    uint64_t time_ms;
+};
+
+/* ship_choose - the newest backup that leads to @time_ms, in a timeline that begins with @prefix.
+ * **Returns** 0; with @out_why, -SKEIN_ECORRUPT if pieces are missing, -SKEIN_EIDENTITY if several
+ * timelines could be meant, or -SKEIN_ENOTFOUND. */
+int ship_choose(const struct ship_inventory *inventory, uint64_t time_ms, const char *prefix,
+                struct ship_choice *out_choice, char out_why[512]) SKEIN_MUST_CHECK;
+/* ship_choose_older - move to an earlier backup that leads to the same time, if there is one. */
+bool ship_choose_older(struct ship_choice *choice);
+/* ship_choice_pieces - the backup, and then the logs. **Ownership**: mem_free. */
+struct ship_piece *ship_choice_pieces(const struct ship_choice *choice, size_t *out_count);
+
+/* ---- expiry.c ---- */
+
+struct ship_retention {
+    uint64_t oldest_ms; /* every time from then on stays restorable */
+    uint32_t count_min; /* of backups */
+};
+
+/* ship_expire - take what is no longer needed out of @inventory, and add it to @out_paths. The
+ * timeline @current always stays. */
+void ship_expire(struct ship_inventory *inventory, const char *current,
+                 struct ship_retention retention, struct place_files *out_paths);
+/* ship_select_backups - the nightly backups among @files, the oldest first. */
+void ship_select_backups(const struct place_files *files, struct place_files *out_backups);
+/* ship_expire_backups - the nightly backups to remove, now that @stored is among @files. */
+void ship_expire_backups(const struct place_files *files, const char *stored,
+                         struct ship_retention retention, struct place_files *out_paths);
+
+#endif

@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Looks at what the place really has, stores backups beside the chain, and removes what is old. It
+ * runs in a fiber of its own, so that a long upload does not hold up the chain.
+ */
+#include "cluster/shipping/internal.h"
+
+/* Beyond both, replaying the logs would take much longer than reading a backup. */
+#define LOG_BYTES_MIN (INT64_C(1) << 30)
+#define LOG_BYTES_PER_BASE_BYTE 4
+#define REMOVALS_PER_BASE 24u
+#define GAP_TOLD_MS (24 * SHIP_HOUR_MS)
+
+struct look {
+    char id[SHIP_TIMELINE_BYTES];
+    uint64_t until_ms;               /* of the chain, before the listing */
+    struct ship_inventory inventory; /* without the expired pieces */
+    struct place_files expired;
+    const struct ship_timeline *timeline; /* NULL if all of it has gone */
+    const struct ship_range *present;     /* NULL if the chain's end cannot be restored */
+};
+
+static void
+note_last_gap(struct ship_maintenance *maintenance, const struct ship_timeline *timeline)
+{
+    size_t count;
+    struct ship_period *periods = ship_periods(timeline, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (periods[i].kind != SHIP_GAP || periods[i].until_ms + GAP_TOLD_MS < timeline->until_ms)
+            continue;
+        maintenance->gap_from_ms = periods[i].from_ms;
+        maintenance->gap_until_ms = periods[i].until_ms;
+    }
+    mem_free(periods);
+}
+
+static void
+tell_contents(struct shipper *shipper, const struct look *look, uint64_t expired_ms)
+{
+    const struct ship_timeline *timeline = look->timeline;
+    struct ship_contents contents = {look->id, 0, expired_ms, SHIP_LOST_NEWEST};
+    for (size_t i = 0; timeline && i < timeline->range_count; i++)
+        if (i == 0 || timeline->ranges[i].base.from_ms < contents.from_ms)
+            contents.from_ms = timeline->ranges[i].base.from_ms;
+    if (timeline && look->present) {
+        contents.loss = timeline->hole_count > 0 ? SHIP_LOST_OLDER : SHIP_LOST_NONE;
+        ship_range_keys(timeline, look->present, UINT64_MAX, contents.keys);
+    }
+    if (timeline && strcmp(look->id, shipper->chain.timeline) == 0)
+        note_last_gap(&shipper->maintenance, timeline);
+    shipper->cluster->tell_contents(shipper->cluster, &contents);
+}
+
+static void
+look_deinit(struct look *look)
+{
+    ship_inventory_deinit(&look->inventory);
+    place_files_deinit(&look->expired);
+    *look = (struct look){0};
+}
+
+static int
+take_look(struct shipper *shipper, bool warns, struct look *look)
+{
+    const struct ship_options *options = shipper->options;
+    const struct ship_piece last = shipper->chain.head.last;
+    look_deinit(look);
+    if (!shipper->chain.timeline[0])
+        return -SKEIN_EAGAIN;
+    memcpy(look->id, shipper->chain.timeline, sizeof look->id);
+    look->until_ms = last.until_ms;
+    int rc = ship_inventory_read(shipper->place, warns, &look->inventory);
+    if (rc < 0)
+        return rc;
+    /* Neither this machine's clock nor the cluster's can remove anything alone. */
+    uint64_t now_ms = skein_wall_ns() / SHIP_MS_NS;
+    if (last.until_ms < now_ms)
+        now_ms = last.until_ms;
+    const struct ship_retention retention = {
+        now_ms > options->keep_ms ? now_ms - options->keep_ms : 0, options->keep_count};
+    ship_expire(&look->inventory, look->id, retention, &look->expired);
+    look->timeline = ship_inventory_find(&look->inventory, look->id);
+    if (look->timeline && look->timeline->last_number >= last.number)
+        look->present = ship_timeline_present(look->timeline);
+    tell_contents(shipper, look, retention.oldest_ms);
+    return 0;
+}
+
+static bool
+needs_other_key(const struct shipper *shipper, const struct look *look)
+{
+    const char *key = shipper->options->key;
+    struct ship_timeline timeline = *look->timeline;
+    char keys[SHIP_KEYS_BYTES];
+    /* The stored cursor may be older than ours. */
+    timeline.head = shipper->chain.head;
+    ship_range_keys(&timeline, look->present, UINT64_MAX, keys);
+    return strcmp(ship_head_key(&timeline.head, &look->present->base), key) != 0 ||
+           (keys[0] && strcmp(keys, key) != 0);
+}
+
+static bool
+is_base_due(const struct shipper *shipper, const struct look *look)
+{
+    const struct ship_maintenance *maintenance = &shipper->maintenance;
+    const struct ship_timeline *timeline = look->timeline;
+    struct place *place = shipper->place;
+    if (!timeline || !look->present) {
+        struct ship_text what = {"the last piece is missing"};
+        if (timeline && timeline->hole_count > 0)
+            what = ship_hole_text(&timeline->holes[timeline->hole_count - 1]);
+        place_say(place, PLACE_ERROR,
+                  "pieces have gone from BACKUP_TO, so a new backup follows: %s", what.text);
+        return true;
+    }
+    const struct ship_piece *base = &look->present->base;
+    if (needs_other_key(shipper, look)) {
+        place_say(place, PLACE_WARNING,
+                  "the last backup is not known to be for these BACKUP_RECIPIENTS, so a new backup "
+                  "follows; earlier times still need the former key");
+        return true;
+    }
+    if (maintenance->doubted_ms > base->until_ms &&
+        maintenance->doubted_ms != maintenance->cured_ms) {
+        place_say(place, PLACE_WARNING, "a rehearsal has failed, so a new backup follows");
+        return true;
+    }
+    int64_t log_bytes = 0;
+    for (size_t i = 0; i < timeline->piece_count; i++)
+        if (timeline->pieces[i].number > base->number)
+            log_bytes += timeline->pieces[i].bytes;
+    return base->until_ms + shipper->options->base_every_ms <= look->until_ms ||
+           (log_bytes > LOG_BYTES_MIN && log_bytes / LOG_BYTES_PER_BASE_BYTE > base->bytes);
+}
+
+static int
+store_base(struct shipper *shipper, const char *timeline)
+{
+    struct ship_chain *chain = &shipper->chain;
+    while (chain->is_replacing)
+        if (skein_sleep(skein_deadline_in(shipper->retry_ns / 8)) < 0)
+            return -SKEIN_ECANCELED;
+    if (strcmp(chain->timeline, timeline) != 0)
+        return -SKEIN_EAGAIN;
+    /* Only logs with higher numbers continue the backup, so the last piece must not grow. */
+    chain->is_idle = false;
+    uint64_t number = chain->head.last.number, doubted_ms = shipper->maintenance.doubted_ms;
+    const struct history_cursor *cursor = &chain->head.cursor;
+    struct history_cursor after = {.until_ms = cursor->until_ms};
+    memcpy(after.timeline, cursor->timeline, sizeof after.timeline);
+    for (size_t i = 0; i < cursor->count; i++)
+        history_cursor_add(&after, &cursor->chains[i].chain, cursor->chains[i].index);
+
+    struct history_export export = {
+        .path = shipper->options->base_path, .after = &after, .wants_base = true};
+    struct ship_piece piece;
+    int rc = shipper->cluster->export(shipper->cluster, &export);
+    if (rc == 0)
+        rc = ship_upload(shipper, &export, SHIP_BASE, number, &piece);
+    if (rc == 0)
+        shipper->maintenance.cured_ms = doubted_ms;
+    history_cursor_deinit(&export.cursor);
+    history_cursor_deinit(&after);
+    return rc;
+}
+
+static enum ship_outcome
+remove_expired(struct shipper *shipper, const struct look *look)
+{
+    struct place *place = shipper->place;
+    for (size_t i = 0; place->tidy && i < look->inventory.count; i++)
+        if (look->inventory.timelines[i].has_parts)
+            place->tidy(place, ship_path(look->inventory.timelines[i].id, "").text,
+                        place_long_deadline(place));
+    if (look->expired.count == 0)
+        return SHIP_DONE;
+    if (place->remove(place, &look->expired, place_long_deadline(place)) < 0) {
+        place_say(place, PLACE_ERROR, "old history could not be removed");
+        return SHIP_NOT_REMOVED;
+    }
+    place_say(place, PLACE_INFO, "removed %zu old files of the history", look->expired.count);
+    return SHIP_DONE;
+}
+
+enum ship_outcome
+ship_maintain(struct shipper *shipper)
+{
+    struct look look = {0};
+    enum ship_outcome outcome = SHIP_DONE;
+    bool removes = skein_now_ns() >= shipper->maintenance.removal_ns;
+    int rc = take_look(shipper, removes, &look);
+    if (rc == 0 && is_base_due(shipper, &look)) {
+        rc = store_base(shipper, look.id);
+        /* Only a listing proves that the backup is there, and may stand for older ones. */
+        if (rc == 0)
+            rc = take_look(shipper, false, &look);
+        if (rc < 0 || !look.present)
+            place_say(shipper->place, PLACE_ERROR,
+                      "no new backup was stored, and no history was removed");
+    }
+    if (rc < 0 || !look.present) {
+        outcome = SHIP_FAILED;
+    } else if (removes) {
+        shipper->maintenance.removal_ns =
+            skein_deadline_in(shipper->options->base_every_ms * SHIP_MS_NS / REMOVALS_PER_BASE);
+        outcome = remove_expired(shipper, &look);
+    }
+    look_deinit(&look);
+    return outcome;
+}

@@ -1,0 +1,7 @@
+# SPDX-License-Identifier: Apache-2.0
+# Only the program and the simulator ship, so this is no part of the installed libraries.
+shipping_lib = static_library('skein_shipping',
+  'place.c', 'sha256.c', 'layout.c', 'inventory.c', 'periods.c', 'choice.c', 'expiry.c',
+  'chain.c', 'maintenance.c', 'shipper.c',
+  include_directories: inc)
+shipping = declare_dependency(link_with: shipping_lib, dependencies: history)
