@@ -15,6 +15,8 @@ app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_stat
   'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
   'cluster/replicas.c', 'cluster/settings.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c',
   'cluster/verify.c')
+app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_bucket.c', 'bucket/fetch.c',
+  'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'history/places.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
 app_sources += files('history/cmd_history.c', 'history/list.c', 'history/save.c',
   'history/source.c', 'history/writes.c')
@@ -31,7 +33,7 @@ app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/download.c', 'snapshot
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]
-app_dependencies = [kv, replica, sim, linear]
+app_dependencies = [kv, replica, shipping, sim, linear]
 app_dependencies += quic
 app_dependencies += telemetry
 

@@ -145,7 +145,7 @@ static const struct flags_command cluster_command = {
         "release-stop NODE            end a reservation without stopping the node\n"
         "record-backup NAME SECONDS   note that a backup has been stored, and report a\n"
         "                             problem unless the next follows in time; 0 ends that\n"
-        "record-shipping SECONDS [UNTIL_MS [GAP_FROM_MS]]\n"
+        "record-shipping SECONDS [UNTIL_MS [GAP_FROM_MS]] [place=PLACE]\n"
         "                             the same for the end of the shipped history\n"
         "\nPartitions:\n"
         "partitions                   show the partition map, and each replica's lag\n"
@@ -324,8 +324,7 @@ record_shipping(struct cluster *cluster)
     return 0;
 }
 
-/* The same for record-backup and record-shipping, whose operations have no SKEIN subcommand either.
- */
+/* The same for record-backup and the like, whose operations have no SKEIN subcommand either. */
 static cluster_action_fn *
 find_backup_action(struct cluster *cluster, char **words, int count)
 {
@@ -333,15 +332,25 @@ find_backup_action(struct cluster *cluster, char **words, int count)
     cluster->action = words[0];
     cluster->operation = admin_operation_find(words[0]);
     bool is_backup = strcmp(words[0], "record-backup") == 0;
-    bool fits = is_backup ? count == 3 : count >= 2 && count <= 4;
+    bool fits = is_backup ? count == 3 : count >= 2 && count <= 1 + ADMIN_PARAM_COUNT_MAX;
     for (int i = 1; fits && i < count; i++) {
         const struct admin_param *param = &cluster->operation->params[i - 1];
-        json_object_set_new(cluster->args, param->name, admin_argument_of_text(param, words[i]));
+        char *equals = is_backup ? NULL : strchr(words[i], '=');
+        if (equals) {
+            *equals = '\0';
+            param = admin_param_find(cluster->operation, words[i]);
+        }
+        fits = param && param->name;
+        if (fits)
+            json_object_set_new(cluster->args, param->name,
+                                admin_argument_of_text(param, equals ? equals + 1 : words[i]));
     }
     if (fits && admin_arguments_check(cluster->operation, cluster->args, why))
         return is_backup ? run_plainly : record_shipping;
-    fprintf(stderr, "skein cluster: %s takes %s; %s\n", words[0],
-            is_backup ? "NAME SECONDS" : "SECONDS [UNTIL_MS [GAP_FROM_MS]]", why);
+    const char *form = is_backup ? "NAME SECONDS" : "NAME=VALUE...";
+    if (strcmp(words[0], "record-shipping") == 0)
+        form = "SECONDS [UNTIL_MS [GAP_FROM_MS]] [place=PLACE]";
+    fprintf(stderr, "skein cluster: %s takes %s; %s\n", words[0], form, why);
     return NULL;
 }
 
@@ -581,8 +590,8 @@ cmd_cluster(int argc, char **argv)
     cluster->args = json_object();
     if (is_about_settings(arguments, count))
         job.run = find_setting_action(cluster, arguments, count);
-    else if (strcmp(arguments[0], "record-backup") == 0 ||
-             strcmp(arguments[0], "record-shipping") == 0)
+    else if (strncmp(arguments[0], "record-", strlen("record-")) == 0 &&
+             admin_operation_find(arguments[0]))
         job.run = find_backup_action(cluster, arguments, count);
     else if (strcmp(arguments[0], "restart") == 0)
         job.run = find_restart_action(cluster, arguments, count);

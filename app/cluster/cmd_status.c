@@ -172,6 +172,8 @@ print_json(const struct status *status, json_t *nodes)
     }
     if (status->history)
         json_object_set(all, "history_from_ms", json_object_get(status->history, "from_ms"));
+    json_object_set(all, "places", json_object_get(status->history, "places"));
+    json_object_set(all, "rehearsals", json_object_get(status->history, "rehearsals"));
     cluster_print_json(all);
     json_decref(all);
 }
@@ -275,6 +277,7 @@ print_table(const struct status *status, const json_t *nodes, const int *results
         print_verdict(status->verdict);
     if (status->history)
         history_print_reach(status->history);
+    history_print_places(status->history);
 }
 
 static void

@@ -16,8 +16,6 @@
 #include "skein/shard.h"
 
 #define EXIT_DAMAGED 2
-#define EXIT_GAP 3
-#define EXIT_TIMELINE 4
 #define CURSOR_BYTES_MAX ((size_t)1 << 20)
 #define MIB (1024.0 * 1024.0)
 /* Each side of --around. */
@@ -110,6 +108,7 @@ print_nodes(const json_t *described, bool json, bool is_erased)
             printf("history: erased on the nodes that have answered; it begins again now\n");
         else
             history_print_reach(described);
+        history_print_places(described);
         printf("\n%-5s %10s %12s %12s  %s\n", "NODE", "WINDOW", "SIZE", "BUDGET", "HELD");
     }
     for (size_t i = 0; i < json_array_size(nodes); i++) {
@@ -299,6 +298,8 @@ export_piece(void *arg)
         rc = write_cursor(options->cursor, &export.cursor, why);
     if (rc == 0)
         print_export(&export, options->json);
+    else if (options->json && export.is_gap_unproven)
+        puts("{\"unproven_gap\":true}");
     history_cursor_deinit(&export.cursor);
     history_cursor_deinit(&after);
     if (rc == 0)
@@ -306,7 +307,7 @@ export_piece(void *arg)
     (void)!skein_file_unlink(part, 0);
     fprintf(stderr, "skein history: %s\n", why[0] ? why : skein_error_text(rc));
     if (rc == -SKEIN_ESTALE || rc == -SKEIN_EIDENTITY)
-        return rc == -SKEIN_ESTALE ? EXIT_GAP : EXIT_TIMELINE;
+        return rc == -SKEIN_ESTALE ? HISTORY_EXIT_GAP : HISTORY_EXIT_TIMELINE;
     return rc == -SKEIN_ECORRUPT ? EXIT_DAMAGED : 1;
 }
 

@@ -7,6 +7,10 @@
 
 /* The program's side of docs/design/0086-history.md. The functions run inside nodes_run. */
 
+/* Exit statuses of skein history export. */
+#define HISTORY_EXIT_GAP 3
+#define HISTORY_EXIT_TIMELINE 4
+
 /* ---- source.c ---- */
 
 /* The nodes at --connect. */
@@ -22,6 +26,11 @@ bool history_parse_moment(const char *command, const char *text, struct moment *
 /* history_print_reach - one line on a result of describe-history. */
 struct json_t;
 void history_print_reach(const struct json_t *described);
+
+/* ---- places.c ---- */
+
+/* history_print_places - the same for each place and its last rehearsal. */
+void history_print_places(const struct json_t *described);
 
 /* ---- save.c ---- */
 

@@ -71,7 +71,7 @@ FORMS = [
 BY_ROLE = """check-live check-ready get-openapi who-am-i get-cluster get-history list-slow-commands
     list-contended-keys get-health list-events get-metrics scrape get-log get-snapshot list-backups
     list-entries record-backup delete-backup publish-event list-audit verify get-verification
-    list-fatal-entries retry-entry describe-history record-shipping""".split()
+    list-fatal-entries retry-entry describe-history record-shipping record-inventory record-rehearsal""".split()
 
 
 def words_of(args):

@@ -69,6 +69,8 @@ OPERATIONS = {
     "download-backup": ("admin", {"name": "absent"}),
     "verify": ("admin", {}),
     "record-backup": ("admin", {"name": "none", "max_age_seconds": 0}),
+    "record-inventory": ("admin", {"place": "far:bucket", "missing": "none"}),
+    "record-rehearsal": ("admin", {"place": "far:bucket", "outcome": "restored"}),
     "record-shipping": ("admin", {"max_lag_seconds": 0}),
     "delete-backup": ("admin", {"name": "absent"}),
     "hold-history": ("admin", {"seconds": 0}),

@@ -135,9 +135,10 @@ if jansson.found() and have_quic
     test('cluster/offsite_' + case, find_program('offsite_test.py'), args: [skein_exe, case],
       suite: ['program', case in ['pipes', 'recipe'] ? 'long' : 'full'], timeout: 600)
   endforeach
-  foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables']
+  foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables', 'successor',
+                  'keys', 'health', 'downloads', 'outage']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
-      suite: ['program', case == 'pieces' ? 'long' : 'full'], timeout: 600)
+      suite: ['program', case in ['pieces', 'keys', 'health'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach kind : ['memory', 'lmdb']
     test('partition/directory_' + kind, find_program('directory_test.py'),

@@ -8,15 +8,17 @@ import datetime
 import json
 import os
 import pathlib
+import pty
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import until
-from offsite import Place, object_store
+from offsite import SCRIPT, Place, object_store
 from harness.store import Store
 
 SKEIN = os.path.abspath(sys.argv[1])
@@ -219,6 +221,129 @@ def case_rclone_variables():
         place.run(says="encrypted for 1", **noise)
         (store.dir / "backup").write_bytes(place.run("fetch", says="may be newer", **noise))
         store.run("snapshot", "verify", store.dir / "backup")
+
+
+def case_successor():
+    """All disks are lost, and the empty cluster that takes their place is shipped too."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store)
+        store.fill(2000)
+        mark(store, "value-old")
+        place.run("ship", "once")
+        place.run()
+        [nightly] = place.folder.glob("*.age")
+        nightly.rename(place.folder / "2020-01-01T000000Z.snap.age")
+        lost = place.pieces()[0].parent.name[:8]
+        store.kill(1)
+        shutil.rmtree(store.dir / "1")
+        store.start(1)
+        store.await_ready(1)
+        place.run("ship", "once", says=f"not known to continue timeline {lost}")
+        place.refuses("latest", 1, lost)
+        place.run("rehearse", status=1, says="--timeline")
+        assert not store.api(1, "GET", "history")["rehearsals"]
+        assert state_at(place, "latest", "--timeline", lost) == "value-old"
+        place.run()
+        place.run("fetch", says="2020-01-01T000000Z.snap.age has")
+
+
+def on_terminal(command, env):
+    """Answers each request for a passphrase, and returns their number."""
+    pid, terminal = pty.fork()
+    if pid == 0:
+        os.execvpe("bash", ["bash", "-c", command], env)
+    said, count = b"", 0
+    try:
+        while more := os.read(terminal, 4096):
+            said += more
+            if len(re.findall(rb"(?:Enter|Confirm) passphrase[^:]*: ", said)) > count:
+                count += 1
+                os.write(terminal, b"open sesame\n")
+    except OSError:
+        pass
+    os.close(terminal)
+    assert os.waitpid(pid, 0)[1] == 0, said
+    return count
+
+
+def case_keys():
+    """A new key is enough from then on, the former one is until then, and either is read once."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store)
+        place.run("ship", "once")
+        early = mark(store, "value-old")
+        place.run("ship", "once")
+        former, former_file = place.variables["BACKUP_RECIPIENTS"], (store.dir / "backup.key").rename(store.dir / "old.key")
+        place = Place(store)
+        new = place.variables["BACKUP_RECIPIENTS"]
+        place.run("ship", "once", says="a new backup follows")
+        mark(store, "value-new")
+        place.run("ship", "once", BACKUP_RECIPIENTS=new + b", " + new)
+        assert sum(".base" in piece.name for piece in place.pieces()) == 1
+        assert b"value-old" in place.run("fetch", "--at", early, BACKUP_IDENTITY=former_file)
+        place.run("fetch", "--at", "latest", status=2, says=new[:12].decode(), BACKUP_IDENTITY=former_file)
+        for text in (place.run("times").splitlines()[-1], store.run("status", "--connect", store.address()).stdout.encode()):
+            assert new[:12] in text and former[:12] not in text, text
+        assert b"value-new" in subprocess.check_output(
+            [SCRIPT, "fetch", "--at", "latest"], input=(store.dir / "backup.key").read_bytes(),
+            env=place.variables | {"BACKUP_IDENTITY": "/dev/stdin"})
+
+
+def problems_of(store):
+    return {one["code"]: one["severity"] for one in store.api(1, "GET", "cluster")["problems"]}
+
+
+def case_health():
+    """A rehearsal finds what the names cannot show, and the shipper repairs what it can."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store)
+        for _ in range(2):
+            place.run("ship", "once")
+        place.run("rehearse", status=64, says="BACKUP_IDENTITY", BACKUP_IDENTITY="")
+        place.run("rehearse", "--at", "2 hours ago", status=1, says="outside")
+        assert not problems_of(store)
+        start, log = place.pieces()
+        log.write_bytes(log.read_bytes()[:-1])
+        place.run("rehearse", status=2, says=log.name)
+        assert problems_of(store) == {"rehearsal_failed": "warning"}
+        place.run("ship", "once", says="a new backup follows")
+        place.run("rehearse", says="has restored")
+        assert not problems_of(store) and not list(place.temporary.iterdir())
+        status = store.run("status", "--connect", store.address()).stdout
+        assert f"{place.folder} can restore from" in status and "which restored timeline" in status, status
+        start.unlink()
+        place.run("ship", "once")
+        assert problems_of(store) == {"shipping_damaged": "notice"}
+
+
+def case_downloads():
+    """rclone succeeds without having fetched anything, as it does without the right to read."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_TO=f":local,nounc=true:{store.dir}/place")
+        for words in (["ship", "once"], ["ship", "once"], []):
+            place.run(*words)
+        assert [one["place"] for one in store.api(1, "GET", "history")["places"]] == [f":local:{place.folder}"]
+        (store.dir / "rclone").write_text(f'#!/bin/sh\n[ "$1" = "$SKIPPED" ] || exec {shutil.which("rclone")} "$@"\n')
+        (store.dir / "rclone").chmod(0o755)
+        path, stored = f"{store.dir}:{place.variables['PATH']}", place.pieces()
+        for skipped, *words in (("copy", "fetch"), ("copy", "fetch", "--at=latest"), ("cat", "times"), ("cat", "ship", "once")):
+            assert not place.run(*words, status=1, says="right to read", PATH=path, SKIPPED=skipped)
+        assert place.pieces() == stored
+        on_terminal("age -p -o ~/locked ~/backup.key", place.variables)
+        assert on_terminal(f"BACKUP_IDENTITY=~/locked {SCRIPT} fetch --at latest >~/backup", place.variables) == 1
+        store.run("snapshot", "verify", store.dir / "backup")
+
+
+def case_outage():
+    """However long the cluster is silent, the chain goes on where it was."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_MAX_LOSS_SECONDS="5", SKEIN_TIMEOUT_MS="2000")
+        with place.shipping():
+            store.processes[1].send_signal(signal.SIGSTOP)
+            until(lambda: store.log("ship").count("skein history:") >= 6, "the shipper has failed for long")
+            store.processes[1].send_signal(signal.SIGCONT)
+            place.await_time(mark(store, "value-end"))
+        assert sum(".start" in piece.name for piece in place.pieces()) == 1
 
 
 if not shutil.which("rclone") or not shutil.which("age"):

@@ -134,6 +134,7 @@ def first_backup(drill):
     drill.fired.add("NeverBackedUp")
     drill.ctl("record-backup", "first", 86400)
     drill.ctl("record-shipping", 86400)
+    drill.ctl("record-rehearsal", "far", "restored")
     drill.await_alerts("none", set().__eq__)
 
 
@@ -203,11 +204,34 @@ def old_backup(drill):
         drill.ctl("record-backup", "brief", 1)
         fires()
         drill.ctl("record-backup", "lasting", 86400)
-    with drill.fault("ShippingStalled", "ShippingGap") as fires:
+    with drill.fault("ShippingStalled", "ShippingGap", "ShippingDamaged", "RehearsalFailed") as fires:
+        drill.ctl("record-shipping", 86400, "place=far")
+        drill.ctl("record-inventory", "far", "older")
+        drill.ctl("record-rehearsal", "far", "failed")
         drill.ctl("record-shipping", 1, int(time.time() - 60) * 1000, 1)
         fires()
         drill.ctl("record-shipping", 0)
         drill.ctl("record-shipping", 86400)
+        drill.ctl("record-rehearsal", "far", "restored")
+
+
+def lost_history(drill):
+    with Drill(drill.skein, 1, "--shards=1") as single, single.watched():
+        with single.fault("NoUndo") as fires:
+            single.send("SET", "large", os.urandom(2 << 20).hex())
+            single.api(1, "POST", "snapshot")
+            single.kill(1)
+            shutil.rmtree(single.dir / "1/history")
+            single.restart(1, "--history-disk-bytes=1M")
+            fires()
+            single.restart(1)
+        with single.fault("HistoryStopped") as fires:
+            (single.dir / "1/history").rename(single.dir / "away")
+            (single.dir / "1/history").touch()
+            fires(single.work)
+            (single.dir / "1/history").unlink()
+            single.restart(1)
+    drill.fired |= single.fired
 
 
 def bad_clients(drill):
@@ -455,7 +479,7 @@ def etcd(skein):
 
 SHORT = [first_backup, dashboard, rolling_restart, full_memory, lost_nodes]
 WHOLE = [*SHORT, old_backup, bad_clients, full_disk, failing_checkpoint, pausing_leaders, slow_disk, wrong_clock,
-         expiring_certificate, crash_loop, corruption, damaged_value, isolated_learner, unfinished_upgrade]
+         expiring_certificate, crash_loop, corruption, damaged_value, isolated_learner, lost_history, unfinished_upgrade]
 
 
 def main(skein, *names):

@@ -208,6 +208,8 @@ skein_admin_close(struct skein_admin *admin)
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges.figures);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges.backup);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges.shipping);
+    skein_metrics_remove(skein_shard_metrics(), &admin->gauges.rehearsals);
+    skein_metrics_remove(skein_shard_metrics(), &admin->gauges.history);
     skein_metrics_remove(skein_shard_metrics(), &admin->verify_gauges);
     destroy(admin);
 }

@@ -130,6 +130,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     list_nodes(health);
     health_judge_nodes(health);
     health_judge_backup(health);
+    health_judge_history(health);
     health_judge_shipping(health);
     health_judge_digests(health);
     health_judge_discovery(health);

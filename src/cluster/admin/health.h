@@ -68,7 +68,18 @@ struct health_backup {
 };
 
 struct health_shipping {
-    int64_t lag_s, lag_s_max, gap_s; /* all 0 if no shipping is recorded */
+    int64_t lag_s, lag_s_max, gap_s, reach_s, damaged_count; /* all 0 if no shipping is recorded */
+};
+
+struct health_rehearsals {
+    int64_t age_s, failed_count;
+    bool exist;
+};
+
+/* Of this node's own history. */
+struct health_history {
+    int64_t reach_s, is_stopped, lacks_undo;
+    bool is_exported;
 };
 
 /* The last figures, as metrics. Judging wakes every Raft group, so it happens only while
@@ -78,6 +89,8 @@ struct health_gauges {
     struct health_figures figures;
     struct health_backup backup;
     struct health_shipping shipping;
+    struct health_rehearsals rehearsals;
+    struct health_history history;
     struct partition_copies copies;
     uint64_t judged_ns;  /* 0: never */
     uint64_t changed_ns; /* when the evidence or the verdict last changed */
@@ -111,6 +124,7 @@ void health_judge_digests(struct health *health);
 void health_judge_discovery(struct health *health);
 void health_judge_backup(struct health *health);
 void health_backup_tick(struct skein_admin *admin);
+void health_judge_history(struct health *health);
 void health_judge_shipping(struct health *health);
 void health_shipping_tick(struct skein_admin *admin);
 

@@ -1,19 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * How far the history has left the cluster. Only the job that ships it knows what has been stored,
- * so it reports after each upload. The report is one record of the registry
- * (docs/design/0010-backups.md).
- */
+/* The problems and metrics of the places to which the history is shipped (places.h). */
 #include <inttypes.h>
 
-#include "cluster/admin/internal.h"
+#include "cluster/admin/places.h"
 #include "skein/metrics.h"
 
-#define RECORD_NAME "shipping"
-/* A gap cannot be repaired, so it is reported only for this long. */
-#define GAP_REPORT_MS (INT64_C(24) * 3600 * 1000)
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_shipping, member)
+#define TIMES "skein-backup times lists what can be restored"
 
+/* Each has the value of the worst place. */
 static const struct skein_metric metrics[] = {
     {"skein_cluster_shipping_lag_seconds", "The age of the end of the shipped history.",
      FIGURE(lag_s)},
@@ -21,138 +16,143 @@ static const struct skein_metric metrics[] = {
      FIGURE(lag_s_max)},
     {"skein_cluster_shipping_gap_seconds",
      "The length of the last gap in the shipped history, for a day after its end.", FIGURE(gap_s)},
+    {"skein_cluster_shipping_reach_seconds",
+     "The age of the earliest time that the shipped history can restore.", FIGURE(reach_s)},
+    {"skein_cluster_shipping_damaged_places", "The places that have lost pieces of the history.",
+     FIGURE(damaged_count)},
 };
 
-struct record {
-    json_int_t lag_s_max; /* 0 if there is no record */
-    json_int_t until_ms;
-    json_int_t gap_from_ms, gap_until_ms;
+static const struct skein_metric rehearsal_metrics[] = {
+    {"skein_cluster_rehearsal_age_seconds", "The time since a restore was last rehearsed.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct health_rehearsals, age_s)},
+    {"skein_cluster_rehearsal_failed_places", "The places whose last rehearsal has failed.",
+     SKEIN_GAUGE, SKEIN_FIELD(struct health_rehearsals, failed_count)},
 };
+
+static bool
+says(const json_t *record, const char *field, const char *text)
+{
+    return strcmp(admin_text(record, field), text) == 0;
+}
 
 static int64_t
-now_ms(void)
+age_ms(const json_t *record, const char *field)
 {
-    return (int64_t)(skein_wall_ns() / ADMIN_MS_NS);
-}
-
-static struct record
-read_record(const struct skein_admin *admin)
-{
-    struct store_table *registry = root_access_view(admin->root).registry;
-    struct bytes value;
-    if (!registry || !registry_get(registry, RECORD_NAME, &value))
-        return (struct record){0};
-    json_t *json = admin_json_parse(value.data, value.count, NULL);
-    bytes_unref(&value);
-    struct record record = {admin_integer(json, "max_lag_seconds"), admin_integer(json, "until_ms"),
-                            admin_integer(json, "gap_from_ms"),
-                            admin_integer(json, "gap_until_ms")};
-    json_decref(json);
-    /* A restored backup may have brought anything. */
-    if (record.lag_s_max < 0 || record.until_ms < 0 || record.gap_from_ms < 0 ||
-        record.gap_until_ms < record.gap_from_ms)
-        return (struct record){0};
-    return record;
-}
-
-static int
-write_record(struct admin_call *call, const json_t *json, bool removes, bool is_audited)
-{
-    struct wire_writer value = {0};
-    if (!removes)
-        admin_json_put(&value, json);
-    struct registry_update update = {.action = removes ? REGISTRY_DELETE : REGISTRY_PUT,
-                                     .name = bytes_borrow(RECORD_NAME, strlen(RECORD_NAME)),
-                                     .value = bytes_borrow(value.data, value.count),
-                                     .journal = ADMIN_JOURNAL_AUDIT};
-    int rc = is_audited
-                 ? admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns)
-                 : root_access_update(call->admin->root, &update, call->deadline_ns);
-    wire_writer_deinit(&value);
-    return rc;
-}
-
-void
-admin_record_shipping(struct admin_call *call)
-{
-    struct record old = read_record(call->admin), record = old;
-    json_int_t until_ms = admin_integer(call->args, "until_ms");
-    json_int_t gap_from_ms = admin_integer(call->args, "gap_from_ms");
-    if (gap_from_ms > until_ms) {
-        admin_fail(call, 400, "invalid", "a gap ends at until_ms, and cannot begin after that");
-        return;
-    }
-    record.lag_s_max = admin_integer(call->args, "max_lag_seconds");
-    if (until_ms > 0)
-        record.until_ms = until_ms;
-    else if (old.lag_s_max == 0)
-        record.until_ms = now_ms();
-    if (gap_from_ms > 0) {
-        record.gap_from_ms = gap_from_ms;
-        record.gap_until_ms = until_ms;
-    }
-    json_t *json = json_pack("{s:I,s:I,s:I,s:I}", "max_lag_seconds", record.lag_s_max, "until_ms",
-                             record.until_ms, "gap_from_ms", record.gap_from_ms, "gap_until_ms",
-                             record.gap_until_ms);
-    /* Mere progress is reported every few seconds, and would displace the whole audit log. */
-    bool is_audited = record.lag_s_max != old.lag_s_max || gap_from_ms > 0;
-    int rc = write_record(call, json, record.lag_s_max == 0, is_audited);
-    if (rc == -SKEIN_EAGAIN)
-        admin_fail(call, 409, "refused",
-                   "the cluster has %u tokens, grants, users and settings; remove some",
-                   REGISTRY_RECORD_COUNT_MAX);
-    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* so that a removal can be repeated */
-        admin_fail_with(call, rc, "");
-    else
-        admin_reply(call, json_incref(json));
-    json_decref(json);
-    if (is_audited)
-        admin_audit_log(call);
+    return (int64_t)(skein_wall_ns() / ADMIN_MS_NS) - admin_integer(record, field);
 }
 
 static struct health_shipping
-figures_of(const struct record *record)
+figures_of(const json_t *place)
 {
-    if (record->lag_s_max == 0)
-        return (struct health_shipping){0};
     /* A record from a clock that was far ahead must not pass for a new one until that time. */
-    struct health_shipping figures = {imaxabs(now_ms() - record->until_ms) / 1000,
-                                      record->lag_s_max};
-    if (record->gap_from_ms > 0 && now_ms() - record->gap_until_ms < GAP_REPORT_MS)
-        figures.gap_s = (record->gap_until_ms - record->gap_from_ms) / 1000 + 1;
+    struct health_shipping figures = {imaxabs(age_ms(place, "until_ms")) / 1000,
+                                      admin_integer(place, "max_lag_seconds")};
+    int64_t gap_from_ms = admin_integer(place, "gap_from_ms");
+    if (gap_from_ms > 0 && age_ms(place, "gap_until_ms") < PLACES_LOSS_REPORT_MS)
+        figures.gap_s = (admin_integer(place, "gap_until_ms") - gap_from_ms) / 1000 + 1;
+    if (admin_integer(place, "from_ms") > 0 && age_ms(place, "from_ms") > 0)
+        figures.reach_s = age_ms(place, "from_ms") / 1000;
+    figures.damaged_count = says(place, "missing", "older") || says(place, "missing", "newest");
     return figures;
+}
+
+/* What cannot be repaired is only a notice, because a rolling restart waits for "ok". */
+static void
+judge_place(struct health *health, const json_t *place)
+{
+    const struct health_shipping figures = figures_of(place);
+    const char *name = admin_text(place, "place"), *to = name[0] ? " to " : "";
+    if (figures.lag_s > figures.lag_s_max)
+        health_add(health,
+                   (struct health_problem){HEALTH_WARNING, "shipping_lag", 0,
+                                           "read the log of skein-backup ship; if you have given "
+                                           "the place up, run skein cluster record-shipping 0"},
+                   "the history of the last %" PRId64 " min %" PRId64 " s has not been shipped%s%s",
+                   figures.lag_s / 60, figures.lag_s % 60, to, name);
+    if (figures.gap_s > 0)
+        health_add(health, (struct health_problem){HEALTH_NOTICE, "shipping_gap", 0, TIMES},
+                   "the shipped history%s%s has a gap of %" PRId64 " min %" PRId64 " s",
+                   name[0] ? " in " : "", name, figures.gap_s / 60, figures.gap_s % 60);
+    if (says(place, "missing", "newest"))
+        health_add(health,
+                   (struct health_problem){HEALTH_WARNING, "shipping_damaged", 0,
+                                           "skein-backup ship stores a new backup; read its log"},
+                   "%s has lost pieces of the history, and cannot restore the present", name);
+    else if (figures.damaged_count > 0)
+        health_add(health,
+                   (struct health_problem){HEALTH_NOTICE, "shipping_damaged", 0,
+                                           "find out what removes files there; " TIMES},
+                   "%s has lost pieces of the history, which earlier times need", name);
 }
 
 void
 health_judge_shipping(struct health *health)
 {
-    struct record record = read_record(health->admin);
-    struct health_shipping figures = figures_of(&record);
-    if (figures.lag_s > figures.lag_s_max)
-        health_add(health,
-                   (struct health_problem){HEALTH_WARNING, "shipping_lag", 0,
-                                           "read the log of skein-backup ship"},
-                   "the history of the last %" PRId64 " min %" PRId64 " s has not been shipped",
-                   figures.lag_s / 60, figures.lag_s % 60);
-    if (figures.gap_s > 0)
-        health_add(health,
-                   (struct health_problem){HEALTH_NOTICE, "shipping_gap", 0,
-                                           "skein-backup times lists what can be restored"},
-                   "the shipped history has a gap of %" PRId64 " min %" PRId64 " s",
-                   figures.gap_s / 60, figures.gap_s % 60);
+    json_t *places = admin_places(health->admin), *rehearsals = admin_rehearsals(health->admin);
+    for (size_t i = 0; i < json_array_size(places); i++)
+        judge_place(health, admin_json_at(places, i));
+    for (size_t i = 0; i < json_array_size(rehearsals); i++)
+        if (says(admin_json_at(rehearsals, i), "outcome", "failed"))
+            health_add(
+                health,
+                (struct health_problem){HEALTH_WARNING, "rehearsal_failed", 0,
+                                        "correct what skein-backup rehearse names, and run "
+                                        "it again; skein cluster record-shipping 0 forgets it"},
+                "the last rehearsal of a restore from %s has failed",
+                admin_text(admin_json_at(rehearsals, i), "place"));
+    json_decref(places);
+    json_decref(rehearsals);
 }
 
-/* The series are absent without a record, because a lag of 0 would say that all is well. */
+/* The series are absent without a record, because zeros would say that all is well. */
+static void
+export_figures(void *figures, const struct skein_metric *rows, size_t count, bool was_exported,
+               bool is_exported)
+{
+    if (is_exported && !was_exported)
+        (void)!skein_metrics_add(skein_shard_metrics(), figures, rows, count, NULL, 0);
+    if (!is_exported && was_exported)
+        skein_metrics_remove(skein_shard_metrics(), figures);
+}
+
+static void
+count_rehearsals(struct skein_admin *admin)
+{
+    struct health_rehearsals *figures = &admin->gauges.rehearsals;
+    json_t *list = admin_rehearsals(admin);
+    bool was_exported = figures->exist;
+    *figures = (struct health_rehearsals){.exist = json_array_size(list) > 0};
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        int64_t age_s = imaxabs(age_ms(admin_json_at(list, i), "time_ms")) / 1000;
+        if (age_s > figures->age_s)
+            figures->age_s = age_s;
+        figures->failed_count += says(admin_json_at(list, i), "outcome", "failed");
+    }
+    json_decref(list);
+    export_figures(figures, rehearsal_metrics, BASE_COUNT_OF(rehearsal_metrics), was_exported,
+                   figures->exist);
+}
+
 void
 health_shipping_tick(struct skein_admin *admin)
 {
-    struct health_shipping *figures = &admin->gauges.shipping;
-    bool was_exported = figures->lag_s_max > 0;
-    struct record record = read_record(admin);
-    *figures = figures_of(&record);
-    if (figures->lag_s_max > 0 && !was_exported)
-        (void)!skein_metrics_add(skein_shard_metrics(), figures, metrics, BASE_COUNT_OF(metrics),
-                                 NULL, 0);
-    if (figures->lag_s_max == 0 && was_exported)
-        skein_metrics_remove(skein_shard_metrics(), figures);
+    struct health_shipping *worst = &admin->gauges.shipping;
+    json_t *places = admin_places(admin);
+    bool was_exported = worst->lag_s_max > 0;
+    *worst = (struct health_shipping){0};
+    for (size_t i = 0; i < json_array_size(places); i++) {
+        const struct health_shipping one = figures_of(admin_json_at(places, i));
+        if (i == 0 || one.lag_s - one.lag_s_max > worst->lag_s - worst->lag_s_max) {
+            worst->lag_s = one.lag_s;
+            worst->lag_s_max = one.lag_s_max;
+        }
+        if (one.gap_s > worst->gap_s)
+            worst->gap_s = one.gap_s;
+        if (i == 0 || one.reach_s < worst->reach_s)
+            worst->reach_s = one.reach_s;
+        worst->damaged_count += one.damaged_count;
+    }
+    json_decref(places);
+    export_figures(worst, metrics, BASE_COUNT_OF(metrics), was_exported, worst->lag_s_max > 0);
+    count_rehearsals(admin);
 }

@@ -399,9 +399,10 @@ admin_handler admin_list_settings, admin_set_setting, admin_unset_setting; /* op
 admin_handler admin_get_log, admin_list_entries, admin_compact_log;        /* op_storage.c */
 admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
 admin_handler admin_create_backup, admin_stream_backup, admin_download_backup, admin_delete_backup;
-admin_handler admin_verify, admin_get_verification;       /* verify_report.c */
-admin_handler admin_record_backup;                        /* health_backup.c */
-admin_handler admin_record_shipping;                      /* health_shipping.c */
+admin_handler admin_verify, admin_get_verification; /* verify_report.c */
+admin_handler admin_record_backup;                  /* health_backup.c */
+/* places.c */
+admin_handler admin_record_shipping, admin_record_inventory, admin_record_rehearsal;
 admin_handler admin_describe_history, admin_read_history; /* op_history.c */
 admin_handler admin_hold_history, admin_erase_history;
 admin_handler admin_list_contended_keys;                                       /* op_insight.c */

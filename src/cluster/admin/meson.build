@@ -4,7 +4,7 @@ admin_json = dependency('jansson')
 admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'settings.c')
 admin_sources = admin_role_sources + files('admin.c', 'arguments.c', 'audit.c', 'call.c',
   'client.c', 'command.c', 'command_text.c', 'command_words.c', 'crashes.c', 'credentials.c', 'events.c',
-  'forward.c', 'health.c', 'health_backup.c', 'health_shipping.c',
+  'forward.c', 'health.c', 'health_backup.c', 'health_history.c', 'health_shipping.c', 'places.c',
   'health_discovery.c',
   'health_groups.c', 'health_nodes.c',
   'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_history.c', 'op_insight.c', 'op_members.c',

@@ -2,7 +2,7 @@
 /* The history from which a point in time is restored (docs/design/0086-history.md). */
 #include <stdio.h>
 
-#include "cluster/admin/internal.h"
+#include "cluster/admin/places.h"
 #include "cluster/history/keeper.h"
 
 #define HOLD_SECONDS_DEFAULT 86400
@@ -55,10 +55,12 @@ reply_with_survey(struct admin_call *call, const struct history_request *request
         json_t *nodes = json_array();
         for (size_t i = 0; i < survey.node_count; i++)
             json_array_append_new(nodes, describe_node(&survey.nodes[i]));
-        admin_reply(call, json_pack("{s:s,s:o,s:i,s:o}", "timeline",
-                                    history_lineage_format(survey.timeline, timeline), "from_ms",
-                                    admin_json_count(reaches ? (int64_t)from_ms : -1), "partition",
-                                    (int)partition, "nodes", nodes));
+        admin_reply(call,
+                    json_pack("{s:s,s:o,s:i,s:o,s:o,s:o}", "timeline",
+                              history_lineage_format(survey.timeline, timeline), "from_ms",
+                              admin_json_count(reaches ? (int64_t)from_ms : -1), "partition",
+                              (int)partition, "nodes", nodes, "places", admin_places(call->admin),
+                              "rehearsals", admin_rehearsals(call->admin)));
     }
     history_survey_deinit(&survey);
     wire_writer_deinit(&reply);

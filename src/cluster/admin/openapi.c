@@ -181,12 +181,27 @@ static const struct {
     {"KeptHistory",
      "Every moment since `from_ms` can be restored, and `partition` is what limits that. A restore "
      "or a recovery begins another `timeline`.",
-     "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[]"},
+     "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
+     "rehearsals:Rehearsal[]"},
+    {"Place",
+     "What a bucket or folder can restore. `missing` is none, older or newest as of `listed_ms`, "
+     "or "
+     "unknown. The newest time needs `keys`. What is unknown is 0 or empty.",
+     "place:string timeline:string from_ms:integer until_ms:integer keys:string missing:string "
+     "listed_ms:integer max_lag_seconds:integer gap_from_ms:integer gap_until_ms:integer"},
+    {"Inventory",
+     "The last listing of a place. At `shrunk_ms`, unless 0, its oldest pieces had gone.",
+     "place:string timeline:string missing:string from_ms:integer keys:string shrunk_ms:integer "
+     "time_ms:integer"},
+    {"Rehearsal", "The last attempt to restore from a place. `outcome` is restored or failed.",
+     "place:string outcome:string source:string moment_ms:integer seconds:integer keys:string "
+     "time_ms:integer"},
     {"NodeHistory", "A node that was not reached has only an `error`.",
      "node:integer error:string? window_ms:integer? bytes:integer? budget_bytes:integer? "
      "held_until_ms:integer?"},
     {"Shipping", "How far the history is stored, and its last gap; 0 if there was none.",
-     "max_lag_seconds:integer until_ms:integer gap_from_ms:integer gap_until_ms:integer"},
+     "max_lag_seconds:integer until_ms:integer gap_from_ms:integer gap_until_ms:integer "
+     "parent_timeline:string? rehearsal_failed_ms:integer?"},
     {"Backup", "A file on the node.", "name:string bytes:integer time_ms:integer"},
     {"Events", "Oldest first. Pass `cursor` as `after` to continue.",
      "events:Event[] cursor:string"},

@@ -24,6 +24,10 @@
     .choices = more "observer monitor member-manager admin"}
 #define PUBLIC_KEY(required) {"key", ADMIN_HEX, required, "An Ed25519 public key.", 64, 64}
 #define BACKUP(required, more) {"name", ADMIN_NAME, required, "The backup's name" more "."}
+#define PLACE(required) {"place", ADMIN_TEXT, required, "The bucket or folder.", 1, 200}
+#define TIMELINE {"timeline", ADMIN_HEX, false, "Refuse unless the cluster has this one.", 32, 32}
+#define AGE_KEYS {"keys", ADMIN_TEXT, false, "The public keys for which it is encrypted.", 1, 256}
+#define UNIX_MS(name, help) {name, ADMIN_INTEGER, false, help, 1, INT64_C(1) << 52}
 #define OPTION {"name", ADMIN_NAME, true, "The option, such as maxmemory."}
 #define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
 #define DATABASE {"db", ADMIN_INTEGER, false, "The database; 0 by default.", 0, 15}
@@ -235,7 +239,7 @@ const struct admin_operation admin_operations[] = {
        "Report a problem if no backup follows within this time. 0 removes the record.", 0,
        INT64_C(3650) * 86400}}},
     {"record-shipping", "PUT", V1 "/shipping", ADMIN, 200, "Shipping", admin_record_shipping,
-     "Note how far the history has been stored in a safe place.", LOCAL | ADMIN_ROUTINE,
+     "Note how far the history has been stored in a safe place.", ADMIN_ROUTINE,
      {{"max_lag_seconds", ADMIN_INTEGER, true,
        "Report a problem once the stored history ends longer ago. 0 removes the record.", 0,
        INT64_C(3650) * 86400},
@@ -243,7 +247,19 @@ const struct admin_operation admin_operations[] = {
        "Where it ends, in Unix time. By default as before, or now if there is no record.", 1,
        INT64_C(1) << 52},
       {"gap_from_ms", ADMIN_INTEGER, false, "The history from here to until_ms is lost.", 1,
-       INT64_C(1) << 52}}},
+       INT64_C(1) << 52}, PLACE(false), TIMELINE}},
+    {"record-inventory", "PUT", V1 "/inventory", ADMIN, 200, "Inventory", admin_record_inventory,
+     "Note what a listing of the shipped history has shown.", ADMIN_ROUTINE,
+     {PLACE(true), {"missing", ADMIN_CHOICE, true, "The times that need pieces which have gone.",
+       .choices = "none older newest"},
+      UNIX_MS("from_ms", "The earliest time that can be restored, if there is one."),
+      UNIX_MS("expired_ms", "Earlier times are removed on purpose."), AGE_KEYS, TIMELINE}},
+    {"record-rehearsal", "PUT", V1 "/rehearsal", ADMIN, 200, "Rehearsal", admin_record_rehearsal,
+     "Note that a restore from a place has just been tried.", LOCAL | ADMIN_SELF_AUDITED,
+     {PLACE(true), {"outcome", ADMIN_CHOICE, true, "How it went.", .choices = "restored failed"},
+      {"source", ADMIN_TEXT, false, "The backup or the timeline.", 1, 160},
+      UNIX_MS("moment_ms", "The time that was restored."),
+      {"seconds", ADMIN_INTEGER, false, "How long it took.", 0, INT32_MAX}, AGE_KEYS}},
 
     {"describe-history", "GET", V1 "/history", OBSERVER, 200, "KeptHistory", admin_describe_history,
      "Show how far back a restore can reach, and each node's history.", LOCAL},

@@ -6,6 +6,7 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/crashes.h"
+#include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
 #include "cluster/admin/storage_risk.h"
 #include "core/io/space.h"
@@ -381,6 +382,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         json_object_set_new(report, "files", admin_json_format("%s", admin->insight.files));
     admin_report_settings(admin, report);
     admin_report_discovery(admin, report);
+    admin_report_history(admin, report);
     admin_report_crashes(admin, report);
     if (admin->partitions)
         add_connections(report, admin);

@@ -279,6 +279,46 @@ groups:
             new backup. `skein-backup times` lists what can be restored. If the upload is too slow
             or often stalls, let the nodes keep more history. This alert ends after a day.
 
+      - alert: SkeinShippingDamaged
+        expr: max by (namespace, job) (skein_cluster_shipping_damaged_places{job=~"skein.*"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Pieces of the shipped history of {{ $labels.job }} have gone"
+          description: >-
+            Something other than the shipper has removed files, usually a lifecycle rule of the
+            bucket. `skein status` names the place, and `skein-backup times` lists what can still be
+            restored. The shipper stores a new backup if the present needs one.
+
+      - alert: SkeinRehearsalFailed
+        expr: max by (namespace, job) (skein_cluster_rehearsal_failed_places{job=~"skein.*"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A trial restore of {{ $labels.job }} has failed"
+          description: >-
+            A real restore would fail in the same way. Run `skein-backup rehearse`, which names the
+            file or the key, and correct that. This alert ends when a rehearsal succeeds.
+
+      - alert: SkeinHistoryStopped
+        expr: skein_history_stopped{job=~"skein.*"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not record its history"
+          description: >-
+            Unless another replica records them, these writes can be neither undone nor shipped.
+            `skein status` names the cause, which is usually a full disk or a hold that has used up
+            the budget.
+
+      - alert: SkeinNoUndo
+        expr: skein_history_without_undo{job=~"skein.*"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not undo a mistake"
+          description: >-
+            The node cannot keep an earlier checkpoint, and the history is not shipped. `skein
+            status` says how much room it needs. Provide that, or run `skein-backup ship`.
+
       - alert: SkeinNeverBackedUp
         expr: |-
           count by (namespace, job) (skein_cluster_health{job=~"skein.*"})

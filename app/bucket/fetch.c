@@ -1,0 +1,281 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A backup from the shipped history. This downloads the pieces, and skein snapshot replays them. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "app/bucket/bucket.h"
+#include "cluster/history/archive.h"
+#include "skein/file.h"
+
+#define ATTEMPT_COUNT 5
+/* Beside the exit statuses. */
+#define NOT_ARRIVED (-1)
+#define BASE_UNREADABLE (-2)
+
+/* **Returns** whether pieces are missing. */
+static bool
+print_times(FILE *to, const struct ship_inventory *inventory)
+{
+    bool has_holes = false;
+    for (size_t i = 0; i < inventory->count; i++) {
+        const struct ship_timeline *timeline = &inventory->timelines[i];
+        size_t count;
+        struct ship_period *periods = ship_periods(timeline, &count);
+        for (size_t k = 0; k < count; k++) {
+            const struct ship_period *period = &periods[k];
+            fprintf(to, "%.8s  %s  %s  ", timeline->id, ship_time(period->from_ms).text,
+                    ship_time(period->until_ms).text);
+            if (period->kind == SHIP_GAP)
+                fputs("gap: it was not shipped", to);
+            if (period->kind == SHIP_RESTORABLE)
+                fputs(period->detail[0] ? "can be restored; key: " : "can be restored", to);
+            fprintf(to, "%s\n", period->detail);
+        }
+        mem_free(periods);
+        has_holes |= timeline->hole_count > 0;
+    }
+    return has_holes;
+}
+
+static bool
+read_inventory(struct bucket *bucket, struct ship_inventory *out_inventory)
+{
+    if (ship_inventory_read(&bucket->place, true, out_inventory) < 0)
+        return false;
+    if (out_inventory->count == 0)
+        place_say(&bucket->place, PLACE_ERROR,
+                  "there is no history in BACKUP_TO; skein-backup ship stores it");
+    return out_inventory->count > 0;
+}
+
+int
+bucket_times(struct bucket *bucket)
+{
+    struct ship_inventory inventory;
+    int status = 1;
+    if (read_inventory(bucket, &inventory)) {
+        printf("%-8s  %-24s  %s\n", "timeline", "from", "until");
+        status = print_times(stdout, &inventory) ? BUCKET_EXIT_DAMAGED : 0;
+    }
+    ship_inventory_deinit(&inventory);
+    return status;
+}
+
+/* rclone takes an object that it may not read for an empty folder, and succeeds. */
+bool
+bucket_has_arrived(struct bucket *bucket, const char *path, const char *name, int64_t bytes)
+{
+    struct skein_stat stat;
+    if (skein_file_stat(path, &stat) < 0) {
+        place_say(&bucket->place, PLACE_WARNING,
+                  "%s was listed, but is missing now, or there is no right to read it", name);
+        return false;
+    }
+    if (bytes < 0 || stat.size_bytes == (uint64_t)bytes)
+        return true;
+    place_say(&bucket->place, PLACE_WARNING,
+              "%s has arrived with %" PRIu64 " of its %" PRId64 " bytes", name, stat.size_bytes,
+              bytes);
+    return false;
+}
+
+static struct bucket_text
+pieces_folder(const struct bucket *bucket)
+{
+    return bucket_text("%s/history", bucket->work);
+}
+
+static int
+unpack(struct bucket *bucket, const struct ship_timeline *timeline, const struct ship_piece *piece,
+       const char *folder)
+{
+    const struct ship_text name = ship_piece_name(timeline->id, piece);
+    const struct ship_text stored = ship_path(timeline->id, name.text);
+    const struct bucket_text from = bucket_text("%s/%s", folder, name.text);
+    const struct bucket_text to = bucket_text("%s/%s", pieces_folder(bucket).text, name.text);
+    const char *key = ship_head_key(&timeline->head, piece);
+    if (!bucket_has_arrived(bucket, from.text, stored.text, piece->bytes))
+        return NOT_ARRIVED;
+    if (!piece->is_encrypted && bucket_is_folder(bucket))
+        return tool_run(bucket, &(struct tool){{"cp", from.text, to.text}}) == 0 ? 0 : NOT_ARRIVED;
+    if (!piece->is_encrypted)
+        return skein_file_rename(from.text, to.text) == 0 ? 0 : NOT_ARRIVED;
+    if (bucket_decrypt(bucket, from.text, to.text)) {
+        if (!bucket_is_folder(bucket))
+            (void)!skein_file_unlink(from.text, 0);
+        return 0;
+    }
+    (void)!skein_file_unlink(to.text, 0);
+    if (!bucket_has_arrived(bucket, from.text, stored.text, piece->bytes))
+        return NOT_ARRIVED;
+    place_say(&bucket->place, PLACE_ERROR,
+              "cannot decrypt %s: it is damaged, or for another key; its key is %s", stored.text,
+              key);
+    return piece->kind == SHIP_LOG ? BUCKET_EXIT_DAMAGED : BASE_UNREADABLE;
+}
+
+/* The logs after the moment only end its open transactions, and the replay refuses if it misses
+ * one. So the former key is enough for the last seconds before a new one. */
+static bool
+is_dispensable(const struct ship_choice *choice, const struct ship_piece *piece)
+{
+    const struct ship_head *head = &choice->timeline->head;
+    return piece->from_ms > choice->time_ms &&
+           strcmp(ship_head_key(head, piece), ship_head_key(head, &choice->range->base)) != 0;
+}
+
+static int
+download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_count)
+{
+    const struct ship_timeline *timeline = choice->timeline;
+    struct ship_piece *pieces = ship_choice_pieces(choice, out_count);
+    struct bucket_text folder = bucket_text("%s/download", bucket->work);
+    struct place_files names = {0};
+    (void)!skein_file_remove_tree(folder.text);
+    (void)!skein_file_remove_tree(pieces_folder(bucket).text);
+    int status = skein_file_mkdir(pieces_folder(bucket).text, 0700) == 0 ? 0 : 1;
+    if (status != 0)
+        place_say(&bucket->place, PLACE_ERROR, "cannot write to %s; see TMPDIR", bucket->work);
+    for (size_t i = 0; status == 0 && i < *out_count; i++) {
+        place_files_add(&names, ship_piece_name(timeline->id, &pieces[i]).text, pieces[i].bytes);
+        if (pieces[i].is_encrypted)
+            status = bucket_need_identity(bucket, names.list[i].name);
+    }
+    if (bucket_is_folder(bucket))
+        folder = bucket_text("%shistory/%s", bucket->root, timeline->id);
+    else if (status == 0 &&
+             bucket_download(bucket, ship_path(timeline->id, "").text, &names, folder.text) < 0)
+        status = NOT_ARRIVED;
+    for (size_t i = 0; status == 0 && i < *out_count; i++) {
+        status = unpack(bucket, timeline, &pieces[i], folder.text);
+        if (status == BUCKET_EXIT_DAMAGED && is_dispensable(choice, &pieces[i])) {
+            place_say(&bucket->place, PLACE_INFO,
+                      "going on without it, since it is of later times");
+            status = 0;
+            *out_count = i;
+        }
+    }
+    place_files_deinit(&names);
+    mem_free(pieces);
+    return status;
+}
+
+/* A backup for a new key may reach back to times that the former key can restore too. */
+static bool
+choose_other_key(struct ship_choice *choice)
+{
+    const struct ship_head *head = &choice->timeline->head;
+    const char *key = ship_head_key(head, &choice->range->base);
+    char needed[SHIP_KEYS_BYTES];
+    while (ship_choose_older(choice)) {
+        ship_range_keys(choice->timeline, choice->range, choice->time_ms, needed);
+        if (!strstr(needed, key))
+            return true;
+    }
+    return false;
+}
+
+static int
+hand_over(struct bucket *bucket, const struct bucket_restore *restore)
+{
+    const struct bucket_text folder = pieces_folder(bucket);
+    struct archive archive;
+    char why[512] = "";
+    int rc = archive_open(&archive, folder.text, why);
+    archive_close(&archive);
+    if (rc < 0) {
+        place_say(&bucket->place, PLACE_ERROR, "%s", why);
+        return BUCKET_EXIT_DAMAGED;
+    }
+    if (tool_run(bucket, &(struct tool){{"mv", "-T", "--", folder.text, restore->into}}) != 0) {
+        place_say(&bucket->place, PLACE_ERROR, "cannot create %s", restore->into);
+        return 1;
+    }
+    place_say(&bucket->place, PLACE_INFO,
+              "%s has the history of %s that leads to %s, NOT encrypted", restore->into,
+              restore->source, ship_time(restore->time_ms).text);
+    return 0;
+}
+
+static int
+replay(struct bucket *bucket, const struct bucket_restore *restore, size_t piece_count)
+{
+    const struct bucket_text folder = pieces_folder(bucket);
+    struct bucket_text at = bucket_text("%s", restore->at);
+    /* "10 minutes ago" must not have moved while the pieces were downloaded. */
+    if (restore->moment.kind == MOMENT_TIME)
+        at = bucket_text("@%" PRIu64 ".%03" PRIu64, restore->time_ms / 1000,
+                         restore->time_ms % 1000);
+    place_say(&bucket->place, PLACE_INFO, "replaying %s up to %s; pieces: %zu", restore->source,
+              ship_time(restore->time_ms).text, piece_count);
+    const struct tool tool = {{"skein", "snapshot", "save", restore->to ? restore->to : "-", "--at",
+                               at.text, "--history", folder.text,
+                               restore->program ? "--program" : NULL, restore->program},
+                              .shares_output = !restore->to};
+    int status = tool_run(bucket, &tool);
+    (void)!skein_file_remove_tree(folder.text);
+    return status < 0 ? 1 : status;
+}
+
+static int
+fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
+           struct bucket_restore *restore)
+{
+    uint64_t time_ms =
+        restore->moment.kind == MOMENT_LATEST ? SHIP_LATEST : restore->moment.time_ms;
+    struct ship_choice choice;
+    char why[512];
+    int rc = ship_choose(inventory, time_ms, restore->timeline, &choice, why);
+    if (rc < 0) {
+        place_say(&bucket->place, PLACE_ERROR, "%s; BACKUP_TO has:", why);
+        (void)print_times(stderr, inventory);
+        restore->is_attempted = rc == -SKEIN_ECORRUPT;
+        return rc == -SKEIN_ECORRUPT ? BUCKET_EXIT_DAMAGED : 1;
+    }
+    const struct ship_timeline *timeline = choice.timeline;
+    restore->time_ms = time_ms = choice.time_ms;
+    snprintf(restore->source, sizeof restore->source, "timeline %.8s", timeline->id);
+    for (size_t i = 0; i < timeline->hole_count; i++)
+        if (timeline->holes[i].from_ms >= time_ms &&
+            timeline->holes[i].from_ms <= time_ms + HISTORY_SKEW_MS)
+            place_say(&bucket->place, PLACE_WARNING, "shortly after that time, %s",
+                      ship_hole_text(&timeline->holes[i]).text);
+    size_t count;
+    int status;
+    do {
+        ship_range_keys(timeline, choice.range, time_ms, restore->keys);
+        status = download(bucket, &choice, &count);
+    } while (status == BASE_UNREADABLE && choose_other_key(&choice));
+    if (status != 0)
+        return status == BASE_UNREADABLE ? BUCKET_EXIT_DAMAGED : status;
+    return restore->into ? hand_over(bucket, restore) : replay(bucket, restore, count);
+}
+
+int
+bucket_fetch_history(struct bucket *bucket, struct bucket_restore *restore)
+{
+    /* The shipper replaces the piece of an idle cluster, and removes old ones. */
+    for (int attempt = 0; attempt < ATTEMPT_COUNT; attempt++) {
+        struct ship_inventory inventory;
+        restore->is_attempted = true;
+        int status =
+            read_inventory(bucket, &inventory) ? fetch_from(bucket, &inventory, restore) : 1;
+        ship_inventory_deinit(&inventory);
+        if (status != NOT_ARRIVED)
+            return status;
+    }
+    place_say(&bucket->place, PLACE_ERROR, "cannot fetch the history");
+    return 1;
+}
+
+bool
+bucket_has_history(struct bucket *bucket)
+{
+    struct place *place = &bucket->place;
+    struct place_files folders = {0};
+    /* After a failure there may be some, and the attempt to read it says more. */
+    bool has =
+        place->list(place, "history/", &folders, place_deadline(place, 0)) < 0 || folders.count > 0;
+    place_files_deinit(&folders);
+    return has;
+}

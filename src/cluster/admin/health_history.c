@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Whether the nodes' own history can undo a mistake. One that is merely short is no problem. */
+#include <inttypes.h>
+
+#include "cluster/admin/places.h"
+#include "cluster/history/keeper.h"
+#include "skein/metrics.h"
+
+#define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_history, member)
+
+static const struct skein_metric metrics[] = {
+    {"skein_history_reach_seconds",
+     "The age of the earliest time that this node's history can restore; 0 if there is none.",
+     FIGURE(reach_s)},
+    {"skein_history_stopped", "1 while this node fails to record its history.", FIGURE(is_stopped)},
+    {"skein_history_without_undo",
+     "1 while this node cannot keep a checkpoint to undo from, and no history is shipped.",
+     FIGURE(lacks_undo)},
+};
+
+/* Shipping needs no checkpoint on the node, and the place then has the undo. */
+static const char *
+trouble_of(const struct history_standing *standing, bool is_shipped)
+{
+    if (standing->state == HISTORY_WRITE_FAILED)
+        return "stopped";
+    if (standing->state == HISTORY_NO_ROOM && !standing->is_recording)
+        return "full";
+    if (standing->state == HISTORY_LARGE_TABLE && !is_shipped)
+        return "table";
+    if (standing->state == HISTORY_NO_ROOM && !is_shipped)
+        return standing->is_budget ? "budget" : "disk";
+    return NULL;
+}
+
+void
+admin_report_history(struct skein_admin *admin, json_t *report)
+{
+    const struct history_standing standing = history_keeper_standing(admin->root->history);
+    const char *trouble = trouble_of(&standing, admin->gauges.shipping.lag_s_max > 0);
+    struct health_history *figures = &admin->gauges.history;
+    uint64_t now_ms = skein_wall_ns() / ADMIN_MS_NS;
+    if (!figures->is_exported && admin->root->history)
+        (void)!skein_metrics_add(skein_shard_metrics(), figures, metrics, BASE_COUNT_OF(metrics),
+                                 NULL, 0);
+    *figures = (struct health_history){.is_exported = admin->root->history != NULL};
+    if (standing.from_ms > 0 && standing.from_ms < now_ms)
+        figures->reach_s = (int64_t)(now_ms - standing.from_ms) / 1000;
+    if (!trouble)
+        return;
+    figures->is_stopped = standing.state == HISTORY_WRITE_FAILED || !standing.is_recording;
+    figures->lacks_undo = !figures->is_stopped;
+    json_object_update_new(report,
+                           json_pack("{s:s,s:I}", "history_trouble", trouble, "history_wanted_mib",
+                                     (json_int_t)(standing.wanted_bytes >> 20) + 1));
+}
+
+/* A small disk may be a choice, and must not hold up a rolling restart, which waits for "ok". */
+static void
+judge_node(struct health *health, const struct health_node *node)
+{
+    const char *trouble = admin_text(node->report, "history_trouble");
+    struct health_problem problem = {HEALTH_NOTICE, "no_undo", node->number};
+    if (strcmp(trouble, "stopped") == 0) {
+        problem = (struct health_problem){HEALTH_WARNING, "history_stopped", node->number,
+                                          "read its log, and check the folder history in its data "
+                                          "directory"};
+        health_add(health, problem, "node %u cannot write its history", node->number);
+    } else if (strcmp(trouble, "full") == 0) {
+        problem =
+            (struct health_problem){HEALTH_WARNING, "history_stopped", node->number,
+                                    "free some disk space, raise --history-disk-bytes, or end "
+                                    "a hold with skein history release"};
+        health_add(health, problem, "node %u has no room to record its history", node->number);
+    } else if (strcmp(trouble, "table") == 0) {
+        problem.fix = "run skein-backup ship";
+        health_add(health, problem, "node %u has no undo, because its LMDB table is too large",
+                   node->number);
+    } else if (trouble[0]) {
+        problem.fix = "enlarge its disk, or run skein-backup ship";
+        if (strcmp(trouble, "budget") == 0)
+            problem.fix = "raise --history-disk-bytes, or run skein-backup ship";
+        health_add(health, problem,
+                   "node %u has no undo, because its history needs %" PRId64 " MiB", node->number,
+                   admin_integer(node->report, "history_wanted_mib"));
+    }
+}
+
+void
+health_judge_history(struct health *health)
+{
+    for (uint32_t i = 0; i < health->node_count; i++)
+        judge_node(health, &health->nodes[i]);
+}

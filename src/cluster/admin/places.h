@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ADMIN_PLACES_H
+#define ADMIN_PLACES_H
+
+#include "cluster/admin/internal.h"
+
+/*
+ * What each place outside the cluster can restore. Only the jobs that store and fetch know that, so
+ * they report it, and the registry keeps their reports (docs/design/0010-backups.md).
+ */
+
+/* A loss cannot be repaired, so it is reported only for this long. */
+#define PLACES_LOSS_REPORT_MS (INT64_C(24) * 3600 * 1000)
+
+/* admin_places, admin_rehearsals - new arrays of the schemas Place and Rehearsal. */
+json_t *admin_places(const struct skein_admin *admin);
+json_t *admin_rehearsals(const struct skein_admin *admin);
+
+/* health_history.c: the same for the node's own history. */
+void admin_report_history(struct skein_admin *admin, json_t *report);
+
+#endif
