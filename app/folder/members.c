@@ -41,9 +41,10 @@ setup_print_backup_steps(const struct folder *folder)
 {
     struct folder_text host = folder_bare_host(folder->backup_host);
     printf("  rsync -rc snapshot.* root@%s:/etc/skein/\n"
+           "  ssh root@%s systemctl enable --now skein-ship\n"
            "  ssh root@%s systemctl enable --now skein-snapshot.timer\n"
            "  ssh root@%s systemctl start skein-snapshot\n",
-           folder->backup_host, host.text, host.text);
+           folder->backup_host, host.text, host.text, host.text);
 }
 
 static void

@@ -56,6 +56,10 @@ print_restart(const struct setup *setup)
     if (folder->backup_host[0] &&
         !(is_rolling && folder_find_host(&folder->machines, folder->backup_host)))
         printf("  rsync -rc snapshot.* root@%s:/etc/skein/\n", folder->backup_host);
+    /* systemd copies a unit's password when it starts. */
+    if (folder->backup_host[0])
+        printf("  ssh root@%s systemctl try-restart skein-ship\n",
+               folder_bare_host(folder->backup_host).text);
 }
 
 static bool
@@ -398,7 +402,7 @@ setup_backups(struct setup *setup)
          !folder_copy(folder, RCLONE_CONFIG, FOLDER_BACKUP_SECRETS "/" RCLONE_CONFIG)) ||
         !write_backup_env(folder, place, recipient.text) || !folder_save(folder))
         return false;
-    setup_print_next(folder, "To take a backup now, and every night");
+    setup_print_next(folder, "To ship the history, and back up now and nightly");
     setup_print_backup_steps(folder);
     return true;
 }

@@ -26,7 +26,7 @@ cd / && exec env -i PATH="$PATH" nsenter --net="/run/netns/n${host#db}" sh -c "$
 # Runs the ExecStart lines of a unit, with its EnvironmentFile and its credentials.
 SYSTEMCTL = """eval "unit=\\${$#}"
 case $unit in *.timer) exec test -f "$TOP/packaging/$unit" ;; esac
-[ "$1" != stop ] || [ -e "/run/$unit.pid" ] || exit 0
+[ "$1" != stop ] && [ "$1" != try-restart ] || [ -e "/run/$unit.pid" ] || exit 0
 instance=${unit#*@}
 text=$(sed -e "s/%i/$instance/g; s|@BINDIR@/||" \\
     "$TOP/packaging/$(echo "$unit" | sed 's/@.*/@/').service.in")
@@ -37,7 +37,9 @@ for file in "$(field LoadCredential | cut -d: -f2)"/*; do
 done
 set -a
 . "$(field EnvironmentFile)"
-STATE_DIRECTORY=/var/lib/$(field StateDirectory)
+STATE_DIRECTORY=/var/lib/$(field StateDirectory) CREDENTIALS_DIRECTORY=/run/credentials/$unit.service
+# One round proves the shipper's settings and credentials.
+[ "$unit" = skein-ship ] && exec sh -ec "BACKUP_MAX_LOSS_SECONDS=3600 $(field ExecStart) once"
 [ "$(field Type)" = oneshot ] && exec sh -ec "$(field ExecStart)"
 if [ -e "/run/$unit.pid" ]; then
     case $1 in enable | start) exit ;; esac

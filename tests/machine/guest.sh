@@ -109,6 +109,13 @@ has_greeting() { session "skein get greeting --connect db$1:7001" && grep -x hel
 mark() { cursor=$(journalctl -q -n 1 -o cat --show-cursor | sed -n 's/^-- cursor: //p'); }
 logged() { journalctl -q --after-cursor "$cursor" -p "$1" -u "$2" | grep -e "$3"; }
 
+# The later steps count the nightly job's files, and move the clock by days.
+end_shipping() {
+    systemctl --quiet disable --now skein-ship
+    must 'skein cluster record-shipping 0'
+    rm -r /srv/my-bucket/skein/history
+}
+
 quiet_restarts() {
     lies_on data0 /var/lib/skein/2 || fail "the data disk is unused"
     [ -z "$(find /etc/skein/*.secrets -type f ! -perm 0600)" ] || fail "a secret's mode is not 0600"
@@ -251,7 +258,7 @@ etcd() {
     dpkg -i skein-etcd.deb >/tmp/out 2>&1 || fail "skein-etcd does not install: $(tail -n 3 /tmp/out)"
     rm -r skein-admin /srv/my-bucket
     guide_etcd
-    systemctl stop skein-etcd@{1,2,3}
+    systemctl stop skein-ship skein-etcd@{1,2,3}
 }
 
 if [ -e kernel ] || [ -e drill ]; then
@@ -262,6 +269,7 @@ elif [ -e brief ]; then
     dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
     make_machines
     guide_set_up
+    end_shipping
     quiet_restarts
     systemctl stop skein@{1,2,3}
     etcd
@@ -270,6 +278,7 @@ elif [ ! -e rebooted ]; then
     upgrade
     make_machines
     guide_set_up
+    end_shipping
     quiet_restarts
     guide_new_secrets
     reload_and_crash

@@ -46,6 +46,8 @@ guide_set_up() {
     step Connect && printed '^hello$'
     cp rclone.conf skein-admin
     step Back && step Monitor && printed skein_kv_tls_certificate_expiry_seconds
+    until session 'skein status' && grep -q 'can restore from' session.out; do sleep 0.2; done
+    step Back 2 && printed 'which restored timeline'
     session 'redis-cli -h db1 -p 7001 PING'
     printed 'requires TLS'
     must 'redis-cli -h db1 -p 7001 --tls --cacert ca.pem GET greeting' && printed NOAUTH
