@@ -28,7 +28,7 @@ int net_race_run(const struct net_race *race, uint64_t deadline_ns) SKEIN_MUST_C
 static inline const char *
 net_dial_error_text(int code)
 {
-    bool is_of_lookup = code == -SKEIN_EAGAIN || code == -SKEIN_ENOTFOUND || code == -SKEIN_EPROTO;
+    bool is_of_lookup = code == -SKEIN_EAGAIN || code == -SKEIN_ENOTFOUND;
     return is_of_lookup ? skein_dns_error_text(code) : skein_error_text(code);
 }
 

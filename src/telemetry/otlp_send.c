@@ -4,6 +4,7 @@
 
 #include "compress/flate.h"
 #include "core/backoff.h"
+#include "core/why.h"
 #include "http/exchange.h"
 #include "skein/fiber.h"
 #include "skein/log.h"
@@ -112,9 +113,12 @@ attempt(struct otlp_target *target, const struct skein_http_request *request, ui
     struct skein_http_exchange *x;
     const char *response;
     size_t bytes;
-    int rc = skein_http_fetch(target->client, request, &x, deadline_ns);
+    char why[SKEIN_WHY_BYTES] = "";
+    struct skein_http_request explained = *request;
+    explained.out_why = why;
+    int rc = skein_http_fetch(target->client, &explained, &x, deadline_ns);
     if (rc < 0)
-        return rc;
+        return why[0] ? why_report(rc, why) : rc;
     /* Over HTTP the status decides, and the body is read only to keep the connection. */
     rc = skein_http_body(x, &response, &bytes, deadline_ns);
     uint64_t pause_ns;

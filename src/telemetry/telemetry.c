@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The fibers that hand spans and metrics to an exporter. */
+#include <string.h>
+
 #include "base/mem.h"
 #include "base/options.h"
 #include "core/owner.h"
@@ -15,6 +17,7 @@ struct signal {
     const char *name;
     uint64_t failure_count;
     bool is_failing;
+    struct why_collector why; /* of the export in progress */
 };
 
 struct skein_telemetry {
@@ -73,10 +76,13 @@ close_metrics(struct skein_telemetry *telemetry)
 static void
 note_result(struct signal *signal, int rc)
 {
+    char quoted[600];
+    const char *why = why_collected(&signal->why, rc);
+    why_collect(NULL);
     signal->failure_count += rc < 0;
     if (rc < 0 && !signal->is_failing)
-        skein_log(SKEIN_LOG_WARN, "telemetry", "export fails", "signal=%s why=\"%s\"", signal->name,
-                  skein_error_text(rc));
+        skein_log(SKEIN_LOG_WARN, "telemetry", "export fails", "signal=%s why=%s", signal->name,
+                  skein_log_quote(quoted, sizeof quoted, why, strlen(why)));
     else if (rc >= 0 && signal->is_failing)
         skein_log(SKEIN_LOG_INFO, "telemetry", "export works again", "signal=%s", signal->name);
     signal->is_failing = rc < 0;
@@ -101,6 +107,7 @@ export_batch(struct skein_telemetry *telemetry, const struct skein_span_data **b
     for (struct skein_span_record *record = telemetry->tracer.first;
          record && count < telemetry->tracer.wake_count; record = record->next)
         batch[count++] = &record->data;
+    why_collect(&telemetry->traces.why);
     int rc = options->exporter.export_spans(options->exporter.arg, batch, count,
                                             skein_deadline_in(options->span_timeout_ns));
     *(rc < 0 ? &telemetry->failed_count : &telemetry->exported_count) += count;
@@ -145,6 +152,7 @@ run_metrics(void *arg)
         due_ns = skein_deadline_in(options->metric_interval_ns);
         uint64_t deadline_ns = skein_deadline_in(options->metric_timeout_ns);
         struct skein_snapshot *snapshot = skein_snapshot_open();
+        why_collect(&telemetry->metrics.why);
         int rc = skein_metrics_gather(snapshot, deadline_ns);
         if (rc == 0)
             rc = options->exporter.export_metrics(options->exporter.arg, snapshot, deadline_ns);

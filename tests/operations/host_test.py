@@ -66,6 +66,11 @@ def a_dead_name_server_is_named(nodes):
         nodes.start(node, "--discover", source, "--expect", 3, *secret(), wrap=dead)
         nodes.logged(node, "discovery has no answer.*db.test.*name servers")
         nodes.stop(node)
+    nodes.start(1, "--data", "alone", wrap=dead, env={
+        "OTEL_EXPORTER_OTLP_ENDPOINT": "http://db.test:4318", "OTEL_METRIC_EXPORT_INTERVAL": 100,
+        "OTEL_EXPORTER_OTLP_TIMEOUT": 1000})
+    nodes.logged(1, "export fails.*name server")
+    nodes.kill(1)
 
 
 class Lan:
