@@ -127,7 +127,7 @@ begin_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
         int rc = take_line(parser, data, count, "too big mbulk count string", &bytes);
         if (rc <= 0)
             return rc;
-        if (!header_number(data + parser->position, bytes, &argc) || argc > KV_ARGC_MAX)
+        if (!header_number(data + parser->position, bytes, &argc) || argc > INT32_MAX)
             return broken(parser, "invalid multibulk length");
         parser->position += bytes + 1;
     }
@@ -174,10 +174,13 @@ end_bulk(struct kv_resp *parser, const uint8_t *data, size_t count)
         return 0;
     if (data[parser->position + bytes + 1] != '\n')
         return broken(parser, "expected CRLF after bulk string");
-    mem_grow(&parser->argv, &parser->argv_capacity, parser->argc, sizeof(parser->argv[0]));
-    /* An offset until the command is complete: the buffer may move. */
-    parser->argv[parser->argc++] =
-        (struct kv_arg){.data = (const uint8_t *)(uintptr_t)parser->position, .count = bytes};
+    if (parser->argc_wanted <= KV_ARGC_MAX) {
+        mem_grow(&parser->argv, &parser->argv_capacity, parser->argc, sizeof(parser->argv[0]));
+        /* An offset until the command is complete: the buffer may move. */
+        parser->argv[parser->argc] =
+            (struct kv_arg){.data = (const uint8_t *)(uintptr_t)parser->position, .count = bytes};
+    }
+    parser->argc++;
     parser->position += bytes + 2;
     parser->bulk_bytes = -1;
     return 1;
@@ -201,7 +204,7 @@ next_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
         if (rc > 0)
             rc = end_bulk(parser, data, count);
     }
-    if (rc <= 0)
+    if (rc <= 0 || parser->argc > KV_ARGC_MAX)
         return rc;
     for (uint32_t i = 0; i < parser->argc; i++)
         parser->argv[i].data = data + (uintptr_t)parser->argv[i].data;
@@ -265,6 +268,16 @@ take_whole_command(struct kv_resp *parser, const uint8_t *data, size_t count)
     return (size_t)(at - data);
 }
 
+static int
+refuse_arguments(struct kv_resp *parser)
+{
+    snprintf(parser->error, sizeof(parser->error),
+             "ERR the command has %" PRIu32 " arguments, and the limit is %u; divide it",
+             parser->argc, KV_ARGC_MAX);
+    parser->argc = 0;
+    return -SKEIN_ETOOBIG;
+}
+
 static __attribute__((noinline)) int
 next_general(struct kv_resp *parser, const uint8_t *data, size_t count, size_t *out_consumed)
 {
@@ -288,7 +301,7 @@ next_general(struct kv_resp *parser, const uint8_t *data, size_t count, size_t *
         parser->argc_wanted = 0;
         if (parser->argc) {
             *out_consumed = consumed;
-            return 1;
+            return parser->argc > KV_ARGC_MAX ? refuse_arguments(parser) : 1;
         }
     }
 }

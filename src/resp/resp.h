@@ -41,7 +41,7 @@ struct kv_resp {
      */
     struct kv_arg *argv;
     uint32_t argc;
-    /* After -SKEIN_EPROTO: the text for the client, without the dash. */
+    /* After an error: the text for the client, without the dash. */
     char error[96];
 
     /* The parser's own. Positions count from the first byte of the command being parsed. */
@@ -63,7 +63,8 @@ void kv_resp_deinit(struct kv_resp *parser);
  * @data, @count: everything received that has not been consumed; @out_consumed: bytes that may be
  * dropped now (with a command: all of it; without: empty lines and empty arrays only).
  * **Returns** 1: a command in argv and argc (at least one argument); 0: more bytes are needed;
- * -SKEIN_EPROTO: the stream is broken permanently, `error` says how; -SKEIN_ENOMEM.
+ * -SKEIN_EPROTO: the stream is broken permanently, `error` says how; -SKEIN_ETOOBIG: a command
+ * with too many arguments was consumed, `error` says so, and the stream goes on; -SKEIN_ENOMEM.
  */
 int kv_resp_next(struct kv_resp *parser, const uint8_t *data, size_t count,
                  size_t *out_consumed) SKEIN_MUST_CHECK;

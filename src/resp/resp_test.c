@@ -84,7 +84,7 @@ broken_headers(void **state)
     expect("*x\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*3\n", "!ERR Protocol error: invalid multibulk length");
-    expect("*1048577\r\n", "!ERR Protocol error: invalid multibulk length");
+    expect("*2147483648\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*99999999999999999999\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*+1\r\n", "!ERR Protocol error: invalid multibulk length");
     expect("*1\r\nGET\r\n", "!ERR Protocol error: expected '$', got 'G'");

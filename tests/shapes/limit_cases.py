@@ -82,3 +82,15 @@ def scripts_drain_a_full_store(shape):
         expect_error(transact(client, ["LPOP", "a"], script("#!lua\nreturn 1")), "EXECABORT", "OOM")
         expect(transact(client, ["LLEN", other], script("return redis.call('del', KEYS[2])")), [3, 1])
     expect(client("LLEN", "a"), 7)
+
+
+@case(sampled=True)
+def too_many_arguments_keep_the_connection(shape):
+    client, count = shape.client(2), 1 << 20
+    expect(client("SET", "kept", 1), OK)
+    client.send("MULTI", "DEL kept")
+    client.socket.sendall(b"*%d\r\n$3\r\nDEL\r\n" % (count + 1) + b"$1\r\nk\r\n" * count)
+    client.send("EXEC", "GET kept")
+    _, _, refusal, outcome, value = (client.read() for _ in range(5))
+    expect(refusal, "ERR the command has 1048577 arguments, and the limit is 1048576; divide it")
+    expect((outcome.split()[0], value), ("EXECABORT", b"1"))

@@ -469,6 +469,19 @@ count_skipped(struct kv_conn *conn, struct kv_turn *turn)
     return rc;
 }
 
+/* The parser has passed over a command with too many arguments. */
+static __attribute__((cold)) int
+refuse_arguments(struct kv_conn *conn, struct kv_turn *turn)
+{
+    int rc = kv_turn_end(conn, turn);
+    if (rc < 0)
+        return rc;
+    kv_reply_error(conn_buffer_out(conn), conn->parser.error);
+    if (conn->multi.open)
+        kv_conn_multi_spoil(conn);
+    return conn->output.mode >= KV_REPLIES_SKIP_NEXT ? count_skipped(conn, turn) : 0;
+}
+
 /* A read that needed shard 0 has reset the count, and counts once however long it was. Otherwise a
  * client whose pipelines all have such a command would move back and forth for each. */
 static void
@@ -504,6 +517,12 @@ execute_input(struct kv_conn *conn)
                                   conn->input.end - conn->input.begin, &consumed);
         conn->migration.is_parsed = false;
         conn->input.begin += consumed;
+        if (parsed == -SKEIN_ETOOBIG) {
+            parsed = 1;
+            if ((rc = refuse_arguments(conn, &turn)) < 0)
+                break;
+            continue;
+        }
         if (parsed <= 0)
             break;
         rc = conn->migration.current ? handle_migrated_command(conn, &turn)
