@@ -22,10 +22,10 @@
 static const struct {
     const char *prefix;
     load_open_fn *open;
-} schemes[] = {{"redis://", load_open_resp}, {"http://", load_open_http},
-               {"https://", load_open_http}, {"grpc://", OPEN_RPC},
-               {"grpcs://", OPEN_RPC},       {"tcp://", OPEN_MSG},
-               {"ipc://", OPEN_MSG}};
+} schemes[] = {{"redis://", load_open_resp}, {"rediss://", load_open_resp},
+               {"http://", load_open_http},  {"https://", load_open_http},
+               {"grpc://", OPEN_RPC},        {"grpcs://", OPEN_RPC},
+               {"tcp://", OPEN_MSG},         {"ipc://", OPEN_MSG}};
 
 static bool
 has_prefix(const char *text, const char *prefix)
@@ -42,8 +42,9 @@ misfit(const struct skein_load_request *r)
         return "a command, a key count and a pipeline are only for redis://";
     if ((r->method || r->http2) && !http)
         return "a method and HTTP/2 are only for http:// and https://";
-    if (r->ca_file && !has_prefix(r->url, "https") && !has_prefix(r->url, "grpcs"))
-        return "a certificate authority is only for https:// and grpcs://";
+    if (r->ca_file && !has_prefix(r->url, "https") && !has_prefix(r->url, "grpcs") &&
+        !has_prefix(r->url, "rediss"))
+        return "a certificate authority is only for https://, grpcs:// and rediss://";
     if (r->header_count && !http && !has_prefix(r->url, "grpc"))
         return "headers are only for http://, https://, grpc:// and grpcs://";
     if (r->dialect && !has_prefix(r->url, "tcp") && !has_prefix(r->url, "ipc"))
@@ -66,9 +67,10 @@ skein_load_target_open(struct skein_load_target **out_target,
             return FAIL_WITH(-SKEIN_EINVALID, out_why, "%s", why);
         return schemes[i].open(out_target, request, out_why);
     }
-    return FAIL_WITH(-SKEIN_EINVALID, out_why,
-                     "the URL must begin with redis://, http://, https://, grpc://, grpcs://, "
-                     "or for messaging tcp:// or ipc://");
+    return FAIL_WITH(
+        -SKEIN_EINVALID, out_why,
+        "the URL must begin with redis://, rediss://, http://, https://, grpc://, grpcs://, "
+        "or for messaging tcp:// or ipc://");
 }
 
 void

@@ -3,6 +3,7 @@
  * scanned but not built, so that a request costs little more than its two socket calls. */
 #include <errno.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/decimal.h"
 #include "base/prng.h"
@@ -10,10 +11,11 @@
 #include "http/url.h"
 #include "resp/resp_reply.h"
 #include "net/dial.h"
-#include "skein/file.h"
+#include "skein/tls.h"
 #include "testkit/load/load.h"
 
 #define RANDOM_BODY "{random-body}"
+#define THEN "{then}"
 #define KEY_DIGIT_COUNT 12
 #define OK_BYTES 5u
 #define KEY_COUNT_MAX UINT64_C(1000000000000)
@@ -25,6 +27,8 @@ struct resp_target {
     char name[WHY_BYTES];
     struct http_url address;
     struct skein_dns *dns;
+    struct skein_tls *tls; /* NULL for redis:// */
+    uint32_t reply_count;  /* of a batch */
     struct wire_writer login, batch;
     size_t *key_offsets, key_offset_count, key_offset_capacity; /* into the batch */
     size_t *random_offsets, random_offset_count, random_offset_capacity, random_bytes;
@@ -35,7 +39,7 @@ struct resp_target {
 
 struct connection {
     struct resp_target *target;
-    int handle;
+    struct skein_stream *stream;
     struct wire_writer input;
     char batch[];
 };
@@ -101,14 +105,21 @@ encode_batch(struct resp_target *target, const struct skein_load_request *reques
         return FAIL_WITH(-SKEIN_EINVALID, out_why,
                          "the body is not used; give a command such as SET key:{key} {body}");
     for (uint32_t n = 0; n < target->base.batch_count; n++) {
-        put_header(&target->batch, '*', word_count);
-        for (size_t i = 0; i < word_count; i++)
-            put_word(target, request, words[i]);
+        for (size_t first = 0, end; first <= word_count; first = end + 1) {
+            for (end = first; end < word_count && strcmp(words[end], THEN) != 0;)
+                end++;
+            if (end == first)
+                return FAIL_WITH(-SKEIN_EINVALID, out_why, THEN " must stand between two commands");
+            put_header(&target->batch, '*', end - first);
+            for (size_t i = first; i < end; i++)
+                put_word(target, request, words[i]);
+            target->reply_count++;
+        }
         if (target->batch.count > BATCH_BYTES_MAX)
             return FAIL_WITH(-SKEIN_EINVALID, out_why, "a pipeline of commands exceeds 64 MiB");
     }
-    size_t at =
-        (size_t)snprintf(target->name, WHY_BYTES, "redis://%.100s", target->address.authority);
+    size_t at = (size_t)snprintf(target->name, WHY_BYTES, "%s://%.100s",
+                                 target->tls ? "rediss" : "redis", target->address.authority);
     for (size_t i = 0; i < word_count && at < WHY_BYTES; i++)
         at += (size_t)snprintf(target->name + at, WHY_BYTES - at, " %s", words[i]);
     return 0;
@@ -180,7 +191,7 @@ receive(struct connection *c, uint32_t count, uint64_t deadline_ns, char out_why
         input->count = have;
         wire_put_space(input, 2048);
         ssize_t n =
-            skein_socket_recv(c->handle, input->data + have, input->capacity - have, deadline_ns);
+            skein_stream_read(c->stream, input->data + have, input->capacity - have, deadline_ns);
         if (n <= 0)
             return n < 0 ? (int)n : FAIL_WITH(-SKEIN_EEOF, out_why, "the server hung up");
         input->count = have + (size_t)n;
@@ -206,15 +217,17 @@ resp_call(void *connection, uint64_t deadline_ns, char out_why[WHY_BYTES])
     for (size_t i = 0; i < target->random_offset_count; i++)
         prng_fill(&prng, c->batch + target->random_offsets[i], target->random_bytes);
     target->prng = prng;
-    int rc = skein_socket_send(c->handle, c->batch, target->batch.count, deadline_ns);
-    return rc < 0 ? rc : receive(c, target->base.batch_count, deadline_ns, out_why);
+    int rc = skein_stream_write(c->stream, c->batch, target->batch.count, deadline_ns);
+    rc = rc < 0 ? rc : receive(c, target->reply_count, deadline_ns, out_why);
+    /* A request of several commands can have several errors. */
+    return rc > (int)target->base.batch_count ? (int)target->base.batch_count : rc;
 }
 
 static void
 resp_disconnect(void *connection)
 {
     struct connection *c = connection;
-    (void)!skein_close(c->handle);
+    skein_stream_close(c->stream);
     wire_writer_deinit(&c->input);
     mem_free(c);
 }
@@ -230,12 +243,18 @@ resp_connect(struct skein_load_target *base, void **out_connection, uint64_t dea
         return handle;
     }
     struct connection *c = mem_alloc(sizeof(*c) + target->batch.count);
-    *c = (struct connection){target, handle};
+    *c = (struct connection){target, skein_stream_from_socket(handle)};
     memcpy(c->batch, target->batch.data, target->batch.count);
     wire_put_space(&c->input, 2048);
     int rc = 0;
-    if (target->login.count > 0) {
-        rc = skein_socket_send(handle, target->login.data, target->login.count, deadline_ns);
+    if (target->tls) {
+        const struct skein_tls_peer peer = {.name = target->address.host};
+        struct skein_tls_error error;
+        if ((rc = skein_tls_connect(target->tls, &c->stream, &peer, &error, deadline_ns)) < 0)
+            snprintf(out_why, WHY_BYTES, "%.*s", WHY_BYTES - 1, error.text);
+    }
+    if (rc == 0 && target->login.count > 0) {
+        rc = skein_stream_write(c->stream, target->login.data, target->login.count, deadline_ns);
         rc = rc < 0 ? rc : receive(c, 1, deadline_ns, out_why);
     }
     if (rc != 0) {
@@ -252,6 +271,8 @@ resp_close(struct skein_load_target *base)
     struct resp_target *target = (struct resp_target *)base;
     if (target->dns)
         skein_dns_close(target->dns);
+    if (target->tls)
+        skein_tls_close(target->tls);
     wire_writer_deinit(&target->login);
     wire_writer_deinit(&target->batch);
     mem_free(target->key_offsets);
@@ -274,6 +295,13 @@ load_open_resp(struct skein_load_target **out_target, const struct skein_load_re
         target->digit_count++;
     prng_init(&target->prng, skein_random());
     int rc = parse_url(target, request->url, out_why);
+    if (rc == 0 && strncasecmp(request->url, "rediss", strlen("rediss")) == 0) {
+        struct skein_tls_options options = SKEIN_TLS_OPTIONS_INIT;
+        struct skein_tls_error error;
+        options.ca_file = request->ca_file;
+        if ((rc = skein_tls_open(&target->tls, &options, &error)) < 0)
+            snprintf(out_why, WHY_BYTES, "%.*s", WHY_BYTES - 1, error.text);
+    }
     rc = rc < 0 ? rc : encode_batch(target, request, out_why);
     rc = rc < 0 ? rc : load_open_dns(&target->dns, out_why);
     if (rc < 0)

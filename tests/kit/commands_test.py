@@ -17,6 +17,7 @@ import tempfile
 from xml.etree import ElementTree
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import Cluster
 from harness.serving import serving
 
 SKEIN = os.path.abspath(sys.argv[1])
@@ -85,10 +86,26 @@ def bench_resp(folder):
         bench(url, "GET", "k" + 12 * "0", "--pipeline", 2)
         bench(url, "SADD", "noise", "{random-body}", "--size", 9, "--pipeline", 4)
         assert int(subprocess.check_output([*cli, "SCARD", "noise"])) == 20
+        bench(url, "INCR", "steps", "{then}", "INCRBY", "steps", 2, "--pipeline", 4)
+        assert int(subprocess.check_output([*cli, "GET", "steps"])) == 60
+        assert "between two commands" in skein("bench", url, "PING", "{then}", status=64)
+
+
+def bench_resp_over_tls(folder):
+    skein("setup", "new", "127.0.0.1", "--context", folder / "admin")
+    secrets = folder / "admin/1.secrets"
+    with Cluster(SKEIN, 1, "--tls-cert", secrets / "tls.pem", "--tls-key", secrets / "tls.key", started=False) as cluster:
+        cluster.start(1, "--tls-listen", cluster.address(2))
+        cluster.await_serving(1)
+        url = f"rediss://{cluster.address(2)}"
+        assert "certificate" in skein("bench", url, status=1)
+        bench(url, "INCR", "n", "--tls-ca", folder / "admin/ca.pem", "--timeout-ms", "60s")
+        assert cluster.ask(1, "GET", "n") == "20"
 
 
 def case_bench(folder):
     bench_resp(folder)
+    bench_resp_over_tls(folder)
     with serving(sys.argv[3], "127.0.0.1:0") as address:
         bench(f"http://{address}/a?b", "--header", "X-One: 1", "--size", 10)
         assert "only for redis" in skein("bench", f"http://{address}", "--pipeline", 2, status=64)

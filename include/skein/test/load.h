@@ -56,6 +56,7 @@ struct skein_load_target {
  * A request to one of the built-in targets, which the URL selects:
  *
  *     redis://[[USER]:PASSWORD@]HOST[:PORT]    a RESP command
+ *     rediss://...                             the same over TLS
  *     http://... and https://...               an HTTP request; a status from 400 is an error
  *     grpc://HOST:PORT/package.Service/Method  a unary call whose message is the body
  *     grpcs://...                              the same over TLS
@@ -67,7 +68,8 @@ struct skein_load_request {
     const char *url;
     /* RESP: the command, PING by default. In its words, {key} becomes a random number of 12 digits
      * below key_count (100,000), and {body} becomes the body. {random-body} becomes as many
-     * random bytes, new ones for each command. */
+     * random bytes, new ones for each command. The word {then} separates several commands, which
+     * count as one request. */
     const char *const *words;
     size_t word_count;
     uint64_t key_count;
