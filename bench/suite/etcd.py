@@ -70,7 +70,7 @@ def etcd(session: Session) -> None:
     """Skein and etcd {version} have three nodes each, and sync every write on a majority. Values have
     256 bytes and reads are linearizable. Skein gets 100,000 random keys, and etcd one repeated key
     from `h2load`. Reads come first, because etcd reads more slowly after a burst of writes."""
-    with servers.skein(session, 3) as ours, cluster(session) as peer:
+    with servers.skein(session, 3, ()) as ours, cluster(session) as peer:
         ours.warm()
         rows = session.table("command", "etcd, per second", "Skein's rate, to etcd's", "etcd, CPU us")
         for words, outstanding in (GET, 1), (SET, 1), (SET, 16):

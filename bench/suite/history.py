@@ -10,8 +10,7 @@ from .servers import KEYS, SET, Server, shape
 from .session import Failed, Run, Session, estimate, mean, median, number, ratios, spread
 
 WRITE_COUNT = 1_000_000  # times the form's scale
-RANDOM_SET = tuple(word.replace("{body}", "{random-body}") for word in SET)
-VALUES = {"equal values": SET, "random values": RANDOM_SET}
+VALUES = {"equal values": tuple(word.replace("{random-body}", "{body}") for word in SET), "random values": SET}
 ONE_SHARD = ("--shards", "1")
 
 
@@ -35,7 +34,7 @@ def replays(session: Session) -> None:
     with servers.skein(session, 3, (*ONE_SHARD, "--history-disk-bytes", "1000G")) as server:
         for total in (count, 10 * count) if session.form.is_real else (1, 2):
             while written < total:
-                run = server.load(*RANDOM_SET, *shape(50, 16), seconds=session.form.seconds / (8 if total == count else 2))
+                run = server.load(*SET, *shape(50, 16), seconds=session.form.seconds / (8 if total == count else 2))
                 written, write_seconds = written + run["per_sec"] * run["end_s"], write_seconds + run["end_s"]
             runs = session.turns(["restore"], lambda _: restore(server))["restore"]
             speeds = [write_seconds / run["seconds"] for run in runs]

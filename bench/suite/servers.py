@@ -20,7 +20,7 @@ peers: Any = __import__("harness")
 
 VALKEY_PACKAGE = "valkey-server=9.1.0"
 KEYS = 100_000
-SET = ("SET", "key:{key}", "{body}", "--size", "256", "--keys", str(KEYS))
+SET = ("SET", "key:{key}", "{random-body}", "--size", "256", "--keys", str(KEYS))
 GET = ("GET", "key:{key}", "--keys", str(KEYS))
 FILL_BATCH_COUNT = 1000
 
@@ -39,6 +39,13 @@ class Server:
     def node(self) -> int:
         return self.fixed_node or int(self.group.leading())
 
+    def client(self, node: int = 0) -> Any:
+        return self.group.client(node or self.node())
+
+    def target(self) -> list[str]:
+        """For `skein bench`."""
+        return [f"redis://127.0.0.1:{self.group.base + self.node()}"]
+
     def pids(self) -> list[int]:
         return [process.pid for process in self.group.processes.values()]
 
@@ -46,7 +53,7 @@ class Server:
         return sum(map(cpu_seconds, self.pids()))
 
     def call(self, *words: object, node: int = 0) -> Any:
-        client = self.group.client(node or self.node())
+        client = self.client(node)
         client.socket.settimeout(600)
         try:
             if isinstance(reply := client(*words), peers.Error):
@@ -72,7 +79,7 @@ class Server:
         for word in words:
             command += b"$%d\r\n%s\r\n" % (len(word % 0 if b"%" in word else word), word)
         order = random.Random(0).sample(range(count), count)
-        client = self.group.client(self.node())
+        client = self.client()
         for first in range(0, count, FILL_BATCH_COUNT):
             numbers = order[first:first + FILL_BATCH_COUNT]
             client.socket.sendall(b"".join(command % n for n in numbers))
@@ -90,9 +97,9 @@ class Server:
     def load(self, *words: str, seconds: float = 0, during: Callable[[], None] | None = None) -> Run:
         """With `during`, the load ends as soon as that function returns."""
         generator_path = self.session.program("skein")
-        url, before = f"redis://127.0.0.1:{self.group.base + self.node()}", self.cpu_seconds()
+        target, before = self.target(), self.cpu_seconds()
         duration_ms = int(1000 * (seconds or self.session.form.seconds))
-        command = [generator_path, "bench", url, *words, "--json", f"--duration-ms={duration_ms}",
+        command = [generator_path, "bench", *target, *words, "--json", f"--duration-ms={duration_ms}",
                    "--timeout-ms=60s"]
         with subprocess.Popen(command, stdout=subprocess.PIPE) as generator:
             if during:
@@ -109,8 +116,8 @@ class Server:
 
 
 @contextmanager
-def skein(session: Session, nodes: int, flags: Sequence[str] = ("--shards", "1")) -> Iterator[Server]:
-    with peers.Measured(session.program("skein"), nodes, *flags) as group:
+def skein(session: Session, nodes: int, flags: Sequence[str] = ("--shards", "1"), program: str = "") -> Iterator[Server]:
+    with peers.Measured(program or session.program("skein"), nodes, *flags) as group:
         yield Server("Skein", session, group)
 
 
@@ -122,13 +129,19 @@ def find_valkey() -> str:
     return f"{folder}/valkey-server" if folder else "redis-server"
 
 
-@contextmanager
-def valkey(session: Session) -> Iterator[Server]:
+def valkey_program(session: Session) -> tuple[str, str]:
+    """Its path and its name."""
     program = session.valkey or find_valkey()
     name, _, version = output(program, "--version").split()[:3]
     session.result.values["peer"] = f"{name} {version.removeprefix('v=')}"
+    return program, name
+
+
+@contextmanager
+def valkey(session: Session, *flags: str) -> Iterator[Server]:
+    program, name = valkey_program(session)
     with peers.Measured("", 0) as group:
-        node = group.start_redis(program, "--appendonly", "yes", "--appendfsync", "always")
+        node = group.start_redis(program, "--appendonly", "yes", "--appendfsync", "always", *flags)
         yield Server(name, session, group, node)
 
 

@@ -39,18 +39,18 @@ def bare_chain(session: Session) -> Run:
 
 
 def valkey(session: Session) -> None:
-    """Three nodes with one shard each, beside one {peer} with `appendfsync always` and no replica.
-    `skein bench` sends values of 256 bytes to 100,000 random keys of the leader, as clients x
+    """Three nodes with default settings, beside one {peer} with `appendfsync always` and no replica.
+    `skein bench` sends random values of 256 bytes to 100,000 random keys of the leader, as clients x
     outstanding commands. Skein's reads are linearizable. The bare loop answers without parsing or
     storing anything, which shows the limit of the generator and the kernel. For one client it is a
     chain of four processes that only sync and forward, and its rate is that of its median."""
-    with (servers.skein(session, 3) as ours, servers.valkey(session) as peer,
+    with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer,
           servers.bare(session) as loop):
         setups = {"ours": ours.warm(), "peer": peer.warm(), "bare": loop}
         rows = session.table("command", "Skein, per second", peer.name, "ratio", "bare loop",
                              "Skein, CPU us", peer.name)
         for words, clients, outstanding, target in [
-                (SET, 1, 1, (0.55, 0.85)), (SET, 50, 1, (0.9, 1.3)), (SET, 50, 16, (0.9, 1.3)),
+                (SET, 1, 1, (0.55, 0.85)), (SET, 50, 1, (0.9, 1.1)), (SET, 50, 16, (0.9, 1.3)),
                 (GET, 50, 1, None), (GET, 50, 16, None)]:
             def measure(name: str) -> Run:
                 if name == "bare" and clients == 1:
@@ -85,7 +85,7 @@ def types(session: Session) -> None:
     """50 clients with 16 outstanding commands each add elements of 20 bytes, drawn from a million, to
     one key that is empty at the start of a turn. The rate is that of three nodes. The CPU time is
     that of a single node, which like {peer} syncs every write and has no replica."""
-    with (servers.skein(session, 3) as three, servers.skein(session, 1) as one,
+    with (servers.skein(session, 3, ()) as three, servers.skein(session, 1) as one,
           servers.valkey(session) as peer):
         setups = {"three": three, "peer": peer, "one": one}
         rows = session.table("command", "three nodes, per second", peer.name, "ratio",

@@ -17,6 +17,7 @@ import argparse
 import json
 import os
 import platform
+import random
 import re
 import shutil
 import signal
@@ -29,9 +30,11 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from harness import ENVIRONMENT, Client, reserve_ports, until
+from harness.resp import encode
 
 RECORD = Path(__file__).with_name("instructions.json")
 BATCH_COUNT = 32
+REQUEST_COUNT = 4  # in a batch of an application, whose pipelines are short
 SHORT_BATCHES, LONG_BATCHES = 100, 1300
 KEY_COUNT = SHORT_BATCHES * BATCH_COUNT
 # The least and the most that a count may be, relative to the record. One far below it means that
@@ -63,6 +66,35 @@ def send_gets(stream, batches):
         stream.flush()
         expect(stream, (b"$20\r\n" + b"v" * 20 + b"\r\n") * BATCH_COUNT)
         yield
+
+
+def application(request):
+    """A small form of a load of bench/suite/real_use.py. request(n) gives commands and their replies."""
+    def send(stream, batches):
+        for first in range(0, batches * REQUEST_COUNT, REQUEST_COUNT):
+            requests = [request(n) for n in range(first, first + REQUEST_COUNT)]
+            stream.write(b"".join(encode(command) for commands, _ in requests for command in commands))
+            stream.flush()
+            expect(stream, b"".join(replies for _, replies in requests))
+            yield
+    return STORE, send, REQUEST_COUNT
+
+
+def limit_rate(n):
+    script = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 6000) end return n"
+    return [["EVAL", script, 1, f"limit:{n % 100}"]], b":%d\r\n" % (n // 100 + 1)
+
+
+def run_job(n):
+    job = random.Random(n).randbytes(200)
+    return ([["LPUSH", "waiting", job], "LMOVE waiting active RIGHT LEFT", "MULTI", "RPOP active", "INCR done", "EXEC"],
+            b":1\r\n$200\r\n%s\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n$200\r\n%s\r\n:%d\r\n" % (job, job, n + 1))
+
+
+def use_session(n):
+    key, value = f"session:{n % 400}", random.Random(n).randbytes(500)
+    return ([["SET", key, value, "EX", 1800], ["GET", key], ["EXPIRE", key, 3600], ["GET", key]],
+            b"+OK\r\n$500\r\n%s\r\n:1\r\n$500\r\n%s\r\n" % (value, value))
 
 
 def send_messages(stream, batches):
@@ -118,11 +150,14 @@ STORE = ["skein", "serve", "--node", "1", "--peers", "1=127.0.0.1:{peer_port}", 
 MESSAGING = ["skein", "msg", "bench", "rep", "--listen", "tcp://127.0.0.1:{port}"]
 HTTP = ["examples/http_server", "{port}"]
 OPERATIONS = {
-    "SET": (STORE, send_sets),
-    "GET": (STORE, send_gets),
-    "message": (MESSAGING, send_messages),
-    "HTTP/1.1": (HTTP, send_http1),
-    "HTTP/2": (HTTP, send_http2),
+    "SET": (STORE, send_sets, BATCH_COUNT),
+    "GET": (STORE, send_gets, BATCH_COUNT),
+    "limiter": application(limit_rate),
+    "queue": application(run_job),
+    "sessions": application(use_session),
+    "message": (MESSAGING, send_messages, BATCH_COUNT),
+    "HTTP/1.1": (HTTP, send_http1, BATCH_COUNT),
+    "HTTP/2": (HTTP, send_http2, BATCH_COUNT),
 }
 
 
@@ -130,7 +165,7 @@ class Run:
     """A server under valgrind."""
 
     def __init__(self, options, folder, name, batches, port):
-        self.words, self.send = OPERATIONS[name]
+        self.words, self.send, _ = OPERATIONS[name]
         self.batches, self.port, self.log = batches, port, folder / f"{port}.log"
         self.out = (options.profile or folder) / f"{name.replace('/', '')}.{batches}"
         tool = "callgrind" if options.profile else "cachegrind"
@@ -191,7 +226,7 @@ def count_one(options, folder, name, port):
             short.server.terminate()
             long.server.terminate()
             difference = long.instructions() - short.instructions()
-    return round(difference / ((LONG_BATCHES - SHORT_BATCHES) * BATCH_COUNT))
+    return round(difference / ((LONG_BATCHES - SHORT_BATCHES) * OPERATIONS[name][2]))
 
 
 def count_all(options):
