@@ -12,7 +12,7 @@ kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_str
   'machine/exec/exec_stream_release.c', 'machine/exec/exec_increx.c', 'machine/script_report.c', 'rdb/module.c')
 kv_machine_sources += files('machine/exec/exec_bitmap.c', 'machine/exec/exec_geo.c', 'machine/exec/exec_geo_search.c',
   'machine/exec/exec_hyperloglog.c', 'machine/exec/exec_lcs.c', 'machine/exec/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c',
-  'machine/exec/exec_evict.c', 'machine/usage.c')
+  'machine/exec/exec_evict.c', 'machine/usage.c', 'machine/bits.c', 'machine/repeats.c')
 kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c', 'machine/exec/exec_block.c',
   'machine/exec/exec_hash.c', 'machine/exec/exec_list.c', 'machine/exec/exec_pop.c', 'machine/collection.c', 'machine/exec/exec_sets.c',
   'machine/exec/exec_combine.c', 'machine/exec/exec_random.c', 'machine/exec/exec_zset.c', 'machine/exec/exec_zset_range.c',
@@ -81,7 +81,7 @@ if build_tests
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['compat/machine/commands', 'lua/vm', 'machine/exec/exec', 'machine/machine', 'compat/script/script']
+  foreach t : ['compat/machine/commands', 'lua/vm', 'machine/shortcuts', 'machine/exec/exec', 'machine/machine', 'compat/script/script']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach

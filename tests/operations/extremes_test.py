@@ -52,7 +52,7 @@ OTHERS = """
 get S: | mget * S: | getrange S: N N | bitcount S: N N | bitpos S: 0 N | lcs S: S: | lcs w:1 w:2 idx | dump K:
 lrange L: N N | lrange L: 0 -1 | lpop L: N | lpos L: 1 count N | ltrim L: N N | lrem L: N 1 | lmpop 1 L: left count N
 hgetall H: | hrandfield H: N withvalues | hscan H: 0 count N | hmget H: * I | smembers E: | srandmember E: N | spop E: N
-sunion E: E: E: | sinter E: E: | zunion 2 Z: Z: withscores | zrandmember Z: N withscores | zrange Z: N N | zpopmin Z: N
+sunion E: E: E: | sunion * E: | sinter * E: | sinter E: E: | zunion 2 Z: Z: withscores | zrandmember Z: N withscores | zrange Z: N N | zpopmin Z: N
 xrange X: - + count N | xinfo stream X: full count N | xautoclaim X: g d 0 0 count N | xpending X: g - + N
 geosearch G: fromlonlat 13 38 byradius 1000 km asc withcoord | sort_ro L: by W alpha | sort_ro L: by nosort get W
 sort E: alpha | keys ** | scan 0 count N | exists * K: | del K: | del * D | memory usage K: samples N | echo V

@@ -23,7 +23,7 @@ ROW("bitop", bitop, -4, WRITE, F_WRITE | F_DENYOOM, FROM_SECOND, BITMAP,
     "<AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE> destination key+", "Combine strings bit by bit.",
     .edition = 3,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true,
-    .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .revised = 8, .growth = KV_GROWS_UNKNOWN)
 ROW("bitpos", bitpos, -3, READ, F_READONLY, ONE, BITMAP, "key bit [start [end [BYTE|BIT]]]",
     "Find the first set or clear bit.", .edition = 3, .reach = KV_REACH_WHOLE, .revised = 6)
 ROW("blmove", lmove, 6, WRITE, F_WRITE | F_DENYOOM | F_BLOCKING, TWO, LIST,
@@ -276,7 +276,7 @@ ROW("memory", memory, -3, READ, F_READONLY, SECOND, SERVER, "USAGE key [SAMPLES 
 ROW("mget", mget, -2, READ, F_READONLY | F_FAST, ALL, STRING, "key+", "Get several strings.",
     .scatter = KV_SCATTER_GATHER)
 ROW("move", move, 3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key db",
-    "Move a key to another database.", .edition = 3, .reach = KV_REACH_STRING)
+    "Move a key to another database.", .brief = true, .edition = 3, .reach = KV_REACH_STRING)
 ROW("mset", mset, -3, WRITE, F_WRITE | F_DENYOOM, PAIRS, STRING, "<key value>+",
     "Set several strings.", .scatter = KV_SCATTER_OK, .uses = {OW | UPDATE}, .brief = true)
 ROW("msetex", msetex, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, NO_KEYS, STRING,
@@ -314,11 +314,11 @@ ROW("publish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, NO_KE
     .scatter = KV_SCATTER_ANYWHERE, .edition = 3, .publishes = true, .channels = KV_CHANNELS_FIRST)
 ROW("randomkey", randomkey, 1, READ, F_READONLY, NO_KEYS, GENERIC, "", "Get a random key.",
     .scatter = KV_SCATTER_ANY, .lists_keys = true, .reach = KV_REACH_ANY_KEY)
-ROW("rename", rename, 3, WRITE, F_WRITE, TWO, GENERIC, "key newkey", "Rename a key.",
+ROW("rename", rename, 3, WRITE, F_WRITE, TWO, GENERIC, "key newkey", "Rename a key.", .brief = true,
     .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING)
 ROW("renamenx", renamenx, 3, WRITE, F_WRITE | F_FAST, TWO, GENERIC, "key newkey",
     "Rename a key unless the new one exists.", .uses = {RW | ACCESS | DELETE, OW | INSERT},
-    .reach = KV_REACH_STRING)
+    .brief = true, .reach = KV_REACH_STRING)
 ROW("restore", restore, -4, WRITE, F_WRITE | F_DENYOOM, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ count]",
     "Create a key from what DUMP returned.", .edition = 3, .revised = 7, .uses = {OW | UPDATE},
@@ -347,7 +347,7 @@ ROW("sdiff", sdiff, -2, READ, F_READONLY, ALL, SET, "key+", "Subtract sets.", .e
     .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
 ROW("sdiffstore", sdiff, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the difference of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN)
 ROW("set", set, -3, WRITE, F_WRITE | F_DENYOOM, ONE, STRING,
     "key value [NX|XX|IFEQ old|IFNE old|IFDEQ digest|IFDNE digest] [GET] "
     "[EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
@@ -369,7 +369,7 @@ ROW("sintercard", sintercard, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SET
     .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
 ROW("sinterstore", sinter, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the intersection of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN)
 ROW("sismember", sismember, 3, READ, F_READONLY | F_FAST, ONE, SET, "key member",
     "Check one member.", .edition = 3, .uses = {RO})
 ROW("smembers", smembers, 2, READ, F_READONLY, ONE, SET, "key", "List the members.", .edition = 3,
@@ -405,7 +405,7 @@ ROW("sunion", sunion, -2, READ, F_READONLY, ALL, SET, "key+", "Unite sets.", .ed
     .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
 ROW("sunionstore", sunion, -3, WRITE, F_WRITE | F_DENYOOM, ALL, SET, "destination key+",
     "Store the union of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .revised = 8, .growth = KV_GROWS_UNKNOWN)
 ROW("swapdb", swapdb, 3, WRITE, F_WRITE | F_FAST, NO_KEYS, SERVER, "db db",
     "Exchange two databases.", .edition = 3, .scatter = KV_SCATTER_OK,
     .categories = DANGEROUS | READS_ALL | WRITES_ALL | AUDITED | KEYSPACE)
@@ -493,12 +493,13 @@ ROW("zdiff", zdiff, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
 ROW("zdiffstore", zdiff, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, SORTED_SET,
     "destination numkeys key+", "Store the difference of sorted sets.", .edition = 3,
     .find_keys = kv_keys_counted_store, .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE,
-    .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .revised = 8, .growth = KV_GROWS_UNKNOWN)
 ROW("zincrby", zincrby, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SORTED_SET,
     "key increment member", "Add to a score.", .edition = 3, .brief = true)
 ROW("zinter", zinter, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     "Intersect sorted sets.", .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
+    .revised = 8,
     .has_new_options = true, .growth = KV_GROWS_UNKNOWN)
 ROW("zintercard", zintercard, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [LIMIT limit]", "Count the intersection of sorted sets.", .edition = 3,
@@ -566,7 +567,8 @@ ROW("zscore", zscore, 3, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key member
 ROW("zunion", zunion, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     "Unite sorted sets.",
-    .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE, .has_new_options = true,
+    .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
+    .revised = 8, .has_new_options = true,
     .growth = KV_GROWS_UNKNOWN)
 ROW("zunionstore", zunion, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, SORTED_SET,
     "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",

@@ -18,7 +18,9 @@
  *   5  0.3.0   what Redis 7.4 adds; the users of ACL SETUSER; transactions across partitions
  *   6  0.4.0   what Redis 8 and Valkey 9 add
  *   7  0.5.0   shared batches; a transaction is tried at its LOCK; XADD IDMP, XNACK and INCREX
- *   8  0.6.0   bounds on the work of reads in a transaction
+ *   8  0.6.0   a write that can skip a repeated key is not refused for it, and ZUNION and ZINTER,
+ *              which cannot, are; SCAN and pruning count the expired keys that they pass; a
+ * forwarded transaction names a view
  *
  * A new command names the next edition in its row, and the server refuses it (NOTYET) until every
  * node reads that edition. kv/compat/commands.h says how to change a released command.
@@ -29,10 +31,11 @@
 #define KV_EDITION_WEIGH 7u   /* KV_INTERNAL_WEIGH */
 #define KV_EDITION_TIMED 7u   /* a leader discards any batch that takes too long */
 #define KV_EDITION_RETRIES 7u /* what Redis 8.6 and 8.8 add */
+#define KV_EDITION_REPEATS 7u /* a write that repeats large keys is refused */
 #define KV_EDITION_TRACE 7u   /* kv_context.is_traced */
 #define KV_EDITION_JOINED 7u  /* kv_context.is_joined */
 #define KV_EDITION_ORDER 8u   /* a forwarded transaction names a view */
-#define KV_EDITION_BOUNDED 8u /* SCAN and pruning count the expired keys that they pass */
+#define KV_EDITION_BOUNDED 8u /* the rules above for repeated and expired keys */
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

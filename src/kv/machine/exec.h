@@ -72,6 +72,7 @@ bool kv_exec_replying(const struct kv_exec *exec);
 /* kv_exec_mark and kv_exec_array_at - put the head of an array before elements already replied. */
 size_t kv_exec_mark(const struct kv_exec *exec);
 void kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count);
+void kv_exec_set_at(struct kv_exec *exec, size_t mark, uint64_t count);
 /* kv_exec_help - the reply to the subcommand HELP; @lines ends with NULL. */
 void kv_exec_help(struct kv_exec *exec, const char *const *lines);
 /* kv_exec_room - bytes that may still be added to the reply. */

@@ -58,6 +58,7 @@ void kv_exec_id(struct kv_exec *exec, struct stream_id id);
  * against the batch's budget on every member. */
 void kv_exec_entries(struct kv_exec *exec, struct kv_stream *stream, struct stream_range range,
                      bool reverse);
+void kv_exec_entry(struct kv_exec *exec, struct stream_entry *entry);
 /* kv_exec_may_deliver - is some of that budget left? A write stops delivering once it is not. */
 bool kv_exec_may_deliver(const struct kv_exec *exec);
 

@@ -43,13 +43,34 @@ arcsine(double s)
     return 8 * t * sum;
 }
 
+static const uint64_t runs_of[] = {0x5555555555555555u, 0x3333333333333333u, 0x0f0f0f0f0f0f0f0fu,
+                                   0x00ff00ff00ff00ffu, 0x0000ffff0000ffffu, 0x00000000ffffffffu};
+
+/* Moves the low 32 bits to the even positions. */
+static uint64_t
+spread(uint64_t bits)
+{
+    bits &= runs_of[5];
+#pragma GCC unroll 5
+    for (int i = 4; i >= 0; i--)
+        bits = (bits | bits << (1 << i)) & runs_of[i];
+    return bits;
+}
+
+static uint64_t
+gather(uint64_t bits)
+{
+    bits &= runs_of[0];
+#pragma GCC unroll 5
+    for (int i = 0; i < 5; i++)
+        bits = (bits | bits >> (1 << i)) & runs_of[i + 1];
+    return bits;
+}
+
 static uint64_t
 interleave(uint64_t column, uint64_t row)
 {
-    uint64_t hash = 0;
-    for (unsigned bit = 0; bit < 32; bit++)
-        hash |= (row >> bit & 1) << 2 * bit | (column >> bit & 1) << (2 * bit + 1);
-    return hash;
+    return spread(row) | spread(column) << 1;
 }
 
 /* The upper limit itself is in the cell 2^26, as in Redis. */
@@ -76,9 +97,7 @@ kv_geo_encode(struct geo_point point)
 static double
 middle(uint64_t hash, double max)
 {
-    uint64_t cell = 0;
-    for (unsigned bit = 0; bit < 32; bit++)
-        cell |= (hash >> 2 * bit & 1) << bit;
+    uint64_t cell = gather(hash);
     double low = -max + (double)cell / CELLS * (2 * max);
     double high = -max + (double)(cell + 1) / CELLS * (2 * max), value = (low + high) / 2;
     return value < max ? value : max;
@@ -118,15 +137,41 @@ kv_geo_distance_m(struct geo_point a, struct geo_point b)
     return 2 * EARTH_RADIUS_M * arcsine(sqrt(along * along + width * across * across));
 }
 
+/* Within 0.02 % at any latitude of the grid. */
+static double
+rough_cosine(double x)
+{
+    double s = x * x;
+    return 1 - s * (1.0 / 2 - s * (1.0 / 24 - s * (1.0 / 720 - s * (1.0 / 40320))));
+}
+
+/* Whether kv_geo_distance_m is at most @limit_m. Over a few degrees, the square of the distance on
+ * a plane is right within 0.2 %, which decides all points but those near the limit. */
+static bool
+is_within(struct geo_point a, struct geo_point b, double limit_m)
+{
+    double across = b.longitude * RADIAN - a.longitude * RADIAN;
+    double along = b.latitude * RADIAN - a.latitude * RADIAN;
+    double width = rough_cosine(a.latitude * RADIAN) * rough_cosine(b.latitude * RADIAN);
+    double square = (along * along + width * across * across) * (EARTH_RADIUS_M * EARTH_RADIUS_M);
+    if (fabs(across) + fabs(along) < 0.1 && fabs(square - limit_m * limit_m) > 0.01 * square + 1e-6)
+        return square < limit_m * limit_m;
+    return kv_geo_distance_m(a, b) <= limit_m;
+}
+
 bool
 kv_geo_contains(const struct geo_shape *shape, struct geo_point point, double *out_distance_m)
 {
     struct geo_point beside = {shape->center.longitude, point.latitude};
-    if (shape->height_m >= 0 && (meridian_distance_m(shape->center, point) > shape->height_m / 2 ||
-                                 kv_geo_distance_m(point, beside) > shape->width_m / 2))
-        return false;
-    *out_distance_m = kv_geo_distance_m(shape->center, point);
-    return shape->height_m >= 0 || *out_distance_m <= shape->width_m;
+    bool is_inside;
+    if (shape->height_m < 0)
+        is_inside = is_within(shape->center, point, shape->width_m);
+    else
+        is_inside = meridian_distance_m(shape->center, point) <= shape->height_m / 2 &&
+                    is_within(point, beside, shape->width_m / 2);
+    if (is_inside && out_distance_m)
+        *out_distance_m = kv_geo_distance_m(shape->center, point);
+    return is_inside;
 }
 
 /* How many degrees of longitude the shape reaches to each side, at most. */

@@ -38,7 +38,7 @@ struct geo_point kv_geo_decode(double score);
 /* kv_geo_text - the standard geohash, in base 32. */
 void kv_geo_text(struct geo_point point, char out[GEO_TEXT_BYTES]);
 double kv_geo_distance_m(struct geo_point a, struct geo_point b);
-/* kv_geo_contains - also gives the distance from the center. */
+/* kv_geo_contains - if so, it also gives the distance from the center, unless that is NULL. */
 bool kv_geo_contains(const struct geo_shape *shape, struct geo_point point, double *out_distance_m);
 /* kv_geo_cover - disjoint ranges that hold every point of the shape. Returns their number. */
 size_t kv_geo_cover(const struct geo_shape *shape, struct geo_range out[GEO_RANGES_MAX]);

@@ -677,6 +677,68 @@ removing_everything_is_linear(void **state)
     assert_int_equal(fault_count, 0);
 }
 
+/* ---- work that must not be repeated ---- */
+
+static uint64_t
+cost_of_script(struct bench *bench, const char *script, const char *reply)
+{
+    struct store_table *table = kv_machine_keys(bench->machine)->table;
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &bench->limits);
+    kv_batch_require(&batch, KV_EDITION);
+    kv_batch_add(&batch, (struct kv_arg[]){word("eval"), word(script), word("0")}, 3);
+    attach_meter(table);
+    resolve(bench, &batch);
+    bench_run(bench, &batch, false);
+    table->ops = meter.real;
+    assert_string_equal(bench->reply.data, reply);
+    wire_writer_deinit(&batch);
+    return meter.bytes;
+}
+
+static void
+expired_keys_are_walked_at_most_once(void **state)
+{
+    const unsigned count = 60000;
+    const struct {
+        unsigned live_count;
+        const char *live, *script, *reply;
+    } cases[] = {{0, "", "return redis.call('randomkey')", "$-1\r\n"},
+                 {1, "set live%u v", "return redis.call('randomkey')", "$5\r\nlive0\r\n"},
+                 {1, "set live%u v ex 99", "return redis.call('randomkey')", "$5\r\nlive0\r\n"},
+                 {20000, "set live%u v ex 99", "return redis.call('dbsize')", ":20000\r\n"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct bench bench = open_bench(false);
+        for (unsigned n = 0; n < count; n++)
+            put(&bench, "set %u v px 500", n);
+        for (unsigned n = 0; n < cases[i].live_count; n++)
+            put_numbered(&bench, cases[i].live, n);
+        bench.time_ms += 1000;
+        unsigned long_count = 0;
+        put(&bench, "del nothing");
+        for (int turn = 0; turn < 10; turn++)
+            long_count += cost_of_script(&bench, cases[i].script, cases[i].reply) >
+                          (uint64_t)count * ROW_BYTES / 5;
+        assert_in_range(long_count, 0, i % 2);
+        bench_close(&bench);
+    }
+}
+
+static void
+a_repeated_key_is_read_once(void **state)
+{
+    struct bench bench = open_bench(false);
+    for (unsigned n = 0; n < 20000; n++)
+        put(&bench, "sadd s %u", n);
+    uint64_t once = cost_of_script(&bench, "return redis.call('sintercard', 1, 's')", ":20000\r\n");
+    uint64_t often = cost_of_script(&bench,
+                                    "local t = {} for i = 1, 100 do t[i] = 's' end "
+                                    "return redis.call('sintercard', #t, unpack(t))",
+                                    ":20000\r\n");
+    assert_in_range(often, 0, 2 * once);
+    bench_close(&bench);
+}
+
 /* Scripts and functions cost what their commands do. */
 static void
 every_command_has_a_row(void **state)
@@ -695,9 +757,10 @@ every_command_has_a_row(void **state)
 static int
 run_all(void *arg)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(every_command_has_a_row),
-                                       cmocka_unit_test(removing_everything_is_linear),
-                                       cmocka_unit_test(costs_grow_as_documented)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_command_has_a_row), cmocka_unit_test(removing_everything_is_linear),
+        cmocka_unit_test(expired_keys_are_walked_at_most_once),
+        cmocka_unit_test(a_repeated_key_is_read_once), cmocka_unit_test(costs_grow_as_documented)};
     uint8_t *map = mmap(NULL, 2 * ARENA_REGION_BYTES, PROT_READ | PROT_WRITE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (map == MAP_FAILED)

@@ -103,6 +103,7 @@ struct keyspace_db {
     /* A memo for kv_keyspace_count: how many index entries are at or before counted_ms. */
     uint64_t counted_ms;
     uint64_t counted;
+    uint64_t live_hash; /* a hint: where RANDOMKEY last found a key after a long search; or 0 */
 };
 
 struct keyspace_deletion {
@@ -136,7 +137,8 @@ struct keyspace {
     uint64_t query_ms;        /* the present during a query, else 0 */
     /* Woken when something is set to expire within KEYSPACE_SOON_MS; may be NULL. */
     struct skein_waitq *expires_soon;
-    uint64_t drawn; /* random numbers that reads have used */
+    uint64_t drawn;      /* random numbers that reads have used */
+    uint32_t walked_dbs; /* a bit for each in which kv_keyspace_count has had to visit many keys */
     /* Of values written, or read to their end: what a script pays for. */
     uint64_t worked_bytes;
     uint64_t spared_bytes; /* of those, what was not touched; the frozen interpreter pays for it */
@@ -281,6 +283,9 @@ void kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_
 
 /* kv_keyspace_count - keys present. Amortised O(1): each expiry is counted once. */
 uint64_t kv_keyspace_count(struct keyspace *keys);
+/* kv_keyspace_learn - keep what a @copy of @keys has found out about expired keys, so that the next
+ * copy need not walk them again. With @may_walk, that can take as long as it took the copy. */
+void kv_keyspace_learn(struct keyspace *keys, const struct keyspace *copy, bool may_walk);
 /* kv_keyspace_expired_bound - at most how many keys have expired and are not removed yet. It takes
  * constant time, and is exact if they are few. With @uncounted, how many of them kv_keyspace_count
  * would visit at most. */

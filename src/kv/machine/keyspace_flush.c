@@ -170,6 +170,31 @@ collect_row(struct keyspace *keys, size_t key_bytes)
     bytes_unref(&stored);
 }
 
+/* Removes up to @count_max pages of one collection, and returns how many. One search finds a run of
+ * them. Each goes on from the last, because an overlay steps over removed rows. */
+static uint64_t
+collect_pages(struct keyspace *keys, struct kv_arg prefix, uint64_t count_max)
+{
+    uint8_t run[32][ROW_PAGE_KEY_BYTES];
+    struct bytes key, value;
+    uint64_t total = 0;
+    for (struct kv_arg from = prefix;;
+         from = (struct kv_arg){run[BASE_COUNT_OF(run) - 1], ROW_PAGE_KEY_BYTES}) {
+        struct store_cursor *cursor =
+            keys->table->ops->cursor_open(keys->table, NULL, from.data, from.count);
+        size_t count = 0;
+        while (count < BASE_COUNT_OF(run) && total + count < count_max &&
+               kv_row_next(keys, cursor, prefix, &key, &value) && key.count == ROW_PAGE_KEY_BYTES)
+            memcpy(run[count++], key.data, ROW_PAGE_KEY_BYTES);
+        keys->table->ops->cursor_close(cursor);
+        for (size_t i = 0; i < count; i++)
+            kv_row_remove(keys, run[i], ROW_PAGE_KEY_BYTES);
+        total += count;
+        if (count < BASE_COUNT_OF(run) || keys->failure)
+            return total;
+    }
+}
+
 void
 kv_keyspace_collect(struct keyspace *keys, uint64_t count_max)
 {
@@ -184,6 +209,8 @@ kv_keyspace_collect(struct keyspace *keys, uint64_t count_max)
         }
         memcpy(job, keys->scratch, job_bytes);
         prefix = (struct kv_arg){job + 1, job_bytes - 1};
+        if (prefix.data[0] == ROW_PAGE)
+            count_max -= collect_pages(keys, prefix, count_max);
         /* Each search goes on from the last row, because an overlay steps over removed ones. */
         for (struct kv_arg from = prefix; count_max > 0 && key_bytes > 0; count_max--) {
             key_bytes = first_row(keys, prefix, from);

@@ -163,11 +163,12 @@ static bool
 count_expired(struct keyspace *keys, uint64_t count_max)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
-    if (db->counted_ms > keys->time_ms) /* a transaction's time differs from log time */
-        db->counted = db->counted_ms = 0;
-    uint64_t count = count_expiries(keys, db->counted_ms, keys->time_ms, count_max);
+    /* A transaction's time can be before log time. */
+    bool goes_back = db->counted_ms > keys->time_ms;
+    uint64_t count = goes_back ? count_expiries(keys, keys->time_ms, db->counted_ms, count_max)
+                               : count_expiries(keys, db->counted_ms, keys->time_ms, count_max);
     if (count < count_max)
-        db->counted += count;
+        db->counted = goes_back ? db->counted - count : db->counted + count;
     else if ((count = count_expiries(keys, keys->time_ms, UINT64_MAX - 1, count_max)) < count_max)
         db->counted = db->expiring_count - count;
     else
@@ -179,9 +180,27 @@ count_expired(struct keyspace *keys, uint64_t count_max)
 uint64_t
 kv_keyspace_count(struct keyspace *keys)
 {
-    if (!count_expired(keys, FEW_EXPIRED))
-        (void)count_expired(keys, UINT64_MAX);
+    /* The limit grows until the smaller side fits, but never costs more than half a walk. */
+    for (uint64_t count_max = FEW_EXPIRED; !count_expired(keys, count_max);) {
+        keys->walked_dbs |= 1u << keys->db;
+        count_max =
+            count_max < keys->dbs[keys->db].expiring_count / 32 ? 4 * count_max : UINT64_MAX;
+    }
     return keys->dbs[keys->db].key_count - keys->dbs[keys->db].counted;
+}
+
+void
+kv_keyspace_learn(struct keyspace *keys, const struct keyspace *copy, bool may_walk)
+{
+    uint8_t selected = keys->db;
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        keys->dbs[keys->db].live_hash = copy->dbs[keys->db].live_hash;
+        /* The copy's own count is of other rows, if either side has been written since. */
+        if (may_walk && copy->walked_dbs >> keys->db & 1)
+            (void)kv_keyspace_count(keys);
+    }
+    keys->db = selected;
+    keys->walked_dbs = 0;
 }
 
 uint64_t

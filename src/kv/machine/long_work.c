@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/long_work.h"
 
+#include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,7 +30,7 @@
 #define PAGE_ELEMENTS 16u
 #define LCS_CELLS_PER_US 64u
 #define INSTALLED_BYTES_PER_US 64u
-#define SKETCH_ELEMENTS 64u
+#define SKETCH_ELEMENTS 32u
 /* No reply has room for more random elements. */
 #define DRAWS_MAX (KV_REPLY_BYTES_MAX / 6)
 /* A pattern this long can cost far more than reading the name that it is matched against. */
@@ -103,8 +104,13 @@ between_scores(struct keyspace *keys, const struct kv_arg *argv, uint64_t size)
     if (size < COMMAND_US_MIN / WRITE_US || !parse_score(argv[2], &a) ||
         !parse_score(argv[3], &b) || !kv_object_open(&zset, keys, argv[1], KV_ZSET))
         return size;
-    size = kv_zset_score_rank(&zset, a < b ? b : a, true) -
-           kv_zset_score_rank(&zset, a < b ? a : b, false);
+    struct tree_cursor cursor;
+    kv_tree_prepare(&cursor, &zset);
+    uint64_t first = kv_zset_seek_near(&cursor, fmin(a, b)), end = kv_object_size(&zset);
+    if (fmax(a, b) < INFINITY)
+        end = kv_zset_seek_near(&cursor, nextafter(fmax(a, b), INFINITY));
+    size = end - smaller(first, end);
+    kv_tree_close(&cursor);
     kv_object_close(&zset);
     return size;
 }
@@ -160,6 +166,28 @@ size_of_all(struct keyspace *keys, const struct kv_arg *argv, struct kv_key_rang
     for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)
         size += size_of(keys, argv[kv_key_at(range, n)]);
     return size;
+}
+
+/* An intersection looks up the members of its smallest key in the others, and a difference those of
+ * its first. */
+static uint64_t
+whole_elements(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv,
+               struct kv_key_range range)
+{
+    bool intersects =
+        command->exec == kv_exec_cmd_sinter || command->exec == kv_exec_cmd_sintercard ||
+        command->exec == kv_exec_cmd_zinter || command->exec == kv_exec_cmd_zintercard;
+    bool subtracts = command->exec == kv_exec_cmd_sdiff || command->exec == kv_exec_cmd_zdiff;
+    if (command->kind != KV_READ || (!intersects && !subtracts))
+        return size_of_all(keys, argv, range);
+    uint64_t total = 0, visited = 0;
+    for (uint32_t i = range.first; i < range.end; i++) {
+        uint64_t size = size_of(keys, argv[i]);
+        total += size;
+        if (i == range.first || (intersects && size < visited))
+            visited = size;
+    }
+    return smaller(total, visited * kv_key_count(range));
 }
 
 struct sized_key {
@@ -322,7 +350,7 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
     uint64_t size = 0;
     switch (reach) {
     case KV_REACH_WHOLE:
-        return size_of_all(keys, argv, range);
+        return whole_elements(keys, command, argv, range);
     case KV_REACH_EDIT:
     case KV_REACH_OFFSET:
         size = reach == KV_REACH_OFFSET ? padding_steps(keys, command, argv) : 0;
@@ -334,6 +362,9 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
         return (size - between_ranks(argv, size)) / PAGE_ELEMENTS;
     case KV_REACH_RANKS:
     case KV_REACH_RANGE:
+        if (command->kind == KV_READ && (reach == KV_REACH_RANGE || is_by_value(argv, argc)) &&
+            bound_of(argv, argc, UINT64_MAX) < COMMAND_US_MIN / READ_US)
+            return 0;
         size = size_of(keys, argv[1]);
         if (reach == KV_REACH_RANKS && !is_by_value(argv, argc))
             return between_ranks(argv, rank_count(keys, argv[1], size));
@@ -468,6 +499,7 @@ filled_steps(const struct kv_command *command, const struct kv_arg *argv, uint32
 /* In elements. */
 struct batch_work {
     uint32_t costly_count; /* of the commands that can repeat work */
+    uint32_t move_count;   /* of those, the ones that only give a value another key */
     uint64_t visited;      /* if no command saw what an earlier one has written */
     uint64_t made;         /* at most what the writes add to any key */
 };
@@ -510,6 +542,9 @@ survey_work(struct keyspace *keys, struct kv_batch_reader reader)
             continue;
         uint64_t filled = filled_steps(command, argv, argc, &reader.limits);
         work.costly_count += can_repeat_work(command);
+        work.move_count += command->exec == kv_exec_cmd_rename ||
+                           command->exec == kv_exec_cmd_renamenx ||
+                           command->exec == kv_exec_cmd_move;
         work.visited += filled;
         work.made += filled;
         if (!keys)
@@ -534,6 +569,10 @@ kv_batch_may_take_long(struct keyspace *keys, struct bytes batch)
         return false;
     if (!keys)
         return true;
+    /* A table in memory moves a string at no cost. It is a trial that would copy it. */
+    if (work.costly_count - work.move_count <= UNTIMED_COMMANDS_MAX && !keys->table->ops->disk &&
+        !keys->table->ops->preserve && !kv_trial_is_needed(keys, batch))
+        return false;
     uint8_t selected = keys->db;
     work = survey_work(keys, reader);
     keys->db = selected;
@@ -627,6 +666,7 @@ kv_machine_query_snapshot(void *opaque, struct bytes batch, uint64_t now_ms,
     copy->argv_capacity = 0;
     kv_machine_query(copy, &(struct replica_command){.data = batch, .now_ms = now_ms}, reply);
     int rc = copy->keys.failure;
+    kv_keyspace_learn(&machine->keys, &copy->keys, false);
     copy->keys.table->ops->close(copy->keys.table);
     mem_free(copy->keys.scratch);
     mem_free(copy->argv);

@@ -16,7 +16,7 @@ uint64_t kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv
 /* With fewer arguments, no command repeats too much. */
 #define KV_REPEATS_ARGC_MIN 16u
 /* kv_command_repeats_too_much - whether it would read the same keys again so often that a short
- * request could stall a node. The verdict is part of store edition 7. */
+ * request could stall a node. The verdict is part of the log's meaning. */
 bool kv_command_repeats_too_much(struct keyspace *keys, const struct kv_command *command,
                                  const struct kv_arg *argv, uint32_t argc);
 

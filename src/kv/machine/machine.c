@@ -249,7 +249,8 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
     machine->keys.time_ms = log_ms;
-    kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
+    if (!machine->intercepts) /* no command sees garbage, and a fork frees none */
+        kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
     machine->keys.locks = NULL;
     if (machine->keys.room && !machine->fork)
         kv_trial_on_applied(machine, command->index);
@@ -308,6 +309,7 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
     copy->argv_capacity = 0;
     query(copy, command, reply);
     machine->keys.drawn = copy->keys.drawn;
+    kv_keyspace_learn(&machine->keys, &copy->keys, true);
     if (!machine->keys.failure)
         machine->keys.failure = copy->keys.failure;
     mem_free(copy->argv);

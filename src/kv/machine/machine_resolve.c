@@ -122,6 +122,7 @@ end(void *opaque)
     machine->keys.hit_count = keys->hit_count;
     machine->keys.miss_count = keys->miss_count;
     keys->table->ops->close(keys->table);
+    kv_keyspace_learn(&machine->keys, keys, true);
     wire_writer_deinit(&fork->batch);
     wire_writer_deinit(&fork->reply);
     wire_writer_deinit(&fork->trial.refused);

@@ -335,6 +335,23 @@ kv_zset_score(struct kv_object *zset, struct kv_arg member, double *out_score)
     return found;
 }
 
+bool
+kv_member_find_near(struct tree_cursor *cursor, struct kv_arg member, double *out_score)
+{
+    struct kv_object *object = cursor->object;
+    struct tree_buffer key;
+    struct kv_arg value;
+    *out_score = 1;
+    if (object->encoding != KV_PAGED)
+        return object->type == KV_SET ? kv_map_has(object, member)
+                                      : kv_zset_score(object, member, out_score);
+    bool found = kv_tree_seek_near(cursor, name_key(&key, object, member), &value);
+    tree_buffer_deinit(&key);
+    if (found && value.count == 8)
+        *out_score = decode_score(value.data);
+    return found;
+}
+
 static void
 remove_by_score(struct kv_object *zset, double score, struct kv_arg member)
 {
@@ -399,28 +416,47 @@ kv_zset_remove(struct kv_object *zset, struct kv_arg member)
     return found;
 }
 
+/* Removes the entries by member of about a page of the @count elements at @tree_rank. Returns how
+ * many. Their keys are copied first, because a change invalidates the cursor. */
+static uint64_t
+remove_by_member(struct kv_object *zset, uint64_t tree_rank, uint64_t count)
+{
+    struct tree_cursor cursor;
+    struct tree_buffer names, key;
+    struct kv_element element;
+    struct tree_entry entry;
+    uint64_t taken = 0;
+    tree_buffer_init(&names);
+    kv_tree_at(&cursor, zset, tree_rank);
+    for (; taken < count && names.count < TREE_PAGE_BYTES && kv_elements_next(&cursor, &element);
+         taken++) {
+        struct kv_arg head =
+            hashed_key(&key, zset, kv_keyspace_hash(element.name), (struct kv_arg){0});
+        page_put_entry(&names, head, element.name);
+    }
+    kv_tree_close(&cursor);
+    for (size_t at = 0; (at = page_read(tree_buffer_view(&names), at, &entry));)
+        (void)kv_tree_delete(zset,
+                             (struct kv_arg){entry.key.data, entry.key.count + entry.value.count});
+    tree_buffer_deinit(&names);
+    return taken;
+}
+
 void
 kv_zset_remove_range(struct kv_object *zset, uint64_t rank, uint64_t count)
 {
-    struct tree_cursor cursor;
-    struct tree_buffer key;
-    struct kv_element element;
     uint64_t first = first_rank(zset);
     if (count == kv_object_size(zset)) {
         kv_tree_remove_range(zset, 0, zset->count);
         return;
     }
     /* Each entry that leaves the first half moves the second half down by one. */
-    for (uint64_t i = 0; i < count && zset->encoding == KV_PAGED; i++, first--) {
-        kv_tree_at(&cursor, zset, first + rank + i);
-        if (!kv_elements_next(&cursor, &element)) {
-            kv_tree_close(&cursor);
+    for (uint64_t done = 0; done < count && zset->encoding == KV_PAGED;) {
+        uint64_t taken = remove_by_member(zset, first + rank + done, count - done);
+        if (taken == 0)
             return;
-        }
-        struct kv_arg by_member = name_key(&key, zset, element.name);
-        kv_tree_close(&cursor);
-        (void)kv_tree_delete(zset, by_member);
-        tree_buffer_deinit(&key);
+        done += taken;
+        first -= taken;
     }
     kv_tree_remove_range(zset, first + rank, count);
 }
@@ -444,4 +480,13 @@ kv_zset_score_rank(struct kv_object *zset, double score, bool after)
     uint64_t rank =
         kv_tree_rank(zset, score_key(&key, encode_score(score) + after, (struct kv_arg){0}));
     return rank > first_rank(zset) ? rank - first_rank(zset) : 0;
+}
+
+uint64_t
+kv_zset_seek_near(struct tree_cursor *cursor, double score)
+{
+    struct tree_buffer key;
+    uint64_t first = first_rank(cursor->object);
+    (void)kv_tree_seek_near(cursor, score_key(&key, encode_score(score), (struct kv_arg){0}), NULL);
+    return cursor->rank > first ? cursor->rank - first : 0;
 }

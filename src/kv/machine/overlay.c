@@ -51,6 +51,7 @@ struct overlay {
     struct journal *edited;   /* its last undo is that of the last edit; NULL: that needs none */
     struct store_table *kept; /* keys of `written` that of_layer restores whole; may be NULL */
     bool marked;
+    bool was_empty; /* the layer, at the mark; emptying it then takes all its changes back */
     uint64_t marked_row_count;
     size_t marked_base_count;
 
@@ -225,7 +226,7 @@ needs_undo(const struct overlay *overlay, struct store_table *table, const void 
     struct bytes mark = {0};
     bool is_kept = kept && kept->ops->get(kept, key, key_bytes, &mark) == 0;
     bytes_unref(&mark);
-    return overlay->marked && !is_kept;
+    return overlay->marked && !overlay->was_empty && !is_kept;
 }
 
 static void
@@ -266,10 +267,11 @@ overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_
     }
     size_t old_bytes = old.count;
     bytes_unref(&old);
-    skein_assert(value_bytes >= old_bytes);
+    skein_assert(value_bytes >= old_bytes || !overlay->edited);
     if (rc == 0 && holder == overlay->base)
         rc = count_copy(overlay, key, key_bytes, value_bytes);
-    else if (rc == 0 && !has_room(overlay, copy_bytes(value_bytes) - old_bytes))
+    else if (rc == 0 && value_bytes >= old_bytes &&
+             !has_room(overlay, copy_bytes(value_bytes) - old_bytes))
         rc = -SKEIN_ENOMEM;
     if (rc == 0)
         rc = holder->ops->edit(holder, key, key_bytes, value_bytes, out_data);
@@ -280,6 +282,17 @@ overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_
         undo->patch.offset = undo->patch.count = undo->patch.text_begin = 0;
     }
     return rc;
+}
+
+/* Only a row of its own, whose changes need not be recorded. */
+static uint8_t *
+overlay_peek(struct store_table *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *written = overlay->layer.written;
+    if (overlay->is_full || overlay->failure || needs_undo(overlay, written, key, key_bytes))
+        return NULL;
+    return written->ops->peek(written, key, key_bytes, out_value_bytes);
 }
 
 /* Each range is an undo of its own, which shares the key of the one before it. */
@@ -457,12 +470,21 @@ kv_overlay_has_edited_base(struct store_table *table)
     return overlay_of(table)->of_base.count > 0;
 }
 
+static bool
+is_empty(struct store_table *table)
+{
+    struct store_stats stats;
+    table->ops->stats(table, &stats);
+    return stats.key_count == 0;
+}
+
 void
 kv_overlay_mark(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
     skein_assert(!overlay->marked && overlay->of_layer.text.count == 0 && !overlay->kept);
     overlay->marked = true;
+    overlay->was_empty = is_empty(overlay->layer.written) && is_empty(overlay->layer.removed);
     overlay->marked_row_count = overlay->row_count;
     overlay->marked_base_count = overlay->of_base.count;
 }
@@ -519,6 +541,13 @@ roll_back(struct overlay *overlay, struct journal *journal, size_t count)
     return rc;
 }
 
+static void
+empty_out(struct store_table *table)
+{
+    table->ops->clear(table);
+    (void)store_memtable_reclaim(table, SIZE_MAX);
+}
+
 int
 kv_overlay_undo(struct store_table *table)
 {
@@ -527,6 +556,10 @@ kv_overlay_undo(struct store_table *table)
     overlay->row_count = overlay->marked_row_count;
     store_gaps_clear(&overlay->gaps);
     int rc = roll_back(overlay, &overlay->of_layer, 0);
+    if (overlay->was_empty) {
+        empty_out(overlay->layer.written);
+        empty_out(overlay->layer.removed);
+    }
     if (rc == 0)
         rc = roll_back(overlay, &overlay->of_base, overlay->marked_base_count);
     kv_overlay_keep(table);
@@ -565,6 +598,7 @@ kv_overlay_open(struct store_table **out_table, struct store_table *base)
                                          .get = overlay_get,
                                          .put = overlay_put,
                                          .edit = overlay_edit,
+                                         .peek = overlay_peek,
                                          .preserve = overlay_preserve,
                                          .remove = overlay_remove,
                                          .clear = overlay_clear,

@@ -108,6 +108,8 @@ page_view(struct bytes page)
 
 /* kv_page_load - false: the keyspace has failed. **Ownership**: bytes_unref. */
 bool kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page);
+/* kv_tree_at_leaf - open a cursor at the start of the leaf that has the entry @rank. */
+void kv_tree_at_leaf(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank);
 /* kv_tree_hold - turn a cursor that was opened to write into an ordinary one, with its rank. false:
  * the keyspace has failed, and the cursor is closed. */
 bool kv_tree_hold(struct tree_cursor *cursor);

@@ -35,6 +35,9 @@ kv_store_big_endian(uint8_t *to, uint64_t value, size_t bytes)
 static inline uint64_t
 kv_load_big_endian(const uint8_t *from, size_t bytes)
 {
+    /* The compiler would put six bytes together in memory, and the load of that stalls. */
+    if (bytes == 6)
+        return __builtin_bswap64(wire_load(from, 4) << 16 | wire_load(from + 4, 2) << 48);
     return bytes ? __builtin_bswap64(wire_load(from, bytes)) >> (64 - 8 * bytes) : 0;
 }
 

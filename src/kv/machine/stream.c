@@ -171,15 +171,29 @@ kv_stream_trim(struct kv_stream *stream, uint64_t count)
     stream->length -= count;
 }
 
+bool
+kv_stream_seek_near(struct tree_cursor *cursor, struct stream_id id)
+{
+    uint8_t key[ENTRY_KEY_BYTES_MAX];
+    return kv_tree_seek_near(cursor, entry_key(key, id), NULL);
+}
+
 struct stream_range
 kv_stream_entries(struct kv_stream *stream, struct stream_id min, struct stream_id max)
 {
     struct kv_object *object = &stream->object;
-    uint8_t key[ENTRY_KEY_BYTES_MAX];
-    uint64_t first = min.ms || min.seq ? kv_tree_rank(object, entry_key(key, min))
-                                       : object->count - stream->length;
-    uint64_t end =
-        kv_stream_id_step(&max, true) ? kv_tree_rank(object, entry_key(key, max)) : object->count;
+    struct tree_cursor cursor;
+    uint64_t first = object->count - stream->length, end = object->count;
+    kv_tree_prepare(&cursor, object);
+    if (min.ms || min.seq) {
+        (void)kv_stream_seek_near(&cursor, min);
+        first = cursor.rank;
+    }
+    if (kv_stream_id_step(&max, true)) {
+        (void)kv_stream_seek_near(&cursor, max);
+        end = cursor.rank;
+    }
+    kv_tree_close(&cursor);
     return (struct stream_range){first, end > first ? end - first : 0};
 }
 

@@ -125,6 +125,8 @@ struct stream_range kv_stream_entries(struct kv_stream *stream, struct stream_id
                                       struct stream_id max);
 bool kv_stream_step(struct kv_stream *stream, struct tree_cursor *cursor, bool backward,
                     struct stream_entry *out_entry);
+/* kv_stream_seek_near - as kv_tree_seek_near, to the entry @id. */
+bool kv_stream_seek_near(struct tree_cursor *cursor, struct stream_id id);
 /* kv_stream_field - take the entry's next field. */
 bool kv_stream_field(struct stream_entry *entry, struct kv_arg *out_name, struct kv_arg *out_value);
 /* kv_stream_id_at - of the entry in the row @rank of such a range. */
@@ -157,10 +159,17 @@ uint64_t kv_stream_remove_consumer(struct kv_stream *stream, const struct stream
 struct stream_range kv_stream_pending(struct kv_stream *stream, const struct stream_group *group,
                                       const struct stream_consumer *consumer, struct stream_id min,
                                       struct stream_id max);
+/* kv_stream_pending_count - of @consumer, with a cursor as for kv_tree_seek_near. */
+uint64_t kv_stream_pending_count(struct tree_cursor *cursor, const struct stream_group *group,
+                                 const struct stream_consumer *consumer);
 /* kv_stream_pending_id - the id in the row @rank of such a range. */
 struct stream_id kv_stream_pending_id(struct kv_stream *stream, uint64_t rank);
 /* kv_stream_step_pending - the next of a whole group's pending entries. */
 bool kv_stream_step_pending(struct tree_cursor *cursor, struct stream_pending *out_pending);
+/* kv_stream_step_listed - the next of any range of pending entries. Those of a consumer are looked
+ * up with @lookup, which comes from kv_tree_prepare. */
+bool kv_stream_step_listed(struct tree_cursor *cursor, struct tree_cursor *lookup,
+                           struct stream_pending *out_pending);
 /* kv_stream_find_pending - opens @cursor, which holds the consumer's name until it is closed. */
 bool kv_stream_find_pending(struct kv_stream *stream, struct tree_cursor *cursor,
                             const struct stream_group *group, struct stream_id id,

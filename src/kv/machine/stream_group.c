@@ -51,11 +51,22 @@ pending_key(uint8_t to[OWNED_KEY_BYTES], uint64_t group, uint64_t consumer, stru
 }
 
 static struct stream_range
+between_near(struct tree_cursor *cursor, struct kv_arg from, struct kv_arg below)
+{
+    (void)kv_tree_seek_near(cursor, from, NULL);
+    uint64_t first = cursor->rank;
+    (void)kv_tree_seek_near(cursor, below, NULL);
+    return (struct stream_range){first, cursor->rank > first ? cursor->rank - first : 0};
+}
+
+static struct stream_range
 between(struct kv_stream *stream, struct kv_arg from, struct kv_arg below)
 {
-    uint64_t first = kv_tree_rank(&stream->object, from),
-             end = kv_tree_rank(&stream->object, below);
-    return (struct stream_range){first, end > first ? end - first : 0};
+    struct tree_cursor cursor;
+    kv_tree_prepare(&cursor, &stream->object);
+    struct stream_range range = between_near(&cursor, from, below);
+    kv_tree_close(&cursor);
+    return range;
 }
 
 /* All rows with @tag, or those of one group. */
@@ -250,6 +261,16 @@ kv_stream_pending(struct kv_stream *stream, const struct stream_group *group,
                    (struct kv_arg){below, below_bytes});
 }
 
+uint64_t
+kv_stream_pending_count(struct tree_cursor *cursor, const struct stream_group *group,
+                        const struct stream_consumer *consumer)
+{
+    uint8_t from[OWNED_KEY_BYTES], below[OWNED_KEY_BYTES];
+    size_t count = put_prefix(from, OWNED, group->number, consumer->number);
+    (void)put_prefix(below, OWNED, group->number, consumer->number + 1);
+    return between_near(cursor, (struct kv_arg){from, count}, (struct kv_arg){below, count}).count;
+}
+
 struct stream_id
 kv_stream_pending_id(struct kv_stream *stream, uint64_t rank)
 {
@@ -265,21 +286,53 @@ kv_stream_pending_id(struct kv_stream *stream, uint64_t rank)
     return id;
 }
 
+static inline bool
+take_pending(struct kv_object *object, struct stream_id id, struct kv_arg value,
+             struct stream_pending *out_pending)
+{
+    uint64_t fields[3];
+    if (!take_fields(object, value, fields, 3))
+        return false;
+    *out_pending = pending_of(
+        id, fields, (struct kv_arg){value.data + sizeof(fields), value.count - sizeof(fields)});
+    return true;
+}
+
+static bool
+find_pending(struct kv_stream *stream, struct tree_cursor *cursor, const struct stream_group *group,
+             struct stream_id id, bool to_write, struct stream_pending *out_pending)
+{
+    uint8_t key[OWNED_KEY_BYTES];
+    struct kv_arg value;
+    *out_pending = (struct stream_pending){.id = id};
+    return (to_write ? kv_tree_seek_to_write : kv_tree_seek)(
+               cursor, &stream->object, pending_key(key, group->number, 0, id), &value) &&
+           take_pending(&stream->object, id, value, out_pending);
+}
+
 bool
 kv_stream_find_pending(struct kv_stream *stream, struct tree_cursor *cursor,
                        const struct stream_group *group, struct stream_id id,
                        struct stream_pending *out_pending)
 {
+    return find_pending(stream, cursor, group, id, false, out_pending);
+}
+
+bool
+kv_stream_step_listed(struct tree_cursor *cursor, struct tree_cursor *lookup,
+                      struct stream_pending *out_pending)
+{
     uint8_t key[OWNED_KEY_BYTES];
-    uint64_t fields[3];
-    struct kv_arg value;
-    *out_pending = (struct stream_pending){.id = id};
-    if (!kv_tree_seek(cursor, &stream->object, pending_key(key, group->number, 0, id), &value) ||
-        !take_fields(&stream->object, value, fields, 3))
+    struct tree_entry row;
+    if (!kv_tree_next(cursor, &row) || row.key.count <= STREAM_NUMBER_BYTES + STREAM_ID_BYTES)
         return false;
-    *out_pending = pending_of(
-        id, fields, (struct kv_arg){value.data + sizeof(fields), value.count - sizeof(fields)});
-    return true;
+    const uint8_t *at = row.key.data + row.key.count - STREAM_ID_BYTES;
+    struct stream_id id = {kv_load_big_endian(at, 8), kv_load_big_endian(at + 8, 8)};
+    uint64_t group = kv_load_big_endian(row.key.data + 1, STREAM_NUMBER_BYTES);
+    if (row.key.data[0] == OWNED &&
+        !kv_tree_seek_near(lookup, pending_key(key, group, 0, id), &row.value))
+        return false;
+    return take_pending(cursor->object, id, row.value, out_pending);
 }
 
 void
@@ -297,7 +350,7 @@ kv_stream_put_pending(struct kv_stream *stream, const struct stream_group *group
     tree_buffer_init(&value);
     tree_buffer_put(&value, fields, sizeof(fields));
     tree_buffer_put(&value, pending->consumer_name.data, pending->consumer_name.count);
-    if (kv_stream_find_pending(stream, &cursor, group, pending->id, &old))
+    if (find_pending(stream, &cursor, group, pending->id, true, &old))
         kv_tree_replace(&cursor, tree_buffer_view(&value));
     else
         kv_tree_insert(&cursor, pending_key(key, group->number, 0, pending->id),
@@ -319,7 +372,7 @@ kv_stream_remove_pending(struct kv_stream *stream, const struct stream_group *gr
     struct tree_cursor cursor;
     struct stream_pending old;
     uint8_t key[OWNED_KEY_BYTES];
-    bool found = kv_stream_find_pending(stream, &cursor, group, id, &old);
+    bool found = find_pending(stream, &cursor, group, id, true, &old);
     if (found) {
         kv_tree_remove(&cursor);
         (void)kv_tree_delete(&stream->object,

@@ -73,8 +73,10 @@ struct tree_cursor {
     struct tree_level {
         struct bytes page;
         uint64_t number;
-        size_t at;         /* the offset of the entry that leads down, or of the position */
-        uint8_t *in_place; /* set if `page` is the table's own memory, without a reference */
+        size_t at;           /* the offset of the entry that leads down, or of the position */
+        uint8_t *in_place;   /* set if `page` is the table's own memory, without a reference */
+        size_t found_at;     /* where kv_tree_seek_near last stopped in this page */
+        uint64_t found_rank; /* the entries in or below this page before that */
     } levels[TREE_HEIGHT_MAX + 1];
 };
 
@@ -119,6 +121,11 @@ void kv_tree_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t r
  * entry has @key, and then sets @out_value, if given. */
 bool kv_tree_seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
                   struct kv_arg *out_value);
+/* kv_tree_seek_near - as kv_tree_seek, with a cursor that is open for reading or that comes from
+ * kv_tree_prepare. It keeps the pages that both paths share, and is quickest for ascending keys. */
+bool kv_tree_seek_near(struct tree_cursor *cursor, struct kv_arg key, struct kv_arg *out_value);
+/* kv_tree_prepare - a cursor without a position, which reads nothing yet. */
+void kv_tree_prepare(struct tree_cursor *cursor, struct kv_object *object);
 /* As kv_tree_at and kv_tree_seek, for a change that follows at once and can then be made in place.
  * The keyspace must not be written while such a cursor is open, and it cannot step. The second does
  * not count the rank. */

@@ -92,13 +92,15 @@ kv_object_open(struct kv_object *object, struct keyspace *keys, struct kv_arg ke
     return false;
 }
 
-/* Whether the root is still the stored one, in a row whose other fields keep their places. */
+/* Whether the root is still the stored one, in a row whose other fields keep their places. A table
+ * that can take changes back would have to be told of each. */
 static bool
 may_stay_in_row(const struct kv_object *object)
 {
     return object->height > 0 && object->root.data != object->buffer.data &&
            object->stored.type != KV_NONE && object->type != KV_STREAM && object->meta.count == 0 &&
-           object->key.count <= IN_PLACE_KEY_BYTES_MAX && object->keys->table->ops->peek;
+           object->key.count <= IN_PLACE_KEY_BYTES_MAX && object->keys->table->ops->peek &&
+           !object->keys->table->ops->preserve;
 }
 
 /* Makes the key's row writable. false: the keyspace has failed, and the object is empty. */
@@ -317,12 +319,12 @@ kv_object_bytes(struct kv_object *object)
     struct tree_entry entry;
     uint64_t bytes = 0, count = 0;
     for (uint64_t i = 0; i < SAMPLE_COUNT && object->height > 0; i++) {
-        kv_tree_at(&cursor, object, object->count * i / SAMPLE_COUNT);
+        kv_tree_at_leaf(&cursor, object, object->count * i / SAMPLE_COUNT);
         if (cursor.depth > 0) {
-            struct kv_arg page = page_view(cursor.levels[cursor.depth - 1].page);
-            bytes += page.count + ROW_OVERHEAD_BYTES;
-            for (size_t at = 0; (at = page_read(page, at, &entry));)
-                count++;
+            const struct tree_level *branch = &cursor.levels[cursor.depth - 2];
+            bytes += cursor.levels[cursor.depth - 1].page.count + ROW_OVERHEAD_BYTES;
+            if (page_read_link(page_view(branch->page), branch->at, &entry))
+                count += page_link_count(&entry);
         }
         kv_tree_close(&cursor);
     }

@@ -41,12 +41,19 @@ kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page)
     return false;
 }
 
+static inline void
+ascend(struct tree_cursor *cursor, uint8_t depth)
+{
+    for (size_t i = depth; i < cursor->depth; i++)
+        if (cursor->levels[i].page.buf)
+            bytes_unref(&cursor->levels[i].page);
+    cursor->depth = depth;
+}
+
 void
 kv_tree_close(struct tree_cursor *cursor)
 {
-    for (size_t i = 1; i < cursor->depth; i++)
-        if (cursor->levels[i].page.buf)
-            bytes_unref(&cursor->levels[i].page);
+    ascend(cursor, 1);
     cursor->depth = 0;
 }
 
@@ -117,16 +124,32 @@ kv_tree_hold(struct tree_cursor *cursor)
     return true;
 }
 
-static void
-open_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank, bool to_write)
+/* The links of a list have no keys, so the place of each is known without reading the one before.
+ * Returns the offset of a link at or before that of the entry *@left, which it reduces. */
+static inline size_t
+skip_bare_links(struct kv_arg page, uint64_t *left)
+{
+    const size_t step = 2 + PAGE_LINK_BYTES;
+    size_t at = 0;
+    for (; at + step < page.count && wire_load(page.data + at, 2) == PAGE_LINK_BYTES << 8;
+         at += step) {
+        uint64_t count = wire_load(page.data + at + step - 8, 8) >> 16;
+        if (*left < count)
+            break;
+        *left -= count;
+    }
+    return at;
+}
+
+static struct tree_level *
+open_leaf(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank, bool to_write)
 {
     struct tree_level *level = begin(cursor, object, to_write);
     struct tree_entry entry;
     uint64_t left = rank;
-    cursor->rank = rank;
     while (cursor->depth <= object->height) {
         struct kv_arg page = page_view(level->page);
-        size_t at = 0, end;
+        size_t at = skip_bare_links(page, &left), end;
         while ((end = page_read_link(page, at, &entry)) && end < page.count &&
                left >= page_link_count(&entry)) {
             left -= page_link_count(&entry);
@@ -135,8 +158,27 @@ open_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank, boo
         level->at = at;
         level = descend(cursor, end ? &entry : NULL);
         if (!level)
-            return;
+            break;
     }
+    cursor->rank = rank - left;
+    return level;
+}
+
+void
+kv_tree_at_leaf(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank)
+{
+    (void)open_leaf(cursor, object, rank, false);
+}
+
+static void
+open_at(struct tree_cursor *cursor, struct kv_object *object, uint64_t rank, bool to_write)
+{
+    struct tree_level *level = open_leaf(cursor, object, rank, to_write);
+    struct tree_entry entry;
+    uint64_t left = rank - cursor->rank;
+    cursor->rank = rank;
+    if (!level)
+        return;
     struct kv_arg page = page_view(level->page);
     size_t at = rank >= object->count ? page.count : 0;
     for (size_t end; left > 0 && (end = page_read(page, at, &entry)); left--)
@@ -219,40 +261,106 @@ head_of(struct kv_arg key)
     return kv_load_big_endian(padded, sizeof(padded));
 }
 
+/* Finds the link that leads to @key, and adds the entries before it to *@rank, if given. False if
+ * the branch is malformed. */
+static inline __attribute__((always_inline)) bool
+find_link(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank, size_t *out_at,
+          struct tree_entry *out_link)
+{
+    struct tree_entry entry;
+    size_t at = 0, next = page_read_link(page, 0, out_link), end;
+    if (next && (at = skip_links(page, next, head, rank)))
+        next = page_read_link(page, at, out_link);
+    while (next && (end = page_read_link(page, next, &entry)) && compare(entry.key, key) <= 0) {
+        if (rank)
+            *rank += page_link_count(out_link);
+        *out_link = entry;
+        at = next;
+        next = end;
+    }
+    *out_at = at;
+    return next != 0;
+}
+
+/* The same in a leaf, for the first entry that is not below @key. Returns whether it has @key. */
+static inline __attribute__((always_inline)) bool
+find_entry(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank, size_t *out_at,
+           struct kv_arg *out_value)
+{
+    struct tree_entry entry;
+    size_t at = skip_entries(page, head, rank);
+    int order = -1;
+    for (size_t end; (end = page_read(page, at, &entry)) && (order = compare(entry.key, key)) < 0;
+         at = end)
+        ++*rank;
+    *out_at = at;
+    if (order == 0 && out_value)
+        *out_value = entry.value;
+    return order == 0;
+}
+
 static inline __attribute__((always_inline)) bool
 seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
      struct kv_arg *out_value, bool to_write)
 {
     struct tree_level *level = begin(cursor, object, to_write);
-    struct tree_entry link, entry;
+    struct tree_entry link;
     uint64_t rank = 0, head = head_of(key);
     while (cursor->depth <= object->height) {
-        struct kv_arg page = page_view(level->page);
-        size_t at = 0, next = page_read_link(page, 0, &link), end;
-        if (next && (at = skip_links(page, next, head, to_write ? NULL : &rank)))
-            next = page_read_link(page, at, &link);
-        while (next && (end = page_read_link(page, next, &entry)) && compare(entry.key, key) <= 0) {
-            rank += page_link_count(&link);
-            link = entry;
-            at = next;
-            next = end;
-        }
-        level->at = at;
-        level = descend(cursor, next ? &link : NULL);
+        bool is_intact = find_link(page_view(level->page), key, head, to_write ? NULL : &rank,
+                                   &level->at, &link);
+        level = descend(cursor, is_intact ? &link : NULL);
         if (!level)
             return false;
     }
-    struct kv_arg page = page_view(level->page);
-    size_t at = skip_entries(page, head, &rank);
-    int order = -1;
-    for (size_t end; (end = page_read(page, at, &entry)) && (order = compare(entry.key, key)) < 0;
-         at = end)
-        rank++;
-    level->at = at;
+    bool found = find_entry(page_view(level->page), key, head, &rank, &level->at, out_value);
     cursor->rank = to_write ? 0 : rank;
-    if (order == 0 && out_value)
-        *out_value = entry.value;
-    return order == 0;
+    return found;
+}
+
+void
+kv_tree_prepare(struct tree_cursor *cursor, struct kv_object *object)
+{
+    (void)begin(cursor, object, false);
+}
+
+/* The part of a page in which to search: from the last result on, unless that is above @key. */
+static inline __attribute__((always_inline)) struct kv_arg
+rest_of(struct tree_level *level, struct kv_arg key)
+{
+    struct tree_entry entry;
+    if (level->found_at && (!page_read(page_view(level->page), level->found_at, &entry) ||
+                            compare(entry.key, key) > 0))
+        level->found_rank = level->found_at = 0;
+    return (struct kv_arg){level->page.data + level->found_at, level->page.count - level->found_at};
+}
+
+bool
+kv_tree_seek_near(struct tree_cursor *cursor, struct kv_arg key, struct kv_arg *out_value)
+{
+    struct tree_level *level = cursor->levels;
+    struct tree_entry link;
+    uint64_t head = head_of(key);
+    skein_assert(!cursor->to_write);
+    cursor->rank = 0;
+    for (uint8_t depth = 1; depth <= cursor->depth; depth++, level++) {
+        struct kv_arg rest = rest_of(level, key);
+        uint64_t passed = 0;
+        size_t at;
+        bool is_leaf = depth > cursor->object->height;
+        bool found = is_leaf ? find_entry(rest, key, head, &passed, &at, out_value)
+                             : find_link(rest, key, head, &passed, &at, &link);
+        level->at = level->found_at += at;
+        level->found_rank += passed;
+        cursor->rank += level->found_rank;
+        if (is_leaf)
+            return found;
+        if (!found || depth == cursor->depth || page_link_child(&link) != level[1].number) {
+            ascend(cursor, depth);
+            (void)descend(cursor, found ? &link : NULL);
+        }
+    }
+    return false; /* the keyspace has failed */
 }
 
 bool
@@ -301,6 +409,22 @@ reopen(struct tree_cursor *cursor, uint64_t rank)
     return cursor->depth ? &cursor->levels[cursor->depth - 1] : NULL;
 }
 
+/* Most leaves have their successor under the same branch. */
+static __attribute__((noinline)) struct tree_level *
+next_leaf(struct tree_cursor *cursor)
+{
+    struct tree_entry link;
+    if (cursor->depth < 2)
+        return reopen(cursor, cursor->rank);
+    struct tree_level *branch = &cursor->levels[cursor->depth - 2];
+    size_t next = page_read_link(page_view(branch->page), branch->at, &link);
+    if (!next || !page_read_link(page_view(branch->page), next, &link))
+        return reopen(cursor, cursor->rank);
+    branch->at = next;
+    ascend(cursor, (uint8_t)(cursor->depth - 1));
+    return descend(cursor, &link);
+}
+
 bool
 kv_tree_next(struct tree_cursor *cursor, struct tree_entry *out_entry)
 {
@@ -308,7 +432,7 @@ kv_tree_next(struct tree_cursor *cursor, struct tree_entry *out_entry)
         return false;
     struct tree_level *leaf = &cursor->levels[cursor->depth - 1];
     if (leaf->at == leaf->page.count)
-        leaf = reopen(cursor, cursor->rank);
+        leaf = next_leaf(cursor);
     size_t end = leaf ? page_read(page_view(leaf->page), leaf->at, out_entry) : 0;
     if (!end) {
         kv_row_note(cursor->object->keys, -SKEIN_ECORRUPT);

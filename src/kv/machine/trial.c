@@ -15,6 +15,11 @@
 /* Any write may rewrite some pages of a collection, which adds up in a long transaction. */
 #define UNTRIED_COMMAND_BYTES 512u
 #define SKETCH_BYTES (UINT64_C(12) << 10)
+/* Both rows of a pending entry, in pages that are half full. */
+#define PENDING_BYTES 160u
+/* A table of at most this part of the room can have all its strings copied. Partitions share it. */
+#define COPIED_SHARE 4u
+#define COPIED_PARTITION_SHARE 256u
 
 /* ---- working memory ---- */
 
@@ -77,6 +82,36 @@ kv_command_may_amplify(const struct kv_command *command)
              command->reach == KV_REACH_UNREAD));
 }
 
+/* XREADGROUP GROUP group consumer COUNT count. Each entry that it reads becomes pending, with a
+ * copy of the consumer's name. An earlier command of the batch may make or rewind the group, so
+ * only COUNT bounds them. */
+static uint64_t
+pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_key_range streams = kv_command_keys(command, argv, argc);
+    int64_t count;
+    bool is_usual = streams.first == 7 || (streams.first == 9 && kv_exec_is(argv[6], "block"));
+    if (!is_usual || !kv_exec_is(argv[1], "group") || !kv_exec_is(argv[4], "count") ||
+        !kv_exec_parse_integer(argv[5], &count) || count < 1 || count > UINT16_MAX ||
+        argv[2].count + argv[3].count > TREE_PAGE_BYTES)
+        return KV_ROOM_UNLIMITED;
+    return (uint64_t)count * kv_key_count(streams) * (PENDING_BYTES + 2 * argv[3].count);
+}
+
+/* However many writes are in flight, they copy each string once. A trial would itself copy a string
+ * that is renamed, which applying the entry seldom does. */
+static bool
+has_room_for_all_copies(struct keyspace *keys)
+{
+    struct store_stats stats;
+    if (keys->table->ops->disk || !keys->table->ops->snapshot_take)
+        return false;
+    keys->table->ops->stats(keys->table, &stats);
+    return stats.data_bytes <=
+           kv_room_least(keys->room) /
+               (keys->room->has_several_leaders ? COPIED_PARTITION_SHARE : COPIED_SHARE);
+}
+
 /* At most what the command needs beside its arguments; KV_ROOM_UNLIMITED if only a trial can tell.
  */
 static uint64_t
@@ -85,16 +120,17 @@ amplified_bytes(struct keyspace *keys, const struct kv_command *command, const s
 {
     struct keyspace_entry entry = {0};
     int64_t offset = 0;
-    /* Each entry that a group reads becomes pending, with a copy of the consumer's name. An earlier
-     * command of the batch may make or rewind the group. */
-    if (command->growth == KV_GROWS_UNKNOWN || command->reach == KV_REACH_UNREAD)
+    if (command->reach == KV_REACH_UNREAD && command->kind == KV_WRITE)
+        return pending_bytes(command, argv, argc);
+    if (command->growth == KV_GROWS_UNKNOWN)
         return KV_ROOM_UNLIMITED;
     if (command->reach == KV_REACH_SKETCHES)
         return SKETCH_BYTES;
     if (command->growth != KV_GROWS_BY_ARGUMENTS &&
         (!kv_exec_parse_integer(argv[2], &offset) || offset < 0))
         return 0;
-    (void)kv_keyspace_get(keys, argv[1], &entry);
+    if (!has_room_for_all_copies(keys))
+        (void)kv_keyspace_get(keys, argv[1], &entry);
     uint64_t bytes = entry.value_bytes;
     kv_keyspace_entry_deinit(&entry);
     return bytes + (uint64_t)offset / (command->growth == KV_GROWS_TO_BIT ? 8 : 1);

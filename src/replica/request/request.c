@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "base/spare.h"
 #include "replica/audit.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
@@ -108,7 +109,12 @@ request_finish(struct replica *replica, struct request *request, int status, con
         return;
     }
     request->status = status;
-    if (status == 0)
+    /* Copying a large reply into fresh pages would cost more than making it did. */
+    struct wire_writer *made = &replica->host->reply;
+    if (status == 0 && reply_bytes >= SPARE_LARGE_BYTES && request->kind == REPLICA_READ &&
+        reply == made->data && reply_bytes == made->count)
+        request->reply = spare_take(made);
+    else if (status == 0)
         request->reply = bytes_copy(reply, reply_bytes);
     skein_wake_all(&request->done);
 }

@@ -11,6 +11,7 @@
 #include "kv/command/room.h"
 #include "kv/compat/commands.h"
 #include "kv/machine/long_work.h"
+#include "kv/machine/repeats.h"
 
 /* What stands around a bulk string. */
 #define BULK_FRAME_BYTES 32
@@ -19,9 +20,12 @@ static __attribute__((noinline)) bool
 is_refused_for_repeats(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = exec->command;
-    /* A long read runs on a snapshot and yields, so it stalls nobody. */
-    if (command->kind != KV_WRITE || exec->edition < command->revised ||
-        !kv_command_repeats_too_much(exec->keys, command, argv, argc))
+    bool is_bounded;
+    if (exec->edition >= KV_EDITION_BOUNDED) /* a read that yields stalls nobody */
+        is_bounded = !kv_command_skips_repeats(command, argv) && !exec->keys->may_yield;
+    else
+        is_bounded = exec->edition >= KV_EDITION_REPEATS && command->kind == KV_WRITE;
+    if (!is_bounded || !kv_command_repeats_too_much(exec->keys, command, argv, argc))
         return false;
     kv_exec_error(exec, "ERR the command names the same large keys too often; name each key once");
     return true;
@@ -223,6 +227,14 @@ kv_exec_array_at(struct kv_exec *exec, size_t mark, uint64_t count)
     memcpy(head, exec->out->data + end, head_bytes);
     memmove(exec->out->data + mark + head_bytes, exec->out->data + mark, end - mark);
     memcpy(exec->out->data + mark, head, head_bytes);
+}
+
+void
+kv_exec_set_at(struct kv_exec *exec, size_t mark, uint64_t count)
+{
+    kv_exec_array_at(exec, mark, count);
+    if (exec->out && exec->resp3)
+        exec->out->data[mark] = '~';
 }
 
 void

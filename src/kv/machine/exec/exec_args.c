@@ -99,34 +99,78 @@ kv_exec_double_arg(struct kv_exec *exec, struct kv_arg arg, double *out_value)
     return false;
 }
 
+/* For a @value from 1e-4 to 1e14: the first of its roundings to 15, 16 and 17 digits that reads
+ * back, as an integer with *@out_places digits behind the point. In that range 128 bits hold the
+ * mantissa times the power of ten exactly, so this equals what printf and strtod find. */
+static uint64_t
+round_exactly(double value, int *out_places)
+{
+    const uint64_t hidden_bit = UINT64_C(1) << 52, bits = wire_load(&value, sizeof(value));
+    uint64_t mantissa = bits % hidden_bit + hidden_bit;
+    unsigned shift = 1075 - (unsigned)(bits >> 52);
+    unsigned __int128 one = (unsigned __int128)1 << shift, scale = 1;
+    skein_assert(shift > 0 && shift < 70);
+    for (*out_places = 0; mantissa * scale < one * UINT64_C(100000000000000); ++*out_places)
+        scale *= 10;
+    for (int count = DIGITS_MAX - 2;; count++, scale *= 10, ++*out_places) {
+        uint64_t digits = (uint64_t)(mantissa * scale >> shift);
+        unsigned __int128 error = mantissa * scale & (one - 1);
+        if (2 * error + digits % 2 > one) {
+            digits++;
+            error = one - error;
+        } else if (mantissa == hidden_bit) {
+            error *= 2; /* the next double below is only half as far away */
+        }
+        /* The neighbouring doubles are @scale away, and a tie goes to the even one. */
+        if (count == DIGITS_MAX || 2 * error + mantissa % 2 <= scale)
+            return digits;
+    }
+}
+
 /* The fewest digits that read back as the positive @value, and the power of ten of the first. */
 static int
 shortest_digits(double value, char digits[KV_DOUBLE_BYTES_MAX], int *out_exponent)
 {
     char text[KV_DOUBLE_BYTES_MAX];
-    int count = isnormal(value) ? DIGITS_MAX - 2 : 1;
-    for (;; count++) {
-        snprintf(text, sizeof(text), "%#.*e", count - 1, value);
-        if (count == DIGITS_MAX || strtod(text, NULL) == value)
-            break;
+    int count, places;
+    if (value >= 1e-4 && value < 1e14) {
+        count = (int)decimal_put(digits, round_exactly(value, &places));
+        *out_exponent = count - 1 - places;
+    } else {
+        for (count = isnormal(value) ? DIGITS_MAX - 2 : 1;; count++) {
+            snprintf(text, sizeof(text), "%#.*e", count - 1, value);
+            if (count == DIGITS_MAX || strtod(text, NULL) == value)
+                break;
+        }
+        digits[0] = text[0];
+        memcpy(digits + 1, text + 2, (size_t)count - 1);
+        *out_exponent = (int)strtol(text + count + 2, NULL, 10);
     }
-    digits[0] = text[0];
-    memcpy(digits + 1, text + 2, (size_t)count - 1);
-    *out_exponent = (int)strtol(text + count + 2, NULL, 10);
     while (count > 1 && digits[count - 1] == '0')
         count--;
     digits[count] = 0;
     return count;
 }
 
+/* Writes @digits with a point after @whole_count of them, unless none follows. Returns the end. */
+static char *
+put_with_point(char *to, const char *digits, int count, int whole_count)
+{
+    for (int i = whole_count > 0 ? 0 : whole_count - 1; i < count || i < whole_count; i++) {
+        if (i == whole_count)
+            *to++ = '.';
+        *to++ = (char)(i >= 0 && i < count ? digits[i] : '0');
+    }
+    return to;
+}
+
 /* Redis 7.2 chooses between plain and scientific notation in the same way. */
 size_t
 kv_exec_format_double(double value, char out[KV_DOUBLE_BYTES_MAX])
 {
-    static const char zeros[] = "00000000";
     char digits[KV_DOUBLE_BYTES_MAX];
     size_t sign = value < 0, room = KV_DOUBLE_BYTES_MAX - sign;
-    int exponent, length;
+    int exponent;
     out[0] = '-';
     value = fabs(value);
     if (value <= 0x1p62 && (double)(uint64_t)value == value)
@@ -134,17 +178,15 @@ kv_exec_format_double(double value, char out[KV_DOUBLE_BYTES_MAX])
     if (!isfinite(value))
         return sign + (size_t)snprintf(out + sign, room, isinf(value) ? "inf" : "nan");
     int count = shortest_digits(value, digits, &exponent), last = exponent - count + 1;
-    if (last >= 0 && last < 8)
-        length = snprintf(out + sign, room, "%.17s%.*s", digits, last, zeros);
-    else if (last >= 0 || (last <= -7 && abs(exponent) >= 4))
-        length = snprintf(out + sign, room, "%c%s%.16se%+d", digits[0], count > 1 ? "." : "",
-                          digits + 1, exponent);
-    else if (exponent < 0)
-        length = snprintf(out + sign, room, "0.%.*s%.17s", -exponent - 1, zeros, digits);
-    else
-        length =
-            snprintf(out + sign, room, "%.*s.%.17s", exponent + 1, digits, digits + exponent + 1);
-    return sign + (size_t)length;
+    bool is_scientific = last >= 8 || (last <= -7 && abs(exponent) >= 4);
+    char *end = put_with_point(out + sign, digits, count, is_scientific ? 1 : exponent + 1);
+    if (is_scientific) {
+        *end++ = 'e';
+        *end++ = exponent < 0 ? '-' : '+';
+        end += decimal_put(end, (uint64_t)abs(exponent));
+    }
+    *end = 0;
+    return (size_t)(end - out);
 }
 
 bool

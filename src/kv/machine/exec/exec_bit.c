@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/machine/bits.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec/steps.h"
 
@@ -77,16 +78,10 @@ kv_exec_cmd_setbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
 static int64_t
 count_bits(const uint8_t *value, int64_t first, int64_t last)
 {
-    int64_t count = 0;
-    for (int64_t byte = first >> 3; byte <= last >> 3; byte++) {
-        unsigned bits = value[byte];
-        if (byte == first >> 3)
-            bits &= 0xffu >> (first & 7);
-        if (byte == last >> 3)
-            bits &= 0xffu << (7 - (last & 7));
-        count += __builtin_popcount(bits & 0xffu);
-    }
-    return count;
+    const uint8_t outside[] = {(uint8_t)(value[first / 8] >> (8 - first % 8)),
+                               (uint8_t)(value[last / 8] << (last % 8 + 1))};
+    return (int64_t)(kv_bits_count(value + first / 8, (size_t)(last / 8 - first / 8 + 1)) -
+                     kv_bits_count(outside, sizeof(outside)));
 }
 
 struct range {
@@ -150,9 +145,9 @@ find_bit(const struct keyspace_entry *entry, unsigned bit, int64_t first, int64_
          int64_t otherwise)
 {
     for (int64_t at = first; at <= last; at++) {
-        while (at % 8 == 0 && at + 64 <= last &&
-               wire_load(entry->value + at / 8, 8) == (bit ? 0 : UINT64_MAX))
-            at += 64;
+        if (at % 8 == 0)
+            at += 8 * (int64_t)kv_bits_span(entry->value + at / 8, (size_t)(last - at) / 8,
+                                            bit ? 0 : 0xff);
         if (kv_bit_at(entry, at) == bit)
             return at;
     }

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* BITOP and BITFIELD. Bit 0 is the highest of the first byte, as in exec_bit.c. */
+#include "kv/machine/bits.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec/steps.h"
+#include "kv/machine/repeats.h"
 #include "kv/machine/trial.h"
 
 #define BIT_OFFSET_MAX ((INT64_C(1) << 32) - 1)
@@ -49,12 +51,27 @@ combine_byte(enum operation operation, uint8_t a, uint8_t b)
 static void
 combine(struct wire_writer *result, enum operation operation, struct kv_arg operand)
 {
+    if (operation == OR && result->count == 0) {
+        wire_put_raw(result, operand.data, operand.count);
+        return;
+    }
     pad(result, operand.count);
     uint8_t *to = result->data;
-    for (size_t i = 0; i < operand.count; i++)
-        to[i] = combine_byte(operation, to[i], operand.data[i]);
+    kv_bits_combine(to, operand.data, operand.count,
+                    combine_byte(operation, KV_BITS_TO, KV_BITS_FROM));
     if (result->count > operand.count && combine_byte(operation, 1, 0) == 0)
         memset(to + operand.count, 0, result->count - operand.count);
+}
+
+static void
+mark_common(uint8_t *to, const uint8_t *a, const uint8_t *b, size_t bytes)
+{
+    size_t at = 0;
+    for (; bytes - at >= 8; at += 8)
+        wire_store(to + at, wire_load(to + at, 8) | (wire_load(a + at, 8) & wire_load(b + at, 8)),
+                   8);
+    for (; at < bytes; at++)
+        to[at] |= a[at] & b[at];
 }
 
 /* From ONE on, an operation combines @result with @others only at the end. For ONE they hold the
@@ -68,8 +85,8 @@ add_source(struct wire_writer *result, struct wire_writer *others, enum operatio
         result->count = source.count = source.count < result->count ? source.count : result->count;
     if (operation == ONE) {
         pad(others, source.count);
-        for (size_t i = 0; i < source.count && i < result->count; i++)
-            others->data[i] |= result->data[i] & source.data[i];
+        mark_common(others->data, result->data, source.data,
+                    source.count < result->count ? source.count : result->count);
     }
     combine(operation > ONE ? others : result, operation >= ONE ? OR : operation, source);
 }
@@ -110,7 +127,15 @@ KV_EXEC_COMMAND(bitop)
     size_t longest_bytes = 0;
     if (!parse_operation(exec, argv[1], argc - at, &operation))
         return;
-    for (; at < argc && kv_exec_get_string(exec, argv[at], &entry); at++) {
+    /* The first source has a role of its own in some operations. */
+    bool *repeats = kv_command_skips_repeats(exec->command, argv)
+                        ? kv_find_repeats(exec->keys, argv + 4, argc - 4)
+                        : NULL;
+    for (; at < argc; at++) {
+        if (repeats && at >= 4 && repeats[at - 4])
+            continue;
+        if (!kv_exec_get_string(exec, argv[at], &entry))
+            break;
         if (make_room(exec->keys, &result, entry.value_bytes) &&
             (operation < ONE || make_room(exec->keys, &others, entry.value_bytes))) {
             add_source(&result, &others, at == 3 && operation != NOT ? OR : operation,
@@ -119,6 +144,7 @@ KV_EXEC_COMMAND(bitop)
         }
         kv_keyspace_entry_deinit(&entry);
     }
+    mem_free(repeats);
     if (operation == AND)
         pad(&result, longest_bytes);
     if (operation >= ONE)

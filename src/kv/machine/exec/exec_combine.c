@@ -2,18 +2,22 @@
 /*
  * Unions, intersections and differences of sets and sorted sets.
  *
- * A result that is only returned is built in a scratch keyspace, because reads may not write.
+ * A result that is only returned is built in a scratch keyspace, because reads may not write. The
+ * members of SINTER and SDIFF mostly come in their final order, and then go straight to the reply.
  */
 #include <math.h>
 #include <stdlib.h>
 
 #include "kv/machine/collection.h"
+#include "kv/machine/repeats.h"
 #include "kv/machine/trial.h"
 
 /* What a member of a result takes beside its name, in pages that are not full. */
 #define MEMBER_BYTES 32u
 /* A difference that needs fewer lookups is not worth a copy of its sources. */
 #define LOOKUPS_MAX (UINT64_C(1) << 16)
+/* So many sources stay open for lookups. The others are opened for each member. */
+#define PROBES_MAX 16u
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum aggregate { SUM, MIN, MAX, COUNT };
@@ -24,6 +28,11 @@ struct source {
     uint64_t size;
     double weight;
     uint32_t position;
+};
+
+struct probe {
+    struct kv_object object;
+    struct tree_cursor cursor;
 };
 
 struct combination {
@@ -38,30 +47,41 @@ struct combination {
     struct kv_object *result; /* NULL if the members are only counted */
     uint64_t count;
     struct kv_object *excluded; /* of a difference: the members of all later sources, or NULL */
+    struct probe *probes;       /* of the sources from the second on */
+    uint32_t probe_count;
+    bool may_stream, streams; /* members go to the reply instead of the result */
 };
 
 static bool
-find_sources(struct combination *job, const struct kv_arg *keys, uint32_t count)
+find_sources(struct combination *job, const struct kv_arg *argv, uint32_t first, uint32_t count)
 {
+    const struct kv_arg *keys = argv + first;
     struct keyspace_entry entry;
     struct kv_object object;
     if (!kv_keyspace_reserve(job->exec->keys, count * sizeof(*job->sources)))
         return false;
     job->sources = mem_alloc(count * sizeof(*job->sources));
-    job->source_count = count;
-    for (uint32_t i = 0; i < count; i++) {
-        struct source *source = &job->sources[i];
+    /* A difference is empty if its first key comes again, so that is no mere repeat. */
+    uint32_t kept = job->operation == DIFFERENCE, i;
+    bool *repeats = NULL;
+    if (kv_command_skips_repeats(job->exec->command, argv))
+        repeats = kv_find_repeats(job->exec->keys, keys + kept, count - kept);
+    for (i = 0; i < count; i++) {
+        if (repeats && i >= kept && repeats[i - kept])
+            continue;
+        struct source *source = &job->sources[job->source_count++];
         *source = (struct source){.key = keys[i], .type = job->type, .weight = 1, .position = i};
-        if (kv_keyspace_get(job->exec->keys, keys[i], &entry)) {
+        if (job->type != KV_SET && kv_keyspace_get(job->exec->keys, keys[i], &entry)) {
             source->type = entry.type == KV_SET ? KV_SET : job->type;
             kv_keyspace_entry_deinit(&entry);
         }
         if (!kv_exec_open(job->exec, &object, keys[i], source->type))
-            return false;
+            break;
         source->size = kv_object_size(&object);
         kv_object_close(&object);
     }
-    return true;
+    mem_free(repeats);
+    return i == count;
 }
 
 static int
@@ -74,16 +94,41 @@ compare_sizes(const void *a, const void *b)
 }
 
 static bool
-score_in(struct keyspace *keys, const struct source *source, struct kv_arg member,
-         double *out_score)
+open_probe(struct probe *probe, struct keyspace *keys, const struct source *source)
 {
-    struct kv_object object;
-    if (source->size == 0 || !kv_object_open(&object, keys, source->key, source->type))
+    if (!kv_object_open(&probe->object, keys, source->key, source->type))
         return false;
-    *out_score = 1;
-    bool found = source->type == KV_SET ? kv_map_has(&object, member)
-                                        : kv_zset_score(&object, member, out_score);
-    kv_object_close(&object);
+    kv_tree_prepare(&probe->cursor, &probe->object);
+    return true;
+}
+
+static void
+close_probe(struct probe *probe)
+{
+    kv_tree_close(&probe->cursor);
+    kv_object_close(&probe->object);
+}
+
+static void
+open_probes(struct combination *job)
+{
+    uint32_t count = job->source_count - 1 < PROBES_MAX ? job->source_count - 1 : PROBES_MAX;
+    job->probes = mem_alloc(count * sizeof(*job->probes));
+    while (job->probe_count < count && open_probe(&job->probes[job->probe_count], job->exec->keys,
+                                                  &job->sources[job->probe_count + 1]))
+        job->probe_count++;
+}
+
+static bool
+score_in(struct combination *job, uint32_t index, struct kv_arg member, double *out_score)
+{
+    struct probe probe;
+    if (index <= job->probe_count)
+        return kv_member_find_near(&job->probes[index - 1].cursor, member, out_score);
+    if (job->sources[index].size == 0 || !open_probe(&probe, job->exec->keys, &job->sources[index]))
+        return false;
+    bool found = kv_member_find_near(&probe.cursor, member, out_score);
+    close_probe(&probe);
     return found;
 }
 
@@ -102,12 +147,28 @@ aggregate(enum aggregate how, double a, double b)
     return (how == MIN ? b < a : b > a) ? b : a;
 }
 
+/* A part of one set has the order of that set, unless it is small and begins with integers. */
+static bool
+stream(struct combination *job, struct kv_arg member)
+{
+    struct kv_object *result = job->result;
+    int64_t number;
+    if (!job->streams && (result->encoding == KV_PAGED ||
+                          (result->count == 0 && !kv_exec_parse_integer(member, &number)))) {
+        job->streams = true;
+        kv_exec_elements(job->exec, result, 0, result->count, false, KV_NAMES);
+    }
+    if (job->streams)
+        kv_exec_arg(job->exec, member);
+    return job->streams;
+}
+
 static void
 add(struct combination *job, struct kv_arg member, double score)
 {
     double old;
     job->count++;
-    if (!job->result)
+    if (!job->result || (job->may_stream && stream(job, member)))
         return;
     if (job->type == KV_ZSET && job->operation == UNION && kv_zset_score(job->result, member, &old))
         score = aggregate(job->aggregate, old, score);
@@ -132,7 +193,7 @@ consider(struct combination *job, const struct source *source, const struct kv_e
     if (job->excluded && kv_map_has(job->excluded, element->name))
         return;
     for (uint32_t i = 1; i < job->source_count && job->operation != UNION && !job->excluded; i++) {
-        bool found = score_in(job->exec->keys, &job->sources[i], element->name, &other);
+        bool found = score_in(job, i, element->name, &other);
         if (found != (job->operation == INTERSECTION))
             return;
         if (found)
@@ -149,17 +210,23 @@ visit_sources(struct combination *job)
     struct kv_element element;
     if (job->operation == INTERSECTION || (job->operation == UNION && job->type == KV_ZSET))
         qsort(job->sources, job->source_count, sizeof(*job->sources), compare_sizes);
+    if (job->operation != UNION && !job->excluded)
+        open_probes(job);
     for (uint32_t i = 0; i < (job->operation == UNION ? job->source_count : 1); i++) {
         const struct source *source = &job->sources[i];
         if (!kv_object_open(&object, job->exec->keys, source->key, source->type))
-            return;
+            break;
         kv_elements_open(&cursor, &object, 0);
         while ((job->limit == 0 || job->count < (uint64_t)job->limit) &&
-               !job->exec->keys->failure && kv_elements_next(&cursor, &element))
+               !job->exec->keys->failure && !job->exec->too_large &&
+               kv_elements_next(&cursor, &element))
             consider(job, source, &element);
         kv_tree_close(&cursor);
         kv_object_close(&object);
     }
+    while (job->probe_count > 0)
+        close_probe(&job->probes[--job->probe_count]);
+    mem_free(job->probes);
 }
 
 /* Looking up each member of a large set in many small ones would take the product of the sizes. */
@@ -204,14 +271,20 @@ compute_and_reply(struct combination *job)
     struct kv_object result;
     kv_object_create(&result, scratch, (struct kv_arg){0}, job->type);
     job->result = &result;
+    job->may_stream = job->type == KV_SET && job->operation != UNION && exec->out;
+    size_t mark = kv_exec_mark(exec);
     compute(job);
     uint64_t size = kv_object_size(&result);
     enum kv_shape shape = kv_exec_pairs_shape(exec, job->with_scores);
-    if (job->type == KV_SET)
-        kv_exec_set(exec, size);
-    else
-        kv_exec_elements_head(exec, size, shape);
-    kv_exec_elements(exec, &result, 0, size, false, shape);
+    if (job->streams) {
+        kv_exec_set_at(exec, mark, job->count);
+    } else {
+        if (job->type == KV_SET)
+            kv_exec_set(exec, size);
+        else
+            kv_exec_elements_head(exec, size, shape);
+        kv_exec_elements(exec, &result, 0, size, false, shape);
+    }
     kv_object_abandon(&result);
     job->result = NULL;
     kv_keyspace_close_scratch(scratch, exec->keys);
@@ -243,7 +316,7 @@ combine_sets(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
     bool stores = exec->command->kind == KV_WRITE;
     struct combination job = {
         .exec = exec, .type = KV_SET, .operation = operation, .stores = stores};
-    if (find_sources(&job, argv + 1 + stores, argc - 1 - stores))
+    if (find_sources(&job, argv, 1 + stores, argc - 1 - stores))
         run(&job, argv[1]);
     mem_free(job.sources);
 }
@@ -322,7 +395,7 @@ KV_EXEC_COMMAND(sintercard)
     if (count > argc - 2)
         kv_exec_error(exec, "ERR Number of keys can't be greater than number of args");
     else if (parse_options(&job, argv, 2 + (uint32_t)count, argc) &&
-             find_sources(&job, argv + 2, (uint32_t)count))
+             find_sources(&job, argv, 2, (uint32_t)count))
         run(&job, argv[1]);
     mem_free(job.sources);
 }
@@ -344,7 +417,7 @@ combine_zsets(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
                        exec->command->name);
     else if (count > argc - first)
         kv_exec_syntax_error(exec);
-    else if (find_sources(&job, argv + first, (uint32_t)count) &&
+    else if (find_sources(&job, argv, first, (uint32_t)count) &&
              parse_options(&job, argv, first + (uint32_t)count, argc))
         run(&job, argv[1]);
     mem_free(job.sources);

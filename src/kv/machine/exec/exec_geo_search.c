@@ -8,11 +8,14 @@
 
 /* The most that a reply spends on a match beside its name. */
 #define MATCH_FRAME_BYTES 128
+/* A name up to this size is kept with its match, which saves finding it again. */
+#define KEPT_NAME_BYTES 24
 
 struct match {
     uint64_t rank;
     double distance_m, score;
     size_t name_bytes;
+    uint8_t name[KEPT_NAME_BYTES];
 };
 
 struct search {
@@ -144,28 +147,35 @@ parse_options(struct search *search, const struct kv_arg *argv, uint32_t at, uin
     return false;
 }
 
-static void
-search_range(struct search *search, struct geo_range range)
+static bool
+is_sorted(const struct search *search)
 {
-    struct tree_cursor cursor;
+    return search->order || (search->count_max > 0 && !search->any);
+}
+
+static void
+search_range(struct search *search, struct tree_cursor *cursor, struct geo_range range)
+{
     struct kv_element element;
-    struct match match = {.rank = kv_zset_score_rank(&search->zset, range.first, false)};
+    struct match match = {.rank = kv_zset_seek_near(cursor, range.first)};
+    bool needs_distance = is_sorted(search) || search->with_distance || search->store_distance;
     skein_assert(range.first < range.end);
-    kv_elements_open(&cursor, &search->zset, match.rank);
     for (; !(search->any && search->count == (size_t)search->count_max) &&
-           kv_elements_next(&cursor, &element) && element.score < range.end;
+           kv_elements_next(cursor, &element) && element.score < range.end;
          match.rank++) {
-        if (!kv_geo_contains(&search->shape, kv_geo_decode(element.score), &match.distance_m))
+        if (!kv_geo_contains(&search->shape, kv_geo_decode(element.score),
+                             needs_distance ? &match.distance_m : NULL))
             continue;
         match.score = element.score;
         match.name_bytes = element.name.count;
+        if (match.name_bytes <= KEPT_NAME_BYTES)
+            memcpy(match.name, element.name.data, match.name_bytes);
         /* The array doubles, and qsort copies it. */
         if (!kv_keyspace_reserve(search->exec->keys, 3 * sizeof(match)))
             break;
         mem_grow(&search->matches, &search->capacity, search->count, sizeof(match));
         search->matches[search->count++] = match;
     }
-    kv_tree_close(&cursor);
 }
 
 static int
@@ -183,9 +193,12 @@ find_matches(struct search *search)
 {
     struct geo_range ranges[GEO_RANGES_MAX];
     size_t range_count = search->zset.count ? kv_geo_cover(&search->shape, ranges) : 0;
+    struct tree_cursor cursor;
+    kv_tree_prepare(&cursor, &search->zset);
     for (size_t i = 0; i < range_count; i++)
-        search_range(search, ranges[i]);
-    if (search->count > 1 && (search->order || (search->count_max > 0 && !search->any)))
+        search_range(search, &cursor, ranges[i]);
+    kv_tree_close(&cursor);
+    if (search->count > 1 && is_sorted(search))
         qsort(search->matches, search->count, sizeof(*search->matches), compare_matches);
     return search->count_max > 0 && (size_t)search->count_max < search->count
                ? (size_t)search->count_max
@@ -213,7 +226,10 @@ reply_matches(struct search *search, size_t count)
         const struct match *match = match_at(search, n);
         if (extra)
             kv_exec_array(exec, 1 + extra);
-        kv_exec_elements(exec, &search->zset, match->rank, 1, false, KV_NAMES);
+        if (match->name_bytes <= KEPT_NAME_BYTES)
+            kv_exec_bulk(exec, match->name, match->name_bytes);
+        else
+            kv_exec_elements(exec, &search->zset, match->rank, 1, false, KV_NAMES);
         if (search->with_distance)
             kv_exec_distance(exec, match->distance_m / search->unit_m);
         if (search->with_hash)

@@ -9,13 +9,15 @@
  */
 #include <math.h>
 
+#include "kv/machine/bits.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/repeats.h"
 
 #define INDEX_BITS 14
-#define REGISTERS (1u << INDEX_BITS)
+#define REGISTERS KV_REGISTER_COUNT
 #define RANK_MAX (64 - INDEX_BITS + 1)
 #define HEAD_BYTES 16
-#define DENSE_BYTES (HEAD_BYTES + REGISTERS * 6 / 8)
+#define DENSE_BYTES (HEAD_BYTES + KV_PACKED_BYTES)
 #define SPARSE_BYTES_MAX 3000
 #define SPARSE_VALUE_MAX 32
 #define ENCODING_AT 4
@@ -76,21 +78,32 @@ raise_register(struct sketch *sketch, size_t index, uint8_t rank)
     return raised;
 }
 
+/* Takes the run at *@at. One that is cut off is too long for any counter. */
+static inline size_t
+take_run(const uint8_t **at, const uint8_t *end, uint8_t *out_rank)
+{
+    uint8_t code = *(*at)++;
+    *out_rank = 0;
+    if (code & 0x80) {
+        *out_rank = (code >> 2 & 31) + 1;
+        return (code & 3u) + 1;
+    }
+    if (code < 0x40)
+        return code + 1u;
+    return *at < end ? (code & 63u) * 256 + *(*at)++ + 1 : REGISTERS + 1;
+}
+
 static bool
 merge_sparse(struct sketch *sketch, const uint8_t *at, const uint8_t *end)
 {
     size_t index = 0;
+    uint8_t rank;
     while (at < end) {
-        uint8_t code = *at++;
-        size_t run = (code & (code & 0x80 ? 3u : 63u)) + 1;
-        if (code >> 6 == 1 && at == end)
-            return false;
-        if (code >> 6 == 1)
-            run = (run - 1) * 256 + *at++ + 1;
+        size_t run = take_run(&at, end, &rank);
         if (run > REGISTERS - index)
             return false;
-        for (size_t i = 0; code & 0x80 && i < run; i++)
-            (void)raise_register(sketch, index + i, (code >> 2 & 31) + 1);
+        for (size_t i = 0; rank && i < run; i++)
+            (void)raise_register(sketch, index + i, rank);
         index += run;
     }
     return index == REGISTERS;
@@ -119,8 +132,7 @@ merge(struct kv_exec *exec, struct sketch *sketch, const struct keyspace_entry *
         return true;
     if (entry->value[ENCODING_AT] == DENSE) {
         sketch->dense = true;
-        for (size_t i = 0; i < REGISTERS; i++)
-            (void)raise_register(sketch, i, dense_get(entry->value, i));
+        kv_registers()->merge(sketch->registers, entry->value + HEAD_BYTES);
     } else if (!merge_sparse(sketch, entry->value + HEAD_BYTES,
                              entry->value + entry->value_bytes)) {
         kv_exec_error(exec, "INVALIDOBJ Corrupted HLL object detected");
@@ -137,9 +149,8 @@ encode_sparse(const struct sketch *sketch, uint8_t *value)
     size_t at = HEAD_BYTES;
     for (size_t index = 0, end; index < REGISTERS; index = end) {
         uint8_t rank = registers[index];
-        for (end = index + 1; !rank && end + 8 <= REGISTERS && !wire_load(registers + end, 8);)
-            end += 8;
-        while (end < REGISTERS && registers[end] == rank && (!rank || end - index < 4))
+        end = index + (rank ? 1 : kv_bits_span(registers + index, REGISTERS - index, 0));
+        while (end < REGISTERS && registers[end] == rank && end - index < 4)
             end++;
         size_t more = end - index - 1;
         if (!rank && more >= 64)
@@ -154,13 +165,13 @@ encode_sparse(const struct sketch *sketch, uint8_t *value)
 static bool
 store(struct kv_exec *exec, struct kv_arg key, const struct sketch *sketch, uint64_t expiry_ms)
 {
-    uint8_t *value = mem_zalloc(DENSE_BYTES);
+    uint8_t *value = memset(mem_alloc(DENSE_BYTES), 0, HEAD_BYTES);
     size_t count = sketch->dense ? 0 : encode_sparse(sketch, value);
     wire_store(value, wire_load("HYLL", 4), 4);
     value[ENCODING_AT] = count ? SPARSE : DENSE;
     value[HEAD_BYTES - 1] = 0x80;
-    for (size_t i = 0; count == 0 && i < REGISTERS; i++)
-        dense_set(value, i, sketch->registers[i]);
+    if (count == 0)
+        kv_registers()->pack(value + HEAD_BYTES, sketch->registers);
     count = count ? count : DENSE_BYTES;
     bool fits = kv_exec_sizes_ok(exec, key, count);
     if (fits) {
@@ -231,16 +242,20 @@ merge_all(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint64
 {
     struct sketch *sketch = mem_zalloc(sizeof(*sketch));
     struct keyspace_entry entry;
-    for (uint32_t i = 1; i < argc; i++) {
+    bool *repeats = kv_find_repeats(exec->keys, argv + 1, argc - 1);
+    for (uint32_t i = 1; i < argc && sketch; i++) {
+        if (repeats && repeats[i - 1])
+            continue;
         bool merged = get_counter(exec, argv[i], &entry) && merge(exec, sketch, &entry);
         if (i == 1)
             *out_expiry_ms = entry.expiry_ms;
         kv_keyspace_entry_deinit(&entry);
         if (!merged) {
             mem_free(sketch);
-            return NULL;
+            sketch = NULL;
         }
     }
+    mem_free(repeats);
     return sketch;
 }
 
@@ -281,24 +296,84 @@ tau(double x)
     return x > 0 ? sum / 3 : 0;
 }
 
+/* @z is the sum of 2^-value over the registers that are not zero. */
+static int64_t
+estimate_from(double z, uint64_t zero_count)
+{
+    const double m = REGISTERS;
+    z += m * sigma((double)zero_count / m);
+    double count = z > 0 ? 0.5 / M_LN2 * m * m / z : INFINITY;
+    return count < 0x1p62 ? (int64_t)(count + 0.5) : INT64_MAX;
+}
+
+/* The weight has at most 45 bits, so it is exactly what the histogram below would give. */
+static int64_t
+estimate_from_sum(struct kv_register_sum sum)
+{
+    return estimate_from((double)sum.weight / (double)(UINT64_C(1) << KV_SUMMED_RANK_MAX),
+                         sum.zero_count);
+}
+
 static int64_t
 estimate(const struct sketch *sketch)
 {
     const double m = REGISTERS;
+    struct kv_register_sum sum;
+    if (kv_registers()->sum(sketch->registers, false, &sum))
+        return estimate_from_sum(sum);
     uint32_t counts[64] = {0};
     for (size_t i = 0; i < REGISTERS; i++)
         counts[sketch->registers[i]]++;
     double z = m * tau((m - counts[RANK_MAX]) / m);
     for (int rank = RANK_MAX - 1; rank > 0; rank--)
         z = (z + counts[rank]) / 2;
-    z += m * sigma(counts[0] / m);
-    double count = z > 0 ? 0.5 / M_LN2 * m * m / z : INFINITY;
-    return count < 0x1p62 ? (int64_t)(count + 0.5) : INT64_MAX;
+    return estimate_from(z, counts[0]);
+}
+
+/* Sums one counter as it is stored. False if it is damaged, or has a register that is too high. */
+static bool
+sum_stored(const struct keyspace_entry *entry, struct kv_register_sum *out_sum)
+{
+    const uint8_t *at = entry->value + HEAD_BYTES, *end = entry->value + entry->value_bytes;
+    uint64_t zero_count = 0, weight = 0, index = 0;
+    uint8_t rank;
+    if (entry->value[ENCODING_AT] == DENSE)
+        return kv_registers()->sum(at, true, out_sum);
+    while (at < end && index <= REGISTERS) {
+        uint64_t run = take_run(&at, end, &rank);
+        index += run;
+        if (rank == 0)
+            zero_count += run;
+        else if (rank <= KV_SUMMED_RANK_MAX)
+            weight += run << (KV_SUMMED_RANK_MAX - rank);
+        else
+            return false;
+    }
+    *out_sum = (struct kv_register_sum){zero_count, weight};
+    return index == REGISTERS;
+}
+
+/* Unlike in Redis the count is not cached, because a read changes no stored bytes. Returns whether
+ * it has replied. */
+static bool
+count_one(struct kv_exec *exec, struct kv_arg key)
+{
+    struct keyspace_entry entry;
+    struct kv_register_sum sum = {.zero_count = REGISTERS};
+    if (!get_counter(exec, key, &entry))
+        return true;
+    bool is_summed = entry.type == KV_NONE || sum_stored(&entry, &sum);
+    kv_keyspace_entry_deinit(&entry);
+    if (is_summed)
+        kv_exec_integer(exec, estimate_from_sum(sum));
+    return is_summed;
 }
 
 KV_EXEC_COMMAND(pfcount)
 {
     uint64_t expiry_ms;
+    if (argc == 2 && count_one(exec, argv[1]))
+        return;
     struct sketch *sketch = merge_all(exec, argv, argc, &expiry_ms);
     if (sketch)
         kv_exec_integer(exec, estimate(sketch));

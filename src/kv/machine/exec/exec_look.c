@@ -10,6 +10,8 @@
 #define INTEGER_BYTES_MAX 20
 /* Around a key and its value in the table: hash, expiry, and a node's share. */
 #define ENTRY_BYTES 48
+/* Of a bounded cursor: about a thousand expired keys. */
+#define EXPIRED_STEPS_MAX 16u
 
 /* splitmix64's last steps (Steele, Lea and Flood 2014): every bit of the sum counts. */
 static uint64_t
@@ -20,36 +22,58 @@ mix(uint64_t x)
     return x ^ (x >> 31);
 }
 
-/* The first key behind a place that nobody chose. What is drawn changes with every question, on
- * this node alone: nothing is written by it. */
+/* Replies the first key from *@hash on, around the end, and sets *@hash to its own. False if there
+ * is none, or if it has given up after @steps_max runs of expired keys. */
 static bool
-next_listed(struct kv_exec *exec, struct keyspace_cursor *cursor, struct keyspace_item *out_item)
+reply_next_key(struct kv_exec *exec, uint64_t *hash, uint64_t *steps_max)
 {
-    while (kv_keyspace_cursor_next(cursor, out_item))
-        if (kv_exec_may_list(exec, out_item->key))
-            return true;
-    return false;
+    struct keyspace_cursor cursor;
+    struct keyspace_item item;
+    bool found = false;
+    for (int lap = 0; lap < 2 && !found; lap++) {
+        kv_keyspace_cursor_open(exec->keys, &cursor, lap == 0 ? *hash : 0);
+        cursor.is_bounded = true;
+        while (!found && *steps_max > 0 && kv_keyspace_cursor_next(&cursor, &item) &&
+               (lap == 0 || item.hash < *hash)) {
+            *steps_max -= item.type == KV_NONE;
+            found = item.type != KV_NONE && kv_exec_may_list(exec, item.key);
+        }
+        if (found) {
+            kv_exec_arg(exec, item.key);
+            *hash = item.hash;
+        }
+        kv_keyspace_cursor_close(&cursor);
+    }
+    return found;
 }
 
+/* Nearly all keys have expired. The index has those that have yet to expire. The others can only be
+ * searched for, so each search begins where the last has ended. */
+static bool
+reply_survivor(struct kv_exec *exec)
+{
+    struct keyspace *keys = exec->keys;
+    struct wire_writer name = {0};
+    uint64_t steps_max = UINT64_MAX;
+    bool found = kv_keyspace_first_expiring(keys, keys->time_ms + 1, &name) != UINT64_MAX &&
+                 kv_exec_may_list(exec, (struct kv_arg){name.data, name.count});
+    if (found)
+        kv_exec_bulk(exec, name.data, name.count);
+    wire_writer_deinit(&name);
+    return found || (kv_keyspace_count(keys) > 0 &&
+                     reply_next_key(exec, &keys->dbs[keys->db].live_hash, &steps_max));
+}
+
+/* What is drawn changes with every call, on this node alone: nothing is written by it. */
 void
 kv_exec_cmd_randomkey(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     struct keyspace *keys = exec->keys;
-    struct keyspace_cursor cursor;
-    struct keyspace_item item;
-    uint64_t place = mix(keys->time_ms + ++keys->drawn * UINT64_C(0x9e3779b97f4a7c15));
-    kv_keyspace_cursor_open(keys, &cursor, place & KEYSPACE_HASH_MAX);
-    bool found = next_listed(exec, &cursor, &item);
-    if (!found) {
-        kv_keyspace_cursor_close(&cursor);
-        kv_keyspace_cursor_open(keys, &cursor, 0);
-        found = next_listed(exec, &cursor, &item);
-    }
-    if (found)
-        kv_exec_bulk(exec, item.key.data, item.key.count);
-    else
+    uint64_t hash =
+        mix(keys->time_ms + ++keys->drawn * UINT64_C(0x9e3779b97f4a7c15)) & KEYSPACE_HASH_MAX;
+    uint64_t steps_max = EXPIRED_STEPS_MAX;
+    if (!reply_next_key(exec, &hash, &steps_max) && (steps_max > 0 || !reply_survivor(exec)))
         kv_exec_null(exec);
-    kv_keyspace_cursor_close(&cursor);
 }
 
 static const char *

@@ -54,31 +54,32 @@ struct listing {
 };
 
 static void
-list_pending(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group,
-             const struct listing *listing)
+list_pending(struct kv_exec *exec, struct kv_stream *stream, const struct listing *listing)
 {
-    struct tree_cursor cursor;
+    struct tree_cursor cursor, lookup;
     struct stream_pending pending;
     size_t mark = kv_exec_mark(exec);
     uint64_t listed = 0;
+    kv_tree_at(&cursor, &stream->object, listing->rows.first);
+    kv_tree_prepare(&lookup, &stream->object);
     for (uint64_t i = 0;
          i < listing->rows.count && listed < listing->count && kv_exec_replying(exec); i++) {
-        struct stream_id id = kv_stream_pending_id(stream, listing->rows.first + i);
-        if (kv_stream_find_pending(stream, &cursor, group, id, &pending) &&
+        if (kv_stream_step_listed(&cursor, &lookup, &pending) &&
             (kv_stream_is_released(&pending) ||
              since_ms(exec, pending.delivered_ms) >= listing->idle_ms_min)) {
             int64_t idle_ms =
                 kv_stream_is_released(&pending) ? -1 : since_ms(exec, pending.delivered_ms);
             kv_exec_array(exec, 3 + listing->with_consumer);
-            kv_exec_id(exec, id);
+            kv_exec_id(exec, pending.id);
             if (listing->with_consumer)
                 kv_exec_arg(exec, pending.consumer_name);
             kv_exec_integer(exec, listing->as_idle ? idle_ms : pending.delivered_ms);
             kv_exec_integer(exec, kv_stream_deliveries(&pending));
             listed++;
         }
-        kv_tree_close(&cursor);
     }
+    kv_tree_close(&lookup);
+    kv_tree_close(&cursor);
     kv_exec_array_at(exec, mark, listed);
 }
 
@@ -87,7 +88,7 @@ summarize_pending(struct kv_exec *exec, struct kv_stream *stream, const struct s
 {
     struct stream_range rows = all_pending(stream, group, NULL);
     struct stream_consumer consumer;
-    struct tree_cursor cursor;
+    struct tree_cursor cursor, lookup;
     char text[DECIMAL_BYTES_MAX];
     uint64_t listed = 0;
     kv_exec_array(exec, 4);
@@ -102,9 +103,10 @@ summarize_pending(struct kv_exec *exec, struct kv_stream *stream, const struct s
     kv_exec_id(exec, kv_stream_pending_id(stream, rows.first + rows.count - 1));
     size_t mark = kv_exec_mark(exec);
     rows = kv_stream_consumers(stream, group);
+    kv_tree_prepare(&lookup, &stream->object);
     kv_tree_at(&cursor, &stream->object, rows.first);
     for (; rows.count > 0 && kv_stream_step_consumer(&cursor, &consumer); rows.count--) {
-        uint64_t count = all_pending(stream, group, &consumer).count;
+        uint64_t count = kv_stream_pending_count(&lookup, group, &consumer);
         if (count == 0)
             continue;
         kv_exec_array(exec, 2);
@@ -112,6 +114,7 @@ summarize_pending(struct kv_exec *exec, struct kv_stream *stream, const struct s
         kv_exec_bulk(exec, text, decimal_put(text, count));
         listed++;
     }
+    kv_tree_close(&lookup);
     kv_tree_close(&cursor);
     kv_exec_array_at(exec, mark, listed);
 }
@@ -144,7 +147,7 @@ KV_EXEC_COMMAND(xpending)
     if (!of_consumer || kv_stream_find_consumer(&stream, &group, argv[at + 3], &consumer))
         listing.rows = kv_stream_pending(&stream, &group, of_consumer ? &consumer : NULL, min, max);
     if (in_range)
-        list_pending(exec, &stream, &group, &listing);
+        list_pending(exec, &stream, &listing);
     else
         summarize_pending(exec, &stream, &group);
     kv_stream_close(&stream, NULL);
@@ -171,7 +174,7 @@ describe_pending(struct kv_exec *exec, struct kv_stream *stream, const struct st
         number_field(exec, "nacked-count", (int64_t)kv_stream_released(stream, group).count);
     if (count) {
         kv_exec_text(exec, "pending");
-        list_pending(exec, stream, group, &listing);
+        list_pending(exec, stream, &listing);
     }
 }
 

@@ -8,6 +8,8 @@
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
 /* How often, at most, a blocked CLAIM looks for entries that were delivered while it waited. */
 #define CLAIM_LOOK_MS_MIN 250
+/* Entries are read in runs, because each change to the stream invalidates the cursors. */
+#define RUN_COUNT 32u
 
 struct read {
     bool in_group, no_ack;
@@ -163,19 +165,26 @@ reply_key(struct kv_exec *exec, struct kv_arg key)
     kv_exec_arg(exec, key);
 }
 
-/* With CLAIM, an entry also says how long it was idle and how often it was delivered before. */
-static void
+/* Returns its id. With CLAIM, an entry also says how long it was idle and how often it was
+ * delivered before. */
+static struct stream_id
 reply_delivery(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
                uint64_t rank, uint64_t idle_ms, int64_t delivery_count)
 {
     size_t mark = kv_exec_mark(exec);
-    kv_exec_entries(exec, stream, (struct stream_range){rank, 1}, false);
+    struct tree_cursor cursor;
+    struct stream_entry entry = {0};
+    kv_tree_at(&cursor, &stream->object, rank);
+    if (kv_stream_step(stream, &cursor, false, &entry))
+        kv_exec_entry(exec, &entry);
+    kv_tree_close(&cursor);
     if (read->idle_ms_min < 0 || kv_exec_mark(exec) == mark)
-        return;
+        return entry.id;
     skein_assert(exec->out->data[mark + 1] == '2'); /* the length of the entry's array */
     exec->out->data[mark + 1] = '4';
     kv_exec_integer(exec, (int64_t)idle_ms);
     kv_exec_integer(exec, delivery_count);
+    return entry.id;
 }
 
 /* The pending entries that CLAIM takes from one stream. */
@@ -257,8 +266,7 @@ deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *str
     for (; left > 0 && count < read->count && kv_exec_may_deliver(exec); count++, left--) {
         /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
         uint64_t rank = stream->object.count - left;
-        pending.id = kv_stream_id_at(stream, rank);
-        reply_delivery(exec, read, stream, rank, 0, 0);
+        pending.id = reply_delivery(exec, read, stream, rank, 0, 0);
         if (group->read_count >= 0 && kv_stream_id_compare(group->last_id, first_id) >= 0 &&
             !kv_stream_has_holes(stream, group->last_id))
             group->read_count += group->read_count < INT64_MAX;
@@ -276,6 +284,44 @@ deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *str
     return count;
 }
 
+/* Replies at most RUN_COUNT of a consumer's pending @rows, and returns how many. */
+static uint64_t
+deliver_run_again(struct kv_exec *exec, struct kv_stream *stream, const struct stream_group *group,
+                  const struct stream_consumer *consumer, struct stream_range rows)
+{
+    struct stream_pending run[RUN_COUNT];
+    struct tree_cursor cursor, lookup, entries;
+    struct stream_entry entry;
+    uint64_t count = 0, present_count = 0;
+    kv_tree_at(&cursor, &stream->object, rows.first);
+    kv_tree_prepare(&lookup, &stream->object);
+    kv_tree_prepare(&entries, &stream->object);
+    for (; count < rows.count && count < RUN_COUNT && kv_exec_may_deliver(exec) &&
+           kv_stream_step_listed(&cursor, &lookup, &run[present_count]);
+         count++) {
+        struct stream_id id = run[present_count].id;
+        if (kv_stream_seek_near(&entries, id) && kv_stream_step(stream, &entries, false, &entry)) {
+            kv_exec_entry(exec, &entry);
+            present_count++;
+            continue;
+        }
+        kv_exec_array(exec, 2);
+        kv_exec_id(exec, id);
+        kv_exec_null_array(exec);
+        exec->returned_bytes += 4 * (uint64_t)STREAM_ID_BYTES;
+    }
+    kv_tree_close(&entries);
+    kv_tree_close(&lookup);
+    kv_tree_close(&cursor);
+    for (uint64_t i = 0; i < present_count; i++) {
+        run[i].consumer_name = consumer->name;
+        run[i].delivered_ms = (int64_t)exec->keys->time_ms;
+        run[i].delivery_count++;
+        kv_stream_put_pending(stream, group, &run[i]);
+    }
+    return count;
+}
+
 /* Delivers the consumer's pending entries after @after again. Returns how many. */
 static uint64_t
 deliver_again(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
@@ -283,29 +329,14 @@ deliver_again(struct kv_exec *exec, const struct read *read, struct kv_stream *s
               struct stream_id after)
 {
     struct stream_range rows = {0};
-    struct stream_pending pending;
-    struct tree_cursor cursor;
     uint64_t count = 0;
     if (kv_stream_id_step(&after, true))
         rows = kv_stream_pending(stream, group, consumer, after, STREAM_ID_MAX);
-    for (; count < rows.count && count < read->count && kv_exec_may_deliver(exec); count++) {
-        struct stream_id id = kv_stream_pending_id(stream, rows.first + count);
-        struct stream_range entry = kv_stream_entries(stream, id, id);
-        bool found = kv_stream_find_pending(stream, &cursor, group, id, &pending);
-        kv_tree_close(&cursor);
-        if (entry.count == 0 || !found) {
-            kv_exec_array(exec, 2);
-            kv_exec_id(exec, id);
-            kv_exec_null_array(exec);
-            exec->returned_bytes += 4 * (uint64_t)STREAM_ID_BYTES;
-            continue;
-        }
-        kv_exec_entries(exec, stream, entry, false);
-        pending.consumer_name = consumer->name;
-        pending.delivered_ms = (int64_t)exec->keys->time_ms;
-        pending.delivery_count++;
-        kv_stream_put_pending(stream, group, &pending);
-    }
+    if (rows.count > read->count)
+        rows.count = read->count;
+    for (uint64_t taken = RUN_COUNT; taken == RUN_COUNT && count < rows.count; count += taken)
+        taken = deliver_run_again(exec, stream, group, consumer,
+                                  (struct stream_range){rows.first + count, rows.count - count});
     return count;
 }
 

@@ -143,8 +143,8 @@ kv_exec_id(struct kv_exec *exec, struct stream_id id)
     kv_exec_bulk(exec, text, count + decimal_put(text + count, id.seq));
 }
 
-static void
-reply_entry(struct kv_exec *exec, struct stream_entry *entry)
+void
+kv_exec_entry(struct kv_exec *exec, struct stream_entry *entry)
 {
     struct kv_arg name, value;
     uint64_t bytes = ENTRY_FRAME_BYTES;
@@ -169,7 +169,7 @@ kv_exec_entries(struct kv_exec *exec, struct kv_stream *stream, struct stream_ra
     kv_tree_at(&cursor, &stream->object, range.first + (reverse ? range.count : 0));
     for (; range.count > 0 && !exec->too_large && kv_stream_step(stream, &cursor, reverse, &entry);
          range.count--)
-        reply_entry(exec, &entry);
+        kv_exec_entry(exec, &entry);
     kv_tree_close(&cursor);
 }
 
