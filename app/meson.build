@@ -18,7 +18,7 @@ app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_stat
 app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_bucket.c', 'bucket/fetch.c',
   'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'history/places.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
-app_sources += files('history/cmd_history.c', 'history/list.c', 'history/save.c',
+app_sources += files('history/cmd_history.c', 'history/deletions.c', 'history/list.c', 'history/save.c',
   'history/source.c', 'history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',

@@ -87,7 +87,7 @@ fill_partitions(const struct sim_node *node, struct node_partition_options *part
     partitions->limits = (struct partition_limits){plan->split_bytes, plan->split_bytes ? 20 : 0};
     if (plan->history) {
         static const uint64_t windows_ms[] = {3600000, 20000, 4000};
-        partitions->history.window_ms = windows_ms[plan->seed % 3];
+        partitions->history.window_ms = windows_ms[plan->seed % 3] / (plan->dense ? 4 : 1);
         partitions->history.budget_bytes = sim_plan_has_tight_history(plan) ? 1u << 20 : 256u << 20;
     }
     if (plan->partitions && plan->partitions_by_flag)

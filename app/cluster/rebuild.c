@@ -87,7 +87,7 @@ set_aside(struct rebuild *rebuild)
 static bool
 restore_founder(const struct rebuild *rebuild)
 {
-    static const char *const flags[] = {"cluster", "groups"};
+    static const char *const flags[] = {"cluster", "groups", "store"};
     const struct site *site = rebuild->founder;
     struct folder_text dir = remote_quote(site->dir.text);
     struct folder_list command = {""}, advice;
@@ -98,7 +98,8 @@ restore_founder(const struct rebuild *rebuild)
                       .text);
     for (size_t i = 0; i < BASE_COUNT_OF(flags); i++) {
         struct folder_text value = folder_setting(&rebuild->folder, site->machine.node, flags[i]);
-        if (value.text[0])
+        bool is_foreign = strcmp(flags[i], "store") == 0 && rebuild->folder.kind != FOLDER_STORE;
+        if (value.text[0] && !is_foreign)
             folder_append(&command, " ",
                           folder_format("--%s %s", flags[i], remote_quote(value.text).text).text);
     }

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * skein history list. The writes come partition by partition, so it keeps the wanted number of
- * rows, and the first deletion of each second, and sorts them at the end. It never shows a value.
+ * rows, and counts of the deletions, and sorts them at the end. It never shows a value.
  */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "app/history/deletions.h"
 #include "app/history/history.h"
 #include "app/history/writes.h"
 #include "app/manage/call.h"
@@ -17,30 +18,7 @@
 #include "kv/command/glob.h"
 #include "kv/machine/machine.h"
 
-/* So many keys in a second make a large deletion. */
-#define MANY_KEYS 100u
 #define LARGE_COUNT_MAX 20u
-#define KEY_SHOWN_BYTES 120u
-
-struct row {
-    uint64_t time_ms, identity;
-    uint64_t order; /* in which it was found */
-    struct history_write_id id;
-    const char *name, *within;
-    size_t bytes;
-    uint32_t key_count;
-    uint8_t db;
-    bool deletes_keys, flushes;
-    uint8_t key_bytes;
-    bool is_key_cut;
-    uint8_t key[KEY_SHOWN_BYTES];
-};
-
-/* The deletions of one second, or one flush. */
-struct burst {
-    struct row first;
-    uint64_t key_count, last_second;
-};
 
 struct rows {
     struct row *list;
@@ -54,8 +32,7 @@ struct lister {
     const struct history_listing *listing;
     struct rows before, after;
     uint64_t found_count;
-    struct burst *bursts; /* by second; flushes come after a second's other deletions */
-    size_t burst_count, burst_capacity;
+    struct deletions deletions;
 };
 
 /* ---- collecting ---- */
@@ -67,12 +44,6 @@ compare_rows(const void *left, const void *right)
     if (a->time_ms != b->time_ms)
         return a->time_ms < b->time_ms ? -1 : 1;
     return (a->order > b->order) - (a->order < b->order);
-}
-
-static bool
-is_copy(const struct row *a, const struct row *b)
-{
-    return a->identity == b->identity && a->id.partition != b->id.partition;
 }
 
 /* Sorts them, and keeps the first or the last @count_max. A split's parent is found before its
@@ -90,7 +61,7 @@ trim(struct rows *rows, size_t count_max, bool keeps_last)
         bool is_new = true;
         for (size_t k = count;
              is_new && k > 0 && rows->list[k - 1].time_ms + span_ms >= row->time_ms; k--)
-            is_new = !is_copy(&rows->list[k - 1], row);
+            is_new = !row_is_copy(&rows->list[k - 1], row);
         if (is_new)
             rows->list[count++] = *row;
     }
@@ -114,33 +85,6 @@ add_row(struct rows *rows, const struct row *row, size_t count_max, bool keeps_l
         trim(rows, count_max, keeps_last);
 }
 
-static void
-note_deletion(struct lister *lister, const struct row *row)
-{
-    uint64_t second = row->time_ms / 1000;
-    size_t low = 0, high = lister->burst_count;
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        const struct burst *burst = &lister->bursts[middle];
-        if (2 * burst->last_second + burst->first.flushes < 2 * second + row->flushes)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    if (low == lister->burst_count || lister->bursts[low].last_second != second ||
-        lister->bursts[low].first.flushes != row->flushes) {
-        mem_grow(&lister->bursts, &lister->burst_capacity, lister->burst_count,
-                 sizeof *lister->bursts);
-        memmove(lister->bursts + low + 1, lister->bursts + low,
-                (lister->burst_count++ - low) * sizeof *lister->bursts);
-        lister->bursts[low] = (struct burst){*row, 0, second};
-    }
-    struct burst *burst = &lister->bursts[low];
-    burst->key_count += row->key_count;
-    if (row->time_ms < burst->first.time_ms)
-        burst->first = *row;
-}
-
 static bool
 is_wanted_key(const struct history_listing *listing, struct kv_arg key)
 {
@@ -156,8 +100,10 @@ visit_write(void *arg, const struct write *write)
     struct lister *lister = arg;
     const struct history_listing *listing = lister->listing;
     bool deletes = write->deletes_keys || write->flushes;
-    if (write->time_ms < listing->from_ms || write->time_ms > listing->until_ms ||
-        (listing->only_deletions && !deletes))
+    if (write->time_ms < listing->from_ms || write->time_ms > listing->until_ms)
+        return;
+    deletions_see(&lister->deletions, write->time_ms);
+    if (listing->only_deletions && !deletes)
         return;
     uint32_t key_count = kv_key_count(write->keys), at = 0;
     while (at < key_count && !is_wanted_key(listing, write->argv[kv_key_at(write->keys, at)]))
@@ -177,40 +123,7 @@ visit_write(void *arg, const struct write *write)
     size_t count_max = listing->around_ms ? (listing->count_max + 1) / 2 : listing->count_max;
     add_row(is_after ? &lister->after : &lister->before, &row, count_max, !is_after);
     if (deletes)
-        note_deletion(lister, &row);
-}
-
-/* Keeps the large ones, and joins those of consecutive seconds. A slow second before one may be its
- * beginning. */
-static void
-merge_bursts(struct lister *lister)
-{
-    struct burst previous = {0};
-    size_t count = 0;
-    for (size_t i = 0; i < lister->burst_count; i++) {
-        struct burst burst = lister->bursts[i], *last = count ? &lister->bursts[count - 1] : NULL;
-        bool is_large = burst.first.flushes || burst.key_count >= MANY_KEYS;
-        bool continues = last && !burst.first.flushes && !last->first.flushes &&
-                         last->last_second + 1 == burst.last_second &&
-                         previous.key_count >= MANY_KEYS;
-        bool follows_start = !burst.first.flushes && previous.key_count > 0 &&
-                             previous.last_second + 1 == burst.last_second && !continues &&
-                             previous.key_count + burst.key_count >= MANY_KEYS &&
-                             previous.first.time_ms % 1000 >= 500;
-        const struct burst own = burst;
-        if (follows_start) {
-            burst.first = previous.first;
-            burst.key_count += previous.key_count;
-        }
-        if (continues) {
-            last->key_count += burst.key_count;
-            last->last_second = burst.last_second;
-        } else if ((is_large || follows_start) && !(last && is_copy(&last->first, &burst.first))) {
-            lister->bursts[count++] = burst;
-        }
-        previous = own;
-    }
-    lister->burst_count = count;
+        deletions_add(&lister->deletions, &row);
 }
 
 /* ---- printing ---- */
@@ -225,26 +138,21 @@ capitals(const char *name, char out[32])
     return out;
 }
 
-static bool
-is_large(const struct row *row)
-{
-    return row->flushes || (row->deletes_keys && row->key_count >= MANY_KEYS);
-}
-
 static json_t *
 json_of(const struct row *row)
 {
     char id[MOMENT_TEXT_BYTES], name[32], key[4 * KEY_SHOWN_BYTES + 8];
-    return json_pack(
-        "{s:s,s:I,s:s?,s:s?,s:I,s:i,s:s?,s:b}", "id",
-        moment_format_write(row->time_ms, &row->id, id), "time_ms", (json_int_t)row->time_ms,
-        "command", row->name ? capitals(row->name, name) : NULL, "key",
-        row->key_count ? escape_name(row->key, row->key_bytes, key, sizeof key) : NULL, "keys",
-        (json_int_t)row->key_count, "db", row->db, "within", row->within, "large", is_large(row));
+    return json_pack("{s:s,s:I,s:s?,s:s?,s:I,s:i,s:s?,s:b}", "id",
+                     moment_format_write(row->time_ms, &row->id, id), "time_ms",
+                     (json_int_t)row->time_ms, "command",
+                     row->name ? capitals(row->name, name) : NULL, "key",
+                     row->key_count ? escape_name(row->key, row->key_bytes, key, sizeof key) : NULL,
+                     "keys", (json_int_t)row->key_count, "db", row->db, "within", row->within,
+                     "large", row_is_large(row));
 }
 
 static void
-print_row(const struct row *row, const struct burst *burst)
+print_write(const struct row *row)
 {
     char time[MOMENT_TEXT_BYTES], id[MOMENT_TEXT_BYTES], name[32], key[4 * KEY_SHOWN_BYTES + 8];
     printf("%s  %-26s  ", moment_format_time(row->time_ms, time),
@@ -262,35 +170,88 @@ print_row(const struct row *row, const struct burst *burst)
         printf(" in db %u", row->db);
     if (row->within && row->name && !row->flushes)
         printf(" (%s)", row->within);
+}
+
+static void
+print_row(const struct row *row, const struct burst *burst)
+{
+    print_write(row);
     if (row->flushes)
         printf("  <== DELETES ALL KEYS");
-    else if (burst || is_large(row))
+    else if (burst || row_is_large(row))
         printf("  <== %s %" PRIu64 " KEYS", burst ? "BEGINS A DELETION OF" : "DELETES",
                burst ? burst->key_count : row->key_count);
     putchar('\n');
 }
 
+static json_t *
+json_of_bursts(const struct bursts *bursts, bool are_large)
+{
+    json_t *list = json_array();
+    for (size_t i = 0; i < bursts->count; i++) {
+        const struct burst *burst = &bursts->list[i];
+        json_t *first = json_of(&burst->first);
+        json_object_set_new(first, "large", json_boolean(are_large));
+        json_object_set_new(
+            first, "keys", admin_json_count(burst->first.flushes ? -1 : (int64_t)burst->key_count));
+        json_array_append_new(list, first);
+    }
+    return list;
+}
+
 static void
 print_json(const struct lister *lister)
 {
-    json_t *writes = json_array(), *large = json_array();
+    json_t *writes = json_array();
     for (size_t i = 0; i < lister->before.count; i++)
         json_array_append_new(writes, json_of(&lister->before.list[i]));
     for (size_t i = 0; i < lister->after.count; i++)
         json_array_append_new(writes, json_of(&lister->after.list[i]));
-    for (size_t i = 0; i < lister->burst_count; i++) {
-        const struct burst *burst = &lister->bursts[i];
-        json_t *first = json_of(&burst->first);
-        json_object_set_new(first, "large", json_true());
-        json_object_set_new(
-            first, "keys", admin_json_count(burst->first.flushes ? -1 : (int64_t)burst->key_count));
-        json_array_append_new(large, first);
-    }
-    json_t *all = json_pack("{s:o,s:o,s:b}", "writes", writes, "large_deletions", large, "more",
+    json_t *all = json_pack("{s:o,s:o,s:o,s:b}", "writes", writes, "large_deletions",
+                            json_of_bursts(&lister->deletions.large, true), "routine_deletions",
+                            json_of_bursts(&lister->deletions.routine, false), "more",
                             lister->before.is_cut || lister->after.is_cut);
     json_dumpf(all, stdout, JSON_INDENT(1));
     putchar('\n');
     json_decref(all);
+}
+
+static uint64_t
+weight_of(const struct burst *burst)
+{
+    return burst->first.flushes ? UINT64_MAX : burst->key_count;
+}
+
+/* Among equals, the later ones are shown. */
+static bool
+is_among_largest(const struct bursts *bursts, size_t at)
+{
+    uint64_t own = weight_of(&bursts->list[at]);
+    size_t count = 0;
+    for (size_t i = bursts->count; i-- > 0 && count < LARGE_COUNT_MAX;)
+        count +=
+            weight_of(&bursts->list[i]) > own || (weight_of(&bursts->list[i]) == own && i > at);
+    return count < LARGE_COUNT_MAX;
+}
+
+static void
+print_deletions(const struct deletions *deletions)
+{
+    const struct bursts *large = &deletions->large;
+    if (deletions->routine.count > 0)
+        printf("\nDeletions throughout this time:\n");
+    for (size_t i = 0; i < deletions->routine.count; i++) {
+        const struct burst *burst = &deletions->routine.list[i];
+        print_write(&burst->first);
+        printf(", the first of %" PRIu64 " such keys in %" PRIu64 " s\n", burst->key_count,
+               burst->last_second - burst->first.time_ms / 1000 + 1);
+    }
+    if (large->count > 0)
+        printf("\n%s:\n",
+               large->count > LARGE_COUNT_MAX ? "The largest deletions" : "Large deletions");
+    for (size_t i = 0; i < large->count; i++)
+        if (is_among_largest(large, i))
+            print_row(&large->list[i].first, &large->list[i]);
 }
 
 static void
@@ -309,12 +270,7 @@ print_text(const struct lister *lister)
         print_row(&lister->after.list[i], NULL);
     if (lister->after.is_cut)
         printf("... later ones: see --limit\n");
-    size_t first =
-        lister->burst_count > LARGE_COUNT_MAX ? lister->burst_count - LARGE_COUNT_MAX : 0;
-    if (lister->burst_count > 0)
-        printf("\n%s:\n", first ? "The last large deletions" : "Large deletions");
-    for (size_t i = first; i < lister->burst_count; i++)
-        print_row(&lister->bursts[i].first, &lister->bursts[i]);
+    print_deletions(&lister->deletions);
     printf("\nFor the state just before a write: skein snapshot save FILE --at \"before ID\"\n");
 }
 
@@ -361,7 +317,7 @@ history_list(const struct history_listing *listing)
     write_scan_deinit(&scan);
     trim(&lister.before, count_max, true);
     trim(&lister.after, count_max, false);
-    merge_bursts(&lister);
+    deletions_judge(&lister.deletions);
     if (why[0] || rc < 0)
         fprintf(stderr, "skein history: %s%s\n",
                 rc < 0 ? "" : "writes may be missing: ", why[0] ? why : skein_error_text(rc));
@@ -369,7 +325,7 @@ history_list(const struct history_listing *listing)
         (listing->json ? print_json : print_text)(&lister);
     mem_free(lister.before.list);
     mem_free(lister.after.list);
-    mem_free(lister.bursts);
+    deletions_deinit(&lister.deletions);
     if (rc == -SKEIN_ECORRUPT || rc == -SKEIN_EIDENTITY)
         return 2;
     return rc < 0;

@@ -12,6 +12,7 @@
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/history/history.h"
+#include "app/manage/call.h"
 #include "app/manage/manage.h"
 #include "app/output.h"
 #include "app/progress.h"
@@ -20,8 +21,11 @@
 #include "app/snapshot/pipe.h"
 #include "app/snapshot/rdb.h"
 #include "app/world.h"
+#include "base/escape.h"
 #include "base/mem.h"
+#include "core/process/limits.h"
 #include "disk/explain.h"
+#include "kv/settings.h"
 #include "net/addr.h"
 #include "node/owner.h"
 #include "replica/membership/witness.h"
@@ -48,9 +52,10 @@ struct snapshot_options {
     const char *data_dir, *cluster_name;
     uint32_t node, group_count;
     bool json, reset_clock, without_keys, replace, stale, skip_modules;
-    const char *pattern;
-    uint32_t db; /* KV_DB_COUNT: all */
-    bool keep, dry_run;
+    enum kv_store store;
+    const char *pattern, *prefix;
+    uint32_t db, target_db; /* KV_DB_COUNT: not given */
+    bool keep, dry_run, lists_kept;
     const char *at;
     struct history_save past; /* with `at` */
     const char *path;
@@ -87,6 +92,10 @@ static const struct flags_row rows[] = {
     {"groups", "N", "1",
      "restore: the number of Raft groups for an RDB file. A backup keeps its own.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
+    {"store", "NAME", "memory",
+     "restore: with lmdb, build the store's table now, which takes less room than at the first "
+     "start.",
+     kv_parse_store, FLAGS_FIELD(struct snapshot_options, store)},
     {"reset-clock", NULL, NULL,
      "restore: if a wrong clock has left the backup's log time in the future, set it back to now.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reset_clock)},
@@ -102,6 +111,12 @@ static const struct flags_row rows[] = {
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, pattern)},
     {"db", "N", NULL, "load: take only the keys of this database, and no functions.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, db), 0, KV_DB_COUNT - 1},
+    {"prefix", "TEXT", NULL, "load: put this before the name of each key, and take no functions.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, prefix), .env = "load-prefix"},
+    {"to-db", "N", NULL, "load: put the keys into this database, and take no functions.",
+     flags_parse_number, FLAGS_FIELD(struct snapshot_options, target_db), 0, KV_DB_COUNT - 1},
+    {"list-kept", NULL, NULL, "load: list the keys that are skipped because the cluster has them.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, lists_kept)},
     {"dry-run", NULL, NULL, "load: count what would change, and write nothing.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, dry_run)},
     {"skip-modules", NULL, NULL,
@@ -446,6 +461,15 @@ refuse_checkpoint(const struct snapshot_options *options, const char *what)
     return failed(rc, why, remedy_of_backup);
 }
 
+/* The last pass never goes back, so a copy of standard input makes room for what is restored. */
+static void
+report_restored(void *bar, const char *what, uint64_t done_bytes, uint64_t all_bytes)
+{
+    if (strcmp(what, "restored") == 0)
+        snapshot_pipe_discard(done_bytes);
+    progress_bar_show(bar, what, done_bytes, all_bytes);
+}
+
 static int
 restore(const struct snapshot_options *options)
 {
@@ -453,9 +477,13 @@ restore(const struct snapshot_options *options)
     uint32_t group_count = 0;
     char why[512] = "";
     struct progress_bar progress = progress_bar_begin();
-    struct backup_progress report = {progress_bar_show, &progress};
+    struct backup_progress report = {report_restored, &progress};
     struct backup_restore target = {options->path, options->data_dir, options->cluster_name,
                                     options->node, &report,           options->reset_clock};
+    struct replica_machine_ops table_ops = kv_machine_disk_ops;
+    table_ops.open = kv_scratch_open_machine;
+    if (options->store == KV_STORE_LMDB)
+        target.table_ops = &table_ops;
     if (snapshot_is_rdb(options->path))
         return snapshot_import_rdb(&target, options->group_count, options->without_keys,
                                    skipper_of(options), options->json);
@@ -464,6 +492,8 @@ restore(const struct snapshot_options *options)
     struct snapshot_origin origin = snapshot_origin(options->path);
     if (origin.kind == SNAPSHOT_STORE)
         target.set_time = kv_machine_set_snapshot_time;
+    else /* only its own program can build a service's table */
+        target.table_ops = NULL;
     int rc = backup_check_unpartitioned(options->path, why);
     if (rc == 0)
         rc = backup_restore(&target, &info, &group_count, why);
@@ -478,6 +508,35 @@ restore(const struct snapshot_options *options)
     else
         snapshot_print_start(&origin, &target, info.snapshot.index, group_count);
     return 0;
+}
+
+/* **Ownership**: mem_free. */
+static char *
+escape_key(struct kv_arg key)
+{
+    size_t bytes = 4 * key.count + 16;
+    char *name = mem_alloc(bytes);
+    (void)escape_name(key.data, key.count, name, bytes);
+    return name;
+}
+
+static void
+print_kept(uint8_t db, struct kv_arg key)
+{
+    char *name = escape_key(key);
+    printf("kept in db %u: \"%s\"\n", db, name);
+    mem_free(name);
+}
+
+static void
+print_kept_json(uint8_t db, struct kv_arg key)
+{
+    char *name = escape_key(key);
+    json_t *line = json_pack("{s:s,s:i}", "key", name, "db", db);
+    json_dumpf(line, stdout, JSON_COMPACT);
+    putchar('\n');
+    json_decref(line);
+    mem_free(name);
 }
 
 static int
@@ -495,7 +554,12 @@ load(const struct snapshot_options *options)
                                 .pattern = options->pattern,
                                 .has_db = options->db < KV_DB_COUNT,
                                 .db = (uint8_t)options->db,
+                                .prefix = options->prefix,
+                                .has_target_db = options->target_db < KV_DB_COUNT,
+                                .target_db = (uint8_t)options->target_db,
                                 .is_dry_run = options->dry_run};
+    if (options->lists_kept)
+        job.on_kept = options->json ? print_kept_json : print_kept;
     if (options->replace)
         job.existing = SNAPSHOT_REPLACE;
     struct snapshot_changes changes;
@@ -574,12 +638,16 @@ run_reader(struct snapshot_options *options)
 static bool
 load_flags_fit(const struct snapshot_options *options)
 {
-    bool has_load_flag =
-        options->keep || options->dry_run || options->pattern || options->db < KV_DB_COUNT;
+    bool has_load_flag = options->keep || options->dry_run || options->pattern ||
+                         options->db < KV_DB_COUNT || options->prefix ||
+                         options->target_db < KV_DB_COUNT || options->lists_kept;
     if (has_load_flag && options->action != load)
-        fprintf(stderr, "skein snapshot: --match, --db, --keep and --dry-run are only for load\n");
+        fprintf(stderr, "skein snapshot: --prefix, --to-db, --list-kept, --match, --db, --keep and "
+                        "--dry-run are only for load\n");
     else if (options->keep && options->replace)
         fprintf(stderr, "skein snapshot: give either --keep or --replace\n");
+    else if (options->lists_kept && !options->keep)
+        fprintf(stderr, "skein snapshot: --list-kept needs --keep\n");
     else
         return true;
     return false;
@@ -592,7 +660,7 @@ cmd_snapshot(int argc, char **argv)
         const char *name;
         int (*action)(const struct snapshot_options *options);
     } actions[] = {{"save", save}, {"verify", verify}, {"restore", restore}, {"load", load}};
-    struct snapshot_options options = {.db = KV_DB_COUNT};
+    struct snapshot_options options = {.db = KV_DB_COUNT, .target_db = KV_DB_COUNT};
     char **arguments;
     int count;
     enum flags_outcome outcome =
@@ -615,5 +683,6 @@ cmd_snapshot(int argc, char **argv)
         fprintf(stderr, "skein snapshot: --at is for save, and --history needs --at\n");
         return FLAGS_EXIT_USAGE;
     }
+    limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */
     return options.action == save ? run_save(&options) : run_reader(&options);
 }

@@ -31,6 +31,8 @@ struct fitting {
     struct room room;
     uint64_t memory_bytes;                  /* of the keys so far */
     uint64_t argument_bytes, command_bytes; /* the longest for the current key */
+    struct wire_writer name;
+    uint64_t db_mask; /* of the keys so far */
     char why[512];
 };
 
@@ -147,10 +149,20 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     const struct room *room = &fitting->room;
     if (!snapshot_selects(fitting->load, keys->db, key))
         return !skein_cancelled();
+    fitting->db_mask |= UINT64_C(1) << keys->db;
+    if (fitting->load->has_target_db && fitting->db_mask != UINT64_C(1) << keys->db) {
+        snprintf(fitting->why, sizeof fitting->why,
+                 "the keys are in several databases, and could overwrite each other in that of "
+                 "--to-db; choose one with --db; nothing was loaded");
+        return false;
+    }
+    const struct kv_arg name = snapshot_name_of(fitting->load, key, &fitting->name);
+    fitting->sink.name = &name;
     uint64_t value_bytes = measure_key(fitting, keys, key);
+    fitting->sink.name = NULL;
     fitting->memory_bytes += memory_of(keys, key);
-    if (key.count > room->key_bytes)
-        return refuse(fitting, keys, key, "has a name of", key.count, "--key-bytes-max",
+    if (name.count > room->key_bytes)
+        return refuse(fitting, keys, name, "has a name of", name.count, "--key-bytes-max",
                       room->key_bytes);
     if (value_bytes > room->value_bytes)
         return refuse(fitting, keys, key, "has a value of", value_bytes, "--value-bytes-max",
@@ -173,8 +185,9 @@ snapshot_check_fit(const struct snapshot_load *load, char out_why[512])
         .load = load,
         .room = ask_nodes(load)};
     struct kv_import import = {0};
-    int rc = snapshot_scan(load->path, &fitting.visitor, &import, out_why);
+    int rc = snapshot_scan(load, &fitting.visitor, &import, out_why);
     kv_import_close(&import);
+    wire_writer_deinit(&fitting.name);
     if (!fitting.why[0])
         return rc;
     memcpy(out_why, fitting.why, sizeof fitting.why);

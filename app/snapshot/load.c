@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein snapshot load: the content of a backup as pipelined commands, for any node of a running
- * cluster. Of an RDB file, this program holds no more than one key or one batch at a time. */
+ * cluster. An RDB file is read key by key. A checkpoint has a key's rows in several places, so it
+ * is first loaded into a table, which is on disk if it is large. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "app/snapshot/merge.h"
+#include "core/process/headroom.h"
 #include "kv/backup/checkpoint_scan.h"
 #include "kv/command/glob.h"
 #include "skein/error.h"
@@ -28,7 +30,7 @@ struct pipeline_sink {
 static bool
 has_selection(const struct snapshot_load *load)
 {
-    return load->pattern || load->has_db;
+    return load->pattern || load->has_db || load->prefix || load->has_target_db;
 }
 
 bool
@@ -46,10 +48,23 @@ snapshot_selects(const struct snapshot_load *load, uint8_t db, struct kv_arg key
            kv_glob_match(load->pattern, strlen(load->pattern), key.data, key.count);
 }
 
-int
-snapshot_scan(const char *path, struct kv_import_visitor *visitor, struct kv_import *import,
-              char out_why[512])
+struct kv_arg
+snapshot_name_of(const struct snapshot_load *load, struct kv_arg key, struct wire_writer *room)
 {
+    if (!load->prefix || !load->prefix[0])
+        return key;
+    room->count = 0;
+    wire_put_raw(room, load->prefix, strlen(load->prefix));
+    wire_put_raw(room, key.data, key.count);
+    return (struct kv_arg){room->data, room->count};
+}
+
+int
+snapshot_scan(const struct snapshot_load *load, struct kv_import_visitor *visitor,
+              struct kv_import *import, char out_why[512])
+{
+    const char *path = load->path;
+    visitor->scratch = load->scratch;
     if (snapshot_is_rdb(path))
         return snapshot_read_rdb(path, 1, visitor, import, out_why);
     return kv_checkpoint_scan(import, path, skein_wall_ns() / 1000000, visitor, out_why);
@@ -165,7 +180,7 @@ pass_over_file(const struct snapshot_load *load, bool writes, struct kv_import *
     struct pipeline *pipeline = &loader.merge.pipeline;
     merge_init(&loader.merge, load, writes);
     kv_import_close(import);
-    int rc = snapshot_scan(load->path, &loader.visitor, import, out_why);
+    int rc = snapshot_scan(load, &loader.visitor, import, out_why);
     pipeline_flush(pipeline);
     merge_flush(&loader.merge);
     if (pipeline->failure) {
@@ -214,13 +229,22 @@ check_file(const struct snapshot_load *load, struct kv_import *import, char out_
         return snapshot_check_rdb(load->path, 1, load->progress, snapshot_quiet_skipper(load),
                                   import, out_why);
     int rc = backup_verify(load->path, load->progress, &info, &group_count, out_why);
-    return rc < 0 ? rc : backup_check_unpartitioned(load->path, out_why);
+    if (rc == 0)
+        rc = backup_check_unpartitioned(load->path, out_why);
+    struct skein_stat stat;
+    if (rc == 0 && skein_file_stat(load->path, &stat) == 0 && group_count <= KV_GROUPS_MAX &&
+        stat.size_bytes > headroom_tool_bytes())
+        rc = snapshot_open_scratch(load->scratch, group_count, out_why);
+    return rc;
 }
 
 int
-snapshot_load(const struct snapshot_load *load, struct kv_import *import,
+snapshot_load(const struct snapshot_load *given, struct kv_import *import,
               struct snapshot_changes *out_changes, char out_why[512])
 {
+    struct kv_scratch scratch = {0};
+    struct snapshot_load own = *given, *load = &own;
+    load->scratch = &scratch;
     int rc = check_file(load, import, out_why);
     if (rc == 0 && load->existing == SNAPSHOT_REFUSE && !load->is_dry_run)
         rc = has_selection(load) ? check_no_conflict(load, import, out_why)
@@ -233,6 +257,7 @@ snapshot_load(const struct snapshot_load *load, struct kv_import *import,
         out_changes->needs_decision = has_selection(load)
                                           ? out_changes->kept_count > 0
                                           : check_empty(load, out_why) == -SKEIN_EEXIST;
+    kv_scratch_close(&scratch);
     return rc;
 }
 

@@ -51,8 +51,9 @@ is_written(const struct merge *merge, enum key_state state)
 }
 
 static void
-tally(struct merge *merge, enum key_state state)
+tally(struct merge *merge, struct kv_arg name, enum key_state state)
 {
+    uint64_t kept_count = merge->changes.kept_count;
     if (state == KEY_ABSENT)
         merge->changes.added_count++;
     else if (state == KEY_IDENTICAL)
@@ -61,6 +62,8 @@ tally(struct merge *merge, enum key_state state)
         merge->changes.replaced_count++;
     else
         merge->changes.kept_count++;
+    if (merge->changes.kept_count > kept_count && merge->load->on_kept && !merge->pipeline.failure)
+        merge->load->on_kept(merge->pipeline.db, name);
 }
 
 /* ---- keys that one command writes ---- */
@@ -166,7 +169,7 @@ merge_flush(struct merge *merge)
     }
     run_batch(merge, on_written);
     for (uint32_t i = 0; i < merge->key_count; i++)
-        tally(merge, merge->keys[i].state);
+        tally(merge, argument_of(merge, &merge->keys[i], 1), merge->keys[i].state);
     merge->key_count = merge->text.count = 0;
 }
 
@@ -218,7 +221,7 @@ write_large(struct merge *merge, struct keyspace *keys, struct kv_arg key, struc
     struct kv_arg rename = replaces ? PIPELINE_WORD("RENAME") : PIPELINE_WORD("RENAMENX");
     /* All parts are acknowledged before the renaming is sent, or a part could be missing. */
     snapshot_write_large(&merge->pipeline, keys, key, staging);
-    pipeline_add(&merge->pipeline, (struct kv_arg[]){rename, staging, key}, 3);
+    pipeline_add(&merge->pipeline, (struct kv_arg[]){rename, staging, merge->name}, 3);
     /* A repetition finds no such key, if the first attempt took effect. */
     run_batch(merge, on_renamed);
     pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("DEL"), staging}, 2);
@@ -229,9 +232,9 @@ static void
 merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg key)
 {
     char text[STAGING_NAME_BYTES];
-    struct kv_arg staging = staging_name(key, text);
+    struct kv_arg staging = staging_name(merge->name, text);
     merge_flush(merge);
-    pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("EXISTS"), key}, 2);
+    pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("EXISTS"), merge->name}, 2);
     enum key_state state = run_batch(merge, NULL) > 0 ? KEY_PRESENT : KEY_ABSENT;
     if (merge->writes && !is_written(merge, state)) {
         pipeline_add(&merge->pipeline, (struct kv_arg[]){PIPELINE_WORD("DEL"), staging}, 2);
@@ -239,15 +242,17 @@ merge_large(struct merge *merge, struct keyspace *keys, struct kv_arg key)
     } else if (merge->writes && !write_large(merge, keys, key, staging)) {
         state = KEY_PRESENT;
     }
-    tally(merge, state);
+    tally(merge, merge->name, state);
 }
 
 void
 merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key)
 {
-    if (keys->db != merge->pipeline.db)
+    uint8_t db = merge->load->has_target_db ? merge->load->target_db : keys->db;
+    if (db != merge->pipeline.db)
         merge_flush(merge);
-    merge->pipeline.db = keys->db;
+    merge->pipeline.db = db;
+    merge->name = snapshot_name_of(merge->load, key, &merge->name_room);
     struct keyspace_entry entry;
     if (!kv_keyspace_get(keys, key, &entry))
         return;
@@ -290,9 +295,11 @@ merge_library(struct merge *merge, struct kv_arg code)
 void
 merge_init(struct merge *merge, const struct snapshot_load *load, bool writes)
 {
-    *merge = (struct merge){.existing = load->existing,
-                            .writes = writes,
-                            .sink = {hold_command, .keeps = load->existing != SNAPSHOT_REPLACE}};
+    *merge = (struct merge){
+        .load = load,
+        .existing = load->existing,
+        .writes = writes,
+        .sink = {hold_command, .keeps = load->existing != SNAPSHOT_REPLACE, .name = &merge->name}};
     pipeline_init(&merge->pipeline, load->nodes, load->timeout_ns);
 }
 
@@ -301,6 +308,7 @@ merge_deinit(struct merge *merge)
 {
     pipeline_deinit(&merge->pipeline);
     wire_writer_deinit(&merge->text);
+    wire_writer_deinit(&merge->name_room);
     mem_free(merge->keys);
     mem_free(merge->asked);
 }

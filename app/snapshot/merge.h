@@ -20,11 +20,14 @@ struct merge_key;
 
 struct merge {
     struct pipeline pipeline;
+    const struct snapshot_load *load;
     enum snapshot_existing existing;
     bool writes;
     struct snapshot_changes changes;
 
     struct kv_command_sink sink;
+    struct kv_arg name; /* in the cluster, of the key that is being read */
+    struct wire_writer name_room;
     struct merge_key *keys; /* those that wait for the look-up, all of one database */
     size_t key_count, key_capacity;
     struct wire_writer text; /* the arguments of their commands */

@@ -70,7 +70,7 @@ snapshot_print_start(const struct snapshot_origin *origin, const struct backup_r
         snprintf(groups, sizeof groups, " --groups %" PRIu32, group_count);
     printf("restored index %" PRIu64 " to %s; ", index, target->data_dir);
     if (origin->kind == SNAPSHOT_STORE)
-        printf("start it with: skein serve");
+        printf("start it with: skein serve%s", target->table_ops ? " --store lmdb" : "");
     else if (origin->kind == SNAPSHOT_SERVICE)
         printf("start the program of the service \"%s\" with:",
                origin->machine + strlen(NODE_MACHINE_PREFIX));

@@ -11,6 +11,10 @@
 #include <unistd.h>
 
 /* /tmp is often kept in memory. */
+#define DISCARD_STEP_BYTES (UINT64_C(4) << 20)
+
+static bool is_stdin_a_copy;
+
 const char *
 snapshot_pipe_dir(void)
 {
@@ -98,7 +102,18 @@ snapshot_pipe_read(const char *path)
         path = "/dev/stdin"; /* a name that means something in a message */
     close(file);
     close(from);
+    is_stdin_a_copy = path != NULL;
     return path;
+}
+
+void
+snapshot_pipe_discard(uint64_t bytes)
+{
+    static uint64_t discarded_bytes;
+    for (; is_stdin_a_copy && discarded_bytes + DISCARD_STEP_BYTES <= bytes;
+         discarded_bytes += DISCARD_STEP_BYTES)
+        (void)!fallocate(STDIN_FILENO, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                         (off_t)discarded_bytes, DISCARD_STEP_BYTES);
 }
 
 bool

@@ -3,6 +3,7 @@
 #define APP_SNAPSHOT_PIPE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 /*
  * Backups through pipes. A backup is read several times and out of order, and a save may have to
@@ -22,6 +23,9 @@ const char *snapshot_pipe_dir(void);
 /* snapshot_pipe_read - if @path is "-" or a pipe, read all of it.
  * **Returns** a path with the same bytes that can be read at any offset, or NULL. */
 const char *snapshot_pipe_read(const char *path);
+
+/* snapshot_pipe_discard - free the room of the first @bytes of that copy, if there is one. */
+void snapshot_pipe_discard(uint64_t bytes);
 
 /* snapshot_pipe_open - reserve standard output for the backup. From now on, what is printed there
  * goes to standard error. */

@@ -10,16 +10,21 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "app/snapshot/pipe.h"
 #include "base/escape.h"
 #include "base/mem.h"
+#include "core/process/headroom.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
+#include "skein/file.h"
 #include "skein/group.h"
 #include "skein/shard.h"
 
 #define HEAD_BYTES 64
+/* How much larger than an RDB file its data can be, through LZF. */
+#define EXPANSION_MAX 100u
 /* A long check lets a signal be noticed this often. */
 #define YIELD_BYTES ((size_t)4 << 20)
 
@@ -177,13 +182,52 @@ print_next_step(const struct backup_restore *target, const struct kv_import *imp
     char groups[32] = "";
     if (import->group_count > 1)
         snprintf(groups, sizeof groups, " --groups %" PRIu32, import->group_count);
-    printf("restored to %s%s; start it with: skein serve --node %u --cluster %s --data %s%s "
+    printf("restored to %s%s; start it with: skein serve --node %u --cluster %s --data %s%s%s "
            "--peers ...\n" SNAPSHOT_DISCOVER_HINT,
            target->data_dir, without_keys ? " without the keys" : "", target->node,
-           target->cluster_name, target->data_dir, groups);
+           target->cluster_name, target->data_dir, groups,
+           target->table_ops ? " --store lmdb" : "");
     if (import->partition_count)
         printf("the new cluster is unpartitioned until you give --partitions or run skein cluster "
                "rebalance\n");
+}
+
+int
+snapshot_open_scratch(struct kv_scratch *scratch, uint32_t count, char out_why[512])
+{
+    char dir[4096];
+    snprintf(dir, sizeof dir, "%.3000s/skein-%016" PRIx64 ".work", snapshot_pipe_dir(),
+             skein_random());
+    int rc = kv_scratch_open(scratch, dir, count, out_why);
+    (void)!skein_file_remove_tree(dir);
+    if (rc < 0) {
+        size_t used = strlen(out_why);
+        snprintf(out_why + used, 512 - used,
+                 "; set TMPDIR to a folder with room for twice the backup");
+        kv_scratch_close(scratch);
+    }
+    return rc;
+}
+
+/* The tables write nothing until their memory is full. @out_dir is set if they are the node's. */
+static int
+open_tables(const struct backup_restore *target, uint32_t group_count, struct kv_scratch *scratch,
+            char out_dir[4096], char out_why[512])
+{
+    struct skein_stat stat = {0};
+    if (target->table_ops) {
+        int rc = backup_make_target(target->data_dir, out_why);
+        if (rc < 0)
+            return rc;
+        snprintf(out_dir, 4096, "%.4000s/skein-import.work", target->data_dir);
+        (void)!skein_file_remove_tree(out_dir); /* of an interrupted restore */
+        return kv_scratch_open(scratch, out_dir, group_count, out_why);
+    }
+    (void)!skein_file_stat(target->path, &stat);
+    if (stat.size_bytes > headroom_tool_bytes() / EXPANSION_MAX &&
+        snapshot_open_scratch(scratch, group_count, out_why) < 0)
+        fprintf(stderr, "skein snapshot: warning: all keys are held in memory: %s\n", out_why);
+    return 0;
 }
 
 int
@@ -192,18 +236,26 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
 {
     struct kv_import import = {0};
     char why[512] = "";
-    /* A file from elsewhere is verified in memory, which also finds a key that appears twice. */
+    /* A file from elsewhere is verified with all its keys, which also finds a key that appears
+     * twice. */
     bool keeps_keys = target->data_dir ? !without_keys : !is_backup(target->path);
-    struct kv_import_visitor keeper = {.skipper = skipper, .keeps_keys = true};
-    int rc = keeps_keys ? snapshot_read_rdb(target->path, group_count, &keeper, &import, why)
+    struct kv_scratch scratch = {0};
+    char tables_dir[4096] = "";
+    int rc = keeps_keys ? open_tables(target, group_count, &scratch, tables_dir, why) : 0;
+    struct kv_import_visitor keeper = {
+        .skipper = skipper, .keeps_keys = true, .scratch = scratch.count ? &scratch : NULL};
+    if (rc == 0)
+        rc = keeps_keys ? snapshot_read_rdb(target->path, group_count, &keeper, &import, why)
                         : snapshot_check_rdb(target->path, group_count, target->progress, skipper,
                                              &import, why);
-    const struct backup_state state = {.ops = &kv_machine_ops,
+    const struct backup_state state = {.ops =
+                                           scratch.count ? &kv_machine_disk_ops : &kv_machine_ops,
                                        .machines = import.machines,
                                        .group_count = group_count,
                                        .edition = kv_import_edition(&import),
                                        .time_ms = skein_wall_ns() / 1000000,
-                                       .registry = import.registry};
+                                       .registry = import.registry,
+                                       .tables_dir = tables_dir[0] ? tables_dir : NULL};
     if (rc < 0)
         fprintf(stderr, "skein snapshot: %s%s\n", why,
                 target->data_dir ? "; nothing was imported" : "");
@@ -214,5 +266,8 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
     if (rc == 0 && target->data_dir && !json)
         print_next_step(target, &import, without_keys);
     kv_import_close(&import);
+    kv_scratch_close(&scratch);
+    if (tables_dir[0])
+        (void)!skein_file_remove_tree(tables_dir);
     return rc == 0 ? 0 : rc == -SKEIN_ECORRUPT ? 2 : 1;
 }

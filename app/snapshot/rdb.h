@@ -3,6 +3,7 @@
 #define APP_SNAPSHOT_RDB_H
 
 #include "app/client/nodes.h"
+#include "kv/machine/scratch.h"
 #include "kv/rdb/import.h"
 #include "replica/snapshot/backup.h"
 
@@ -30,6 +31,10 @@ int snapshot_check_rdb(const char *path, uint32_t group_count,
 void snapshot_list_left_out(void *unused, const struct rdb_module_data *data);
 void snapshot_print_rdb(const struct kv_import *import, bool json);
 
+/* snapshot_open_scratch - tables in $TMPDIR without a name, which so cannot outlive the process. */
+int snapshot_open_scratch(struct kv_scratch *scratch, uint32_t count,
+                          char out_why[512]) SKEIN_MUST_CHECK;
+
 /* snapshot_import_rdb - check the file target->path, and unless target->data_dir is NULL create a
  * cluster from it, with no keys if @without_keys. Prints the outcome and returns the exit status.
  */
@@ -54,7 +59,14 @@ struct snapshot_load {
     const char *pattern; /* NULL: any key */
     bool has_db;
     uint8_t db;
+    /* Where the keys go instead. This counts as a selection. */
+    const char *prefix; /* may be NULL */
+    bool has_target_db;
+    uint8_t target_db;
     bool is_dry_run;
+    /* Is told each key that is not written because the cluster has one; may be NULL. */
+    void (*on_kept)(uint8_t db, struct kv_arg key);
+    struct kv_scratch *scratch; /* set by snapshot_load */
 };
 
 /* The selected keys. With SNAPSHOT_KEEP no values are compared, so none is identical. */
@@ -66,10 +78,13 @@ struct snapshot_changes {
 /* snapshot_looks_up - whether @load compares with the cluster (merge.h), and counts changes. */
 bool snapshot_looks_up(const struct snapshot_load *load);
 bool snapshot_selects(const struct snapshot_load *load, uint8_t db, struct kv_arg key);
+/* snapshot_name_of - what @key is called in the cluster. It may lie in @room. */
+struct kv_arg snapshot_name_of(const struct snapshot_load *load, struct kv_arg key,
+                               struct wire_writer *room);
 /* snapshot_scan - show @visitor the content of any backup of the store. Close @import in either
  * case. */
-int snapshot_scan(const char *path, struct kv_import_visitor *visitor, struct kv_import *import,
-                  char out_why[512]) SKEIN_MUST_CHECK;
+int snapshot_scan(const struct snapshot_load *load, struct kv_import_visitor *visitor,
+                  struct kv_import *import, char out_why[512]) SKEIN_MUST_CHECK;
 struct pipeline;
 /* snapshot_write_large - write the value of @key as @name, in as many batches as it takes. */
 void snapshot_write_large(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key,

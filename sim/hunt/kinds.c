@@ -22,6 +22,8 @@ static const char *const one_group[] = {
 static const char *const partitioned[] = {ANY_RUN, "replicas=1|replicas=3|replicas=3|--groups 3",
                                           "checkpoint-bytes=4096 keep-bytes=0|torn=on", NULL};
 static const char *const commands[] = {ANY_RUN, "partitions=on", NULL};
+static const char *const history[] = {ANY_RUN, "--groups 1|--groups 3", "transactions=on",
+                                      "checkpoint-bytes=4096 keep-bytes=0|torn=on", NULL};
 static const char *const general[] = {ANY_RUN, NULL};
 /* Half of these runs have no faults but their operators' mistakes, and stay so. */
 static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL};
@@ -35,6 +37,8 @@ const struct sim_kind sim_kinds[] = {
     {"dense-splits", 100, 1400, "dense=on partitions=on layout-gap-ms=300", partitioned},
     {"dense-members", 30, 150, "--members dense=on", general},
     {"dense-commands", 50, 300, "dense=on commands=on", commands},
+    {"dense-history", 50, 300, "dense=on history=on", history},
+    {"dense-history-partitions", 50, 2000, "dense=on history=on partitions=on", partitioned},
     {"plain", 90, 200, "", one_group},
     {"dense-careless", 30, 250, "dense=on careless=on partitions=off", careless},
     {"members", 50, 250, "--members", general},

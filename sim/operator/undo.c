@@ -17,6 +17,8 @@
 
 #define REPLY_NS (8 * SIM_SECOND)
 #define HEALED_NS (20 * SIM_SECOND)
+/* A replay then mostly moves to tables on disk. */
+#define TIGHT_MEMORY_BYTES 8192u
 #define PIECE_PATH "/piece"
 #define PAST_PATH "/past"
 #define FILE_BYTES_MAX ((size_t)256 << 20)
@@ -82,6 +84,43 @@ operator_export_history(struct sim_operator *admin, struct history_export *expor
     return rc;
 }
 
+/* Shows the nodes as if they had no room for bases. */
+struct baseless_source {
+    struct history_source base, *inner;
+};
+
+static int
+ask_without_bases(struct history_source *base, const struct history_request *request,
+                  struct wire_writer *out, char out_why[512])
+{
+    struct history_source *inner = BASE_CONTAINER_OF(base, struct baseless_source, base)->inner;
+    struct history_survey survey = {0};
+    int rc = inner->ask(inner, request, out, out_why);
+    if (rc == 0 && request->action == HISTORY_LIST_MARKED &&
+        history_survey_merge(&survey, bytes_borrow(out->data, out->count))) {
+        size_t count = 0;
+        for (size_t i = 0; i < survey.files.count; i++)
+            if (survey.files.list[i].name.kind == HISTORY_FILE_LOG)
+                survey.files.list[count++] = survey.files.list[i];
+        survey.files.count = count;
+        out->count = 0;
+        history_survey_encode(out, &survey);
+    }
+    history_survey_deinit(&survey);
+    return rc;
+}
+
+static int
+export_streamed(struct history_source *source, char why[512])
+{
+    struct baseless_source baseless = {{ask_without_bases}, source};
+    struct history_export export = {&baseless.base, PIECE_PATH, .patience_ns = REPLY_NS};
+    int rc = history_export(&export, why);
+    history_cursor_deinit(&export.cursor);
+    return rc;
+}
+
+/* During the faults, the present comes as a shipper gets it from full disks. */
 static bool
 fetch(struct sim_operator *admin, const struct moment *moment, struct history_fetched *out_fetched,
       char why[512])
@@ -89,7 +128,9 @@ fetch(struct sim_operator *admin, const struct moment *moment, struct history_fe
     struct resp_source source = {{ask}, operator_connect(admin, 0)};
     if (!source.client)
         return false;
-    int rc = history_fetch_moment(&source.base, moment, false, PIECE_PATH, out_fetched, why);
+    int rc = moment->kind == MOMENT_LATEST && admin->cluster->faults_on
+                 ? export_streamed(&source.base, why)
+                 : history_fetch_moment(&source.base, moment, false, PIECE_PATH, out_fetched, why);
     kv_client_close(source.client);
     return rc == 0;
 }
@@ -100,8 +141,10 @@ static bool
 save(struct sim_operator *admin, const char *pieces, struct moment *moment,
      struct wire_writer *file, char why[512])
 {
-    const struct replay_job job = {&kv_past_machine, pieces ? pieces : PIECE_PATH, *moment,
-                                   "/replay", PAST_PATH};
+    uint64_t memory_bytes = skein_random() % 16 == 0 ? 1 + skein_random() % TIGHT_MEMORY_BYTES : 0;
+    const struct replay_job job = {&kv_past_machine, pieces ? pieces : PIECE_PATH,
+                                   *moment,          "/replay",
+                                   PAST_PATH,        memory_bytes};
     struct history_fetched fetched = {0};
     struct replay_report report;
     void *data;
@@ -193,6 +236,10 @@ operator_undo(struct sim_operator *admin)
     char why[512];
     if (admin->journal_count == 0)
         return;
+    if (admin->cluster->faults_on && skein_random() % 4 == 0) {
+        (void)undo(admin, NULL, (struct moment){MOMENT_LATEST}, why);
+        return;
+    }
     if (age_ms > now_ms - admin->journal[0].time_ms)
         age_ms = now_ms - admin->journal[0].time_ms;
     (void)undo(admin, NULL, (struct moment){MOMENT_TIME, now_ms - skein_random() % (age_ms + 1)},

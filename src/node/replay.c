@@ -134,12 +134,24 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     return rc;
 }
 
+static void
+use_disk(void *config, struct replica_machine_ops *out_ops)
+{
+    struct adapter *adapter = config;
+    adapter->wants_disk = true;
+    adapter->extras.is_durable = NULL; /* a flag's default says nothing about this state's size */
+    adapter_choose_storage(adapter);
+    *out_ops = adapter->ops;
+}
+
 int
 node_replay(struct node_machine *machine, const char *history, const struct moment *moment,
             const char *path, struct replay_report *out_report, char out_why[512])
 {
+    bool has_choice = machine->adapter->extras.persist && !machine->adapter->ops.persist;
     const struct replay_machine service = {&machine->adapter->ops, machine->adapter,
-                                           .save_partitions = save_partitions};
+                                           .save_partitions = save_partitions,
+                                           .use_disk = has_choice ? use_disk : NULL};
     *out_report = (struct replay_report){0};
     char part[4096], dir[4096];
     unsigned tag = (unsigned)skein_random();

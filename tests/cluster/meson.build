@@ -168,9 +168,11 @@ if jansson.found() and have_quic
   test('history/bank', find_program('undo_test.py'), args: [skein_exe, 'bank'],
     suite: ['program', 'full'], timeout: 600)
   test('history/undo', find_program('undo_test.py'),
-    args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold'], suite: 'program',
-    timeout: 600)
-  foreach case : ['minority', 'large_table', 'aborted_split']
+    args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
+    suite: 'program', timeout: 600)
+  test('history/size', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', 'bucket', 'tools'],
+    suite: ['program', 'full', 'unsanitized'], timeout: 1200)
+  foreach case : ['minority', 'large_table', 'aborted_split', 'routine']
     test('history/' + case, find_program('undo_test.py'), args: [skein_exe, case],
       suite: ['program', case == 'minority' ? 'long' : 'full'], timeout: 600)
   endforeach

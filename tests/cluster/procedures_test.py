@@ -396,7 +396,7 @@ class Full:
             disk.change(checkpoint_bytes_per_second=self.size // COPY_SECONDS)
 
     def enlarge(self):
-        """These procedures keep the old data, and LMDB is then filled from a file beside it."""
+        """These procedures keep the old data beside the new, and ask for twice the backup's size."""
         for disk in self.disks.values():
             disk.change(size_bytes=disk.limits["size_bytes"] + 3 * self.size)
 

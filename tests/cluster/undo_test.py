@@ -215,6 +215,73 @@ def case_long_hold():
         assert b"held" in save(store, moment).read_bytes()
 
 
+def case_stopped():
+    """The operator stops the node after a mistake, and returns after three hours."""
+    with Store(SKEIN, 1, "--shards", "1", "--groups", "2") as store:
+        until(lambda: reach(store)["from_ms"], "the history begins")
+        store.pipeline(1, ["SET a 1", "SET b 2"])
+        moment = now()
+        store.pipeline(1, ["DEL a"])
+        store.kill(1, signal.SIGTERM)
+        folder = store.dir / "1/history"
+        for log in folder.glob("*.log"):
+            os.utime(log, (time.time() - 3 * 3600,) * 2)
+        copy = shutil.copytree(folder, store.dir / "copy")
+        assert "identity" in store.run("history", "list", "--history", copy, status=1).stderr
+        assert "nowhere is not" in store.run("history", "list", "--history", f"{folder},nowhere", status=1).stderr
+        *_, deletion = json.loads(store.run("history", "list", "--json", "--history", folder).stdout)["writes"]
+        words = ["snapshot", "save", store.dir / "offline", "--at", f"before {deletion['id']}", "--history"]
+        # Nothing proves that the other Raft group had no later write.
+        assert "--stale" in store.run(*words, folder, status=1).stderr
+        store.run(*words, f"{copy},{folder.parent}", "--stale")
+
+        store.start(1)
+        store.await_ready(1)
+        until(lambda: reach(store)["nodes"][0]["budget_bytes"], "the node has looked at its history")
+        assert state(store, save(store, moment)) == state(store, store.dir / "offline") == {"a": "1", "b": "2"}
+
+
+def case_repair():
+    """Keys come back beside those that were written since, or as the table of a new node."""
+    with Store(SKEIN, 1, "--shards", "1", "--groups", "2", "--store", "lmdb", "--key-bytes-max", "100") as store:
+        items = [str(n) * 100_000 for n in range(4)]  # too much for one command
+        load = ["snapshot", "load", store.dir / "past"]
+        with store.client(1) as client:
+            client.pipeline(["MSET a old b old", ["RPUSH", "list", *items], "SELECT 1", "SET a other", "SELECT 0"])
+            skein(store, "snapshot", "save", store.dir / "past")
+            client.pipeline(["SET a new", "DEL b", "LPOP list"])
+            skein(store, *load, "--list-kept", status=64)
+            skein(store, *load, "--to-db", 5, status=1, says="several databases")
+            skein(store, *load, "--prefix", "x" * 100, "--keep", status=1, says="--key-bytes-max")
+            skein(store, *load, "--keep", "--list-kept", "--dry-run", says='kept in db 1: "a"')
+            *kept, summary = map(json.loads, skein(store, *load, "--keep", "--list-kept", "--json").splitlines())
+            assert sorted((one["db"], one["key"]) for one in kept) == [(0, "a"), (0, "list"), (1, "a")]
+            assert summary["added"] == 1
+            skein(store, *load, "--prefix", "was:")
+            skein(store, *load, "--db", 0, "--to-db", 5)
+            assert client.pipeline(["MGET a b was:a", "LRANGE was:list 0 -1", "LLEN list", "SELECT 5", "GET a",
+                                    "LRANGE list 0 -1"]) == [["new", "old", "old"], items, 3, "OK", "old", items]
+        store.kill(1)
+        shutil.rmtree(store.dir / "1")
+        store.run("snapshot", "restore", store.dir / "past", "--data", store.dir / "1", "--store", "lmdb")
+        assert not list(store.dir.glob("1/**/checkpoint-*"))
+        store.start(1)
+        store.check_keys(1, {"a": "old", "b": "old"})
+
+
+def case_routine():
+    """Mass deletions stand out while locks are released all the time."""
+    mistakes = {2: [f"DEL app:user:{n}" for n in range(300)], 5: [["DEL", *(f"app:lock:{n}" for n in range(7, 407))]]}
+    with Store(SKEIN, 1, "--shards", "1") as store, store.client(1) as client:
+        client("MSET", *(word for n in range(300) for word in (f"app:user:{n}", 1)))
+        for second in range(8):
+            client.pipeline([f"SET app:lock:{n} 1" for n in range(250)] + mistakes.get(second, []) +
+                            [f"DEL app:lock:{n}" for n in range(250)])
+            time.sleep(1)
+        found = json.loads(skein(store, "history", "list", "--deletions", "--json"))["large_deletions"]
+        assert {("app:user:0", 300), ("app:lock:7", 400)} <= {(one["key"], one["keys"]) for one in found}, found
+
+
 def case_minority():
     """One node of three hangs, and then a second one goes."""
     with Store(SKEIN, 3, "--shards", "1", "--groups", "2") as store:
@@ -305,6 +372,7 @@ def case_large_table():
         pieces = store.dir / "pieces"
         pieces.mkdir()
         skein(store, "history", "export", pieces / "1")
+        assert not list(store.dir.glob("1/history/*.lent")), "the base was not streamed"
         store.pipeline(1, ["SET key third"])
         moment = now()
         store.pipeline(1, ["FLUSHALL"])

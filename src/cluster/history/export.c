@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/sometimes.h"
 #include "cluster/history/fetcher.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -162,6 +163,7 @@ stream_base(struct run *run, const struct history_chain *chain)
             continue;
         int rc = fetcher_stream_base(fetcher, mark, &streamed->list[streamed->count]);
         if (rc == 0) {
+            sometimes("history.base_streamed");
             streamed->count++;
             return true;
         }

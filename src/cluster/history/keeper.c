@@ -154,9 +154,11 @@ storing_main(void *arg)
     struct storing *storing = arg;
     struct history_keeper *keeper = storing->keeper;
     int first_failure = 0;
+    bool has_failed = false;
     for (size_t i = 0; i < storing->count && keeper->folder.is_on && !skein_cancelled(); i++) {
         struct base_job *job = &storing->jobs[i];
         if (keeper_visit(keeper, job->partition, run_job, job) < 0 || job->rc < 0) {
+            has_failed = true;
             bool is_too_large = job->rc == -SKEIN_ETOOBIG || job->rc == -EFBIG;
             keeper->has_missed_bases |= !job->order.has_base && !is_too_large;
             if (!job->order.has_base && state_after(job->rc) != HISTORY_STARTING)
@@ -172,6 +174,7 @@ storing_main(void *arg)
     mem_free(storing);
     keeper->is_storing = keeper->is_storing_first = false;
     keeper->first_failure = first_failure;
+    keeper->has_failed_bases = has_failed;
     skein_wake_all(&keeper->stored);
     if (keeper->wants_look)
         skein_wake_one(&keeper->wake);
@@ -282,6 +285,7 @@ plan(struct history_keeper *keeper, const struct history_files *files)
         .held_since_ms = keeper->held_since_ms,
         .last_held_ms = last_held_ms,
         .is_in_grace = keeper->is_in_grace,
+        .has_failed_bases = keeper->has_failed_bases,
         .lent_since_ms =
             skein_now_ns() < keeper->lent_until_ns ? keeper->lent_since_ms : UINT64_MAX,
         .keeps_lent = keeper->is_storing || skein_now_ns() < keeper->lent_until_ns,
@@ -422,8 +426,7 @@ is_due(const struct history_keeper *keeper)
         return false;
     if (keeper->has_missed_bases || (written_bytes > 0 && period_ms > LOOK_MS_MAX))
         period_ms = keeper->has_missed_bases ? 1000 : LOOK_MS_MAX;
-    return passed_ms >= period_ms || written_bytes >= keeper->folder.file_bytes_max ||
-           written_bytes >= 8 * MIB;
+    return passed_ms >= period_ms || written_bytes >= keeper->folder.file_bytes_max;
 }
 
 static void

@@ -50,7 +50,7 @@ struct history_keeper {
     uint64_t lacking_ns; /* when that last became something other than HISTORY_KEPT */
 
     /* The fiber that stores bases. */
-    bool is_storing, has_missed_bases;
+    bool is_storing, has_missed_bases, has_failed_bases;
     bool is_storing_first; /* one of those bases is the first of its chain */
     int first_failure;     /* why the last round could not store such a base, or 0 */
     struct skein_waitq stored;

@@ -2,7 +2,7 @@
 history_lib = static_library('skein_history',
   'catalog.c', 'retention.c', 'keeper.c', 'serve.c', 'streams.c', 'stopped.c',
   'moment.c', 'cursor.c', 'fetcher.c', 'fetch.c', 'export.c',
-  'archive.c', 'start.c', 'track.c', 'replay.c',
+  'archive.c', 'start.c', 'track.c', 'track_memory.c', 'replay.c',
   include_directories: inc)
 history = declare_dependency(link_with: history_lib, dependencies: partition)
 libskein_parts += history_lib

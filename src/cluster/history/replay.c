@@ -12,7 +12,9 @@
 #include <stdio.h>
 
 #include "base/escape.h"
+#include "base/sometimes.h"
 #include "cluster/history/track.h"
+#include "core/process/headroom.h"
 #include "disk/explain.h"
 #include "replica/control.h"
 #include "replica/session/sessions.h"
@@ -395,8 +397,7 @@ open_archive(const struct replay_job *job, struct archive *archive, char out_why
                  escape_name(archive->machine, strlen(archive->machine), name, sizeof name));
         return -SKEIN_EREFUSED;
     }
-    rc = skein_file_mkdir(job->dir, 0700);
-    return rc < 0 ? disk_explain(rc, "cannot create", job->dir, out_why) : 0;
+    return 0;
 }
 
 static void
@@ -410,29 +411,51 @@ append_reach(const struct archive *archive, char why[512])
                  moment_format_time(archive->until_ms, until));
 }
 
-int
-replay_backup(const struct replay_job *job, struct replay_report *out_report, char out_why[512])
+static int
+run_and_save(const struct replay_job *job, struct archive *archive,
+             struct replay_report *out_report, char out_why[512])
 {
-    struct archive archive;
     struct replay replay;
-    int rc = open_archive(job, &archive, out_why);
-    *out_report = (struct replay_report){0};
+    int rc = skein_file_mkdir(job->dir, 0700);
+    if (rc < 0)
+        return disk_explain(rc, "cannot create", job->dir, out_why);
+    rc = run(job, archive, &replay, out_why);
+    if (rc == -SKEIN_ENOTFOUND)
+        append_reach(archive, out_why);
+    if (rc == 0)
+        rc = save(job, &replay, out_why);
     if (rc == 0) {
-        if (job->moment.kind == MOMENT_TIME)
-            out_report->ahead_ms = archive_ahead_ms(&archive, job->moment.time_ms);
-        rc = run(job, &archive, &replay, out_why);
-        if (rc == -SKEIN_ENOTFOUND)
-            append_reach(&archive, out_why);
-        if (rc == 0)
-            rc = save(job, &replay, out_why);
-        if (rc == 0) {
-            out_report->time_ms = replay.time_ms;
-            out_report->torn_count = replay.torn_count;
-        }
-        close_replay(&replay);
-        skein_shield(true);
-        (void)!skein_file_remove_tree(job->dir);
-        skein_shield(false);
+        out_report->time_ms = replay.time_ms;
+        out_report->torn_count = replay.torn_count;
+    }
+    close_replay(&replay);
+    skein_shield(true);
+    (void)!skein_file_remove_tree(job->dir);
+    skein_shield(false);
+    return rc;
+}
+
+int
+replay_backup(const struct replay_job *given, struct replay_report *out_report, char out_why[512])
+{
+    struct replay_job job = *given;
+    struct archive archive;
+    int rc = open_archive(&job, &archive, out_why);
+    *out_report = (struct replay_report){0};
+    if (job.memory_bytes == 0)
+        job.memory_bytes = headroom_tool_bytes();
+    if (rc == 0 && job.moment.kind == MOMENT_TIME)
+        out_report->ahead_ms = archive_ahead_ms(&archive, job.moment.time_ms);
+    if (rc == 0 && (rc = run_and_save(&job, &archive, out_report, out_why)) == -SKEIN_ENOMEM &&
+        job.machine->use_disk) {
+        struct replay_machine on_disk = *job.machine;
+        struct replica_machine_ops ops;
+        on_disk.use_disk(on_disk.config, &ops);
+        on_disk.use_disk = NULL;
+        on_disk.ops = &ops;
+        job.machine = &on_disk;
+        rc = run_and_save(&job, &archive, out_report, out_why);
+        sometimes_if(rc == 0, "history.replayed_on_disk");
     }
     archive_close(&archive);
     return rc;

@@ -38,14 +38,17 @@ struct replay_machine {
     /* Write the backup of a cluster with a map to @path, and sync it. It may put files in @dir. */
     int (*save_partitions)(const struct replay *replay, const char *dir, const char *path,
                            char out_why[512]);
+    /* Give the callbacks with which the state is kept on disk; NULL if there are no others. */
+    void (*use_disk)(void *config, struct replica_machine_ops *out_ops);
 };
 
 struct replay_job {
     const struct replay_machine *machine;
     const char *history; /* a piece, or a folder of them */
     struct moment moment;
-    const char *dir;  /* for temporary files; it is created and removed */
-    const char *path; /* of the backup. After a failure it may hold anything. */
+    const char *dir;       /* for temporary files; it is created and removed */
+    const char *path;      /* of the backup. After a failure it may hold anything. */
+    uint64_t memory_bytes; /* more data goes to tables in `dir`; 0: by the process's limit */
 };
 
 struct replay_report {

@@ -100,9 +100,10 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
         if (!start || is_older(retention, file->name.kept_ms, retention->window_ms))
             start = file;
     }
-    /* No newer base has come, because none fits, or the node was down. None comes during a
-     * hold either, so after a long one this base is all that leads to the last window. */
-    if (start && start == newest && bytes_after(shelf, start, &written_ms) > 0 &&
+    /* No newer base can be had; one that merely takes long is awaited. None comes during a
+     * hold, so after a long one this base is all that leads to the last window. */
+    if (start && start == newest && retention->has_failed_bases &&
+        bytes_after(shelf, start, &written_ms) > 0 &&
         is_older(retention, written_ms, 2 * retention->window_ms) &&
         is_older(retention, retention->last_held_ms, retention->window_ms))
         start = NULL;

@@ -14,6 +14,7 @@ struct retention {
     uint64_t held_since_ms; /* 0: not held. Otherwise only room_bytes counts. */
     uint64_t last_held_ms;  /* when a hold was last in force; may be 0 */
     bool is_in_grace;       /* nothing expires by its age */
+    bool has_failed_bases;  /* in the last round of storing them */
     bool keeps_lent;
     uint64_t lent_since_ms; /* with keeps_lent, the entries since then do not expire */
     /* Whether the node is to have a replica of that partition. */

@@ -373,6 +373,8 @@ track_run(struct replaying *replaying, struct track *track)
         replaying->has_moved = true;
         if (!replaying->failure)
             replaying->failure = offline_failure(track->replica, replaying->why);
+        if (!replaying->failure)
+            replaying->failure = track_bound_memory(replaying, track);
     }
     replaying->has_moved |= track->state != before;
 }
@@ -401,6 +403,8 @@ load_base(struct replaying *replaying, struct track *track)
         rc = offline_open(&track->replica, job->machine->ops, job->machine->config,
                           &base->block.chain, dir, replaying->why);
     mem_free(dir);
+    if (rc == 0)
+        rc = track_expect_memory(replaying, base->block.body_bytes);
     if (rc == 0 && base->block.index > 0)
         rc = offline_load(track->replica, replaying->archive->pieces[base->piece].path,
                           archive_base_part(base), replaying->why);
@@ -409,7 +413,7 @@ load_base(struct replaying *replaying, struct track *track)
                  replaying->archive->pieces[base->piece].path);
         rc = -SKEIN_ECORRUPT;
     }
-    return rc;
+    return rc < 0 ? rc : track_bound_memory(replaying, track);
 }
 
 struct track *

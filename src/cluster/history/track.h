@@ -39,6 +39,7 @@ struct track {
     /* It must apply this command, unless the index is 0. */
     uint64_t owed_index;
     uint32_t owed_ordinal;
+    uint64_t memory_bytes;
 };
 
 /* A participant's part of a transaction that another has committed. */
@@ -60,6 +61,7 @@ struct replaying {
     uint32_t map_epoch;
     bool has_moved;              /* some track has, in this round */
     const struct track *starved; /* one that was needed beyond its end */
+    uint64_t memory_bytes;       /* of all tracks */
     int failure;
     char *why;
 };
@@ -86,6 +88,13 @@ const struct txn_record *track_open_record(const struct track *track, struct txn
                                            uint64_t number);
 /* track_follow_map - open the partitions of the root's present map. Suspends. */
 void track_follow_map(struct replaying *replaying);
+
+/* ---- track_memory.c; -SKEIN_ENOMEM asks for another replay, on disk ---- */
+
+/* track_expect_memory - a base of @bytes is about to be loaded. */
+int track_expect_memory(struct replaying *replaying, uint64_t bytes) SKEIN_MUST_CHECK;
+/* track_bound_memory - the state of @track has changed. Suspends. */
+int track_bound_memory(struct replaying *replaying, struct track *track) SKEIN_MUST_CHECK;
 
 static inline bool
 txn_id_equal(struct txn_id a, struct txn_id b)

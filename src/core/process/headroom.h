@@ -24,4 +24,12 @@ headroom_reserve_bytes(uint64_t bound_bytes)
     return bound_bytes / 6 < bytes_max ? bound_bytes / 6 : bytes_max;
 }
 
+/* headroom_tool_bytes - how much data an offline tool holds in memory. Its tables may take twice
+ * that, and a node may run beside it. */
+static inline uint64_t
+headroom_tool_bytes(void)
+{
+    return (headroom_bound_bytes() ? headroom_bound_bytes() : HEADROOM_UNLIMITED) / 8;
+}
+
 #endif

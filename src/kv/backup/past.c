@@ -8,6 +8,7 @@
 #include "kv/backup/export.h"
 #include "kv/command/edition.h"
 #include "kv/machine/machine.h"
+#include "kv/machine/scratch.h"
 #include "kv/rdb/backup_format.h"
 #include "kv/rdb/rdb.h"
 #include "skein/file.h"
@@ -99,4 +100,12 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     return rc < 0 ? disk_explain(rc, "cannot write the backup", path, out_why) : 0;
 }
 
-const struct replay_machine kv_past_machine = {&kv_machine_ops, NULL, shorten, save_partitions};
+static void
+use_disk(void *config, struct replica_machine_ops *out_ops)
+{
+    *out_ops = kv_machine_disk_ops;
+    out_ops->open = kv_scratch_open_machine;
+}
+
+const struct replay_machine kv_past_machine = {&kv_machine_ops, NULL, shorten, save_partitions,
+                                               use_disk};

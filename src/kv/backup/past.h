@@ -6,7 +6,7 @@
 
 /* The store's side of a restore to a point in time (docs/design/0086-history.md). */
 
-/* kv_past_machine - for replay_job.machine. The keys are held in memory, whatever the nodes use. */
+/* kv_past_machine - for replay_job.machine, whichever store the nodes use. */
 extern const struct replay_machine kv_past_machine;
 
 #endif

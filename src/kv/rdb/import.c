@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "kv/rdb/backup_format.h"
+#include "kv/machine/scratch.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"
 #include "replica/registry.h"
@@ -65,6 +66,15 @@ visit_key(struct rdb_target *target, struct rdb_reader *reader, struct keyspace 
         if (reader->yield)
             reader->yield();
     }
+}
+
+static void
+relieve(struct rdb_target *target, struct rdb_reader *reader, struct keyspace *keys,
+        struct kv_arg key)
+{
+    int rc = keys->table->ops->disk->relieve(keys->table);
+    if (rc < 0)
+        rdb_fail(reader, rc, "cannot write the keys to a table on disk: %s", skein_error_text(rc));
 }
 
 static bool
@@ -128,13 +138,19 @@ is_intact(const uint8_t *data, size_t count)
 }
 
 static int
-open_machines(struct kv_import *import, uint32_t group_count, uint64_t time_ms, char out_why[256])
+open_machines(struct kv_import *import, const struct kv_scratch *scratch, uint32_t group_count,
+              uint64_t time_ms, char out_why[256])
 {
     skein_assert(group_count >= 1 && group_count <= KV_GROUPS_MAX);
-    for (*import = (struct kv_import){0}; import->group_count < group_count;
-         import->group_count++) {
+    skein_assert(!scratch || scratch->count == group_count);
+    for (*import = (struct kv_import){.borrows_machines = scratch != NULL};
+         import->group_count < group_count; import->group_count++) {
         void **machine = &import->machines[import->group_count];
-        int rc = kv_machine_ops.open(machine, "", NULL);
+        int rc = 0;
+        if (scratch)
+            *machine = scratch->machines[import->group_count];
+        else
+            rc = kv_machine_ops.open(machine, "", NULL);
         if (rc < 0) {
             snprintf(out_why, 256, "%s", skein_error_text(rc));
             return rc;
@@ -163,7 +179,10 @@ kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_
                               .visitor = visitor,
                               .is_backup = kv_import_is_backup(data, count)};
     struct rdb_reader reader;
-    int rc = open_machines(import, group_count, time_ms, out_why);
+    const struct kv_scratch *scratch = visitor && visitor->keeps_keys ? visitor->scratch : NULL;
+    if (scratch)
+        loading.target.after_key = relieve;
+    int rc = open_machines(import, scratch, group_count, time_ms, out_why);
     if (rc < 0)
         return rc;
     if (loading.is_backup && !is_intact(data, count)) {
@@ -191,7 +210,7 @@ kv_import_payload(struct kv_import *import, struct kv_arg key, struct kv_arg pay
                   uint64_t time_ms, void (*yield)(void), char out_why[256])
 {
     struct rdb_reader reader;
-    int rc = open_machines(import, 1, time_ms, out_why);
+    int rc = open_machines(import, NULL, 1, time_ms, out_why);
     if (rc < 0)
         return rc;
     struct keyspace *keys = kv_machine_keys(import->machines[0]);
@@ -211,7 +230,7 @@ kv_import_payload(struct kv_import *import, struct kv_arg key, struct kv_arg pay
 void
 kv_import_close(struct kv_import *import)
 {
-    for (uint32_t i = 0; i < import->group_count; i++)
+    for (uint32_t i = 0; i < import->group_count && !import->borrows_machines; i++)
         kv_machine_ops.close(import->machines[i]);
     if (import->registry)
         import->registry->ops->close(import->registry);

@@ -6,12 +6,14 @@
 #include "kv/rdb/rdb.h"
 
 struct keyspace;
+struct kv_scratch;
 struct store_table;
 
-/* An RDB file as the state of a new cluster: one machine in memory for each Raft group. */
+/* An RDB file as the state of a new cluster: one machine for each Raft group. */
 struct kv_import {
     void *machines[KV_GROUPS_MAX]; /* of kv_machine_ops */
     uint32_t group_count;
+    bool borrows_machines; /* from kv_import_visitor.scratch */
     uint64_t key_count, expired_count, library_count;
     uint64_t left_out_count; /* keys and auxiliary data of modules */
     bool is_checkpoint;      /* the counts are those of kv/backup/checkpoint_scan.h */
@@ -43,6 +45,8 @@ struct kv_import_visitor {
     void (*yield)(void);                      /* as in struct rdb_reader */
     const struct rdb_module_skipper *skipper; /* as in struct rdb_target */
     bool keeps_keys;                          /* as kv_import_open does; `key` is then not called */
+    /* For the keys that are kept, with a machine for each Raft group; NULL: they are in memory. */
+    struct kv_scratch *scratch;
 };
 
 /* kv_import_scan - like kv_import_open, but it drops each key after @visitor has seen it. So it

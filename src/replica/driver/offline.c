@@ -16,8 +16,7 @@
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "skein/file.h"
-
-#define PIECE_BYTES ((size_t)256 << 10)
+#include "store/size.h"
 
 int
 offline_open(struct replica **out_replica, const struct replica_machine_ops *ops, void *config,
@@ -87,6 +86,28 @@ offline_failure(const struct replica *replica, char out_why[512])
 }
 
 uint64_t
+offline_memory_bytes(const struct replica *replica)
+{
+    struct store_size size;
+    (void)room_measure(replica, &size);
+    return persist_is_machines(replica) ? size.changed_bytes : size.stream_bytes;
+}
+
+/* Nobody opens this state again, so the note says nothing. */
+int
+offline_flush(struct replica *replica)
+{
+    replica->checkpoint.persist_wanted = false;
+    return replica->host->options.machine_ops->persist(replica->machine, bytes_borrow("", 1));
+}
+
+bool
+offline_wants_flush(const struct replica *replica)
+{
+    return replica->checkpoint.persist_wanted;
+}
+
+uint64_t
 offline_index(const struct replica *replica)
 {
     return replica->applied_index;
@@ -148,8 +169,21 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
     return checkpoint_write(BASE_CONTAINER_OF(sink, struct file_sink, base)->writer, data, count);
 }
 
+struct output {
+    int handle;
+    uint64_t bytes;
+};
+
 static int
-write_checkpoint(struct replica *replica, const uint8_t cluster[16], char out_path[4096])
+append_output(void *arg, const void *data, size_t count)
+{
+    struct output *output = arg;
+    output->bytes += count;
+    return skein_file_pwrite(output->handle, data, count, output->bytes - count, 0);
+}
+
+static int
+write_checkpoint(struct replica *replica, const uint8_t cluster[16], struct output *output)
 {
     const uint64_t id = bootstrap_raft_id(1, 1);
     struct file_sink sink = {{write_piece}};
@@ -162,44 +196,20 @@ write_checkpoint(struct replica *replica, const uint8_t cluster[16], char out_pa
     info.snapshot.config = raft_config_of(&id, 1);
     info.note_bytes = 0;
     memcpy(info.cluster, cluster, sizeof info.cluster);
-    checkpoint_path(replica->dir, info.snapshot.index, out_path, 4096);
-    int rc = checkpoint_create(&sink.writer, replica->dir, &info);
-    if (rc < 0)
-        return rc;
-    rc = sessions_save(replica->sessions, replica->host->options.machine_ops, replica->machine,
-                       &sink.base);
+    sink.writer = checkpoint_create_stream(&info, append_output, output);
+    int rc = sessions_save(replica->sessions, replica->host->options.machine_ops, replica->machine,
+                           &sink.base);
     if (rc == 0)
         return checkpoint_commit(sink.writer);
     checkpoint_abort(sink.writer);
     return rc;
 }
 
-static int
-append_file(const char *path, int target, uint64_t *at, uint8_t *piece)
-{
-    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
-    if (handle < 0)
-        return handle;
-    ssize_t got = 0;
-    int rc = 0;
-    for (uint64_t from = 0;
-         rc == 0 && (got = skein_file_pread(handle, piece, PIECE_BYTES, from)) > 0;
-         from += (uint64_t)got) {
-        rc = skein_file_pwrite(target, piece, (size_t)got, *at, 0);
-        *at += (uint64_t)got;
-    }
-    skein_close(handle);
-    if (rc == 0 && got < 0)
-        rc = (int)got;
-    return rc < 0 ? rc : skein_file_unlink(path, 0);
-}
-
 int
 offline_save(struct replica *const *replicas, uint32_t count, const char *path, char out_why[512])
 {
-    uint64_t sizes[CHECKPOINT_SET_MAX], at = count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
-    uint8_t cluster[16];
-    char part[4096];
+    uint64_t sizes[CHECKPOINT_SET_MAX];
+    uint8_t cluster[16], head[CHECKPOINT_SET_HEAD_BYTES];
     if (count > CHECKPOINT_SET_MAX) {
         snprintf(out_why, 512, "a backup holds %u groups at most", CHECKPOINT_SET_MAX);
         return -SKEIN_ETOOBIG;
@@ -208,23 +218,21 @@ offline_save(struct replica *const *replicas, uint32_t count, const char *path, 
         skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     if (target < 0)
         return disk_explain(target, "cannot create", path, out_why);
-    uint8_t *piece = mem_alloc(PIECE_BYTES);
+    struct output output = {target, count > 1 ? sizeof head : 0};
     int rc = 0;
     /* It may end within an entry, so it must not pass for a checkpoint of the old cluster. */
     cluster_id_draw(cluster);
     for (uint32_t i = 0; i < count && rc == 0; i++) {
-        uint64_t begin = at;
-        if ((rc = write_checkpoint(replicas[i], cluster, part)) == 0)
-            rc = append_file(part, target, &at, piece);
-        sizes[i] = at - begin;
+        uint64_t begin = output.bytes;
+        rc = write_checkpoint(replicas[i], cluster, &output);
+        sizes[i] = output.bytes - begin;
     }
     if (rc == 0 && count > 1) {
-        checkpoint_set_head(piece, sizes, count);
-        rc = skein_file_pwrite(target, piece, CHECKPOINT_SET_HEAD_BYTES, 0, 0);
+        checkpoint_set_head(head, sizes, count);
+        rc = skein_file_pwrite(target, head, sizeof head, 0, 0);
     }
     if (rc == 0)
         rc = skein_file_sync(target, 0);
     skein_close(target);
-    mem_free(piece);
     return rc < 0 ? disk_explain(rc, "cannot write the backup", path, out_why) : 0;
 }

@@ -33,6 +33,13 @@ void offline_apply(struct replica *replica, uint64_t time_ms, struct bytes comma
 /* offline_failure - 0, or why nothing can be applied any more. */
 int offline_failure(const struct replica *replica, char out_why[512]);
 
+/* offline_memory_bytes - the data that the machine's tables hold in memory. */
+uint64_t offline_memory_bytes(const struct replica *replica);
+/* offline_flush - have a machine that keeps its state on disk write its changes. */
+int offline_flush(struct replica *replica) SKEIN_MUST_CHECK;
+/* offline_wants_flush - whether the machine has asked for that. */
+bool offline_wants_flush(const struct replica *replica);
+
 /* offline_index - of the entry that was begun last. */
 uint64_t offline_index(const struct replica *replica);
 /* offline_registry, offline_map - as control_registry and fence_map. */

@@ -127,6 +127,9 @@ struct backup_restore {
     bool resets_clock; /* log time that is ahead of this machine's clock is set back to it */
     /* Does the same to the first BACKUP_HEAD_BYTES of the state machine's snapshot; may be NULL. */
     void (*set_time)(uint8_t *head, uint64_t time_ms);
+    /* A machine that keeps its state on disk and needs no config; may be NULL. It gets the state in
+     * place of a checkpoint, beside which the first start would need room for a table. */
+    const struct replica_machine_ops *table_ops;
 };
 #define BACKUP_HEAD_BYTES 9
 
@@ -138,6 +141,9 @@ struct backup_restore {
  */
 int backup_restore(const struct backup_restore *restore, struct checkpoint_info *out_info,
                    uint32_t *out_group_count, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* backup_make_target - create @dir, or check that it holds no node's state. */
+int backup_make_target(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* backup_found_empty - as backup_restore, for a cluster that begins without any state. */
 int backup_found_empty(const struct backup_restore *restore, uint32_t group_count,
@@ -151,6 +157,9 @@ struct backup_state {
     uint16_t edition; /* the machine edition that this state requires */
     uint64_t time_ms;
     struct store_table *registry; /* the registry's rows in it are copied; may be NULL */
+    /* For backup_create with table_ops: it has each machine's folder, by its number. Their tables
+     * are moved from there. */
+    const char *tables_dir;
 };
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,

@@ -24,6 +24,7 @@
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/snapshot/checkpoint.h"
+#include "replica/snapshot/persist.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -114,9 +115,8 @@ is_state(const char *name)
     return false;
 }
 
-/* Creates the directory, or checks that an existing one holds no node's state. */
-static int
-target_make(const char *dir, char out_why[512])
+int
+backup_make_target(const char *dir, char out_why[512])
 {
     struct skein_names names = {0};
     int rc = skein_file_mkdir(dir, 0700);
@@ -228,6 +228,82 @@ drop_transactions(struct rewind *copy)
     return rc;
 }
 
+/* Gives a checkpoint's content to a machine with a table on disk. */
+struct filling {
+    struct replica_source base;
+    const struct backup_restore *restore;
+    struct walk *walk;
+    struct checkpoint_reader *reader;
+    void *machine;
+    uint64_t rewound_ms; /* 0: the machine's clock stays */
+    struct replica_source head_source, *rest;
+};
+
+static int
+read_for_table(struct replica_source *source, void *data, size_t count)
+{
+    struct filling *filling = BASE_CONTAINER_OF(source, struct filling, base);
+    struct walk *walk = filling->walk;
+    int rc = checkpoint_read(filling->reader, data, count);
+    walk->done_bytes += count;
+    if (rc == 0 && walk->progress)
+        walk->progress->report(walk->progress->owner, walk->what, walk->done_bytes,
+                               walk->all_bytes);
+    return rc;
+}
+
+static int
+read_rewound(struct replica_source *source, void *data, size_t count)
+{
+    struct filling *filling = BASE_CONTAINER_OF(source, struct filling, head_source);
+    int rc = filling->rest->read(filling->rest, data, count);
+    if (rc == 0 && filling->rewound_ms && filling->restore->set_time) {
+        skein_assert(count >= BACKUP_HEAD_BYTES);
+        filling->restore->set_time(data, filling->rewound_ms);
+    }
+    filling->rewound_ms = 0;
+    return rc;
+}
+
+static int
+load_table(void *arg, struct replica_source *source)
+{
+    struct filling *filling = arg;
+    filling->rest = source;
+    filling->head_source.read = read_rewound;
+    return filling->restore->table_ops->snapshot_load(filling->machine, &filling->head_source);
+}
+
+static int
+fill_table(struct filling *filling, bool drops_locks, const struct checkpoint_info *info,
+           const char *dir)
+{
+    static const struct replica_machine_ops loader = {.snapshot_load = load_table};
+    const struct replica_machine_ops *ops = filling->restore->table_ops;
+    struct sessions *sessions = NULL;
+    int rc = ops->open(&filling->machine, dir, NULL);
+    if (rc < 0)
+        return rc;
+    checkpoint_read_ahead(filling->reader);
+    rc = sessions_open(&sessions);
+    if (rc == 0)
+        rc = sessions_load(sessions, &loader, filling, &filling->base);
+    if (rc == 0)
+        rc = checkpoint_finish(filling->reader);
+    if (rc == 0 && drops_locks)
+        txn_locks_clear(&sessions->locks);
+    if (rc == 0)
+        rc = persist_write(ops, filling->machine, sessions, info);
+    sessions_close(sessions);
+    ops->close(filling->machine);
+    if (rc < 0) { /* so that the restore can be repeated, as on a larger disk */
+        char path[4200];
+        snprintf(path, sizeof path, "%.4000s/%s", dir, ops->directory);
+        (void)!skein_file_remove_tree(path);
+    }
+    return rc;
+}
+
 static int
 write_group(const struct backup_restore *restore, struct walk *walk, bool is_one_of_several,
             struct checkpoint_reader *reader, struct checkpoint_info info, const char *dir,
@@ -242,6 +318,11 @@ write_group(const struct backup_restore *restore, struct walk *walk, bool is_one
     bool rewinds = restore->resets_clock && info.time_ms > now_ms;
     if (rewinds)
         info.time_ms = now_ms;
+    if (restore->table_ops) {
+        struct filling filling = {
+            {read_for_table}, restore, walk, reader, .rewound_ms = rewinds ? now_ms : 0};
+        return fill_table(&filling, is_one_of_several, &info, dir);
+    }
     int rc = checkpoint_create(&writer, dir, &info);
     if (rc < 0)
         return rc;
@@ -327,7 +408,7 @@ backup_restore(const struct backup_restore *restore, struct checkpoint_info *out
     struct identity identity;
     int rc = backup_verify(restore->path, restore->progress, out_info, out_group_count, out_why);
     if (rc == 0)
-        rc = target_make(restore->data_dir, out_why);
+        rc = backup_make_target(restore->data_dir, out_why);
     if (rc < 0)
         return rc;
     struct checkpoint_set *set = mem_alloc(sizeof *set);
@@ -348,7 +429,7 @@ int
 backup_found_empty(const struct backup_restore *restore, uint32_t group_count, char out_why[512])
 {
     struct identity identity;
-    int rc = target_make(restore->data_dir, out_why);
+    int rc = backup_make_target(restore->data_dir, out_why);
     if (rc < 0)
         return rc;
     draw_identity(restore, group_count, &identity);
@@ -413,12 +494,32 @@ write_state(const struct backup_state *state, uint32_t group, struct checkpoint_
 }
 
 static int
+move_table(const struct backup_state *state, uint32_t group, const char *dir,
+           const struct checkpoint_info *info)
+{
+    struct sessions *sessions = NULL;
+    char from[4200], to[4200];
+    snprintf(from, sizeof from, "%.4000s/%" PRIu32 "/%s", state->tables_dir, group,
+             state->ops->directory);
+    snprintf(to, sizeof to, "%.4000s/%s", dir, state->ops->directory);
+    int rc = sessions_open(&sessions);
+    if (rc == 0 && group == 0 && state->registry)
+        rc = copy_rows(state->registry, sessions->table);
+    if (rc == 0)
+        rc = persist_write(state->ops, state->machines[group], sessions, info);
+    sessions_close(sessions);
+    return rc < 0 ? rc : skein_file_rename_durable(from, to);
+}
+
+static int
 create_group(const struct backup_state *state, uint32_t group, const char *dir,
              const struct identity *identity)
 {
     struct checkpoint_info info;
     struct checkpoint_writer *writer;
     describe_group(state, group, identity, &info);
+    if (state->tables_dir)
+        return move_table(state, group, dir, &info);
     int rc = checkpoint_create(&writer, dir, &info);
     return rc < 0 ? rc : write_state(state, group, writer);
 }
@@ -429,7 +530,7 @@ backup_create(const struct backup_restore *restore, const struct backup_state *s
 {
     struct identity identity;
     char dir[4096], groups[4096];
-    int rc = target_make(restore->data_dir, out_why);
+    int rc = backup_make_target(restore->data_dir, out_why);
     if (rc < 0)
         return rc;
     draw_identity(restore, state->group_count, &identity);

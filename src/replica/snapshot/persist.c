@@ -61,10 +61,21 @@ read_note(struct replica_source *source, void *data, size_t count)
 }
 
 int
-persist_take(struct replica *replica, const struct checkpoint_info *info)
+persist_write(const struct replica_machine_ops *ops, void *machine, struct sessions *sessions,
+              const struct checkpoint_info *info)
 {
     struct note_sink note = {.base.write = write_note};
-    uint8_t unit[CHECKPOINT_UNIT_BYTES];
+    checkpoint_header_encode(wire_put_space(&note.out, CHECKPOINT_UNIT_BYTES), info);
+    int rc = sessions_save(sessions, &no_machine, NULL, &note.base);
+    if (rc == 0)
+        rc = ops->persist(machine, bytes_borrow(note.out.data, note.out.count));
+    wire_writer_deinit(&note.out);
+    return rc;
+}
+
+int
+persist_take(struct replica *replica, const struct checkpoint_info *info)
+{
     skein_assert(persist_is_machines(replica));
     /* A snapshot that is being installed is persisted before the replica moves to its index. */
     skein_assert(info->snapshot.index == replica->applied_index || replica->load);
@@ -73,13 +84,8 @@ persist_take(struct replica *replica, const struct checkpoint_info *info)
     replica->room.covered_padded_bytes = replica->room.padded_bytes;
     replica->checkpoint.persisted_index = info->snapshot.index;
     replica->checkpoint.begun_ns = skein_now_ns();
-    checkpoint_header_encode(unit, info);
-    wire_put_raw(&note.out, unit, sizeof unit);
-    int rc = sessions_save(replica->sessions, &no_machine, NULL, &note.base);
-    if (rc == 0)
-        rc = replica->host->options.machine_ops->persist(
-            replica->machine, bytes_borrow(note.out.data, note.out.count));
-    wire_writer_deinit(&note.out);
+    int rc = persist_write(replica->host->options.machine_ops, replica->machine, replica->sessions,
+                           info);
     if (rc < 0) {
         char why[512];
         disk_explain(rc, "the state cannot be written any more in", replica->host->data_dir, why);
