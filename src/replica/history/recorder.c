@@ -24,10 +24,13 @@
 #define MS_NS UINT64_C(1000000)
 #define DELAY_NS (1000 * MS_NS)
 #define URGENT_BYTES ((uint64_t)512 << 10)
-#define BLOCK_BYTES ((uint64_t)512 << 10)
+/* So a queue is mostly one block. A short rest would not end on a page. */
+#define BLOCK_BYTES (2 * URGENT_BYTES)
 #define BLOCK_ENTRY_COUNT 256u
-/* More would make the log's own syncs wait for long. */
-#define UNSYNCED_BYTES_MAX ((uint64_t)512 << 10)
+/* More in the page cache would make the log's own syncs wait for long. Direct writes leave nothing
+ * there, and each sync of a growing file commits the file system's journal. */
+#define CACHED_BYTES_MAX ((uint64_t)512 << 10)
+#define UNSYNCED_BYTES_MAX ((uint64_t)16 << 20)
 /* After a block that has not shrunk, so many are not compressed. */
 #define UNCOMPRESSED_BLOCK_COUNT 31u
 /* What an entry is taken to cost beside its bytes, since it may keep a larger buffer alive. */
@@ -147,6 +150,7 @@ sync_file(struct writing *writing)
         return 0;
     bool is_new = recorder->synced_bytes == 0;
     recorder->synced_bytes = recorder->file_bytes;
+    recorder->cached_bytes = 0;
     int rc = skein_file_sync(writing->handle, SKEIN_FILE_DATA_ONLY);
     return rc == 0 && is_new ? skein_file_sync_directory(folder_of(writing->replica)->dir) : rc;
 }
@@ -165,7 +169,7 @@ begin_file(struct writing *writing, uint64_t index, uint64_t time_ms)
                                       time_ms, .run = recorder->run};
     recorder->path = history_name_path(folder->dir, &name);
     recorder->next_index = index;
-    recorder->file_bytes = recorder->synced_bytes = 0;
+    recorder->file_bytes = recorder->synced_bytes = recorder->cached_bytes = 0;
     recorder->file_begun_ns = skein_now_ns();
     int rc = skein_file_open(recorder->path, flags, 0600);
     if (rc == -ENOENT && (rc = skein_file_mkdir(folder->dir, 0700)) == 0)
@@ -195,7 +199,7 @@ needs_file(const struct writing *writing, uint64_t index)
 static int
 append_packed(struct writing *writing, struct history_block *block, const struct packed *packed)
 {
-    const struct recorder *recorder = &writing->replica->recorder;
+    struct recorder *recorder = &writing->replica->recorder;
     block->is_packed = true;
     block->body_bytes = packed->bytes - HISTORY_HEAD_BYTES;
     block->body_crc = crc32c(0, packed->data + HISTORY_HEAD_BYTES, block->body_bytes);
@@ -207,6 +211,8 @@ append_packed(struct writing *writing, struct history_block *block, const struct
                                recorder->file_bytes, 0);
     if (direct >= 0)
         skein_close(direct);
+    else
+        recorder->cached_bytes += packed->bytes;
     return rc;
 }
 
@@ -231,6 +237,7 @@ append(struct writing *writing, struct history_block *block, int part_count)
         block->body_crc = crc32c(block->body_crc, parts[i].iov_base, parts[i].iov_len);
     history_block_encode(writing->head, block);
     parts[0] = (struct iovec){writing->head, sizeof writing->head};
+    recorder->cached_bytes += HISTORY_HEAD_BYTES + block->body_bytes;
     return skein_file_pwritev(writing->handle, parts, part_count, recorder->file_bytes, 0);
 }
 
@@ -270,7 +277,8 @@ write_block(struct writing *writing, const struct recorded_entry *entries, size_
     recorder->next_index += block.count;
     recorder->file_bytes += HISTORY_HEAD_BYTES + block.body_bytes;
     folder_of(writing->replica)->written_bytes += HISTORY_HEAD_BYTES + block.body_bytes;
-    if (recorder->file_bytes - recorder->synced_bytes >= UNSYNCED_BYTES_MAX)
+    if (recorder->cached_bytes >= CACHED_BYTES_MAX ||
+        recorder->file_bytes - recorder->synced_bytes >= UNSYNCED_BYTES_MAX)
         rc = sync_file(writing);
     return rc < 0 ? rc : (int)block.count;
 }
