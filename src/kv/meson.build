@@ -30,7 +30,7 @@ kv_server_sources += files('server/access.c', 'server/conn/conn_access.c', 'serv
 kv_server_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'compat/server/relay_old.c', 'partition/serve.c', 'partition/shards.c',
-  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_migrate.c', 'server/conn/conn_migrate_push.c', 'server/conn/conn_multi_mset.c',
+  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_migrate.c', 'server/conn/conn_migrate_push.c', 'compat/server/multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_scatter_reply.c', 'server/server_workers.c', 'server/submit.c')
 kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'compat/server/server_edition.c', 'compat/server/edition_wait.c',
   'compat/server/anonymous_role.c', 'compat/server/key_versions.c', 'compat/server/scan_groups.c',

@@ -160,3 +160,15 @@ kv_command_categories(const struct kv_command *command, const struct kv_arg *sub
     return command->kind == KV_LOCAL ? local_categories[command - kv_local_commands]
                                      : data_categories[command - kv_data_commands];
 }
+
+bool
+kv_subcommand_is_among(struct kv_arg name, const char *names)
+{
+    while (*names) {
+        struct kv_arg next = kv_subcommand_next(&names);
+        if (next.count == name.count &&
+            strncasecmp((const char *)next.data, (const char *)name.data, name.count) == 0)
+            return true;
+    }
+    return false;
+}

@@ -2,6 +2,7 @@
 #ifndef KV_CATEGORY_H
 #define KV_CATEGORY_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "resp/arg.h"
@@ -84,6 +85,8 @@ const char *kv_group_name(enum kv_group group);
 
 /* kv_subcommand_next - take the first of @names, which is not empty. */
 struct kv_arg kv_subcommand_next(const char **names);
+/* kv_subcommand_is_among - whether @names has @name, in any case. */
+bool kv_subcommand_is_among(struct kv_arg name, const char *names);
 /* kv_subcommand_find - @name as the row spells it; empty if the row does not list it. */
 struct kv_arg kv_subcommand_find(const struct kv_command *command, struct kv_arg name);
 /* kv_subcommand_arity - as that of a command; 0 if the row does not list @name. */

@@ -111,6 +111,16 @@ enum kv_blocks {
     KV_BLOCKS_GROUP, /* the same, but one consumer of each group gets it */
 };
 
+/* What a LOCAL command needs that a witness lacks (kv/server/conn/conn_witness.c). */
+enum kv_needs {
+    KV_NEEDS_NOTHING,
+    KV_NEEDS_DATA,
+    KV_NEEDS_MESSAGES,
+    KV_NEEDS_SCRIPTS,
+    KV_NEEDS_USERS,
+    KV_NEEDS_CLIENTS /* those of the other nodes */
+};
+
 /* Which arguments are channels. */
 enum kv_channels { KV_CHANNELS_NONE, KV_CHANNELS_FIRST, KV_CHANNELS_EACH, KV_CHANNELS_PATTERNS };
 
@@ -161,6 +171,14 @@ struct kv_command {
     bool caches_script;     /* EVAL or EVALSHA: argv[1] is a script or its digest */
     bool manages_functions; /* FUNCTION */
     bool of_patterns;       /* it subscribes to patterns, or unsubscribes from them */
+    bool wakes;             /* it can give a blocked client something to take */
+    /* The next five are for LOCAL commands. A passive one does not end its pipeline's turn: it
+     * never suspends, and neither sees the data nor changes how earlier replies are sent. */
+    bool passive;
+    bool any_shard;                  /* it needs nothing that only shard 0 has */
+    bool for_subscribers;            /* a subscriber may send it in RESP2 */
+    uint8_t needs;                   /* enum kv_needs */
+    const char *passive_subcommands; /* separated by spaces; may be NULL */
     enum kv_growth growth;
     enum kv_reach reach;
     enum kv_channels channels;
@@ -234,7 +252,7 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
     "NOSPACE command not allowed when the disk is nearly full; delete keys or free disk space."
 
 /* This byte and one error are the reply to a batch that has reached a limit on the leader. Nothing
- * of it was applied. A MULTI then fails, and the commands of a pipeline are sent again singly. */
+ * of it was applied. A MULTI then fails, and a pipeline is divided and sent again. */
 #define KV_DISCARDED '?'
 
 #define KV_REPLY_NOTYET \
@@ -259,6 +277,10 @@ void kv_reply_unknown_command(struct wire_writer *out, const struct kv_arg *argv
 void kv_reply_wrong_arity(struct wire_writer *out, const struct kv_command *command);
 /* kv_reply_too_large - the error that stands for a reply above @limits. */
 void kv_reply_too_large(struct wire_writer *out, const struct kv_limits *limits);
+/* kv_reply_has_no_room - whether @replies have that error or KV_REPLY_NO_ROOM, which are what a
+ * command gets when the earlier ones of its batch have taken its room. A value may hold the text.
+ */
+bool kv_reply_has_no_room(struct bytes replies, const struct kv_limits *limits);
 /* kv_reply_has_too_large - whether that error occurs in @replies, possibly within a value. */
 bool kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits);
 

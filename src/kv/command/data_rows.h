@@ -28,7 +28,8 @@ ROW("bitpos", bitpos, -3, READ, F_READONLY, ONE, BITMAP, "key bit [start [end [B
     "Find the first set or clear bit.", .edition = 3, .reach = KV_REACH_WHOLE, .revised = 6)
 ROW("blmove", lmove, 6, WRITE, F_WRITE | F_DENYOOM | F_BLOCKING, TWO, LIST,
     "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout", "LMOVE, waiting for an element.",
-    .edition = 3, .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT})
+    .edition = 3, .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT},
+    .wakes = true)
 ROW("blmpop", blmpop, -5, WRITE, F_WRITE | F_BLOCKING | F_MOVABLEKEYS, NO_KEYS, LIST,
     "timeout numkeys key+ <LEFT|RIGHT> [COUNT count]", "LMPOP, waiting for an element.",
     .edition = 3, .find_keys = kv_keys_counted_second, .blocks = KV_BLOCKS_POP,
@@ -41,7 +42,7 @@ ROW("brpop", brpop, -3, WRITE, F_WRITE | F_BLOCKING, ALL_BUT_LAST, LIST, "key+ t
     .uses = {RW | ACCESS | DELETE})
 ROW("brpoplpush", rpoplpush, 4, WRITE, F_WRITE | F_DENYOOM | F_BLOCKING, TWO, LIST,
     "source destination timeout", "RPOPLPUSH, waiting for an element.", .edition = 3,
-    .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT})
+    .blocks = KV_BLOCKS_MOVE, .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
 ROW("bzmpop", bzmpop, -5, WRITE, F_WRITE | F_BLOCKING | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "timeout numkeys key+ <MIN|MAX> [COUNT count]", "ZMPOP, waiting for a member.", .edition = 3,
     .find_keys = kv_keys_counted_second, .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE},
@@ -54,7 +55,7 @@ ROW("bzpopmin", bzpopmin, -3, WRITE, F_WRITE | F_BLOCKING | F_FAST, ALL_BUT_LAST
     .blocks = KV_BLOCKS_ZPOP, .uses = {RW | ACCESS | DELETE})
 ROW("copy", copy, -3, WRITE, F_WRITE | F_DENYOOM, TWO, GENERIC,
     "source destination [DB db] [REPLACE]", "Copy a key.", .uses = {RO | ACCESS, OW | UPDATE},
-    .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("dbsize", dbsize, 1, READ, F_READONLY | F_FAST, NO_KEYS, SERVER, "",
     "Count the keys of the database.", .scatter = KV_SCATTER_SUM, .categories = KEYSPACE,
     .reach = KV_REACH_EXPIRED)
@@ -113,7 +114,7 @@ ROW("function", function, -2, WRITE, F_WRITE | F_NOSCRIPT, NO_KEYS, SCRIPTING,
     .revised = 5)
 ROW("geoadd", geoadd, -5, WRITE, F_WRITE | F_DENYOOM, ONE, GEO,
     "key [NX|XX] [CH] <longitude latitude member>+", "Add places.", .edition = 3,
-    .uses = {RW | UPDATE}, .brief = true)
+    .uses = {RW | UPDATE}, .brief = true, .wakes = true)
 ROW("geodist", geodist, -4, READ, F_READONLY, ONE, GEO, "key member member [M|KM|FT|MI]",
     "Get the distance between two places.", .edition = 3)
 ROW("geohash", geohash, -2, READ, F_READONLY, ONE, GEO, "key [member]+", "Get places as geohashes.",
@@ -123,14 +124,14 @@ ROW("geopos", geopos, -2, READ, F_READONLY, ONE, GEO, "key [member]+",
 ROW("georadius", georadius, -6, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, GEO,
     "key longitude latitude radius <M|KM|FT|MI> [option]+", "Find places around a point.",
     .edition = 3, .find_keys = kv_keys_georadius, .uses = {RO | ACCESS, OW | UPDATE},
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("georadius_ro", georadius, -6, READ, F_READONLY, ONE, GEO,
     "key longitude latitude radius <M|KM|FT|MI> [option]+", "GEORADIUS without storing.",
     .edition = 3, .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
 ROW("georadiusbymember", georadiusbymember, -5, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE,
     GEO, "key member radius <M|KM|FT|MI> [option]+", "Find places around a place.", .edition = 3,
     .find_keys = kv_keys_georadius, .uses = {RO | ACCESS, OW | UPDATE}, .reach = KV_REACH_WHOLE,
-    .growth = KV_GROWS_UNKNOWN)
+    .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("georadiusbymember_ro", georadiusbymember, -5, READ, F_READONLY, ONE, GEO,
     "key member radius <M|KM|FT|MI> [option]+", "GEORADIUSBYMEMBER without storing.", .edition = 3,
     .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
@@ -143,7 +144,7 @@ ROW("geosearchstore", geosearch, -8, WRITE, F_WRITE | F_DENYOOM, TWO, GEO,
     "destination source <FROMMEMBER member|FROMLONLAT longitude latitude> <BYRADIUS radius "
     "unit|BYBOX width height unit> [ASC|DESC] [COUNT count [ANY]] [STOREDIST]",
     "Store the places in a circle or box.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("get", get, 2, READ, F_READONLY | F_FAST, ONE, STRING, "key", "Get a string.")
 ROW("getbit", getbit, 3, READ, F_READONLY | F_FAST, ONE, BITMAP, "key offset", "Get one bit.")
 ROW("getdel", getdel, 2, WRITE, F_WRITE | F_FAST, ONE, STRING, "key", "Get a string and delete it.",
@@ -247,7 +248,7 @@ ROW("llen", llen, 2, READ, F_READONLY | F_FAST, ONE, LIST, "key", "Count the ele
     .edition = 3, .uses = {RO})
 ROW("lmove", lmove, 5, WRITE, F_WRITE | F_DENYOOM, TWO, LIST,
     "source destination <LEFT|RIGHT> <LEFT|RIGHT>", "Move an element to another list.",
-    .edition = 3, .uses = {RW | ACCESS | DELETE, RW | INSERT})
+    .edition = 3, .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
 ROW("lmpop", lmpop, -4, WRITE, F_WRITE | F_MOVABLEKEYS, NO_KEYS, LIST,
     "numkeys key+ <LEFT|RIGHT> [COUNT count]", "Pop from the first list that has elements.",
     .edition = 3, .find_keys = kv_keys_counted, .uses = {RW | ACCESS | DELETE},
@@ -258,7 +259,7 @@ ROW("lpos", lpos, -3, READ, F_READONLY, ONE, LIST,
     "key element [RANK rank] [COUNT count] [MAXLEN length]", "Find the index of an element.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("lpush", lpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
-    "Add elements at the front.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
+    "Add elements at the front.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true)
 ROW("lpushx", lpushx, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the front of an existing list.", .edition = 3, .uses = {RW | INSERT})
 ROW("lrange", lrange, 4, READ, F_READONLY, ONE, LIST, "key start stop", "Get a range of elements.",
@@ -276,7 +277,8 @@ ROW("memory", memory, -3, READ, F_READONLY, SECOND, SERVER, "USAGE key [SAMPLES 
 ROW("mget", mget, -2, READ, F_READONLY | F_FAST, ALL, STRING, "key+", "Get several strings.",
     .scatter = KV_SCATTER_GATHER)
 ROW("move", move, 3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key db",
-    "Move a key to another database.", .brief = true, .edition = 3, .reach = KV_REACH_STRING)
+    "Move a key to another database.", .brief = true, .edition = 3, .reach = KV_REACH_STRING,
+    .wakes = true)
 ROW("mset", mset, -3, WRITE, F_WRITE | F_DENYOOM, PAIRS, STRING, "<key value>+",
     "Set several strings.", .scatter = KV_SCATTER_OK, .uses = {OW | UPDATE}, .brief = true)
 ROW("msetex", msetex, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, NO_KEYS, STRING,
@@ -315,25 +317,25 @@ ROW("publish", publish, 3, WRITE, F_PUBSUB | F_LOADING | F_STALE | F_FAST, NO_KE
 ROW("randomkey", randomkey, 1, READ, F_READONLY, NO_KEYS, GENERIC, "", "Get a random key.",
     .scatter = KV_SCATTER_ANY, .lists_keys = true, .reach = KV_REACH_ANY_KEY)
 ROW("rename", rename, 3, WRITE, F_WRITE, TWO, GENERIC, "key newkey", "Rename a key.", .brief = true,
-    .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING)
+    .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING, .wakes = true)
 ROW("renamenx", renamenx, 3, WRITE, F_WRITE | F_FAST, TWO, GENERIC, "key newkey",
     "Rename a key unless the new one exists.", .uses = {RW | ACCESS | DELETE, OW | INSERT},
-    .brief = true, .reach = KV_REACH_STRING)
+    .brief = true, .reach = KV_REACH_STRING, .wakes = true)
 ROW("restore", restore, -4, WRITE, F_WRITE | F_DENYOOM, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ count]",
     "Create a key from what DUMP returned.", .edition = 3, .revised = 7, .uses = {OW | UPDATE},
-    .categories = DANGEROUS, .growth = KV_GROWS_UNKNOWN)
+    .categories = DANGEROUS, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("restore-asking", restore, -4, WRITE, F_WRITE | F_DENYOOM | F_ASKING, ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL]", "RESTORE, as a Redis Cluster node sends it.",
     .edition = 3, .revised = 7, .uses = {OW | UPDATE}, .categories = DANGEROUS,
-    .growth = KV_GROWS_UNKNOWN)
+    .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("rpop", rpop, -2, WRITE, F_WRITE | F_FAST, ONE, LIST, "key [count]", "Pop the last elements.",
     .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
 ROW("rpoplpush", rpoplpush, 3, WRITE, F_WRITE | F_DENYOOM, TWO, LIST, "source destination",
     "Move the last element to the front of a list.", .edition = 3,
-    .uses = {RW | ACCESS | DELETE, RW | INSERT})
+    .uses = {RW | ACCESS | DELETE, RW | INSERT}, .wakes = true)
 ROW("rpush", rpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
-    "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
+    "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true)
 ROW("rpushx", rpushx, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the end of an existing list.", .edition = 3, .uses = {RW | INSERT})
 ROW("sadd", sadd, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SET, "key member+", "Add members.",
@@ -382,7 +384,7 @@ ROW("sort", sort, -2, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA] [STORE destination]",
     "Sort a collection.", .edition = 3, .find_keys = kv_keys_sort,
     .uses = {RO | ACCESS, OW | UPDATE}, .reach = KV_REACH_SORTED,
-    .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN)
+    .categories = COLLECTIONS | DANGEROUS, .revised = 6, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("sort_ro", sort, -2, READ, F_READONLY | F_MOVABLEKEYS, ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA]",
     "Sort a collection without storing.", .edition = 3, .reach = KV_REACH_SORTED,
@@ -426,7 +428,7 @@ ROW("xadd", xadd, -5, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STREAM,
     "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer|IDMP producer iid] "
     "[<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>+",
     "Append an entry.", .edition = 3, .uses = {RW | UPDATE}, .reach = KV_REACH_TRIMMED,
-    .brief = true, .has_new_options = true)
+    .brief = true, .has_new_options = true, .wakes = true)
 ROW("xautoclaim", xautoclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
     "Take over idle pending entries.", .edition = 3, .uses = {RW | DELETE},
@@ -457,7 +459,8 @@ ROW("xlen", xlen, 2, READ, F_READONLY | F_FAST, ONE, STREAM, "key", "Count the e
     .edition = 3, .uses = {RO})
 ROW("xnack", xnack, -7, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group <SILENT|FAIL|FATAL> IDS numids id+ [RETRYCOUNT count] [FORCE]",
-    "Give pending entries back to their group.", .edition = 7, .uses = {RW | UPDATE}, .brief = true)
+    "Give pending entries back to their group.", .edition = 7, .uses = {RW | UPDATE}, .brief = true,
+    .wakes = true)
 ROW("xpending", xpending, -3, READ, F_READONLY, ONE, STREAM,
     "key group [[IDLE ms] start end count [consumer]]", "List the unacknowledged entries.",
     .edition = 3, .reach = KV_REACH_PENDING)
@@ -482,7 +485,7 @@ ROW("xtrim", xtrim, -4, WRITE, F_WRITE, ONE, STREAM,
     .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED, .has_new_options = true)
 ROW("zadd", zadd, -4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SORTED_SET,
     "key [NX|XX] [GT|LT] [CH] [INCR] <score member>+", "Add members or change their scores.",
-    .edition = 3, .uses = {RW | UPDATE}, .brief = true)
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true, .wakes = true)
 ROW("zcard", zcard, 2, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key", "Count the members.",
     .edition = 3, .uses = {RO})
 ROW("zcount", zcount, 4, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key min max",
@@ -493,9 +496,9 @@ ROW("zdiff", zdiff, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
 ROW("zdiffstore", zdiff, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, SORTED_SET,
     "destination numkeys key+", "Store the difference of sorted sets.", .edition = 3,
     .find_keys = kv_keys_counted_store, .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE,
-    .revised = 8, .growth = KV_GROWS_UNKNOWN)
+    .revised = 8, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("zincrby", zincrby, 4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SORTED_SET,
-    "key increment member", "Add to a score.", .edition = 3, .brief = true)
+    "key increment member", "Add to a score.", .edition = 3, .brief = true, .wakes = true)
 ROW("zinter", zinter, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
     "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     "Intersect sorted sets.", .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
@@ -508,7 +511,7 @@ ROW("zinterstore", zinter, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, 
     "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     "Store the intersection of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true,
-    .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .revised = 7, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("zlexcount", zlexcount, 4, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key min max",
     "Count the members in a range of names.", .edition = 3, .revised = 5)
 ROW("zmpop", zmpop, -4, WRITE, F_WRITE | F_MOVABLEKEYS, NO_KEYS, SORTED_SET,
@@ -537,7 +540,7 @@ ROW("zrangebyscore", zrangebyscore, -4, READ, F_READONLY, ONE, SORTED_SET,
 ROW("zrangestore", zrange, -5, WRITE, F_WRITE | F_DENYOOM, TWO, SORTED_SET,
     "destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
     "Store a range of members.", .edition = 3, .revised = 5, .uses = {OW | UPDATE, RO | ACCESS},
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 ROW("zrank", zrank, -3, READ, F_READONLY | F_FAST, ONE, SORTED_SET, "key member [WITHSCORE]",
     "Get a member's rank from the lowest.", .edition = 3)
 ROW("zrem", zrem, -3, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key member+", "Remove members.",
@@ -574,5 +577,5 @@ ROW("zunionstore", zunion, -4, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, 
     "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     "Store the union of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true,
-    .revised = 7, .growth = KV_GROWS_UNKNOWN)
+    .revised = 7, .growth = KV_GROWS_UNKNOWN, .wakes = true)
 /* clang-format on */

@@ -11,21 +11,22 @@
 /* clang-format off */
 ROW("acl", acl, -2, F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
     "<SETUSER|DELUSER|GETUSER|LIST|USERS|WHOAMI|CAT|DRYRUN|GENPASS|LOG> [arg]+",
-    "Manage the users and their rules.",
+    "Manage the users and their rules.", .needs = KV_NEEDS_USERS,
     SUBCOMMANDS({"cat genpass help/2 whoami/2", READ_ONLY},
                 {"dryrun/-4 load/2 save/2 users/2", ADMIN},
                 {"getuser/3 list/2 log", ADMIN | READS_ALL},
                 {"deluser/-3 setuser/-3", ADMIN | EVERYTHING | MANAGEMENT | AUDITED}))
 ROW("asking", asking, 1, F_FAST, NO_KEYS, CLUSTER, "",
     "Serve the next command here, without redirection.",
-    .categories = KV_ACL_CONNECTION | READ_ONLY)
+    .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
 ROW("auth", auth, -2, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY, NO_KEYS,
     CONNECTION, "[username] password", "Authenticate.")
 ROW("bgsave", bgsave, -1, F_ADMIN | F_NOSCRIPT, NO_KEYS, SERVER, "[SCHEDULE]",
     "Fail, and name the commands that make a backup.")
 ROW("client", client, -2, F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, CONNECTION,
     "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|PAUSE|UNPAUSE|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> "
-    "[arg]+", "Manage connections.",
+    "[arg]+", "Manage connections.", .passive_subcommands = "caching getname id setinfo setname",
+    .needs = KV_NEEDS_CLIENTS,
     SUBCOMMANDS({"capa/-3 getname/2 id/2 setinfo/4 setname/3", READ_ONLY | OBSERVER},
                 {"caching/3 getredir/2 help/2 info/2 reply/3 tracking/-3", READ_ONLY},
                 {"trackinginfo/2", READ_ONLY},
@@ -46,18 +47,19 @@ ROW("config", config, -2, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, S
                 {"resetstat/2 rewrite/2", ADMIN | MANAGEMENT | AUDITED},
                 {"set/-4", ADMIN | WRITES_ALL | MANAGEMENT | AUDITED}))
 ROW("discard", discard, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_ALLOW_BUSY, NO_KEYS,
-    TRANSACTIONS, "", "Abandon the transaction.", .categories = READ_ONLY)
+    TRANSACTIONS, "", "Abandon the transaction.", .categories = READ_ONLY, .passive = true,
+    .any_shard = true)
 ROW("echo", echo, 2, F_LOADING | F_STALE | F_FAST, NO_KEYS, CONNECTION, "message",
-    "Return the message.", .categories = READ_ONLY)
+    "Return the message.", .categories = READ_ONLY, .passive = true)
 ROW("evalsha", evalsha, -3, F_NOSCRIPT | F_STALE | F_NO_MANDATORY_KEYS | F_MOVABLEKEYS, NO_KEYS,
     SCRIPTING, "sha1 numkeys [key]+ [arg]+", "Run a cached script.", .counts_keys = true,
-    .categories = READ_ONLY, .caches_script = true)
+    .categories = READ_ONLY, .caches_script = true, .any_shard = true, .needs = KV_NEEDS_SCRIPTS)
 ROW("evalsha_ro", evalsha, -3,
     F_READONLY | F_NOSCRIPT | F_STALE | F_NO_MANDATORY_KEYS | F_MOVABLEKEYS, NO_KEYS, SCRIPTING,
     "sha1 numkeys [key]+ [arg]+", "Run a cached script that only reads.", .counts_keys = true,
-    .categories = READ_ONLY, .caches_script = true)
+    .categories = READ_ONLY, .caches_script = true, .any_shard = true, .needs = KV_NEEDS_SCRIPTS)
 ROW("exec", exec, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_SKIP_SLOWLOG, NO_KEYS, TRANSACTIONS, "",
-    "Execute the transaction.", .categories = READ_ONLY)
+    "Execute the transaction.", .categories = READ_ONLY, .any_shard = true)
 ROW("hello", hello, -1,
     F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_NO_MULTI | F_ALLOW_BUSY, NO_KEYS,
     CONNECTION, "[protocol [AUTH username password] [SETNAME name]]",
@@ -65,7 +67,8 @@ ROW("hello", hello, -1,
 ROW("info", info, -1, F_LOADING | F_STALE, NO_KEYS, SERVER, "[section]+",
     "Get this node's statistics.", .categories = DANGEROUS | READ_ONLY | OBSERVER)
 ROW("lastsave", lastsave, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, SERVER, "",
-    "Get the time up to which acknowledged writes are on disk.", .categories = ADMIN | READ_ONLY)
+    "Get the time up to which acknowledged writes are on disk.", .categories = ADMIN | READ_ONLY,
+    .needs = KV_NEEDS_DATA)
 ROW("latency", latency, -2, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
     "<LATEST|HISTORY|RESET> [event]+", "Read when commands were slow.",
     SUBCOMMANDS({"history/3 latest/2 reset"},
@@ -77,39 +80,42 @@ ROW("module", module, -2, F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER, "LI
 ROW("monitor", monitor, 1, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE | F_NO_MULTI, NO_KEYS, SERVER,
     "", "Stream the commands of this node's clients.", .categories = READS_ALL | ALL_CHANNELS)
 ROW("multi", multi, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_ALLOW_BUSY, NO_KEYS,
-    TRANSACTIONS, "", "Begin a transaction.", .categories = READ_ONLY)
+    TRANSACTIONS, "", "Begin a transaction.", .categories = READ_ONLY, .passive = true,
+    .any_shard = true)
 ROW("ping", ping, -1, F_FAST, NO_KEYS, CONNECTION, "[message]", "Check the connection.",
-    .categories = READ_ONLY | OBSERVER)
+    .categories = READ_ONLY | OBSERVER, .passive = true, .any_shard = true, .for_subscribers = true)
 ROW("psubscribe", subscribe, -2, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, PUBSUB,
     "pattern+", "Subscribe to the matching channels.", .channels = KV_CHANNELS_PATTERNS,
-    .categories = READ_ONLY, .of_patterns = true)
+    .categories = READ_ONLY, .of_patterns = true, .for_subscribers = true,
+    .needs = KV_NEEDS_MESSAGES)
 ROW("pubsub", pubsub, -2, F_PUBSUB | F_LOADING | F_STALE, NO_KEYS, PUBSUB,
     "<CHANNELS|NUMPAT|NUMSUB|SHARDCHANNELS|SHARDNUMSUB> [arg]+",
-    "Describe the subscriptions.", .categories = READ_ONLY,
+    "Describe the subscriptions.", .categories = READ_ONLY, .needs = KV_NEEDS_MESSAGES,
     SUBCOMMANDS({"channels help/2 numpat/2 numsub shardchannels shardnumsub"}))
 ROW("punsubscribe", unsubscribe, -1, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, PUBSUB,
-    "[pattern]+", "Unsubscribe from patterns.", .categories = READ_ONLY, .of_patterns = true)
+    "[pattern]+", "Unsubscribe from patterns.", .categories = READ_ONLY, .of_patterns = true,
+    .for_subscribers = true)
 ROW("quit", quit, -1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY, NO_KEYS,
-    CONNECTION, "", "Close the connection.")
+    CONNECTION, "", "Close the connection.", .for_subscribers = true)
 ROW("readonly", readonly, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, CLUSTER, "",
-    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY)
+    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
 ROW("readwrite", readwrite, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, CLUSTER, "",
-    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY)
+    "Accepted for cluster clients.", .categories = KV_ACL_CONNECTION | READ_ONLY, .passive = true)
 ROW("replconf", replconf, -1, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
     "[option value]+", "Prepare a connection for SYNC.")
 ROW("reset", reset, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY,
-    NO_KEYS, CONNECTION, "", "Make the connection like a new one.")
+    NO_KEYS, CONNECTION, "", "Make the connection like a new one.", .for_subscribers = true)
 ROW("role", role, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST, NO_KEYS, SERVER, "",
-    "Report that this node takes writes.", .categories = ADMIN | READ_ONLY)
+    "Report that this node takes writes.", .categories = ADMIN | READ_ONLY, .needs = KV_NEEDS_DATA)
 ROW("save", save, 1, F_ADMIN | F_NOSCRIPT | F_NO_MULTI, NO_KEYS, SERVER, "",
     "Write a checkpoint of this node, and wait for it.",
-    .categories = READS_ALL | MANAGEMENT | AUDITED)
+    .categories = READS_ALL | MANAGEMENT | AUDITED, .needs = KV_NEEDS_DATA)
 ROW("script", script, -2, F_NOSCRIPT, NO_KEYS, SCRIPTING, "<LOAD|EXISTS|FLUSH> [arg]+",
-    "Manage the cached scripts.",
+    "Manage the cached scripts.", .needs = KV_NEEDS_SCRIPTS,
     SUBCOMMANDS({"exists/-3 help/2 load/3", READ_ONLY},
                 {"flush kill/2"}))
 ROW("select", select, 2, F_LOADING | F_STALE | F_FAST, NO_KEYS, CONNECTION, "db",
-    "Choose the database.", .categories = READ_ONLY)
+    "Choose the database.", .categories = READ_ONLY, .passive = true)
 ROW("sentinel", sentinel, -2, F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
     "subcommand [arg]+", "Tell clients of Redis Sentinel where to connect.",
     SUBCOMMANDS({"ckquorum/3 get-master-addr-by-name/3 help/2 master/3", READ_ONLY},
@@ -134,25 +140,31 @@ ROW("slowlog", slowlog, -2, F_ADMIN | F_LOADING | F_STALE, NO_KEYS, SERVER,
                 {"help/2", ADMIN_ONLY}))
 ROW("ssubscribe", subscribe, -2, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE, ALL, PUBSUB,
     "shardchannel+", "Subscribe to shard channels.", .uses = {NOT_KEY},
-    .channels = KV_CHANNELS_EACH, .categories = READ_ONLY)
+    .channels = KV_CHANNELS_EACH, .categories = READ_ONLY, .for_subscribers = true,
+    .needs = KV_NEEDS_MESSAGES)
 ROW("subscribe", subscribe, -2, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, PUBSUB,
-    "channel+", "Subscribe to channels.", .channels = KV_CHANNELS_EACH, .categories = READ_ONLY)
+    "channel+", "Subscribe to channels.", .channels = KV_CHANNELS_EACH, .categories = READ_ONLY,
+    .for_subscribers = true, .needs = KV_NEEDS_MESSAGES)
 ROW("sunsubscribe", unsubscribe, -1, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE, ALL, PUBSUB,
     "[shardchannel]+", "Unsubscribe from shard channels.", .uses = {NOT_KEY},
-    .categories = READ_ONLY)
+    .categories = READ_ONLY, .for_subscribers = true)
 ROW("sync", sync, 1, F_ADMIN | F_NOSCRIPT | F_NO_MULTI, NO_KEYS, SERVER, "",
-    "Send an RDB file, for redis-cli --rdb.", .categories = READS_ALL | MANAGEMENT | AUDITED)
+    "Send an RDB file, for redis-cli --rdb.", .categories = READS_ALL | MANAGEMENT | AUDITED,
+    .needs = KV_NEEDS_DATA)
 ROW("time", time, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, SERVER, "", "Get this node's time.",
-    .categories = READ_ONLY)
+    .categories = READ_ONLY, .passive = true)
 ROW("unsubscribe", unsubscribe, -1, F_PUBSUB | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, PUBSUB,
-    "[channel]+", "Unsubscribe from channels.", .categories = READ_ONLY)
+    "[channel]+", "Unsubscribe from channels.", .categories = READ_ONLY, .for_subscribers = true)
 ROW("unwatch", unwatch, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_ALLOW_BUSY, NO_KEYS,
-    TRANSACTIONS, "", "Stop watching keys.", .categories = READ_ONLY)
+    TRANSACTIONS, "", "Stop watching keys.", .categories = READ_ONLY, .passive = true,
+    .any_shard = true)
 ROW("wait", wait, 3, F_NOSCRIPT, NO_KEYS, GENERIC, "replicas timeout-ms",
-    "Count the replicas that have the writes.", .categories = KV_ACL_CONNECTION | READ_ONLY)
+    "Count the replicas that have the writes.", .categories = KV_ACL_CONNECTION | READ_ONLY,
+    .needs = KV_NEEDS_DATA)
 ROW("waitaof", waitaof, 4, F_NOSCRIPT, NO_KEYS, GENERIC, "local replicas timeout-ms",
     "Count the copies of the writes that are synced to disk.",
-    .categories = KV_ACL_CONNECTION | READ_ONLY)
+    .categories = KV_ACL_CONNECTION | READ_ONLY, .needs = KV_NEEDS_DATA)
 ROW("watch", watch, -2, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_ALLOW_BUSY, ALL, TRANSACTIONS,
-    "key+", "Make EXEC fail if a key changes.", .uses = {RO}, .categories = READ_ONLY)
+    "key+", "Make EXEC fail if a key changes.", .uses = {RO}, .categories = READ_ONLY,
+    .any_shard = true, .needs = KV_NEEDS_DATA)
 /* clang-format on */

@@ -7,6 +7,7 @@
 #include "base/copy.h"
 #include "base/decimal.h"
 #include "kv/command/command.h"
+#include "kv/command/room.h"
 
 /* What of an unknown command is shown, as in Redis. */
 #define SHOWN_BYTES_MAX 128
@@ -161,4 +162,12 @@ kv_reply_has_too_large(struct bytes replies, const struct kv_limits *limits)
         replies.count > 0 && memmem(replies.data, replies.count, error.data, error.count);
     wire_writer_deinit(&error);
     return is_there;
+}
+
+bool
+kv_reply_has_no_room(struct bytes replies, const struct kv_limits *limits)
+{
+    static const char error[] = "-" KV_REPLY_NO_ROOM;
+    return replies.count > 0 && (kv_reply_has_too_large(replies, limits) ||
+                                 memmem(replies.data, replies.count, error, sizeof(error) - 1));
 }

@@ -166,9 +166,6 @@ kv_conn_wants_redirects(const struct kv_conn *conn)
 /* kv_conn_activity - for the fiber that serves @conn (core/fiber/crash.h). */
 struct crash_activity kv_conn_activity(const struct kv_conn *conn);
 
-/* kv_conn_allowed_subscribed - whether a subscriber may send @command in RESP2. */
-bool kv_conn_allowed_subscribed(const struct kv_command *command);
-
 /* kv_conn_error - the reply to one command that replica_submit answered with @rc (conn_error.c).
  * @read: the command is a READ; @timeout_ns: the time that the command has waited. */
 void kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns);

@@ -102,7 +102,7 @@ execute(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
 {
     const struct kv_arg *argv = conn->parser.argv;
     uint32_t argc = conn->parser.argc;
-    if (arity_ok && only_listens(conn) && !kv_conn_allowed_subscribed(command)) {
+    if (arity_ok && only_listens(conn) && !command->for_subscribers) {
         kv_reply_errorf(
             conn_buffer_out(conn),
             "%s Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / "
@@ -205,21 +205,13 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     return kv_turn_send_if_long(conn, turn);
 }
 
-/* These never suspend, and neither see the data nor change how earlier replies are sent. A PING of
- * a tracking client waits for its invalidations. */
+/* A PING of a tracking client waits for its invalidations. */
 static bool
 is_passive(const struct kv_conn *conn, const struct kv_command *command)
 {
-    const struct kv_arg *argv = conn->parser.argv;
-    if (command->local == kv_local_client)
-        return kv_local_is(&argv[1], "id") || kv_local_is(&argv[1], "getname") ||
-               kv_local_is(&argv[1], "setname") || kv_local_is(&argv[1], "setinfo") ||
-               kv_local_is(&argv[1], "caching");
-    return command->local == kv_local_multi || command->local == kv_local_select ||
-           (command->local == kv_local_ping && !conn->tracker) || command->local == kv_local_echo ||
-           command->local == kv_local_time || command->local == kv_local_discard ||
-           command->local == kv_local_unwatch || command->local == kv_local_asking ||
-           command->local == kv_local_readonly || command->local == kv_local_readwrite;
+    if (command->passive_subcommands)
+        return kv_subcommand_is_among(conn->parser.argv[1], command->passive_subcommands);
+    return command->passive && !(conn->tracker && command->local == kv_local_ping);
 }
 
 /* Whether a permitted command can be answered, or queued, before @turn is submitted. */
@@ -306,10 +298,7 @@ is_plain(const struct kv_command *command)
         return false;
     if (command->kind != KV_LOCAL)
         return !command->publishes && (!command->script || command->counts_keys);
-    return command->local == kv_local_ping || command->local == kv_local_evalsha ||
-           command->local == kv_local_multi || command->local == kv_local_exec ||
-           command->local == kv_local_discard || command->local == kv_local_watch ||
-           command->local == kv_local_unwatch;
+    return command->any_shard;
 }
 
 static void

@@ -247,7 +247,7 @@ static int
 place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
               const struct kv_part *part)
 {
-    bool needs_order = !part || follows_all(conn, unit) || kv_turn_order_may_wake(unit->command);
+    bool needs_order = !part || follows_all(conn, unit) || unit->command->wakes;
     turn->unordered_count = needs_order ? 0 : turn->unordered_count + 1;
     conn->turns.had_bulk |= turn->count >= BULK_ENTRIES_MIN;
     if (turn->unordered_count > BULK_UNORDERED_MAX) {

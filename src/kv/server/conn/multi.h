@@ -22,7 +22,7 @@ struct kv_conn_multi {
     bool write;                       /* there is a WRITE among the commands */
     bool grows;                       /* one of them may add data */
     bool is_marked;                   /* a command has kv_context.in_multi */
-    bool is_divisible;                /* conn_multi_mset.c */
+    bool is_divisible;                /* compat/server/multi_mset.c */
     bool has_script;
     bool is_traced;        /* a script of it is (kv/server/monitor.h) */
     bool is_costly;        /* one of them does not suit a bulk turn */
@@ -56,7 +56,8 @@ void kv_conn_multi_spoil(struct kv_conn *conn);
 void kv_conn_multi_reset(struct kv_conn *conn);
 
 /* kv_multi_stays_divisible - whether the transaction may span partitions once it has @command
- * (conn_multi_mset.c). kv_multi_divide - run such a transaction. Returns as kv_conn_submit. */
+ * (compat/server/multi_mset.c). kv_multi_divide - run such a transaction. Returns as
+ * kv_conn_submit. */
 bool kv_multi_stays_divisible(const struct kv_conn *conn, const struct kv_command *command,
                               const struct kv_arg *argv, uint32_t argc);
 int kv_multi_divide(struct kv_conn *conn, struct bytes batch,

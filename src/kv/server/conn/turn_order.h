@@ -31,8 +31,6 @@ struct kv_turn_order {
     } data[KV_PHASE_COUNT];
 };
 
-/* kv_turn_order_may_wake - whether @command can wake a blocked client. */
-bool kv_turn_order_may_wake(const struct kv_command *command);
 /* kv_turn_order_place - choose the phase of the next command, and note it. After KV_PHASE_NEXT_TURN
  * the turn must end first; an empty turn never says so. @has_late: the partition has a late batch.
  */

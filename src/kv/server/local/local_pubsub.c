@@ -91,14 +91,6 @@ kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t
     kv_pubsub_await_announced(local->server);
 }
 
-bool
-kv_conn_allowed_subscribed(const struct kv_command *command)
-{
-    return command->local == kv_local_subscribe || command->local == kv_local_unsubscribe ||
-           command->local == kv_local_ping || command->local == kv_local_quit ||
-           command->local == kv_local_reset;
-}
-
 struct listing {
     const struct kv_arg *pattern; /* NULL: all */
     const struct kv_conn *asker;  /* NULL: anybody */

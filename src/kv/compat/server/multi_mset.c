@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The one transaction that may span partitions: an MSET, followed only by expiries. Cache libraries
- * send it to store many keys with a timeout. Each partition gets a transaction with its own keys,
- * so no key is ever stored without its expiry, but as with MSET alone the whole is not atomic.
+ * Beside nodes of release 0.2.0, only one transaction may span partitions: an MSET, followed only
+ * by expiries. Cache libraries send it to store many keys with a timeout. Each partition gets a
+ * transaction with its own keys, so no key is stored without its expiry, but the whole is not
+ * atomic.
  */
 #include <stdlib.h>
 #include <string.h>
