@@ -21,7 +21,8 @@ kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c'
 # The server's side: what clients see.
 kv_server_sources = files('caller.c', 'server/local/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_input.c', 'server/conn/conn_output.c',
   'server/conn/conn_crash.c', 'server/conn/conn_error.c',
-  'server/combine.c', 'server/conn/conn_turn.c', 'server/conn/conn_turn_end.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_scatter.c', 'server/conn/conn_watch.c',
+  'server/combine.c', 'server/conn/conn_turn.c', 'server/conn/conn_turn_end.c',
+  'server/conn/conn_turn_submit.c', 'server/conn/conn_turn_repeat.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_scatter.c', 'server/conn/conn_watch.c',
   'group/expire.c', 'server/server.c', 'server/server_metrics.c', 'group/group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
   'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'daemon/daemon.c', 'directory.c', 'node.c', 'group/node_metrics.c',
   'command/route.c', 'settings.c', 'lua/script_cache.c')
@@ -56,7 +57,7 @@ kv_server_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c',
 kv_server_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/past.c', 'backup/source.c')
 
 kv_machine_sources += files('acl/rules.c', 'lua/heap.c', 'lua/limits.c')
-kv_machine_sources += files('command/budget.c', 'command/room.c', 'machine/trial.c', 'machine/trial_resolve.c')
+kv_machine_sources += files('command/budget.c', 'command/room.c', 'machine/shared.c', 'machine/trial.c', 'machine/trial_resolve.c')
 kv_server_sources += files('acl/account.c', 'server/acl_cache.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c',
   'server/conn/conn_witness.c')
 kv_machine_sources += files('machine/exec/exec_txn.c', 'machine/locking.c', 'machine/noop.c')

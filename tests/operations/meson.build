@@ -22,6 +22,7 @@ operations_cases = {
               'soak': ['takes_values_as_typed']},
   'progress': {'long': ['a_loading_node_is_shown_and_passed_over'],
                'soak': ['tools_outlast_their_default_timeouts', 'a_wait_without_progress_ends']},
+  'batching': {'long': []},
   'libraries': {'soak': []},
 }
 operations_preloads = {'clock': shared_module('wrong_clock', 'wrong_clock.c'),

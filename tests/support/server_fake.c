@@ -171,7 +171,7 @@ execute_batch(struct bytes command, struct bytes *out_reply)
     bool on = true;
     while (on && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         on = argv[0].data[0] || guard(argv, argc, &out);
-        if (argv[0].data[0])
+        if (argv[0].data[0] && argv[0].data[0] != KV_INTERNAL_SHARED)
             execute(argv, argc, &out);
     }
     skein_assert(!on || rc == -SKEIN_ENOTFOUND);

@@ -36,6 +36,7 @@
 #define KV_EDITION_JOINED 7u  /* kv_context.is_joined */
 #define KV_EDITION_ORDER 8u   /* a forwarded transaction names a view */
 #define KV_EDITION_BOUNDED 8u /* the rules above for repeated and expired keys */
+#define KV_EDITION_DIVIDED 8u /* a leader discards a pipeline that lacks memory */
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

@@ -183,10 +183,9 @@ enum {
     KV_INTERNAL_FETCH, /* txn_commands.h, as are the next two */
     KV_INTERNAL_INSTALL,
     KV_INTERNAL_TRY,
-    /* It changes nothing, and has no reply. Without an argument it ends a batch whose commands
-     * share it only to save commits. Whoever runs such a batch refuses all of it if one of them
-     * reaches a limit. With a u16 slot, it tells a transaction's coordinator that the messages of
-     * the next commands go through that slot's partition. */
+    /* It changes nothing, and has no reply. It ends a batch whose commands share it only to save
+     * commits (shared.h). With a u16 slot, it tells a transaction's coordinator that the messages
+     * of the next commands go through that slot's partition. */
     KV_INTERNAL_SHARED,
     KV_INTERNAL_WEIGH, /* txn_commands.h */
 };

@@ -63,14 +63,16 @@ bool kv_machine_replace(struct machine *machine, struct kv_exec *exec,
 struct kv_trial {
     uint64_t bytes_max; /* of all that the fork has written; 0: the batch is not tried */
     bool is_large, in_multi;
-    bool is_first;              /* of its entry */
+    bool is_divisible;         /* a pipeline, which its node divides if any command finds no room */
+    uint64_t growth_bytes_max; /* of kv_overlay_growth; 0: no limit */
+    bool is_first;             /* of its entry */
     struct wire_writer refused; /* for each such command, u32: how many follow it */
     uint64_t end_ns;            /* no command begins after this; 0: the batch is not timed */
     bool is_late;               /* so it has stopped */
 };
 /* kv_trial_begin - an empty @batch is not tried. */
 void kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch,
-                    bool is_first);
+                    uint16_t edition, bool is_first);
 /* kv_trial_end_ns - for a batch that may take long, and begins at @now_ns. */
 uint64_t kv_trial_end_ns(const struct replica_command *command, bool is_long, uint64_t now_ns);
 /* kv_trial_covers - whether a command of a valid arity is limited. */

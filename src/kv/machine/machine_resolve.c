@@ -10,6 +10,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/shared.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/options.h"
@@ -32,6 +33,7 @@ struct kv_fork {
         bool is_discarded; /* one has reached a limit in a MULTI; `reply` says which */
     } scripts;
     struct wire_writer batch, reply;
+    uint64_t reply_bytes_max; /* of a shared batch */
     struct kv_trial trial;
     uint32_t batch_count;    /* that the entry has so far */
     struct kv_promise taken; /* by those */
@@ -44,24 +46,6 @@ is_script(struct kv_arg name)
     const struct kv_command *command =
         first == 'e' || first == 'f' ? kv_data_command_find(name) : NULL;
     return command && command->script;
-}
-
-/* Whether @batch ends with KV_INTERNAL_SHARED. Its last byte spares most batches the reading. */
-static bool
-is_shared(struct bytes batch)
-{
-    struct kv_batch_reader reader;
-    struct kv_arg *argv = NULL;
-    size_t capacity = 0;
-    uint32_t argc = 0;
-    if (batch.count == 0 || batch.data[batch.count - 1] != KV_INTERNAL_SHARED ||
-        kv_batch_open(&reader, batch) < 0 || reader.edition < KV_EDITION_SHARED)
-        return false;
-    while (reader.left > 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0)
-        continue;
-    bool is_so = reader.left == 0 && argc == 1 && argv[0].count == 1;
-    mem_free(argv);
-    return is_so;
 }
 
 static bool
@@ -78,7 +62,7 @@ is_needed(struct bytes batch, uint16_t edition)
     while ((rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0)
         found = found || is_script(argv[0]);
     mem_free(argv);
-    return (found || is_shared(batch)) && rc == -SKEIN_ENOTFOUND;
+    return (found || kv_shared_marks_of(batch).is_strict) && rc == -SKEIN_ENOTFOUND;
 }
 
 static bool
@@ -86,7 +70,8 @@ needs_trial(void *opaque, struct bytes batch)
 {
     struct keyspace *keys = &kv_machine_of(opaque)->keys;
     return kv_trial_is_needed(keys, batch) ||
-           (!keys->loading && kv_batch_may_take_long(keys, batch));
+           (!keys->loading &&
+            (kv_batch_may_take_long(keys, batch) || kv_shared_may_overflow(keys, batch)));
 }
 
 static void
@@ -234,6 +219,11 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     struct kv_scripting *scripting = machine->scripting;
     const struct kv_command *command = kv_data_command_find(machine->argv[0]);
     bool is_valid = command && kv_command_arity_ok(command, argc);
+    /* Only try_shared builds replies, and it is going to refuse these. */
+    if (exec->out && exec->out->count > fork->reply_bytes_max) {
+        exec->stopped = true;
+        return true;
+    }
     if (!machine->replaces || !is_valid || !is_script(machine->argv[0])) {
         if (machine->replaces)
             kv_batch_add_in(&fork->batch, &reader->context, machine->argv, argc);
@@ -268,7 +258,7 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
 }
 
 /* The scripts of a pipeline share a batch only to save commits, so none may fail for what the
- * others have used. The client's node then sends each by itself. */
+ * others have used. The client's node then divides the batch. */
 static bool
 must_run_singly(const struct kv_fork *fork, uint8_t batch_edition)
 {
@@ -282,7 +272,7 @@ must_run_singly(const struct kv_fork *fork, uint8_t batch_edition)
 /* Runs a shared batch with its replies. False if a command may have failed for what the others have
  * used. The scripts' replies are not among them here, and take room too. */
 static bool
-try_shared(struct kv_fork *fork, const struct replica_command *command)
+try_shared(struct kv_fork *fork, const struct replica_command *command, bool is_strict)
 {
     struct kv_batch_reader reader;
     struct wire_writer replies = {0};
@@ -290,15 +280,16 @@ try_shared(struct kv_fork *fork, const struct replica_command *command)
     skein_assert(rc == 0);
     struct keyspace *keys = &fork->machine.keys;
     uint64_t hit_count = keys->hit_count, miss_count = keys->miss_count;
+    fork->reply_bytes_max = kv_shared_reply_bytes_max(keys, &reader.limits);
     kv_machine_apply(&fork->machine, command, &replies);
     if (fork->scripts.count == 0) { /* its reads are counted when it is applied */
         keys->hit_count = hit_count;
         keys->miss_count = miss_count;
     }
-    bool fits = replies.count + fork->scripts.replied_bytes <= reader.limits.reply_bytes_max / 2 &&
+    bool fits = replies.count + fork->scripts.replied_bytes <= fork->reply_bytes_max &&
                 !kv_reply_has_too_large(bytes_borrow(replies.data, replies.count), &reader.limits);
     wire_writer_deinit(&replies);
-    return fits && !fork->machine.scripting->ran_out && !fork->scripts.is_crowded &&
+    return fits && !(is_strict && fork->machine.scripting->ran_out) && !fork->scripts.is_crowded &&
            fork->batch.count <= REPLICA_COMMAND_BYTES_MAX && !buggify("pipeline.leader_unshares");
 }
 
@@ -385,7 +376,8 @@ begin_batch(struct kv_fork *fork, const struct replica_command *command, unsigne
     fork->machine.intercepts = fork->machine.replaces || (flags & REPLICA_RESOLVE_TRIAL);
     fork->scripts = (struct tally){0};
     kv_trial_begin(&fork->trial, &fork->machine.keys,
-                   fork->machine.intercepts ? batch : (struct bytes){0}, fork->batch_count == 0);
+                   fork->machine.intercepts ? batch : (struct bytes){0}, command->edition,
+                   fork->batch_count == 0);
     limit_time(fork, command, flags & REPLICA_RESOLVE_LONG);
     if (!fork->machine.replaces)
         return;
@@ -416,8 +408,9 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         return REPLICA_RESOLVED_TOO_LONG;
     kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, command, is_long);
     bool may_share = true;
-    if (is_shared(batch))
-        may_share = try_shared(fork, command);
+    struct kv_shared marks = kv_shared_marks_of(batch);
+    if (marks.is_strict || (marks.growth_bytes_max && fork->machine.intercepts))
+        may_share = try_shared(fork, command, marks.is_strict);
     else
         kv_machine_apply(&fork->machine, command, NULL);
     if (scripting->is_elsewhere) {

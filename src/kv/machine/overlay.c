@@ -58,6 +58,7 @@ struct overlay {
     uint64_t bytes_max; /* 0: no limit */
     bool is_full;
     uint64_t undo_bytes;        /* of the values and layers that only of_layer holds */
+    uint64_t extended_bytes;    /* what edits have added to values of the base */
     uint64_t copied_bytes;      /* what the edits of the base would take as copies */
     struct store_table *copied; /* their keys, each with its u64 part of that; may be NULL */
 };
@@ -130,6 +131,13 @@ kv_overlay_bytes(struct store_table *table)
     return layer_bytes(&overlay->layer) + table_bytes(overlay->kept) + overlay->undo_bytes +
            journal_bytes(&overlay->of_layer) + journal_bytes(&overlay->of_base) +
            overlay->copied_bytes;
+}
+
+uint64_t
+kv_overlay_growth(struct store_table *table)
+{
+    const struct overlay *overlay = overlay_of(table);
+    return table_bytes(overlay->layer.written) + overlay->extended_bytes;
 }
 
 void
@@ -275,6 +283,8 @@ overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_
         rc = -SKEIN_ENOMEM;
     if (rc == 0)
         rc = holder->ops->edit(holder, key, key_bytes, value_bytes, out_data);
+    if (rc == 0 && holder == overlay->base)
+        overlay->extended_bytes += value_bytes - old_bytes;
     if (rc == 0 && overlay->edited) {
         struct undo *undo = add_undo(overlay->edited, holder, key, key_bytes);
         undo->kind = UNDO_PATCH;

@@ -20,6 +20,8 @@ bool kv_overlay_has_edited_base(struct store_table *overlay);
 
 /* kv_overlay_bytes - the memory that its changes take, or would take in any kind of table. */
 uint64_t kv_overlay_bytes(struct store_table *overlay);
+/* kv_overlay_growth - about what they add to the data, which leaves out copies of edited values. */
+uint64_t kv_overlay_growth(struct store_table *overlay);
 /* kv_overlay_limit - once a change would pass @bytes_max, all calls fail with -SKEIN_ENOMEM, until
  * the next call of this function. 0: no limit. */
 void kv_overlay_limit(struct store_table *overlay, uint64_t bytes_max);

@@ -5,6 +5,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/shared.h"
 #include "kv/machine/trial.h"
 #include "skein/shard.h"
 
@@ -25,8 +26,20 @@ is_multi(struct kv_batch_reader reader)
     return reader.context.in_multi;
 }
 
+/* A single command may come with internal ones, whose names have one byte. */
+static bool
+has_several_commands(struct kv_batch_reader reader)
+{
+    struct kv_arg name;
+    uint32_t argc, count = 0;
+    while (count < 2 && kv_batch_skim(&reader, &name, 1, &argc) == 0)
+        count += name.count > 1;
+    return count == 2;
+}
+
 void
-kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch, bool is_first)
+kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch, uint16_t edition,
+               bool is_first)
 {
     struct kv_batch_reader reader;
     wire_writer_deinit(&trial->refused);
@@ -34,6 +47,11 @@ kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch
     if (!kv_room_is_limited(keys->room) || kv_batch_open(&reader, batch) < 0)
         return;
     trial->in_multi = is_multi(reader);
+    uint64_t growth_bytes = kv_shared_marks_of(batch).growth_bytes_max;
+    trial->is_divisible =
+        growth_bytes > 0 || (edition >= KV_EDITION_DIVIDED && has_several_commands(reader));
+    if (growth_bytes > 0 && growth_bytes < KV_ROOM_UNLIMITED)
+        trial->growth_bytes_max = kv_overlay_growth(keys->table) + growth_bytes;
     trial->bytes_max = kv_room_for_growth(keys->room, batch.count);
     trial->is_large = kv_trial_is_large(keys->room, &reader);
 }
@@ -76,6 +94,9 @@ kv_trial_leave(struct kv_trial *trial, struct keyspace *keys, const struct kv_ba
 {
     kv_overlay_limit(keys->table, 0);
     keys->work_bytes_max = 0;
+    if (trial->growth_bytes_max && kv_overlay_growth(keys->table) > trial->growth_bytes_max &&
+        !keys->failure)
+        keys->failure = -SKEIN_ENOMEM;
     if (keys->failure != -SKEIN_ENOMEM)
         return false;
     trial->in_multi |= reader->context.in_multi; /* a script can fail so without a limit too */
@@ -86,15 +107,17 @@ kv_trial_leave(struct kv_trial *trial, struct keyspace *keys, const struct kv_ba
 bool
 kv_trial_goes_on(const struct kv_trial *trial)
 {
-    return trial->refused.count == 0 || (trial->is_first && !trial->in_multi);
+    return trial->refused.count == 0 ||
+           (trial->is_first && !trial->in_multi && !trial->is_divisible);
 }
 
 void
 kv_trial_refuse_all(const struct kv_trial *trial, struct bytes batch, struct wire_writer *out)
 {
-    if (trial->in_multi)
+    bool is_discarded = trial->in_multi || trial->is_divisible;
+    if (is_discarded)
         wire_put_u8(out, KV_DISCARDED);
-    for (uint32_t left = trial->in_multi ? 1 : kv_batch_count_of(batch); left > 0; left--)
+    for (uint32_t left = is_discarded ? 1 : kv_batch_count_of(batch); left > 0; left--)
         kv_reply_error(out, KV_REPLY_NO_ROOM);
 }
 

@@ -72,7 +72,7 @@ static bool
 has_overflowed(const struct kv_combined *combined, struct bytes reply)
 {
     return combined->kind == REPLICA_READ && reply.data[0] == '-' &&
-           kv_reply_has_too_large(reply, &combined->limits);
+           kv_reply_has_no_room(reply, &combined->limits);
 }
 
 /* Moves the next @count replies to @out_replies. False if one has found no room, or is missing by
@@ -103,6 +103,7 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
     struct kv_combiner *combiner = combiner_of(combined->server, combined->kind);
     sometimes_if(combined->share_count > 1 && status == 0, "pipeline.clients_combined");
     sometimes_if(status < 0 && combined->kind == REPLICA_WRITE, "pipeline.combined_write_failed");
+    bool is_discarded = replies.count > 0 && replies.data[0] == KV_DISCARDED;
     /* Each client's call has left the caches while it waited. */
     for (size_t i = 0; i < combined->share_count; i++) {
         __builtin_prefetch(&combined->shares[i].call->status, 1);
@@ -112,7 +113,9 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
         struct share *share = &combined->shares[i];
         struct waiter *waiter = share->waiter;
         struct bytes own = {0};
-        if (status == 0 && !take_replies(combined, &replies, share->command_count, &own))
+        if (status == 0 && is_discarded) /* each client divides its own commands */
+            own = bytes_ref(replies);
+        else if (status == 0 && !take_replies(combined, &replies, share->command_count, &own))
             status = -SKEIN_EUNKNOWN;
         if (!waiter) {
             bytes_unref(&own);

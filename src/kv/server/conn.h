@@ -123,12 +123,21 @@ bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t a
 /* kv_conn_is_too_large - whether a voter lacks the memory to receive so large a request. */
 bool kv_conn_is_too_large(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count);
 /* kv_conn_has_room - false if @command may add data and room must be measured first. The caller
- * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). */
-bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,
+ * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). @turn is the
+ * one that it is about to join, or NULL. */
+bool kv_conn_has_room(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. With
  * @spares_script, the command is a script that learns of it from kv_conn_lack instead. Suspends. */
 bool kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script);
+/* kv_conn_draw_allowance - the part of kv_conn_has_room that does not look at the input. */
+bool kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn,
+                            const struct kv_command *command, const struct kv_arg *argv,
+                            uint32_t argc);
+/* kv_conn_measure_room - renew the allowance, and evict keys if that is due. Suspends. */
+void kv_conn_measure_room(struct kv_conn *conn);
+/* kv_conn_take_allowance - all of it, so that the next write measures. */
+uint64_t kv_conn_take_allowance(struct kv_conn *conn);
 /* kv_conn_lack - as of the last measurement. */
 enum kv_lack kv_conn_lack(const struct kv_conn *conn);
 /* kv_conn_submit - submit an atomic batch to the partition of @slots, or as a transaction if it

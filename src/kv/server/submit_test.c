@@ -306,7 +306,7 @@ bytes_of_a_turn(struct fake *fake)
     struct kv_conn conn = {.server = fake->server};
     const struct wire_writer *batch = &fake->server->turn.batches[0].data;
     struct kv_turn turn;
-    kv_turn_begin(&turn, KV_SHARE_ALL);
+    kv_turn_begin(&turn, KV_TURN_FIRST_TRY);
     for (uint32_t excess = 0; excess < 2; excess++) {
         fake->batch_count = 0;
         add_set(fake, &conn, &turn, "foo", 1000);
@@ -340,7 +340,7 @@ partitions_of_a_turn(struct fake *fake)
         many->parts[i].id %= GROUP_COUNT;
         many->parts[i].replica = groups->parts[i % GROUP_COUNT].replica;
     }
-    kv_turn_begin(&turn, KV_SHARE_ALL);
+    kv_turn_begin(&turn, KV_TURN_FIRST_TRY);
     for (uint32_t i = 0; fake->batch_count == 0; i++) {
         batch_count = turn.batch_count;
         snprintf(key, sizeof(key), "%u", i);

@@ -72,6 +72,17 @@ int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
  * reply nevertheless, with KV_TXN_REPLY_LOST for their commands. */
 int kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call,
                         uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* A transaction that only saves commits, because its entries could run in sequence instead. */
+struct kv_txn_bulk {
+    uint64_t fetched_bytes_max; /* then it ends with KV_TXN_TOO_LARGE */
+    bool yields;                /* it ends with -SKEIN_EBUSY at its first conflict */
+    bool needs_one_clock;       /* it has a MULTI for several partitions */
+};
+/* kv_txn_submit_bulk - as kv_txn_submit_alone. */
+int kv_txn_submit_bulk(struct kv_conn *conn, struct replica_call *call,
+                       const struct kv_txn_bulk *bulk, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* kv_txn_serve - answer a KV_SERVE_TRANSACTION (txn/forward.c). @in is past the first byte, and
  * @server may be NULL. Suspends. */
 int kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_writer *reply,

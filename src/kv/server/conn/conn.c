@@ -247,7 +247,7 @@ handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
         if (conn->tracker)
             kv_tracking_note_batch(conn,
                                    bytes_borrow(conn->multi.batch.data, conn->multi.batch.count));
-        if ((rc = kv_turn_add_multi(conn, turn)) != KV_TURN_ALONE) {
+        if ((rc = kv_turn_add_multi(conn, turn, &conn->multi)) != KV_TURN_ALONE) {
             kv_conn_multi_reset(conn);
             return rc;
         }
@@ -319,7 +319,7 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
         if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_redirect(conn, command))
             return rc < 0 ? rc : 1;
     }
-    if (kv_conn_has_room(conn, command, conn->parser.argv, conn->parser.argc))
+    if (kv_conn_has_room(conn, turn, command, conn->parser.argv, conn->parser.argc))
         return 0;
     if ((rc = kv_turn_end(conn, turn)) < 0)
         return rc;
@@ -412,7 +412,7 @@ may_run_migrated(struct kv_conn *conn, const struct kv_command *command)
                 (!conn->multi.locals.count && !conn->multi.audited));
     return !is_too_new(conn->server, parser->argv, parser->argc) &&
            !(kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) &&
-           kv_conn_has_room(conn, command, parser->argv, parser->argc);
+           kv_conn_has_room(conn, NULL, command, parser->argv, parser->argc);
 }
 
 /* On another shard, anything but the common case ends the migration and is left for shard 0. */
@@ -488,7 +488,7 @@ static int
 execute_input(struct kv_conn *conn)
 {
     struct kv_turn turn;
-    kv_turn_begin(&turn, KV_SHARE_ALL);
+    kv_turn_begin(&turn, KV_TURN_FIRST_TRY);
     int rc = 0;
     int parsed = 1;
     uint64_t earlier_commands = conn->info.command_count;
@@ -512,6 +512,7 @@ execute_input(struct kv_conn *conn)
                 break;
             continue;
         }
+        conn->turns.parsed_bytes += consumed;
         if (parsed <= 0)
             break;
         rc = conn->migration.current ? handle_migrated_command(conn, &turn)

@@ -112,9 +112,9 @@ allowance(void)
         uint64_t bytes = 128 + 17 + 19 + rows[i].more_bytes;
         server->options.limits.value_bytes_max = rows[i].value_bytes_max;
         shortage.allowance_bytes = bytes - 1;
-        EXPECT(!kv_conn_has_room(&conn, &command, argv, 3));
+        EXPECT(!kv_conn_has_room(&conn, NULL, &command, argv, 3));
         shortage.allowance_bytes = bytes;
-        EXPECT(kv_conn_has_room(&conn, &command, argv, 3) && shortage.allowance_bytes == 0);
+        EXPECT(kv_conn_has_room(&conn, NULL, &command, argv, 3) && shortage.allowance_bytes == 0);
     }
     shortage.measure = grant_allowance;
     EXPECT(!kv_conn_refuse_growth(&conn, false) && shortage.allowance_bytes == 500);

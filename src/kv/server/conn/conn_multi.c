@@ -20,7 +20,6 @@
 
 /* The length prefix of a command or an argument in a batch. */
 #define FRAME_BYTES 4
-#define DISCARDED "EXECABORT Transaction discarded because of: "
 #define NAME_BYTES 32
 #define LOCALS_PER_YIELD 64u
 
@@ -128,6 +127,17 @@ keep_local(struct kv_conn *conn, const struct kv_command *command, const struct 
         multi->db = (uint8_t)db;
 }
 
+void
+kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
+              const struct kv_arg *argv, uint32_t argc)
+{
+    multi->write |= command->kind == KV_WRITE;
+    multi->grows |= kv_command_may_grow(command, argv);
+    multi->has_script |= command->script;
+    multi->is_costly |= !kv_turn_suits_bulk(command);
+    multi->long_count += !command->publishes && !kv_command_replies_briefly(command, argv, argc);
+}
+
 static void
 queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
       uint32_t argc)
@@ -184,14 +194,9 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
         size_t command_at = multi->batch.count;
         kv_conn_batch_add(conn, &multi->batch, &context, command, argv, argc);
         kv_batch_share_texts(&multi->batch, command_at, &multi->texts);
-        multi->has_script |= command->script;
-        multi->is_costly |= !kv_turn_suits_bulk(command);
-        multi->long_count +=
-            !command->publishes && !kv_command_replies_briefly(command, argv, argc);
-        multi->grows |= kv_command_may_grow(command, argv);
+        kv_multi_note(multi, command, argv, argc);
         if (command->categories & KV_ACL_AUDITED)
             multi->audited = command;
-        multi->write = multi->write || command->kind == KV_WRITE;
     }
     conn->server->buffers.query_bytes += held_bytes(multi) - before;
 }
@@ -326,8 +331,7 @@ kv_conn_exec_may_share(const struct kv_conn *conn)
     const struct kv_conn_multi *multi = &conn->multi;
     return multi->count > 0 && multi->count <= KV_CONN_BATCH_COMMANDS && !multi->locals.count &&
            multi->batch.count <= KV_CONN_BATCH_BYTES && !multi->audited && !conn->watch &&
-           !multi->is_traced && !(conn->tracker && conn->tracker->mode.skips_own) &&
-           !(multi->grows && kv_conn_lack(conn)) &&
+           !multi->is_traced && !(multi->grows && kv_conn_lack(conn)) &&
            (multi->write || (!multi->has_script && !conn->server->blocked.moves)) &&
            kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES);
 }
@@ -381,7 +385,7 @@ report_discard(struct kv_conn *conn, struct bytes reply)
 {
     if (reply.count < 4 || reply.data[0] != KV_DISCARDED)
         return false;
-    kv_reply_errorf(conn_buffer_out(conn), DISCARDED "%.*s", (int)reply.count - 4,
+    kv_reply_errorf(conn_buffer_out(conn), KV_EXECABORT "%.*s", (int)reply.count - 4,
                     (const char *)reply.data + 2);
     return true;
 }
@@ -400,7 +404,7 @@ static bool
 refuse_growth(struct kv_conn *conn)
 {
     if (kv_conn_is_too_large(conn, conn->multi.batch.count, conn->multi.count)) {
-        kv_reply_error(conn_buffer_out(conn), DISCARDED KV_REPLY_NO_ROOM);
+        kv_reply_error(conn_buffer_out(conn), KV_EXECABORT KV_REPLY_NO_ROOM);
         return true;
     }
     if (!conn->multi.grows || !kv_conn_lack(conn))
@@ -408,8 +412,9 @@ refuse_growth(struct kv_conn *conn)
     kv_server_evict(conn->server);
     enum kv_lack lack = kv_conn_lack(conn);
     if (lack)
-        kv_reply_error(conn_buffer_out(conn), lack == KV_LACKS_MEMORY ? DISCARDED KV_REPLY_OOM
-                                                                      : DISCARDED KV_REPLY_NOSPACE);
+        kv_reply_error(conn_buffer_out(conn), lack == KV_LACKS_MEMORY
+                                                  ? KV_EXECABORT KV_REPLY_OOM
+                                                  : KV_EXECABORT KV_REPLY_NOSPACE);
     return lack != KV_LACKS_NOTHING;
 }
 

@@ -226,7 +226,7 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     const struct kv_command *command = find_write(conn, argv, argc);
     /* A retry must have the same bytes, so a script cannot be told of a shortage here. */
     if (!command ||
-        (!kv_conn_has_room(conn, command, argv, argc) && kv_conn_refuse_growth(conn, false)))
+        (!kv_conn_has_room(conn, NULL, command, argv, argc) && kv_conn_refuse_growth(conn, false)))
         return;
     kv_server_metrics_command(conn->server, command);
     if (!submit_once(conn, kv_route(command, argv, argc), id, (uint64_t)sequence, argv, argc))

@@ -13,6 +13,8 @@
 #define COPY_COUNT 4u
 /* Assumed for a result of unknown size. More would make every such command measure the room. */
 #define AMPLIFIED_BYTES (UINT64_C(16) << 20)
+/* A pipelined command draws at most this part of the allowance for what it might make. */
+#define AMPLIFIED_SHARE 16u
 
 /* How large a value a short command can make, up to @bytes_max. */
 static uint64_t
@@ -50,13 +52,20 @@ is_too_large(const struct kv_conn *conn)
     return kv_conn_is_too_large(conn, bytes, 1);
 }
 
+/* Only the leader can tell whether a command really makes a large value. Its trial of the batch
+ * (kv/machine/trial.h) can enforce the allowance, but a transaction's coordinator does not. */
+static bool
+may_leave_to_leader(const struct kv_conn *conn, const struct kv_turn *turn)
+{
+    return turn && turn->edition >= KV_EDITION_DIVIDED && turn->kind == KV_TURN_PARALLEL &&
+           !conn->migration.current && kv_room_is_limited(conn->server->options.room);
+}
+
 bool
-kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
-                 uint32_t argc)
+kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+                       const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
-    if (conn->input.capacity > KV_ROOM_SMALL_BYTES / 4 && is_too_large(conn))
-        return false;
     if ((!shortage && !conn->migration.current) || command->kind != KV_WRITE)
         return true;
     uint64_t *allowance_bytes = conn->migration.current ? &conn->migration.current->allowance_bytes
@@ -64,13 +73,47 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
     uint64_t bytes = OVERHEAD_BYTES;
     for (uint32_t i = 1; i < argc; i++)
         bytes += argv[i].count + 16;
-    if (command->growth != KV_GROWS_BY_ARGUMENTS)
-        bytes +=
+    if (command->growth != KV_GROWS_BY_ARGUMENTS) {
+        uint64_t more_bytes =
             amplified_bytes(command->growth, argv, conn->server->options.limits.value_bytes_max);
+        if (may_leave_to_leader(conn, turn) &&
+            (turn->limits_growth || more_bytes > *allowance_bytes / AMPLIFIED_SHARE))
+            turn->limits_growth = true;
+        else
+            bytes += more_bytes;
+    }
     if (bytes > *allowance_bytes)
         return !command->counts_keys && !kv_command_may_grow(command, argv);
     *allowance_bytes -= bytes;
     return true;
+}
+
+bool
+kv_conn_has_room(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+                 const struct kv_arg *argv, uint32_t argc)
+{
+    if (conn->input.capacity > KV_ROOM_SMALL_BYTES / 4 && is_too_large(conn))
+        return false;
+    return kv_conn_draw_allowance(conn, turn, command, argv, argc);
+}
+
+uint64_t
+kv_conn_take_allowance(struct kv_conn *conn)
+{
+    struct kv_shortage *shortage = conn->server->options.shortage;
+    uint64_t bytes = shortage->allowance_bytes;
+    shortage->allowance_bytes = 0;
+    return bytes;
+}
+
+void
+kv_conn_measure_room(struct kv_conn *conn)
+{
+    struct kv_shortage *shortage = conn->server->options.shortage;
+    shortage->measure(shortage);
+    kv_server_evict(conn->server);
+    /* The write that asks was not counted. Without an allowance the next one measures again. */
+    shortage->allowance_bytes /= 2;
 }
 
 /* A connection runs on another shard only while it has an allowance. */
@@ -98,16 +141,12 @@ bool
 kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
-    shortage->measure(shortage);
-    kv_server_evict(conn->server);
+    kv_conn_measure_room(conn);
     if (is_too_large(conn))
         return refuse(conn, KV_REPLY_NO_ROOM);
     uint8_t lack = shortage->own ? shortage->own : shortage->peers;
-    if (!lack) {
-        /* This write was not counted. Without an allowance the next one measures again. */
-        shortage->allowance_bytes /= 2;
+    if (!lack)
         return false;
-    }
     if (spares_script && !shortage->has_lost_files &&
         kv_server_has(conn->server, KV_FEATURE_SCRIPT_SHORTAGE))
         return false;

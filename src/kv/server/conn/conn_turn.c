@@ -11,8 +11,10 @@
 #include "skein/timer.h"
 
 #define WIDE_COMMANDS_MAX (16 * KV_CONN_BATCH_COMMANDS)
-/* A transaction costs as much as about so many turns, so fewer are not worth its locks. */
+/* A transaction takes as long as about so many turns, so fewer are not worth its locks. */
 #define BULK_CUTS_MIN 3u
+/* It takes the CPU time of far more, when turns share their commits with other clients. */
+#define BULK_CUTS_AMONG_CLIENTS 32u
 /* A shorter bulk turn does not promise that the next window needs one too. */
 #define BULK_ENTRIES_MIN 8u
 /* After so many entries in a row that need no order, the pipeline goes on without locks. */
@@ -20,19 +22,20 @@
 
 /* What becomes an entry. */
 struct unit {
-    const struct kv_command *command; /* NULL: conn->multi */
+    const struct kv_command *command; /* NULL: a MULTI */
     const struct kv_arg *argv;
     uint32_t argc;
     size_t bytes;
+    const struct kv_conn_multi *multi;
 };
 
 /* The verdict on a unit, unless it is 1 + the number of the batch that takes it. */
 enum { TURN_IS_FULL = 0, TURN_IS_CUT = -1 /* by the order among partitions */ };
 
 static struct kv_slots
-slots_of(const struct kv_conn *conn, const struct unit *unit)
+slots_of(const struct unit *unit)
 {
-    return unit->command ? kv_route(unit->command, unit->argv, unit->argc) : conn->multi.slots;
+    return unit->command ? kv_route(unit->command, unit->argv, unit->argc) : unit->multi->slots;
 }
 
 /* NULL if the unit is for several partitions. */
@@ -44,7 +47,7 @@ part_of(const struct kv_conn *conn, const struct unit *unit)
         return layout->parts;
     if (unit->command && kv_routes_by_first_argument(unit->command))
         return kv_layout_owner(layout, kv_slot(unit->argv[1]));
-    return kv_layout_find(layout, slots_of(conn, unit));
+    return kv_layout_find(layout, slots_of(unit));
 }
 
 /* A message often announces the writes before it, which other partitions must then have. A script
@@ -63,9 +66,10 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct un
     const struct kv_command *command = unit->command;
     /* The scripts of a batch share the time that the leader gives it without warning its peers. */
     if (turn->is_wide && turn->count >= KV_CONN_BATCH_COMMANDS &&
-        (turn->has_script || (command ? command->script : conn->multi.has_script)))
+        (turn->has_script || (command ? command->script : unit->multi->has_script)))
         return false;
-    if (turn->commands_left < (command ? 1 : conn->multi.count))
+    if (turn->count == turn->entries_max ||
+        turn->commands_left < (command ? 1 : unit->multi->count))
         return false;
     if (at == 0)
         return turn->batch_count < KV_SERVER_BATCHES_MAX;
@@ -80,17 +84,17 @@ open_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_turn_kind kind)
     turn->edition = kv_server_edition(conn->server);
     turn->kind = kind;
     turn->has_script = turn->has_multi = turn->has_costly_multi = false;
+    turn->has_spanning_multi = turn->limits_growth = false;
     turn->late_batches = turn->brief_count = turn->fast_read_count = turn->unordered_count = 0;
     turn->entries = turn->first_entries;
     turn->capacity = BASE_COUNT_OF(turn->first_entries);
-    turn->is_wide = conn->input.is_wide && turn->sharing == KV_SHARE_ALL && !conn->watch &&
+    turn->is_wide = conn->input.is_wide && turn->entries_max == KV_TURN_FIRST_TRY && !conn->watch &&
                     kind != KV_TURN_SPANNING;
     turn->commands_left = turn->is_wide ? WIDE_COMMANDS_MAX : KV_CONN_BATCH_COMMANDS;
     if (turn->is_wide && kind == KV_TURN_PARALLEL)
         turn->bytes_max = KV_WINDOW_BYTES_MAX;
-    else if (turn->sharing == KV_SHARE_NOTHING)
-        turn->bytes_max = 0;
-    else if (turn->sharing == KV_SHARE_RUNS || (conn->input.is_wide && kind != KV_TURN_BULK))
+    else if (turn->entries_max != KV_TURN_FIRST_TRY ||
+             (conn->input.is_wide && kind != KV_TURN_BULK))
         turn->bytes_max = KV_WINDOW_BYTES_MIN;
     else
         turn->bytes_max = KV_CONN_BATCH_BYTES;
@@ -119,12 +123,12 @@ open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *par
 
 /* ---- transactions ---- */
 
-/* A guard, a tracking id or a redirection concerns a single command. */
+/* A guard or a redirection concerns a single command. */
 bool
 kv_turn_may_transact(const struct kv_conn *conn, const struct kv_turn *turn)
 {
-    return !conn->watch && !conn->tracker && !conn->redirect.is_wanted &&
-           turn->sharing != KV_SHARE_NOTHING && kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
+    return !conn->watch && !conn->redirect.is_wanted && turn->entries_max > 1 &&
+           kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
 }
 
 bool
@@ -170,14 +174,27 @@ static bool
 joins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
            const struct kv_part *part)
 {
-    return (unit->command ? kv_turn_suits_bulk(unit->command) : !conn->multi.is_costly) &&
+    return (unit->command ? kv_turn_suits_bulk(unit->command) : !unit->multi->is_costly) &&
            kv_turn_may_transact(conn, turn) && !may_need_silent(conn, unit, part);
 }
 
-static void
-count_cut(struct kv_turn_history *history)
+/* Whether the rest of the window, if it goes on as it has begun, would take so many turns that a
+ * transaction is cheaper. A unit without a @part needs one anyway, but can share it with other
+ * clients if its keys are contended. */
+static bool
+bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
 {
-    history->cut_count += history->cut_count < BULK_CUTS_MIN;
+    const struct kv_turn_history *history = &conn->turns;
+    const struct kv_server *server = conn->server;
+    uint64_t cuts_min = 0;
+    if (history->cut_count < BULK_CUTS_MIN && !history->follows_bulk)
+        return false;
+    if (skein_coarse_now_ns() < server->turn.contended_until_ns)
+        cuts_min = KV_BULK_LONG_ENTRIES;
+    else if (part && server->clients.waiting_count > 0)
+        cuts_min = BULK_CUTS_AMONG_CLIENTS;
+    uint64_t left_bytes = conn->input.end - conn->input.begin;
+    return left_bytes * history->cut_count >= cuts_min * history->parsed_bytes;
 }
 
 /* The order has ended a turn before @unit, or it needs a transaction anyway. */
@@ -186,9 +203,10 @@ begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct
             const struct kv_part *part)
 {
     const struct kv_turn_history *history = &conn->turns;
-    return turn->sharing == KV_SHARE_ALL &&
-           (history->cut_count == BULK_CUTS_MIN || buggify("pipeline.is_bulk")) &&
-           (unit->command ? unit->command->kind == KV_WRITE : conn->multi.write) &&
+    bool writes = unit->command ? unit->command->kind == KV_WRITE : unit->multi->write;
+    return turn->entries_max == KV_TURN_FIRST_TRY &&
+           (bulk_pays(conn, part) || buggify("pipeline.is_bulk")) &&
+           (writes || conn->reads.level != REPLICA_STALE) && /* that needs no leader */
            conn->input.begin < conn->input.end &&
            skein_coarse_now_ns() >= history->bulk_paused_until_ns &&
            kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES) &&
@@ -198,7 +216,9 @@ begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct
 void
 kv_turn_end_window(struct kv_turn_history *history)
 {
-    history->cut_count = history->had_bulk ? BULK_CUTS_MIN - 1 : 0;
+    history->cut_count = 0;
+    history->parsed_bytes = 0;
+    history->follows_bulk = history->had_bulk;
     history->had_bulk = false;
 }
 
@@ -220,8 +240,8 @@ extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *un
     struct kv_server *server = conn->server;
     struct kv_open_batch *batch = server->turn.batches;
     if (turn->kind != KV_TURN_PARALLEL || turn->batch_count > 1 || turn->count > BULK_ENTRIES_MIN ||
-        turn->has_costly_multi || batch->data.count + unit->bytes > KV_WINDOW_BYTES_MIN ||
-        !has_room(conn, turn, unit, 1) ||
+        turn->has_costly_multi || turn->limits_growth ||
+        batch->data.count + unit->bytes > KV_WINDOW_BYTES_MIN || !has_room(conn, turn, unit, 1) ||
         txn_is_silent(&server->txn.coordinator, server->layout->parts[batch->part].id) ||
         !begins_bulk(conn, turn, unit, part_of(conn, unit)))
         return false;
@@ -233,6 +253,7 @@ extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *un
     struct wire_writer earlier = batch->data;
     batch->data = (struct wire_writer){0};
     kv_batch_begin(&batch->data, &server->options.limits);
+    kv_tracking_mark(conn, &batch->data);
     direct_messages(&batch->data, batch->slots);
     kv_batch_append(&batch->data, bytes_borrow(earlier.data, earlier.count));
     wire_writer_deinit(&earlier);
@@ -251,7 +272,8 @@ place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *uni
     turn->unordered_count = needs_order ? 0 : turn->unordered_count + 1;
     conn->turns.had_bulk |= turn->count >= BULK_ENTRIES_MIN;
     if (turn->unordered_count > BULK_UNORDERED_MAX) {
-        conn->turns.cut_count = 0;
+        conn->turns.had_bulk = false;
+        kv_turn_end_window(&conn->turns);
         return TURN_IS_FULL;
     }
     return joins_bulk(conn, turn, unit, part) && has_room(conn, turn, unit, 1) ? 1 : TURN_IS_CUT;
@@ -288,7 +310,7 @@ place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct unit
             return TURN_IS_CUT;
     }
     uint32_t at = open->batch_of_part[phase][index];
-    if (turn->count > 0 && (turn->sharing == KV_SHARE_NOTHING || !has_room(conn, turn, unit, at)))
+    if (turn->count > 0 && !has_room(conn, turn, unit, at))
         return TURN_IS_FULL;
     return at ? (int)at : open_batch(conn, turn, part, phase);
 }
@@ -317,7 +339,7 @@ place(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
     if (verdict > 0)
         return verdict;
     if (verdict == TURN_IS_CUT) {
-        count_cut(&conn->turns);
+        conn->turns.cut_count++;
         if (extend_to_bulk(conn, turn, unit))
             return 1;
     }
@@ -329,7 +351,7 @@ place(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
     bool spans = !part && joins_spanning(conn, turn, unit, part);
     bool is_alone = !part && !spans;
     if (is_alone && verdict != TURN_IS_CUT)
-        count_cut(&conn->turns);
+        conn->turns.cut_count++;
     if ((verdict == TURN_IS_CUT || is_alone) && begins_bulk(conn, turn, unit, part)) {
         sometimes("pipeline.rest_runs_as_transaction");
         open_turn(conn, turn, KV_TURN_BULK);
@@ -366,11 +388,13 @@ add_entry(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
         grow_entries(turn);
     entry.reply_at = (uint32_t)conn_buffer_pending(conn);
     turn->entries[turn->count++] = entry;
-    if (conn->tracker && entry.writes && !batch->writes)
+    /* A coordinator must know the origin before it hands any command to a partition. */
+    if (conn->tracker &&
+        (turn->kind == KV_TURN_BULK ? turn->count == 1 : entry.writes && !batch->writes))
         kv_tracking_mark(conn, &batch->data);
     if (turn->kind == KV_TURN_BULK &&
         (!unit->command || unit->command->script || unit->command->publishes))
-        direct_messages(&batch->data, slots_of(conn, unit));
+        direct_messages(&batch->data, slots_of(unit));
     batch->writes |= entry.writes;
     return batch;
 }
@@ -406,10 +430,9 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
 }
 
 int
-kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn)
+kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn, const struct kv_conn_multi *multi)
 {
-    const struct kv_conn_multi *multi = &conn->multi;
-    const struct unit unit = {.bytes = multi->batch.count};
+    const struct unit unit = {.bytes = multi->batch.count, .multi = multi};
     skein_assert(multi->count > 0 && multi->count <= KV_CONN_BATCH_COMMANDS);
     int at = place(conn, turn, &unit);
     if (at <= 0)
@@ -422,6 +445,7 @@ kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn)
     turn->commands_left -= multi->count;
     turn->has_script |= multi->has_script;
     turn->has_multi = true;
+    turn->has_spanning_multi |= turn->kind == KV_TURN_BULK && !part_of(conn, &unit);
     turn->has_costly_multi |= multi->is_costly;
     return 0;
 }

@@ -37,6 +37,11 @@ struct kv_conn_multi {
     struct wire_writer locals, places;
 };
 
+#define KV_EXECABORT "EXECABORT Transaction discarded because of: "
+
+/* kv_multi_note - update what @multi knows of its commands, when one has joined its batch. */
+void kv_multi_note(struct kv_conn_multi *multi, const struct kv_command *command,
+                   const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_multi_queue - queue a command in the open transaction, and reply. False if none is open
  * or the command must run at once. An EXEC with arguments discards the transaction. @command is
  * NULL if it is unknown. */

@@ -9,10 +9,11 @@
 #include "skein/partition.h"
 
 struct kv_conn;
+struct kv_conn_multi;
 
 /*
  * A turn: what a connection submits together (docs/design/0006-kv-commands.md). conn_turn.c
- * collects it, and conn_turn_end.c submits it and puts the replies in order.
+ * collects it, and turn_end.h describes the rest.
  *
  * Each entry is a command of the state machine or a whole MULTI. The replies of local commands
  * between them are pending in the connection already, and an entry notes where its own belongs.
@@ -21,7 +22,7 @@ struct kv_conn;
  * 1. Connections share the batches under construction, so a turn that has entries is ended before
  *    its fiber suspends. Nothing is sent before that.
  * 2. Sharing only saves commits. What is refused for a reason that need not concern each entry has
- *    applied nothing, and is repeated with less sharing.
+ *    applied nothing, and is repeated in smaller turns.
  * 3. A turn is a transaction only after the pipeline has needed several partitions.
  */
 
@@ -30,11 +31,10 @@ struct kv_conn;
 /* Batches of one turn, each for another partition or phase. */
 #define KV_SERVER_BATCHES_MAX 64u
 
-enum kv_sharing {
-    KV_SHARE_ALL,
-    KV_SHARE_RUNS, /* only consecutive commands, of one smallest window at most */
-    KV_SHARE_NOTHING
-};
+/* The entries_max of a turn that repeats nothing. */
+#define KV_TURN_FIRST_TRY UINT32_MAX
+/* A bulk turn with so many entries pays even if it has to wait for its locks. */
+#define KV_BULK_LONG_ENTRIES 64u
 
 enum kv_turn_kind {
     KV_TURN_PARALLEL, /* a batch for each partition and phase (turn_order.h) */
@@ -57,7 +57,8 @@ struct kv_turn_batches {
     /* 1 + the index of the batch; 0: none */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
-    bool is_open; /* invariant 1 */
+    uint64_t contended_until_ns; /* a short bulk turn has just met a conflict */
+    bool is_open;                /* invariant 1 */
 };
 
 struct kv_turn_entry {
@@ -69,14 +70,15 @@ struct kv_turn_entry {
 };
 
 struct kv_turn {
-    enum kv_sharing sharing;
+    uint32_t entries_max;
     uint32_t count, batch_count;
     uint32_t edition; /* in force when the first entry came; 0 without entries */
     /* The rest is valid only with entries. */
     enum kv_turn_kind kind;
     uint32_t commands_left;
     size_t bytes_max; /* of one batch */
-    bool has_script, has_multi, has_costly_multi;
+    bool has_script, has_multi, has_costly_multi, has_spanning_multi;
+    bool limits_growth;    /* its leaders are to enforce the allowance (conn_shortage.c) */
     bool is_wide;          /* its limits are those of a window that has grown */
     uint64_t late_batches; /* bit: this batch is of KV_PHASE_LATE */
     uint32_t brief_count;  /* kv_command_replies_briefly */
@@ -88,16 +90,17 @@ struct kv_turn {
 
 /* What a connection remembers of its earlier turns. */
 struct kv_turn_history {
-    uint8_t noop_count; /* turns in a row that have changed nothing (kv/machine/noop.h) */
-    uint8_t cut_count;  /* turns of this window that the order among partitions has ended */
-    bool had_bulk;      /* this window has had a bulk turn of some length */
+    uint8_t noop_count;          /* turns in a row that have changed nothing (kv/machine/noop.h) */
+    bool had_bulk, follows_bulk; /* this window, or the last, has had a bulk turn of some length */
+    uint32_t cut_count;          /* turns that the order among partitions has ended */
+    size_t parsed_bytes;         /* of this window, since that count was 0 */
     uint64_t bulk_paused_until_ns; /* after one that had to be repeated */
 };
 
 static inline void
-kv_turn_begin(struct kv_turn *turn, enum kv_sharing sharing)
+kv_turn_begin(struct kv_turn *turn, uint32_t entries_max)
 {
-    turn->sharing = sharing;
+    turn->entries_max = entries_max;
     turn->count = turn->batch_count = turn->edition = 0;
 }
 
@@ -106,8 +109,9 @@ kv_turn_begin(struct kv_turn *turn, enum kv_sharing sharing)
  * 0; KV_TURN_ALONE, with an empty turn, if it must run by itself; as kv_turn_end. */
 int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                 const struct kv_arg *argv, uint32_t argc) SKEIN_MUST_CHECK;
-/* kv_turn_add_multi - the same for the commands that conn->multi has queued. */
-int kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
+/* kv_turn_add_multi - the same for the commands that @multi has queued. */
+int kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn,
+                      const struct kv_conn_multi *multi) SKEIN_MUST_CHECK;
 /* kv_turn_end - submit the batches, put the replies into the buffer in the commands' order, and
  * begin the next turn. Suspends. Negative: the connection is broken. */
 int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;

@@ -55,9 +55,27 @@ all_short_pipelines(void **state)
         check_pipeline(number);
 }
 
+/* A command that stores a sorted set can wake BZPOPMIN. */
+static void
+stores_wait_for_data(void **state)
+{
+    static const char *const names[] = {"geosearchstore", "georadius",   "georadiusbymember",
+                                        "zrangestore",    "zunionstore", "sort"};
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
+        struct kv_turn_order order = {0};
+        const struct kv_arg set = {(const uint8_t *)"set", 3},
+                            name = {(const uint8_t *)names[i], strlen(names[i])};
+        assert_int_equal(kv_turn_order_place(&order, 0, false, kv_command_find(set)),
+                         KV_PHASE_EARLY);
+        assert_int_equal(kv_turn_order_place(&order, 1, false, kv_command_find(name)),
+                         KV_PHASE_LATE);
+    }
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(all_short_pipelines)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(all_short_pipelines),
+                                       cmocka_unit_test(stores_wait_for_data)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -524,7 +524,7 @@ count_turns(void *unused)
 static int
 fill(uint32_t count, size_t value_bytes)
 {
-    struct kv_attempt attempt = {&fake.conn};
+    struct kv_attempt attempt = {&fake.conn, .request = &(struct kv_txn_request){0}};
     struct kv_remote *remote = kv_remote_open(&attempt, NULL);
     struct store_table *table = &remote->table;
     struct bytes value = bytes_of(bytes_new(value_bytes), value_bytes);

@@ -49,6 +49,8 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
+    const struct kv_txn_bulk *bulk = attempt->request->bulk;
+    bool needs_one_clock = !attempt->writes && (!bulk || bulk->needs_one_clock);
     /* A session must have the reply before the commit. */
     bool is_divisible = attempt->request_count == 1 && !attempt->request->call->session &&
                         kv_batch_open(&reader, attempt->request->call->command) == 0;
@@ -56,7 +58,7 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
         const struct kv_command *command = kv_data_command_find(argv[0]);
         is_divisible = !command->script && command->exec != kv_exec_cmd_waiter &&
                        (command->exec != kv_exec_cmd_shared || argc > 1) &&
-                       (attempt->writes || !replies_with_time_left(command)) &&
+                       (!needs_one_clock || !replies_with_time_left(command)) &&
                        (command->scatter != KV_SCATTER_REFUSED ||
                         kv_layout_find(attempt->layout, kv_route(command, argv, argc)));
     }

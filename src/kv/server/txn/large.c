@@ -74,7 +74,10 @@ kv_attempt_check_work(struct kv_attempt *attempt, uint64_t fetched_bytes)
     bool is_much = fetched_bytes > LARGE_FETCHED_BYTES ||
                    work->page_round_count > LARGE_PAGE_ROUNDS * attempt->request_count;
     /* A bulk turn is long by design. It gets no more time, because its entries can be repeated. */
-    if (attempt->is_shared)
+    const struct kv_txn_bulk *bulk = attempt->request->bulk;
+    if (bulk && fetched_bytes > bulk->fetched_bytes_max)
+        return KV_TXN_TOO_LARGE;
+    if (attempt->is_shared || bulk)
         return fetched_bytes > SHARED_FETCHED_BYTES_MAX ? KV_TXN_TOO_LARGE : 0;
     if (work->begun_ns == 0 || !is_much)
         return 0;

@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/compat/features.h"
+#include "kv/machine/shared.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -57,7 +58,8 @@ kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
         return false;
     while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
-        if (command->exec == kv_exec_cmd_publish || command->exec == kv_exec_cmd_waiter)
+        if (command->exec == kv_exec_cmd_publish || command->exec == kv_exec_cmd_waiter ||
+            kv_shared_is_limit(argv, argc))
             continue;
         /* A guard, an origin or a command on a whole database would affect all of a group. */
         if (command->internal || !kv_command_has_keys(command)) {
@@ -191,6 +193,12 @@ limits_of(const struct kv_txn_request *request)
     return reader.limits;
 }
 
+static bool
+yields(const struct kv_txn_request *request)
+{
+    return request->bulk && request->bulk->yields;
+}
+
 /* Runs @body as the transaction of the attempt's requests. */
 static int
 transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt), bool is_timed)
@@ -204,7 +212,7 @@ transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt)
                       .locks_first = attempt->is_group,
                       .is_timed = is_timed,
                       .renews_locks = is_timed,
-                      .never_waits_first = first->may_group,
+                      .never_waits_first = first->may_group || yields(first),
                       .is_uncounted = true};
     attempt->conn = first->conn;
     attempt->txn = &txn;
@@ -231,11 +239,11 @@ attempt_alone(struct txn *txn, void *arg)
     if (rc != -SKEIN_EAGAIN)
         return rc;
     note_conflict(attempt);
-    if (!kv_attempt_should_join(attempt))
+    if (!kv_attempt_should_join(attempt) && !yields(attempt->request))
         return rc;
     txn->coordinator->stats.conflicts++;
     txn->conflict_count++;
-    return KV_TXN_RESTART;
+    return yields(attempt->request) ? -SKEIN_EBUSY : KV_TXN_RESTART;
 }
 
 /* Release 0.3.0 refuses a timed LOCK and misreads a peek, and nothing is applied. A node that has
@@ -506,10 +514,11 @@ kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key)
 }
 
 static int
-submit(struct kv_conn *conn, struct replica_call *call, bool may_group, uint64_t deadline_ns)
+submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
+       const struct kv_txn_bulk *bulk, uint64_t deadline_ns)
 {
     struct txn_stats *stats = &conn->server->txn.coordinator.stats;
-    struct kv_txn_request request = {conn, call, deadline_ns};
+    struct kv_txn_request request = {conn, call, deadline_ns, bulk};
     skein_assert(!call->reply.buf && call->reply.count == 0);
     if (!kv_server_transacts(conn->server))
         return call->status = -SKEIN_EMOVED;
@@ -542,13 +551,20 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group, uint64_t
 int
 kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
 {
-    return submit(conn, call, true, deadline_ns);
+    return submit(conn, call, true, NULL, deadline_ns);
 }
 
 int
 kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
 {
-    return submit(conn, call, false, deadline_ns);
+    return submit(conn, call, false, NULL, deadline_ns);
+}
+
+int
+kv_txn_submit_bulk(struct kv_conn *conn, struct replica_call *call, const struct kv_txn_bulk *bulk,
+                   uint64_t deadline_ns)
+{
+    return submit(conn, call, false, bulk, deadline_ns);
 }
 
 void

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/machine/shared.h"
+
+#include "base/mem.h"
+#include "kv/command/edition.h"
+#include "kv/command/room.h"
+#include "kv/machine/exec.h"
+#include "kv/machine/long_work.h"
+#include "kv/machine/tree.h"
+
+/* A u64 and KV_INTERNAL_SHARED, so that every marked batch ends with that byte. */
+#define LIMIT_BYTES 9u
+/* What a reply adds to each element. */
+#define FRAME_BYTES 16u
+/* kv_command_expected_us counts at least one for each element, but nothing for so few. */
+#define UNCOUNTED_ELEMENTS 500u
+
+void
+kv_shared_mark(struct wire_writer *batch, struct kv_shared marks)
+{
+    uint8_t limit[LIMIT_BYTES] = {[LIMIT_BYTES - 1] = KV_INTERNAL_SHARED};
+    const struct kv_arg argv[] = {{&limit[LIMIT_BYTES - 1], 1}, {limit, sizeof(limit)}};
+    wire_store(limit, marks.growth_bytes_max, 8);
+    if (marks.growth_bytes_max)
+        kv_batch_add(batch, argv, 2);
+    if (marks.is_strict)
+        kv_batch_add(batch, argv, 1);
+}
+
+static bool
+is_mark(struct kv_arg name)
+{
+    return name.count == 1 && name.data[0] == KV_INTERNAL_SHARED;
+}
+
+bool
+kv_shared_is_limit(const struct kv_arg *argv, uint32_t argc)
+{
+    return argc == 2 && is_mark(argv[0]) && argv[1].count == LIMIT_BYTES;
+}
+
+/* The last byte spares most batches the reading. */
+static bool
+open_if_marked(struct kv_batch_reader *reader, struct bytes batch)
+{
+    return batch.count > 0 && batch.data[batch.count - 1] == KV_INTERNAL_SHARED &&
+           kv_batch_open(reader, batch) == 0 && reader->edition >= KV_EDITION_SHARED;
+}
+
+struct kv_shared
+kv_shared_marks_of(struct bytes batch)
+{
+    struct kv_shared marks = {0};
+    struct kv_batch_reader reader;
+    struct kv_arg head[2];
+    uint32_t argc;
+    if (!open_if_marked(&reader, batch))
+        return marks;
+    while (kv_batch_skim(&reader, head, 2, &argc) == 0) {
+        marks.is_strict = argc == 1 && is_mark(head[0]);
+        if (kv_shared_is_limit(head, argc))
+            marks.growth_bytes_max = wire_load(head[1].data, 8);
+    }
+    return marks;
+}
+
+/* Other replies may take room before the batch is applied, so it gets only a part. */
+uint64_t
+kv_shared_reply_bytes_max(struct keyspace *keys, const struct kv_limits *limits)
+{
+    uint64_t bytes = limits->reply_bytes_max / 2;
+    if (!kv_room_is_limited(keys->room))
+        return bytes;
+    uint64_t room_bytes = kv_room_least(keys->room) / 8 + KV_ROOM_SMALL_BYTES;
+    return room_bytes < bytes ? room_bytes : bytes;
+}
+
+/* About the bytes of a string, or of @element_count elements like a collection's middle one. */
+static uint64_t
+value_bytes(struct keyspace *keys, struct kv_arg key, uint64_t element_count)
+{
+    struct keyspace_entry stored;
+    struct kv_object object;
+    if (key.count > KV_KEY_BYTES_MAX || !kv_keyspace_get(keys, key, &stored))
+        return 0;
+    uint64_t bytes = stored.value_bytes;
+    enum kv_type type = stored.type;
+    kv_keyspace_entry_deinit(&stored);
+    if (type == KV_STRING || !kv_object_open(&object, keys, key, type))
+        return bytes;
+    if (element_count > object.count)
+        element_count = object.count;
+    bytes += element_count * FRAME_BYTES;
+    if (object.height > 0) {
+        struct tree_cursor cursor;
+        struct tree_entry entry;
+        kv_tree_at(&cursor, &object, object.count / 2);
+        if (kv_tree_next(&cursor, &entry))
+            bytes += element_count * (entry.key.count + entry.value.count);
+        kv_tree_close(&cursor);
+    }
+    kv_object_close(&object);
+    return bytes;
+}
+
+static uint64_t
+reply_bytes(struct keyspace *keys, const struct kv_command *command, const struct kv_arg *argv,
+            uint32_t argc)
+{
+    struct kv_key_range range = kv_command_keys(command, argv, argc);
+    uint64_t element_count = argc, bytes = 0;
+    if (command->reach != KV_REACH_FEW && command->group != KV_GROUP_STRING)
+        element_count += UNCOUNTED_ELEMENTS + kv_command_expected_us(keys, argv, argc);
+    for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)
+        bytes += value_bytes(keys, argv[kv_key_at(range, n)], element_count);
+    return bytes + (kv_command_has_keys(command) ? argc : element_count) * FRAME_BYTES;
+}
+
+bool
+kv_shared_may_overflow(struct keyspace *keys, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    if (!open_if_marked(&reader, batch))
+        return false;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0, written_bytes = 0;
+    uint32_t argc;
+    uint64_t bytes = 0, hit_count = keys->hit_count, miss_count = keys->miss_count;
+    uint8_t selected = keys->db;
+    bool has_limit = false;
+    while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        has_limit |= kv_shared_is_limit(argv, argc);
+        if (!command || command->internal || !kv_command_arity_ok(command, argc))
+            continue;
+        keys->db = reader.context.db;
+        /* It may also return the longest value that the batch has written. */
+        if (!kv_command_replies_briefly(command, argv, argc))
+            bytes += reply_bytes(keys, command, argv, argc) + written_bytes;
+        for (uint32_t i = 2; i < argc && command->kind == KV_WRITE; i++)
+            if (argv[i].count > written_bytes)
+                written_bytes = argv[i].count;
+    }
+    keys->db = selected;
+    keys->hit_count = hit_count;
+    keys->miss_count = miss_count;
+    mem_free(argv);
+    return has_limit && bytes > kv_shared_reply_bytes_max(keys, &reader.limits) / 4;
+}
