@@ -37,11 +37,12 @@ kv_batch_begin(struct wire_writer *out, const struct kv_limits *limits)
 {
     skein_assert(kv_limits_ok(limits));
     out->count = 0;
-    wire_put_u8(out, 1);
-    wire_put_u32(out, (uint32_t)limits->key_bytes_max);
-    wire_put_u32(out, (uint32_t)limits->value_bytes_max);
-    wire_put_u32(out, (uint32_t)limits->reply_bytes_max);
-    wire_put_u32(out, 0);
+    uint8_t *head = wire_put_space(out, HEADER_BYTES);
+    head[0] = 1;
+    wire_store(head + 1, limits->key_bytes_max, 4);
+    wire_store(head + 5, limits->value_bytes_max, 4);
+    wire_store(head + 9, limits->reply_bytes_max, 4);
+    wire_store(head + COUNT_OFFSET, 0, 4);
 }
 
 void
@@ -181,17 +182,18 @@ kv_batch_count_of(struct bytes batch)
 int
 kv_batch_open(struct kv_batch_reader *reader, struct bytes batch)
 {
-    struct wire_reader in = wire_reader_of(batch.data, batch.count);
-    uint8_t edition = wire_get_u8(&in);
-    struct kv_limits limits;
-    limits.key_bytes_max = wire_get_u32(&in);
-    limits.value_bytes_max = wire_get_u32(&in);
-    limits.reply_bytes_max = wire_get_u32(&in);
-    uint32_t count = wire_get_u32(&in);
+    if (batch.count < HEADER_BYTES)
+        return -SKEIN_EPROTO;
+    struct wire_reader in = wire_reader_of(batch.data + HEADER_BYTES, batch.count - HEADER_BYTES);
+    uint8_t edition = batch.data[0];
+    const struct kv_limits limits = {.key_bytes_max = wire_load(batch.data + 1, 4),
+                                     .value_bytes_max = wire_load(batch.data + 5, 4),
+                                     .reply_bytes_max = wire_load(batch.data + 9, 4)};
+    uint32_t count = kv_batch_count_of(batch);
     /* A command has at least eight bytes: argc and one empty argument. */
-    if (!in.failed && edition > KV_EDITION)
+    if (edition > KV_EDITION)
         return -SKEIN_EFORMAT;
-    if (in.failed || edition == 0 || !kv_limits_ok(&limits) || count > wire_left(&in) / 8)
+    if (edition == 0 || !kv_limits_ok(&limits) || count > wire_left(&in) / 8)
         return -SKEIN_EPROTO;
     *reader = (struct kv_batch_reader){
         .in = in, .begin = in.at, .edition = edition, .limits = limits, .left = count};

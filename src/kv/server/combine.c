@@ -6,8 +6,8 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
+#include "kv/server/replies.h"
 #include "kv/server/submit.h"
-#include "resp/resp_reply.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
@@ -83,12 +83,13 @@ take_replies(const struct kv_combined *combined, struct bytes *replies, uint32_t
 {
     size_t bytes = 0;
     for (uint32_t i = 0; i < count; i++) {
-        struct kv_reply_scan scan = {.resp3 = true};
-        size_t left = replies->count - bytes;
-        if (left == 0 || kv_reply_scan(&scan, replies->data + bytes, left, left) != 1 ||
-            has_overflowed(combined, bytes_borrow(replies->data + bytes, scan.position)))
+        if (bytes == replies->count)
             return false;
-        bytes += scan.position;
+        struct bytes own = bytes_borrow(replies->data + bytes, replies->count - bytes);
+        own.count = kv_replies_bytes(own, 1);
+        if (own.count == 0 || has_overflowed(combined, own))
+            return false;
+        bytes += own.count;
     }
     *out_replies = bytes_slice(*replies, 0, bytes);
     replies->data += bytes;

@@ -11,12 +11,11 @@
 #include "kv/machine/shared.h"
 #include "kv/server/conn/turn_end.h"
 #include "kv/server/conn/watch.h"
+#include "kv/server/replies.h"
 #include "kv/server/txn/outcome.h"
-#include "resp/resp_reply.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
-#define SHORT_REPLY_BYTES 16u
 #define OK_REPLY "+OK\r\n"
 #define OK_BYTES (sizeof OK_REPLY - 1)
 
@@ -125,21 +124,6 @@ take_batches(struct kv_turn_end *ending)
 
 /* ---- replying ---- */
 
-/* The length of the first @count replies. 0 if another node has sent too few or malformed ones. */
-static size_t
-measure_replies(struct bytes replies, uint32_t count)
-{
-    size_t bytes = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        struct kv_reply_scan scan = {.resp3 = true};
-        size_t left = replies.count - bytes;
-        if (left == 0 || kv_reply_scan(&scan, replies.data + bytes, left, left) != 1)
-            return 0;
-        bytes += scan.position;
-    }
-    return bytes;
-}
-
 /* Replies that have no line beginning with a minus sign hold no error, and need no parsing. */
 static bool
 may_hold_error(struct bytes replies)
@@ -150,20 +134,14 @@ may_hold_error(struct bytes replies)
                     memmem(sign - 1, replies.count - (size_t)(sign - 1 - replies.data), "\n-", 2));
 }
 
-/* The reply to most writes is a short line that is no error. */
+/* Most replies are short and no errors, and so need only a copy. */
 static bool
 put_short(struct wire_writer *out, struct bytes *replies)
 {
-    const uint8_t *data = replies->data;
-    size_t count = 4,
-           limit = replies->count < SHORT_REPLY_BYTES ? replies->count : SHORT_REPLY_BYTES;
-    if (limit < count || (data[0] != '+' && data[0] != ':') || data[2] == '\n')
+    size_t count = kv_replies_simple_bytes(*replies);
+    if (count == 0)
         return false;
-    while (count <= limit && data[count - 1] != '\n')
-        count++;
-    if (count > limit)
-        return false;
-    mem_copy(wire_put_space(out, count), data, count);
+    mem_copy(wire_put_space(out, count), replies->data, count);
     replies->data += count;
     replies->count -= count;
     return true;
@@ -204,7 +182,7 @@ was_crowded_out(const struct kv_turn_end *ending, uint32_t place, struct bytes r
 static bool
 has_lost_reply(struct bytes replies)
 {
-    for (size_t bytes; (bytes = measure_replies(replies, 1)) > 0;) {
+    for (size_t bytes; (bytes = kv_replies_bytes(replies, 1)) > 0;) {
         if (bytes == sizeof(KV_TXN_REPLY_LOST) - 1 &&
             memcmp(replies.data, KV_TXN_REPLY_LOST, bytes) == 0)
             return true;
@@ -228,7 +206,7 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
     struct bytes own = bytes_borrow(call->reply.data, call->reply.count);
     /* A MULTI that is alone may have been discarded. */
     if (entry->multi_count == 0 || ending->turn->count > 1)
-        own.count = measure_replies(own, entry->multi_count ? entry->multi_count : 1);
+        own.count = kv_replies_bytes(own, entry->multi_count ? entry->multi_count : 1);
     if (call->status < 0 || own.count == 0 || (ending->has_lost_replies && has_lost_reply(own))) {
         kv_conn_fail(conn, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, !entry->writes);
     } else if (was_crowded_out(ending, place, own)) {
