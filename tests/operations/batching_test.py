@@ -103,8 +103,8 @@ def hot_keys():
         return draw.choice([[["EVAL", LIMITER, 1, key]], multi(["INCR", key], ["EXPIRE", key, 6000])])
 
     with node("--partitions", 8) as store:
-        check_rule(store, [[unit() for _ in range(96)] for _ in range(24)], [4, 8, 48, 96])
-        assert sum(int(store.ask(1, "GET", f"limit:{n}")) for n in range(10)) == 96 * 24
+        check_rule(store, [[unit() for _ in range(160)] for _ in range(16)], [8, 40, 160])
+        assert sum(int(store.ask(1, "GET", f"limit:{n}")) for n in range(10)) == 160 * 16
 
 
 def any_commands():

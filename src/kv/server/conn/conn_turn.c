@@ -86,6 +86,7 @@ open_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_turn_kind kind)
     turn->has_script = turn->has_multi = turn->has_costly_multi = false;
     turn->has_spanning_multi = turn->limits_growth = false;
     turn->late_batches = turn->brief_count = turn->fast_read_count = turn->unordered_count = 0;
+    turn->spanning_count = 0;
     turn->entries = turn->first_entries;
     turn->capacity = BASE_COUNT_OF(turn->first_entries);
     turn->is_wide = conn->input.is_wide && turn->entries_max == KV_TURN_FIRST_TRY && !conn->watch &&
@@ -190,7 +191,7 @@ bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
     if (history->cut_count < BULK_CUTS_MIN && !history->follows_bulk)
         return false;
     if (skein_coarse_now_ns() < server->turn.contended_until_ns)
-        cuts_min = KV_BULK_LONG_ENTRIES;
+        cuts_min = part ? KV_BULK_LONG_ENTRIES : KV_BULK_LONG_SPANNING;
     else if (part && server->clients.waiting_count > 0)
         cuts_min = BULK_CUTS_AMONG_CLIENTS;
     uint64_t left_bytes = conn->input.end - conn->input.begin;
@@ -270,6 +271,7 @@ place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *uni
 {
     bool needs_order = !part || follows_all(conn, unit) || unit->command->wakes;
     turn->unordered_count = needs_order ? 0 : turn->unordered_count + 1;
+    turn->spanning_count += !part;
     conn->turns.had_bulk |= turn->count >= BULK_ENTRIES_MIN;
     if (turn->unordered_count > BULK_UNORDERED_MAX) {
         conn->turns.had_bulk = false;

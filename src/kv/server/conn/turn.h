@@ -33,8 +33,10 @@ struct kv_conn_multi;
 
 /* The entries_max of a turn that repeats nothing. */
 #define KV_TURN_FIRST_TRY UINT32_MAX
-/* A bulk turn with so many entries pays even if it has to wait for its locks. */
-#define KV_BULK_LONG_ENTRIES 64u
+/* A bulk turn with so many entries pays even if it has to wait for its locks. Fewer are enough if
+ * each would be a transaction by itself. */
+#define KV_BULK_LONG_ENTRIES 128u
+#define KV_BULK_LONG_SPANNING 16u
 
 enum kv_turn_kind {
     KV_TURN_PARALLEL, /* a batch for each partition and phase (turn_order.h) */
@@ -84,6 +86,7 @@ struct kv_turn {
     uint32_t brief_count;  /* kv_command_replies_briefly */
     uint32_t fast_read_count;
     uint32_t unordered_count; /* the latest entries of a bulk turn, which did not need it */
+    uint32_t spanning_count;  /* the entries of a bulk turn that are for several partitions */
     uint32_t capacity;
     struct kv_turn_entry *entries, first_entries[64];
 };
