@@ -125,6 +125,7 @@ struct sim_plan {
     bool api;                  /* and call the management API, which the nodes then serve */
     bool leaks;                /* an orderly end must free everything, and the run ends with one */
     bool calm;                 /* nothing goes wrong, so nothing may fail or wait (oracle_calm.c) */
+    bool splits;               /* a dense run that is only about splits */
     bool dense;                /* a short run with busy clients and many brief faults (dense.c) */
     bool large;                /* slow copies on nearly full nodes (operator/large.c) */
     uint32_t loaded_per_mille; /* of the paths for high load are always on */

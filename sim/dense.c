@@ -61,6 +61,19 @@ draw_partitions(struct sim_plan *plan, struct prng *random)
         prng_chance(random, 1, 2) ? 0 : (uint32_t)prng_range(random, 200, 700);
 }
 
+/* The cluster begins without a map, so that its first split has data, clients and faults too. */
+static void
+draw_splits(struct sim_plan *plan, struct prng *random)
+{
+    plan->faults_from_ns = SIM_TIME_START + FORMED_NS;
+    plan->safety_ns = FORMED_NS + FAULTS_NS;
+    plan->partitions_by_flag = false;
+    plan->partition_count = (uint32_t)prng_range(random, 2, 4);
+    plan->layout_gap_ns_max = FORMED_NS;
+    plan->client_count = SIM_TEAM_CLIENTS;
+    plan->strike_after_count = 0;
+}
+
 void
 sim_dense_draw(struct sim_plan *plan)
 {
@@ -84,6 +97,8 @@ sim_dense_draw(struct sim_plan *plan)
         draw_partitions(plan, &random);
     else if (prng_chance(&random, 1, 2))
         memcpy(plan->weights, weights, sizeof(weights));
+    if (plan->partitions && plan->splits)
+        draw_splits(plan, &random);
     if (!plan->careless)
         return;
     /* Here the operators' commands are what is dense, and a few clients show what they break. */
@@ -144,7 +159,7 @@ sim_dense_turn(const struct sim_cluster *cluster, uint64_t dice)
 {
     if (!cluster->plan.dense || transactions_below(cluster->plan.partitions ? 32 : 8) == 0)
         return dice;
-    if (!cluster->faults_on || !cluster->plan.partitions)
+    if (!cluster->faults_on || !cluster->plan.partitions || cluster->plan.splits)
         return cluster->faults_on ? dice : DICE_RECORDED;
     return cluster->world.now_ns < cluster->plan.faults_from_ns ? DICE_RECORDED : DICE_TRANSACTION;
 }

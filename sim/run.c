@@ -214,6 +214,7 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
     if (set.dense) {
         plan->members = set.members;
         plan->careless = set.careless;
+        plan->splits = set.splits;
         sim_dense_draw(plan);
         plan->safety_ns = options->seconds ? options->seconds * SIM_SECOND : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;

@@ -57,6 +57,8 @@ static const struct row rows[] = {
      "paths for high load that are always on"},
     {"dense", KIND_SWITCH, IN_PLAN(dense), 0, 1, 1,
      "a short run on three nodes, with busy clients and many brief faults"},
+    {"splits", KIND_SWITCH, IN_PLAN(splits), 0, 1, 1,
+     "with dense and --partitions: split all the time, and strike at each step"},
     {"large", KIND_SWITCH, IN_PLAN(large), 0, 1, 1,
      "no faults, but copies that outlast every timeout, on nodes that are 70 % full"},
     {"layout-gap-ms", KIND_NUMBER, IN_PLAN(layout_gap_ns_max), 20, 60000, SIM_MS,

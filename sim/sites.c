@@ -21,6 +21,10 @@ struct transaction {
     bool has_met_point;
 };
 
+/* With the setting `splits`: how often their fault points fire, and their marks bring a fault. */
+#define SPLIT_POINT_PER_MILLE 400
+#define SPLIT_STRIKE_PER_MILLE 30
+
 static struct {
     struct sim_cluster *cluster;
     struct sim_mark_set *reached;
@@ -101,15 +105,20 @@ on_visit(struct sometimes_site *site)
     struct sim_cluster *cluster = run.cluster;
     struct sim_node *node = current_node();
     bool is_troubled = node && cluster->faults_on, is_point = site->kind != SOMETIMES_MARK;
-    if (is_point && !(is_troubled && fires(site)))
+    bool is_aim = is_troubled && cluster->plan.splits && strncmp(site->name, "split.", 6) == 0;
+    bool is_forced = is_aim && site->kind != SOMETIMES_PAUSE && is_point &&
+                     sim_chance(&cluster->world, SPLIT_POINT_PER_MILLE);
+    if (is_point && !is_forced && !(is_troubled && fires(site)))
         return false;
     sim_mark_set_add(run.reached, site->number);
     sim_coverage_mark(site->name, cluster->world.now_ns);
     if (node)
         count_transaction(site->number, is_point && !run.points.points[site->number].is_loaded);
-    if (is_troubled && (is_next_fault_due(site->number) ||
-                        (cluster->plan.strike_per_mille > 0 &&
-                         sim_mark_strikes(&run.points, &cluster->world, site->number, site->name))))
+    if (is_troubled &&
+        (is_next_fault_due(site->number) ||
+         (is_aim && !is_point && sim_chance(&cluster->world, SPLIT_STRIKE_PER_MILLE)) ||
+         (cluster->plan.strike_per_mille > 0 &&
+          sim_mark_strikes(&run.points, &cluster->world, site->number, site->name))))
         sim_faults_strike(node);
     if (site->kind == SOMETIMES_PAUSE)
         sim_point_pause(&run.points, &cluster->world, site->number);

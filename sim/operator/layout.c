@@ -118,7 +118,9 @@ take_turn(struct sim_operator *admin)
     const struct sim_plan *plan = &admin->cluster->plan;
     struct partition_map *map = sim_newest_map(admin->cluster); /* until this fiber suspends */
     char reply[OPERATOR_REPLY_BYTES];
-    uint32_t dice = below(10);
+    uint32_t dice = below(plan->splits ? 4 : 10);
+    if (plan->splits && admin->cluster->world.now_ns < plan->faults_from_ns)
+        return;
     if (!map && !plan->partitions_by_flag)
         operator_ask(admin, reply, "SKEIN REBALANCE PARTITIONS %u REPLICAS %u READ-REPLICAS %u%s",
                      plan->partition_count, plan->replica_count, plan->read_replica_count,

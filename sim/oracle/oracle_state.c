@@ -30,7 +30,10 @@ check_store(const struct oracle_view *view)
 {
     const struct sim_host *host = view->node->host;
     mem_fail_at(0);
-    const char *fault = oracle_store_fault(kv_machine_keys(view->replica->machine));
+    const char *fault = NULL;
+    /* Without a generation it serves nobody. */
+    if (!fence_is_unfinished(view->replica) || fence_offline_generation(view->replica) > 0)
+        fault = oracle_store_fault(kv_machine_keys(view->replica->machine));
     mem_fail_at(host->memory_error_per_mille > 0 ? host->failing_in : 0);
     return fault;
 }

@@ -68,6 +68,9 @@ enum mutation {
     MUTATION_TXN_TIME_IGNORED,      /* each participant commits at its own log time */
     MUTATION_PEEK_UNCHECKED,        /* a read that ignored locks is not validated */
     MUTATION_JOB_BEFORE_DATA,       /* a pipelined push overtakes the writes before it */
+    MUTATION_SPLIT_WATCHES_LATE,    /* a split misses what is written during its scan */
+    MUTATION_SPLIT_KEEPS_REMOVED,   /* a split's deltas lack the removed rows */
+    MUTATION_SPLIT_FIRST_CHILD,     /* a split commits once one of its children has the fence */
     MUTATION_SPLIT_DROPS_LOCKS,     /* the fence of a split releases all locks */
     MUTATION_FREEZE_WITHOUT_FLOOR,  /* FREEZE raises no floor */
     MUTATION_COMMIT_OF_LATE_LOCK,   /* COMMIT applies a record that a late LOCK has made */

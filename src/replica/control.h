@@ -21,7 +21,8 @@ enum control_kind {
     CONTROL_TAGGED, /* proposal metadata, then a command of the state machine */
     CONTROL_FENCE,  /* these two: replica/fence.h */
     CONTROL_MAP,
-    CONTROL_DIGEST /* replica/digest.h */
+    CONTROL_DIGEST, /* replica/digest.h */
+    CONTROL_DELTA   /* replica/divide.h */
 };
 
 /* ---- commands (session/control_command.c) ---- */

@@ -76,6 +76,11 @@ void fence_await(struct replica *replica, uint32_t generation);
 /* fence_set_disposable - whether @replica is the copy in a split that is not committed. Such a copy
  * applies an entry only while spare_allows_copy. */
 void fence_set_disposable(struct replica *replica, bool is_disposable);
+/* fence_is_unfinished - whether @replica is a split's child whose rows may contradict each other
+ * (replica/divide.h). It need not be started. */
+bool fence_is_unfinished(const struct replica *replica);
+/* fence_note_pruned - @replica has dropped its children's keys, so a checkpoint may free much. */
+void fence_note_pruned(struct replica *replica);
 /* fence_is_missing - whether the log is known to hold no fence of @generation or a later one. */
 bool fence_is_missing(const struct replica *replica, uint32_t generation);
 

@@ -35,6 +35,7 @@ struct replica_edition {
 
 struct log_timer_ops;
 struct replica;
+struct replica_divide_ops;
 struct store_size;
 struct table_range;
 struct txn_locks;
@@ -171,6 +172,8 @@ struct replica_machine_ops {
     bool saves_overlap;
     const struct replica_resolver_ops *resolver;
     const struct replica_upgrade_ops *upgrade;
+    /* Without it, each child of a split begins as a whole copy. It needs `failure`. */
+    const struct replica_divide_ops *divide;
     /* The replica runs this timer (replica/log_timer.h) for as long as it is open. */
     const struct log_timer_ops *timer;
     /* attach - right after open: the replica that the machine belongs to. */

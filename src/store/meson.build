@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 store_lib = static_library('skein_store',
   'api.c', 'api_wrap.c', 'gaps.c', 'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
-  'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c',
+  'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c', 'watch.c',
   include_directories: inc, c_args: libraries_only ? [] : ['-DHAVE_LMDB'])
 store = declare_dependency(link_with: store_lib, include_directories: inc, dependencies: base)
 if libraries_only

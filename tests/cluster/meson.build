@@ -120,6 +120,8 @@ if jansson.found() and have_quic
     test('partition/shards_tls', find_program('shards_test.py'), args: [skein_exe, 'tls'],
       suite: ['program', 'full'], timeout: 600)
   endif
+  test('partition/split', find_program('split_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,
     suite: ['program', 'full'], timeout: 600)
   foreach name, run : {'features': ['full', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}

@@ -305,6 +305,7 @@ create(const struct skein_partitions_options *options, const struct skein_machin
     adapter->ops.query = machine_query;
     adapter->ops.txn_edition = options->transaction_edition;
     adapter->ops.blocker = machine_blocker;
+    adapter->ops.divide = adapter->extras.routing_key ? &partition_table_divide_ops : NULL;
     node->lock = -1;
     return node;
 }

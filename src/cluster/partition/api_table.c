@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/partition/api_table.h"
 
+#include "replica/divide.h"
 #include "store/api.h"
 
 /* Part of the meaning of a log entry, so it must never change. */
@@ -69,3 +70,50 @@ partition_table_drop(struct adapted *adapted, const struct skein_partition_range
     skein_table_cursor_close(cursor);
     skein_table_close(snapshot);
 }
+
+/* ---- splits (replica/divide.h) ---- */
+
+static struct store_table *
+table_of(void *machine)
+{
+    return ((struct skein_table *)((struct adapted *)machine)->user)->store;
+}
+
+static enum divide_row
+locate(void *machine, struct bytes key, struct bytes *out_by)
+{
+    *out_by = routing_key_of(((struct adapted *)machine)->adapter, key.data, key.count);
+    return DIVIDE_ROUTED;
+}
+
+static void
+begin_rows(void *machine, struct bytes fields, bool clears)
+{
+    if (clears)
+        skein_table_clear(((struct adapted *)machine)->user);
+}
+
+static void
+set_row(void *machine, struct bytes key, const struct bytes *value)
+{
+    struct adapted *adapted = machine;
+    struct store_table *table = table_of(machine);
+    int rc = value ? table->ops->put(table, key.data, key.count, *value)
+                   : table->ops->remove(table, key.data, key.count);
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND && adapted->failure == 0)
+        adapted->failure = rc;
+}
+
+static void
+end_rows(void *machine, struct bytes fields, bool is_consistent)
+{
+    struct adapted *adapted = machine;
+    ((struct skein_table *)adapted->user)->version++;
+    adapted->change_count++;
+    skein_wake_all(&adapted->changed);
+    if (is_consistent && adapted->alarm)
+        skein_wake_one(adapted->alarm);
+}
+
+const struct replica_divide_ops partition_table_divide_ops = {
+    .table = table_of, .locate = locate, .begin = begin_rows, .set_row = set_row, .end = end_rows};

@@ -21,4 +21,6 @@ void partition_table_apply(struct adapted *adapted, const struct replica_command
 void partition_table_drop(struct adapted *adapted, const struct skein_partition_range *keep,
                           struct bytes from, struct wire_writer *reply);
 
+extern const struct replica_divide_ops partition_table_divide_ops;
+
 #endif

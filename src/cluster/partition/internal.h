@@ -72,8 +72,9 @@ struct part_replica {
     const struct replica_link_handler *handler; /* NULL unless the replica listens */
     struct skein_scope users; /* fibers that use the replica: calls from elsewhere, and a split */
     uint32_t user_count;
-    uint32_t split_id;    /* the child of the last split that this process began from here */
-    uint32_t opened_with; /* a checksum of the peers that the replica was opened with */
+    uint32_t split_id;       /* the child of the last split that this replica has worked on */
+    struct seeding *seeding; /* for that split, unless this is its source; may be NULL */
+    uint32_t opened_with;    /* a checksum of the peers that the replica was opened with */
     uint64_t opened_ns, transfer_after_ns;
     struct wire_writer prune_cursor;
     uint32_t prune_generation;
@@ -331,6 +332,7 @@ struct partition *part_replica_partition(const struct part_replica *part_replica
 struct replica_peer part_replica_peer(uint32_t node);
 
 /* ---- part_replica_dir.c; all of these suspend ---- */
+#define PART_REPLICA_SEED ".seed"
 /* An entry of the folder `partitions`. */
 struct part_replica_dir {
     char *path;
@@ -339,7 +341,9 @@ struct part_replica_dir {
         PART_REPLICA_DIR_PLAIN,
         PART_REPLICA_DIR_QUARANTINED,
         PART_REPLICA_DIR_COPY,
-        PART_REPLICA_DIR_GONE
+        PART_REPLICA_DIR_GONE,
+        PART_REPLICA_DIR_SEED,
+        PART_REPLICA_DIR_SEED_GONE
     } kind;
 };
 struct part_replica_dirs {

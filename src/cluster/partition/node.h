@@ -22,6 +22,7 @@
 #define PARTITION_VERSIONS_MARK 0xb3u
 
 struct detector;
+struct history_chain;
 struct partition_host;  /* the node */
 struct partition_shard; /* its part on one shard */
 
@@ -35,6 +36,10 @@ struct partition_hooks {
      * rescue_run. */
     int (*rescue)(void *owner, struct rescue_options *options, struct rescue_report *out_report,
                   char out_why[512]);
+    /* Run offline_open with the config for @dir. NULL means that of the template. */
+    int (*open_offline)(void *owner, struct replica **out_replica,
+                        const struct replica_machine_ops *ops, const struct history_chain *chain,
+                        const char *dir, char out_why[512]);
     /* A partition replica is about to be stopped. It may suspend, and may be NULL.
      */
     void (*close)(void *owner, uint32_t id, struct replica *replica);
@@ -194,6 +199,7 @@ enum partition_op {
     PARTITION_MAP_READ,
     PARTITION_MAP_STORE,
     PARTITION_POLL,
+    PARTITION_SEED,
     PARTITION_OP_END
 };
 

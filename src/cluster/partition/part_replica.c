@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "base/sometimes.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/split_seed.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"
 #include "disk/explain.h"
@@ -192,14 +193,20 @@ static int
 open_if_listed(struct part_replica *part_replica, bool is_dispensable, char out_why[512])
 {
     struct identity identity;
-    int found = identity_read(part_replica->dir, &identity, out_why);
     struct partition_map *map = part_replica->shard->map;
+    bool is_child = partition_map_child(map, part_replica->id) != NULL;
+    /* An empty directory would need a snapshot of what this node is about to have. */
+    bool awaits_seed = is_child && (!map->split.begun || map->split.is_seeding);
+    int found = is_child && !awaits_seed ? seeding_adopt(part_replica, out_why) : 0;
+    if (found == 0)
+        found = identity_read(part_replica->dir, &identity, out_why);
+    map = part_replica->shard->map;
     const struct partition *partition = part_replica_partition(part_replica, map);
     if (!partition || skein_cancelled() || awaits_recovery(part_replica))
         return 0;
     bool is_split_source = partition_is_child(map, partition) &&
                            partition->holders[0].node == part_replica->shard->node;
-    if (found == -ENOENT && (is_split_source || !is_wanted(part_replica)))
+    if (found == -ENOENT && (is_split_source || awaits_seed || !is_wanted(part_replica)))
         return 0;
     if (found < 0 && found != -ENOENT && found != -SKEIN_ECORRUPT)
         return found;

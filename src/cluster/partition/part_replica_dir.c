@@ -5,12 +5,13 @@
  *
  *   (none)        in use, or waiting for retire.c
  *   .copy         the temporary checkpoint file of a split
+ *   .seed         the first state of a split's child, until its replica opens
  *   .gone         being deleted
  *   .quarantined  may have writes that no other replica has; only an operator deletes it
  *   .damaged      corrupt, and replaced from other nodes
  *
  * A directory changes its state by one rename, so a crash leaves it in the old state or the new
- * one. part_replicas_sweep deletes *.copy and *.gone at the next start.
+ * one. part_replicas_sweep deletes *.copy, *.seed and *.gone at the next start.
  */
 #include <ctype.h>
 #include <errno.h>
@@ -59,7 +60,10 @@ part_replica_dir_parse(const char *name, struct part_replica_dir *out_dir)
     static const char *const suffixes[] = {[PART_REPLICA_DIR_PLAIN] = "",
                                            [PART_REPLICA_DIR_QUARANTINED] = QUARANTINED,
                                            [PART_REPLICA_DIR_COPY] = ".copy",
-                                           [PART_REPLICA_DIR_GONE] = ".gone"};
+                                           [PART_REPLICA_DIR_GONE] = ".gone",
+                                           [PART_REPLICA_DIR_SEED] = PART_REPLICA_SEED,
+                                           [PART_REPLICA_DIR_SEED_GONE] =
+                                               PART_REPLICA_SEED ".gone"};
     char *end;
     out_dir->id = (uint32_t)strtoul(name, &end, 10);
     if (!isdigit((uint8_t)name[0]) || *end != '-' || !isdigit((uint8_t)end[1]))
@@ -269,11 +273,13 @@ part_replicas_sweep(struct partition_host *host, struct partition_map *map)
     (void)part_replica_dirs_list(host, &dirs);
     for (size_t i = 0; i < dirs.count; i++) {
         const struct part_replica_dir *dir = &dirs.list[i];
-        sometimes_if(dir->kind == PART_REPLICA_DIR_COPY, "split.copy_left_by_crash");
+        sometimes_if(dir->kind == PART_REPLICA_DIR_SEED, "split.copy_left_by_crash");
         sometimes_if(dir->kind == PART_REPLICA_DIR_GONE, "move.deletion_interrupted");
         if (dir->kind == PART_REPLICA_DIR_COPY)
             (void)!skein_file_unlink(dir->path, 0);
-        else if (dir->kind == PART_REPLICA_DIR_GONE)
+        else if (dir->kind == PART_REPLICA_DIR_SEED)
+            part_replica_dir_remove(dir->path);
+        else if (dir->kind == PART_REPLICA_DIR_GONE || dir->kind == PART_REPLICA_DIR_SEED_GONE)
             (void)!skein_file_remove_tree(dir->path);
         if (dir->kind != PART_REPLICA_DIR_PLAIN || dir->since > map->epoch ||
             partition_map_find(map, dir->id))

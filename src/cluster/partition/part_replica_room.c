@@ -10,7 +10,6 @@
 
 #define BARRIER_NS (250 * PARTITION_MS)
 /* A smaller loss is not worth a checkpoint. */
-#define SHRUNK_BYTES_MIN (UINT64_C(1) << 20)
 
 enum partition_contents
 partition_contents(struct partition_shard *shard, uint32_t id)
@@ -40,8 +39,6 @@ part_replica_follow_pruning(struct part_replica *part_replica)
         return;
     uint32_t generation = partition->generation;
     bool is_splitting = shard->map->split.pending && shard->map->split.parent == partition->id;
-    /* A parent that is split in several passes would be written after each. */
-    bool is_final = partition_is_empty(shard->map, partition) || !shard->map->rebalancing;
     if (is_splitting || pruned->generation != generation)
         pruned->peak_bytes = amount_max(pruned->peak_bytes, measure_bytes(shard->host, replica));
     if (is_splitting || partition->pruning)
@@ -55,9 +52,7 @@ part_replica_follow_pruning(struct part_replica *part_replica)
         return;
     uint64_t lost_bytes = amount_less(pruned->peak_bytes, measure_bytes(shard->host, replica));
     pruned->has_shrunk |= lost_bytes > amount_max(pruned->peak_bytes / 32, PARTITION_SMALL_BYTES);
-    if (!is_final)
-        return;
-    if (lost_bytes > amount_max(pruned->peak_bytes / 3, SHRUNK_BYTES_MIN))
-        replica_want_checkpoint(replica);
+    if (lost_bytes > PARTITION_SMALL_BYTES)
+        fence_note_pruned(replica);
     pruned->peak_bytes = 0;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A split, as its source replica performs it (docs/design/0045-partitions.md). The source is the
- * replica of the parent on the node that is the first holder of the child.
+ * A split, as its source replica performs it (docs/design/0094-splits.md). The source is the
+ * replica of the parent on the node that is the first holder of the children.
  *
  *   CLAIMING -> COPYING -> ELECTING -> CATCHING_UP -> FENCING -> DRAINING -> COMMITTING -> DONE
  *
@@ -10,178 +10,54 @@
  * and abort are both a compare-and-swap of the map, so exactly one of them happens. The comment on
  * each step says what a crash in it leaves behind.
  */
+#include "cluster/partition/split.h"
+
 #include <stdio.h>
 #include <string.h>
 
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
-#include "cluster/partition/internal.h"
+#include "cluster/partition/split_seed.h"
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
-#include "replica/snapshot/backup.h"
-#include "replica/wire/entry.h"
-#include "skein/file.h"
 
-#define STEP_NS (3 * PARTITION_SECOND)
 #define PAUSE_NS (10 * PARTITION_MS)
-#define PIECE_BYTES ((size_t)256 << 10)
-#define REPLAY_BYTES ((size_t)4 << 20)
+/* Before the fence nobody waits for a batch of rows, and an abort would waste the seeds. */
+#define PATIENT_NS (10 * PARTITION_SECOND)
 /* The parent is fenced only when so little remains to be fed that the pause is short. */
 #define CAUGHT_UP_BYTES ((size_t)1 << 20)
 
-enum split_state {
-    SPLIT_CLAIMING,    /* the map records that this process does the work */
-    SPLIT_COPYING,     /* a checkpoint of the parent becomes a Raft cluster of one member */
-    SPLIT_ELECTING,    /* the child is opened, and elects the source */
-    SPLIT_CATCHING_UP, /* it is fed what the parent applies, and adds its other members */
-    SPLIT_FENCING,     /* the parent stops serving the old map; requests wait from here on */
-    SPLIT_DRAINING,    /* the child is fed the rest, up to and including the fence */
-    SPLIT_COMMITTING,  /* the map gives the child its keys */
-    SPLIT_DONE
-};
-
-struct split {
-    enum split_state state;
-    struct fence_tap tap;
-    struct part_replica *parent;
-    struct partition_shard *shard;
-    struct replica *replica;
-    struct partition child;  /* as the map had it when the split began */
-    char *dir;               /* the child's data directory */
-    struct raft_entry *tail; /* applied by the parent, and not yet fed */
-    size_t tail_count, tail_capacity, tail_bytes;
-    struct skein_waitq grown;
-    bool is_tapped;
-    bool broken; /* the tail lacks an entry */
-    /* Of the parent's log: the last entries before the tap, seen by it, and in the checkpoint. */
-    uint64_t tap_begin_index, tapped_index, copied_index;
-    uint64_t child_term;       /* the term in which the source leads the child; set by ELECTING */
-    uint32_t child_generation; /* from the child's reply to the last batch */
-    uint64_t fenced_until_ns;  /* set by FENCING: by then the child must have the fence */
-    char why[512];
-
-    struct progress_task task;
-    const char *phase; /* as the restore has last reported it */
-};
-
-static int
-give_up(struct split *split, int code, const char *why)
+int
+split_give_up(struct split *split, int code, const char *why)
 {
     if (!split->why[0])
         snprintf(split->why, sizeof split->why, "%s (%s)", why, skein_error_name(code));
     return code;
 }
 
-static void
-on_entry(struct fence_tap *tap, const struct raft_entry *entry)
-{
-    struct split *split = BASE_CONTAINER_OF(tap, struct split, tap);
-    sometimes_if(entry->index != split->tapped_index + 1, "split.source_installed_snapshot");
-    if (entry->index != ++split->tapped_index)
-        split->broken = give_up(split, -SKEIN_EAGAIN, "the source has installed a snapshot");
-    if (split->tail_bytes > split->shard->part_replica_options.catchup_log_bytes)
-        split->broken = give_up(split, -SKEIN_ETOOBIG, "more is written than --catchup-log-bytes");
-    /* The child's members may be too old for the edition that this entry announces. */
-    if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
-        split->broken = give_up(split, -SKEIN_EAGAIN, "the parent has raised its edition");
-    if (split->broken || entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0)
-        return;
-    skein_assert(split->tail_count == 0 || split->tail[split->tail_count - 1].index < entry->index);
-    mem_grow(&split->tail, &split->tail_capacity, split->tail_count, sizeof *split->tail);
-    split->tail[split->tail_count] = *entry;
-    split->tail[split->tail_count++].data = bytes_ref(entry->data);
-    split->tail_bytes += entry->data.count;
-    skein_wake_all(&split->grown);
-}
-
-static void
-drop_tail(struct split *split, size_t count)
-{
-    skein_assert(count <= split->tail_count);
-    for (size_t i = 0; i < count; i++) {
-        split->tail_bytes -= split->tail[i].data.count;
-        bytes_unref(&split->tail[i].data);
-    }
-    split->tail_count -= count;
-    skein_assert((split->tail_count == 0) == (split->tail_bytes == 0));
-    if (split->tail_count)
-        memmove(split->tail, split->tail + count, split->tail_count * sizeof *split->tail);
-    skein_assert(split->tail_count == 0 || split->tail[0].data.count > 0);
-}
-
 static bool
 is_pending(const struct partition_map *map, uint32_t child)
 {
-    return map->split.pending && map->split.child.id == child;
+    return partition_map_child(map, child) != NULL;
 }
 
-static bool
-goes_on(const struct split *split)
+bool
+split_goes_on(struct split *split)
 {
+    if (!split->parent->replica || !is_pending(split->shard->map, split->id))
+        return false;
     /* If the parent has installed a snapshot, its applied index has jumped past entries that were
-     * never copied to the tail, so the child cannot catch up. */
-    return !split->broken && split->parent->replica &&
-           control_figures(split->replica).applied_index == split->tapped_index &&
-           is_pending(split->shard->map, split->child.id);
-}
-
-static int
-await_checkpoint(struct split *split, struct replica_backup_file *out_file)
-{
-    struct replica *replica = split->replica;
-    struct progress_watch watch = progress_watch_begin(replica_progress(replica), PROGRESS_SAVING);
-    const struct control_figures before = control_figures(replica);
-    int rc;
-    progress_phase(&split->task, "waiting for a checkpoint", 0);
-    do
-        rc = replica_backup_since(replica, before.applied_index, skein_deadline_in(STEP_NS),
-                                  out_file);
-    while (rc == -SKEIN_ETIMEDOUT && goes_on(split) && !progress_has_stalled(&watch) &&
-           control_figures(replica).checkpoint_failure_count <=
-               before.checkpoint_failure_count + PROGRESS_RESTART_COUNT_MAX);
-    return rc;
-}
-
-static void
-on_restored(void *arg, const char *what, uint64_t done_bytes, uint64_t all_bytes)
-{
-    struct split *split = arg;
-    if (what != split->phase)
-        progress_phase(&split->task, split->phase = what, all_bytes);
-    progress_reach(&split->task, done_bytes);
-}
-
-static int
-copy_checkpoint(struct split *split, const char *path)
-{
-    struct replica_backup_file file;
-    int rc = await_checkpoint(split, &file);
-    if (rc < 0)
-        return rc;
-    /* Otherwise the entries between the two would be neither copied nor fed. */
-    skein_assert(file.index >= split->tap_begin_index);
-    progress_phase(&split->task, "copying", file.bytes);
-    uint8_t *piece = mem_alloc(PIECE_BYTES);
-    int handle =
-        skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
-    rc = handle < 0 ? handle : 0;
-    for (uint64_t at = 0; at < file.bytes && rc == 0; at += PIECE_BYTES) {
-        size_t count = file.bytes - at < PIECE_BYTES ? (size_t)(file.bytes - at) : PIECE_BYTES;
-        ssize_t n = skein_file_pread(file.handle, piece, count, at);
-        rc = n < 0 ? (int)n : (size_t)n < count ? -SKEIN_EEOF : 0;
-        if (rc == 0)
-            rc = goes_on(split) ? skein_file_pwrite(handle, piece, count, at, 0) : -SKEIN_ECANCELED;
-        progress_add(&split->task, count);
-    }
-    if (handle >= 0)
-        skein_close(handle);
-    split->copied_index = file.index;
-    replica_backup_close(split->replica, &file);
-    mem_free(piece);
-    return rc;
+     * never copied to the tail, so the children cannot catch up. */
+    if (!split->seeding)
+        return !split->copy.broken &&
+               control_figures(split->replica).applied_index == split->copy.tapped_index;
+    const char *obstacle = divide_obstacle(seeding_divide(split->seeding));
+    if (obstacle)
+        (void)split_give_up(split, -SKEIN_EAGAIN, obstacle);
+    return !obstacle;
 }
 
 /* A request is u64 term (0: any), then u32 bytes and an entry for each. The reply is u64 term, then
@@ -224,97 +100,143 @@ split_serve_replay(struct replica *replica, struct bytes request, struct wire_wr
     return 0;
 }
 
-/* The first replay carries no entries, so it can be repeated until the child has elected its
- * source.
- */
-static int
-replay(struct split *split)
+int
+split_add_entry(struct split *split, struct split_child *child, struct bytes entry)
 {
-    struct wire_writer out = {0};
-    size_t count = 0;
-    skein_assert(split->is_tapped && (split->child_term == 0) == (split->state == SPLIT_ELECTING));
-    wire_put_u64(&out, split->child_term);
-    for (; split->state != SPLIT_ELECTING && count < split->tail_count; count++) {
-        const struct raft_entry *entry = &split->tail[count];
-        if (count > 0 && out.count + entry->data.count > REPLAY_BYTES)
-            break;
-        if (entry->index <= split->copied_index)
-            continue;
-        if (!spare_reserve(&out, entry->data.count)) {
-            wire_writer_deinit(&out);
-            return give_up(split, -SKEIN_ENOMEM, "there is no memory to copy a large entry");
-        }
-        wire_put_u32(&out, (uint32_t)entry->data.count);
-        wire_put_raw(&out, entry->data.data, entry->data.count);
-    }
-    drop_tail(split, count);
-    struct partition_call call = {
-        PARTITION_REPLAY,
-        split->child.id,
-        split->shard->node,
-        {.kind = REPLICA_WRITE, .command = bytes_borrow(out.data, out.count)}};
-    int rc = call_one(split->shard, &call, skein_deadline_in(STEP_NS));
-    wire_writer_deinit(&out);
-    if (rc < 0)
-        return split->state != SPLIT_ELECTING || rc == -SKEIN_EREFUSED
-                   ? give_up(split, rc, "cannot replay entries to the new partition")
-                   : 0;
-    struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
-    split->child_term = wire_get_u64(&in);
-    split->child_generation = wire_get_u32(&in);
-    bytes_unref(&call.call.reply);
+    if (!spare_reserve(&child->batch, entry.count))
+        return split_give_up(split, -SKEIN_ENOMEM, "there is no memory to copy a large entry");
+    wire_put_u32(&child->batch, (uint32_t)entry.count);
+    wire_put_raw(&child->batch, entry.data, entry.count);
+    split->is_idle = false;
     return 0;
 }
 
+static bool
+have_members(const struct split *split)
+{
+    const struct partition_map *map = split->shard->map;
+    for (uint32_t i = 0; i < partition_child_count(map); i++)
+        if (partition_child_at(map, i)->moving)
+            return false;
+    return is_pending(map, split->id);
+}
+
+/* Deltas wait for the members. A row that changes again is then sent once, and no checkpoint of a
+ * child makes the seed of a slower member useless. */
 static int
-replay_until(struct split *split, bool (*is_done)(const struct split *split))
+fill_with_deltas(struct split *split)
+{
+    struct divide *divide = seeding_divide(split->seeding);
+    int rc = have_members(split) ? divide_collect(divide, split->fence_generation) : 0;
+    if (rc < 0)
+        return split_give_up(split, rc, "cannot read the rows that have changed");
+    for (uint32_t i = 0; rc == 0 && i < split->child_count; i++) {
+        struct bytes entry = divide_take_entry(divide, i);
+        if (entry.count > 0)
+            rc = split_add_entry(split, &split->children[i], entry);
+        bytes_unref(&entry);
+    }
+    return rc;
+}
+
+static int
+send_batches(struct split *split)
+{
+    struct partition_call calls[PARTITION_SPLIT_CHILDREN_MAX];
+    bool is_patient = split->seeding && split->state == SPLIT_CATCHING_UP && !split->is_idle;
+    int rc = 0;
+    for (uint32_t i = 0; i < split->child_count; i++) {
+        const struct split_child *child = &split->children[i];
+        calls[i] = (struct partition_call){
+            PARTITION_REPLAY,
+            child->partition->id,
+            split->shard->node,
+            {.kind = REPLICA_WRITE,
+             .command = bytes_borrow(child->batch.data, child->batch.count)}};
+    }
+    partition_call_all(split->shard, calls, split->child_count,
+                       skein_deadline_in(is_patient ? PATIENT_NS : SPLIT_STEP_NS));
+    for (uint32_t i = 0; i < split->child_count; i++) {
+        struct replica_call *call = &calls[i].call;
+        struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
+        if (call->status == 0) {
+            split->children[i].term = wire_get_u64(&in);
+            split->children[i].generation = wire_get_u32(&in);
+        } else if (split->state != SPLIT_ELECTING || call->status == -SKEIN_EREFUSED) {
+            rc = split_give_up(split, call->status, "cannot replay entries to the new partition");
+        }
+        bytes_unref(&call->reply);
+    }
+    return rc;
+}
+
+/* The first batches carry no entries, so they can be repeated until each child has elected its
+ * source. */
+static int
+feed(struct split *split)
 {
     int rc = 0;
+    if (!split_goes_on(split))
+        return split_give_up(split, -SKEIN_ECANCELED, "it was called off");
+    split->is_idle = true;
+    for (uint32_t i = 0; i < split->child_count; i++)
+        wire_put_u64(&split->children[i].batch, split->children[i].term);
+    if (split->state != SPLIT_ELECTING)
+        rc = split->seeding ? fill_with_deltas(split) : split_copy_fill(split);
+    if (rc == 0)
+        rc = send_batches(split);
+    for (uint32_t i = 0; i < split->child_count; i++)
+        wire_writer_deinit(&split->children[i].batch);
+    return rc;
+}
+
+static int
+feed_until(struct split *split, bool (*is_done)(const struct split *split))
+{
+    int rc = 0;
+    split->is_idle = false;
     for (uint64_t begun_ns = skein_now_ns(); rc == 0 && !is_done(split);) {
         uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, PARTITION_MS, PAUSE_NS));
-        if (!goes_on(split))
-            return give_up(split, -SKEIN_ECANCELED, "it was called off");
         /* A source that is cut off from the parent's leader would keep the keys unavailable. */
-        if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns) {
+        if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns &&
+            fence_generation(split->replica) != split->fence_generation) {
             sometimes("split.fence_late");
-            return give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the source");
+            return split_give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the source");
         }
         if (split->state == SPLIT_ELECTING)
             rc = skein_sleep(until_ns);
-        else if (split->tail_count == 0)
+        else if (split->is_idle && split->copy.tail_count == 0)
             rc = skein_wait(&split->grown, until_ns);
         if (rc == 0 || rc == -SKEIN_ETIMEDOUT)
-            rc = replay(split);
+            rc = feed(split);
     }
     return rc;
 }
 
 static bool
-leads_child(const struct split *split)
+leads_children(const struct split *split)
 {
-    return split->child_term != 0;
+    for (uint32_t i = 0; i < split->child_count; i++)
+        if (split->children[i].term == 0)
+            return false;
+    return true;
 }
 
 static bool
-has_caught_up(const struct split *split)
+have_caught_up(const struct split *split)
 {
-    return goes_on(split) && !split->shard->map->split.child.moving &&
-           split->tail_bytes < CAUGHT_UP_BYTES;
+    if (split->seeding)
+        return have_members(split) && divide_has_caught_up(seeding_divide(split->seeding));
+    return have_members(split) && !split->copy.broken && split->copy.tail_bytes < CAUGHT_UP_BYTES;
 }
 
 static bool
-has_fence(const struct split *split)
+have_fence(const struct split *split)
 {
-    return split->child_generation > split->child.generation;
-}
-
-static void
-stop_tapping(struct split *split)
-{
-    if (split->is_tapped)
-        fence_detach_tap(split->replica, &split->tap);
-    split->is_tapped = false;
-    drop_tail(split, split->tail_count);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < split->child_count; i++)
+        count += split->children[i].generation >= split->fence_generation;
+    return count == split->child_count || (count > 0 && mutation_on(MUTATION_SPLIT_FIRST_CHILD));
 }
 
 /* A second copy would be another cluster under the child's number, so only one attempt is made,
@@ -323,9 +245,20 @@ static int
 edit_begin(struct partition_map *map, void *arg)
 {
     const struct split *split = arg;
-    if (!is_pending(map, split->child.id) || map->split.begun)
+    if (!is_pending(map, split->id) || map->split.begun)
         return -SKEIN_EEXIST;
     map->split.begun = true;
+    map->split.is_seeding = split->shard->host->options.replica.machine_ops->divide != NULL;
+    return 1;
+}
+
+static int
+edit_seeded(struct partition_map *map, void *arg)
+{
+    const struct split *split = arg;
+    if (!is_pending(map, split->id) || !map->split.is_seeding)
+        return 0;
+    map->split.is_seeding = false;
     return 1;
 }
 
@@ -333,13 +266,15 @@ static int
 edit_commit(struct partition_map *map, void *arg)
 {
     const struct split *split = arg;
-    if (!is_pending(map, split->child.id)) {
+    if (!is_pending(map, split->id)) {
         sometimes("split.decided_before_commit");
-        return partition_map_find(map, split->child.id) ? 0 : -SKEIN_ECANCELED;
+        return partition_map_find(map, split->id) ? 0 : -SKEIN_ECANCELED;
     }
-    /* The child has all up to the fence, and the parent takes no more writes of the old map. */
-    skein_assert(has_fence(split));
+    /* The children have all up to the fence, and the parent takes no more writes of the old map. */
+    skein_assert(have_fence(split));
     partition_map_commit_split(map);
+    for (uint32_t i = 0; split->seeding && i < split->child_count; i++)
+        partition_map_find(map, split->children[i].partition->id)->pruning = false;
     return 1;
 }
 
@@ -360,47 +295,44 @@ edit_abort(struct partition_map *map, void *arg)
 static int
 claim(struct split *split)
 {
-    int rc = partition_update(split->shard, edit_begin, split, skein_deadline_in(STEP_NS));
+    int rc = partition_update(split->shard, edit_begin, split, skein_deadline_in(SPLIT_STEP_NS));
     if (rc == -SKEIN_EEXIST) {
         sometimes("split.source_restarted");
-        return give_up(split, rc, "its source has restarted");
+        return split_give_up(split, rc, "its source has restarted");
     }
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
-    return rc < 0
-               ? rc
-               : fence_raise(split->replica, split->child.generation, skein_deadline_in(STEP_NS));
+    return rc < 0 ? rc
+                  : fence_raise(split->replica, split->fence_generation - 1,
+                                skein_deadline_in(SPLIT_STEP_NS));
 }
 
-/* A crash leaves the file *.copy, which part_replicas_sweep deletes, and perhaps an incomplete
- * directory. The identity file is written last, and the child is not opened without it. */
+static int
+write_first_states(struct split *split)
+{
+    if (!split->shard->host->options.replica.machine_ops->divide)
+        return split_copy_begin(split);
+    /* The claim may have raised the edition just now. */
+    int rc = control_catch_up(split->replica, skein_deadline_in(SPLIT_STEP_NS));
+    if (rc == 0 && !divide_is_offered(split->replica)) {
+        if (split->child_count == 1)
+            return split_copy_begin(split);
+        return split_give_up(split, -SKEIN_EFORMAT, "a member of the parent has not been upgraded");
+    }
+    if (rc < 0 || (rc = seeding_open(&split->seeding, split->parent, split->map)) < 0)
+        return split_give_up(split, rc, "the parent is not ready");
+    rc = seeding_run(split->seeding, split->why);
+    return split_goes_on(split) ? rc : split_give_up(split, -SKEIN_ECANCELED, "it was called off");
+}
+
+/* A crash leaves files that no replica has opened, and that the next start deletes. */
 static int
 copy(struct split *split)
 {
-    struct checkpoint_info info;
-    char path[4096], name[32], why[512] = "";
-    uint32_t group_count;
-    snprintf(path, sizeof path, "%.4000s.copy", split->dir);
-    snprintf(name, sizeof name, "partition-%u", split->child.id);
-    struct backup_restore restore = {
-        .path = path, .data_dir = split->dir, .cluster_name = name, .node = split->shard->node};
-    int rc = fence_attach_tap(split->replica, &split->tap, &split->tapped_index);
-    if (rc < 0)
-        return give_up(split, rc, "the parent is not ready");
-    split->is_tapped = true;
-    split->tap_begin_index = split->tapped_index;
-    const struct backup_progress report = {on_restored, split};
-    restore.progress = &report;
-    replica_progress_begin(split->replica, &split->task, PROGRESS_SPLIT, 0);
-    if ((rc = partition_make_dir(split->shard->host)) == 0 &&
-        (rc = copy_checkpoint(split, path)) == 0 &&
-        (rc = backup_restore(&restore, &info, &group_count, why)) < 0 && !split->why[0])
-        memcpy(split->why, why, sizeof why);
-    progress_end(&split->task);
+    int rc = write_first_states(split);
     buggify_pause("split.after_copy");
-    skein_shield(true);
-    (void)!skein_file_unlink(path, 0);
-    skein_shield(false);
-    return rc;
+    if (rc < 0 || !split->shard->host->options.replica.machine_ops->divide)
+        return rc;
+    return partition_update(split->shard, edit_seeded, split, skein_deadline_in(PATIENT_NS));
 }
 
 /* A crash from here on leaves a child that runs again after the restart. No map routes a request to
@@ -408,19 +340,19 @@ copy(struct split *split)
 static int
 elect(struct split *split)
 {
-    return replay_until(split, leads_child);
+    return feed_until(split, leads_children);
 }
 
-/* A crash loses the tail, which was only in memory. Other nodes may have replicas of the child by
+/* A crash loses what was still to be fed. Other nodes may have replicas of the child by
  * now, and may elect a leader, but nobody sends it entries. The parent has served throughout. */
 static int
 catch_up(struct split *split)
 {
-    int rc = replay_until(split, has_caught_up);
+    int rc = feed_until(split, have_caught_up);
     /* Catch up with the parent's leader now, because any lag would lengthen the pause. */
-    if (rc == 0 && (rc = control_catch_up(split->replica, skein_deadline_in(STEP_NS))) == 0)
-        rc = replay(split);
-    return rc < 0 ? rc : replay_until(split, has_caught_up);
+    if (rc == 0 && (rc = control_catch_up(split->replica, skein_deadline_in(SPLIT_STEP_NS))) == 0)
+        rc = feed(split);
+    return rc < 0 ? rc : feed_until(split, have_caught_up);
 }
 
 /* After a crash or an error nobody knows whether the fence is committed, and it may yet be. So an
@@ -429,12 +361,9 @@ catch_up(struct split *split)
 static int
 fence(struct split *split)
 {
-    skein_assert(has_caught_up(split));
-    split->fenced_until_ns = skein_deadline_in(STEP_NS);
-    int rc = fence_raise(split->replica, split->child.generation + 1, split->fenced_until_ns);
-    if (mutation_on(MUTATION_LOST_TAIL) && split->tail_count > 1)
-        drop_tail(split, 1);
-    return rc;
+    skein_assert(have_caught_up(split));
+    split->fenced_until_ns = skein_deadline_in(SPLIT_STEP_NS);
+    return fence_raise(split->replica, split->fence_generation, split->fenced_until_ns);
 }
 
 /* A crash leaves the parent fenced, so its keys are unavailable until the abort. If the source
@@ -446,18 +375,18 @@ drain(struct split *split)
     if (buggify("split.short_fence_time"))
         split->fenced_until_ns = skein_now_ns();
     buggify_pause("split.after_fence");
-    return replay_until(split, has_fence);
+    return feed_until(split, have_fence);
 }
 
 /* A crash before the map is stored is as in DRAINING. A store that is still in flight races with
  * the abort, and the loser finds the split no longer pending. After the store nothing depends on
- * the source: a majority of the child has the fence, and the leaders of both halves prune. */
+ * the source: a majority of each child has the fence, and the parent's leader prunes. */
 static int
 commit(struct split *split)
 {
-    stop_tapping(split);
+    split_copy_end(split);
     buggify_pause("split.before_commit");
-    return partition_update(split->shard, edit_commit, split, skein_deadline_in(STEP_NS));
+    return partition_update(split->shard, edit_commit, split, skein_deadline_in(SPLIT_STEP_NS));
 }
 
 static const struct {
@@ -478,9 +407,9 @@ static const struct {
 static int64_t
 remove_unclaimed_copy(void *arg)
 {
-    const struct split *split = arg;
-    if (!part_replica_find(partition_host_shard(split->shard->host), split->child.id))
-        part_replica_dir_remove(split->dir);
+    const struct split_child *child = arg;
+    if (!part_replica_find(partition_host_shard(child->host), child->partition->id))
+        part_replica_dir_remove(child->dir);
     return 0;
 }
 
@@ -498,22 +427,27 @@ abort_split(struct split *split)
     sometimes_if(split->state == SPLIT_FENCING, "split.aborted_fencing");
     sometimes_if(split->state == SPLIT_DRAINING, "split.aborted_draining");
     sometimes_if(split->state == SPLIT_COMMITTING, "split.aborted_committing");
-    stop_tapping(split);
+    /* In CLAIMING the directory is that of an earlier process, and may have the fence. */
+    bool has_copied =
+        !split->seeding && (split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING);
+    /* The root may be out of reach for long, and the parent would keep old rows meanwhile. */
+    if (split->seeding)
+        seeding_leave_parent(split->seeding);
+    split_copy_end(split);
     obs_log(OBS_WARN, "partition", "split aborted", "node=%u parent=%u child=%u state=%s why=%s",
-            shard->node, split->parent->id, split->child.id, steps[split->state].name,
+            shard->node, split->parent->id, split->id, steps[split->state].name,
             obs_quote(quoted, sizeof quoted, split->why, strlen(split->why)));
-    if (is_pending(shard->map, split->child.id))
-        outlook_note_abort(shard->host, split->child.id, split->why);
-    while (is_pending(shard->map, split->child.id) &&
-           partition_update(shard, edit_abort, &split->child.id, skein_deadline_in(STEP_NS)) < 0 &&
+    if (is_pending(shard->map, split->id))
+        outlook_note_abort(shard->host, split->id, split->why);
+    while (is_pending(shard->map, split->id) &&
+           partition_update(shard, edit_abort, &split->id, skein_deadline_in(SPLIT_STEP_NS)) < 0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
-    /* In CLAIMING the directory is that of an earlier process, and may have the fence. */
-    bool has_copied = split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING;
-    if (has_copied && !partition_map_find(shard->map, split->child.id))
-        partition_on_shard(partition_shard_of(shard->host, split->child.lane),
-                           remove_unclaimed_copy, split);
-    if (is_pending(shard->map, split->child.id))
+    for (uint32_t i = 0;
+         has_copied && !partition_map_find(shard->map, split->id) && i < split->child_count; i++)
+        partition_on_shard(partition_shard_of(shard->host, split->children[i].partition->lane),
+                           remove_unclaimed_copy, &split->children[i]);
+    if (is_pending(shard->map, split->id))
         split->parent->split_id = 0;
 }
 
@@ -522,25 +456,32 @@ split_main(void *arg)
 {
     struct split *split = arg;
     int rc = 0;
-    split->dir = partition_replica_dir(split->shard->host->options.replica.data_dir,
-                                       split->child.id, split->child.holders[0].since);
+    for (uint32_t i = 0; i < split->child_count; i++) {
+        const struct partition *child = partition_child_at(split->map, i);
+        struct partition_host *host = split->shard->host;
+        split->children[i] =
+            (struct split_child){child, host,
+                                 partition_replica_dir(host->options.replica.data_dir, child->id,
+                                                       child->holders[0].since)};
+    }
     while (split->state != SPLIT_DONE && (rc = steps[split->state].run(split)) == 0) {
         split->state++;
-        /* No entry of the parent may pass unseen between the checkpoint and the fence. */
-        skein_assert(split->is_tapped ==
-                     (split->state > SPLIT_COPYING && split->state < SPLIT_DONE));
-        skein_assert(leads_child(split) == (split->state > SPLIT_ELECTING));
+        sometimes("split.step");
+        skein_assert(leads_children(split) == (split->state > SPLIT_ELECTING));
     }
     if (rc < 0) {
-        (void)give_up(split, rc, steps[split->state].failure);
+        (void)split_give_up(split, rc, steps[split->state].failure);
         abort_split(split);
     } else {
-        obs_log(OBS_INFO, "partition", "split", "node=%u parent=%u child=%u", split->shard->node,
-                split->parent->id, split->child.id);
+        for (uint32_t i = 0; i < split->child_count; i++)
+            obs_log(OBS_INFO, "partition", "split", "node=%u parent=%u child=%u",
+                    split->shard->node, split->parent->id, split->children[i].partition->id);
     }
-    skein_assert(!split->is_tapped && split->tail_count == 0);
-    mem_free(split->dir);
-    mem_free(split->tail);
+    seeding_close(split->seeding);
+    for (uint32_t i = 0; i < split->child_count; i++)
+        mem_free(split->children[i].dir);
+    partition_map_unref(split->map);
+    mem_free(split->copy.tail);
     mem_free(split);
 }
 
@@ -563,7 +504,8 @@ split_tend_copy(struct part_replica *part_replica)
     else
         return;
     outlook_note_abort(shard->host, shard->map->split.child.id, why);
-    if (partition_update(shard, edit_abort, &part_replica->id, skein_deadline_in(STEP_NS)) >= 0 &&
+    if (partition_update(shard, edit_abort, &part_replica->id, skein_deadline_in(SPLIT_STEP_NS)) >=
+            0 &&
         !partition_map_find(shard->map, part_replica->id))
         obs_log(OBS_WARN, "partition", "split aborted",
                 "node=%u child=%u why=\"%s\" "
@@ -580,14 +522,17 @@ split_follow_map(struct part_replica *part_replica)
         pending->child.holders[0].node != part_replica->shard->node)
         return;
     struct split *split = mem_alloc(sizeof *split);
-    *split = (struct split){.tap = {on_entry},
-                            .parent = part_replica,
+    *split = (struct split){.parent = part_replica,
                             .shard = part_replica->shard,
                             .replica = part_replica->replica,
-                            .child = pending->child};
+                            .id = pending->child.id,
+                            .fence_generation = pending->child.generation + 1,
+                            .child_count = partition_child_count(part_replica->shard->map)};
     skein_waitq_init(&split->grown);
-    if (skein_spawn(&part_replica->users, "split", split_main, split, SKEIN_STACK_LARGE) == 0)
-        part_replica->split_id = pending->child.id;
-    else
+    if (skein_spawn(&part_replica->users, "split", split_main, split, SKEIN_STACK_LARGE) < 0) {
         mem_free(split);
+        return;
+    }
+    split->map = partition_map_ref(part_replica->shard->map);
+    part_replica->split_id = pending->child.id;
 }

@@ -342,6 +342,7 @@ struct keyspace_tally {
         uint64_t hash_count, hash_index_count; /* with expiring fields */
     } dbs[KV_DB_COUNT];
     uint64_t garbage_count;
+    bool is_unfinished; /* it has ROW_UNFINISHED, which comes first */
 };
 /* kv_keyspace_check_entry - is the row that was just loaded, in key order, well formed, and does an
  * index entry belong to a key? **Returns** 0 or -SKEIN_ECORRUPT. */

@@ -130,7 +130,8 @@ check_key(struct keyspace *keys, struct bytes row, struct bytes value, struct ke
         tally->dbs[parts.db].key_count++;
         tally->dbs[parts.db].expiring_count += entry.expiry_ms != 0;
         tally->dbs[parts.db].hash_count += entry.field_expiry_ms != 0;
-        return !entry.field_expiry_ms || is_in_field_index(keys, &parts, entry.field_expiry_ms);
+        return !entry.field_expiry_ms || tally->is_unfinished ||
+               is_in_field_index(keys, &parts, entry.field_expiry_ms);
     }
     return true;
 }
@@ -149,7 +150,7 @@ check_index(struct keyspace *keys, struct bytes row, struct keyspace_tally *tall
     kv_keyspace_entry_deinit(&entry);
     keys->db = 0;
     tally->dbs[parts.db].index_count++;
-    return valid;
+    return valid || tally->is_unfinished;
 }
 
 static bool
@@ -170,6 +171,9 @@ check_row(struct keyspace *keys, struct bytes key, struct bytes value, struct ke
     case ROW_PAGE:
         return key.count == ROW_PAGE_KEY_BYTES &&
                kv_tree_page_ok((struct kv_arg){value.data, value.count});
+    case ROW_UNFINISHED:
+        tally->is_unfinished = true;
+        return key.count == 1 && value.count == 0;
     case ROW_GARBAGE:
         tally->garbage_count++;
         return key.count >= 2 && key.count <= 2 + ROW_ID_BYTES;
@@ -191,11 +195,11 @@ kv_keyspace_loaded(struct keyspace *keys, const struct keyspace_tally *tally)
     kv_plain_count_keys(keys, tally->dbs[0].index_count);
     for (size_t i = 0; i < KV_DB_COUNT; i++) {
         struct keyspace_db *db = &keys->dbs[i];
-        if (tally->dbs[i].expiring_count != tally->dbs[i].index_count ||
-            tally->dbs[i].hash_count != tally->dbs[i].hash_index_count ||
-            db->key_count != tally->dbs[i].key_count)
+        bool indexes_match = tally->dbs[i].expiring_count == tally->dbs[i].index_count &&
+                             tally->dbs[i].hash_count == tally->dbs[i].hash_index_count;
+        if (!(indexes_match || tally->is_unfinished) || db->key_count != tally->dbs[i].key_count)
             return -SKEIN_ECORRUPT;
-        db->expiring_count = tally->dbs[i].expiring_count;
+        db->expiring_count = tally->dbs[i].index_count;
         db->counted = db->counted_ms = 0;
     }
     keys->field_expiry_ms = 0;

@@ -124,4 +124,7 @@ bool kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t 
 int kv_machine_persist(void *opaque, struct bytes note);
 int kv_machine_note(void *opaque, struct bytes *out_note);
 
+/* machine_divide.c */
+extern const struct replica_divide_ops kv_machine_divide_ops;
+
 #endif

@@ -8,6 +8,7 @@
 /* The rows of the keyspace's table (keyspace.h), for the files that implement it. */
 
 /* The first byte of a row's key. In spaces other than 0, keys and the index use the next letter. */
+#define ROW_UNFINISHED 'e' /* alone: a split's child, whose indexes need not match its keys yet */
 #define ROW_META 'f'
 #define ROW_GARBAGE 'g'
 #define ROW_FIELDS 'h' /* always with its space */

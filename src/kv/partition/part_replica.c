@@ -8,6 +8,7 @@
 #include "kv/machine/exec.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
+#include "replica/driver/offline.h"
 #include "replica/fence.h"
 #include "replica/inspect.h"
 #include "skein/metrics.h"
@@ -107,6 +108,15 @@ kv_part_replica_rescue(void *owner, struct rescue_options *options,
     int rc = rescue_run(options, out_report, out_why);
     options->machine_config = NULL;
     return rc;
+}
+
+int
+kv_part_replica_open_offline(void *owner, struct replica **out_replica,
+                             const struct replica_machine_ops *ops,
+                             const struct history_chain *chain, const char *dir, char out_why[512])
+{
+    struct kv_machine_config machine = machine_for(owner, dir, out_why);
+    return offline_open(out_replica, ops, &machine, chain, dir, out_why);
 }
 
 int

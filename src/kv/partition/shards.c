@@ -112,6 +112,7 @@ has_room(void *owner, uint64_t reply_bytes)
 static const struct partition_hooks hooks = {.open = kv_part_replica_open,
                                              .rescue = kv_part_replica_rescue,
                                              .close = kv_part_replica_close,
+                                             .open_offline = kv_part_replica_open_offline,
                                              .prune = kv_part_replica_prune,
                                              .replenish = replenish,
                                              .count_keys = count_keys,

@@ -145,6 +145,10 @@ int kv_part_replica_open(void *shards, uint32_t id, struct replica_options *opti
 int kv_part_replica_rescue(void *shards, struct rescue_options *options,
                            struct rescue_report *out_report, char out_why[512]);
 void kv_part_replica_close(void *shards, uint32_t id, struct replica *replica);
+int kv_part_replica_open_offline(void *owner, struct replica **out_replica,
+                                 const struct replica_machine_ops *ops,
+                                 const struct history_chain *chain, const char *dir,
+                                 char out_why[512]);
 int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t generation,
                           const struct skein_partition_range *keep, struct wire_writer *cursor,
                           uint64_t deadline_ns);

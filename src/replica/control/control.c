@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "replica/compat/edition_raise.h"
+#include "replica/control/delta.h"
 #include "replica/control/internal.h"
 #include "replica/digest/internal.h"
 #include "replica/membership/indexes.h"
@@ -104,6 +105,8 @@ control_take(struct replica *replica, struct replica_command *command, struct by
         bytes_borrow(data.data + SESSIONS_HEAD_BYTES, data.count - SESSIONS_HEAD_BYTES);
     if (kind == CONTROL_DIGEST)
         return digest_take(replica, command->index, body, out_reply);
+    if (kind == CONTROL_DELTA && replica->edition.log >= REPLICA_EDITION_DELTAS)
+        return delta_take(replica, body);
     if (kind != CONTROL_UPDATE && kind != CONTROL_FENCE && kind != CONTROL_MAP)
         return -SKEIN_EINVALID;
     int rc = kind == CONTROL_UPDATE

@@ -122,6 +122,13 @@ fence_set_disposable(struct replica *replica, bool is_disposable)
 }
 
 bool
+fence_is_unfinished(const struct replica *replica)
+{
+    return fence_record_get(replica->sessions->table, FENCE_CHILD_KEY, NULL) ==
+           FENCE_CHILD_UNFINISHED;
+}
+
+bool
 fence_is_missing(const struct replica *replica, uint32_t generation)
 {
     struct raft_status status;

@@ -43,13 +43,20 @@ submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, u
     return rc;
 }
 
+static uint64_t
+next_ms_of(const struct log_timer *timer, struct replica *replica)
+{
+    return fence_is_unfinished(replica) ? UINT64_MAX
+                                        : timer->ops->next_ms(replica_machine(replica));
+}
+
 /* Work that was due before the last applied entry remains. What a transaction has locked stays,
  * however many commands come. */
 static bool
 is_behind(const struct log_timer *timer, struct replica *replica)
 {
     return replica_leads(replica) && !txn_held_locks(replica) &&
-           timer->ops->next_ms(replica_machine(replica)) <= replica_log_time_ms(replica);
+           next_ms_of(timer, replica) <= replica_log_time_ms(replica);
 }
 
 static struct replica *
@@ -69,7 +76,7 @@ fire_due(struct log_timer *timer)
         struct replica *replica = group_of(timer, i);
         if (!replica_leads(replica))
             continue;
-        uint64_t next_ms = timer->ops->next_ms(replica_machine(replica));
+        uint64_t next_ms = next_ms_of(timer, replica);
         uint64_t log_ms = replica_stamp(replica);
         if (next_ms <= log_ms)
             groups[due++] = replica;
@@ -110,7 +117,7 @@ dormant_deadline_ns(const struct log_timer *timer)
     struct replica *replica = timer->replica;
     if (!replica_leads(replica))
         return SKEIN_NEVER;
-    uint64_t next_ms = timer->ops->next_ms(replica_machine(replica));
+    uint64_t next_ms = next_ms_of(timer, replica);
     if (next_ms == UINT64_MAX)
         return SKEIN_NEVER;
     uint64_t log_ms = replica_now_ms(replica), left_ms = next_ms > log_ms ? next_ms - log_ms : 0;

@@ -298,6 +298,13 @@ look_and_make(struct rescue *rescue)
     struct crash_activity *previous = crash_set_activity(&activity);
     rc = take_all(rescue);
     (void)crash_set_activity(previous);
+    if (rc == 0 && rescue->options->confirmed && fence_is_unfinished(host->groups[0])) {
+        snprintf(rescue->why, 512,
+                 "%.300s stopped in the middle of the split that made it, and its rows are of "
+                 "different moments; recover from another node, or restore a backup",
+                 host->data_dir);
+        return -SKEIN_ECORRUPT;
+    }
     if (rc == 0 && rescue->options->confirmed)
         rc = stage(rescue);
     return rc == 0 && rescue->options->confirmed ? rescue_switch(rescue) : rc;

@@ -20,21 +20,33 @@ fence_record_get(struct store_table *table, const char *key, struct bytes *out_r
     return number;
 }
 
+int
+fence_record_child(struct store_table *table, enum fence_child state)
+{
+    const uint8_t number[FENCE_NUMBER_BYTES] = {(uint8_t)state};
+    return table->ops->put(table, FENCE_CHILD_KEY, FENCE_KEY_BYTES,
+                           bytes_borrow(number, sizeof number));
+}
+
 bool
 fence_is_in(struct store_table *table)
 {
     return fence_record_get(table, FENCE_GENERATION_KEY, NULL) > 0 ||
+           fence_record_get(table, FENCE_CHILD_KEY, NULL) > 0 ||
            fence_record_get(table, FENCE_MAP_KEY, NULL) > 0;
 }
 
 bool
 fence_owns(struct bytes key, struct bytes value)
 {
+    if (key.count == FENCE_PIECE_KEY_BYTES)
+        return memcmp(key.data, FENCE_PIECE_KEY, FENCE_KEY_BYTES) == 0;
     if (key.count != FENCE_KEY_BYTES || value.count < FENCE_NUMBER_BYTES)
         return false;
     if (memcmp(key.data, FENCE_MAP_KEY, FENCE_KEY_BYTES) == 0 ||
         memcmp(key.data, FENCE_MIGRATION_KEY, FENCE_KEY_BYTES) == 0)
         return value.count <= FENCE_NUMBER_BYTES + FENCE_MAP_BYTES_MAX;
-    return memcmp(key.data, FENCE_GENERATION_KEY, FENCE_KEY_BYTES) == 0 &&
+    return (memcmp(key.data, FENCE_GENERATION_KEY, FENCE_KEY_BYTES) == 0 ||
+            memcmp(key.data, FENCE_CHILD_KEY, FENCE_KEY_BYTES) == 0) &&
            value.count == FENCE_NUMBER_BYTES;
 }

@@ -41,6 +41,11 @@ struct sessions {
     struct txn_locks locks; /* here, because they are saved and loaded with the sessions */
 };
 
+/* sessions_save_alone, sessions_load_alone - sessions_save and sessions_load, in memory and without
+ * a machine. They do not suspend. */
+int sessions_save_alone(struct sessions *sessions, struct wire_writer *out) SKEIN_MUST_CHECK;
+int sessions_load_alone(struct sessions *sessions, struct bytes data) SKEIN_MUST_CHECK;
+
 /* sessions_record_decode - views in @value. -SKEIN_ECORRUPT: no record. */
 int sessions_record_decode(struct bytes value, struct sessions_record *out_record) SKEIN_MUST_CHECK;
 void sessions_record_encode(struct wire_writer *out, const struct sessions_record *record);

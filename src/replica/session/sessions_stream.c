@@ -197,3 +197,64 @@ sessions_load(struct sessions *sessions, const struct replica_machine_ops *ops, 
     int rc = load_sessions(sessions, source);
     return rc == 0 ? ops->snapshot_load(machine, source) : rc;
 }
+
+/* A stand-in machine, so that sessions_save and sessions_load handle only the sessions. */
+static int
+save_nothing(void *machine, struct replica_sink *sink)
+{
+    return 0;
+}
+
+static int
+load_nothing(void *machine, struct replica_source *source)
+{
+    return 0;
+}
+
+static const struct replica_machine_ops no_machine = {
+    .name = "none", .snapshot_save = save_nothing, .snapshot_load = load_nothing};
+
+struct memory_sink {
+    struct replica_sink base;
+    struct wire_writer out;
+};
+
+static int
+write_memory(struct replica_sink *sink, const void *data, size_t count)
+{
+    wire_put_raw(&BASE_CONTAINER_OF(sink, struct memory_sink, base)->out, data, count);
+    return 0;
+}
+
+struct memory_source {
+    struct replica_source base;
+    struct wire_reader in;
+};
+
+static int
+read_memory(struct replica_source *source, void *data, size_t count)
+{
+    struct memory_source *memory = BASE_CONTAINER_OF(source, struct memory_source, base);
+    const uint8_t *bytes = wire_get_raw(&memory->in, count);
+    if (!bytes)
+        return -SKEIN_EEOF;
+    memcpy(data, bytes, count);
+    return 0;
+}
+
+int
+sessions_save_alone(struct sessions *sessions, struct wire_writer *out)
+{
+    struct memory_sink sink = {.base.write = write_memory, .out = *out};
+    int rc = sessions_save(sessions, &no_machine, NULL, &sink.base);
+    *out = sink.out;
+    return rc;
+}
+
+int
+sessions_load_alone(struct sessions *sessions, struct bytes data)
+{
+    struct memory_source source = {{read_memory}, wire_reader_of(data.data, data.count)};
+    int rc = sessions_load(sessions, &no_machine, NULL, &source.base);
+    return rc == 0 && !wire_done(&source.in) ? -SKEIN_ECORRUPT : rc;
+}

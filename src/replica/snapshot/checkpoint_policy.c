@@ -5,6 +5,7 @@
 #include "base/amount.h"
 #include "raft/inspect.h"
 #include "replica/control.h"
+#include "replica/fence.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/transfer.h"
@@ -108,6 +109,18 @@ is_log_long(const struct replica *replica)
     const struct account_disk disk = account_disk(options->account);
     return bytes >= room_share_of(replica, amount_less(disk.slack_bytes, options->segment_bytes)) &&
            disk.freeable_bytes >= replica->room.needed.bytes;
+}
+
+/* Until then a start would load the dropped keys beside their new partitions. It waits until half
+ * is obsolete, so that any series of splits writes the state at most once more. */
+void
+fence_note_pruned(struct replica *replica)
+{
+    if (persist_is_machines(replica))
+        replica->checkpoint.persist_wanted = true;
+    else if (obsolete_bytes(replica) >= amount_max(replica->room.state_bytes, SHARE_BYTES_MIN))
+        replica->checkpoint.wanted = true;
+    checkpoint_signal(replica);
 }
 
 bool

@@ -10,66 +10,23 @@
 #include "disk/explain.h"
 #include "replica/control.h"
 #include "replica/compat/edition_raise.h"
+#include "replica/session/sessions_internal.h"
 #include "replica/snapshot/persist.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* A stand-in machine, so that sessions_save and sessions_load handle only the sessions. */
-static int
-save_nothing(void *machine, struct replica_sink *sink)
-{
-    return 0;
-}
-
-static int
-load_nothing(void *machine, struct replica_source *source)
-{
-    return 0;
-}
-
-static const struct replica_machine_ops no_machine = {
-    .name = "none", .snapshot_save = save_nothing, .snapshot_load = load_nothing};
-
-struct note_sink {
-    struct replica_sink base;
-    struct wire_writer out;
-};
-
-static int
-write_note(struct replica_sink *sink, const void *data, size_t count)
-{
-    wire_put_raw(&BASE_CONTAINER_OF(sink, struct note_sink, base)->out, data, count);
-    return 0;
-}
-
-struct note_source {
-    struct replica_source base;
-    struct wire_reader in;
-};
-
-static int
-read_note(struct replica_source *source, void *data, size_t count)
-{
-    struct note_source *note = BASE_CONTAINER_OF(source, struct note_source, base);
-    const uint8_t *bytes = wire_get_raw(&note->in, count);
-    if (!bytes)
-        return -SKEIN_EEOF;
-    memcpy(data, bytes, count);
-    return 0;
-}
-
 int
 persist_write(const struct replica_machine_ops *ops, void *machine, struct sessions *sessions,
               const struct checkpoint_info *info)
 {
-    struct note_sink note = {.base.write = write_note};
-    checkpoint_header_encode(wire_put_space(&note.out, CHECKPOINT_UNIT_BYTES), info);
-    int rc = sessions_save(sessions, &no_machine, NULL, &note.base);
+    struct wire_writer note = {0};
+    checkpoint_header_encode(wire_put_space(&note, CHECKPOINT_UNIT_BYTES), info);
+    int rc = sessions_save_alone(sessions, &note);
     if (rc == 0)
-        rc = ops->persist(machine, bytes_borrow(note.out.data, note.out.count));
-    wire_writer_deinit(&note.out);
+        rc = ops->persist(machine, bytes_borrow(note.data, note.count));
+    wire_writer_deinit(&note);
     return rc;
 }
 
@@ -98,10 +55,9 @@ static int
 read_state(struct replica *replica, struct bytes note, struct checkpoint_info *out_info,
            struct roster *out_roster, char out_why[512])
 {
-    struct note_source source = {.base.read = read_note,
-                                 .in = wire_reader_of(note.data, note.count)};
+    struct wire_reader in = wire_reader_of(note.data, note.count);
     uint32_t seed, version;
-    const uint8_t *unit = wire_get_raw(&source.in, CHECKPOINT_UNIT_BYTES);
+    const uint8_t *unit = wire_get_raw(&in, CHECKPOINT_UNIT_BYTES);
     if (!unit)
         return -SKEIN_ECORRUPT;
     int rc = checkpoint_header_decode(unit, out_info, &seed, &version);
@@ -113,9 +69,7 @@ read_state(struct replica *replica, struct bytes note, struct checkpoint_info *o
     if (rc == 0 && out_info->note_bytes)
         rc = roster_decode(bytes_borrow(out_info->note, out_info->note_bytes), out_roster);
     if (rc == 0)
-        rc = sessions_load(replica->sessions, &no_machine, NULL, &source.base);
-    if (rc == 0 && !wire_done(&source.in))
-        rc = -SKEIN_ECORRUPT;
+        rc = sessions_load_alone(replica->sessions, bytes_borrow(in.at, wire_left(&in)));
     return rc;
 }
 

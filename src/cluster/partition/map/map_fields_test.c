@@ -199,6 +199,40 @@ reports_do_not_pile_up(void **state)
     partition_reports_deinit(&reports);
 }
 
+static void
+a_stored_split_into_several_parts_commits(void **state)
+{
+    static const char ending[] = "\1\0\0\0" /* the parent */
+                                 "\2\0\0\0\1\0\0\0\0\0\0\1m\1\1\0\0\0\0\0\0"
+                                 "\1" /* sibling */
+                                 "\3\0\0\0\1\0\0\0\0\0\0\1t\1\1\0\0\0\0\0\0";
+    struct partition_map *map = split_at(SKEIN_PARTITION_RANGES, (struct partition_bound){1, "c"});
+    struct partition child = {.start = {1, "m"}, .holder_count = 1, .holders = {{1}}};
+    struct wire_writer out = {0};
+    partition_map_add_child(map, &map->partitions[1], &child);
+    child.start.data[0] = 't';
+    partition_map_add_child(map, &map->partitions[1], &child);
+    map->split.begun = map->split.is_seeding = true;
+    partition_map_encode(&out, map);
+    partition_map_unref(map);
+    assert_int_equal(out.data[14], 4 + 8 + 64 + 128);
+    assert_memory_equal(out.data + out.count - (sizeof ending - 1), ending, sizeof ending - 1);
+    for (size_t count = 0; count < out.count; count++)
+        assert_null(partition_map_decode(bytes_borrow(out.data, count)));
+    map = partition_map_decode(bytes_borrow(out.data, out.count));
+    assert_true(map && map->split.is_seeding && partition_map_holds(map, 1) == 3);
+    partition_map_commit_split(map);
+    for (uint32_t id = 1; id <= 3; id++) {
+        const struct partition *owner =
+            partition_map_owner(map, &(struct partition_bound){1, {(uint8_t) "lst"[id - 1]}});
+        assert_true(owner->id == id && owner->generation == 2);
+    }
+    out.data[out.count - 9] = 'm'; /* two children with one start */
+    assert_null(partition_map_decode(bytes_borrow(out.data, out.count)));
+    wire_writer_deinit(&out);
+    partition_map_unref(map);
+}
+
 int
 main(void)
 {
@@ -209,6 +243,7 @@ main(void)
         cmocka_unit_test(every_flag_and_key_is_stored),
         cmocka_unit_test(a_demoted_holder_and_spare_copies_are_stored),
         cmocka_unit_test(both_halves_of_a_split_drop_the_keys_of_the_other),
+        cmocka_unit_test(a_stored_split_into_several_parts_commits),
         cmocka_unit_test(key_ranges_have_equal_shares),
         cmocka_unit_test(a_range_of_the_ring_is_halved_exactly),
         cmocka_unit_test(only_another_voter_can_replace_a_replica),

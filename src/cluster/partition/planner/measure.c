@@ -117,6 +117,7 @@ measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer
                             &measuring.led);
     partition_reports_deinit(&measuring.led);
     struct partition_room room = {.is_on_disk = options->replica.machine_ops->persist != NULL,
+                                  .divides = options->replica.machine_ops->divide != NULL,
                                   .held_bytes = measuring.all.bytes,
                                   .limit_bytes =
                                       hooks->limit_bytes ? hooks->limit_bytes(options->owner) : 0,

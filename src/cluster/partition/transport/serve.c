@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The answering side of a call. Each has a fiber, except the plain commands for a replica. */
 #include "cluster/partition/internal.h"
+#include "cluster/partition/split_seed.h"
 #include "cluster/partition/verify_call.h"
 #include "cluster/partition/halted.h"
 #include "replica/control.h"
@@ -153,6 +154,8 @@ execute(struct served *served, struct wire_writer *out)
                                      out, served->deadline_ns);
     if (served->call.op == PARTITION_REPLAY && served->from == served->shard->node)
         return split_serve_replay(replica, request, out, served->deadline_ns);
+    if (served->call.op == PARTITION_SEED)
+        return seeding_serve(served->part_replica, request, out, served->deadline_ns);
     if (served->call.op != PARTITION_GENERATION)
         return -SKEIN_EPROTO;
     int rc = control_catch_up(replica, served->deadline_ns);

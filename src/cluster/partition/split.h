@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_SPLIT_H
+#define PARTITION_SPLIT_H
+
+#include "cluster/partition/internal.h"
+
+/* What split.c and split_copy.c share: a split, on its source. */
+
+#define SPLIT_STEP_NS (3 * PARTITION_SECOND)
+
+enum split_state {
+    SPLIT_CLAIMING,    /* the map records that this process does the work */
+    SPLIT_COPYING,     /* each child gets its first state, as a Raft cluster of one member */
+    SPLIT_ELECTING,    /* the children are opened, and elect the source */
+    SPLIT_CATCHING_UP, /* they add their other members, and are fed what has changed */
+    SPLIT_FENCING,     /* the parent stops serving the old map; requests wait from here on */
+    SPLIT_DRAINING,    /* the children are fed the rest, up to and including the fence */
+    SPLIT_COMMITTING,  /* the map gives the children their keys */
+    SPLIT_DONE
+};
+
+/* For children that begin as whole copies. */
+struct split_copy {
+    struct fence_tap tap;
+    struct raft_entry *tail; /* applied by the parent, and not yet fed */
+    size_t tail_count, tail_capacity, tail_bytes;
+    bool is_tapped;
+    bool broken; /* the tail lacks an entry */
+    /* Of the parent's log: the last entries before the tap, seen by it, and in the checkpoint. */
+    uint64_t tap_begin_index, tapped_index, copied_index;
+    struct progress_task task;
+    const char *phase; /* as the restore has last reported it */
+};
+
+struct split_child {
+    const struct partition *partition;
+    struct partition_host *host;
+    char *dir;
+    uint64_t term;       /* in which the source leads it; set by ELECTING */
+    uint32_t generation; /* from its reply to the last batch */
+    struct wire_writer batch;
+};
+
+struct split {
+    enum split_state state;
+    struct part_replica *parent;
+    struct partition_shard *shard;
+    struct replica *replica;
+    struct partition_map *map; /* as it was when the split began */
+    uint32_t id;               /* of the first child */
+    uint32_t fence_generation;
+    uint32_t child_count;
+    struct split_child children[PARTITION_SPLIT_CHILDREN_MAX];
+    struct seeding *seeding; /* NULL if the children are whole copies */
+    struct split_copy copy;
+    struct skein_waitq grown; /* the copy's tail has */
+    bool is_idle;             /* the last feed had nothing */
+    uint64_t fenced_until_ns; /* set by FENCING: by then the source must have the fence */
+    char why[512];
+};
+
+/* split_give_up - note the reason for the abort, unless there is one. **Returns** @code. */
+int split_give_up(struct split *split, int code, const char *why);
+bool split_goes_on(struct split *split);
+/* split_add_entry - to the next batch of @child. **Returns** 0; -SKEIN_ENOMEM. */
+int split_add_entry(struct split *split, struct split_child *child,
+                    struct bytes entry) SKEIN_MUST_CHECK;
+
+/* ---- split_copy.c ---- */
+/* split_copy_begin - make the children's directories, and begin the tail. Suspends. */
+int split_copy_begin(struct split *split) SKEIN_MUST_CHECK;
+/* split_copy_fill - move the start of the tail to the children's batches. */
+int split_copy_fill(struct split *split) SKEIN_MUST_CHECK;
+void split_copy_end(struct split *split);
+
+#endif

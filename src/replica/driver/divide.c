@@ -1,0 +1,603 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The parent's side of replica/divide.h.
+ *
+ * Invariants, on the source and from the marker on:
+ * - A row that the watch does not list has the same value in its child as here, once the child has
+ *   all deltas so far. The child of an owned row is the one that `owners` has for its prefix.
+ * - `owners` is right for each prefix whose owning row the watch does not list.
+ * So when the fence has ended all writes and the watch is empty, the children have all their rows.
+ */
+#include "replica/divide.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/amount.h"
+#include "base/mem.h"
+#include "base/mutation.h"
+#include "base/sometimes.h"
+#include "base/spare.h"
+#include "disk/explain.h"
+#include "replica/control.h"
+#include "replica/control/delta.h"
+#include "replica/driver/offline.h"
+#include "replica/fence.h"
+#include "replica/history/folder.h"
+#include "replica/session/fence_record.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/snapshot/checkpoint.h"
+#include "replica/snapshot/persist.h"
+#include "replica/state/replica.h"
+#include "replica/wire/entry.h"
+#include "store/watch.h"
+
+#define ALL_PARTS (DIVIDE_STAYS + 1)
+#define SCAN_BYTES ((uint64_t)128 << 10)
+#define COLLECT_BYTES ((uint64_t)1 << 20)
+#define PIECE_BYTES ((size_t)2 << 20)
+/* What a row costs beside its bytes, so that a step over tiny rows is short too. */
+#define ROW_COST_BYTES 64u
+#define CAUGHT_UP_BYTES ((uint64_t)256 << 10)
+#define FRUITLESS_SWEEPS_MAX 4u
+#define RECLAIM_NODES 64u
+/* The history keeps no base of a larger table on disk, or of one above this part of the room. */
+#define HISTORY_TABLE_BYTES_MAX (UINT64_C(1) << 30)
+#define HISTORY_ROOM_PARTS 10u
+
+struct divide {
+    struct fence_tap tap;
+    struct replica *replica;
+    const struct replica_divide_ops *ops;
+    struct store_table *table;
+    struct divide_options options;
+    uint64_t tapped_index;
+    const char *obstacle;
+    struct store_table *owners; /* a prefix -> u8 the place of its child */
+    struct wire_writer fields;
+
+    /* The state at the marker. */
+    struct checkpoint_info info;
+    struct store_snapshot *snapshot; /* NULL after the scan */
+    struct store_cursor *cursor;
+    struct replica_pin pin;
+    uint64_t unscanned_count, scanned_bytes;
+
+    /* Only on the source. A sweep is one pass over the changed rows, in the order of their keys. */
+    struct store_watch watch;
+    struct wire_writer sweep_key;
+    uint64_t sweep_bytes, least_sweep_bytes;
+    uint32_t fruitless_sweep_count;
+    bool has_ended;
+    struct {
+        struct wire_writer bytes;
+        size_t taken_bytes;
+        bool is_unfinished; /* the child will be, after this delta */
+    } deltas[DIVIDE_PARTS_MAX];
+};
+
+static struct bytes
+view_of(const struct wire_writer *writer)
+{
+    return bytes_borrow(writer->count ? writer->data : (const uint8_t *)"", writer->count);
+}
+
+static void
+read_fields(struct divide *divide)
+{
+    divide->fields.count = 0;
+    if (divide->ops->put_fields)
+        divide->ops->put_fields(divide->replica->machine, &divide->fields);
+}
+
+/* ---- the marker: a probe, which has no effect, with the tag as its body ---- */
+
+static bool
+has_marker(const struct divide *divide, struct bytes entry)
+{
+    struct entry_reader reader;
+    if (entry_open(&reader, entry) < 0)
+        return false;
+    while (reader.left > 0) {
+        bool in_session;
+        struct bytes command = entry_next(&reader, &in_session);
+        if (in_session && control_is(command) && command.count == SESSIONS_HEAD_BYTES + 4 &&
+            wire_load(command.data + 8, 8) == CONTROL_PROBE &&
+            wire_load(command.data + SESSIONS_HEAD_BYTES, 4) == divide->options.tag)
+            return true;
+    }
+    return false;
+}
+
+static void
+capture(struct divide *divide)
+{
+    struct store_table *table = divide->table;
+    checkpoint_describe(divide->replica, &divide->info);
+    read_fields(divide);
+    pin_begin(&divide->pin, divide->replica, "split");
+    divide->snapshot = table->ops->snapshot_take(table);
+    divide->unscanned_count = table->ops->snapshot_key_count(divide->snapshot);
+    if (divide->options.is_source)
+        store_watch_init(&divide->watch, table);
+}
+
+static void
+release_snapshot(struct divide *divide)
+{
+    if (!divide->snapshot)
+        return;
+    if (divide->cursor)
+        divide->table->ops->cursor_close(divide->cursor);
+    divide->table->ops->snapshot_release(divide->snapshot);
+    divide->snapshot = NULL;
+    pin_end(&divide->pin);
+}
+
+static void
+on_entry(struct fence_tap *tap, const struct raft_entry *entry)
+{
+    struct divide *divide = BASE_CONTAINER_OF(tap, struct divide, tap);
+    /* After a snapshot the two differ for good, which divide_obstacle reports. */
+    if (entry->index != ++divide->tapped_index || entry->type != RAFT_ENTRY_NORMAL)
+        return;
+    /* The children keep the edition of their seeds. */
+    if (divide_index(divide) && entry_is_word(entry->data))
+        divide->obstacle = "the parent has raised its edition";
+    else if (!divide_index(divide) && has_marker(divide, entry->data))
+        capture(divide);
+}
+
+bool
+divide_is_offered(const struct replica *replica)
+{
+    return replica->host->options.machine_ops->divide && !witness_is_self(replica) &&
+           replica->edition.log >= REPLICA_EDITION_DELTAS;
+}
+
+int
+divide_open(struct divide **out_divide, struct replica *replica,
+            const struct divide_options *options)
+{
+    skein_assert(options->part_count > 0 && options->part_count <= DIVIDE_PARTS_MAX);
+    struct divide *divide = mem_zalloc(sizeof *divide);
+    divide->tap.on_entry = on_entry;
+    int rc = fence_attach_tap(replica, &divide->tap, &divide->tapped_index);
+    if (rc < 0) {
+        mem_free(divide);
+        return rc;
+    }
+    divide->replica = replica;
+    divide->ops = replica->host->options.machine_ops->divide;
+    divide->table = divide->ops->table(replica->machine);
+    divide->options = *options;
+    divide->least_sweep_bytes = UINT64_MAX;
+    rc = store_memtable_open(&divide->owners);
+    skein_assert(rc == 0);
+    *out_divide = divide;
+    return 0;
+}
+
+void
+divide_close(struct divide *divide)
+{
+    if (!divide)
+        return;
+    fence_detach_tap(divide->replica, &divide->tap);
+    release_snapshot(divide);
+    store_watch_deinit(&divide->watch);
+    divide->owners->ops->close(divide->owners);
+    for (uint32_t i = 0; i < divide->options.part_count; i++)
+        wire_writer_deinit(&divide->deltas[i].bytes);
+    wire_writer_deinit(&divide->fields);
+    wire_writer_deinit(&divide->sweep_key);
+    mem_free(divide);
+}
+
+int
+divide_mark(struct divide *divide, uint64_t deadline_ns)
+{
+    struct bytes reply = {0};
+    uint8_t tag[4];
+    wire_store(tag, divide->options.tag, sizeof tag);
+    int rc = control_submit(divide->replica, CONTROL_PROBE, bytes_borrow(tag, sizeof tag),
+                            deadline_ns, &reply);
+    bytes_unref(&reply);
+    return rc == -SKEIN_EINVALID ? 0 : rc;
+}
+
+uint64_t
+divide_index(const struct divide *divide)
+{
+    return divide->info.snapshot.index;
+}
+
+const char *
+divide_obstacle(const struct divide *divide)
+{
+    const struct replica *replica = divide->replica;
+    if (replica->load || replica->applied_index != divide->tapped_index) {
+        sometimes_if(divide->options.is_source, "split.source_installed_snapshot");
+        return "the parent has installed a snapshot";
+    }
+    if (replica_is_halted(replica))
+        return "the parent has halted";
+    if (divide->watch.failure)
+        return "there is no memory to record which rows have changed";
+    return divide->obstacle;
+}
+
+/* ---- where a row goes ---- */
+
+struct place {
+    uint32_t part; /* or DIVIDE_STAYS, or ALL_PARTS */
+    size_t prefix_bytes;
+    uint8_t prefix[DIVIDE_PREFIX_BYTES_MAX]; /* that the row owns */
+};
+
+static uint32_t
+owner_of(const struct divide *divide, struct bytes prefix)
+{
+    struct bytes value;
+    if (divide->owners->ops->get(divide->owners, prefix.data, prefix.count, &value) < 0)
+        return DIVIDE_STAYS;
+    uint32_t part = value.data[0];
+    bytes_unref(&value);
+    return part;
+}
+
+static int
+set_owner(struct divide *divide, const struct place *place)
+{
+    return divide->owners->ops->put(divide->owners, place->prefix, place->prefix_bytes,
+                                    bytes_borrow(&(uint8_t){(uint8_t)place->part}, 1));
+}
+
+static struct place
+place_of(const struct divide *divide, struct bytes key, const struct bytes *value)
+{
+    struct bytes by;
+    enum divide_row kind = divide->ops->locate(divide->replica->machine, key, &by);
+    if (kind == DIVIDE_SHARED)
+        return (struct place){ALL_PARTS};
+    if (kind == DIVIDE_OWNED)
+        return (struct place){owner_of(divide, by)};
+    struct place place = {divide->options.route(divide->options.arg, by)};
+    if (value && divide->ops->owned_prefix)
+        place.prefix_bytes = divide->ops->owned_prefix(key, *value, place.prefix);
+    return place;
+}
+
+/* ---- seeds ---- */
+
+/* Stops while the log still has room, as the receiver of a snapshot does. */
+static int
+check_disk(const struct divide *divide)
+{
+    const struct account_disk disk = account_disk(divide->replica->host->options.account);
+    return disk.freeable_bytes < disk.reserve_bytes / 2 ? -ENOSPC : 0;
+}
+
+/* **Returns** -SKEIN_ENOTFOUND after the last row. */
+static int
+scan_rows(struct divide *divide, struct replica *const *seeds)
+{
+    struct store_table *table = divide->table;
+    struct bytes key = {0}, value;
+    for (uint64_t cost = 0; cost < SCAN_BYTES; cost += ROW_COST_BYTES + key.count + value.count) {
+        int rc = table->ops->cursor_next(divide->cursor, &key, &value);
+        /* A damaged page can hide rows. */
+        if (rc < 0)
+            return rc == -SKEIN_ENOTFOUND && divide->unscanned_count ? -SKEIN_ECORRUPT : rc;
+        divide->unscanned_count--;
+        divide->scanned_bytes += key.count + value.count;
+        const struct place place = place_of(divide, key, &value);
+        if (place.part == DIVIDE_STAYS)
+            continue;
+        if (place.prefix_bytes && (rc = set_owner(divide, &place)) < 0)
+            return rc;
+        /* Tables in memory share large values. One that a file lends would pin its pages. */
+        if (table->ops->disk)
+            value.buf = NULL;
+        if (!value.buf && !spare_allows(value.count))
+            return -SKEIN_ENOMEM;
+        for (uint32_t i = 0; i < divide->options.part_count; i++)
+            if (place.part == i || place.part == ALL_PARTS)
+                divide->ops->set_row(seeds[i]->machine, key, &value);
+    }
+    if (table->ops->disk && table->ops->disk->is_cold(table))
+        table->ops->disk->warm_from(table, key, 2 * SCAN_BYTES);
+    return 0;
+}
+
+static int
+relieve(const struct divide *divide, struct replica *seed)
+{
+    struct store_table *table = divide->ops->table(seed->machine);
+    char why[512] = "";
+    int rc = seed->host->options.machine_ops->failure(seed->machine, why);
+    if (rc == 0 && table->ops->disk)
+        rc = table->ops->disk->relieve(table);
+    return rc < 0 ? rc : check_disk(divide);
+}
+
+int
+divide_scan(struct divide *divide, struct replica *const *seeds, struct progress_task *task,
+            char out_why[512])
+{
+    struct store_table *table = divide->table;
+    skein_assert(divide->snapshot);
+    if (!divide->cursor) {
+        progress_phase(task, "dividing", divide->pin.begun.state_bytes);
+        divide->cursor = table->ops->cursor_drain
+                             ? table->ops->cursor_drain(divide->snapshot)
+                             : table->ops->cursor_open(table, divide->snapshot, "", 0);
+        for (uint32_t i = 0; i < divide->options.part_count; i++)
+            divide->ops->begin(seeds[i]->machine, view_of(&divide->fields), true);
+    }
+    int rc = pin_check(&divide->pin, divide->scanned_bytes, out_why, 512);
+    if (rc < 0)
+        return rc;
+    rc = spare_allows_copy() ? scan_rows(divide, seeds) : -SKEIN_ENOMEM;
+    progress_reach(task, divide->scanned_bytes);
+    if (rc == -SKEIN_ENOTFOUND) {
+        release_snapshot(divide);
+        for (uint32_t i = 0; i < divide->options.part_count; i++)
+            divide->ops->end(seeds[i]->machine, view_of(&divide->fields), true);
+        if (divide->watch.table && mutation_on(MUTATION_SPLIT_WATCHES_LATE))
+            divide->watch.changed->ops->clear(divide->watch.changed);
+        rc = 0;
+    }
+    for (uint32_t i = 0; rc == 0 && i < divide->options.part_count; i++)
+        rc = relieve(divide, seeds[i]);
+    if (rc < 0)
+        return disk_explain(rc, "cannot divide the rows of", divide->replica->dir, out_why);
+    return divide->snapshot != NULL;
+}
+
+struct file_sink {
+    struct replica_sink base;
+    const struct divide *divide;
+    struct progress_task *task;
+    struct checkpoint_writer *writer;
+};
+
+static int
+write_piece(struct replica_sink *base, const void *data, size_t count)
+{
+    struct file_sink *sink = BASE_CONTAINER_OF(base, struct file_sink, base);
+    int rc = skein_cancelled() ? -SKEIN_ECANCELED : check_disk(sink->divide);
+    progress_add(sink->task, count);
+    return rc < 0 ? rc : checkpoint_write(sink->writer, data, count);
+}
+
+/* A table on disk needs no file. But the history would soon ask for one, and a later base would
+ * leave the first moments of the child out. */
+static bool
+is_file_wanted(const struct divide *divide, const struct replica *seed, uint64_t bytes)
+{
+    const struct replica_options *options = &divide->replica->host->options;
+    if (!persist_is_machines(seed))
+        return true;
+    return options->history && options->history->is_on && bytes <= HISTORY_TABLE_BYTES_MAX &&
+           divide->scanned_bytes <=
+               account_disk(options->account).freeable_bytes / HISTORY_ROOM_PARTS;
+}
+
+int
+divide_save(struct divide *divide, struct replica *seed, const struct identity *identity,
+            struct progress_task *task)
+{
+    struct store_table *table = divide->ops->table(seed->machine);
+    struct file_sink sink = {{write_piece}, divide, task};
+    struct checkpoint_info info = divide->info;
+    struct store_stats stats;
+    skein_assert(divide_index(divide) && !divide->snapshot);
+    info.snapshot.config = raft_config_of(identity->map.ids, identity->map.count);
+    info.note_bytes = 0; /* the roster is the parent's */
+    memcpy(info.cluster, identity->map.cluster, sizeof info.cluster);
+    seed->applied_index = info.snapshot.index;
+    seed->edition = edition_unpack(info.edition);
+    table->ops->stats(table, &stats);
+    progress_phase(task, "writing a new partition", stats.data_bytes);
+    int rc = fence_record_child(seed->sessions->table, FENCE_CHILD_CONSISTENT);
+    if (rc == 0 && persist_is_machines(seed))
+        rc = persist_take(seed, &info);
+    if (rc < 0 || !is_file_wanted(divide, seed, stats.data_bytes) ||
+        (rc = checkpoint_create(&sink.writer, seed->dir, &info)) < 0)
+        return rc;
+    rc = sessions_save(seed->sessions, seed->host->options.machine_ops, seed->machine, &sink.base);
+    if (rc == 0)
+        return checkpoint_commit(sink.writer);
+    checkpoint_abort(sink.writer);
+    return rc;
+}
+
+void
+divide_close_seed(struct replica *seed)
+{
+    if (seed && !persist_is_machines(seed)) {
+        struct store_table *table = seed->host->options.machine_ops->divide->table(seed->machine);
+        table->ops->clear(table);
+        while (store_memtable_reclaim(table, RECLAIM_NODES))
+            skein_yield();
+    }
+    offline_close(seed);
+}
+
+/* ---- deltas ---- */
+
+static int
+add_step(struct divide *divide, uint32_t part, enum delta_step kind, struct bytes key,
+         struct bytes value)
+{
+    for (uint32_t i = 0; i < divide->options.part_count; i++) {
+        struct wire_writer *out = &divide->deltas[i].bytes;
+        if (part != i && part != ALL_PARTS)
+            continue;
+        if (out->count == 0)
+            delta_begin(out, false, view_of(&divide->fields));
+        if (!delta_add(out, kind, key, value))
+            return -SKEIN_ENOMEM;
+        divide->sweep_bytes += key.count + value.count;
+    }
+    return 0;
+}
+
+/* The owned rows are new, or have a new owner without having changed, as after a RENAME. */
+static int
+follow_owner(struct divide *divide, const struct place *place)
+{
+    struct store_table *table = divide->table;
+    const struct bytes prefix = bytes_borrow(place->prefix, place->prefix_bytes);
+    uint32_t former = owner_of(divide, prefix);
+    if (former == place->part)
+        return 0;
+    int rc = add_step(divide, former, DELTA_REMOVE_PREFIX, prefix, (struct bytes){0});
+    if (rc < 0 || (rc = set_owner(divide, place)) < 0 || place->part == DIVIDE_STAYS)
+        return rc;
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, prefix.data, prefix.count);
+    struct bytes key, value;
+    while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 && key.count >= prefix.count &&
+           memcmp(key.data, prefix.data, prefix.count) == 0)
+        store_watch_mark(&divide->watch, key);
+    table->ops->cursor_close(cursor);
+    return rc == 0 || rc == -SKEIN_ENOTFOUND ? divide->watch.failure : rc;
+}
+
+static int
+collect_row(struct divide *divide, struct bytes key)
+{
+    struct bytes value = {0};
+    int rc = divide->table->ops->get(divide->table, key.data, key.count, &value);
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+        return rc;
+    bool exists = rc == 0;
+    if (!exists && mutation_on(MUTATION_SPLIT_KEEPS_REMOVED))
+        return 0;
+    const struct place place = place_of(divide, key, exists ? &value : NULL);
+    rc = add_step(divide, place.part, exists ? DELTA_PUT : DELTA_REMOVE, key, value);
+    bytes_unref(&value);
+    divide->sweep_bytes += ROW_COST_BYTES;
+    return rc == 0 && place.prefix_bytes ? follow_owner(divide, &place) : rc;
+}
+
+/* Moves the next changed key from the watch to sweep_key. -SKEIN_ENOTFOUND: the sweep is over. */
+static int
+take_changed(struct divide *divide)
+{
+    struct store_table *changed = divide->watch.changed;
+    struct bytes key = view_of(&divide->sweep_key), value;
+    struct store_cursor *cursor = changed->ops->cursor_open(changed, NULL, key.data, key.count);
+    int rc = changed->ops->cursor_next(cursor, &key, &value);
+    divide->sweep_key.count = 0;
+    if (rc == 0)
+        wire_put_raw(&divide->sweep_key, key.data, key.count);
+    changed->ops->cursor_close(cursor);
+    key = view_of(&divide->sweep_key);
+    return rc < 0 ? rc : changed->ops->remove(changed, key.data, key.count);
+}
+
+static int
+sweep(struct divide *divide)
+{
+    uint64_t until_bytes =
+        divide->sweep_bytes + (buggify("split.small_deltas") ? 300 : COLLECT_BYTES);
+    /* Each read of a table on disk may hold up the shard. */
+    uint64_t until_ns = skein_deadline_in(divide->replica->host->options.tick_ns / 4);
+    int rc;
+    while ((rc = take_changed(divide)) == 0) {
+        rc = collect_row(divide, view_of(&divide->sweep_key));
+        /* The next key above this one, or a large row that keeps changing would stop the sweep. */
+        wire_put_u8(&divide->sweep_key, 0);
+        if (rc < 0 || divide->sweep_bytes >= until_bytes || skein_now_ns() > until_ns)
+            return rc;
+    }
+    if (divide->sweep_bytes < divide->least_sweep_bytes / 8 * 7)
+        divide->least_sweep_bytes = divide->sweep_bytes;
+    else
+        divide->fruitless_sweep_count++;
+    divide->sweep_bytes = 0;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+bool
+divide_has_caught_up(const struct divide *divide)
+{
+    return divide->least_sweep_bytes <= CAUGHT_UP_BYTES ||
+           divide->fruitless_sweep_count >= FRUITLESS_SWEEPS_MAX;
+}
+
+static int
+add_last_step(struct divide *divide)
+{
+    struct wire_writer sessions = {0};
+    int rc = sessions_save_alone(divide->replica->sessions, &sessions);
+    if (rc == 0)
+        rc = add_step(divide, ALL_PARTS, DELTA_LAST, (struct bytes){0}, view_of(&sessions));
+    wire_writer_deinit(&sessions);
+    divide->has_ended = true;
+    return rc;
+}
+
+static void
+end_delta(struct divide *divide, uint32_t part, bool is_consistent)
+{
+    struct wire_writer *out = &divide->deltas[part].bytes;
+    if (out->count == 0 && is_consistent && divide->deltas[part].is_unfinished)
+        delta_begin(out, false, view_of(&divide->fields));
+    if (out->count == 0)
+        return;
+    divide->deltas[part].is_unfinished = !is_consistent;
+    if (is_consistent)
+        out->data[0] |= DELTA_CONSISTENT;
+}
+
+int
+divide_collect(struct divide *divide, uint32_t generation)
+{
+    struct store_watch *watch = &divide->watch;
+    struct store_stats left;
+    skein_assert(watch->table && !divide->snapshot && !divide_obstacle(divide));
+    for (uint32_t i = 0; i < divide->options.part_count; i++)
+        if (divide->deltas[i].bytes.count > 0 || divide->has_ended)
+            return 0;
+    read_fields(divide);
+    if (watch->was_cleared) {
+        watch->was_cleared = false;
+        divide->owners->ops->clear(divide->owners);
+        for (uint32_t i = 0; i < divide->options.part_count; i++)
+            delta_begin(&divide->deltas[i].bytes, true, view_of(&divide->fields));
+    }
+    bool is_fenced = fence_offline_generation(divide->replica) == generation;
+    if (is_fenced && mutation_on(MUTATION_LOST_TAIL))
+        watch->changed->ops->clear(watch->changed);
+    int rc = sweep(divide);
+    watch->changed->ops->stats(watch->changed, &left);
+    if (rc == 0 && is_fenced && left.key_count == 0)
+        rc = add_last_step(divide);
+    for (uint32_t i = 0; i < divide->options.part_count; i++)
+        end_delta(divide, i, left.key_count == 0);
+    return rc;
+}
+
+struct bytes
+divide_take_entry(struct divide *divide, uint32_t part)
+{
+    struct wire_writer *delta = &divide->deltas[part].bytes;
+    size_t *taken_bytes = &divide->deltas[part].taken_bytes;
+    size_t left = delta->count - *taken_bytes, count = amount_min(left, PIECE_BYTES);
+    if (left == 0)
+        return (struct bytes){0};
+    if (*taken_bytes == 0 && buggify("split.delta_in_pieces"))
+        count = count / 2 + 1;
+    struct bytes entry = delta_entry(bytes_borrow(delta->data + *taken_bytes, count), count < left,
+                                     divide->replica->log_time_ms);
+    *taken_bytes += count;
+    if (count == left) {
+        wire_writer_deinit(delta);
+        *taken_bytes = 0;
+    }
+    return entry;
+}
