@@ -42,8 +42,8 @@ def load(server: Server, unit: Unit, depth: int) -> Run:
                     ready.data.socket.sendall(b"".join(draw.choices(encoded, k=depth)))
                 else:
                     waiting.unregister(ready.fileobj)
-        return {"per_sec": count / (time.monotonic() - begun),
-                "cpu_us": (server.cpu_seconds() - cpu_before) * 1e6 / count}
+    return {"per_sec": count / (time.monotonic() - begun),
+            "cpu_us": (server.cpu_seconds() - cpu_before) * 1e6 / count}
 
 
 def hot_keys(session: Session) -> None:
