@@ -39,14 +39,17 @@ endif
 
 # The program, the simulator and tools/pack-libraries need Linux and GNU's tools.
 libraries_only = get_option('libraries_only') or host_machine.system() != 'linux'
-# A project that wraps Skein gets the libraries alone.
-build_tests = get_option('tests') and not meson.is_subproject() and not libraries_only
+linux_calls = host_machine.system() == 'linux' and not get_option('portable')
 
 inc = include_directories('include', 'src', '.')
 threads = dependency('threads')
-want_io_uring = host_machine.system() == 'linux' and not get_option('portable')
-liburing = dependency(want_io_uring ? 'liburing' : '', required: want_io_uring ? get_option('io_uring') : false)
-cmocka = dependency('cmocka', required: build_tests)
+subdir('packaging/outside')
+liburing = libs['liburing']
+# A project that wraps Skein gets no tests. A build of the libraries alone has theirs if it finds cmocka.
+build_tests = get_option('tests') and not meson.is_subproject()
+cmocka = dependency('cmocka', required: build_tests and not libraries_only,
+  not_found_message: 'only the tests need cmocka; `tools/install-deps test` has it')
+build_tests = build_tests and cmocka.found()
 
 fs = import('fs')
 # A timeout only ends a test that hangs, so it leaves room for a busy machine.
@@ -64,6 +67,9 @@ libskein_parts += [base_lib, raft_lib, obs_lib, core_lib, net_lib, disk_lib, sto
 libskein_deps += [threads, liburing, cc.find_library('m')]
 if libraries_only
   subdir('packaging/portable')
+  if build_tests
+    subdir('tests/conformance')
+  endif
   subdir_done()
 endif
 subdir('testkit')

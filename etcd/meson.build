@@ -1,8 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 etcd_feature = get_option('etcd')
 etcd_protoc = find_program('protoc', required: etcd_feature)
-etcd_outside = [dependency('libprotobuf-c', required: etcd_feature),
-  dependency('libcrypt', required: etcd_feature), gnutls, jansson]
+etcd_outside = [libs['libprotobuf-c'], libs['libcrypt'], gnutls, jansson]
 have_etcd = have_http2 and etcd_protoc.found()
 foreach needed : etcd_outside + [find_program('protoc-gen-c', required: etcd_feature)]
   have_etcd = have_etcd and needed.found()

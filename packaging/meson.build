@@ -67,6 +67,8 @@ foreach name, libraries : outside
   foreach library : libraries
     if library.found() and library.type_name() == 'pkgconfig'
       flags += run_command('pkg-config', '--libs', library.name(), check: true).stdout().split()
+    elif library.found() and library.type_name() == 'internal'
+      flags += library.get_variable(internal: 'link_flag', default_value: '').split()
     endif
   endforeach
   direct_libraries += {name: flags + ['-lm']}

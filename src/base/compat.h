@@ -12,6 +12,7 @@
 #include <stddef.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/mman.h>
 
 #include "base/have.h"
 
@@ -24,6 +25,10 @@
 #endif
 #ifndef ENONET
 #define ENONET 4003
+#endif
+
+#ifndef MAP_NORESERVE
+#define MAP_NORESERVE 0
 #endif
 
 #ifdef __APPLE__

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: no size gives less than was asked for, zero included; and who runs out of memory is told,
  * or ends by way of its handler. */
-#include <malloc.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -12,8 +11,19 @@
 #include <string.h>
 #include <unistd.h>
 
+#if defined(__APPLE__)
+#include <malloc/malloc.h>
+#define malloc_usable_size malloc_size
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations" /* sbrk, in a case that is skipped */
+#elif defined(__FreeBSD__)
+#include <malloc_np.h>
+#else
+#include <malloc.h>
+#endif
+
 #include <cmocka.h>
 
+#include "base/have.h"
 #include "base/mem.h"
 #include "base/mem_cache.h"
 #include "base/spare.h"
@@ -117,7 +127,7 @@ is_advised(const void *p)
 static void
 need_huge_pages(void)
 {
-    if (access("/sys/kernel/mm/transparent_hugepage", F_OK) < 0)
+    if (!HAVE_HUGE_PAGES || access("/sys/kernel/mm/transparent_hugepage", F_OK) < 0)
         skip();
 }
 

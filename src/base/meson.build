@@ -5,7 +5,7 @@ on_linux = host_machine.system() == 'linux'
 features = configuration_data()
 foreach name, check : {
     'ACCEPT4': ['sys/socket.h', 'accept4', true],
-    'EPOLL_PWAIT2': ['sys/epoll.h', 'epoll_pwait2', true],
+    'EPOLL_PWAIT2': ['sys/syscall.h', 'SYS_epoll_pwait2', true],
     'EXPLICIT_BZERO': ['strings.h', 'explicit_bzero', false],
     'GETATTR_NP': ['pthread.h', 'pthread_getattr_np', true],
     'KQUEUE': ['sys/event.h', 'kqueue', false],
@@ -26,11 +26,18 @@ endforeach
 # Every Linux that Skein supports has these. Other systems reuse some of the names with other rules.
 foreach name : ['AFFINITY', 'EPOLL', 'EVENTFD', 'FALLOCATE', 'HUGE_PAGES', 'INOTIFY',
     'LINUX_MADVISE', 'PIDFD', 'SENDMMSG', 'SIGNALFD', 'SPLICE', 'THREAD_TIMERS']
-  features.set10('HAVE_' + name, on_linux and not get_option('portable'))
+  features.set10('HAVE_' + name, linux_calls)
 endforeach
 features.set10('HAVE_ABSTRACT_SOCKETS', on_linux)
 features.set10('HAVE_IO_URING', liburing.found())
 configure_file(output: 'have.h', configuration: features)
+# The two best backends of this build, for tests that run on more than one.
+test_backends = []
+foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
+  if test_backends.length() < 2 and features.get('HAVE_' + kind.to_upper(), 1) == 1
+    test_backends += kind
+  endif
+endforeach
 if not on_linux
   add_project_arguments('-include', meson.current_source_dir() / 'compat.h',
     cc.get_supported_arguments('-Wno-gnu-variable-sized-type-not-at-end',

@@ -1,7 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The options `gzip` (HTTP) and `compression` (messaging) both need zlib.
-zlib = dependency('zlib',
-  required: get_option(get_option('gzip').disabled() ? 'compression' : 'gzip'))
+zlib = libs['zlib']
 compress_lib = static_library('skein_compress', 'flate.c',
   c_args: zlib.found() ? ['-DHAVE_ZLIB'] : [], include_directories: inc, dependencies: zlib)
 compress = declare_dependency(link_with: compress_lib, dependencies: [base, zlib])

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-config_json = dependency('jansson', required: get_option('json'))
-config_yaml = dependency('libfyaml', required: get_option('yaml'))
+config_json = get_option('json').allowed() ? libs['jansson'] : not_found
+config_yaml = libs['libfyaml']
 config_args = (config_json.found() ? ['-DHAVE_JANSSON'] : []) + (config_yaml.found() ? ['-DHAVE_LIBFYAML'] : [])
 
 config_lib = static_library('skein_config', 'arguments.c', 'change.c', 'config.c', 'document.c',

@@ -13,15 +13,15 @@ db_drivers = []
 db_clients = {}
 db_libs = []
 foreach name, driver : {
-    'postgres': ['libpq', '>=14', ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'values.c']],
-    'mysql': ['libmariadb', '>=3.1',
+    'postgres': ['libpq', ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'values.c']],
+    'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
-    'sqlite': ['sqlite3', '>=3.37', ['driver.c']],
+    'sqlite': ['sqlite3', ['driver.c']],
   }
-  client = dependency(driver[0], version: driver[1], required: get_option(name))
+  client = libs[driver[0]]
   if client.found()
     driver_sources = []
-    foreach source : driver[2]
+    foreach source : driver[1]
       driver_sources += files(name / source)
     endforeach
     db_libs += static_library('skein_db_' + name, driver_sources, include_directories: inc,

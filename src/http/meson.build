@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # HTTP/1.1 needs no outside library and is always built, because the metrics port uses it.
-nghttp2 = dependency('libnghttp2', version: '>=1.52', required: get_option('http2'))
-jansson = dependency('jansson', required: get_option('json'))
-http_zlib = dependency('zlib', required: get_option('gzip'))
+nghttp2 = libs['libnghttp2']
+jansson = get_option('json').allowed() ? libs['jansson'] : not_found
+http_zlib = get_option('gzip').allowed() ? libs['zlib'] : not_found
 have_http2 = nghttp2.found()
 
 http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', 'io.c', 'json.c',

@@ -69,9 +69,9 @@ kv_server_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'serve
   'server/conn/turn_order.c')
 
 # As LMDB, these are for the program alone.
-lua = dependency('lua5.1', include_type: 'system')
-lzf = dependency('liblzf', include_type: 'system')
-xxhash = dependency('libxxhash', include_type: 'system')
+lua = libs['lua']
+lzf = libs['liblzf']
+xxhash = libs['libxxhash']
 # Fused multiply-adds would make scores and distances differ between processors.
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_server_sources, include_directories: inc,
   c_args: '-ffp-contract=off', dependencies: [lua, lzf, xxhash, admin_json])

@@ -7,11 +7,11 @@ endif
 msg_libraries = []
 have_compression = true
 foreach name : ['zlib', 'libzstd', 'liblz4', 'snappy']
-  library = dependency(name, required: get_option('compression'))
+  library = get_option('compression').allowed() ? libs[name] : not_found
   have_compression = have_compression and library.found()
   msg_libraries += library
 endforeach
-sodium = dependency('libsodium', required: get_option('sodium'))
+sodium = libs['libsodium']
 msg_libraries += sodium
 
 msg_sources = files(
@@ -97,7 +97,7 @@ if build_tests
   endforeach
   foreach t : ['pattern/pattern', 'peer/loss', 'api/socket', 'wire/native']
     msg_test = executable('msg_' + fs.name(t) + '_test', t + '_test.c', dependencies: [msg, cmocka])
-    foreach backend : ['io_uring', 'epoll']
+    foreach backend : test_backends
       test('msg/' + fs.name(t) + '_' + backend, msg_test, env: {'SKEIN_TEST_BACKEND': backend},
         suite: 'unit', protocol: 'exitcode', timeout: 120)
     endforeach

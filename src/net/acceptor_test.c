@@ -200,7 +200,7 @@ goes_on_after_any_error(void *arg)
     failing.real = backend->ops;
     failing.ops = *backend->ops;
     failing.ops.try_now = fail_accepts;
-    memcpy(failing.errors, (int[]){-EPERM, -ECONNABORTED, -EIO, -ENOSR}, sizeof(failing.errors));
+    memcpy(failing.errors, (int[]){-EPERM, -ECONNABORTED, -EIO, -EDOM}, sizeof(failing.errors));
     failing.count = 4;
     backend->ops = &failing.ops;
     obs_set_sink(&sink);

@@ -14,9 +14,10 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "net/listen.h"
 #include "skein/error.h"
+#include "tests/support/kernel_backend.h"
 
 struct fixture {
     struct check *check;
@@ -96,7 +97,7 @@ run(int (*main_fn)(void *arg))
     struct backend *backend;
     struct skein_shard *shard;
     struct check check = {0};
-    assert_int_equal(uring_open(&backend, 1), 0);
+    assert_int_equal(kernel_backend_open(&backend, 1), 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     assert_int_equal(skein_shard_open(&shard, &options), 0);
@@ -104,7 +105,7 @@ run(int (*main_fn)(void *arg))
     assert_int_equal(check.failed_count, 0);
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
-    uring_close(backend);
+    skein_backend_close(backend);
 }
 
 static void

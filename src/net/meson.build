@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'addr_name.c', 'pool/balancer.c', 'pool/balancer_pick.c', 'pool/breaker.c',
+net_lib = static_library('skein_net', 'acceptor.c', 'addr.c', 'addr_name.c', 'authorities.c',
+  'pool/balancer.c', 'pool/balancer_pick.c', 'pool/breaker.c',
   'dial.c', 'dns/dns.c', 'dns/dns_cache.c', 'dns/dns_config.c', 'dns/dns_files.c', 'dns/dns_query.c', 'dns/dns_wire.c',
   'listen.c', 'listener.c', 'metrics.c', 'pool/options.c', 'pool/pool.c', 'pool/pool_conn.c', 'pool/pool_keeper.c', 'pool/retry.c', 'socket.c',
   'socket_stream.c',
@@ -17,7 +18,7 @@ if build_tests
   foreach t : ['acceptor', 'dial', 'dns/dns', 'metrics', 'pool/pool', 'socket', 'socket_stream']
     net_test = executable('net_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [net_cases, net, core, cmocka])
-    foreach backend : ['io_uring', 'epoll']
+    foreach backend : test_backends
       test('net/' + fs.name(t) + '_' + backend, net_test, env: {'SKEIN_TEST_BACKEND': backend},
         suite: 'unit', protocol: 'exitcode')
     endforeach

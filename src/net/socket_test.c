@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what the kernel does with sockets' options, batches of datagrams and Unix paths is what
  * skein/net.h says. What all backends do alike is in the conformance suite. */
+#include "base/have.h"
 #include "tests/support/net_fixture.h"
 
 #include <errno.h>
@@ -172,6 +173,12 @@ gso_and_gro(void *arg)
             CHECK(check, skein_net_set(to, SKEIN_SOCKET_GRO, 1) == 0);
         memset(out, 'o', sizeof(out));
         struct skein_datagram message = {.iov = &out_iov, .iov_count = 1, .segment_bytes = 100};
+        if (!HAVE_UDP_OFFLOAD) {
+            CHECK(check, skein_datagram_send(from, &message, 1, net_test_soon()) == -EIO);
+            CHECK(check, skein_close(from) == 0);
+            CHECK(check, skein_close(to) == 0);
+            return 0;
+        }
         CHECK(check, skein_datagram_send(from, &message, 1, net_test_soon()) == 1);
         for (int i = 0; i < 16; i++) {
             iovs[i] = (struct iovec){in[i], sizeof(in[i])};

@@ -16,11 +16,12 @@
 
 #include "base/wire.h"
 #include "tests/support/check.h"
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "node/scrape.h"
 #include "tests/support/metric_check.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "tests/support/kernel_backend.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define GET "GET /metrics HTTP/1.1\r\n"
@@ -60,14 +61,14 @@ run(void (*body)(struct fixture *f))
     struct fixture f = {.body = body};
     struct backend *backend;
     struct skein_shard *shard;
-    assert_int_equal(uring_open(&backend, 1), 0);
+    assert_int_equal(kernel_backend_open(&backend, 1), 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     assert_int_equal(skein_shard_open(&shard, &options), 0);
     assert_int_equal(skein_shard_run(shard, fixture_main, &f), 0);
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
-    uring_close(backend);
+    skein_backend_close(backend);
     assert_int_equal(f.check.failed_count, 0);
 }
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-lz4 = dependency('liblz4', required: get_option('compression'))
+lz4 = libs['liblz4']
 libskein_deps += lz4
 replica_lib = static_library('skein_replica',
   'membership/cluster_id.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',

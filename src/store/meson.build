@@ -9,7 +9,7 @@ if libraries_only
 endif
 
 # A plug-in, so that only a program with a table on disk loads LMDB.
-lmdb = dependency('lmdb')
+lmdb = libs['lmdb']
 store_lmdb_lib = static_library('skein_store_lmdb',
   'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_format.c', 'lmdb/lmdb_length.c',
   'lmdb/lmdb_shrink.c',

@@ -25,6 +25,10 @@ def serves(pattern, *flags, wrap=()):
         cluster.check_keys(1, {"key": "value"})
 
 
+serves('info.*backend name=poll why="asked for"', "--backend", "poll")
+if "backend epoll: available" not in run(SKEIN, "version").stdout:  # built with -Dportable=true
+    serves('info.*backend name=poll why="io_uring: this build')
+    sys.exit()
 if run(REFUSE, "EPERM", "true", status=None).returncode == 77:
     skip("no seccomp filter can be set")
 run(SKEIN, "serve", "--backend", "kqueue", status=64)
@@ -34,6 +38,5 @@ with Cluster(SKEIN, 1, "--backend", "io_uring", started=False) as refused:
 if "backend io_uring: available" in run(SKEIN, "version").stdout:
     serves("info.*backend name=io_uring", "--backend", "auto")
 serves('info.*backend name=epoll why="asked for"', "--backend", "epoll")
-serves('info.*backend name=poll why="asked for"', "--backend", "poll")
 serves('warn.*backend name=epoll why="io_uring: .*(seccomp|disabled)', wrap=[REFUSE, "EPERM"])
 serves('warn.*backend name=epoll why="io_uring: .*kernel has no io_uring', wrap=[REFUSE, "ENOSYS"])

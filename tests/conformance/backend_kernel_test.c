@@ -10,11 +10,11 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdlib.h>
-#include <sys/eventfd.h>
 #include <sys/resource.h>
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "core/backend/descriptor.h"
 #include "conformance/backend_suite.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -149,7 +149,9 @@ flood_main(void *arg)
     CHECK(&flood->check, flood->done_count == FLOOD_FIBER_COUNT);
 
     /* As many polls that never come, all cancelled at once. */
-    flood->handle = eventfd(0, EFD_CLOEXEC);
+    int ends[2];
+    CHECK(&flood->check, descriptor_pipe(ends, false) == 0);
+    flood->handle = ends[0];
     for (int i = 0; i < FLOOD_FIBER_COUNT; i++)
         CHECK(&flood->check,
               skein_spawn(&flood->scope, "blocked", blocked_fiber, flood, SKEIN_STACK_SMALL) == 0);
@@ -157,6 +159,7 @@ flood_main(void *arg)
     skein_scope_cancel(&flood->scope);
     skein_scope_join(&flood->scope);
     CHECK(&flood->check, flood->done_count == 2 * FLOOD_FIBER_COUNT);
+    close(ends[1]);
     return skein_close(flood->handle);
 }
 
@@ -172,13 +175,16 @@ static int
 readable_main(void *arg)
 {
     struct check *check = arg;
-    int fd = eventfd(0, EFD_CLOEXEC);
+    int ends[2];
+    CHECK(check, descriptor_pipe(ends, false) == 0);
+    int fd = ends[0];
     CHECK(check, skein_wait_readable(-1, SKEIN_NEVER) == -EBADF);
     CHECK(check, skein_wait_readable(fd, skein_deadline_in(1000000)) == -SKEIN_ETIMEDOUT);
     uint64_t one = 1;
-    CHECK(check, write(fd, &one, sizeof(one)) == sizeof(one));
+    CHECK(check, write(ends[1], &one, sizeof(one)) == sizeof(one));
     CHECK(check, skein_wait_readable(fd, SKEIN_NEVER) == 0);
     CHECK(check, skein_file_pread(fd, &one, sizeof(one), 0) == sizeof(one));
+    close(ends[1]);
     return skein_close(fd);
 }
 

@@ -16,6 +16,8 @@
 #include <string.h>
 #include <unistd.h>
 #ifdef __GLIBC__
+#endif
+#ifdef __GLIBC__
 #include <malloc.h>
 #endif
 
@@ -48,7 +50,7 @@ static long
 count_descriptors(void)
 {
     long count = 0;
-    DIR *dir = opendir("/proc/self/fd");
+    DIR *dir = opendir("/dev/fd");
     while (dir && readdir(dir))
         count++;
     if (dir)

@@ -2,14 +2,6 @@
 # One suite for each seam; every implementation of the seam is a program that runs it.
 conformance_inc = include_directories('..')
 
-table_test = executable('conformance_table_test', 'table_test.c', 'table_array.c',
-  dependencies: testkit)
-foreach t : ['memory', 'lmdb', 'wrapped']
-  test('conformance/table_' + t, table_test, args: t, suite: 'conformance', timeout: 120)
-endforeach
-test('conformance/table_sim', executable('conformance_table_sim_test', 'table_sim_test.c',
-    dependencies: [sim_user, replica]), suite: 'conformance', timeout: 120)
-
 backend_suite = static_library('backend_suite', 'backend_suite.c', 'backend_suite_close.c', 'backend_suite_file.c', 'backend_suite_random.c',
   'backend_suite_stream.c', 'backend_suite_whole.c',
   'backend_suite_net.c', 'backend_suite_splice.c',
@@ -27,10 +19,21 @@ foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
   test('conformance/backend_' + kind, backend_kernel_test, args: kind,
     suite: ['conformance'] + (kind == 'poll' ? [] : ['threads']), protocol: 'exitcode', timeout: 120)
 endforeach
+if libraries_only
+  subdir_done()
+endif
 test('conformance/backend_sim', executable('conformance_backend_sim_test', 'backend_sim_test.c',
     include_directories: conformance_inc, link_with: backend_suite,
     dependencies: [sim_world, net, core, cmocka]),
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
+
+table_test = executable('conformance_table_test', 'table_test.c', 'table_array.c',
+  dependencies: testkit)
+foreach t : ['memory', 'lmdb', 'wrapped']
+  test('conformance/table_' + t, table_test, args: t, suite: 'conformance', timeout: 120)
+endforeach
+test('conformance/table_sim', executable('conformance_table_sim_test', 'table_sim_test.c',
+    dependencies: [sim_user, replica]), suite: 'conformance', timeout: 120)
 
 # etcd-raft DIR: etcd's data-driven files against the core.
 etcd_raft_files = static_library('etcd_raft_files', 'etcd_raft/datadriven.c',
@@ -68,7 +71,7 @@ test('conformance/scrape_sim', executable('conformance_scrape_sim_test', 'scrape
 
 stream_test = executable('conformance_stream_test', 'stream_test.c', 'stream_builtin.c',
   dependencies: [stream_suite, net, cmocka])
-foreach kind : ['io_uring', 'epoll']
+foreach kind : test_backends
   test('conformance/stream_' + kind, stream_test, env: {'SKEIN_TEST_BACKEND': kind},
     suite: 'conformance', timeout: 120)
 endforeach
@@ -76,7 +79,7 @@ endforeach
 if have_msg
   msg_transport_test = executable('conformance_msg_transport_test', 'msg_transport_test.c',
     dependencies: [msg_transport_suite, msg, cmocka])
-  foreach kind : ['io_uring', 'epoll']
+  foreach kind : test_backends
     test('conformance/msg_transport_' + kind, msg_transport_test, env: {'SKEIN_TEST_BACKEND': kind},
       suite: 'conformance', timeout: 120)
   endforeach

@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "base/have.h"
 #include "conformance/listener_suite.h"
 #include "conformance/shards_suite.h"
 #include "skein/core.h"
@@ -63,8 +64,8 @@ conforms_polling(void **state)
 static void
 conforms_without_io_uring(void **state)
 {
-    static const enum skein_backend_kind kinds[] = {SKEIN_BACKEND_EPOLL, SKEIN_BACKEND_POLL};
-    for (size_t i = 0; i < 2; i++) {
+    static const enum skein_backend_kind kinds[] = {SKEIN_BACKEND_POLL, SKEIN_BACKEND_EPOLL};
+    for (size_t i = 0; i < 1 + HAVE_EPOLL; i++) {
         struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
         options.shard_count = SHARDS_SUITE_COUNT;
         options.pin = false;

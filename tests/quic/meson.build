@@ -3,7 +3,7 @@ quic_test = executable('quic_test', 'main.c', 'connection_cases.c', 'limit_cases
   'network_cases.c', 'pool_cases.c', 'relay_cases.c', 'stream_cases.c',
   include_directories: inc, dependencies: [quic_fixture, tls_fixture, stream_suite, sim_world, quic, cmocka])
 test('quic/sim', quic_test, args: 'sim', suite: 'unit', timeout: 300)
-test('quic/io_uring', quic_test, args: 'kernel', suite: 'unit', timeout: 300)
+test('quic/' + test_backends[0], quic_test, args: 'kernel', suite: 'unit', timeout: 300)
 test('quic/epoll', quic_test, args: 'kernel', env: {'SKEIN_TEST_BACKEND': 'epoll'},
   suite: 'long', timeout: 300)
 test('quic/seeds', quic_test, args: ['sim', 'loss_and_reordering', '2', '20'], suite: 'long',

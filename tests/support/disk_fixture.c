@@ -12,7 +12,8 @@
 #include "base/mem.h"
 #include "skein/shard.h"
 #include "tests/support/steady_clock.h"
-#include "core/backend/uring.h"
+#include "core/backend.h"
+#include "tests/support/kernel_backend.h"
 
 #define HANDLE_MAX 4096
 #define DIR_COUNT_MAX 64
@@ -273,7 +274,7 @@ run_on_ring(int (*fn)(void *arg), void *arg, bool is_steady)
 {
     struct front front = {.base.ops = &front_ops};
     struct skein_shard *shard = NULL;
-    assert_int_equal(uring_open(&front.real, 1), 0);
+    assert_int_equal(kernel_backend_open(&front.real, 1), 0);
     if (is_steady)
         steady_clock_install(front.real);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
@@ -282,7 +283,7 @@ run_on_ring(int (*fn)(void *arg), void *arg, bool is_steady)
     int rc = skein_shard_run(shard, fn, arg);
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
-    uring_close(front.real);
+    skein_backend_close(front.real);
     fault = (struct disk_test_fault){0};
     assert_int_equal(rc, 0);
 }

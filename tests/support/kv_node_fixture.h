@@ -14,7 +14,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "db/redis/client.h"
 #include "kv/admin/admin.h"
 #include "kv/node.h"
@@ -23,6 +23,7 @@
 #include "skein/fiber.h"
 #include "skein/socket.h"
 #include "tests/support/check.h"
+#include "tests/support/kernel_backend.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define LOOPBACK                                               \
@@ -163,14 +164,14 @@ run(void (*body)(struct fixture *f))
     snprintf(f.data, sizeof(f.data), "%s/data", f.dir);
     struct backend *backend;
     struct skein_shard *shard;
-    assert_int_equal(uring_open(&backend, 1), 0);
+    assert_int_equal(kernel_backend_open(&backend, 1), 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     assert_int_equal(skein_shard_open(&shard, &options), 0);
     skein_shard_run(shard, fixture_main, &f);
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
-    uring_close(backend);
+    skein_backend_close(backend);
     nftw(f.dir, remove_one, 8, FTW_DEPTH | FTW_PHYS);
     assert_int_equal(f.check.failed_count, 0);
 }

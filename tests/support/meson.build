@@ -24,7 +24,7 @@ fixtures = {
   'msg_transport_suite': ['../conformance/msg_transport_suite.c'],
 }
 fixture_headers = []
-foreach outside : [cmocka, liburing, dependency('gnutls', required: false)]
+foreach outside : [cmocka, liburing, libs['gnutls']]
   fixture_headers += outside.partial_dependency(compile_args: true, includes: true)
 endforeach
 foreach name, sources : fixtures

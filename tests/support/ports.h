@@ -2,6 +2,7 @@
 #ifndef TESTS_PORTS_H
 #define TESTS_PORTS_H
 
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <stdint.h>
 #include <sys/socket.h>
@@ -19,8 +20,9 @@ reserve_port(uint16_t *out_port)
 {
     struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t addr_bytes = sizeof addr;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
     skein_assert(fd >= 0);
+    fcntl(fd, F_SETFD, FD_CLOEXEC);
     int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
     if (rc == 0)
         rc = bind(fd, (struct sockaddr *)&addr, addr_bytes);

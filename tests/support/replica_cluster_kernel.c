@@ -7,11 +7,12 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "obs/log.h"
 #include "skein/shard.h"
 #include "tests/support/ports.h"
 #include "tests/support/steady_clock.h"
+#include "tests/support/kernel_backend.h"
 
 static void
 remove_tree(const char *path)
@@ -54,7 +55,7 @@ run_shard(int (*main)(void *arg), void *arg)
     struct backend *backend;
     struct skein_shard *shard;
     struct skein_stack_pool *stacks = skein_stack_pool_open();
-    int rc = uring_open(&backend, 2);
+    int rc = kernel_backend_open(&backend, 2);
     EXPECT(rc == 0);
     steady_clock_install(backend);
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
@@ -63,7 +64,7 @@ run_shard(int (*main)(void *arg), void *arg)
     rc = skein_shard_run(shard, main, arg);
     EXPECT(rc == 0);
     skein_shard_close(shard);
-    uring_close(backend);
+    skein_backend_close(backend);
     skein_stack_pool_close(stacks);
 }
 

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "kv/server/wait.h"
 #include "kv/server/functions.h"
 #include "kv/server/local.h"
@@ -25,6 +25,7 @@
 #include "skein/error.h"
 #include "tests/support/checked_heap.h"
 #include "tests/support/fence.h"
+#include "tests/support/kernel_backend.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -648,7 +649,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_server_options 
     struct backend *backend;
     struct skein_shard *shard;
     checked_heap_begin();
-    int rc = uring_open(&backend, 1);
+    int rc = kernel_backend_open(&backend, 1);
     skein_assert(rc == 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
@@ -658,7 +659,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_server_options 
     CHECK(&fake.check, rc == 0);
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
-    uring_close(backend);
+    skein_backend_close(backend);
     CHECK(&fake.check, checked_heap_end());
     the_fake = NULL;
     return fake.check.failed_count;

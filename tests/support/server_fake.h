@@ -11,7 +11,7 @@
 
 /*
  * For the tests of the server: a replica and a machine in a few lines, linked in their place, and a
- * server over loopback sockets on the io_uring backend.
+ * server over loopback sockets on the kernel.
  *
  * The machine knows get (answers its key), set (+OK), mset (:number of arguments), big (a bulk
  * string of so many bytes), del (:number of keys), mget (the keys), keys (an array of its

@@ -92,8 +92,13 @@ steady_wait(struct backend *backend, uint64_t deadline_ns)
 static inline void
 steady_clock_install(struct backend *backend)
 {
+#ifdef __APPLE__
+    steady.processor = CLOCK_PROCESS_CPUTIME_ID; /* no clock names a particular thread */
+#else
     int rc = pthread_getcpuclockid(pthread_self(), &steady.processor);
-    skein_assert(rc == 0 && steady.job_count == 0);
+    skein_assert(rc == 0);
+#endif
+    skein_assert(steady.job_count == 0);
     steady.real = backend->ops;
     steady.base_ns = steady.real->now_ns(backend);
     steady.wall_offset_ns = steady.real->wall_ns(backend) - steady_now_ns(backend);

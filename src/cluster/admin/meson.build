@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The program always has the API. Without the `json` feature, only the library lacks it.
-admin_json = dependency('jansson')
+admin_json = libs['jansson']
 admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'settings.c')
 admin_sources = admin_role_sources + files('admin.c', 'arguments.c', 'audit.c', 'call.c',
   'client.c', 'command.c', 'command_text.c', 'command_words.c', 'crashes.c', 'credentials.c', 'events.c',

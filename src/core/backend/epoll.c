@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <sys/epoll.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -65,7 +66,8 @@ wait_events(struct epoll *epoll, struct epoll_event *events, uint64_t timeout_ns
     if (!epoll->without_nanoseconds) {
         struct timespec ts = {.tv_sec = (time_t)(timeout_ns / 1000000000u),
                               .tv_nsec = (long)(timeout_ns % 1000000000u)};
-        int n = epoll_pwait2(epoll->epoll_fd, events, EVENT_COUNT, &ts, NULL);
+        /* The function of this name would need glibc 2.35. */
+        int n = (int)syscall(SYS_epoll_pwait2, epoll->epoll_fd, events, EVENT_COUNT, &ts, NULL, 0L);
         epoll->without_nanoseconds = n < 0 && (errno == ENOSYS || errno == EPERM);
         if (!epoll->without_nanoseconds)
             return n;

@@ -3,6 +3,7 @@
  * Goal: as much work runs at once as there may be threads, however it comes in; what was submitted
  * is finished before the pool goes.
  */
+#include "core/backend/descriptor.h"
 #include "core/backend/io_helper.h"
 
 #include <poll.h>
@@ -11,7 +12,6 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <sys/eventfd.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -53,15 +53,14 @@ submit(struct helper_pool *pool, struct backend_op *op, struct meeting *meeting)
 
 /* Until @count ops have ended, each with its own result. */
 static void
-collect(struct helper_pool *pool, int count)
+collect(struct helper_pool *pool, const struct wakeup *wakeup, int count)
 {
-    struct pollfd event = {.fd = pool->event_fd, .events = POLLIN};
+    struct pollfd event = {.fd = wakeup->read_fd, .events = POLLIN};
     struct skein_list done, *link;
     list_init(&done);
     while (count > 0) {
-        uint64_t value;
         assert_int_equal(poll(&event, 1, -1), 1);
-        assert_int_equal(read(pool->event_fd, &value, sizeof(value)), sizeof(value));
+        assert_true(wakeup_take(wakeup));
         helper_collect(pool, &done);
         for (; (link = list_pop_front(&done)); count--)
             assert_int_equal(LIST_ENTRY(link, struct backend_op, link)->result, 7);
@@ -72,12 +71,14 @@ collect(struct helper_pool *pool, int count)
 static void
 stay_on_one_processor(void)
 {
+#ifdef __linux__
     cpu_set_t one;
     int cpu = sched_getcpu();
     assert_true(cpu >= 0);
     CPU_ZERO(&one);
     CPU_SET(cpu, &one);
     assert_int_equal(sched_setaffinity(0, sizeof(one), &one), 0);
+#endif
 }
 
 static void
@@ -87,15 +88,16 @@ work_side_by_side(void)
     struct backend_op ops[WORKERS];
     struct meeting alone = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, 0, 1};
     struct meeting together = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, 0, WORKERS};
-    int event_fd = eventfd(0, EFD_CLOEXEC);
-    helper_init(&pool, WORKERS, event_fd);
+    struct wakeup wakeup;
+    assert_int_equal(wakeup_open(&wakeup), 0);
+    helper_init(&pool, WORKERS, wakeup.write_fd);
     submit(&pool, &ops[0], &alone);
-    collect(&pool, 1);
+    collect(&pool, &wakeup, 1);
     /* One thread is idle; none of these ends before all have begun. */
     assert_int_equal(pool.started_count, 1);
     for (int i = 0; i < WORKERS; i++)
         submit(&pool, &ops[i], &together);
-    collect(&pool, WORKERS);
+    collect(&pool, &wakeup, WORKERS);
     assert_int_equal(pool.started_count, WORKERS);
     /* With all idle no more are started, and what waits at the end is done. */
     together.count = 0;
@@ -104,7 +106,7 @@ work_side_by_side(void)
     helper_deinit(&pool);
     assert_int_equal(pool.started_count, WORKERS);
     assert_int_equal(together.count, WORKERS);
-    close(event_fd);
+    wakeup_close(&wakeup);
 }
 
 static void

@@ -12,7 +12,8 @@
 #include "core/stack/context.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
-#include "core/backend/uring.h"
+#include "core/backend.h"
+#include "tests/support/kernel_backend.h"
 
 static int
 dig(volatile char *above, int depth)
@@ -86,7 +87,7 @@ child(int output_fd)
     int value = 0;
     dup2(output_fd, STDERR_FILENO);
     signal(SIGSEGV, SIG_DFL); /* cmocka has its own handler */
-    if (uring_open(&options.backend, 1) == 0 && skein_shard_open(&shard, &options) == 0)
+    if (kernel_backend_open(&options.backend, 1) == 0 && skein_shard_open(&shard, &options) == 0)
         skein_shard_run(shard, overflow_main, &value);
     _exit(0);
 }

@@ -55,7 +55,7 @@ static size_t
 count_descriptors(void)
 {
     size_t count = 0;
-    DIR *dir = opendir("/proc/self/fd");
+    DIR *dir = opendir("/dev/fd");
     assert_non_null(dir);
     while (readdir(dir))
         count++;
@@ -97,7 +97,7 @@ run_on(enum skein_backend_kind kind, void (*body)(struct fixture *f), const int 
 static void
 run(void (*body)(struct fixture *f))
 {
-    run_on(SKEIN_BACKEND_IO_URING, body, NULL, 0);
+    run_on(SKEIN_BACKEND_AUTO, body, NULL, 0);
     run_on(SKEIN_BACKEND_EPOLL, body, NULL, 0);
 }
 
@@ -125,7 +125,7 @@ signals_are_events(void **state)
     static const int numbers[] = {SIGUSR1, SIGUSR2};
     static const int bad[] = {0, -1, SIGKILL, SIGSEGV, 1000};
     struct skein_signals *signals = NULL;
-    run_on(SKEIN_BACKEND_IO_URING, receive_signals, numbers, 2);
+    run_on(SKEIN_BACKEND_AUTO, receive_signals, numbers, 2);
     run_on(SKEIN_BACKEND_EPOLL, receive_signals, numbers, 2);
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
         assert_int_equal(skein_signals_open(&signals, &bad[i], 1), -SKEIN_EINVALID);

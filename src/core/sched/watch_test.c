@@ -15,13 +15,19 @@
 
 #include <cmocka.h>
 
+#include "base/have.h"
 #include "tests/support/check.h"
 #include "core/sched/internal.h"
 #include "core/stack/symbol.h"
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "obs/log.h"
 #include "skein/group.h"
 #include "skein/metrics.h"
+#include "tests/support/kernel_backend.h"
+
+#ifdef __APPLE__
+#define RUSAGE_THREAD RUSAGE_SELF
+#endif
 
 #define MS UINT64_C(1000000)
 
@@ -71,7 +77,7 @@ run(void (*body)(struct fixture *f), struct skein_shard_options options)
     assert_non_null(f);
     f->body = body;
     f->options = options;
-    assert_int_equal(uring_open(&options.backend, 1), 0);
+    assert_int_equal(kernel_backend_open(&options.backend, 1), 0);
     options.stacks = skein_stack_pool_open();
     obs_set_sink(&sink);
     assert_int_equal(skein_shard_open(&shard, &options), 0);
@@ -79,7 +85,7 @@ run(void (*body)(struct fixture *f), struct skein_shard_options options)
     skein_shard_close(shard);
     obs_set_sink(NULL);
     skein_stack_pool_close(options.stacks);
-    uring_close(options.backend);
+    skein_backend_close(options.backend);
     assert_int_equal(f->check.failed_count, 0);
     free(f);
 }
@@ -175,7 +181,9 @@ stall_once(struct fixture *f)
     CHECK(&f->check, f->reports >= 1);
     CHECK(&f->check, strstr(f->log, "warn stall \"a turn took long\" at_least_ms=") != NULL);
     CHECK(&f->check, strstr(f->log, "fiber=\"main\"") != NULL);
-    CHECK(&f->check, strstr(f->log, "stall_once") != NULL || strstr(f->log, "_test+0x") != NULL);
+    if (HAVE_THREAD_TIMERS)
+        CHECK(&f->check,
+              strstr(f->log, "stall_once") != NULL || strstr(f->log, "_test+0x") != NULL);
 }
 
 static void

@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -220,7 +221,7 @@ host_a_shard(enum skein_backend_kind kind)
 static void
 a_shard_runs_in_another_loop(void **state)
 {
-    host_a_shard(SKEIN_BACKEND_IO_URING);
+    host_a_shard(SKEIN_BACKEND_AUTO);
     host_a_shard(SKEIN_BACKEND_EPOLL);
     host_a_shard(SKEIN_BACKEND_POLL);
 }

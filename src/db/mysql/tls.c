@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "db/mysql/internal.h"
+#include "net/authorities.h"
 
 /* It needs mysql.h first. */
 #include <ma_pvio.h>
@@ -75,7 +76,9 @@ static void
 use_system_authorities(MYSQL *conn)
 {
     const char *file = getenv("SSL_CERT_FILE"), *directory = getenv("SSL_CERT_DIR");
-    if (file && *file)
+    if (!file || !*file)
+        file = net_authorities_file();
+    if (file)
         mysql_options(conn, MYSQL_OPT_SSL_CA, file);
     mysql_options(conn, MYSQL_OPT_SSL_CAPATH,
                   directory && *directory ? directory : "/etc/ssl/certs");
@@ -92,9 +95,8 @@ insist_on_verification(struct mariadb *my, const char *host, bool has_authority)
     if (find_openssl(&openssl) || is_local)
         own_check = (void *)verify;
     mysql_optionsv(my->conn, MARIADB_OPT_USERDATA, USER_DATA_KEY, my);
-    bool is_lenient =
-        mysql_optionsv(my->conn, (enum mysql_option)OPTION_VERIFICATION_CALLBACK, own_check) == 0;
-    if (is_lenient && !has_authority)
+    mysql_optionsv(my->conn, (enum mysql_option)OPTION_VERIFICATION_CALLBACK, own_check);
+    if (!has_authority)
         use_system_authorities(my->conn);
 }
 

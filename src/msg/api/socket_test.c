@@ -318,6 +318,7 @@ statistics_are_exported(void *arg)
     return 0;
 }
 
+#ifdef TCP_NOTSENT_LOWAT
 /* How many of this process' TCP connections have that limit on unsent bytes in the kernel. */
 static unsigned
 connections_limited_to(int bytes)
@@ -356,6 +357,7 @@ unsent_bytes_are_limited(void *arg)
     }
     return 0;
 }
+#endif
 
 static void
 run_cases(void **state)
@@ -369,7 +371,9 @@ run_cases(void **state)
     net_test_run(repeated_connects_share_a_connection);
     net_test_run(subscriptions_survive_a_reconnect);
     net_test_run(statistics_are_exported);
+#ifdef TCP_NOTSENT_LOWAT
     net_test_run(unsent_bytes_are_limited);
+#endif
     assert_int_equal(net_test_descriptor_count(), before_count);
 }
 

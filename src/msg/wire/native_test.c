@@ -4,7 +4,9 @@
 #include "tests/support/net_fixture.h"
 
 #include <errno.h>
+#ifdef __linux__
 #include <sys/prctl.h>
+#endif
 #include <unistd.h>
 
 #include "core/stack/context.h"
@@ -225,8 +227,11 @@ idle_peers_are_small(void *arg)
 static void
 run_cases(void **state)
 {
+#ifdef __linux__
     prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); /* a huge page would blur the resident size */
-    net_test_run(idle_peers_are_small);
+#endif
+    if (access("/proc/self/statm", R_OK) == 0)
+        net_test_run(idle_peers_are_small);
     net_test_run(serves_msg_rs);
     net_test_run(dials_msg_rs);
     net_test_run(speaks_version_1);

@@ -3,7 +3,7 @@
 quic_deps = []
 have_quic = have_tls
 foreach name : have_tls ? ['libngtcp2', 'libngtcp2_crypto_gnutls'] : []
-  quic_deps += dependency(name, version: '>=0.12.1', required: get_option('quic'))
+  quic_deps += libs[name]
   have_quic = have_quic and quic_deps[-1].found()
 endforeach
 if have_quic

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Keys and TLS. Without the feature the functions still link, and fail with -EOPNOTSUPP.
-gnutls = dependency('gnutls', version: '>=3.7.3', required: get_option('tls'))
+gnutls = libs['gnutls']
 have_tls = gnutls.found()
 tls_sources = files('../identity/public_key.c', 'failure.c', 'watch.c')
 if have_tls

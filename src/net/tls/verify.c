@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "net/authorities.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
 #include "net/tls/steady.h"
@@ -19,13 +20,18 @@ static void
 load_system_authorities(void)
 {
     const char *path = secure_getenv("SSL_CERT_FILE");
-    if (gnutls_x509_trust_list_init(&system_authorities, 0) < 0)
+    if (gnutls_x509_trust_list_init(&system_authorities, 0) < 0) {
         system_authorities = NULL;
-    else if (path && path[0])
+        return;
+    }
+    if (!path || !path[0]) {
+        if (gnutls_x509_trust_list_add_system_trust(system_authorities, 0, 0) > 0)
+            return;
+        path = net_authorities_file();
+    }
+    if (path)
         gnutls_x509_trust_list_add_trust_file(system_authorities, path, NULL, GNUTLS_X509_FMT_PEM,
                                               0, 0);
-    else
-        gnutls_x509_trust_list_add_system_trust(system_authorities, 0, 0);
 }
 
 static int64_t

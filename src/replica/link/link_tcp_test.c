@@ -17,11 +17,12 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "skein/shard.h"
-#include "core/backend/uring.h"
+#include "core/backend.h"
 #include "replica/link_frame.h"
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
 #include "tests/support/ports.h"
+#include "tests/support/kernel_backend.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define QUEUE_BYTES ((uint64_t)1 << 20)
@@ -412,12 +413,12 @@ run_case(void (*fn)(struct fixture *f))
     struct backend *backend;
     struct skein_shard *shard;
     struct skein_stack_pool *stacks = skein_stack_pool_open();
-    skein_assert(uring_open(&backend, 1) == 0);
+    skein_assert(kernel_backend_open(&backend, 1) == 0);
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     skein_assert(skein_shard_open(&shard, &options) == 0);
     skein_assert(skein_shard_run(shard, main_fiber, &run) == 0);
     skein_shard_close(shard);
-    uring_close(backend);
+    skein_backend_close(backend);
     skein_stack_pool_close(stacks);
 }
 
