@@ -3,6 +3,7 @@
 #include "skein/binding.h"
 #include "skein/process.h"
 #include "skein/table.h"
+#include "skein/version.h"
 
 /* bindgen cannot evaluate a macro that names an enum's constants. */
 enum skein_sys { SKEIN_SYS_FAULTS_USUAL = SKEIN_SIM_FAULTS_USUAL };

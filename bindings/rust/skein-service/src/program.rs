@@ -78,6 +78,20 @@ fn pointer_to(text: &Option<CString>) -> *const c_char {
     text.as_ref().map_or(ptr::null(), |text| text.as_ptr())
 }
 
+/// The build has checked its own machine's library, but the program may have been copied since.
+fn check_library() -> Result<(), String> {
+    // SAFETY: it returns a constant, on any thread.
+    let number = unsafe { sys::skein_version_number() } as u32;
+    let (major, minor, patch) = (number / 10000, number / 100 % 100, number % 100);
+    if major == sys::SKEIN_VERSION_MAJOR && minor >= sys::SKEIN_VERSION_MINOR {
+        return Ok(());
+    }
+    Err(format!(
+        "this program cannot run with the Skein library {major}.{minor}.{patch}; install {}",
+        env!("CARGO_PKG_VERSION")
+    ))
+}
+
 impl Program {
     /// A program that has only the node's own options.
     pub fn new() -> Self {
@@ -130,6 +144,10 @@ impl Program {
         self,
         serve: impl FnOnce(Node<S>, TcpListener) -> Result<(), E> + Send + 'static,
     ) -> ExitCode {
+        if let Err(why) = check_library() {
+            eprintln!("{}: {why}", S::NAME);
+            return ExitCode::FAILURE;
+        }
         ffi::watch_panics();
         let node = Node::<S>::new();
         let failure = Arc::new(Mutex::new(None));

@@ -5,6 +5,8 @@ pub enum FILE {}
 pub const SKEIN_WHY_BYTES_MAX: u32 = 512;
 pub const SKEIN_SIM_WHY_BYTES: u32 = 256;
 pub const SKEIN_TABLE_KEY_BYTES_MAX: u32 = 65600;
+pub const SKEIN_VERSION_MAJOR: u32 = 0;
+pub const SKEIN_VERSION_MINOR: u32 = 6;
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct skein_list {
@@ -703,6 +705,9 @@ extern "C" {
 }
 extern "C" {
     pub fn skein_table_cursor_close(cursor: *mut skein_table_cursor);
+}
+extern "C" {
+    pub fn skein_version_number() -> ::core::ffi::c_int;
 }
 pub const SKEIN_SYS_FAULTS_USUAL: skein_sys = 5631;
 pub type skein_sys = ::core::ffi::c_uint;
