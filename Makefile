@@ -108,7 +108,7 @@ deb: deps-deb  ## build Debian packages in build/deb
 dist: deps-dist  ## pack the last commit, or a tree without git, as build/dist/skein-VERSION.tar.xz
 	@packaging/make-dist skein-$(VERSION) $(BUILD)/dist
 
-release:  ## build the source archive, packages, image, chart, wheel and crates in build/release
+release:  ## build the source and binary archives, packages, image, chart, wheel and crates in build/release
 	@packaging/make-release $(VERSION) $(BUILD)/release
 
 clean:  ## remove the build folder

@@ -53,7 +53,7 @@ def _metadata() -> bytes:
 
 
 def _compile() -> bytes:
-    options = ["-Dlibraries_only=true", "-Ddebug=false", "-Doptimization=2"]
+    options = ["-Dlibraries_only=true", "-Dtests=false", "-Ddebug=false", "-Doptimization=2"]
     options += [f"-D{name}=auto" for name in USED_IF_FOUND]
     options += [f"-D{name}=disabled" for name in UNUSED]
     with tempfile.TemporaryDirectory() as build:
@@ -82,15 +82,18 @@ def _binaries() -> dict[str, bytes]:
         return binaries | {SPEEDUPS: module.read_bytes()}
 
 
-def _write_wheel(folder: str, files: dict[str, bytes]) -> str:
-    platform = re.sub(r"[-.]", "_", sysconfig.get_platform()) if _bundles() else "any"
+def _platform() -> str:
+    return re.sub(r"[-.]", "_", sysconfig.get_platform()) if _bundles() else "any"
+
+
+def _write_wheel(folder: str, files: dict[str, bytes], platform: str) -> str:
     stem, tag = f"skein_msg-{_version()}", f"py3-none-{platform}"
     info = f"{stem}.dist-info"
     files[f"{info}/METADATA"] = _metadata()
     files[f"{info}/LICENSE"] = (ROOT / "LICENSE").read_bytes()
     files[f"{info}/WHEEL"] = (
         f"Wheel-Version: 1.0\nGenerator: skein_build\n"
-        f"Root-Is-Purelib: {str(not _bundles()).lower()}\nTag: {tag}\n"
+        f"Root-Is-Purelib: {str(platform == 'any').lower()}\nTag: {tag}\n"
     ).encode()
     record = ""
     for name, data in files.items():
@@ -103,6 +106,13 @@ def _write_wheel(folder: str, files: dict[str, bytes]) -> str:
             entry.external_attr = 0o100644 << 16
             wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
     return f"{stem}-{tag}.whl"
+
+
+def pack_wheel(folder: str, built: dict[str, bytes], platform: str) -> str:
+    """Writes the package with these further files. packaging/make-bundles calls it too."""
+    sources = [*sorted(HERE.glob("skein/*.py")), HERE / "skein/py.typed"]
+    files = {path.name: path.read_bytes() for path in sources} | built
+    return _write_wheel(folder, {f"skein/{name}": data for name, data in files.items()}, platform)
 
 
 def _runs(tool: str) -> bool:
@@ -128,11 +138,7 @@ def prepare_metadata_for_build_wheel(metadata_directory: str, config_settings: A
 def build_wheel(
     wheel_directory: str, config_settings: Any = None, metadata_directory: str | None = None
 ) -> str:
-    sources = [*sorted(HERE.glob("skein/*.py")), HERE / "skein/py.typed"]
-    files = {f"skein/{path.name}": path.read_bytes() for path in sources}
-    if _bundles():
-        files |= {f"skein/{name}": data for name, data in _binaries().items()}
-    return _write_wheel(wheel_directory, files)
+    return pack_wheel(wheel_directory, _binaries() if _bundles() else {}, _platform())
 
 
 def build_editable(
@@ -142,7 +148,7 @@ def build_editable(
         for name, data in _binaries().items():
             (HERE / "skein" / name).unlink(missing_ok=True)  # a running program keeps the old one
             (HERE / "skein" / name).write_bytes(data)
-    return _write_wheel(wheel_directory, {"skein_msg.pth": f"{HERE}\n".encode()})
+    return _write_wheel(wheel_directory, {"skein_msg.pth": f"{HERE}\n".encode()}, _platform())
 
 
 def build_sdist(sdist_directory: str, config_settings: Any = None) -> str:

@@ -18,6 +18,9 @@ foreach count, tier : {'180': 'full', '1000': 'soak'}
 endforeach
 test('fresh', bash, args: files('fresh_test.sh'), suite: ['program', 'full', 'unsanitized'],
   timeout: 900, priority: 1)
+test('bundles', find_program('bundles_test.py'), args: build_root, depends: [installable, python_speedups],
+  suite: ['program', 'full', 'unsanitized'], timeout: 900)
+test('outside_libraries', find_program('outside_test.py'), suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('container', bash, args: files('../machine/container_test.sh'),
   suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
 test('wrap', bash, args: files('wrap_test.sh'),
