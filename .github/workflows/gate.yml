@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Runs the gate on every change. Each night, on request and on a version's tag it also runs the full
-# checks. Except for a pull request, it then builds the release's files.
+# checks. Except for a pull request, it then builds the release's files. Two more jobs run the
+# libraries' tests on macOS and FreeBSD.
 name: gate
 on:
   push:
@@ -44,3 +45,28 @@ jobs:
           name: release
           path: build/release
           if-no-files-found: error
+  # The libraries have never run on these two systems, so a failure there does not fail the workflow yet.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 60
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: brew install cmocka gnutls libsodium lz4 meson pkgconf snappy zstd
+      - run: tools/test-libraries build "$(brew --prefix)"
+  freebsd:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: vmactions/freebsd-vm@v1
+        with:
+          usesh: true
+          copyback: false
+          prepare: pkg install -y cmocka gnutls liblz4 libsodium meson pkgconf snappy zstd
+          run: tools/test-libraries build /usr/local
