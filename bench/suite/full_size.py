@@ -51,6 +51,7 @@ class Data:
     group: Any
     key_count: int
     slowest_ms: float = 0
+    written_count: int = 0
 
     def fill(self, node: int, count: int) -> None:
         with self.group.client(node) as client:
@@ -66,6 +67,7 @@ class Data:
                 while not stopping.is_set():
                     took = timed(lambda: write(client, random.sample(range(self.key_count), BATCH_COUNT)))
                     self.slowest_ms = max(self.slowest_ms, took * 1000)
+                    self.written_count += BATCH_COUNT
                     stopping.wait(BATCH_COUNT / WRITES_PER_SECOND - took)
 
         with ThreadPoolExecutor() as pool:

@@ -176,6 +176,14 @@ class Drill(Cluster):
 
     # ---- the steps ----
 
+    def take(self, *steps):
+        for step in steps:
+            begun, self.waits = time.monotonic(), []
+            step()
+            print(f"ok {step.__name__:16}{time.monotonic() - begun:7.1f} s, "
+                  f"slowest write {max(self.waits, default=0) * 1000:5.0f} ms, "
+                  f"peak {max(self.memory_mib(node, 'VmHWM') for node in self.running()):5.0f} MiB", flush=True)
+
     def fill(self):
         with contextlib.closing(self.protocol(self, 1)) as client:
             for keys in self.batches():
@@ -258,13 +266,9 @@ def main():
     if options.cgroup and not options.memory:
         parser.error("--cgroup needs --memory")
     with Drill(options) as drill:
-        for step in (drill.fill, drill.back_up, drill.restart_in_turn, drill.compare, drill.new_disk,
-                     drill.read_new_disk, drill.restore, drill.read_restored, drill.grow_again):
-            begun, drill.waits = time.monotonic(), []
-            step()
-            print(f"ok {step.__name__:16}{time.monotonic() - begun:7.1f} s, "
-                  f"slowest write {max(drill.waits, default=0) * 1000:5.0f} ms, "
-                  f"peak {max(drill.memory_mib(node, 'VmHWM') for node in drill.running()):5.0f} MiB", flush=True)
+        drill.take(drill.fill, drill.back_up, drill.restart_in_turn, drill.compare, drill.new_disk,
+                   drill.read_new_disk, drill.restore, drill.read_restored, drill.grow_again)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -25,6 +25,8 @@ if build_tests
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 300)
   test('partition/map_fields', executable('partition_map_fields_test', 'map/map_fields_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
+  test('partition/plan_room', executable('partition_plan_room_test', 'planner/plan_room_test.c',
+    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('partition/replica_reports', executable('partition_replica_reports_test', 'replica_reports_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

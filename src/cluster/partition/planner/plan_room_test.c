@@ -1,0 +1,243 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: with data, rebalancing copies each key once, sends only what moves, keeps within every
+ * node's room, and names what is missing. The nodes' reports are modelled. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster/partition/planner/plan.h"
+
+#define MIB (UINT64_C(1) << 20)
+#define DATA_BYTES (1600 * MIB)
+#define NODE_COUNT 6
+
+static struct model {
+    struct partition_map *map;
+    struct partition_room rooms[NODE_COUNT];
+    struct partition_forecast forecast;
+    uint32_t split_count, child_count_max;
+    uint64_t sent_bytes, first_left_bytes;
+} model;
+
+static void
+add_nodes(uint32_t count, uint8_t flags, bool is_on_disk)
+{
+    if (!model.map)
+        model.map = partition_map_create(7, SKEIN_PARTITION_SLOTS, 1);
+    model.map->policy.replica_count = 3;
+    while (count-- > 0) {
+        model.rooms[model.map->node_count] = (struct partition_room){.is_known = true,
+                                                                     .is_on_disk = is_on_disk,
+                                                                     .divides = true,
+                                                                     .percent = 100,
+                                                                     .memory_bytes = 4 * DATA_BYTES,
+                                                                     .disk_bytes = 4 * DATA_BYTES};
+        struct partition_node *node = partition_map_add_node(model.map, model.map->node_count + 1);
+        node->flags = flags;
+        node->shard_count = 2;
+    }
+}
+
+static int
+tear_down(void **state)
+{
+    partition_map_unref(model.map);
+    model = (struct model){0};
+    return 0;
+}
+
+static uint64_t
+bytes_of_partition(const struct partition *one)
+{
+    return (uint64_t)(partition_share(model.map, one) * DATA_BYTES);
+}
+
+static bool
+has(uint32_t node, struct partition *one)
+{
+    if (partition_is_home(model.map, one))
+        return partition_map_node(model.map, node)->flags & PARTITION_NODE_ROOT;
+    return partition_holder(one, node) != NULL;
+}
+
+static bool
+plan(void)
+{
+    struct partition_map *map = model.map;
+    struct partition_measure measures[128];
+    for (uint32_t i = 0; i < map->count; i++)
+        measures[i] = (struct partition_measure){.bytes = bytes_of_partition(partition_at(map, i)),
+                                                 .heard_ns = 1};
+    for (uint32_t n = 0; n < map->node_count; n++) {
+        model.rooms[n].held_bytes = 0;
+        for (uint32_t i = 0; i < map->count; i++)
+            model.rooms[n].held_bytes += has(n + 1, partition_at(map, i)) ? measures[i].bytes : 0;
+    }
+    const struct partition_load load = {.measures = measures, .rooms = model.rooms};
+    return partition_plan_forecast(map, NULL, &load, &model.forecast);
+}
+
+static void
+commit_split(void)
+{
+    struct partition_map *map = model.map;
+    uint32_t count = partition_child_count(map), id = map->split.parent;
+    model.split_count++;
+    if (count > model.child_count_max)
+        model.child_count_max = count;
+    partition_map_commit_split(map);
+    struct partition *parent = partition_map_find(map, id);
+    for (struct partition *child = parent + 1; child <= parent + count; child++)
+        for (uint32_t i = 0; i < child->holder_count; i++)
+            model.sent_bytes += has(child->holders[i].node, parent) ? 0 : bytes_of_partition(child);
+}
+
+static void
+rebalance(uint32_t partition_count)
+{
+    struct partition_map *map = model.map;
+    map->policy.partition_count = partition_count;
+    map->rebalancing = true;
+    for (uint32_t steps = 0; plan(); steps++, map->epoch++) {
+        assert_true(steps < 500);
+        if (steps == 0)
+            model.first_left_bytes = model.forecast.left_bytes;
+        if (map->split.pending)
+            commit_split();
+        for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+            uint8_t count = 0;
+            for (uint32_t i = 0; i < one->holder_count; i++)
+                if (one->holders[i].role != PARTITION_LEAVING)
+                    one->holders[count++] = one->holders[i];
+            model.sent_bytes += (uint64_t)(one->holder_count - count) * bytes_of_partition(one);
+            one->holder_count = count;
+            one->moving = one->pruning = false;
+        }
+    }
+}
+
+static void
+expect_equal_parts(uint32_t count, uint64_t held_bytes)
+{
+    assert_true(partition_map_is_settled(model.map) && model.forecast.left_bytes == 0);
+    assert_int_equal(partition_map_owning_count(model.map), count);
+    for (uint32_t i = 1; i < model.map->count; i++)
+        assert_in_range(bytes_of_partition(partition_at(model.map, i)), DATA_BYTES / count - MIB,
+                        DATA_BYTES / count + MIB);
+    for (uint32_t n = 0; n < model.map->node_count; n++)
+        assert_in_range(model.rooms[n].held_bytes, held_bytes - MIB, held_bytes + MIB);
+}
+
+static void
+a_split_waits_for_what_is_missing(void **state)
+{
+    char text[PARTITION_REASON_BYTES];
+    add_nodes(3, PARTITION_NODE_ROOT, false);
+    model.rooms[1].memory_bytes = 400 * MIB;
+    rebalance(2);
+    assert_int_equal(model.split_count, 0);
+    assert_in_range(model.forecast.lack.bytes, 400 * MIB, 600 * MIB);
+    assert_non_null(strstr(partition_lack_format(&model.forecast.lack, text), "node 2 lacks"));
+    rebalance(8);
+    expect_equal_parts(8, DATA_BYTES);
+}
+
+static void
+tables_on_disk_split_at_once(void **state)
+{
+    add_nodes(3, PARTITION_NODE_ROOT, true);
+    rebalance(7);
+    expect_equal_parts(7, DATA_BYTES);
+    assert_true(model.split_count == 1 && model.sent_bytes == 0);
+}
+
+static void
+a_fifth_of_the_memory_is_copied_at_a_time(void **state)
+{
+    add_nodes(3, PARTITION_NODE_ROOT, false);
+    rebalance(48);
+    expect_equal_parts(48, DATA_BYTES);
+    assert_true(model.child_count_max == 48 / 5 && model.sent_bytes == 0);
+}
+
+static void
+members_keep_their_half(void **state)
+{
+    add_nodes(6, PARTITION_NODE_ROOT, true);
+    rebalance(0);
+    expect_equal_parts(8, DATA_BYTES / 2);
+    assert_true(model.split_count == 2 && model.sent_bytes == 0);
+    assert_int_equal(model.first_left_bytes, DATA_BYTES);
+}
+
+static void
+data_nodes_are_sent_their_half(void **state)
+{
+    add_nodes(3, PARTITION_NODE_ROOT, true);
+    rebalance(1);
+    add_nodes(3, 0, true);
+    rebalance(1);
+    expect_equal_parts(8, DATA_BYTES / 2);
+    assert_int_equal(model.sent_bytes, 3 * DATA_BYTES / 2);
+    assert_int_equal(model.first_left_bytes, model.sent_bytes + DATA_BYTES / 8 * 7);
+}
+
+static void
+an_older_node_gets_no_siblings(void **state)
+{
+    add_nodes(3, PARTITION_NODE_ROOT, true);
+    model.rooms[2] = (struct partition_room){0};
+    rebalance(8);
+    expect_equal_parts(8, DATA_BYTES);
+    assert_int_equal(model.child_count_max, 1);
+}
+
+static void
+a_full_node_is_replaced_only_by_its_equal(void **state)
+{
+    add_nodes(3, PARTITION_NODE_ROOT, false);
+    rebalance(8);
+    add_nodes(1, 0, false);
+    for (uint32_t n = 0; n < 4; n++)
+        model.rooms[n].limit_bytes = n < 3 ? DATA_BYTES - MIB : DATA_BYTES / 2;
+    model.map->nodes[0].flags |= PARTITION_NODE_DRAINING;
+    rebalance(8);
+    assert_true(model.rooms[3].held_bytes == DATA_BYTES / 2 && model.forecast.lack.node == 4);
+    model.rooms[3].limit_bytes = DATA_BYTES - MIB;
+    rebalance(8);
+    assert_true(model.rooms[0].held_bytes == 0 && model.forecast.lack.bytes == 0);
+}
+
+static void
+the_room_keeps_its_format(void **state)
+{
+    static const uint8_t sample[35] = {3, 150, 0, 1, [11] = 2, [19] = 3, [27] = 4};
+    struct wire_reader in = wire_reader_of(sample, sizeof sample - 1);
+    struct wire_writer out = {0};
+    assert_false(partition_room_decode(&in).is_known);
+    in = wire_reader_of(sample, sizeof sample);
+    const struct partition_room room = partition_room_decode(&in);
+    assert_true(room.is_on_disk && room.divides && room.percent == 150 && room.held_bytes == 1 &&
+                room.limit_bytes == 2 && room.memory_bytes == 3 && room.disk_bytes == 4);
+    partition_room_encode(&out, &room);
+    assert_true(out.count == sizeof sample && memcmp(out.data, sample, sizeof sample) == 0);
+    wire_writer_deinit(&out);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(a_split_waits_for_what_is_missing, tear_down),
+        cmocka_unit_test_teardown(tables_on_disk_split_at_once, tear_down),
+        cmocka_unit_test_teardown(a_fifth_of_the_memory_is_copied_at_a_time, tear_down),
+        cmocka_unit_test_teardown(members_keep_their_half, tear_down),
+        cmocka_unit_test_teardown(data_nodes_are_sent_their_half, tear_down),
+        cmocka_unit_test_teardown(an_older_node_gets_no_siblings, tear_down),
+        cmocka_unit_test_teardown(a_full_node_is_replaced_only_by_its_equal, tear_down),
+        cmocka_unit_test_teardown(the_room_keeps_its_format, tear_down),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
