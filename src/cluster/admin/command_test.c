@@ -96,11 +96,12 @@ results_and_replies_translate_both_ways(void **state)
          "{'partitioned':false,'epoch':0,'current':true,'settled':false,'policy':{'partitions':1,"
          "'replicas':2,'read_replicas':3,'bytes_per_second':4,'moves':5},'partitions':[{'id':6,"
          "'first_slot':0,'last_slot':9,'leader':null,'state':'s','voters':[1,22,333],'readers':[],"
-         "'leaving':[4]}],'nodes':[],'replicas':[],'best_replica':null}",
+         "'leaving':[4]}],'nodes':[],'outlook':{'left_bytes':7,'lack':'a b','aborts':null,"
+         "'abort_reason':null},'replicas':[],'best_replica':null}",
          "node:0\r\nepoch:0\r\ncurrent:1\r\nsettled:0\r\npolicy_partitions:1\r\n"
          "policy_replicas:2\r\npolicy_read_replicas:3\r\npolicy_bytes_per_second:4\r\n"
          "policy_moves:5\r\npartition:6 slots=0-9 leader=0 state=s voters=1,22,333 readers=- "
-         "leaving=4\r\n"},
+         "leaving=4\r\nleft_bytes:7\r\nlack:a b\r\n"},
     };
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         const struct admin_operation *operation = admin_operation_find(rows[i][0]);

@@ -40,6 +40,8 @@ static const struct line map_lines[] = {
      "slots={slots} replicas={replicas} leads={leads} zone={zone|}", "nodes"},
     {"replica:{partition} node={node} root={root} state={state} lag={lag_entries|-1} "
      "keys={keys|-1} term={last_term} index={last_index}", "replicas"},
+    {"left_bytes:{left_bytes?}", "outlook"}, {"lack:{lack?}", "outlook"},
+    {"aborts:{aborts?}", "outlook"}, {"abort_reason:{abort_reason?}", "outlook"},
     {"best_replica:{best_replica?}"},
     {NULL}};
 

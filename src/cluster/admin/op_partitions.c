@@ -54,11 +54,17 @@ describe_replica(const struct replica_report *one)
 }
 
 static json_t *
+count_or_null(uint64_t count)
+{
+    return count ? json_integer((json_int_t)count) : json_null();
+}
+
+static json_t *
 describe_outlook(const struct replica_context *context)
 {
     const struct partition_outlook none = {0}, *outlook = context ? &context->outlook : &none;
-    return json_pack("{s:I,s:o,s:I,s:o}", "left_bytes", (json_int_t)outlook->left_bytes, "lack",
-                     text_or_null(outlook->lack), "aborts", (json_int_t)outlook->abort_count,
+    return json_pack("{s:o,s:o,s:o,s:o}", "left_bytes", count_or_null(outlook->left_bytes), "lack",
+                     text_or_null(outlook->lack), "aborts", count_or_null(outlook->abort_count),
                      "abort_reason", text_or_null(outlook->abort_reason));
 }
 

@@ -98,7 +98,7 @@ static const struct {
     {"Outlook",
      "What splits and moves still have to copy, the room that they wait for, and how many splits "
      "in a row were aborted.",
-     "left_bytes:integer lack:string? aborts:integer abort_reason:string?"},
+     "left_bytes:integer? lack:string? aborts:integer? abort_reason:string?"},
     {"Replica",
      "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
      "behind, empty, leaderless, closed, unknown, unlisted or quarantined.",
