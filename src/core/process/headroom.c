@@ -21,6 +21,10 @@
 
 /* Counting the free blocks walks over all of them, and gets at most this part of the time. */
 #define COUNT_TIME_SHARE 50u
+/* A longer walk holds clients up, as after a split has freed every other row. While much memory is
+ * left anyway, such walks get a far smaller part. */
+#define SLOW_COUNT_NS UINT64_C(10000000)
+#define SLOW_COUNT_TIME_SHARE 2000u
 
 /* The fields of /proc/self/statm. */
 enum { MAPPED, RESIDENT, SHARED, TEXT, LIBRARY, DATA, FIELD_COUNT };
@@ -30,7 +34,7 @@ static uint64_t page_bytes, touched_bytes_max, data_bytes_max, mapped_bytes_max;
 static uint64_t bound_bytes;
 static bool is_limited;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
-static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns;
+static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns, slow_until_ns;
 
 #ifdef __GLIBC__
 /* A thread asks for its first stack before it is a shard. */
@@ -57,10 +61,22 @@ reusable_bytes(uint64_t data_bytes)
         atomic_store(&counted_data_bytes, data_bytes);
         uint64_t took_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns;
         atomic_store(&next_count_ns, now_ns + COUNT_TIME_SHARE * took_ns);
+        atomic_store(&slow_until_ns,
+                     took_ns > SLOW_COUNT_NS ? now_ns + SLOW_COUNT_TIME_SHARE * took_ns : 0);
     }
 #endif
     uint64_t returned_bytes = amount_less(atomic_load(&counted_data_bytes), data_bytes);
     return amount_less(atomic_load(&free_heap_bytes), returned_bytes) / 2;
+}
+
+static bool
+is_count_slow(void)
+{
+#ifdef __GLIBC__
+    return clock_ns(CLOCK_MONOTONIC) < atomic_load(&slow_until_ns);
+#else
+    return false;
+#endif
 }
 
 static uint64_t
@@ -90,7 +106,7 @@ ask_kernel(void)
     read_used(used);
     uint64_t bytes = headroom_with(used, 0);
     /* A heap of the machine's size takes long to walk, so that waits until it matters. */
-    if (bytes > 4 * used[DATA] || (!is_limited && bytes > bound_bytes / 4))
+    if (bytes > 4 * used[DATA] || (bytes > bound_bytes / 4 && (!is_limited || is_count_slow())))
         return bytes;
     return headroom_with(used, reusable_bytes(used[DATA]));
 }
