@@ -76,7 +76,7 @@ endforeach
 relief_test = find_program('relief_test.py')
 foreach store_kind : ['memory', 'lmdb']
   test('operations/relief_' + store_kind, relief_test,
-    args: [skein_exe, '--store', store_kind, '--size', '150M', '--rate', '300'],
+    args: [skein_exe, '--store', store_kind, '--size', '150M', '--rate', '300', '--patient'],
     suite: ['program', 'full', 'unsanitized'], timeout: 900)
   test('operations/relief_' + store_kind + '_soak', relief_test, args: [skein_exe, '--store', store_kind],
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)

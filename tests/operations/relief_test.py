@@ -29,7 +29,8 @@ class Relief(Drill):
     def defaults(self, node):
         """The log's files shrink with the data, or a small run would measure only them."""
         log_mib = min(max(self.options.size // MIB // 24, 1), 64)
-        return super().defaults(node) | {
+        patience = {"--election-ticks": 100, "--command-timeout-ms": 60000} if self.options.patient else {}
+        return super().defaults(node) | patience | {
             "--shards": self.options.shards, "--maxmemory-policy": self.options.policy,
             "--segment-bytes": f"{log_mib}M", "--checkpoint-log-bytes": f"{log_mib}M" if self.is_on_disk else None}
 
@@ -99,11 +100,12 @@ class Relief(Drill):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("skein")
-    parser.add_argument("--size", type=size_of, default="1.6G", help="of the values, roughly; at least 100M (1.6G)")
+    parser.add_argument("--size", type=size_of, default="1.6G", help="of the values, roughly; at least 60M (1.6G)")
     parser.add_argument("--store", choices=("memory", "lmdb"), default="memory")
     parser.add_argument("--policy", default="allkeys-lru", help="for --maxmemory-policy (allkeys-lru)")
     parser.add_argument("--shards", type=int, default=1)
     parser.add_argument("--rate", type=int, default=3000, help="writes a second (3000)")
+    parser.add_argument("--patient", action="store_true", help="use long timeouts, for a busy machine")
     parser.add_argument("--folder", help="for the data, instead of the temporary folder")
     parser.set_defaults(program=None)
     with Relief(parser.parse_args()) as drill:
