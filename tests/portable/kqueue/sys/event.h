@@ -8,7 +8,7 @@
  * aborts on anything else. It checks our use of the interface, not any BSD kernel's behavior.
  *
  * The two filters of a descriptor are independent, so each has an epoll instance of its own. The
- * queue is a third one, which holds those two. They are never freed.
+ * queue is a third one, which holds those two.
  */
 
 #include <errno.h>
@@ -18,6 +18,7 @@
 #include <sys/epoll.h>
 #include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #define EVFILT_READ (-1)
 #define EVFILT_WRITE (-2)
@@ -56,6 +57,16 @@ kqueue(void)
     }
     return queue;
 }
+
+/* The backend closes nothing but its queue. Tests count descriptors, so the filters go with it. */
+static inline int
+model_close(int queue)
+{
+    close(model_filters[queue][0]);
+    close(model_filters[queue][1]);
+    return close(queue);
+}
+#define close(queue) model_close(queue)
 
 static inline int
 model_change(int queue, const struct kevent *change)
