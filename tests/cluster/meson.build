@@ -121,7 +121,7 @@ if jansson.found() and have_quic
       suite: ['program', 'full'], timeout: 600)
   endif
   test('partition/split', find_program('split_test.py'), args: skein_exe,
-    suite: ['program', 'long'], timeout: 600)
+    suite: ['program', 'full'], timeout: 600)
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,
     suite: ['program', 'full'], timeout: 600)
   foreach name, run : {'features': ['full', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}
