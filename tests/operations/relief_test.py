@@ -100,7 +100,7 @@ class Relief(Drill):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("skein")
-    parser.add_argument("--size", type=size_of, default="1.6G", help="of the values, roughly; at least 60M (1.6G)")
+    parser.add_argument("--size", type=size_of, default="1.6G", help="of the values, roughly; at least 100M (1.6G)")
     parser.add_argument("--store", choices=("memory", "lmdb"), default="memory")
     parser.add_argument("--policy", default="allkeys-lru", help="for --maxmemory-policy (allkeys-lru)")
     parser.add_argument("--shards", type=int, default=1)

@@ -9,7 +9,6 @@
 #include "replica/inspect.h"
 
 #define BARRIER_NS (250 * PARTITION_MS)
-/* A smaller loss is not worth a checkpoint. */
 
 enum partition_contents
 partition_contents(struct partition_shard *shard, uint32_t id)

@@ -8,6 +8,7 @@
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "core/process/headroom.h"
 #include "disk/account.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -123,6 +124,9 @@ measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer
                                       hooks->limit_bytes ? hooks->limit_bytes(options->owner) : 0,
                                   .memory_bytes = account_memory_room(options->replica.account),
                                   .disk_bytes = measure_disk_room(host)};
+    /* A copy must leave one reserve more than other work does (spare_allows_copy). */
+    room.memory_bytes =
+        amount_less(room.memory_bytes, headroom_reserve_bytes(headroom_bound_bytes()));
     if (room.is_on_disk)
         room.limit_bytes = 0;
     if (measuring.all.sampled_bytes) {

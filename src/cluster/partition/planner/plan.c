@@ -658,8 +658,8 @@ rebalance(struct planner *p, uint32_t moving_count, bool may_move)
         return false;
     if (parent && planner_divide(p, parent))
         return true;
-    /* Splits come first, so that only the keys that move are sent. But moves can make room. */
-    if ((parent && !p->lacks->blocking.bytes) || awaits_measures(p))
+    /* Splits come first, so that only the keys that move are sent. Moves end a lasting lack. */
+    if ((parent && (!p->lacks->blocking.bytes || p->load->holds_leaders)) || awaits_measures(p))
         return false;
     p->lacks->last.bytes = 0;
     if (may_move && balance_replicas(p, TO_NEW_NODE))

@@ -188,6 +188,16 @@ can_take(const struct planner *p, const struct division *division, const struct 
     return true;
 }
 
+/* An aborted split has used up ids. */
+static bool
+has_just_aborted(const struct partition_map *map)
+{
+    for (uint32_t i = 0; i < map->count; i++)
+        if (partition_at(map, i)->id + 1 == map->next_id)
+            return false;
+    return true;
+}
+
 static const char *
 begin_split(const struct planner *p, const struct division *division)
 {
@@ -196,8 +206,10 @@ begin_split(const struct planner *p, const struct division *division)
     const char *objection = choose_holders(p, division, &child);
     if (objection)
         return objection;
-    while (count < division->count && p->room.takes_siblings &&
-           can_take(p, division, &child, count + 1))
+    /* The estimate may have been too low, so the next attempt is the smallest. */
+    bool takes_siblings =
+        p->room.takes_siblings && !(planner_has_data(p) && has_just_aborted(p->map));
+    while (count < division->count && takes_siblings && can_take(p, division, &child, count + 1))
         count++;
     while (count > 0) {
         child.start = division->starts[--count];
