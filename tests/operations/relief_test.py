@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: three more nodes halve the share of three full ones, under writes. No write is refused or
-lost, no key is evicted, and the old nodes give their memory or disk space back.
+lost, no key is evicted, and the old nodes give their disk space back, or take new keys in the
+memory that they have freed. That lies between the remaining rows, so the kernel does not get it.
 
 Full means 90 % of the automatic --maxmemory, or with LMDB 45 % of the disk. The folder needs about
 twenty times the size.
@@ -49,20 +50,24 @@ class Relief(Drill):
         return total / MIB
 
     def taken_mib(self, node):
-        return self.disk_mib(node) if self.is_on_disk else self.memory_mib(node, "RssAnon")
+        return self.disk_mib(node) if self.is_on_disk else int(self.info(node, "memory")["used_memory"]) / MIB
 
     def fullness(self):
         info = self.info(1, "memory")
         return int(info["used_memory"]) / int(info["maxmemory"])
 
+    def add_keys(self, is_enough):
+        with contextlib.closing(self.protocol(self, 1)) as client:
+            while not is_enough():
+                client.put({key: value_of(key, 0) for key in range(len(self.versions), len(self.versions) + 500)})
+                self.versions.extend([0] * 500)
+
     # ---- the steps ----
 
     def fill(self):
         del self.versions[:]
-        with contextlib.closing(self.protocol(self, 1)) as client:
-            while len(self.versions) * VALUE_BYTES < self.options.size if self.is_on_disk else self.fullness() < 0.9:
-                client.put({key: value_of(key, 0) for key in range(len(self.versions), len(self.versions) + 500)})
-                self.versions.extend([0] * 500)
+        self.add_keys(lambda: len(self.versions) * VALUE_BYTES >= self.options.size if self.is_on_disk
+                      else self.fullness() >= 0.9)
         if self.is_on_disk:
             for node in OLD:
                 assert self.ask(node, "SAVE") == "OK"
@@ -91,6 +96,10 @@ class Relief(Drill):
             print("MiB of", "disk:" if self.is_on_disk else "memory:",
                   ", ".join(f"{self.before[node]:.0f} to {self.taken_mib(node):.0f}" for node in OLD))
 
+    def fill_again(self):
+        count = len(self.versions) * 3 // 2
+        self.add_keys(lambda: len(self.versions) >= count)
+
     def read_back(self):
         self.write_through(None)
         assert self.read_all(NEW[0]) == self.versions, "an acknowledged write is lost"
@@ -109,7 +118,7 @@ def main():
     parser.add_argument("--folder", help="for the data, instead of the temporary folder")
     parser.set_defaults(program=None)
     with Relief(parser.parse_args()) as drill:
-        drill.take(drill.fill, drill.add_nodes, drill.rebalance, drill.give_back, drill.read_back)
+        drill.take(drill.fill, drill.add_nodes, drill.rebalance, drill.give_back, drill.fill_again, drill.read_back)
 
 
 main()
