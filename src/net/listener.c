@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/fiber/admission.h"
 #include "core/smp/mailbox_board.h"
 #include "core/why.h"
 #include "skein/file.h"
@@ -120,7 +121,7 @@ begin_serving(struct front *front, int handle, const struct skein_addr *peer)
     if (!connection)
         return -SKEIN_ENOMEM;
     *connection = (struct connection){front, handle, *peer};
-    int rc = skein_spawn(front->serving, "connection", serve, connection,
+    int rc = fiber_admit(front->serving, "connection", serve, connection,
                          front->listener->options.stack);
     if (rc < 0) {
         mem_free(connection);

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/fiber/admission.h"
 #include "skein/fiber.h"
 #include "skein/rpc.h"
 
@@ -26,7 +27,7 @@ spawn(struct skein_scope *scope, void (*fn)(void *arg), struct served served)
 {
     struct served *copy = mem_alloc(sizeof(*copy));
     *copy = served;
-    if (skein_spawn(scope, "rpc-quic", fn, copy, SKEIN_STACK_SMALL) == 0)
+    if (fiber_admit(scope, "rpc-quic", fn, copy, SKEIN_STACK_SMALL) == 0)
         return true;
     mem_free(copy);
     return false;

@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a node fits a host that is not like a developer's, or says what is wrong with it: sandboxes,
 file systems, limits and untidy networks. Usage: host_test.py SKEIN [CASE...]"""
+import contextlib
 import os
 import pathlib
 import sys
@@ -57,6 +58,32 @@ def many_cores_fit_little_memory(nodes):
     nodes.start(1, "--shards", 192, memory_bytes=400 << 20)
     nodes.logged(1, "--shards 192 does not fit")
     nodes.set_keys(1, {"key": "value"})
+
+
+def clients_leave_stacks_for_peers(nodes):
+    """Node 1 sees a kernel before 6.13 with few mappings. A peer returns while clients hold all they can."""
+    run("cc", "-shared", "-xc", "-", "-o", "no_advice.so", stdin="int madvise(void) { return -1; }")
+    pathlib.Path("limit").write_text("800\n")
+    flags = "--peers", nodes.peers(1, 2, 3), "--shards", 1
+    nodes.start(1, *flags, env={"LD_PRELOAD": os.path.abspath("no_advice.so")},
+                wrap=after("mount --bind limit /proc/sys/vm/max_map_count"))
+    for node in (2, 3):
+        nodes.start(node, *flags)
+    nodes.await_serving(1, 2, 3)
+    nodes.kill(3)
+    with contextlib.ExitStack() as crowd:
+        early = crowd.enter_context(nodes.client())
+        assert early("PING") == "PONG"
+        for _ in range(400):
+            with contextlib.suppress(ConnectionError):
+                crowd.enter_context(nodes.client()).send(("BLPOP", "jobs", 0))
+        nodes.logged(1, r"vm\.max_map_count from 800")
+        nodes.start(3, *flags)
+        nodes.logged(1, r'(?s)max_map_count.*link connected node=1 to=3')
+        nodes.kill(2)
+        until(lambda: early("SET", "key", "value") == "OK", "nodes 1 and 3 commit a write")
+        assert not [line for line in nodes.log(1).splitlines() if " link " in line and "ENOMEM" in line]
+    nodes.await_serving(1)
 
 
 def a_dead_name_server_is_named(nodes):
@@ -127,5 +154,5 @@ def a_running_node_gets_another_address(nodes):
 
 
 run_cases([data_on_tmpfs_is_a_notice, starts_without_proc, many_cores_fit_little_memory, a_dead_name_server_is_named,
-           mdns_beside_bridges_with_late_addresses, a_given_address_may_come_late,
+           clients_leave_stacks_for_peers, mdns_beside_bridges_with_late_addresses, a_given_address_may_come_late,
            a_running_node_gets_another_address], sys.argv[2:], lambda: Cluster(SKEIN, started=False))

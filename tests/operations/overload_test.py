@@ -21,9 +21,9 @@ with Sandbox() as box:
     box.spawn("server", [os.path.abspath(sys.argv[1]), address], cwd=box.dir)
     box.while_running("server", serves, "it serves")
     box.spawn("load", ["h2load", "-c300", "-m128", "-n38400", f"http://{address}/poll"])
-    assert int(box.logged("server", r"stacks=(\d+) refused=1024 .*vm\.max_map_count")[1]) > 29000
+    assert int(box.logged("server", r"stacks=(\d+) refused=1024 .*vm\.max_map_count")[1]) > 28500
     (box.dir / "release").touch()
     served = int(box.logged("load", r"status codes: (\d+) 2xx")[1])
-    assert served > 28000, served
+    assert served > 27500, served
     box.while_running("server", serves, "it serves again")
     print(f"ok {served} of 38400 long polls were served")

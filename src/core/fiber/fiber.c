@@ -4,10 +4,12 @@
 
 #include <errno.h>
 
+#include "core/fiber/admission.h"
 #include "core/fiber/expire.h"
 #include "core/fiber/reuse.h"
 #include "core/sched/internal.h"
 #include "core/sched/run_queue.h"
+#include "core/stack/stack_slab.h"
 #include "skein/error.h"
 
 static void
@@ -77,6 +79,15 @@ fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *na
     scope_enter(scope, fiber);
     sched_push(shard, fiber);
     return 0;
+}
+
+int
+fiber_admit(struct skein_scope *scope, const char *name, void (*fn)(void *arg), void *arg,
+            enum skein_stack_class stack_class)
+{
+    if (!stack_pool_admits(shard_current->stacks))
+        return -ENOMEM;
+    return skein_spawn(scope, name, fn, arg, stack_class);
 }
 
 void

@@ -98,6 +98,24 @@ stack_acquire(struct skein_stack_pool *pool, enum skein_stack_class stack_class)
     return stack;
 }
 
+bool
+stack_pool_admits(struct skein_stack_pool *pool)
+{
+    /* Unused stacks give their guards back before a client is refused. */
+    struct stack_class_state *state = pool->classes;
+    while (stack_budget_is_low(&pool->budget)) {
+        struct skein_list *link = list_pop_front(&state->free);
+        if (link) {
+            state->free_count--;
+            slab_give(LIST_ENTRY(link, struct core_stack, link));
+        } else if (++state == pool->classes + SKEIN_STACK_CLASS_COUNT) {
+            stack_budget_note_refusal(&pool->budget);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Note how deep the stack was used, and make it clean for the next fiber's measure. */
 static void
 measure(struct stack_class_state *state, struct core_stack *stack, const char *name)
@@ -127,7 +145,7 @@ stack_release(struct core_stack *stack, const char *name)
     context_forget_stack(stack->low, stack->usable_bytes + STACK_ROOM_BYTES);
     if (pool->options.measure)
         measure(state, stack, name);
-    if (state->free_count >= pool->budget.free_count_max) {
+    if (state->free_count >= pool->budget.free_count_max || stack_budget_is_low(&pool->budget)) {
         slab_give(stack);
         return;
     }

@@ -25,6 +25,9 @@
 /* No other shard can take a pool's unused stacks, so together they get this part of the budget. */
 #define FREE_SHARE 8
 #define FREE_COUNT_MIN 16
+/* Clients leave this part of the budget to the process's own work. */
+#define RESERVE_SHARE 4
+#define RESERVE_COUNT_MAX 1000
 
 static pthread_once_t limit_once = PTHREAD_ONCE_INIT, survey_once = PTHREAD_ONCE_INIT;
 static size_t mapping_count_max = MAPPING_COUNT_DEFAULT;
@@ -69,6 +72,14 @@ guard_count_max(const struct stack_budget *budget)
     return amount_less(mapping_count_max, other_mapping_count + spare_count) / 2;
 }
 
+bool
+stack_budget_uses_reserve(const struct stack_budget *budget)
+{
+    size_t count_max = guard_count_max(budget);
+    return budget->guard_count >= OWN_GUARD_COUNT &&
+           all_guard_count + amount_min(count_max / RESERVE_SHARE, RESERVE_COUNT_MAX) >= count_max;
+}
+
 void
 stack_budget_init(struct stack_budget *budget, size_t free_count_max)
 {
@@ -84,8 +95,8 @@ stack_budget_deinit(struct stack_budget *budget)
 }
 
 /* An overload brings thousands of refusals, so the lines become rarer. */
-static void
-note_refusal(struct stack_budget *budget)
+void
+stack_budget_note_refusal(struct stack_budget *budget)
 {
     uint64_t count = ++budget->refused_count;
     if (count == 1 || (count >= 1024 && (count & (count - 1)) == 0))
@@ -105,7 +116,7 @@ stack_budget_protect(struct stack_budget *budget, void *low, size_t bytes)
     size_t count_max = guard_count_max(budget);
     if (count > count_max || mprotect(low, bytes, PROT_NONE) < 0) {
         all_guard_count--;
-        note_refusal(budget);
+        stack_budget_note_refusal(budget);
         return false;
     }
     budget->guard_count++;

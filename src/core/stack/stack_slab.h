@@ -42,6 +42,9 @@ struct skein_stack_pool {
     struct stack_budget budget;
 };
 
+/* stack_pool_admits - whether a client may have another stack. A refusal is logged. */
+bool stack_pool_admits(struct skein_stack_pool *pool);
+
 /* slab_open - a new slab, all cold, in the pool's list. NULL: no memory. */
 struct stack_slab *slab_open(struct skein_stack_pool *pool, enum skein_stack_class stack_class);
 /* slab_close - unmap. Every stack is cold or hot and forgotten. */

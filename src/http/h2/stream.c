@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/list.h"
+#include "core/fiber/admission.h"
 #include "core/fiber/reuse.h"
 #include "http/h2/session.h"
 #include "http/front/front.h"
@@ -425,7 +426,7 @@ static bool
 spawn_runner(struct h2_session *session, void (*fn)(void *arg))
 {
     enum skein_stack_class stack = session->front->options->stack;
-    if (skein_spawn(&session->fibers, runner_name, fn, session, stack) < 0)
+    if (fiber_admit(&session->fibers, runner_name, fn, session, stack) < 0)
         return false;
     session->runners.spawned_count++;
     return true;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "core/fiber/admission.h"
 #include "http/server/server.h"
 #include "net/listener.h"
 #include "skein/file.h"
@@ -42,7 +43,7 @@ take(void *arg)
     struct http_front *front = http_front_of(accepted->server);
     int rc = front->accepted_count >= front->options->connection_count_max
                  ? -SKEIN_EBUSY
-                 : skein_spawn(&front->accepted, "http-connection", serve_accepted, accepted,
+                 : fiber_admit(&front->accepted, "http-connection", serve_accepted, accepted,
                                front->options->stack);
     if (rc < 0)
         mem_free(accepted);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "core/fiber/admission.h"
 #include "kv/server/conn/moves.h"
 #include "kv/server/functions.h"
 #include "kv/server/conn.h"
@@ -737,7 +738,7 @@ kv_conn_open(struct kv_server *server, struct skein_stream *stream, bool tls,
     conn->info.opened_ns = conn->active_ns = skein_coarse_now_ns();
     kv_resp_init(&conn->parser, server->options.query_bytes_max);
     skein_scope_init(&conn->scope);
-    int rc = skein_spawn(&conn->scope, "client", conn_main, conn, SKEIN_STACK_SMALL);
+    int rc = fiber_admit(&conn->scope, "client", conn_main, conn, SKEIN_STACK_SMALL);
     if (rc < 0) {
         mem_free(conn);
         return rc;

@@ -37,6 +37,7 @@
 
 #include "base/spare.h"
 #include "cluster/partition/node.h"
+#include "core/fiber/admission.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
 #include "kv/server/conn.h"
@@ -634,7 +635,7 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
     conn_input_stop_reading(conn);
     skein_waitq_init(&block.changed);
     skein_scope_init(&scope);
-    if (skein_spawn(&scope, "blocked client", read_ahead, &block, SKEIN_STACK_SMALL) < 0) {
+    if (fiber_admit(&scope, "blocked client", read_ahead, &block, SKEIN_STACK_SMALL) < 0) {
         kv_conn_error(conn_buffer_out(conn), -SKEIN_EBUSY, true, 0);
         return 0;
     }

@@ -3,6 +3,7 @@
  * command or a reply (kv/server/pubsub.h). */
 #include <inttypes.h>
 
+#include "core/fiber/admission.h"
 #include "kv/command/budget.h"
 #include "kv/command/room.h"
 #include "kv/server/conn.h"
@@ -81,7 +82,7 @@ kv_conn_push_open(struct kv_conn *conn)
     skein_waitq_init(&subscriber->wake);
     skein_waitq_init(&subscriber->sent);
     skein_scope_init(&subscriber->scope);
-    int rc = skein_spawn(&subscriber->scope, "push", push_main, conn, SKEIN_STACK_SMALL);
+    int rc = fiber_admit(&subscriber->scope, "push", push_main, conn, SKEIN_STACK_SMALL);
     if (rc < 0) {
         mem_free(subscriber);
         conn->subscriber = NULL;
