@@ -21,6 +21,8 @@
 #define ASSIGNMENT_NS UINT64_C(100000000)
 /* Less than the 90 s for which systemd waits for a start. */
 #define NETWORK_NS UINT64_C(60000000000)
+/* Longer than the detection of duplicates, until which an IPv6 address is unusable (RFC 4862). */
+#define TENTATIVE_NS UINT64_C(5000000000)
 
 void
 node_init(struct node *node)
@@ -110,7 +112,7 @@ await_names(struct node *node, char out_why[512])
 }
 
 /* At boot, DHCP may be slower than the node. A host that has a route but not the address is more
- * likely misconfigured, which listening then reports at once. */
+ * likely misconfigured, which listening then reports. */
 static int
 await_address(struct node *node, const struct skein_addr *addr, uint64_t deadline_ns,
               char out_why[512])
@@ -118,9 +120,13 @@ await_address(struct node *node, const struct skein_addr *addr, uint64_t deadlin
     char text[NET_ADDR_TEXT_BYTES];
     int rc = 0;
     if (addr->port == 0 || net_addr_is_unspecified(addr) || net_addr_is_loopback(addr) ||
-        skein_now_ns() >= deadline_ns || !net_host_lacks_addr(*addr) ||
-        !net_host_lacks_route(*addr))
+        skein_now_ns() >= deadline_ns || !net_host_lacks_addr(*addr))
         return 0;
+    if (!net_host_lacks_route(*addr)) {
+        if (node_names_is_ipv4(addr))
+            return 0;
+        deadline_ns = skein_deadline_in(TENTATIVE_NS);
+    }
     obs_log(OBS_WARN, "serve", "waits for the network",
             "addr=%s why=\"no interface has this address yet\"", net_addr_format(addr, text));
     while (rc == 0 && !node->is_interrupted && skein_now_ns() < deadline_ns &&

@@ -146,6 +146,15 @@ def a_given_address_may_come_late(nodes):
     Lan(nodes).form("10.9.0.{}:7001", "waits for the network")
 
 
+def an_ipv6_address_may_be_tentative(nodes):
+    if run(*"ip link add six up type veth peer name other".split(), status=None).returncode or \
+            run(*"ip address add fd00::2/64 dev six".split(), status=None).returncode:
+        skip("this kernel has no veth or no IPv6")
+    run(*"ip link set other up".split())
+    nodes.start(1, "--listen", "[fd00::2]:7001", "--allow-unauthenticated")
+    nodes.await_ready(1)
+
+
 def a_running_node_gets_another_address(nodes):
     lan = Lan(nodes)
     lan.form("0.0.0.0:7001", "waiting")
@@ -155,4 +164,5 @@ def a_running_node_gets_another_address(nodes):
 
 run_cases([data_on_tmpfs_is_a_notice, starts_without_proc, many_cores_fit_little_memory, a_dead_name_server_is_named,
            clients_leave_stacks_for_peers, mdns_beside_bridges_with_late_addresses, a_given_address_may_come_late,
-           a_running_node_gets_another_address], sys.argv[2:], lambda: Cluster(SKEIN, started=False))
+           an_ipv6_address_may_be_tentative, a_running_node_gets_another_address],
+          sys.argv[2:], lambda: Cluster(SKEIN, started=False))
