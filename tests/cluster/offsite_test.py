@@ -128,7 +128,9 @@ def case_recipe():
             until(lambda: b"backup_max_age_seconds 93600" in store.http(1, "GET", "/metrics").body, "it is counted")
             *kept, new = shell(store, "skein-backup list", **settings).decode().split()
             assert kept == old[2:] and b"filler" not in (folder / new).read_bytes()
-            shell(store, "KEEP_COUNT=1 skein-backup", **settings)
+            # As from cron: PATH lacks the unpacked archive, and only the script has a link.
+            shell(store, f"mkdir -p bin; cp '{TOP}/packaging/skein-backup' bin; ln -sf '{SKEIN}' bin; "
+                  "ln -sf bin/skein-backup linked; PATH=${PATH#*:} KEEP_COUNT=1 ./linked", **settings)
             assert [(folder / name).exists() for name in (*kept, "by-hand.snap")] == [False, True, True]
             shell(store, f"skein snapshot verify '{folder / new}'", 1, "age -d")
             shell(store, f"skein-backup fetch {old[0]}", 1, "there is no backup", **settings)
