@@ -74,12 +74,17 @@ def clients_leave_stacks_for_peers(nodes):
     with contextlib.ExitStack() as crowd:
         early = crowd.enter_context(nodes.client())
         assert early("PING") == "PONG"
-        for _ in range(400):
+
+        def arrive():
             with contextlib.suppress(ConnectionError):
-                crowd.enter_context(nodes.client()).send(("BLPOP", "jobs", 0))
-        nodes.logged(1, r"vm\.max_map_count from 800")
+                client = crowd.enter_context(nodes.client())
+                client.send(("PING",), ("BLPOP", "jobs", 0))
+                client.read()
+            return nodes.log(1).partition("vm.max_map_count from 800")[2]
+
+        until(arrive, "a client is refused", pause_max=0.001)
         nodes.start(3, *flags)
-        nodes.logged(1, r'(?s)max_map_count.*link connected node=1 to=3')
+        until(lambda: "link connected node=1 to=3" in arrive(), "node 3 is back while clients keep coming")
         nodes.kill(2)
         until(lambda: early("SET", "key", "value") == "OK", "nodes 1 and 3 commit a write")
         assert not [line for line in nodes.log(1).splitlines() if " link " in line and "ENOMEM" in line]
