@@ -23,9 +23,11 @@ def build(name, refusal, version=f"{MAJOR}.{MINOR}.0", soname=1, **variables):
     (folder / "libskein-cluster.so").symlink_to(f"libskein-cluster.so.{soname}")
     (folder / "skein-cluster.pc").write_text(
         f"libdir={folder}\nName: skein\nDescription: none\nVersion: {version}\nLibs: -L${{libdir}} -lskein-cluster\n")
-    done = run("cargo", "check", "--locked", "-p", "skein-sys", "--target", HOST, cwd=RUST, status=101 if refusal else 0,
+    done = run("cargo", "check", "--locked", "-v", "-p", "skein-sys", "--target", HOST, cwd=RUST,
+               status=101 if refusal else 0,
                env={"PKG_CONFIG_PATH": folder, "CARGO_TARGET_DIR": box.dir / "target", **variables})
     assert refusal in done.stderr, done.stderr
+    assert refusal or f"native={folder}" in done.stderr, done.stderr
 
 
 with Sandbox() as box:
@@ -33,5 +35,5 @@ with Sandbox() as box:
     build("major", f"version {MAJOR + 1}.{MINOR}.0", version=f"{MAJOR + 1}.{MINOR}.0")
     build("layout", "libskein-cluster.so.2", version=f"{MAJOR}.{MINOR + 1}.0", soname=2)
     build("archive", "has no static libraries", SKEIN_STATIC=1)
-    build("later", "", version=f"{MAJOR}.{MINOR + 10}.1")
+    build("später&co", "", version=f"{MAJOR}.{MINOR + 10}.1")
     build("static", "would crash", RUSTFLAGS="-C target-feature=+crt-static")

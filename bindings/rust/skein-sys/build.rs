@@ -21,7 +21,11 @@ fn pkg_config(arguments: &[&str]) -> Result<String, String> {
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).trim().into());
     }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().into())
+    // It escapes for a shell, even each byte of a letter outside ASCII. `words` needs only spaces.
+    let mut text = output.stdout.clone();
+    let mut following = output.stdout.iter().skip(1);
+    text.retain(|&byte| following.next() == Some(&b' ') || byte != b'\\');
+    Ok(String::from_utf8_lossy(&text).trim().into())
 }
 
 /// Splits at spaces, except those that pkg-config has escaped.
