@@ -39,6 +39,7 @@ take_results(const json_t *reply, const char *cursor_path, struct history_export
     skein_free(text);
     export->from_ms = (uint64_t)admin_integer(reply, "from_ms");
     export->bytes = (uint64_t)admin_integer(reply, "bytes");
+    export->gap_until_ms = (uint64_t)admin_integer(reply, "gap_until_ms");
     export->has_entries = admin_is_true(reply, "writes");
     export->has_data = admin_is_true(reply, "data");
     export->has_more = admin_is_true(reply, "more");

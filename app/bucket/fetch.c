@@ -235,6 +235,11 @@ fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
     const struct ship_timeline *timeline = choice.timeline;
     restore->time_ms = time_ms = choice.time_ms;
     snprintf(restore->source, sizeof restore->source, "timeline %.8s", timeline->id);
+    if (!restore->timeline[0] && !timeline->head.parent[0] && timeline > inventory->timelines)
+        place_say(&bucket->place, PLACE_WARNING,
+                  "warning: timeline %.8s may have begun empty: it is not known to continue "
+                  "timeline %.8s, which ends at %s",
+                  timeline->id, timeline[-1].id, ship_time(timeline[-1].until_ms).text);
     for (size_t i = 0; i < timeline->hole_count; i++)
         if (timeline->holes[i].from_ms >= time_ms &&
             timeline->holes[i].from_ms <= time_ms + HISTORY_SKEW_MS)

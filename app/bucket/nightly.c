@@ -73,6 +73,17 @@ bucket_keep(struct bucket *bucket, const char *name, struct ship_retention reten
     return BUCKET_EXIT_NOT_REMOVED;
 }
 
+/* age checks an encrypted backup. A file with another name may be anything, and a backup that this
+ * version cannot read may be fetched for a later one. */
+static bool
+is_damaged(struct bucket *bucket, const char *name, const char *path)
+{
+    uint64_t time_ms;
+    return ship_backup_parse(name, &time_ms) &&
+           tool_run(bucket, &(struct tool){{"skein", "snapshot", "verify", path}}) ==
+               BUCKET_EXIT_DAMAGED;
+}
+
 /* Nothing is written before the whole file has arrived. */
 static bool
 deliver(struct bucket *bucket, struct place_file file, bool is_encrypted, const char *to)
@@ -91,6 +102,8 @@ deliver(struct bucket *bucket, struct place_file file, bool is_encrypted, const 
         return false;
     if (is_encrypted)
         return bucket_decrypt(bucket, path.text, to);
+    if (is_damaged(bucket, file.name, path.text))
+        return false;
     return tool_run(bucket,
                     &(struct tool){{to ? "cp" : "cat", path.text, to}, .shares_output = true}) == 0;
 }

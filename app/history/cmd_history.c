@@ -246,6 +246,9 @@ print_export(const struct history_export *export, bool json)
                moment_format_time(export->cursor.until_ms, until), timeline,
                export->has_more ? "more follows: export again\n" : "",
                export->is_complete ? "" : "some partition has no leader\n");
+        if (export->gap_until_ms > 0)
+            printf("a new partition has no base before %s\n",
+                   moment_format_time(export->gap_until_ms, until));
         return;
     }
     json_t *result = json_pack(
@@ -253,6 +256,9 @@ print_export(const struct history_export *export, bool json)
         "from_ms", (json_int_t) export->from_ms, "until_ms", (json_int_t) export->cursor.until_ms,
         "writes", export->has_entries, "data", export->has_data, "more", export->has_more,
         "complete", export->is_complete, "bytes", (json_int_t) export->bytes);
+    if (export->gap_until_ms > 0)
+        json_object_set_new(result, "gap_until_ms",
+                            admin_json_count((int64_t) export->gap_until_ms));
     json_dumpf(result, stdout, JSON_COMPACT);
     putchar('\n');
     json_decref(result);

@@ -137,9 +137,10 @@ history_print_reach(const json_t *described)
     int64_t from_ms = admin_integer(described, "from_ms"), held_ms = 0;
     int64_t age_s = ((int64_t)(skein_wall_ns() / 1000000) - from_ms) / 1000;
     char text[MOMENT_TEXT_BYTES];
-    bool is_kept = false;
+    bool is_kept = false, is_known = false;
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         is_kept |= admin_integer(json_array_get(nodes, i), "window_ms") > 0;
+        is_known |= json_is_integer(json_object_get(json_array_get(nodes, i), "window_ms"));
         if (admin_integer(json_array_get(nodes, i), "held_until_ms") > held_ms)
             held_ms = admin_integer(json_array_get(nodes, i), "held_until_ms");
     }
@@ -147,6 +148,12 @@ history_print_reach(const json_t *described)
     if (from_ms > 0)
         printf("history: reaches back %" PRId64 " min %" PRId64 " s, to %s", age_s / 60, age_s % 60,
                moment_format_time((uint64_t)from_ms, text));
+    else if (!is_known)
+        printf("history: unknown, because no node could list its own");
+    else if (is_kept && json_array_size(json_object_get(described, "places")) > 0)
+        printf("history: no undo on the nodes, where partition %" PRId64
+               " has no checkpoint to start from; use skein-backup fetch --at",
+               admin_integer(described, "partition"));
     else if (is_kept)
         printf(
             "history: none yet, so no undo; partition %" PRId64

@@ -307,6 +307,31 @@ check_stored_cursors(void)
     EXPECT(strncmp(sha256_text(zeros, 56, sum), "d4817aa5497628e7", 16) == 0);
 }
 
+/* However many gaps there were, the stored cursor covers each of them. */
+static void
+check_many_gaps(void)
+{
+    const uint64_t first_ms = UINT64_C(1800000000000), count = 3 * SHIP_GAP_COUNT_MAX;
+    struct ship_head head = {{1, first_ms, first_ms}, {{1}, first_ms}}, stored;
+    struct wire_writer text = {0};
+    for (uint64_t from_ms = first_ms; from_ms < first_ms + 10 * count; from_ms += 10) {
+        ship_head_add_gap(&head, (struct ship_gap){from_ms, from_ms + 5});
+        ship_head_add_gap(&head, (struct ship_gap){from_ms + 1, from_ms + 2});
+    }
+    ship_head_format(id_of(1).text, &head, &text);
+    EXPECT(ship_head_parse(id_of(1).text, bytes_borrow(text.data, text.count), &stored));
+    EXPECT(stored.gap_count == SHIP_GAP_COUNT_MAX);
+    for (uint64_t from_ms = first_ms; from_ms < first_ms + 10 * count; from_ms += 10) {
+        bool is_covered = false;
+        for (size_t i = 0; i < stored.gap_count; i++)
+            is_covered |=
+                stored.gaps[i].from_ms <= from_ms && from_ms + 5 <= stored.gaps[i].until_ms;
+        EXPECT(is_covered);
+    }
+    ship_head_deinit(&stored);
+    wire_writer_deinit(&text);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -314,6 +339,7 @@ main(int argc, char **argv)
     uint64_t last_seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 30;
     is_verbose = seed == last_seed;
     check_stored_cursors();
+    check_many_gaps();
     for (; seed <= last_seed && clock_cases.check.failed_count == 0; seed++) {
         clock_world_open(&clock_cases.world);
         prng_init(&clock_cases.world.random, seed);

@@ -138,7 +138,7 @@ if jansson.found() and have_quic
       suite: ['program', case in ['pipes', 'recipe'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables', 'successor',
-                  'keys', 'health', 'downloads', 'outage']
+                  'keys', 'health', 'damage', 'split', 'downloads', 'outage']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
       suite: ['program', case in ['pieces', 'keys', 'health'] ? 'long' : 'full'], timeout: 600)
   endforeach

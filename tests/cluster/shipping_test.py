@@ -243,6 +243,9 @@ def case_successor():
         place.run("rehearse", status=1, says="--timeline")
         assert not store.api(1, "GET", "history")["rehearsals"]
         assert state_at(place, "latest", "--timeline", lost) == "value-old"
+        too_late = mark(store, "value-new")
+        place.run("ship", "once")
+        place.run("fetch", "--at", too_late, says=f"not known to continue timeline {lost}")
         place.run()
         place.run("fetch", says="2020-01-01T000000Z.snap.age has")
 
@@ -314,6 +317,53 @@ def case_health():
         start.unlink()
         place.run("ship", "once")
         assert problems_of(store) == {"shipping_damaged": "notice"}
+
+
+def case_damage():
+    """A file that was cut or changed in the place passes neither for a backup nor for a piece."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        mark(store, "value-one")
+        place.run()
+        [nightly] = place.folder.glob("*.snap")
+        whole = place.run("fetch")
+        for content in (whole[:-4096], whole[:5], bytes(len(whole)), whole.replace(b"value-one", b"value-two")):
+            nightly.write_bytes(content)
+            assert not place.run("fetch", status=1, says="cannot fetch")
+        place.run("ship", "once")
+        [start] = place.pieces()
+        start.write_bytes(b"")
+        assert b"can be restored" not in place.run("times", status=2, says="is empty")
+        place.run("ship", "once", says="a new backup follows")
+        assert problems_of(store) == {"shipping_damaged": "notice"}
+        assert state_at(place, "latest") == "value-one"
+        history = store.dir / "1/history"
+        history.rename(store.dir / "away")
+        history.touch()
+        assert "history: unknown" in store.run("status", "--connect", store.address(), check=False).stdout
+
+
+def case_split():
+    """The times after a split are claimed only if the nodes had room for the new partition's base."""
+    for budget, has_gap in (("1M", True), ("100M", False)):
+        with Store(SKEIN, 1, *SMALL, "--partitions", "2", "--history-disk-bytes", budget) as store:
+            store.settled()
+            store.pipeline(1, [f"SET filler{n} {os.urandom(5000).hex()}" for n in range(400)])
+            place = Place(store, BACKUP_RECIPIENTS="")
+            place.run("ship", "once")
+            before = mark(store, "value-one")
+            store.ctl("rebalance", "--partitions", "3")
+            after = mark(store, "value-two")
+            store.fill(100)
+            for _ in range(2):
+                place.run("ship", "once")
+            times = place.run("times").decode()
+            assert ("gap" in times) == ("shipping_gap" in problems_of(store)) == has_gap, times
+            for line in times.splitlines():
+                for end in line.split()[1:3] if "can be restored" in line else ():
+                    place.run("fetch", "--at", end)
+            assert state_at(place, before) == "value-one"
+            assert state_at(place, "latest" if has_gap else after) == "value-two"
 
 
 def case_downloads():

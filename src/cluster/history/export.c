@@ -299,6 +299,15 @@ copy_entries(struct run *run, struct stretch *stretch)
     return explain_gap(run, stretch, failed_count > 0 || run->fetcher.failed_count > 0);
 }
 
+/* A node without room, or with a large table, does not keep the base with which a split begins. */
+static void
+note_late_base(struct history_export *export, const struct history_name *base)
+{
+    if (base->kind != HISTORY_FILE_FIRST_BASE && base->time_ms > export->after->until_ms &&
+        base->time_ms > export->gap_until_ms)
+        export->gap_until_ms = base->time_ms;
+}
+
 static int
 export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
 {
@@ -330,6 +339,8 @@ export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
             base->name.kept_ms > base->name.time_ms ? base->name.kept_ms : base->name.time_ms;
         if (is_newest && is_needed && from_ms > export->from_ms)
             export->from_ms = from_ms;
+        if (export->after && !is_newest && is_needed)
+            note_late_base(export, &base->name);
         export->has_data = true;
     }
     if (!export->wants_base) {

@@ -53,6 +53,8 @@ struct history_export {
     struct history_cursor cursor;
     uint64_t from_ms, bytes;
     bool has_entries, has_data, has_more, is_complete;
+    /* If not 0, a new partition lacks the base for its times between the cursor and this one. */
+    uint64_t gap_until_ms;
     /* After a failure: the nodes that answer lack the next entry, but it may yet turn up. */
     bool is_gap_unproven;
 };

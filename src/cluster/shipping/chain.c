@@ -7,8 +7,8 @@
  * - A log begins no later than the pieces with the number before it end.
  * - The cursor moves only after its piece is stored, so a crash at worst stores some writes twice.
  * - A piece is replaced only by one that has all its entries, and never once a backup follows it.
- * - A chain ends only when the nodes have said that they lack its next entry. No failure or silence
- *   of the cluster or the place ends it, however long that lasts.
+ * - A chain ends only when a partition has a leader, and all nodes that answer lack its next entry.
+ *   No failure or silence of the cluster or the place ends it, however long that lasts.
  */
 #include <stdio.h>
 
@@ -103,9 +103,18 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
     struct ship_head head = chain->head;
     head.cursor = export->cursor;
     ship_head_advance(&head, &piece, shipper->options->key);
+    /* A piece that replaces an idle one begins earlier, but that one's times were whole. */
+    ship_head_add_gap(&head, (struct ship_gap){chain->head.last.until_ms, export->gap_until_ms});
     rc = store_head(shipper, history_lineage_format(head.cursor.timeline, timeline), &head);
     if (rc < 0)
         return rc;
+    if (export->gap_until_ms > chain->head.last.until_ms) {
+        place_say(shipper->place, PLACE_WARNING,
+                  "gap: the nodes have not kept the first checkpoint of a new partition, so the "
+                  "times from %s until %s may not be restorable",
+                  ship_time(chain->head.last.until_ms).text, ship_time(export->gap_until_ms).text);
+        shipper->maintenance.due_ns = 0;
+    }
     export->cursor = chain->head.cursor;
     chain->head = head;
     memcpy(chain->timeline, timeline, sizeof timeline);

@@ -165,7 +165,15 @@ take_files(struct place *place, bool warns, const struct place_files *files,
     for (size_t i = 0; i < files->count; i++) {
         const char *name = files->list[i].name;
         struct ship_piece piece;
-        if (ship_piece_parse(timeline->id, name, &piece)) {
+        bool is_piece = ship_piece_parse(timeline->id, name, &piece);
+        /* A file system that has crashed or run full leaves these. As a backup, one would let the
+         * intact ones before it expire. */
+        if (is_piece && files->list[i].bytes == 0) {
+            if (warns && foreign_count++ < FOREIGN_COUNT_MAX)
+                place_say(place, PLACE_WARNING,
+                          "history/%s/%s is empty, and counts as missing; remove it", timeline->id,
+                          name);
+        } else if (is_piece) {
             piece.bytes = files->list[i].bytes;
             mem_grow(&timeline->pieces, &timeline->piece_capacity, timeline->piece_count,
                      sizeof piece);

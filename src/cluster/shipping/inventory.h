@@ -61,7 +61,7 @@ const struct ship_range *ship_timeline_present(const struct ship_timeline *timel
 struct ship_period {
     enum { SHIP_RESTORABLE, SHIP_GAP, SHIP_MISSING } kind;
     uint64_t from_ms, until_ms;
-    char detail[SHIP_KEYS_BYTES]; /* the keys that it needs, or the pieces that are missing */
+    char detail[SHIP_KEYS_BYTES]; /* the keys that it needs, or what is missing */
 };
 
 /* ship_periods - the whole timeline, in order. **Ownership**: mem_free. */

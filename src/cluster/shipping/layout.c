@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/amount.h"
 #include "base/crc32c.h"
 #include "cluster/shipping/sha256.h"
 
@@ -13,8 +14,9 @@
 #define SECOND_PATTERN "0000-00-00T000000"
 #define STAMP_PATTERN SECOND_PATTERN ".000Z"
 #define NUMBER_PATTERN "0000000000"
-#define NOTES_BYTES (SHIP_KEY_COUNT_MAX * (SHIP_KEY_BYTES + 24) + 64)
+#define NOTES_BYTES (SHIP_KEY_COUNT_MAX * (SHIP_KEY_BYTES + 24) + SHIP_GAP_COUNT_MAX * 48 + 64)
 #define PARENT_NOTE "parent="
+#define GAP_NOTE "gap="
 
 static const char *const kind_names[] = {"start", "log", "base"};
 
@@ -149,6 +151,9 @@ ship_head_format(const char *timeline, const struct ship_head *head, struct wire
     for (size_t i = 0; i < head->key_count; i++)
         at += (size_t)snprintf(notes + at, sizeof notes - at, " %" PRIu64 "=%s",
                                head->keys[i].number, head->keys[i].name);
+    for (size_t i = 0; i < head->gap_count; i++)
+        at += (size_t)snprintf(notes + at, sizeof notes - at, " " GAP_NOTE "%" PRIu64 "-%" PRIu64,
+                               head->gaps[i].from_ms, head->gaps[i].until_ms);
     skein_assert(at < sizeof notes);
     snprintf(crc, sizeof crc, "  - %08" PRIx32, crc32c(0, notes, at));
     put_text(out, sha256_text(body.data, body.count, sum));
@@ -159,7 +164,7 @@ ship_head_format(const char *timeline, const struct ship_head *head, struct wire
     wire_writer_deinit(&body);
 }
 
-/* Without intact notes, the keys and the parent are merely unknown. */
+/* Without intact notes, the keys, the gaps and the parent are merely unknown. */
 static void
 parse_notes(char *line, struct ship_head *head)
 {
@@ -174,6 +179,10 @@ parse_notes(char *line, struct ship_head *head)
         uint64_t number = strtoull(word, &end, 10);
         if (begins_like(word, PARENT_NOTE)) {
             snprintf(head->parent, sizeof head->parent, "%s", word + strlen(PARENT_NOTE));
+        } else if (begins_like(word, GAP_NOTE)) {
+            uint64_t from_ms = strtoull(word + strlen(GAP_NOTE), &end, 10);
+            if (*end == '-')
+                ship_head_add_gap(head, (struct ship_gap){from_ms, strtoull(end + 1, NULL, 10)});
         } else if (*end == '=' && head->key_count < SHIP_KEY_COUNT_MAX) {
             head->keys[head->key_count].number = number;
             snprintf(head->keys[head->key_count++].name, SHIP_KEY_BYTES, "%s", end + 1);
@@ -238,6 +247,23 @@ ship_head_advance(struct ship_head *head, const struct ship_piece *piece, const 
         memmove(head->keys, head->keys + 1, --head->key_count * sizeof *head->keys);
     head->keys[head->key_count].number = piece->number;
     snprintf(head->keys[head->key_count++].name, SHIP_KEY_BYTES, "%s", key);
+}
+
+void
+ship_head_add_gap(struct ship_head *head, struct ship_gap gap)
+{
+    if (gap.until_ms <= gap.from_ms)
+        return;
+    while (head->gap_count > 0 && head->gaps[head->gap_count - 1].until_ms >= gap.from_ms) {
+        const struct ship_gap last = head->gaps[--head->gap_count];
+        gap.from_ms = amount_min(gap.from_ms, last.from_ms);
+        gap.until_ms = amount_max(gap.until_ms, last.until_ms);
+    }
+    if (head->gap_count == SHIP_GAP_COUNT_MAX) {
+        head->gaps[1].from_ms = head->gaps[0].from_ms;
+        memmove(head->gaps, head->gaps + 1, --head->gap_count * sizeof *head->gaps);
+    }
+    head->gaps[head->gap_count++] = gap;
 }
 
 void

@@ -11,6 +11,7 @@
 #define SHIP_TIMELINE_BYTES HISTORY_LINEAGE_TEXT_BYTES
 #define SHIP_KEY_BYTES 96u
 #define SHIP_KEY_COUNT_MAX 16u
+#define SHIP_GAP_COUNT_MAX 32u
 #define SHIP_KEY_NONE "none"
 #define SHIP_KEY_UNKNOWN "unknown"
 #define SHIP_PART_PREFIX ".skein-backup."
@@ -56,6 +57,11 @@ struct ship_head {
         char name[SHIP_KEY_BYTES];
     } keys[SHIP_KEY_COUNT_MAX];
     size_t key_count;
+    /* Times within the chain for which a partition may lack a base; in order, and apart. */
+    struct ship_gap {
+        uint64_t from_ms, until_ms;
+    } gaps[SHIP_GAP_COUNT_MAX];
+    size_t gap_count;
 };
 
 void ship_head_format(const char *timeline, const struct ship_head *head, struct wire_writer *out);
@@ -65,6 +71,8 @@ bool ship_head_parse(const char *timeline, struct bytes text, struct ship_head *
 const char *ship_head_key(const struct ship_head *head, const struct ship_piece *piece);
 /* ship_head_advance - make @piece, which is encrypted for @key, the last. */
 void ship_head_advance(struct ship_head *head, const struct ship_piece *piece, const char *key);
+/* ship_head_add_gap - without room, the two oldest become one. */
+void ship_head_add_gap(struct ship_head *head, struct ship_gap gap);
 void ship_head_deinit(struct ship_head *head);
 
 #endif

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "cluster/shipping/inventory.h"
 
 struct periods {
@@ -57,6 +58,28 @@ add(struct periods *periods, const struct ship_period *period)
     periods->list[periods->count++] = *period;
 }
 
+/* Leaves out the gaps that only the cursor shows. */
+static void
+add_restorable(struct periods *periods, const struct ship_head *head, struct ship_period rest)
+{
+    for (size_t i = 0; i < head->gap_count; i++) {
+        const struct ship_period gap = {SHIP_GAP, amount_max(head->gaps[i].from_ms, rest.from_ms),
+                                        amount_min(head->gaps[i].until_ms, rest.until_ms),
+                                        " for a new partition"};
+        if (gap.from_ms >= gap.until_ms)
+            continue;
+        struct ship_period before = rest;
+        before.until_ms = gap.from_ms;
+        if (before.from_ms < before.until_ms)
+            add(periods, &before);
+        add(periods, &gap);
+        if (head->gaps[i].until_ms > rest.until_ms)
+            return;
+        rest.from_ms = gap.until_ms;
+    }
+    add(periods, &rest);
+}
+
 struct ship_period *
 ship_periods(const struct ship_timeline *timeline, size_t *out_count)
 {
@@ -83,7 +106,7 @@ ship_periods(const struct ship_timeline *timeline, size_t *out_count)
                 good.until_ms = base->from_ms;
             ship_range_keys(timeline, open, good.until_ms, good.detail);
             if (good.from_ms < good.until_ms || is_broken || range == &end)
-                add(&periods, &good);
+                add_restorable(&periods, &timeline->head, good);
             open = NULL;
         }
         /* The next backup may reach back over the missing pieces. */
