@@ -147,9 +147,9 @@ def drill_bucket():
 
 
 def drill_tools():
-    """The partitions together exceed the memory of each tool."""
+    """The partitions together exceed the memory of each tool, and so would their open tables."""
     with Cluster(ARGS.skein, 1, *FLAGS, "--store", "lmdb") as cluster:
-        cluster.ctl("rebalance", "--partitions", 12, "--replicas", 1)
+        cluster.ctl("rebalance", "--partitions", 48, "--replicas", 1)
         write(cluster, COUNT)
         past = cluster.dir / "past"
         snapshot(cluster, "save", past, "--at", flush(cluster))

@@ -290,10 +290,10 @@ static int
 next_block(struct archive *archive, struct archive_reader *reader, char out_why[512])
 {
     struct history_block block = {0};
+    bytes_unref(&reader->body);
     if (!find_item(reader))
         return -SKEIN_EEOF;
     size_t piece = reader->item->piece;
-    bytes_unref(&reader->body);
     int rc;
     while ((rc = read_block(archive, piece, reader->offset, &block, NULL, out_why)) == 0 &&
            block.index + block.count <= reader->next_index)

@@ -10,6 +10,7 @@
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
 #include "skein/file.h"
+#include "store/lmdb/lmdb_table.h"
 
 #define BUFFER_BYTES_MAX (UINT64_C(512) << 20)
 
@@ -25,7 +26,11 @@ int
 kv_scratch_open_machine(void **out_machine, const char *dir, void *unused)
 {
     char why[512];
-    return open_one_of(1, out_machine, dir, why);
+    int rc = open_one_of(1, out_machine, dir, why);
+    /* A replay has the tables of all partitions, which no single node has. */
+    if (rc == 0)
+        store_lmdb_save_memory(kv_machine_keys(*out_machine)->table);
+    return rc;
 }
 
 int

@@ -307,6 +307,62 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
     return rc;
 }
 
+/* ---- reopening, for a table that saves memory ---- */
+
+/* Switches between reading and writing. After a failure the table is as before. */
+static int
+reopen(struct lmdb_table *table)
+{
+    MDB_env *former = table->env;
+    struct lmdb_view *view = table->view;
+    skein_assert(table->warming_count == 0 && !view->pin);
+    table->read_only = !table->read_only;
+    table->env = NULL;
+    /* LMDB enlarges a map that is smaller than the file. */
+    int rc = lmdb_code(open_env(table, table->read_only ? MAP_BYTES_MIN : table->map_bytes));
+    if (rc == 0)
+        rc = read_record(&(struct opening){table}); /* which opens the tree */
+    if (rc == 0 && !table->read_only)
+        rc = lmdb_code(mdb_txn_begin(table->env, NULL, MDB_RDONLY, &view->pin));
+    if (rc == 0)
+        rc = lmdb_view_renew(table, view->root);
+    if (rc == 0)
+        return 0;
+    if (view->pin)
+        mdb_txn_abort(view->pin);
+    view->pin = NULL;
+    if (table->env)
+        close_env(table);
+    table->env = former;
+    table->read_only = !table->read_only;
+    return rc;
+}
+
+int
+lmdb_env_begin_writing(struct lmdb_table *table)
+{
+    return table->saves_memory && table->read_only ? reopen(table) : 0;
+}
+
+/* With readers, or after a failure, the memory stays until the next flush. */
+void
+lmdb_env_end_writing(struct lmdb_table *table)
+{
+    MDB_env *writable = table->env;
+    if (table->saves_memory && !table->read_only && !lmdb_has_readers(table) && reopen(table) == 0)
+        mdb_env_close(writable);
+}
+
+void
+store_lmdb_save_memory(struct store_table *base)
+{
+    struct lmdb_table *table = lmdb_table_of(base);
+    skein_assert(!table->writing);
+    /* The simulator lends its file to one environment. */
+    table->saves_memory = !table->simulator;
+    lmdb_env_end_writing(table);
+}
+
 /* ---- views ---- */
 
 int
@@ -340,7 +396,12 @@ lmdb_view_unref(struct lmdb_table *table, struct lmdb_view *view)
     skein_assert(view->refs > 0);
     if (--view->refs > 0)
         return;
+    MDB_env *own = view->pin ? mdb_txn_env(view->txn) : NULL;
     mdb_txn_abort(view->txn);
+    if (own) {
+        mdb_txn_abort(view->pin);
+        mdb_env_close(own);
+    }
     list_remove(&view->link);
     table->view_count--;
     mem_free(view->checked);

@@ -34,8 +34,10 @@ write_active(struct lmdb_table *table, const struct bytes *note)
         table->version++;
     }
     table->writing = true;
-    uint64_t root;
-    int rc = lmdb_write(table, note, &root);
+    uint64_t root = 0;
+    int rc = lmdb_env_begin_writing(table);
+    if (rc == 0)
+        rc = lmdb_write(table, note, &root);
     if (rc == 0)
         rc = swap(table, root);
     if (rc == 0 && note) {
@@ -44,6 +46,8 @@ write_active(struct lmdb_table *table, const struct bytes *note)
     }
     if (rc < 0)
         table->failure = rc;
+    else
+        lmdb_env_end_writing(table);
     table->writing = false;
     skein_wake_all(&table->written);
     while (lmdb_levels_reclaim(table, RECLAIM_NODES))

@@ -117,6 +117,9 @@ uint64_t lmdb_disk_reads(void);
 struct lmdb_view {
     uint32_t refs;
     MDB_txn *txn;
+    /* A read-only environment has no locks. Once the table has left it, the view owns it, and this
+     * transaction keeps the writer from reusing the view's pages. Otherwise NULL. */
+    MDB_txn *pin;
     uint64_t root; /* 0: empty */
     struct lmdb_pages pages;
     struct lmdb_checked *checked; /* lmdb_large.c; may be NULL */
@@ -151,7 +154,8 @@ struct lmdb_table {
     bool locks, lends;
     int lock_file; /* or -1 */
     MDB_env *env;
-    bool read_only; /* for store_lmdb_verify */
+    bool read_only; /* for store_lmdb_verify, and between the flushes if it saves memory */
+    bool saves_memory;
     MDB_dbi dbi;
     uint64_t map_bytes;
     bool has_share; /* of the address space; it counts among the open tables */
@@ -198,9 +202,18 @@ lmdb_table_of(struct store_table *base)
     return BASE_CONTAINER_OF(base, struct lmdb_table, base);
 }
 
+static inline bool
+lmdb_has_readers(const struct lmdb_table *table)
+{
+    return table->view_count > 1 || table->view->refs > 1 || table->cursor_count > 0;
+}
+
 /* ---- lmdb_base.c: environment, views, record ---- */
 int lmdb_env_open(struct lmdb_table *table, char out_why[512]) SKEIN_MUST_CHECK;
 void lmdb_env_close(struct lmdb_table *table);
+/* lmdb_env_begin_writing, _end_writing - around a flush; see store_lmdb_save_memory. */
+int lmdb_env_begin_writing(struct lmdb_table *table) SKEIN_MUST_CHECK;
+void lmdb_env_end_writing(struct lmdb_table *table);
 /* lmdb_record_read - a table without one: zeros and next_space. */
 int lmdb_record_read(MDB_txn *txn, MDB_dbi dbi, struct lmdb_record *out_record) SKEIN_MUST_CHECK;
 int lmdb_record_write(MDB_cursor *cursor, const struct lmdb_record *record) SKEIN_MUST_CHECK;

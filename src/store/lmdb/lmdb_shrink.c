@@ -38,12 +38,6 @@ lmdb_shrink_clean(struct lmdb_table *table)
         (void)!skein_file_remove_tree(folder);
 }
 
-static bool
-has_readers(const struct lmdb_table *table)
-{
-    return table->view_count > 1 || table->view->refs > 1 || table->cursor_count > 0;
-}
-
 /* A small table under many writes has a large file too, and would only grow again. So the rows
  * must have become fewer. */
 static bool
@@ -60,8 +54,8 @@ is_due(struct lmdb_table *table, const struct lmdb_record *record)
             table->peak_row_bytes = bytes;
         return false;
     }
-    return bytes <= COPY_BYTES_MAX && !has_readers(table) && file_space(table->dir, &space) == 0 &&
-           space.free_bytes >= 4 * bytes + GAIN_BYTES_MIN;
+    return bytes <= COPY_BYTES_MAX && !lmdb_has_readers(table) &&
+           file_space(table->dir, &space) == 0 && space.free_bytes >= 4 * bytes + GAIN_BYTES_MIN;
 }
 
 static int
@@ -97,7 +91,7 @@ struct base {
 static struct base
 take_base(struct lmdb_table *table)
 {
-    skein_assert(!has_readers(table) && !table->frozen && table->warming_count == 0);
+    skein_assert(!lmdb_has_readers(table) && !table->frozen && table->warming_count == 0);
     list_remove(&table->view->link);
     return (struct base){table->env, table->dbi, table->map_bytes, table->view};
 }
@@ -129,7 +123,7 @@ replace_file(struct lmdb_table *table, struct lmdb_table *copy)
     while (table->warming_count > 0)
         (void)!skein_wait(&table->warmed, SKEIN_NEVER);
     table->growing = false;
-    if (has_readers(table))
+    if (lmdb_has_readers(table))
         return 0;
     const struct base larger = take_base(table), smaller = take_base(copy);
     give_base(table, smaller);

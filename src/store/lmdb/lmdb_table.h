@@ -51,6 +51,12 @@ struct store_lmdb_options {
 int store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options *options,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
+/* store_lmdb_save_memory - from now on, keep the file open for writing only during a flush. LMDB
+ * otherwise holds 3 MiB, and the pages of its largest transaction. This is for a tool with many
+ * tables: reopening blocks the shard, the folder must keep its name, and one fiber uses the table.
+ */
+void store_lmdb_save_memory(struct store_table *base);
+
 /* store_lmdb_verify - read every entry of the table in @dir, which nobody may have open, and change
  * nothing. **Returns** as store_lmdb_open. */
 int store_lmdb_verify(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;

@@ -242,7 +242,7 @@ file_bytes_of(const char *name)
 }
 
 static void
-check_shrinking(void)
+check_shrinking(bool saves_memory)
 {
     static uint8_t large[20 << 20];
     const struct store_lmdb_options options = {.dir = top};
@@ -250,6 +250,8 @@ check_shrinking(void)
     char leftover[300];
     recording = NULL;
     skein_assert(open_image(&table, bytes_borrow("", 0)) == 0);
+    if (saves_memory)
+        store_lmdb_save_memory(table);
     skein_assert(table->ops->put(table, "k", 1, bytes_borrow(large, sizeof(large))) == 0);
     run_round(table, 1);
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
@@ -267,6 +269,31 @@ check_shrinking(void)
     table->ops->close(table);
 }
 
+/* A snapshot that was taken of the read-only file outlasts the flushes that could reuse its pages.
+ */
+static void
+check_saving_memory(void)
+{
+    struct store_table *table;
+    struct bytes key, value;
+    skein_assert(open_image(&table, bytes_borrow("", 0)) == 0);
+    store_lmdb_save_memory(table);
+    run_round(table, 1);
+    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    for (uint8_t round = 2; round < 8; round++)
+        run_round(table, round);
+    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    for (uint32_t i = 0; i < KEY_COUNT; i++)
+        skein_assert(value_after(i, 1) == 0 ||
+                     (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == i &&
+                      value.data[0] == 1));
+    table->ops->cursor_close(cursor);
+    table->ops->snapshot_release(snapshot);
+    run_round(table, 8);
+    skein_assert(lmdb_table_of(table)->read_only && check_round(table) == 8);
+    table->ops->close(table);
+}
+
 static int
 run(void *sample)
 {
@@ -276,7 +303,9 @@ run(void *sample)
     if (!sample_to_write)
         check_sample(sample);
     check_loan();
-    check_shrinking();
+    check_shrinking(false);
+    check_shrinking(true);
+    check_saving_memory();
     return 0;
 }
 
