@@ -85,7 +85,7 @@ void divide_close_seed(struct replica *seed);
 
 /* divide_collect - make the next delta for each child, once the last ones were taken. If the parent
  * has @generation and no changed row is left, these are the last.
- * **Returns** 0; -SKEIN_ENOMEM; the table's error. */
+ * **Returns** 0; -SKEIN_ENOMEM; -SKEIN_EMOVED: @generation is not the next; the table's error. */
 int divide_collect(struct divide *divide, uint32_t generation) SKEIN_MUST_CHECK;
 /* divide_take_entry - the next log entry for a child, or nothing. **Ownership**: bytes_unref. */
 struct bytes divide_take_entry(struct divide *divide, uint32_t part);

@@ -78,11 +78,17 @@ store_watch_init(struct store_watch *watch, struct store_table *table)
 }
 
 void
+store_watch_stop(struct store_watch *watch)
+{
+    watch->table->ops = watch->inner;
+}
+
+void
 store_watch_deinit(struct store_watch *watch)
 {
     if (!watch->table)
         return;
-    watch->table->ops = watch->inner;
+    store_watch_stop(watch);
     watch->changed->ops->close(watch->changed);
     watch->table = NULL;
 }

@@ -20,6 +20,8 @@ struct store_watch {
 
 void store_watch_init(struct store_watch *watch, struct store_table *table);
 void store_watch_deinit(struct store_watch *watch);
+/* store_watch_stop - record no later change of the table, but keep what is recorded. */
+void store_watch_stop(struct store_watch *watch);
 /* store_watch_mark - count the row as changed. */
 void store_watch_mark(struct store_watch *watch, struct bytes key);
 

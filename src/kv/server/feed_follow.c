@@ -112,6 +112,17 @@ first_slot_of(const struct partition *partition)
     return (uint32_t)(partition_bound_number(&partition->start) >> PARTITION_SLOT_SHIFT);
 }
 
+/* Whether @next has come with the same fence as @previous, which is new in @map too. Had it been
+ * split from @previous, both would have a later generation. */
+static bool
+is_sibling(struct partition_map *map, const struct kv_stream *previous,
+           const struct partition *next)
+{
+    return previous->id + 1 == next->id &&
+           (next->generation == previous->birth ||
+            partition_map_find(map, previous->id)->generation == previous->birth);
+}
+
 /* Repeats the splits that have led to the map, in their order, to find where each child begins. */
 static void
 adopt_map(struct kv_server *server)
@@ -131,8 +142,14 @@ adopt_map(struct kv_server *server)
         /* The child begins at the fence, and what its keys caused before that was never read. */
         if (parent->position.generation == UNKNOWN)
             lose(server);
-        stream->parent = parent;
-        stream->generation = stream->birth = ++parent->generation;
+        if (parent->id >= known_count && is_sibling(map, parent, partition)) {
+            stream->parent = parent->parent;
+            stream->birth = parent->birth;
+        } else {
+            stream->parent = parent;
+            stream->birth = ++parent->generation;
+        }
+        stream->generation = stream->birth;
         stream->position = (struct kv_feed_position){stream->birth, 0};
         stream->is_relayed = parent->is_relayed;
     }

@@ -89,7 +89,8 @@ serve(struct replica *replica, const struct keyspace_waiter *wanted, uint32_t ge
     read_ns = read_ns < until_ns ? read_ns : until_ns;
     if (may_lag(replica, wanted) && control_catch_up(replica, read_ns) == -SKEIN_ECANCELED)
         return -SKEIN_ECANCELED;
-    if (!blocking_of(replica))
+    /* A split's child that lags behind its fence may lack pages of the keys that it has. */
+    if (!blocking_of(replica) || (generation > 0 && fence_generation(replica) == 0))
         return -SKEIN_ENOTLEADER;
     struct kv_waiter *waiter = kv_blocking_adopt(blocking_of(replica), wanted);
     bool goes = fence_generation(replica) > generation ||

@@ -6,7 +6,7 @@
  * - A row that the watch does not list has the same value in its child as here, once the child has
  *   all deltas so far. The child of an owned row is the one that `owners` has for its prefix.
  * - `owners` is right for each prefix whose owning row the watch does not list.
- * So when the fence has ended all writes and the watch is empty, the children have all their rows.
+ * From the fence on, "here" is a snapshot. So once the watch is empty, the children have its rows.
  */
 #include "replica/divide.h"
 
@@ -69,6 +69,11 @@ struct divide {
     struct wire_writer sweep_key;
     uint64_t sweep_bytes, least_sweep_bytes;
     uint32_t fruitless_sweep_count;
+    /* A sweep that follows a growing list never ends, so it is also judged in laps. A lap is as
+     * many rows as were changed when it began. */
+    uint64_t lap_count, lap_left_count;
+    uint32_t generation;           /* at the marker */
+    struct store_snapshot *fenced; /* the rows at the fence, or NULL */
     bool has_ended;
     struct {
         struct wire_writer bytes;
@@ -116,6 +121,7 @@ capture(struct divide *divide)
     struct store_table *table = divide->table;
     checkpoint_describe(divide->replica, &divide->info);
     read_fields(divide);
+    divide->generation = fence_offline_generation(divide->replica);
     pin_begin(&divide->pin, divide->replica, "split");
     divide->snapshot = table->ops->snapshot_take(table);
     divide->unscanned_count = table->ops->snapshot_key_count(divide->snapshot);
@@ -135,6 +141,16 @@ release_snapshot(struct divide *divide)
     pin_end(&divide->pin);
 }
 
+/* The parent's timers go on, but nobody hears what they do to the children's keys. So the children
+ * must do that themselves. */
+static void
+stop_at_fence(struct divide *divide)
+{
+    read_fields(divide);
+    divide->fenced = divide->table->ops->snapshot_take(divide->table);
+    store_watch_stop(&divide->watch);
+}
+
 static void
 on_entry(struct fence_tap *tap, const struct raft_entry *entry)
 {
@@ -147,6 +163,9 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
         divide->obstacle = "the parent has raised its edition";
     else if (!divide_index(divide) && has_marker(divide, entry->data))
         capture(divide);
+    else if (divide->watch.table && !divide->fenced &&
+             fence_offline_generation(divide->replica) != divide->generation)
+        stop_at_fence(divide);
 }
 
 bool
@@ -186,6 +205,8 @@ divide_close(struct divide *divide)
         return;
     fence_detach_tap(divide->replica, &divide->tap);
     release_snapshot(divide);
+    if (divide->fenced)
+        divide->table->ops->snapshot_release(divide->fenced);
     store_watch_deinit(&divide->watch);
     divide->owners->ops->close(divide->owners);
     for (uint32_t i = 0; i < divide->options.part_count; i++)
@@ -457,7 +478,8 @@ follow_owner(struct divide *divide, const struct place *place)
     int rc = add_step(divide, former, DELTA_REMOVE_PREFIX, prefix, (struct bytes){0});
     if (rc < 0 || (rc = set_owner(divide, place)) < 0 || place->part == DIVIDE_STAYS)
         return rc;
-    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, prefix.data, prefix.count);
+    struct store_cursor *cursor =
+        table->ops->cursor_open(table, divide->fenced, prefix.data, prefix.count);
     struct bytes key, value;
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 && key.count >= prefix.count &&
            memcmp(key.data, prefix.data, prefix.count) == 0)
@@ -470,7 +492,9 @@ static int
 collect_row(struct divide *divide, struct bytes key)
 {
     struct bytes value = {0};
-    int rc = divide->table->ops->get(divide->table, key.data, key.count, &value);
+    const struct store_ops *ops = divide->table->ops;
+    int rc = divide->fenced ? ops->snapshot_get(divide->fenced, key.data, key.count, &value)
+                            : ops->get(divide->table, key.data, key.count, &value);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         return rc;
     bool exists = rc == 0;
@@ -499,6 +523,16 @@ take_changed(struct divide *divide)
     return rc < 0 ? rc : changed->ops->remove(changed, key.data, key.count);
 }
 
+static void
+count_lap(struct divide *divide, uint64_t changed_count)
+{
+    if (divide->lap_left_count > 0)
+        return;
+    if (divide->lap_count > 0 && changed_count >= divide->lap_count / 8 * 7)
+        divide->fruitless_sweep_count++;
+    divide->lap_count = divide->lap_left_count = changed_count;
+}
+
 static int
 sweep(struct divide *divide)
 {
@@ -509,6 +543,7 @@ sweep(struct divide *divide)
     int rc;
     while ((rc = take_changed(divide)) == 0) {
         rc = collect_row(divide, view_of(&divide->sweep_key));
+        divide->lap_left_count = amount_less(divide->lap_left_count, 1);
         /* The next key above this one, or a large row that keeps changing would stop the sweep. */
         wire_put_u8(&divide->sweep_key, 0);
         if (rc < 0 || divide->sweep_bytes >= until_bytes || skein_now_ns() > until_ns)
@@ -518,7 +553,7 @@ sweep(struct divide *divide)
         divide->least_sweep_bytes = divide->sweep_bytes;
     else
         divide->fruitless_sweep_count++;
-    divide->sweep_bytes = 0;
+    divide->sweep_bytes = divide->lap_count = divide->lap_left_count = 0;
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
@@ -563,7 +598,8 @@ divide_collect(struct divide *divide, uint32_t generation)
     for (uint32_t i = 0; i < divide->options.part_count; i++)
         if (divide->deltas[i].bytes.count > 0 || divide->has_ended)
             return 0;
-    read_fields(divide);
+    if (!divide->fenced)
+        read_fields(divide);
     if (watch->was_cleared) {
         watch->was_cleared = false;
         divide->owners->ops->clear(divide->owners);
@@ -571,8 +607,13 @@ divide_collect(struct divide *divide, uint32_t generation)
             delta_begin(&divide->deltas[i].bytes, true, view_of(&divide->fields));
     }
     bool is_fenced = fence_offline_generation(divide->replica) == generation;
+    /* Otherwise the first fence after the marker is not this split's. */
+    if (divide->generation + 1 != generation)
+        return -SKEIN_EMOVED;
     if (is_fenced && mutation_on(MUTATION_LOST_TAIL))
         watch->changed->ops->clear(watch->changed);
+    watch->changed->ops->stats(watch->changed, &left);
+    count_lap(divide, left.key_count);
     int rc = sweep(divide);
     watch->changed->ops->stats(watch->changed, &left);
     if (rc == 0 && is_fenced && left.key_count == 0)

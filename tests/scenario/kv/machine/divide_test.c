@@ -205,13 +205,28 @@ compare(void)
     }
 }
 
+/* A capped list gets more in each turn than a delta takes. */
 static void
-split_once(void)
+outrun(void)
+{
+    rig_write(&f.rig, "FLUSHALL");
+    for (int turn = 0; !divide_has_caught_up(f.divide); turn++) {
+        EXPECT(turn < 30);
+        for (int i = 0; i < 30; i++)
+            rig_write(&f.rig, "RPUSH k1 $[50000]");
+        rig_write(&f.rig, "LTRIM k1 -60 -1");
+        (void)rig_apply(&f.rig);
+        EXPECT(!feed());
+    }
+}
+
+static void
+split_once(bool is_outrun)
 {
     const struct divide_options options = {TAG, CHILD_COUNT, route, .is_source = true};
     struct progress_task task = {0};
     int rc;
-    f = (struct fixture){.part_count = CHILD_COUNT + below(2)};
+    f = (struct fixture){.part_count = CHILD_COUNT + (is_outrun ? 0 : below(2))};
     f.parent = open_replica(&f.rig);
     for (uint32_t i = 0; i < CHILD_COUNT; i++)
         f.children[i] = open_replica(&f.rigs[i]);
@@ -223,11 +238,16 @@ split_once(void)
     while ((rc = divide_scan(f.divide, f.children, &task, why)) > 0)
         write_some(below(4));
     EXPECT_THAT(rc == 0, "%s", why);
-    for (unsigned count = below(8); count > 0; count--) {
+    for (unsigned count = is_outrun ? 0 : below(8); count > 0; count--) {
         EXPECT(!feed());
         write_some(below(15));
     }
+    if (is_outrun)
+        outrun();
     apply_control(CONTROL_FENCE, 1);
+    /* As a timer might. No child may get it. */
+    rig_write(&f.rig, "SET late 1");
+    (void)rig_apply(&f.rig);
     for (int count = 0; !feed(); count++)
         EXPECT(count < 100);
     divide_close(f.divide);
@@ -240,6 +260,11 @@ split_once(void)
 HOST_SCENARIO(divide_under_writes)
 {
     for (int turn = 0; turn < 60; turn++)
-        split_once();
+        split_once(false);
     EXPECT(unfinished_count > 0);
+}
+
+HOST_SCENARIO(divide_ends_behind_a_growing_list)
+{
+    split_once(true);
 }
