@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * LMDB never gives pages back. So after a persist, a file that is mostly unused is replaced by a
- * copy of its rows, which is built as a table of its own in the folder `smaller`.
+ * copy of its rows, which is built as a table of its own in the folder `data.mdb.smaller`.
  *
  * Invariant: both files have the state and the note of that persist, and no flush begins until the
  * rename is durable. A crash therefore leaves either of them, and perhaps the folder.
@@ -26,7 +26,7 @@
 static void
 folder_of(const struct lmdb_table *table, char out[4200])
 {
-    snprintf(out, 4200, "%.4000s/smaller", table->dir);
+    snprintf(out, 4200, "%.4000s/data.mdb.smaller", table->dir);
 }
 
 void
@@ -66,9 +66,7 @@ copy_rows(struct lmdb_table *table, struct store_table *copy)
     lmdb_walk_open(walk, table->view->txn, table->dbi, table->view->root, bytes_borrow("", 0));
     copy->ops->clear(copy);
     for (uint32_t count = 1; rc >= 0 && walk->rc == 0; count++, lmdb_walk_next(walk)) {
-        struct bytes value = bytes_copy(walk->at_value.data, walk->at_value.count);
-        rc = copy->ops->put(copy, walk->at_key.data, walk->at_key.count, value);
-        bytes_unref(&value);
+        rc = copy->ops->put(copy, walk->at_key.data, walk->at_key.count, walk->at_value);
         if (rc == 0)
             rc = lmdb_relieve(copy);
         if (count % ROWS_PER_TURN == 0)

@@ -263,7 +263,7 @@ check_shrinking(bool saves_memory)
     skein_assert(file_bytes_of("data.mdb") < 1 << 20 && check_round(table) == 3);
     run_round(table, 4);
     table->ops->close(table);
-    snprintf(leftover, sizeof(leftover), "%s/smaller", top);
+    snprintf(leftover, sizeof(leftover), "%s/data.mdb.smaller", top);
     skein_assert(mkdir(leftover, 0700) == 0 && store_lmdb_open(&table, &options, why) == 0);
     skein_assert(check_round(table) == 4 && access(leftover, F_OK) != 0);
     table->ops->close(table);
