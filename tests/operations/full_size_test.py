@@ -25,7 +25,6 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Cluster, until
 
 VALUE_BYTES = 1000
-BATCH_COUNT = 100
 # Only a hang takes this long.
 STEP_SECONDS = 6 * 3600
 
@@ -48,6 +47,8 @@ def version_in(key, value):
 
 
 class Redis:
+    batch_count = 2000
+
     def __init__(self, cluster, node):
         self.client = cluster.client(node, form=lambda _, value: value)
         self.close = self.client.close
@@ -65,6 +66,7 @@ class Redis:
 
 class Etcd:
     """It uses the JSON gateway, which needs no gRPC library."""
+    batch_count = 100
 
     def __init__(self, cluster, node):
         self.connection = http.client.HTTPConnection(cluster.address(node), timeout=PATIENCE)
@@ -141,7 +143,7 @@ class Drill(Cluster):
     # ---- the client ----
 
     def write(self, node):
-        count = min(max(self.options.rate // 100, 1), BATCH_COUNT)
+        count = min(max(self.options.rate // 100, 1), self.protocol.batch_count)
         try:
             with contextlib.closing(self.protocol(self, node)) as client:
                 while not self.stopping.is_set():
@@ -166,8 +168,8 @@ class Drill(Cluster):
             self.writer.start()
 
     def batches(self):
-        keys = range(len(self.versions))
-        return (keys[first:first + BATCH_COUNT] for first in keys[::BATCH_COUNT])
+        keys, count = range(len(self.versions)), self.protocol.batch_count
+        return (keys[first:first + count] for first in keys[::count])
 
     def read_all(self, node):
         with contextlib.closing(self.protocol(self, node)) as client:
