@@ -24,7 +24,6 @@ import zlib
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Cluster, until
 
-VALUE_BYTES = 1000
 # Only a hang takes this long.
 STEP_SECONDS = 6 * 3600
 
@@ -33,9 +32,9 @@ def name_of(key):
     return b"key:%012d" % key
 
 
-def value_of(key, version):
+def value_of(key, version, size):
     """Random bytes, which prove their own key and version."""
-    body = struct.pack("<II", key, version) + random.randbytes(VALUE_BYTES - 12)
+    body = struct.pack("<II", key, version) + random.randbytes(size - 12)
     return body + struct.pack("<I", zlib.crc32(body))
 
 
@@ -47,7 +46,7 @@ def version_in(key, value):
 
 
 class Redis:
-    batch_count = 2000
+    batch_count = 500
 
     def __init__(self, cluster, node):
         self.client = cluster.client(node, form=lambda _, value: value)
@@ -92,7 +91,7 @@ class Drill(Cluster):
     def __init__(self, options):
         super().__init__(options.skein, 3, "--store", options.store, parent=options.folder)
         self.options, self.protocol = options, Etcd if options.program else Redis
-        self.versions = array.array("I", [0]) * (options.size // VALUE_BYTES)
+        self.versions = array.array("I", [0]) * (options.size // options.value_bytes)
         self.groups, self.backed_up = {}, None
         self.writer, self.stopping, self.faults, self.waits = None, threading.Event(), [], []
 
@@ -148,7 +147,7 @@ class Drill(Cluster):
             with contextlib.closing(self.protocol(self, node)) as client:
                 while not self.stopping.is_set():
                     keys, begun = random.sample(range(len(self.versions)), count), time.monotonic()
-                    client.put({key: value_of(key, self.versions[key] + 1) for key in keys})
+                    client.put({key: value_of(key, self.versions[key] + 1, self.options.value_bytes) for key in keys})
                     for key in keys:
                         self.versions[key] += 1
                     self.waits.append(time.monotonic() - begun)
@@ -189,7 +188,7 @@ class Drill(Cluster):
     def fill(self):
         with contextlib.closing(self.protocol(self, 1)) as client:
             for keys in self.batches():
-                client.put({key: value_of(key, 0) for key in keys})
+                client.put({key: value_of(key, 0, self.options.value_bytes) for key in keys})
         self.write_through(1)
         self.patiently(lambda: self.waits, "the client writes")
 
@@ -262,6 +261,7 @@ def main():
     parser.add_argument("--program", help="the path of skein-etcd, to test that instead of skein serve")
     parser.add_argument("--memory", type=size_of, help="each node's limit, such as 512M; by default as RLIMIT_DATA")
     parser.add_argument("--cgroup", type=pathlib.Path, help="set the limit in new cgroups below this folder")
+    parser.add_argument("--value-bytes", type=int, default=1000, help="the length of each value (1000)")
     parser.add_argument("--rate", type=int, default=3000, help="writes a second (3000)")
     parser.add_argument("--folder", help="for the data, instead of the temporary folder")
     options = parser.parse_args()

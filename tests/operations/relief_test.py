@@ -13,7 +13,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from full_size_test import VALUE_BYTES, Drill, size_of, value_of
+from full_size_test import Drill, size_of, value_of
 from harness import Cluster, Disk, until
 
 MIB = 1 << 20
@@ -59,14 +59,15 @@ class Relief(Drill):
     def add_keys(self, is_enough):
         with contextlib.closing(self.protocol(self, 1)) as client:
             while not is_enough():
-                client.put({key: value_of(key, 0) for key in range(len(self.versions), len(self.versions) + 500)})
+                client.put({key: value_of(key, 0, self.options.value_bytes)
+                            for key in range(len(self.versions), len(self.versions) + 500)})
                 self.versions.extend([0] * 500)
 
     # ---- the steps ----
 
     def fill(self):
         del self.versions[:]
-        self.add_keys(lambda: len(self.versions) * VALUE_BYTES >= self.options.size if self.is_on_disk
+        self.add_keys(lambda: len(self.versions) * self.options.value_bytes >= self.options.size if self.is_on_disk
                       else self.fullness() >= 0.9)
         if self.is_on_disk:
             for node in OLD:
@@ -113,6 +114,7 @@ def main():
     parser.add_argument("--store", choices=("memory", "lmdb"), default="memory")
     parser.add_argument("--policy", default="allkeys-lru", help="for --maxmemory-policy (allkeys-lru)")
     parser.add_argument("--shards", type=int, default=1)
+    parser.add_argument("--value-bytes", type=int, default=1000, help="the length of each value (1000)")
     parser.add_argument("--rate", type=int, default=3000, help="writes a second (3000)")
     parser.add_argument("--patient", action="store_true", help="use long timeouts, for a busy machine")
     parser.add_argument("--folder", help="for the data, instead of the temporary folder")
