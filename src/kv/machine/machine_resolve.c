@@ -19,6 +19,10 @@
 /* If fewer scripts use up the quick budget, a pipeline of them might use up the long one too. */
 #define SHORT_SCRIPTS_MIN 64u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
+/* A shorter batch is tried although it has a bound, because others can then follow in its entry. */
+#define BOUNDED_MS_MIN 20u
+/* A bound is promised in full, so it must leave most of the room to other writes. */
+#define BOUNDED_SHARE 4u
 
 struct kv_fork {
     struct machine machine;
@@ -332,6 +336,23 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
                                                            : REPLICA_RESOLVED_LAST;
 }
 
+/* Admits a long batch without running it, if it surely fits. The fork is then out of date. */
+static bool
+admit_by_bound(struct kv_fork *fork, const struct replica_command *command, uint64_t expected_ms)
+{
+    const struct kv_trial *trial = &fork->trial;
+    struct keyspace *keys = &fork->machine.keys;
+    if (fork->machine.replaces || !trial->bytes_max || trial->end_ns || trial->is_large ||
+        expected_ms < BOUNDED_MS_MIN)
+        return false;
+    uint64_t bytes = kv_overlay_bytes(keys->table) + kv_trial_bound(keys, command->data);
+    if (bytes > trial->bytes_max / BOUNDED_SHARE ||
+        (trial->growth_bytes_max && bytes > trial->growth_bytes_max))
+        return false;
+    fork->taken = (struct kv_promise){bytes, command->index};
+    return true;
+}
+
 /* Whether no part of the batch can be applied for lack of memory. The error that replaces a single
  * command is a script's effect, which a cluster cannot log in its first second. */
 static bool
@@ -406,6 +427,8 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     uint64_t expected_ms = kv_machine_expected_ms(&fork->machine, &batch, 1);
     if (!is_long && expected_ms > KV_SCRIPT_QUICK_NS / 1000000)
         return REPLICA_RESOLVED_TOO_LONG;
+    if (admit_by_bound(fork, command, expected_ms))
+        return REPLICA_RESOLVED_LAST;
     kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, command, is_long);
     bool may_share = true;
     struct kv_shared marks = kv_shared_marks_of(batch);

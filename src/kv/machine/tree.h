@@ -101,6 +101,8 @@ void kv_object_abandon(struct kv_object *object);
 void kv_object_copy(struct kv_object *from, struct kv_arg key);
 /* kv_object_bytes - an estimate of the memory that its pages take, from a sample. */
 uint64_t kv_object_bytes(struct kv_object *object);
+/* kv_object_measure - the same from all pages and the root, so that no large element is missed. */
+uint64_t kv_object_measure(struct kv_object *object);
 
 /* kv_tree_discard - turn the pages of a value, if it has any, into garbage. */
 void kv_tree_discard(struct keyspace *keys, const struct keyspace_entry *entry);

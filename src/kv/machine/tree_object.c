@@ -330,3 +330,20 @@ kv_object_bytes(struct kv_object *object)
     }
     return count ? (uint64_t)((double)bytes / (double)count * (double)object->count) : 0;
 }
+
+uint64_t
+kv_object_measure(struct kv_object *object)
+{
+    struct store_table *table = object->keys->table;
+    uint64_t bytes = object->stored.value_bytes;
+    uint8_t first[ROW_PAGE_KEY_BYTES];
+    struct bytes key, page;
+    if (object->height == 0)
+        return bytes;
+    page_row_key(first, object->id, 0);
+    struct store_cursor *cursor = table->ops->cursor_open(table, NULL, first, sizeof(first));
+    while (kv_row_next(object->keys, cursor, (struct kv_arg){first, 1 + ROW_ID_BYTES}, &key, &page))
+        bytes += page.count + ROW_OVERHEAD_BYTES;
+    table->ops->cursor_close(cursor);
+    return bytes;
+}

@@ -4,7 +4,9 @@
 #include "kv/command/budget.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
+#include "kv/machine/object.h"
 #include "kv/machine/rows.h"
+#include "kv/machine/shared.h"
 
 /* Batches without a trial are in flight together, so each may take only a small part of the room.
  * The replica bounds the sum of their sizes, but not of what they amplify. */
@@ -20,6 +22,11 @@
 /* A table of at most this part of the room can have all its strings copied. Partitions share it. */
 #define COPIED_SHARE 4u
 #define COPIED_PARTITION_SHARE 256u
+/* A batch that names more keys gets no bound. */
+#define BOUND_KEYS_MAX 64u
+/* A sorted set has each member twice, and either entry can become a separator in branches. */
+#define COMBINED_FACTOR 8u
+#define COMBINED_MEMBER_BYTES 128u
 
 /* ---- working memory ---- */
 
@@ -180,4 +187,117 @@ kv_trial_is_needed(struct keyspace *keys, struct bytes batch)
     keys->db = selected;
     mem_free(argv);
     return is_needed;
+}
+
+/* ---- a bound instead of a trial ---- */
+
+struct bound {
+    struct kv_arg written[BOUND_KEYS_MAX]; /* in any database */
+    uint32_t written_count, named_count;
+    uint64_t bytes;
+};
+
+static bool
+was_written(const struct bound *bound, struct kv_arg key)
+{
+    for (uint32_t i = 0; i < bound->written_count; i++)
+        if (kv_exec_same(bound->written[i], key))
+            return true;
+    return false;
+}
+
+/* The number of members, or with @measures the memory of the value. */
+static uint64_t
+size_of(struct keyspace *keys, struct kv_arg key, bool measures)
+{
+    struct keyspace_entry entry;
+    struct kv_object object;
+    if (key.count > KV_KEY_BYTES_MAX || !kv_keyspace_get(keys, key, &entry))
+        return 0;
+    uint64_t size = measures ? entry.value_bytes : 0;
+    enum kv_type type = entry.type;
+    kv_keyspace_entry_deinit(&entry);
+    if (type == KV_STRING || !kv_object_open(&object, keys, key, type))
+        return size;
+    size = measures ? kv_object_measure(&object) : kv_object_size(&object);
+    kv_object_close(&object);
+    return size;
+}
+
+static uint64_t
+combined_bytes(struct keyspace *keys, struct kv_arg source)
+{
+    return COMBINED_FACTOR * size_of(keys, source, true) +
+           COMBINED_MEMBER_BYTES * size_of(keys, source, false);
+}
+
+/* The first key is the destination. An intersection is a part of its smallest source. */
+static bool
+bound_combination(struct bound *bound, struct keyspace *keys, const struct kv_arg *argv,
+                  struct kv_key_range range, bool intersects)
+{
+    struct kv_arg smallest = {0};
+    for (uint32_t n = 1; n < kv_key_count(range); n++) {
+        struct kv_arg source = argv[kv_key_at(range, n)];
+        if (was_written(bound, source))
+            return false;
+        if (!intersects)
+            bound->bytes += combined_bytes(keys, source);
+        else if (n == 1 || size_of(keys, source, false) < size_of(keys, smallest, false))
+            smallest = source;
+    }
+    if (smallest.data)
+        bound->bytes += combined_bytes(keys, smallest);
+    bound->written[bound->written_count++] = argv[1];
+    return true;
+}
+
+/* False if only a trial can tell, as when a source is the result of an earlier command. */
+static bool
+bound_command(struct bound *bound, struct keyspace *keys, const struct kv_command *command,
+              const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_key_range range = kv_command_keys(command, argv, argc);
+    uint32_t count = kv_key_count(range);
+    bound->named_count += count;
+    if (command->kind != KV_WRITE || count == 0 || bound->named_count > BOUND_KEYS_MAX)
+        return false;
+    if (command->exec == kv_exec_cmd_sunion || command->exec == kv_exec_cmd_zunion)
+        return bound_combination(bound, keys, argv, range, false);
+    if (command->exec == kv_exec_cmd_sinter || command->exec == kv_exec_cmd_zinter)
+        return bound_combination(bound, keys, argv, range, true);
+    if (command->exec == kv_exec_cmd_copy && !was_written(bound, argv[1])) {
+        bound->bytes += 2 * size_of(keys, argv[1], true);
+        bound->written[bound->written_count++] = argv[2];
+        return true;
+    }
+    for (uint32_t n = 0; n < count; n++)
+        bound->written[bound->written_count++] = argv[kv_key_at(range, n)];
+    return !kv_command_may_amplify(command) && kv_command_replies_briefly(command, argv, argc);
+}
+
+uint64_t
+kv_trial_bound(struct keyspace *keys, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    if (kv_batch_open(&reader, batch) < 0)
+        return KV_ROOM_UNLIMITED;
+    struct bound bound = {.bytes = COMBINED_FACTOR * (uint64_t)batch.count};
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    uint8_t selected = keys->db;
+    bool is_known = true;
+    while (is_known && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (kv_shared_is_limit(argv, argc))
+            continue;
+        keys->db = reader.context.db;
+        is_known = command && !command->internal && !command->script &&
+                   kv_command_arity_ok(command, argc) &&
+                   bound_command(&bound, keys, command, argv, argc);
+    }
+    keys->db = selected;
+    mem_free(argv);
+    return is_known && !keys->failure ? bound.bytes : KV_ROOM_UNLIMITED;
 }

@@ -40,5 +40,9 @@ bool kv_command_may_amplify(const struct kv_command *command);
 bool kv_trial_is_large(struct kv_room *room, const struct kv_batch_reader *reader);
 /* kv_trial_is_needed - whether @batch, which may be any bytes, needs one in the present state. */
 bool kv_trial_is_needed(struct keyspace *keys, struct bytes batch);
+/* kv_trial_bound - at most the memory that @batch needs if it is applied to exactly this state. It
+ * knows a few copies, unions and intersections among small writes, and measures their sources.
+ * KV_ROOM_UNLIMITED: only a trial can tell. */
+uint64_t kv_trial_bound(struct keyspace *keys, struct bytes batch);
 
 #endif
