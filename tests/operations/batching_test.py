@@ -137,6 +137,20 @@ def large_values():
         check_rule(store, [[[["EVAL", STAMP, 1, f"page{n}", "x"]] for n in draw.sample(range(40), 40)]], [40], pages)
 
 
+def uneven_values():
+    """A collection's large elements need not be where the leader takes a sample."""
+    body = "b" * 60000
+    setup = [["FLUSHALL"], ["HSET", "page", "body", body, "type", "html", "etag", 1, "age", 2, "code", 200],
+             ["HSET", "wide", "body", body, *range(6000)], ["RPUSH", "parts", body, "a", "b", "c"],
+             ["XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM"],
+             *(["XADD", "jobs", n, "job", body] for n in range(1, 31)),
+             *["XREADGROUP GROUP g c COUNT 10 STREAMS jobs >".split()] * 3]
+    with node("--value-bytes-max", "256K", "--reply-bytes-max", "1M") as store:
+        play(store, [[]], 1, setup)
+        for read in "HGETALL page", "HGET wide body", "LINDEX parts 0", "XRANGE jobs 5 5":
+            check_rule(store, [[[read, "INCR n"]] * 30], [30], [["DEL", "n"]])
+
+
 def tracking():
     with node("--partitions", 8) as store:
         keys = [f"user:{n}" for n in draw.sample(range(10000), 300)]
@@ -163,10 +177,14 @@ def maxmemory():
         assert check_rule(store, [[unit() for _ in range(400)]], [400], setup).commits < 20
         # Commands that do add data stop where they would singly.
         growing = [[["SETBIT", f"new{n}", 16_000_000, 1]] for n in range(100)]
-        for plan in growing, [multi(*unit) for unit in growing]:
+        fields = [[["BITFIELD", f"new{n}", "SET", "u8", 0, 1, "INCRBY", "i64", "#250000", 1]] for n in range(100)]
+        for plan in growing, [multi(*unit) for unit in growing], fields:
             refused = errors(play(store, [plan], 100, setup)[0])
             assert refused and all("OOM" in error or "EXECABORT" in error for error in refused)
             assert 30 << 20 < int(store.info(1, "memory")["used_memory"]) < 48 << 20
+    with node("--maxmemory", "40M", "--partitions", 4) as store:
+        counters = [multi(f"BITFIELD n{n} INCRBY u8 #2 1", f"EXPIRE n{n} 6000") for n in range(200)]
+        assert check_rule(store, [counters], [200]).commits < 100
 
 
 def memory_limit():
@@ -178,4 +196,5 @@ def memory_limit():
             assert check_rule(store, [plan], [350], setup=()).commits < 100
 
 
-run_cases([hot_keys, any_commands, large_values, tracking, maxmemory, memory_limit], sys.argv[2:])
+run_cases([hot_keys, any_commands, large_values, uneven_values, tracking, maxmemory, memory_limit],
+          sys.argv[2:])

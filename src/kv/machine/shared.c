@@ -6,7 +6,7 @@
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
-#include "kv/machine/tree.h"
+#include "kv/machine/object.h"
 
 /* A u64 and KV_INTERNAL_SHARED, so that every marked batch ends with that byte. */
 #define LIMIT_BYTES 9u
@@ -14,6 +14,9 @@
 #define FRAME_BYTES 16u
 /* kv_command_expected_us counts at least one for each element, but nothing for so few. */
 #define UNCOUNTED_ELEMENTS 500u
+/* All pages of so small a collection are looked at. */
+#define MEASURED_ELEMENTS_MAX 64u
+#define MEASURED_PAGES_MAX 16u
 
 void
 kv_shared_mark(struct wire_writer *batch, struct kv_shared marks)
@@ -75,7 +78,29 @@ kv_shared_reply_bytes_max(struct keyspace *keys, const struct kv_limits *limits)
     return room_bytes < bytes ? room_bytes : bytes;
 }
 
-/* About the bytes of a string, or of @element_count elements like a collection's middle one. */
+static uint64_t
+element_bytes(struct kv_object *object, uint64_t rank)
+{
+    struct tree_cursor cursor;
+    struct tree_entry entry;
+    kv_tree_at(&cursor, object, rank);
+    uint64_t bytes = kv_tree_next(&cursor, &entry) ? entry.key.count + entry.value.count : 0;
+    kv_tree_close(&cursor);
+    return bytes;
+}
+
+/* About the bytes of @element_count elements of a collection with pages. A record often has one
+ * large field among small ones, which a sample would miss. A stream's entries come last. */
+static uint64_t
+paged_bytes(struct kv_object *object, uint64_t element_count)
+{
+    if (object->count <= MEASURED_ELEMENTS_MAX || object->page_count <= MEASURED_PAGES_MAX)
+        return kv_object_measure(object);
+    return element_count *
+           element_bytes(object, object->type == KV_STREAM ? object->count - 1 : object->count / 2);
+}
+
+/* About the bytes of a string, or of @element_count elements of a collection. */
 static uint64_t
 value_bytes(struct keyspace *keys, struct kv_arg key, uint64_t element_count)
 {
@@ -91,15 +116,28 @@ value_bytes(struct keyspace *keys, struct kv_arg key, uint64_t element_count)
     if (element_count > object.count)
         element_count = object.count;
     bytes += element_count * FRAME_BYTES;
-    if (object.height > 0) {
-        struct tree_cursor cursor;
-        struct tree_entry entry;
-        kv_tree_at(&cursor, &object, object.count / 2);
-        if (kv_tree_next(&cursor, &entry))
-            bytes += element_count * (entry.key.count + entry.value.count);
+    if (object.height > 0)
+        bytes += paged_bytes(&object, element_count);
+    kv_object_close(&object);
+    return bytes;
+}
+
+/* Of HGET and HMGET. */
+static uint64_t
+field_bytes(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_object hash;
+    struct tree_cursor cursor;
+    struct kv_arg value;
+    uint64_t bytes = (uint64_t)argc * FRAME_BYTES;
+    if (argv[1].count > KV_KEY_BYTES_MAX || !kv_object_open(&hash, keys, argv[1], KV_HASH))
+        return bytes;
+    for (uint32_t i = 2; i < argc; i++) {
+        if (kv_map_find(&cursor, &hash, argv[i], &value))
+            bytes += value.count;
         kv_tree_close(&cursor);
     }
-    kv_object_close(&object);
+    kv_object_close(&hash);
     return bytes;
 }
 
@@ -109,6 +147,10 @@ reply_bytes(struct keyspace *keys, const struct kv_command *command, const struc
 {
     struct kv_key_range range = kv_command_keys(command, argv, argc);
     uint64_t element_count = argc, bytes = 0;
+    if (command->exec == kv_exec_cmd_hget || command->exec == kv_exec_cmd_hmget)
+        return field_bytes(keys, argv, argc);
+    if (command->group == KV_GROUP_BITMAP) /* only numbers, however large the string is */
+        return (uint64_t)argc * FRAME_BYTES;
     if (command->reach != KV_REACH_FEW && command->group != KV_GROUP_STRING)
         element_count += UNCOUNTED_ELEMENTS + kv_command_expected_us(keys, argv, argc);
     for (uint32_t n = 0, count = kv_key_count(range); n < count; n++)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "kv/compat/features.h"
+#include "kv/machine/exec.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/conn/migrate.h"
@@ -16,13 +17,35 @@
 /* A pipelined command draws at most this part of the allowance for what it might make. */
 #define AMPLIFIED_SHARE 16u
 
+/* The end of the last field that a BITFIELD writes. An offset after "#" counts whole fields. */
+static uint64_t
+bitfield_bytes(const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t end = 0;
+    for (uint32_t i = 4; i < argc; i++) {
+        size_t in_fields = argv[i].count > 0 && argv[i].data[0] == '#';
+        int64_t offset;
+        if ((!kv_exec_is(argv[i - 2], "set") && !kv_exec_is(argv[i - 2], "incrby")) ||
+            !kv_resp_integer(argv[i].data + in_fields, argv[i].count - in_fields, &offset) ||
+            offset < 0 || offset > UINT32_MAX)
+            continue;
+        uint64_t own = (uint64_t)(in_fields ? offset * 8 : offset / 8) + 9;
+        end = own > end ? own : end;
+    }
+    return end;
+}
+
 /* How large a value a short command can make, up to @bytes_max. */
 static uint64_t
-amplified_bytes(enum kv_growth growth, const struct kv_arg *argv, uint64_t bytes_max)
+amplified_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
+                uint64_t bytes_max)
 {
+    enum kv_growth growth = command->growth;
     uint64_t bytes = AMPLIFIED_BYTES;
     int64_t offset;
-    if (growth != KV_GROWS_UNKNOWN) {
+    if (command->exec == kv_exec_cmd_bitfield) {
+        bytes = bitfield_bytes(argv, argc);
+    } else if (growth != KV_GROWS_UNKNOWN) {
         if (!kv_resp_integer(argv[2].data, argv[2].count, &offset) || offset < 0)
             return 0;
         bytes = (uint64_t)offset / (growth == KV_GROWS_TO_BIT ? 8 : 1);
@@ -75,7 +98,7 @@ kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn, const struct 
         bytes += argv[i].count + 16;
     if (command->growth != KV_GROWS_BY_ARGUMENTS) {
         uint64_t more_bytes =
-            amplified_bytes(command->growth, argv, conn->server->options.limits.value_bytes_max);
+            amplified_bytes(command, argv, argc, conn->server->options.limits.value_bytes_max);
         if (may_leave_to_leader(conn, turn) &&
             (turn->limits_growth || more_bytes > *allowance_bytes / AMPLIFIED_SHARE))
             turn->limits_growth = true;

@@ -68,7 +68,7 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct un
     if (turn->is_wide && turn->count >= KV_CONN_BATCH_COMMANDS &&
         (turn->has_script || (command ? command->script : unit->multi->has_script)))
         return false;
-    if (turn->count == turn->entries_max ||
+    if (turn->count == turn->entries_max || turn->count == conn->turns.entries_max ||
         turn->commands_left < (command ? 1 : unit->multi->count))
         return false;
     if (at == 0)

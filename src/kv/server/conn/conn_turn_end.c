@@ -18,6 +18,10 @@
 
 #define OK_REPLY "+OK\r\n"
 #define OK_BYTES (sizeof OK_REPLY - 1)
+#define LONG_STRING_BYTES 4096u
+/* Longer replies get fresh pages from the kernel, which costs more than making and sending them. */
+#define TURN_REPLY_BYTES ((size_t)8 << 20)
+#define LONG_READ_BYTES ((size_t)64 << 10)
 
 const struct kv_command *
 kv_turn_command_of(const struct kv_turn_entry *entry)
@@ -128,6 +132,10 @@ take_batches(struct kv_turn_end *ending)
 static bool
 may_hold_error(struct bytes replies)
 {
+    /* Long strings are passed by their length. */
+    for (size_t bytes; replies.count >= LONG_STRING_BYTES && replies.data[0] == '$' &&
+                       (bytes = kv_replies_bytes(replies, 1)) >= LONG_STRING_BYTES;)
+        replies = bytes_borrow(replies.data + bytes, replies.count - bytes);
     /* memchr is many times faster than memmem, and often finds nothing. */
     const uint8_t *sign = replies.count ? memchr(replies.data, '-', replies.count) : NULL;
     return sign && (sign == replies.data ||
@@ -214,6 +222,8 @@ put_reply(struct kv_turn_end *ending, uint32_t place)
         return false;
     } else if (entry->multi_count > 0) {
         kv_conn_exec_reply(conn, entry->multi_count, own);
+    } else if (own.count > KV_CONN_PENDING_BYTES_MAX && call->reply.buf) {
+        conn_buffer_reply(conn, bytes_slice(call->reply, 0, own.count));
     } else {
         conn_buffer_put(conn, own.data, own.count);
     }
@@ -261,6 +271,12 @@ put_each_reply(struct kv_turn_end *ending)
 }
 
 static int
+send_if_long(struct kv_conn *conn)
+{
+    return conn_buffer_pending(conn) > KV_CONN_PENDING_BYTES_MAX ? conn_output_send(conn) : 0;
+}
+
+static int
 put_replies(struct kv_turn_end *ending)
 {
     struct kv_conn *conn = ending->conn;
@@ -280,8 +296,12 @@ put_replies(struct kv_turn_end *ending)
     } else {
         return put_each_reply(ending);
     }
+    /* Long replies go first, because appending to them would copy them. */
+    int rc = send_if_long(conn);
+    if (rc < 0 || ending->local.count == 0)
+        return rc;
     put_local_replies(ending, turn->count - 1);
-    return conn_buffer_pending(conn) > KV_CONN_PENDING_BYTES_MAX ? conn_output_send(conn) : 0;
+    return send_if_long(conn);
 }
 
 /* In an outage each turn of a pipeline takes a whole timeout. The client then needs the errors so
@@ -317,11 +337,17 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
     if (refusal == 0)
         kv_turn_submit(&ending);
+    size_t read_bytes = 0;
     for (uint32_t i = 0; i < count; i++) {
+        if (calls[i].call.kind == REPLICA_READ)
+            read_bytes += calls[i].call.reply.count;
         calls[i].call.status = refusal ? refusal : calls[i].call.status;
         server->stats.failed_batches += calls[i].call.status < 0;
     }
     server->stats.batches += count;
+    conn->turns.entries_max = 0;
+    if (read_bytes >= LONG_READ_BYTES * turn->count)
+        conn->turns.entries_max = (uint16_t)(1 + TURN_REPLY_BYTES * turn->count / read_bytes);
     int rc = put_replies(&ending);
     conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++)

@@ -98,6 +98,8 @@ struct kv_turn_history {
     uint32_t cut_count;          /* turns that the order among partitions has ended */
     size_t parsed_bytes;         /* of this window, since that count was 0 */
     uint64_t bulk_paused_until_ns; /* after one that had to be repeated */
+    /* Of the next turn, if the last one has read long values. Otherwise 0. */
+    uint16_t entries_max;
 };
 
 static inline void
