@@ -306,6 +306,19 @@ claim(struct split *split)
                                 skein_deadline_in(SPLIT_STEP_NS));
 }
 
+/* A split that the planner has aborted keeps watching the parent until its last batch times out. */
+static int
+open_seeding(struct split *split)
+{
+    uint64_t until_ns = skein_deadline_in(PATIENT_NS);
+    int rc;
+    while ((rc = seeding_open(&split->seeding, split->parent, split->map)) == -SKEIN_EBUSY &&
+           skein_now_ns() < until_ns && skein_sleep(skein_deadline_in(PAUSE_NS)) == 0 &&
+           is_pending(split->shard->map, split->id))
+        continue;
+    return rc;
+}
+
 static int
 write_first_states(struct split *split)
 {
@@ -318,7 +331,7 @@ write_first_states(struct split *split)
             return split_copy_begin(split);
         return split_give_up(split, -SKEIN_EFORMAT, "a member of the parent has not been upgraded");
     }
-    if (rc < 0 || (rc = seeding_open(&split->seeding, split->parent, split->map)) < 0)
+    if (rc < 0 || (rc = open_seeding(split)) < 0)
         return split_give_up(split, rc, "the parent is not ready");
     rc = seeding_run(split->seeding, split->why);
     return split_goes_on(split) ? rc : split_give_up(split, -SKEIN_ECANCELED, "it was called off");

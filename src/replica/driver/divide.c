@@ -39,6 +39,8 @@
 #define PIECE_BYTES ((size_t)2 << 20)
 /* What a row costs beside its bytes, so that a step over tiny rows is short too. */
 #define ROW_COST_BYTES 64u
+/* In one delta. A child on disk reads each old row, however small the change is. */
+#define DISK_ROWS_MAX 2048u
 #define CAUGHT_UP_BYTES ((uint64_t)256 << 10)
 #define FRUITLESS_SWEEPS_MAX 4u
 #define RECLAIM_NODES 64u
@@ -64,14 +66,13 @@ struct divide {
     struct replica_pin pin;
     uint64_t unscanned_count, scanned_bytes;
 
-    /* Only on the source. A sweep is one pass over the changed rows, in the order of their keys. */
+    /* Only on the source. A sweep is one pass over the rows that had changed when it began. If it
+     * took later ones too, it could follow a growing list for ever. */
     struct store_watch watch;
-    struct wire_writer sweep_key;
+    struct store_snapshot *sweep_keys; /* NULL between sweeps */
+    struct store_cursor *sweep_cursor;
     uint64_t sweep_bytes, least_sweep_bytes;
     uint32_t fruitless_sweep_count;
-    /* A sweep that follows a growing list never ends, so it is also judged in laps. A lap is as
-     * many rows as were changed when it began. */
-    uint64_t lap_count, lap_left_count;
     uint32_t generation;           /* at the marker */
     struct store_snapshot *fenced; /* the rows at the fence, or NULL */
     bool has_ended;
@@ -198,6 +199,16 @@ divide_open(struct divide **out_divide, struct replica *replica,
     return 0;
 }
 
+static void
+end_sweep(struct divide *divide)
+{
+    if (!divide->sweep_keys)
+        return;
+    divide->watch.changed->ops->cursor_close(divide->sweep_cursor);
+    divide->watch.changed->ops->snapshot_release(divide->sweep_keys);
+    divide->sweep_keys = NULL;
+}
+
 void
 divide_close(struct divide *divide)
 {
@@ -207,12 +218,12 @@ divide_close(struct divide *divide)
     release_snapshot(divide);
     if (divide->fenced)
         divide->table->ops->snapshot_release(divide->fenced);
+    end_sweep(divide);
     store_watch_deinit(&divide->watch);
     divide->owners->ops->close(divide->owners);
     for (uint32_t i = 0; i < divide->options.part_count; i++)
         wire_writer_deinit(&divide->deltas[i].bytes);
     wire_writer_deinit(&divide->fields);
-    wire_writer_deinit(&divide->sweep_key);
     mem_free(divide);
 }
 
@@ -482,8 +493,11 @@ follow_owner(struct divide *divide, const struct place *place)
         table->ops->cursor_open(table, divide->fenced, prefix.data, prefix.count);
     struct bytes key, value;
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 && key.count >= prefix.count &&
-           memcmp(key.data, prefix.data, prefix.count) == 0)
+           memcmp(key.data, prefix.data, prefix.count) == 0) {
         store_watch_mark(&divide->watch, key);
+        /* They may be left to the next sweep, so this one must not pass for short. */
+        divide->sweep_bytes += value.count;
+    }
     table->ops->cursor_close(cursor);
     return rc == 0 || rc == -SKEIN_ENOTFOUND ? divide->watch.failure : rc;
 }
@@ -507,53 +521,34 @@ collect_row(struct divide *divide, struct bytes key)
     return rc == 0 && place.prefix_bytes ? follow_owner(divide, &place) : rc;
 }
 
-/* Moves the next changed key from the watch to sweep_key. -SKEIN_ENOTFOUND: the sweep is over. */
-static int
-take_changed(struct divide *divide)
-{
-    struct store_table *changed = divide->watch.changed;
-    struct bytes key = view_of(&divide->sweep_key), value;
-    struct store_cursor *cursor = changed->ops->cursor_open(changed, NULL, key.data, key.count);
-    int rc = changed->ops->cursor_next(cursor, &key, &value);
-    divide->sweep_key.count = 0;
-    if (rc == 0)
-        wire_put_raw(&divide->sweep_key, key.data, key.count);
-    changed->ops->cursor_close(cursor);
-    key = view_of(&divide->sweep_key);
-    return rc < 0 ? rc : changed->ops->remove(changed, key.data, key.count);
-}
-
-static void
-count_lap(struct divide *divide, uint64_t changed_count)
-{
-    if (divide->lap_left_count > 0)
-        return;
-    if (divide->lap_count > 0 && changed_count >= divide->lap_count / 8 * 7)
-        divide->fruitless_sweep_count++;
-    divide->lap_count = divide->lap_left_count = changed_count;
-}
-
 static int
 sweep(struct divide *divide)
 {
+    struct store_table *changed = divide->watch.changed;
     uint64_t until_bytes =
         divide->sweep_bytes + (buggify("split.small_deltas") ? 300 : COLLECT_BYTES);
     /* Each read of a table on disk may hold up the shard. */
     uint64_t until_ns = skein_deadline_in(divide->replica->host->options.tick_ns / 4);
+    uint32_t row_count = 0;
+    struct bytes key, unused;
     int rc;
-    while ((rc = take_changed(divide)) == 0) {
-        rc = collect_row(divide, view_of(&divide->sweep_key));
-        divide->lap_left_count = amount_less(divide->lap_left_count, 1);
-        /* The next key above this one, or a large row that keeps changing would stop the sweep. */
-        wire_put_u8(&divide->sweep_key, 0);
-        if (rc < 0 || divide->sweep_bytes >= until_bytes || skein_now_ns() > until_ns)
+    if (!divide->sweep_keys) {
+        divide->sweep_keys = changed->ops->snapshot_take(changed);
+        divide->sweep_cursor = changed->ops->cursor_open(changed, divide->sweep_keys, "", 0);
+    }
+    while ((rc = changed->ops->cursor_next(divide->sweep_cursor, &key, &unused)) == 0) {
+        if ((rc = changed->ops->remove(changed, key.data, key.count)) == 0)
+            rc = collect_row(divide, key);
+        if (rc < 0 || divide->sweep_bytes >= until_bytes || skein_now_ns() > until_ns ||
+            (divide->table->ops->disk && ++row_count == DISK_ROWS_MAX))
             return rc;
     }
+    end_sweep(divide);
     if (divide->sweep_bytes < divide->least_sweep_bytes / 8 * 7)
         divide->least_sweep_bytes = divide->sweep_bytes;
     else
         divide->fruitless_sweep_count++;
-    divide->sweep_bytes = divide->lap_count = divide->lap_left_count = 0;
+    divide->sweep_bytes = 0;
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
@@ -602,6 +597,9 @@ divide_collect(struct divide *divide, uint32_t generation)
         read_fields(divide);
     if (watch->was_cleared) {
         watch->was_cleared = false;
+        /* Frequent clearing must not put off the fence. */
+        divide->fruitless_sweep_count += divide->sweep_keys != NULL;
+        end_sweep(divide);
         divide->owners->ops->clear(divide->owners);
         for (uint32_t i = 0; i < divide->options.part_count; i++)
             delta_begin(&divide->deltas[i].bytes, true, view_of(&divide->fields));
@@ -610,10 +608,10 @@ divide_collect(struct divide *divide, uint32_t generation)
     /* Otherwise the first fence after the marker is not this split's. */
     if (divide->generation + 1 != generation)
         return -SKEIN_EMOVED;
-    if (is_fenced && mutation_on(MUTATION_LOST_TAIL))
+    if (is_fenced && mutation_on(MUTATION_LOST_TAIL)) {
+        end_sweep(divide);
         watch->changed->ops->clear(watch->changed);
-    watch->changed->ops->stats(watch->changed, &left);
-    count_lap(divide, left.key_count);
+    }
     int rc = sweep(divide);
     watch->changed->ops->stats(watch->changed, &left);
     if (rc == 0 && is_fenced && left.key_count == 0)
