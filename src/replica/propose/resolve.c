@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "replica/request/parking.h"
+#include "replica/request/answer.h"
 #include "replica/request/request.h"
 #include "replica/send/busy.h"
 #include "replica/send/pause.h"
@@ -184,6 +185,33 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
         b->entry_bytes +=
             ENTRY_COMMAND_HEADER_BYTES + (part->bytes ? part->bytes : request->command.count);
     }
+}
+
+void
+resolve_prepare(struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    if (!persist_is_machines(replica) || !ops->prepare || list_is_empty(&replica->queue) ||
+        !replica->raft || !replica_is_leader(replica) || replica->load ||
+        replica->quarantine.cause != QUARANTINE_NONE ||
+        replica->applied_index != raft_figures(replica->raft).last_index)
+        return;
+    /* A full machine would keep the driver waiting for its flush. */
+    if (ops->is_full && ops->is_full(replica->machine))
+        return;
+    struct bytes bodies[64];
+    uint32_t count = 0, left = resolve_count(replica, BASE_COUNT_OF(bodies));
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (left == 0)
+            break;
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        left--;
+        bodies[count] = body_of(request);
+        count += bodies[count].count > 0;
+    }
+    persist_prepare_commands(replica, bodies, count);
 }
 
 struct bytes

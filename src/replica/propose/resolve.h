@@ -27,5 +27,8 @@ uint32_t resolve_count(struct replica *replica, uint32_t count);
  * **Ownership**: bytes_unref.
  */
 struct bytes resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count);
+/* resolve_prepare - let a machine on disk read ahead for the writes that resolve_build is about to
+ * run. It would otherwise block the shard for one disk read after the other. Suspends. */
+void resolve_prepare(struct replica *replica);
 
 #endif

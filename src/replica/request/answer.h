@@ -16,8 +16,9 @@ void apply_reads(struct replica *replica);
 /* apply_parked_read - answer a read that has waited for a lock, or queue it again. False if the
  * machine has failed. */
 bool apply_parked_read(struct replica *replica, struct request *request);
-/* persist_prepare_entry, _reads - let the machine read ahead. Suspend. */
+/* persist_prepare_entry, _reads, _commands - let the machine read ahead. Suspend. */
 void persist_prepare_entry(struct replica *replica, const struct raft_entry *entry);
 void persist_prepare_reads(struct replica *replica);
+void persist_prepare_commands(struct replica *replica, const struct bytes *commands, size_t count);
 
 #endif

@@ -85,6 +85,14 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
 }
 
 void
+persist_prepare_commands(struct replica *replica, const struct bytes *commands, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        ahead_add(&replica->host->ahead, commands[i]);
+    prepare(replica);
+}
+
+void
 persist_prepare_reads(struct replica *replica)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
