@@ -181,6 +181,10 @@ placement_read(struct placement *out_placement, const char *root, const char *cp
     unsigned nodes[PLACEMENT_CPU_MAX] = {0};
     bool used[PLACEMENT_NODE_MAX] = {false};
     struct placement_cpu *cpu = out_placement->cpus;
+    if (root[0] && access(root, F_OK) < 0) {
+        snprintf(out_why, SKEIN_WHY_BYTES, "%s: %s", root, strerror(errno));
+        return -SKEIN_EINVALID;
+    }
     if (!read_allowed(root, allowed, text))
         ask_for_allowed(allowed);
     if (cpus && narrow(allowed, cpus, out_why) < 0)

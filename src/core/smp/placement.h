@@ -44,8 +44,8 @@ int placement_list_parse(const char *text, bool *out_set, unsigned count_max) SK
 /*
  * placement_read - the processors the process may use, by number.
  * @root: "" or a directory that stands for /. @cpus: a list that narrows them down, or NULL.
- * **Returns** 0; -SKEIN_EINVALID with the reason in @out_why: @cpus is no list, or names
- * a processor that the process may not use.
+ * **Returns** 0; -SKEIN_EINVALID with the reason in @out_why: @root is missing, or @cpus is no
+ * list or names a processor that the process may not use.
  */
 int placement_read(struct placement *out_placement, const char *root, const char *cpus,
                    char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
