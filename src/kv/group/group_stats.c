@@ -26,6 +26,7 @@ kv_stats_add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
     to->disk.file_bytes += from->disk.file_bytes;
     to->disk.used_bytes += from->disk.used_bytes;
     to->disk.tree_bytes += from->disk.tree_bytes;
+    to->disk.page_bytes += from->disk.page_bytes;
     to->disk.flush_total += from->disk.flush_total;
     to->disk.warm_total += from->disk.warm_total;
     to->disk.slow_read_total += from->disk.slow_read_total;
