@@ -35,6 +35,7 @@ const struct sim_kind sim_kinds[] = {
     {"dense", 130, 150, "dense=on", one_group},
     {"dense-partitions", 200, 1200, "dense=on partitions=on", partitioned},
     {"dense-splits", 100, 1400, "dense=on partitions=on layout-gap-ms=300", partitioned},
+    {"splits", 100, 600, "dense=on partitions=on splits=on", partitioned},
     {"dense-members", 30, 150, "--members dense=on", general},
     {"dense-commands", 50, 300, "dense=on commands=on", commands},
     {"dense-history", 50, 300, "dense=on history=on", history},
