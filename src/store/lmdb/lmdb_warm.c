@@ -133,6 +133,33 @@ lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
     mem_free(warming.keys);
 }
 
+/* Large values lie on scattered pages of their own, which a cursor finds without reading them. */
+static void
+prefetch_values(const struct warming *warming, MDB_txn *txn)
+{
+    const struct lmdb_view *view = warming->view;
+    const struct bytes first = warming->keys[0];
+    const void *branch = NULL;
+    struct space_key buffer;
+    MDB_cursor *cursor;
+    if (first.count > SEGMENT_BYTES || mdb_cursor_open(txn, warming->dbi, &cursor) != 0)
+        return;
+    lmdb_prefetch_near(&view->pages, view->root, first, &branch);
+    MDB_val key = lmdb_key_of(&buffer, view->root, first.data, first.count, false), stored;
+    int rc = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
+    /* Among small values, the leaves are what takes the time. */
+    for (uint64_t seen = 0, small_count = 0;
+         rc == 0 && seen < warming->bytes_max && small_count < 256;) {
+        if (stored.mv_size > view->pages.page_bytes / 3)
+            lmdb_prefetch_range(stored.mv_data, stored.mv_size);
+        else
+            small_count++;
+        seen += key.mv_size + stored.mv_size;
+        rc = mdb_cursor_get(cursor, &key, &stored, MDB_NEXT);
+    }
+    mdb_cursor_close(cursor);
+}
+
 static void
 read_range(const struct warming *warming, MDB_txn *txn)
 {
@@ -140,6 +167,7 @@ read_range(const struct warming *warming, MDB_txn *txn)
     const struct lmdb_view *view = warming->view;
     const void *branch = NULL;
     uint64_t seen = 0, next_look = 0;
+    prefetch_values(warming, txn);
     lmdb_walk_open(&walk, txn, warming->dbi, view->root, warming->keys[0]);
     while (walk.rc == 0 && seen < warming->bytes_max) {
         if (seen >= next_look) {
