@@ -65,8 +65,8 @@ struct judge_group {
     uint32_t number;
     struct milestone *milestones;
     size_t milestone_count, milestone_capacity;
-    uint32_t voter_count; /* by its leaders, since voters_since_ns */
-    uint32_t lone_node;   /* was its own only voter when it was last seen */
+    uint32_t voter_count;                           /* by its leaders, since voters_since_ns */
+    uint32_t lone_nodes[LISTENERS_MAX], lone_count; /* knew one voter when last seen */
     uint64_t voters_since_ns, election_ns;
     struct {
         uint32_t node;
@@ -165,6 +165,23 @@ group_of(struct sim_judge *judge, const struct audit_replica *replica)
     return group;
 }
 
+/* Whether the node has just ceased to know only one voter. That voter's learners count one too. */
+static bool
+note_lone(struct judge_group *group, const struct audit_replica *replica)
+{
+    for (uint32_t i = 0; i < group->lone_count; i++) {
+        if (group->lone_nodes[i] != replica->node)
+            continue;
+        if (replica->voter_count == 1)
+            return false;
+        group->lone_nodes[i] = group->lone_nodes[--group->lone_count];
+        return true;
+    }
+    if (replica->voter_count == 1 && group->lone_count < LISTENERS_MAX)
+        group->lone_nodes[group->lone_count++] = replica->node;
+    return false;
+}
+
 static struct judge_group *
 note_replica(struct sim_judge *judge, const struct audit_replica *replica)
 {
@@ -172,10 +189,7 @@ note_replica(struct sim_judge *judge, const struct audit_replica *replica)
     if (replica->election_ns > group->election_ns)
         group->election_ns = replica->election_ns;
     /* A node that starts again may lead alone until it has applied the second voter once more. */
-    bool was_alone =
-        replica->node && replica->node == group->lone_node && replica->voter_count != 1;
-    if (was_alone || replica->voter_count == 1)
-        group->lone_node = was_alone ? 0 : replica->node;
+    bool was_alone = replica->node && note_lone(group, replica);
     if (replica->leads && (was_alone || replica->voter_count != group->voter_count)) {
         group->voter_count = replica->voter_count;
         group->voters_since_ns = *judge->now_ns;

@@ -103,6 +103,9 @@ a_sole_voter_asks_nobody(void **state)
     event.replica.voter_count = 1;
     event.replica.leads = false;
     emit(AUDIT_BEGIN);
+    event.replica.node = 2; /* its learner */
+    emit(AUDIT_STEP);
+    event.replica.node = 1;
     event.replica.voter_count = 3;
     event.replica.leads = true;
     emit(AUDIT_APPLY);
