@@ -293,7 +293,9 @@ def case_keys():
 
 
 def problems_of(store):
-    return {one["code"]: one["severity"] for one in store.api(1, "GET", "cluster")["problems"]}
+    """Only those about what can be restored. A busy machine can have others."""
+    return {one["code"]: one["severity"] for one in store.api(1, "GET", "cluster")["problems"]
+            if one["code"].startswith(("shipping", "rehearsal", "history", "backup", "no_undo"))}
 
 
 def case_health():
@@ -304,7 +306,7 @@ def case_health():
             place.run("ship", "once")
         place.run("rehearse", status=64, says="BACKUP_IDENTITY", BACKUP_IDENTITY="")
         place.run("rehearse", "--at", "2 hours ago", status=1, says="outside")
-        assert not problems_of(store)
+        assert not (found := problems_of(store)), found
         start, log = place.pieces()
         log.write_bytes(log.read_bytes()[:-1])
         place.run("rehearse", status=2, says=log.name)

@@ -76,9 +76,11 @@ def clients_leave_stacks_for_peers(nodes):
         assert early("PING") == "PONG"
 
         def arrive():
+            """They come in groups, because on a busy machine each reply takes long."""
             with contextlib.suppress(ConnectionError):
-                client = crowd.enter_context(nodes.client())
-                client.send(("PING",), ("BLPOP", "jobs", 0))
+                for _ in range(10):
+                    client = crowd.enter_context(nodes.client())
+                    client.send(("PING",), ("BLPOP", "jobs", 0))
                 client.read()
             return nodes.log(1).partition("vm.max_map_count from 800")[2]
 

@@ -66,10 +66,9 @@ test('operations/overload', find_program('overload_test.py'),
   suite: ['program', 'full', 'unsanitized'], timeout: 600)
 host_cases = {
   'long': ['data_on_tmpfs_is_a_notice', 'starts_without_proc', 'many_cores_fit_little_memory',
-           'a_dead_name_server_is_named', 'clients_leave_stacks_for_peers',
-           'mdns_beside_bridges_with_late_addresses'],
+           'a_dead_name_server_is_named', 'mdns_beside_bridges_with_late_addresses'],
   'full': ['a_given_address_may_come_late', 'an_ipv6_address_may_be_tentative',
-           'a_running_node_gets_another_address']}
+           'a_running_node_gets_another_address', 'clients_leave_stacks_for_peers']}
 foreach suite, cases : host_cases
   test('operations/host_' + suite, find_program('host_test.py'), args: [skein_exe, cases],
     suite: ['program', suite, 'unsanitized'], timeout: 600)
