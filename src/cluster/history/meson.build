@@ -6,3 +6,8 @@ history_lib = static_library('skein_history',
   include_directories: inc)
 history = declare_dependency(link_with: history_lib, dependencies: partition)
 libskein_parts += history_lib
+
+if build_tests
+  test('history/track', executable('history_track_test', 'track_test.c', dependencies: [history, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
+endif

@@ -64,8 +64,8 @@ track_pull(struct replaying *replaying, struct track *track)
 
 /* A recovery cannot have lost a transaction that began well after it. That part is only late. A
  * wrong clock can leave timestamps far ahead, so none counts as later than the moment. */
-static bool
-may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
+bool
+track_may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
 {
     uint64_t begun_ms = id.timestamp / 1000;
     begun_ms = begun_ms < replaying->result->time_ms ? begun_ms : replaying->result->time_ms;
@@ -81,7 +81,7 @@ track_has_prepared(struct replaying *replaying, struct txn_id id,
     struct track *track = track_find(replaying, participant.partition);
     if (is_prepared(track, id, participant.record_number))
         return true;
-    if (track && track->was_recovered && may_have_lost(replaying, track, id))
+    if (track && track->was_recovered && track_may_have_lost(replaying, track, id))
         return true;
     track_pull(replaying, track);
     return false;

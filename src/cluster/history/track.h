@@ -83,6 +83,9 @@ void track_pull(struct replaying *replaying, struct track *track);
  * pulled. */
 bool track_has_prepared(struct replaying *replaying, struct txn_id id,
                         struct txn_participant participant);
+/* track_may_have_lost - whether the recovery of @track may have lost its part of @id. */
+bool track_may_have_lost(const struct replaying *replaying, const struct track *track,
+                         struct txn_id id);
 /* track_open_record - the participant's record, unless it is absent or committed. */
 const struct txn_record *track_open_record(const struct track *track, struct txn_id id,
                                            uint64_t number);
