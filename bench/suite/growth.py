@@ -49,11 +49,11 @@ def measure_split(session: Session, key_count: int) -> Run:
         before = [status_bytes(pid, "VmRSS") for pid in pids]
         for pid in pids:
             Path(f"/proc/{pid}/clear_refs").write_text("5")  # resets the peak
+        first = counters()  # which waits until nothing is written
         with data.under_writes(leader):
-            first = counters()
             seconds = timed(lambda: group.run("cluster", "rebalance", "--partitions", 8, "--connect", group.address(),
                                               seconds=SECONDS_MAX))
-            last = counters()
+        last = counters()
         if (found := group.ask(leader, "DBSIZE")) != key_count:
             raise Failed(f"{found} of {key_count} keys are left")
         # A write passes from the client to a node, and from there to the two others.
