@@ -56,8 +56,8 @@ void skein_scope_set_deadline(struct skein_scope *scope, uint64_t deadline_ns);
  * skein_spawn - start @fn(@arg) in a new fiber. It runs after the fibers that are ready now. @name
  * must outlive the fiber, so it is usually a literal.
  * **Returns** 0; -SKEIN_EAGAIN at the shard's fiber limit; -ENOMEM if no stack is available.
- * Without MADV_GUARD_INSTALL (Linux 6.13), a stack pool is limited to 30,000 stacks, because each
- * guard page splits a mapping and a process may have only 65,530 mappings.
+ * Without MADV_GUARD_INSTALL (Linux 6.13), a process is limited to about 30,000 stacks, because
+ * each takes two of the mappings that the sysctl vm.max_map_count allows.
  */
 int skein_spawn(struct skein_scope *scope, const char *name, void (*fn)(void *arg), void *arg,
                 enum skein_stack_class stack) SKEIN_MUST_CHECK;

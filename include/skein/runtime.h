@@ -54,7 +54,7 @@ extern "C" {
 #define SKEIN_IDLE_POLL_ALWAYS UINT64_MAX
 
 struct skein_runtime_options {
-    unsigned shard_count; /* 0 means one per processor; at most 256 */
+    unsigned shard_count; /* 0 means one per processor, if limits allow; at most 256 */
     const char *cpus;     /* such as "0-3,8"; NULL means the whole cpuset */
     bool pin;             /* pin each shard to its processor */
     bool spread;          /* rotate over NUMA nodes instead of filling each in turn */
@@ -85,7 +85,7 @@ struct skein_runtime_options {
  * Call it on a thread that is not a shard; it returns when all shards have ended. @out_result
  * receives the result of @main_fn.
  * **Returns** 0, or one of these, with a message in @out_why and without running @main_fn:
- * - -SKEIN_EINVALID: an option is out of range, or /sys or /proc cannot be parsed.
+ * - -SKEIN_EINVALID: an option is out of range.
  * - -EMFILE, -ENFILE: there are no descriptors for the backends.
  * - -EAGAIN: no more threads can be created.
  * - -ENOMEM: a limit on memory or locked memory is reached.

@@ -166,7 +166,7 @@ enum skein_stack_class {
 /* How the guard page is installed. */
 enum skein_stack_guard {
     SKEIN_STACK_GUARD_AUTO, /* MADV_GUARD_INSTALL (Linux 6.13), else as SPLIT */
-    SKEIN_STACK_GUARD_SPLIT /* mprotect: two mappings a stack, so a pool has at most 30,000 */
+    SKEIN_STACK_GUARD_SPLIT /* mprotect: two mappings a stack, within vm.max_map_count */
 };
 
 struct skein_stack_pool_options {
