@@ -156,7 +156,7 @@ static void
 on_entry(struct fence_tap *tap, const struct raft_entry *entry)
 {
     struct divide *divide = BASE_CONTAINER_OF(tap, struct divide, tap);
-    /* After a snapshot the two differ for good, which divide_obstacle reports. */
+    /* After a snapshot the two differ permanently, which divide_obstacle reports. */
     if (entry->index != ++divide->tapped_index || entry->type != RAFT_ENTRY_NORMAL)
         return;
     /* The children keep the edition of their seeds. */
