@@ -295,7 +295,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
 }
 
 /* From a stream of their own: with one group the run is the one that it was before there could be
- * more. Disks that change in number are one group's trouble (docs/design/0015-groups.md). */
+ * more. Disks that change in number are one group's trouble (docs/design/0014). */
 static void
 draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
 {

@@ -12,7 +12,7 @@
 #define DISK_FREE_BYTES_PLENTY (INT64_C(10) << 30)
 #define MEMORY_PERCENT_MAX 90
 #define SYNC_US_MAX 500000
-/* Log time allows for as much (docs/design/0036-shortage.md). */
+/* Log time allows for as much (docs/design/0003-peer-protocol.md). */
 #define CLOCK_SKEW_MS_MAX 2000
 /* Others need this long to dial a node that has restarted, and to report that. */
 #define REDIAL_SECONDS 3

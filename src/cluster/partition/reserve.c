@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * can-stop, and its form that reserves the stop (docs/design/0082-guards.md).
+ * can-stop, and its form that reserves the stop (docs/design/0008-members-at-run-time.md).
  *
  *   step       what it does                          what it shuts out
  *   judge      asks as can-stop does                 a refusal that would have to be withdrawn
