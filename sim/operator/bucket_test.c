@@ -36,6 +36,7 @@ static struct {
     size_t reported_count;
     uint8_t timeline;
     uint64_t founded_ms, down_until_ms, absent_until_ms;
+    uint64_t ahead_ms; /* the clock of the node that has the bases */
     bool may_begin, is_damaged;
     struct ship_contents contents;
 } world;
@@ -71,7 +72,7 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
     export->is_gap_unproven = after && now_ms() < world.absent_until_ms;
     if (export->is_gap_unproven)
         return -SKEIN_ESTALE;
-    export->from_ms = now_ms() - (now_ms() - world.founded_ms) % (3 * MINUTE_MS);
+    export->from_ms = now_ms() - (now_ms() - world.founded_ms) % (3 * MINUTE_MS) + world.ahead_ms;
     if (after && !export->wants_base)
         export->from_ms = after->until_ms;
     export->has_more = !export->wants_base && export->from_ms + 4 * MINUTE_MS < now_ms();
@@ -237,6 +238,23 @@ check_end(void)
     ship_inventory_deinit(&inventory);
 }
 
+/* The first backup begins after its piece ends. No shipper may report a time before that. */
+static void
+check_late_backup(void)
+{
+    sim_bucket_deinit(&world.bucket);
+    world.bucket.objects = NULL;
+    world.bucket.count = world.bucket.capacity = world.reported_count = 0;
+    found_cluster();
+    world.ahead_ms = 5 * MINUTE_MS;
+    world.options.is_once = true;
+    EXPECT(ship_run(&world.options) == SHIP_FAILED);
+    EXPECT(ship_run(&world.options) == SHIP_FAILED);
+    EXPECT(world.reported_count == 0);
+    sleep_ms(2 * world.ahead_ms);
+    EXPECT(ship_run(&world.options) == SHIP_DONE && world.reported_count > 0);
+}
+
 static void
 run_seed(uint64_t seed)
 {
@@ -266,6 +284,7 @@ run_seed(uint64_t seed)
     world.options.is_once = false;
     live(10 * MINUTE_MS, false);
     check_end();
+    check_late_backup();
     sim_bucket_deinit(&world.bucket);
 }
 

@@ -6,6 +6,8 @@
  * - For each chain, the pieces together have every entry from its first base up to the cursor.
  * - The cursor's time rises only to where every partition has a mark that its entries have reached.
  * - A streamed base is newer than the marks so far, so another survey follows it.
+ * - A piece with a base ends no earlier than it begins, unless clocks differ by more than
+ * SETTLE_NS.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,7 +20,7 @@
 
 #define MS_NS UINT64_C(1000000)
 #define PAUSE_NS (250 * MS_NS)
-/* For a partition that a split has just founded, or one that lacks a leader. */
+/* For a partition that a split has just founded, lacks a leader, or has a very new base. */
 #define SETTLE_NS (2000 * MS_NS)
 
 struct run {
@@ -76,6 +78,32 @@ position_in(const struct run *run, const struct history_chain *chain)
     return last && history_chain_compare(&last->chain, chain) == 0 ? last : NULL;
 }
 
+/* The first time that can be restored from the base. */
+static uint64_t
+begin_of(const struct history_file *base)
+{
+    return base->name.kept_ms > base->name.time_ms ? base->name.kept_ms : base->name.time_ms;
+}
+
+/* A partition that is founded after the survey has begun is not in the piece. Entries have log
+ * time, and if that is far ahead, the node's clock alone would leave out the last. */
+static uint64_t
+latest_end(const struct run *run)
+{
+    return run->fetcher.survey.nodes[0].now_ms + fetcher_ahead_ms(&run->fetcher);
+}
+
+/* The nodes answer a survey at different times, and each by its own clock. */
+static bool
+may_end_before(const struct run *run, const struct history_file *base)
+{
+    const struct history_survey *survey = &run->fetcher.survey;
+    for (size_t i = 0; i < survey->mark_count; i++)
+        if (survey->marks[i].time_ms && survey->marks[i].time_ms < begin_of(base))
+            return true;
+    return latest_end(run) < begin_of(base);
+}
+
 /* One that was stored after the marks were taken would begin later than the piece ends. */
 static bool
 is_before_marks(const struct history_survey *survey, const struct history_file *base)
@@ -84,6 +112,17 @@ is_before_marks(const struct history_survey *survey, const struct history_file *
         if (survey->nodes[i].node == base->node)
             return base->name.kept_ms <= survey->nodes[i].now_ms;
     return false;
+}
+
+static bool
+is_better(const struct run *run, const struct history_file *base, const struct history_file *best,
+          bool wants_oldest)
+{
+    if (wants_oldest)
+        return base->name.index < best->name.index;
+    if (may_end_before(run, base) != may_end_before(run, best))
+        return may_end_before(run, best);
+    return base->name.index > best->name.index;
 }
 
 /* Among the bases that their node's entries continue. Those that were tried are doomed. */
@@ -104,8 +143,7 @@ choose_base(const struct run *run, const struct history_chain *chain, bool wants
             if (base->name.kind == HISTORY_FILE_LOG || base->is_doomed ||
                 base->name.index > last_index || !is_before_marks(&run->fetcher.survey, base))
                 continue;
-            if (!best || (wants_oldest ? base->name.index < best->name.index
-                                       : base->name.index > best->name.index))
+            if (!best || is_better(run, base, best, wants_oldest))
                 best = base;
         }
     }
@@ -184,9 +222,13 @@ prepare(struct run *run, uint32_t partition, uint64_t waited_ns)
     char why[512];
     if (!mark || !mark->time_ms)
         return SETTLE_NS;
-    bool needs_base = run->export->wants_base || !position_in(run, &mark->chain);
-    if (!needs_base || find_streamed(run, &mark->chain) || choose_base(run, &mark->chain, false))
+    if (!run->export->wants_base && position_in(run, &mark->chain))
         return 0;
+    const struct history_file *base = find_streamed(run, &mark->chain);
+    if (!base)
+        base = choose_base(run, &mark->chain, false);
+    if (base)
+        return run->export->wants_base && may_end_before(run, base) ? SETTLE_NS : 0;
     if (!is_in_map(survey, partition))
         return SETTLE_NS;
     /* The first base of a new chain is worth a wait, because a later one leaves out some time. */
@@ -335,10 +377,8 @@ export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
             return is_needed ? lack_base(run, partition, true) : 0;
         if (base->name.index < stretch.next_index)
             stretch.next_index = base->name.index + 1;
-        uint64_t from_ms =
-            base->name.kept_ms > base->name.time_ms ? base->name.kept_ms : base->name.time_ms;
-        if (is_newest && is_needed && from_ms > export->from_ms)
-            export->from_ms = from_ms;
+        if (is_newest && is_needed && begin_of(base) > export->from_ms)
+            export->from_ms = begin_of(base);
         if (export->after && !is_newest && is_needed)
             note_late_base(export, &base->name);
         export->has_data = true;
@@ -375,10 +415,7 @@ history_export(struct history_export *export, char out_why[512])
     }
     size_t count;
     uint32_t *ids = list_partitions(survey, &count);
-    /* A partition that is founded after the survey has begun is not in this piece. */
-    run.until_ms = survey->nodes[0].now_ms;
-    /* Entries have log time. If that is far ahead, the node's clock would leave out the last. */
-    run.until_ms += fetcher_ahead_ms(&run.fetcher);
+    run.until_ms = latest_end(&run);
     begin_piece(&run);
     for (size_t i = 0; i < count && rc == 0 && !run.fetcher.failure; i++)
         rc = export_partition(&run, ids[i], export->bytes_max / count);

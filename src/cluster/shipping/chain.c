@@ -117,6 +117,8 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
     }
     export->cursor = chain->head.cursor;
     chain->head = head;
+    if (kind == SHIP_START)
+        chain->from_ms = piece.from_ms;
     memcpy(chain->timeline, timeline, sizeof timeline);
     chain->bytes = export->bytes;
     chain->has_more = export->has_more;
@@ -196,6 +198,13 @@ adopt(struct ship_chain *chain, struct ship_timeline *timeline)
 {
     ship_chain_deinit(chain);
     chain->head = timeline->head;
+    chain->from_ms = 0;
+    for (size_t i = 0; i < timeline->range_count; i++) {
+        const struct ship_range *range = &timeline->ranges[i];
+        if (range->last_number == timeline->last_number &&
+            (chain->from_ms == 0 || range->base.from_ms < chain->from_ms))
+            chain->from_ms = range->base.from_ms;
+    }
     timeline->head.cursor = (struct history_cursor){0};
 }
 

@@ -14,6 +14,7 @@
 struct ship_chain {
     char timeline[SHIP_TIMELINE_BYTES]; /* empty until this shipper has stored a piece of it */
     struct ship_head head;
+    uint64_t from_ms; /* of its earliest backup, which a wrong clock can put after its end */
     /* Where the last piece begins, while that has no writes and may be replaced. */
     struct history_cursor before;
     bool is_idle, is_replacing;

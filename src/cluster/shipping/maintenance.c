@@ -159,6 +159,8 @@ store_base(struct shipper *shipper, const char *timeline)
         rc = ship_upload(shipper, &export, SHIP_BASE, number, &piece);
     if (rc == 0)
         shipper->maintenance.cured_ms = doubted_ms;
+    if (rc == 0 && piece.from_ms < chain->from_ms)
+        chain->from_ms = piece.from_ms;
     history_cursor_deinit(&export.cursor);
     history_cursor_deinit(&after);
     return rc;

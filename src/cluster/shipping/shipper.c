@@ -28,6 +28,8 @@ tell_progress(struct shipper *shipper)
     struct ship_progress gap = {chain->timeline, maintenance->gap_until_ms,
                                 maintenance->gap_from_ms};
     struct ship_progress progress = {chain->timeline, chain->head.last.until_ms};
+    if (progress.until_ms < chain->from_ms)
+        progress.until_ms = 0; /* nothing can be restored yet */
     if (has_untold_gap(shipper) && cluster->tell_progress(cluster, &gap) == 0)
         shipper->told_gap_ms = gap.until_ms;
     if (cluster->tell_progress(cluster, &progress) < 0)
@@ -54,6 +56,13 @@ ship_once(struct shipper *shipper)
     if (!chain->is_complete) {
         place_say(shipper->place, PLACE_ERROR,
                   "a partition has no leader, so the shipped history ends earlier");
+        return SHIP_FAILED;
+    }
+    if (chain->head.last.until_ms < chain->from_ms) {
+        place_say(shipper->place, PLACE_ERROR,
+                  "nothing can be restored until the history is shipped beyond its backup of %s; "
+                  "check the nodes' clocks, and ship again",
+                  ship_time(chain->from_ms).text);
         return SHIP_FAILED;
     }
     place_say(shipper->place, PLACE_INFO, "the history is shipped up to %s",

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the first piece of a history can restore some time, also if its base is very new and lies
+ * on a node whose clock is ahead of the one that was asked. */
+#include "cluster/history/fetch.h"
+#include "skein/shard.h"
+#include "tests/scenario/fixture/host.h"
+
+static uint64_t ahead_ms, kept_ms;
+
+static int
+ask(struct history_source *source, const struct history_request *request, struct wire_writer *reply,
+    char out_why[512])
+{
+    uint64_t now_ms = skein_wall_ns() / MS;
+    struct history_node nodes[] = {{1, .now_ms = now_ms}, {2, .now_ms = now_ms + ahead_ms}};
+    struct history_mark mark = {.time_ms = now_ms + ahead_ms, .node = 2};
+    struct history_file base = {{.kind = HISTORY_FILE_FIRST_BASE, .kept_ms = kept_ms}, .node = 2};
+    uint32_t partition = 0;
+    EXPECT_IS(request->action, HISTORY_LIST_MARKED);
+    history_survey_encode(reply, &(struct history_survey){.group_count = 1,
+                                                          .partitions = &partition,
+                                                          .partition_count = 1,
+                                                          .nodes = nodes,
+                                                          .node_count = 2,
+                                                          .marks = &mark,
+                                                          .mark_count = 1,
+                                                          .files = {&base, 1}});
+    return 0;
+}
+
+HOST_SCENARIO(a_piece_ends_after_its_base)
+{
+    for (ahead_ms = 1; ahead_ms <= 1000; ahead_ms *= 10) {
+        struct history_export export = {&(struct history_source){ask}, "/piece"};
+        char why[512];
+        kept_ms = skein_wall_ns() / MS + ahead_ms;
+        EXPECT_THAT(history_export(&export, why) == 0, "%s", why);
+        EXPECT_IS(export.from_ms, kept_ms);
+        EXPECT_IN(export.cursor.until_ms, kept_ms, kept_ms + 500);
+        history_cursor_deinit(&export.cursor);
+    }
+}
