@@ -26,7 +26,8 @@ faults = []
 for page in [*TOP.glob("*.md"), *TOP.glob("docs/**/*.md")]:
     faults += [f"{page.relative_to(TOP)}: {target} does not exist" for target, path, anchor in links(page)
                if not path.exists() or (anchor and anchor not in anchors(path))]
-for index, pattern in (("docs/README.md", "docs/[slt]*/*.md"), ("docs/README.md", "docs/[a-z]*.md"),
+for index, pattern in (("docs/README.md", "docs/[st]*/*.md"), ("docs/README.md", "docs/[a-z]*.md"),
+                       ("docs/README.md", "docs/*/README.md"), ("docs/library/README.md", "docs/library/[a-z]*.md"),
                        ("docs/design/README.md", "docs/design/0*.md")):
     listed = {path for _, path, _ in links(TOP / index)}
     faults += [f"{index} lacks {page.relative_to(TOP)}" for page in TOP.glob(pattern) if page not in listed]

@@ -27,6 +27,7 @@ EXAMPLE = re.compile(r"(^```.*?^```$|(?<=\n\n)(?:    [^\n]*\n)+|^#[^\n]*)", re.M
 # A name in backquotes, unless it is the text of a link.
 NAME = re.compile(r"(?<!\[)`([\w./-]+)`(?![^\[\n]*\]\()")
 IMAGES = (".svg", ".png")
+LIBRARY = Path("docs/library/README.md")
 
 
 def page_of(path: Path) -> Path:
@@ -129,11 +130,14 @@ class Site:
             self.stage(target)
 
 
-def navigation() -> list[dict[str, object]]:
-    entries: list[dict[str, object]] = [{"Overview": "README.md"}, {"All pages": "docs/README.md"}]
-    for section in (TOP / "docs/README.md").read_text().split("\n## ")[1:]:
-        links = re.findall(r"^\| \[(.*?)\]\((.*?)\)", section, re.M)
-        pages = [{text: str(page_of(Path(os.path.normpath("docs/" + to))))} for text, to in links]
+def navigation(index: Path) -> list[dict[str, object]]:
+    """The sections of an index. The library's own index takes the place of the link to it."""
+    entries: list[dict[str, object]] = [{"All pages": str(index)}]
+    for section in (TOP / index).read_text().split("\n## ")[1:]:
+        pages: list[dict[str, object]] = []
+        for text, to in re.findall(r"^\| \[(.*?)\]\((.*?)\)", section, re.M):
+            page = page_of(Path(os.path.normpath(index.parent / to)))
+            pages += navigation(page) if page == LIBRARY else [{text: str(page)}]
         entries.append({section.partition("\n")[0]: pages})
     return entries
 
@@ -153,7 +157,7 @@ def main(output: Path) -> None:
             "theme": {"name": None, "custom_dir": str(HERE / "theme"), "search_index_only": True},
             "markdown_extensions": [
                 "def_list", {"codehilite": {"guess_lang": False}}, {"toc": {"anchorlink": True}}],
-            "nav": navigation(),
+            "nav": [{"Overview": "README.md"}, *navigation(Path("docs/README.md"))],
         }))  # fmt: skip
         run = subprocess.run(["mkdocs", "build", "--strict", "--config-file", config],
                              capture_output=True, text=True, check=False)  # fmt: skip
