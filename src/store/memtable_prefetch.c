@@ -8,6 +8,7 @@
 
 /* So many keys keep the memory busy and stay in the first cache. */
 #define TOGETHER_MAX 16u
+#define AHEAD_COUNT 3u
 /* Of each value: a page of a collection. */
 #define VALUE_BYTES_MAX 1024u
 
@@ -36,6 +37,8 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
         }
     }
     for (size_t i = 0; i < count; i++) {
+        if (i + AHEAD_COUNT < count) /* the processor has dropped part of the burst above */
+            node_prefetch(nodes[i + AHEAD_COUNT]);
         at[i] = node_search_heads(nodes[i], keys[i].data, keys[i].count, &equal[i]);
         if (equal[i])
             __builtin_prefetch(node_records(nodes[i]) + at[i]);
