@@ -23,6 +23,7 @@ struct checkpoint_receiver {
     char path[CHECKPOINT_PATH_BYTES];
     int handle;
     int failed;
+    bool skips_read_back;
     struct progress_task *task; /* may be NULL */
     struct checkpoint_scan scan;
     uint64_t verified_bytes; /* verified, and written to the file */
@@ -92,6 +93,12 @@ void
 checkpoint_receive_report(struct checkpoint_receiver *receiver, struct progress_task *task)
 {
     receiver->task = task;
+}
+
+void
+checkpoint_receive_skip_read_back(struct checkpoint_receiver *receiver)
+{
+    receiver->skips_read_back = true;
 }
 
 static bool
@@ -306,6 +313,10 @@ received_verify(struct checkpoint_receiver *receiver, const uint8_t cluster[16],
                  receiver->path);
         checkpoint_close(reader);
         return -SKEIN_ECORRUPT;
+    }
+    if (receiver->skips_read_back && receiver->scan.ended) {
+        checkpoint_close(reader);
+        return 0;
     }
     checkpoint_read_ahead(reader);
     progress_phase(receiver->task, "verifying", receiver->verified_bytes);

@@ -17,5 +17,8 @@ int checkpoint_open_stream(struct checkpoint_reader **out_reader, checkpoint_get
 
 /* checkpoint_receive_unstored - a receiver that verifies the blocks, and drops them. */
 struct checkpoint_receiver *checkpoint_receive_unstored(const struct checkpoint_identity *identity);
+/* checkpoint_receive_skip_read_back - the commit checks only the file's header. This is for a
+ * caller that loads the bytes as they arrive, and gives up no older state for the file. */
+void checkpoint_receive_skip_read_back(struct checkpoint_receiver *receiver);
 
 #endif

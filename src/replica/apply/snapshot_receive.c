@@ -245,6 +245,8 @@ finish(struct replica *replica)
     struct snapshot_receive *receive = &replica->receive;
     char why[512] = "", quoted[600];
     struct checkpoint_receiver *receiver = receive->receiver;
+    if (receive->early)
+        checkpoint_receive_skip_read_back(receiver);
     receive->busy = true;
     int rc = checkpoint_receive_commit(receiver, replica->host->identity.map.cluster,
                                        &receive->snapshot, why);
