@@ -5,8 +5,9 @@
  *
  * Invariants:
  * - Only applied entries are recorded, so none is uncommitted, or fatal.
- * - A file is synced before the next one is created, so a crash can tear only a chain's last file.
- * - An entry that does not continue the run begins a new one, in a new file.
+ * - A file is synced before the next one is created, so a crash can tear only the last file.
+ * - A file has consecutive entries. An entry after a gap begins a new file, and a new run, which is
+ *   a series of files without a gap.
  */
 #include "replica/history/recorder.h"
 
@@ -162,6 +163,8 @@ begin_file(struct writing *writing, uint64_t index, uint64_t time_ms)
     struct history_folder *folder = folder_of(writing->replica);
     const uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC;
     bool continues = sync_file(writing) == 0 && index == recorder->next_index;
+    skein_assert(writing->handle < 0 || recorder->synced_bytes == recorder->file_bytes);
+    skein_assert(index > 0);
     drop_file(writing);
     if (!continues)
         recorder->run = index - 1;
@@ -223,6 +226,8 @@ append(struct writing *writing, struct history_block *block, int part_count)
     struct recorder *recorder = &writing->replica->recorder;
     struct iovec *parts = writing->parts;
     struct packed packed;
+    skein_assert(writing->handle >= 0 && block->count > 0);
+    skein_assert(block->index == recorder->next_index);
     bool compresses = recorder->uncompressed_count == 0;
     if (!compresses)
         recorder->uncompressed_count--;
@@ -294,7 +299,7 @@ write_entries(struct writing *writing, const struct recorded_entry *entries, siz
     int rc = recorder->path ? skein_file_open(recorder->path, SKEIN_FILE_RDWR, 0) : -1;
     if (rc >= 0)
         writing->handle = rc;
-    else if (recorder->path) /* it has expired, or has had to give way */
+    else if (recorder->path) /* the file was deleted, for its age or to free space */
         recorder->next_index = 0;
     size_t at = 0;
     while (at < count && entries[at].index < recorder->next_index) /* applied once more */
@@ -352,6 +357,7 @@ static void
 write_queue(struct replica *replica)
 {
     struct recorder *recorder = &replica->recorder;
+    skein_assert(recorder->done_count == recorder->taken_count);
     struct recorded_entry *entries = recorder->queue;
     size_t count = recorder->count;
     uint64_t bytes = recorder->queued_bytes;
@@ -413,6 +419,7 @@ void
 recorder_add(struct replica *replica, const struct raft_entry *entry)
 {
     struct recorder *recorder = &replica->recorder;
+    skein_assert(entry->index == replica->applied_index);
     if (!is_recording(replica))
         return;
     struct history_folder *folder = folder_of(replica);
