@@ -172,7 +172,7 @@ judge_crash(struct health *health, const struct health_node *node, const json_t 
         return;
     advise_on_crash(data, fix);
     word_crash(node->number, crash, message);
-    health_add(health, (struct health_problem){HEALTH_NOTICE, "crash", node->number, fix},
+    health_add(health, (struct health_problem){PROBLEM_CRASH, node->number, fix},
                "%s %" PRId64 " s ago", message, age_s > 0 ? age_s : 0);
 }
 
@@ -192,8 +192,8 @@ judge_halted(struct health *health, const struct health_node *node, const json_t
              "the entry out with skein cluster %s",
              recover);
     word_halted(node->number, halted, message);
-    health_add(health, (struct health_problem){HEALTH_WARNING, "fatal_entry", node->number, fix},
-               "%s%s", message, retry);
+    health_add(health, (struct health_problem){PROBLEM_FATAL_ENTRY, node->number, fix}, "%s%s",
+               message, retry);
 }
 
 void

@@ -31,6 +31,24 @@ static const struct skein_metric metrics[] = {
 
 /* ---- problems ---- */
 
+static const struct {
+    const char *code;
+    enum health_severity severity;
+} kinds[] = {
+#define ROW(kind, code, severity, ...) {code, HEALTH_##severity},
+#include "cluster/admin/problem_rows.h"
+#undef ROW
+};
+
+enum health_kind
+health_kind_of(const char *code)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
+        if (strcmp(kinds[i].code, code) == 0)
+            return (enum health_kind)i;
+    return PROBLEM_NODE_CHECK;
+}
+
 struct health_node *
 health_node(struct health *health, uint32_t number)
 {
@@ -50,20 +68,26 @@ health_add(struct health *health, struct health_problem problem, const char *for
     va_start(args, format);
     vsnprintf(message, sizeof(message), format, args);
     va_end(args);
-    size_t place = problem.severity == HEALTH_CRITICAL ? 0 : json_array_size(health->problems);
-    while (problem.severity == HEALTH_WARNING && place > 0 &&
-           strcmp(admin_text(admin_json_at(health->problems, place - 1), "severity"),
-                  names[HEALTH_NOTICE]) == 0)
-        place--;
-    json_array_insert_new(
+    enum health_severity severity = kinds[problem.kind].severity;
+    if (problem.is_mild && severity > HEALTH_NOTICE)
+        severity--;
+    size_t place = json_array_size(health->problems);
+    if (severity == HEALTH_CRITICAL)
+        place = 0;
+    else if (severity == HEALTH_WARNING)
+        place -= health->notice_count;
+    int rc = json_array_insert_new(
         health->problems, place,
-        json_pack("{s:s,s:o,s:o,s:s,s:s?}", "severity", names[problem.severity], "node",
+        json_pack("{s:s,s:o,s:o,s:s,s:s?}", "severity", names[severity], "node",
                   admin_json_count(problem.node ? (int64_t)problem.node : -1), "message",
-                  admin_json_format("%s", message), "code", problem.code, "fix", problem.fix));
+                  admin_json_format("%s", message), "code", kinds[problem.kind].code, "fix",
+                  problem.fix));
+    if (rc == 0 && severity == HEALTH_NOTICE)
+        health->notice_count++;
     health->figures.problem_count++;
-    if (problem.severity > health->figures.worst)
-        health->figures.worst = problem.severity;
-    if (node && problem.severity > HEALTH_NOTICE)
+    if (severity > health->figures.worst)
+        health->figures.worst = severity;
+    if (node && severity > HEALTH_NOTICE)
         node->has_warning = true;
 }
 

@@ -49,9 +49,10 @@ struct health {
     struct health_node nodes[SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX]; /* the members first */
 
     struct health_figures figures;
-    bool is_partial;     /* this node cannot see the partitions */
-    json_t *problems;    /* the worst first */
-    json_t *unavailable; /* the numbers of those groups */
+    bool is_partial;       /* this node cannot see the partitions */
+    json_t *problems;      /* the worst first */
+    uint32_t notice_count; /* at the end of `problems` */
+    json_t *unavailable;   /* the numbers of those groups */
 };
 
 /* health_open - gather the evidence, which suspends for about two seconds at most, and judge it.
@@ -108,12 +109,20 @@ void health_gauges_tick(struct skein_admin *admin);
 
 /* ---- between the judge's files ---- */
 
+enum health_kind {
+#define ROW(kind, ...) PROBLEM_##kind,
+#include "cluster/admin/problem_rows.h"
+#undef ROW
+};
+
 struct health_problem {
-    enum health_severity severity;
-    const char *code;
+    enum health_kind kind;
     uint32_t node;   /* 0: the whole cluster */
     const char *fix; /* NULL if the message says it */
+    bool is_mild;    /* one level less severe than its row says */
 };
+/* health_kind_of - the kind of a code in a node's report; PROBLEM_NODE_CHECK for an unknown one. */
+enum health_kind health_kind_of(const char *code);
 void health_add(struct health *health, struct health_problem problem, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* health_node - NULL if the cluster has no such node. */

@@ -77,7 +77,7 @@ health_judge_backup(struct health *health)
     json_t *record = read_record(health->admin, &backup);
     if (backup.age_s > backup.age_s_max)
         health_add(health,
-                   (struct health_problem){HEALTH_WARNING, "backup_old", 0,
+                   (struct health_problem){PROBLEM_BACKUP_OLD, 0,
                                            "read the backup job's log, and run it again"},
                    "the last backup, %s, is %" PRId64 " h %" PRId64 " min old",
                    admin_text(record, "name"), backup.age_s / 3600, backup.age_s / 60 % 60);

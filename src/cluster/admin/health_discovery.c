@@ -63,9 +63,9 @@ list_findings(struct health *health, const struct health_node *node, json_t *see
         if (json_object_get(seen, name) || json_object_set_new(seen, name, json_true()) < 0)
             continue;
         health_add(health,
-                   (struct health_problem){
-                       admin_is_true(finding, "warning") ? HEALTH_WARNING : HEALTH_NOTICE,
-                       admin_text(finding, "code"), 0, admin_text(finding, "fix")},
+                   (struct health_problem){health_kind_of(admin_text(finding, "code")), 0,
+                                           admin_text(finding, "fix"),
+                                           .is_mild = !admin_is_true(finding, "warning")},
                    "node %u: %s", node->number, admin_text(finding, "message"));
     }
 }
@@ -82,7 +82,7 @@ health_judge_discovery(struct health *health)
     if (leader && json_is_false(json_object_get(leader->report, "discovery")) &&
         admin_has_discovery(health->admin))
         health_add(health,
-                   (struct health_problem){HEALTH_NOTICE, "discovery", leader->number,
+                   (struct health_problem){PROBLEM_DISCOVERY, leader->number,
                                            "run skein cluster transfer for a node that has it"},
                    "node %u leads without --discover, so no spare is added and no voter replaced",
                    leader->number);

@@ -184,7 +184,7 @@ judge_replicas_of(struct health *health, const struct health_node *node)
             replica->state == REPLICA_REPORT_EMPTY || replica->state == REPLICA_REPORT_BEHIND;
         unknown += replica->state == REPLICA_REPORT_UNKNOWN;
     }
-    struct health_problem behind = {HEALTH_WARNING, "behind", node->number,
+    struct health_problem behind = {PROBLEM_BEHIND, node->number,
                                     "if that lasts, check the node, its disk and its network"};
     if (lagging && !node->has_warning)
         health_add(health, behind, "node %u: %u of its replicas have not caught up", node->number,
@@ -192,14 +192,14 @@ judge_replicas_of(struct health *health, const struct health_node *node)
     if (unknown && !node->has_warning)
         health_add(health, behind, "node %u has not answered for its replicas", node->number);
     if (quarantined)
-        health_add(health, (struct health_problem){HEALTH_WARNING, "quarantined", node->number},
+        health_add(health, (struct health_problem){PROBLEM_QUARANTINED, node->number},
                    "node %u has quarantined %u of its replicas; delete partitions/*.quarantined "
                    "there when no key is missed",
                    node->number, quarantined);
     if (votes && member && member->roles == RAFT_LEARNER)
         health_add(
             health,
-            (struct health_problem){HEALTH_WARNING, "learner_votes", node->number,
+            (struct health_problem){PROBLEM_LEARNER_VOTES, node->number,
                                     "a voter with room must replace it: add one, lower --replicas "
                                     "with skein cluster rebalance, or promote the node"},
             "node %u is a learner, but still votes in %u partitions", node->number, votes);
@@ -215,7 +215,7 @@ list_reservations(struct health *health)
         uint32_t node = health->nodes[i].number;
         if (reservations_hold(&context->reservations, node))
             health_add(health,
-                       (struct health_problem){HEALTH_NOTICE, "reserved", node,
+                       (struct health_problem){PROBLEM_RESERVED, node,
                                                "if it is not to be stopped after all, run skein "
                                                "cluster release-stop"},
                        "node %u is reserved for a stop, and counts as lost until it is back", node);
@@ -230,10 +230,10 @@ list_obstacles(struct health *health)
         return;
     const struct partition_outlook *outlook = &context->outlook;
     if (outlook->lack[0])
-        health_add(health, (struct health_problem){HEALTH_WARNING, "no_room"}, "%s", outlook->lack);
+        health_add(health, (struct health_problem){PROBLEM_NO_ROOM}, "%s", outlook->lack);
     if (outlook->abort_count >= OUTLOOK_ABORT_COUNT_LISTED)
         health_add(health,
-                   (struct health_problem){HEALTH_WARNING, "split_aborts", 0,
+                   (struct health_problem){PROBLEM_SPLIT_ABORTS, 0,
                                            "remove the cause; the cluster tries again by itself"},
                    "a split was aborted %u times in a row: %s", outlook->abort_count,
                    outlook->abort_reason[0] ? outlook->abort_reason : "one of its nodes failed");
@@ -251,9 +251,8 @@ has_halted_replica(const struct health *health)
 static void
 list_outages(struct health *health, const struct findings *found)
 {
-    struct health_problem of_root = {HEALTH_CRITICAL, "unavailable", 0, RESTART_FIX "recover"};
-    struct health_problem of_map = {HEALTH_CRITICAL, "unavailable", 0,
-                                    RESTART_FIX "recover-partition"};
+    struct health_problem of_root = {PROBLEM_UNAVAILABLE, 0, RESTART_FIX "recover"};
+    struct health_problem of_map = {PROBLEM_UNAVAILABLE, 0, RESTART_FIX "recover-partition"};
     const struct skein_admin *admin = health->admin;
     struct replica_status status;
     uint32_t voters = 0, up = 0;
@@ -280,8 +279,8 @@ list_outages(struct health *health, const struct findings *found)
                    found->leaderless_root.count, admin->group_count);
     if (status.waiting_for[0])
         health_add(health,
-                   (struct health_problem){status.leader_node ? HEALTH_WARNING : HEALTH_CRITICAL,
-                                           "waiting", admin->node},
+                   (struct health_problem){PROBLEM_WAITING, admin->node,
+                                           .is_mild = status.leader_node != 0},
                    "node %u waits for %s", admin->node, status.waiting_for);
     for (uint32_t i = 0; i < health->members.count; i++) {
         bool votes = !(member_list_at(&health->members, i)->roles & RAFT_LEARNER);
@@ -317,8 +316,8 @@ static void
 list_risks(struct health *health, const struct findings *found)
 {
     const struct partition_map_status *map = &health->map;
-    struct health_problem missing = {HEALTH_WARNING, "missing_copies"};
-    struct health_problem fragile = {HEALTH_WARNING, "no_redundancy"};
+    struct health_problem missing = {PROBLEM_MISSING_COPIES};
+    struct health_problem fragile = {PROBLEM_NO_REDUNDANCY};
     missing.fix =
         "unless a move is adding them, add nodes or run skein cluster rebalance --replicas N";
     if (found->short_of_voters.count)
@@ -376,7 +375,7 @@ judge_learners(struct health *health)
     }
     if (learner_count > 0 && copied_count < health->map.count)
         health_add(health,
-                   (struct health_problem){HEALTH_WARNING, "missing_copies", 0,
+                   (struct health_problem){PROBLEM_MISSING_COPIES, 0,
                                            "skein cluster rebalance waits for them"},
                    "the learners have no copy of %u of %u partitions yet",
                    health->map.count - copied_count, health->map.count);
@@ -416,7 +415,7 @@ health_judge_groups(struct health *health)
     health->is_partial = lacks_map(health);
     if (health->is_partial)
         health_add(health,
-                   (struct health_problem){HEALTH_NOTICE, "partial_view", health->admin->node,
+                   (struct health_problem){PROBLEM_PARTIAL_VIEW, health->admin->node,
                                            "ask a node that holds data"},
                    "node %u has no partition map, and cannot judge the partitions",
                    health->admin->node);

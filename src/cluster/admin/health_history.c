@@ -60,15 +60,15 @@ static void
 judge_node(struct health *health, const struct health_node *node)
 {
     const char *trouble = admin_text(node->report, "history_trouble");
-    struct health_problem problem = {HEALTH_NOTICE, "no_undo", node->number};
+    struct health_problem problem = {PROBLEM_NO_UNDO, node->number};
     if (strcmp(trouble, "stopped") == 0) {
-        problem = (struct health_problem){HEALTH_WARNING, "history_stopped", node->number,
+        problem = (struct health_problem){PROBLEM_HISTORY_STOPPED, node->number,
                                           "read its log, and check the folder history in its data "
                                           "directory"};
         health_add(health, problem, "node %u cannot write its history", node->number);
     } else if (strcmp(trouble, "full") == 0) {
         problem =
-            (struct health_problem){HEALTH_WARNING, "history_stopped", node->number,
+            (struct health_problem){PROBLEM_HISTORY_STOPPED, node->number,
                                     "free some disk space, raise --history-disk-bytes, or end "
                                     "a hold with skein history release"};
         health_add(health, problem, "node %u has no room to record its history", node->number);

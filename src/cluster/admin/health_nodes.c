@@ -18,9 +18,9 @@
 #define REDIAL_SECONDS 3
 
 static struct health_problem
-warning(const struct health_node *node, const char *code, const char *fix)
+problem_of(const struct health_node *node, enum health_kind kind, const char *fix)
 {
-    return (struct health_problem){HEALTH_WARNING, code, node->number, fix};
+    return (struct health_problem){kind, node->number, fix};
 }
 
 /* ---- one node ---- */
@@ -58,22 +58,26 @@ judge_presence(struct health *health, const struct health_node *node)
     struct progress_figures task;
     char figures[PROGRESS_TEXT_BYTES];
     if (replica_peer_loading(health->admin->replica, number, &task)) {
-        health_add(health, warning(node, "loading", "wait for it"),
+        health_add(health, problem_of(node, PROBLEM_LOADING, "wait for it"),
                    "node %u is loading its data: %s", number,
                    progress_format(task.done_bytes, task.total_bytes, task.left_s, figures));
     } else if (node->is_reachable) {
         int64_t lag = health_lag(health, number);
         if (lag > LAG_ENTRIES_MAX)
-            health_add(health, warning(node, "behind", "if that lasts, check its disk and network"),
-                       "node %u is %" PRId64 " entries behind", number, lag);
+            health_add(
+                health,
+                problem_of(node, PROBLEM_BEHIND, "if that lasts, check its disk and network"),
+                "node %u is %" PRId64 " entries behind", number, lag);
     } else if (node->is_member) {
-        health_add(health, warning(node, "node_down", fix_for_silent_member(health, number)),
+        health_add(health,
+                   problem_of(node, PROBLEM_NODE_DOWN, fix_for_silent_member(health, number)),
                    "node %u has not answered for %" PRIu64 " s", number,
                    control_silence_ns(health->admin->replica, number) / ADMIN_SECOND_NS);
     } else if (partition_map_status_node(&health->map, number)->replica_count) {
-        health_add(health,
-                   warning(node, "node_down", "start it; if it is lost, run skein cluster drain"),
-                   "node %u has replicas and does not answer", number);
+        health_add(
+            health,
+            problem_of(node, PROBLEM_NODE_DOWN, "start it; if it is lost, run skein cluster drain"),
+            "node %u has replicas and does not answer", number);
     }
 }
 
@@ -83,18 +87,19 @@ judge_own_words(struct health *health, const struct health_node *node)
     const json_t *troubles = json_object_get(node->report, "troubles");
     const json_t *conflicts = json_object_get(node->report, "setting_conflicts");
     if (admin_integer(node->report, "disk_stall_seconds"))
-        health_add(health, warning(node, "disk_hung", "repair the disk, or replace the node"),
+        health_add(health,
+                   problem_of(node, PROBLEM_DISK_HUNG, "repair the disk, or replace the node"),
                    "node %u: its disk has completed no write for %" PRId64 " s", node->number,
                    admin_integer(node->report, "disk_stall_seconds"));
     for (size_t i = 0; i < json_array_size(troubles); i++)
         if (json_is_string(admin_json_at(troubles, i)))
-            health_add(health, warning(node, "node_check", NULL), "node %u: %s", node->number,
-                       json_string_value(admin_json_at(troubles, i)));
+            health_add(health, problem_of(node, PROBLEM_NODE_CHECK, NULL), "node %u: %s",
+                       node->number, json_string_value(admin_json_at(troubles, i)));
     for (size_t i = 0; i < json_array_size(conflicts); i++) {
         const json_t *conflict = admin_json_at(conflicts, i);
-        struct health_problem problem = warning(node, "setting", admin_text(conflict, "fix"));
-        if (!admin_is_true(conflict, "warning"))
-            problem.severity = HEALTH_NOTICE;
+        struct health_problem problem =
+            problem_of(node, PROBLEM_SETTING, admin_text(conflict, "fix"));
+        problem.is_mild = !admin_is_true(conflict, "warning");
         health_add(health, problem, "node %u: %s", node->number, admin_text(conflict, "message"));
     }
 }
@@ -103,15 +108,11 @@ judge_own_words(struct health *health, const struct health_node *node)
 static void
 judge_service(struct health *health, const struct health_node *node)
 {
-    static const char *const codes[] = {"old_edition", "slow_callback", "unreadable_value"};
     const json_t *list = json_object_get(node->report, "service_problems");
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = admin_json_at(list, i);
-        struct health_problem problem = {HEALTH_NOTICE, "node_check", node->number,
-                                         admin_text(one, "fix")};
-        for (size_t k = 0; k < BASE_COUNT_OF(codes); k++)
-            if (strcmp(codes[k], admin_text(one, "code")) == 0)
-                problem.code = codes[k];
+        struct health_problem problem = {health_kind_of(admin_text(one, "code")), node->number,
+                                         admin_text(one, "fix"), .is_mild = true};
         health_add(health, problem, "node %u: %s", node->number, admin_text(one, "message"));
     }
 }
@@ -123,27 +124,28 @@ judge_resources(struct health *health, const struct health_node *node)
     const json_t *risk = json_object_get(report, "storage_risk");
     /* Only a notice, because a cache or a trial may be meant to run like that. */
     if (risk)
-        health_add(health,
-                   (struct health_problem){HEALTH_NOTICE, "not_durable", node->number,
-                                           admin_text(risk, "fix")},
-                   "node %u: %s", node->number, admin_text(risk, "message"));
+        health_add(
+            health,
+            (struct health_problem){PROBLEM_NOT_DURABLE, node->number, admin_text(risk, "fix")},
+            "node %u: %s", node->number, admin_text(risk, "message"));
     int64_t free_bytes = admin_integer(report, "disk_free_bytes");
     if (free_bytes < admin_integer(report, "disk_total_bytes") / 100 * DISK_FREE_PERCENT_MIN &&
         free_bytes < DISK_FREE_BYTES_PLENTY)
-        health_add(health, warning(node, "disk_space", "free some space, or enlarge the disk"),
-                   "node %u has only %" PRId64 " MiB of disk space left", node->number,
-                   free_bytes >> 20);
+        health_add(
+            health, problem_of(node, PROBLEM_DISK_SPACE, "free some space, or enlarge the disk"),
+            "node %u has only %" PRId64 " MiB of disk space left", node->number, free_bytes >> 20);
     int64_t missing_mib = admin_integer(report, "snapshot_missing_mib");
     if (missing_mib > 0)
-        health_add(health,
-                   warning(node, "snapshot_space",
-                           "enlarge its disk; or, if skein cluster can-stop allows, stop it, empty "
-                           "its data directory and start it"),
-                   "node %u cannot catch up: its disk lacks %" PRId64 " MiB for a snapshot",
-                   node->number, missing_mib);
+        health_add(
+            health,
+            problem_of(node, PROBLEM_SNAPSHOT_SPACE,
+                       "enlarge its disk; or, if skein cluster can-stop allows, stop it, empty "
+                       "its data directory and start it"),
+            "node %u cannot catch up: its disk lacks %" PRId64 " MiB for a snapshot", node->number,
+            missing_mib);
     if (admin_integer(report, "memory_bytes") >
         admin_integer_or(report, "memory_total_bytes", INT64_MAX) / 100 * MEMORY_PERCENT_MAX)
-        health_add(health, warning(node, "memory", "delete data, or add memory"),
+        health_add(health, problem_of(node, PROBLEM_MEMORY, "delete data, or add memory"),
                    "node %u uses over %d %% of its machine's memory", node->number,
                    MEMORY_PERCENT_MAX);
 }
@@ -165,7 +167,8 @@ judge_connections(struct health *health, const struct health_node *node)
     for (size_t i = 0; i < json_array_size(silent); i++) {
         const struct health_node *other = reachable_at(health, silent, i);
         if (other && node->number != health->admin->node)
-            health_add(health, warning(node, "link_down", "check the network between them"),
+            health_add(health,
+                       problem_of(node, PROBLEM_LINK_DOWN, "check the network between them"),
                        "node %u does not hear node %u", node->number, other->number);
     }
     for (size_t i = 0; i < json_array_size(undialable); i++) {
@@ -173,8 +176,8 @@ judge_connections(struct health *health, const struct health_node *node)
         if (!other || other->is_undialable ||
             admin_integer_or(other->report, "uptime_seconds", REDIAL_SECONDS) < REDIAL_SECONDS)
             continue;
-        struct health_problem problem = warning(
-            other, "undialable",
+        struct health_problem problem = problem_of(
+            other, PROBLEM_UNDIALABLE,
             "let every node reach its peer address over TCP: check firewalls and --peer-listen");
         other->is_undialable = true;
         health_add(health, problem, "node %u runs, but node %u cannot connect to it", other->number,
@@ -199,8 +202,8 @@ judge_syncs(struct health *health, const struct health_node *node)
     }
     if (own_us >= SYNC_US_MAX || (faster_count > 0 && 2 * faster_count >= known_count))
         health_add(health,
-                   warning(node, "disk_slow",
-                           "check the volume's limits and its other users, or replace the disk"),
+                   problem_of(node, PROBLEM_DISK_SLOW,
+                              "check the volume's limits and its other users, or replace the disk"),
                    "node %u has a slow disk: a sync takes %" PRId64 " ms", node->number,
                    own_us / 1000);
 }
@@ -238,7 +241,8 @@ judge_clocks(struct health *health)
         int64_t ahead_ms = clocks[i].ahead_ms - clocks[count / 2].ahead_ms;
         if (llabs(ahead_ms) > CLOCK_SKEW_MS_MAX)
             health_add(health,
-                       warning(clocks[i].node, "clock_skew", "synchronize the clocks, as with NTP"),
+                       problem_of(clocks[i].node, PROBLEM_CLOCK_SKEW,
+                                  "synchronize the clocks, as with NTP"),
                        "the clock of node %u is %lld s %s the others", clocks[i].node->number,
                        (llabs(ahead_ms) + 500) / 1000, ahead_ms > 0 ? "ahead of" : "behind");
     }
@@ -262,10 +266,8 @@ judge_versions(struct health *health)
     }
     health->figures.version_count = (uint32_t)json_object_size(seen);
     if (json_object_size(seen) > 1)
-        health_add(
-            health,
-            (struct health_problem){HEALTH_NOTICE, "mixed_versions", 0, "finish the upgrade"},
-            "the nodes run different versions: %s", list);
+        health_add(health, (struct health_problem){PROBLEM_MIXED_VERSIONS, 0, "finish the upgrade"},
+                   "the nodes run different versions: %s", list);
     json_decref(seen);
 }
 
@@ -292,8 +294,8 @@ judge_uniform_options(struct health *health)
             if (!value || json_equal(value, uniform_value(self, option)))
                 continue;
             health_add(health,
-                       (struct health_problem){is_for_leases ? HEALTH_WARNING : HEALTH_NOTICE,
-                                               "setting", 0, "give every node the same value"},
+                       (struct health_problem){PROBLEM_SETTING, 0, "give every node the same value",
+                                               .is_mild = !is_for_leases},
                        "nodes %u and %u differ in --%s", self->number, health->nodes[i].number,
                        admin_uniform_options[option]);
             break;

@@ -64,24 +64,25 @@ judge_place(struct health *health, const json_t *place)
     const char *name = admin_text(place, "place"), *to = name[0] ? " to " : "";
     if (figures.lag_s > figures.lag_s_max)
         health_add(health,
-                   (struct health_problem){HEALTH_WARNING, "shipping_lag", 0,
+                   (struct health_problem){PROBLEM_SHIPPING_LAG, 0,
                                            "read the log of skein-backup ship; if you have given "
                                            "the place up, run skein cluster record-shipping 0"},
                    "the history of the last %" PRId64 " min %" PRId64 " s has not been shipped%s%s",
                    figures.lag_s / 60, figures.lag_s % 60, to, name);
     if (figures.gap_s > 0)
-        health_add(health, (struct health_problem){HEALTH_NOTICE, "shipping_gap", 0, TIMES},
+        health_add(health, (struct health_problem){PROBLEM_SHIPPING_GAP, 0, TIMES},
                    "the shipped history%s%s has a gap of %" PRId64 " min %" PRId64 " s",
                    name[0] ? " in " : "", name, figures.gap_s / 60, figures.gap_s % 60);
     if (says(place, "missing", "newest"))
         health_add(health,
-                   (struct health_problem){HEALTH_WARNING, "shipping_damaged", 0,
+                   (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
                                            "skein-backup ship stores a new backup; read its log"},
                    "%s has lost pieces of the history, and cannot restore the present", name);
     else if (figures.damaged_count > 0)
         health_add(health,
-                   (struct health_problem){HEALTH_NOTICE, "shipping_damaged", 0,
-                                           "find out what removes files there; " TIMES},
+                   (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
+                                           "find out what removes files there; " TIMES,
+                                           .is_mild = true},
                    "%s has lost pieces of the history, which earlier times need", name);
 }
 
@@ -95,7 +96,7 @@ health_judge_shipping(struct health *health)
         if (says(admin_json_at(rehearsals, i), "outcome", "failed"))
             health_add(
                 health,
-                (struct health_problem){HEALTH_WARNING, "rehearsal_failed", 0,
+                (struct health_problem){PROBLEM_REHEARSAL_FAILED, 0,
                                         "correct what skein-backup rehearse names, and run "
                                         "it again; skein cluster record-shipping 0 forgets it"},
                 "the last rehearsal of a restore from %s has failed",

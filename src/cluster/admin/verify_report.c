@@ -158,7 +158,7 @@ health_judge_digests(struct health *health)
     verify_record_read(health->admin, &record);
     for (uint32_t i = 0; i < record.finding_count; i++) {
         const struct verify_finding *finding = &record.findings[i];
-        struct health_problem problem = {HEALTH_WARNING, "diverged", finding->node};
+        struct health_problem problem = {PROBLEM_DIVERGED, finding->node};
         if (finding->node)
             problem.fix = "it gets a peer's state once all nodes run one version and skein "
                           "cluster can-stop allows its node; check that node's memory and disk";
@@ -170,7 +170,7 @@ health_judge_digests(struct health *health)
     const struct verify_finding *last = &record.last_ordered;
     if (record.replaced_ms && age_ms(record.replaced_ms) < NOTICE_MS)
         health_add(health,
-                   (struct health_problem){HEALTH_NOTICE, "replaced", last->node,
+                   (struct health_problem){PROBLEM_REPLACED, last->node,
                                            "check that node's memory and disk"},
                    "the replica of %s %u on node %u was wrong, and has been given a peer's state",
                    kind_of(health->admin, last->group), last->group, last->node);

@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The problems that a health verdict can list. The includer defines ROW.
+ *
+ *   ROW(kind, code, severity, page, description)
+ *
+ * Programs rely on the code, so it never changes. "make manual" copies the rows and their headings
+ * to docs/store/health.md, with a link to the page that says what to do.
+ */
+/* clang-format off */
+
+/* ---- Any cluster ---- */
+ROW(UNAVAILABLE, "unavailable", CRITICAL, "recovery.md",
+    "A Raft group has no leader or no working majority, as the answering node sees it.")
+ROW(WAITING, "waiting", CRITICAL, "lost-cluster.md",
+    "The cluster has not formed, or waits for lost disks. It is a warning while there is a "
+    "leader.")
+ROW(NO_REDUNDANCY, "no_redundancy", WARNING, "recovery.md#a-node-is-down",
+    "One more failure would stop a Raft group, as it always would with one or two voters.")
+ROW(NODE_DOWN, "node_down", WARNING, "recovery.md#a-node-is-down",
+    "A node has been silent for 3 s.")
+ROW(LINK_DOWN, "link_down", WARNING, "recovery.md#a-node-is-down",
+    "A node is up, but another has not heard it for 3 s.")
+ROW(LOADING, "loading", WARNING, "health.md#a-node-that-is-loading",
+    "A node is reading its data.")
+ROW(UNDIALABLE, "undialable", WARNING, "recovery.md#a-node-is-down",
+    "A node runs, but for 4 s another could not open a TCP connection to its peer address, so it "
+    "cannot prove that it is current.")
+ROW(BEHIND, "behind", WARNING, "recovery.md#a-node-stays-behind",
+    "A replica fails its read barrier, or a member is over 5,000 log entries behind.")
+ROW(RESERVED, "reserved", NOTICE, "operations.md#stopping-a-node",
+    "A node is reserved for a stop, and counts as lost.")
+ROW(CRASH, "crash", NOTICE, "crashes.md",
+    "A node has crashed within a day.")
+ROW(FATAL_ENTRY, "fatal_entry", WARNING, "crashes.md#a-fatal-entry",
+    "A replica has halted at an entry that ends its process.")
+ROW(DISK_HUNG, "disk_hung", WARNING, "disks.md",
+    "A node's log has completed no write for 5 s, though one is waiting.")
+ROW(DISK_SLOW, "disk_slow", WARNING, "health.md#a-slow-disk",
+    "For 5 s a node's syncs have taken 500 ms, or 50 ms and five times as long as those of half "
+    "the others.")
+ROW(DISK_SPACE, "disk_space", WARNING, "full.md",
+    "Under 5 % and under 10 GiB of a node's disk are free.")
+ROW(MEMORY, "memory", WARNING, "full.md",
+    "A node uses over 90 % of its machine's memory.")
+ROW(SNAPSHOT_SPACE, "snapshot_space", WARNING, "recovery.md#a-node-stays-behind",
+    "A member stays behind, because its disk has no room for the snapshot that it needs.")
+ROW(NOT_DURABLE, "not_durable", NOTICE, "sizing.md#disk",
+    "A data directory is on tmpfs, ramfs, a RAM disk or a container's overlayfs, or is mounted "
+    "with `nobarrier`. The node also logs that at its start.")
+ROW(DIVERGED, "diverged", WARNING, "disks.md#replicas-that-differ",
+    "A replica's data differs from its peers', or is damaged.")
+ROW(REPLACED, "replaced", NOTICE, "disks.md#replicas-that-differ",
+    "A replica that differed was given a peer's data in the last 24 hours.")
+ROW(NODE_CHECK, "node_check", WARNING, "recovery.md",
+    "A node is not ready, cannot write checkpoints, refuses writes for lack of room, has trouble "
+    "with credentials, or hears another cluster.")
+ROW(CLOCK_SKEW, "clock_skew", WARNING, "recovery.md#wrong-clocks",
+    "A clock differs from the median by over 2 s.")
+ROW(SETTING, "setting", WARNING, "configuration.md#settings-for-the-whole-cluster",
+    "A node's option disagrees with the cluster's, or nodes differ in an option that should be "
+    "equal. It is a notice unless it endangers data.")
+ROW(MIXED_VERSIONS, "mixed_versions", NOTICE, "upgrades.md",
+    "An upgrade is unfinished.")
+
+/* ---- Backups and history ---- */
+ROW(BACKUP_OLD, "backup_old", WARNING, "backups.md#watch-them",
+    "The last recorded backup is older than its limit.")
+ROW(SHIPPING_LAG, "shipping_lag", WARNING, "backups.md#watch-them",
+    "The shipped history lags by over twice `BACKUP_MAX_LOSS_SECONDS`.")
+ROW(SHIPPING_GAP, "shipping_gap", NOTICE, "history.md#when-shipping-is-disturbed",
+    "Shipping had to begin again from a new backup in the last 24 hours.")
+ROW(SHIPPING_DAMAGED, "shipping_damaged", WARNING, "history.md#when-shipping-is-disturbed",
+    "A bucket or folder has lost pieces of the shipped history. It is a notice if the present can "
+    "still be restored.")
+ROW(REHEARSAL_FAILED, "rehearsal_failed", WARNING, "backups.md#rehearse-a-restore",
+    "The last rehearsal of a restore has failed.")
+ROW(HISTORY_STOPPED, "history_stopped", WARNING, "history.md#what-is-kept",
+    "A node should record its history, but cannot write it or has no room.")
+ROW(NO_UNDO, "no_undo", NOTICE, "sizing.md#disk",
+    "A node cannot keep a checkpoint to undo from, and no history is shipped. A history that is "
+    "merely short is no problem.")
+
+/* ---- With partitions ---- */
+ROW(MISSING_COPIES, "missing_copies", WARNING, "scaling.md#growing-and-shrinking-a-cluster",
+    "A partition has fewer current voters than `--replicas`, or there are learners and none has "
+    "it.")
+ROW(NO_ROOM, "no_room", WARNING, "scaling.md#room",
+    "A split, or a replica that must move, waits for room.")
+ROW(SPLIT_ABORTS, "split_aborts", WARNING, "scaling.md#room",
+    "Three splits in a row were aborted. The message has the last reason.")
+ROW(LEARNER_VOTES, "learner_votes", WARNING, "scaling.md#learners",
+    "A learner has not been replaced as a voter yet.")
+ROW(QUARANTINED, "quarantined", WARNING, "partitions-recovery.md#recovering-a-partition",
+    "A node keeps replicas that a recovery did not choose.")
+ROW(PARTIAL_VIEW, "partial_view", NOTICE, "witnesses.md",
+    "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also "
+    "describe only the root. Ask another.")
+
+/* ---- With discovery ---- */
+ROW(WRONG_SECRET, "wrong_secret", WARNING, "cluster.md#discovery",
+    "Within 20 s, discovery has met a node with another secret or cluster name.")
+ROW(DISCOVERY, "discovery", NOTICE, "cluster.md#discovery",
+    "A source of `--discover` has no answer, or the leader runs without that flag.")
+ROW(VOTERS_MISSING, "voters_missing", NOTICE, "cluster.md#spares-and-automatic-recovery",
+    "Fewer members vote than `--expect` or `voters` asks for.")
+ROW(STANDBY_UNUSABLE, "standby_unusable", WARNING, "cluster.md#spares-and-automatic-recovery",
+    "A standby was called and has not joined for 10 s. As a notice: it has failed within ten "
+    "minutes, or is a witness where data is needed.")
+ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-recovery",
+    "For 10 s the leader has refused a change of automatic recovery.")
+
+/* ---- A service of your own ---- */
+ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
+    "A service's new version has applied older commands without asking for their edition.")
+ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
+    "A service's callback, which is named, has held up its node for over 500 ms within the last "
+    "day.")
+ROW(UNREADABLE_VALUE, "unreadable_value", NOTICE, "../library/upgrades.md",
+    "A write or a comparison of replicas has met a value that the service's program cannot "
+    "decode.")
+/* clang-format on */
