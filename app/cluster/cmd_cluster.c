@@ -67,7 +67,7 @@ static const struct flags_row rows[] = {
      "changed.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, accept_loss)},
     {"lost", "LIST", NULL,
-     "restore and recover: the machines that are gone for good, separated by commas. All others "
+     "restore and recover: the machines that are permanently lost, separated by commas. All others "
      "must be reachable.",
      flags_parse_text, FLAGS_FIELD(struct cluster_options, lost)},
     {"yes", NULL, NULL, "restore and recover: do not ask.", flags_parse_switch,

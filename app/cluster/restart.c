@@ -359,7 +359,7 @@ knows_wanted(struct restart *restart)
         if (!may_go_on(restart, quiet_until_ns))
             return false;
     }
-    nodes_tolerate_denials(); /* a node with bad files is mended by this very command */
+    nodes_tolerate_denials(); /* a node with bad files is repaired by this very command */
     for (size_t i = 0; i < json_array_size(wanted); i++) {
         int64_t node = json_integer_value(json_array_get(wanted, i));
         if (!served_node(restart->view, node))

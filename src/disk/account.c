@@ -234,7 +234,8 @@ int
 account_start(struct account *account)
 {
     static const struct skein_metric rows[] = {
-        {"skein_disk_room_bytes", "The disk space that writes may still take.", SKEIN_GAUGE,
+        {"skein_disk_room_bytes",
+         "The disk space that writes may still take, including that of the history.", SKEIN_GAUGE,
          .read = read_room},
         {"skein_disk_needed_bytes", "The disk space that is kept free for the next checkpoints.",
          SKEIN_GAUGE, .read = read_needed},

@@ -456,7 +456,7 @@ static const struct skein_metric rows[] = {
     {"skein_kv_maxmemory_bytes", "The limit of the table's memory; 0 if there is none.",
      SKEIN_GAUGE, offsetof(struct kv_shortage, maxmemory_bytes), sizeof(uint64_t)},
     {"skein_kv_memory_room_bytes",
-     "What large writes may still take of the voter with the least memory.", SKEIN_GAUGE,
+     "Memory that large writes may take, on the voter that has the least.", SKEIN_GAUGE,
      offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
     {"skein_kv_disk_free_bytes", "Free space on the file system of the data directory.",
      SKEIN_GAUGE, .read = read_free},

@@ -48,15 +48,14 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct front, stats.live_count)},
     {"skein_listener_accepted_total", "Connections accepted.", SKEIN_COUNTER,
      SKEIN_FIELD(struct front, stats.accepted_count)},
-    {"skein_listener_given_total", "Of these, handed to another shard.", SKEIN_COUNTER,
+    {"skein_listener_given_total", "Connections passed to another shard.", SKEIN_COUNTER,
      SKEIN_FIELD(struct front, stats.given_count)},
     {"skein_listener_served_total", "Connections served, wherever they were accepted.",
      SKEIN_COUNTER, SKEIN_FIELD(struct front, stats.served_count)},
     {"skein_listener_refused_total", "Connections closed unserved: no fiber, or no memory.",
      SKEIN_COUNTER, SKEIN_FIELD(struct front, stats.refused_count)},
-    {"skein_listener_pauses_total",
-     "Times accepting failed, mostly for want of descriptors or memory.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct front, acceptor.pause_count)},
+    {"skein_listener_pauses_total", "Failed accepts, usually for lack of descriptors or memory.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct front, acceptor.pause_count)},
 };
 
 struct connection {

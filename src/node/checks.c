@@ -116,7 +116,7 @@ check_self(const struct node_settings *settings, char out_why[256])
         listed |= settings->peers.list[i].node == node;
     if (listed)
         return 0;
-    snprintf(out_why, 256, "--node %" PRIu32 " does not stand in --peers", node);
+    snprintf(out_why, 256, "--node %" PRIu32 " is not listed in --peers", node);
     return -SKEIN_EINVALID;
 }
 

@@ -152,9 +152,9 @@ count_log_lines(struct obs_sink *sink)
 {
     static const struct skein_metric lines = {"skein_log_lines_total", "Lines logged, by level.",
                                               SKEIN_COUNTER, 0, sizeof(uint64_t)};
-    static const struct skein_metric suppressed = {
-        "skein_log_suppressed_total", "Lines not logged: too many of one event in a second.",
-        SKEIN_COUNTER, 0, sizeof(uint64_t)};
+    static const struct skein_metric suppressed = {"skein_log_suppressed_total",
+                                                   "Lines dropped by the rate limit.",
+                                                   SKEIN_COUNTER, 0, sizeof(uint64_t)};
     struct skein_metrics *metrics = skein_shard_metrics();
     /* A registry that is full has counted it. */
     for (int level = 0; level < SKEIN_LOG_OFF; level++) {

@@ -294,8 +294,8 @@ static const struct skein_option common_rows[] = {
      .live = true, .yields = true},
     {"history-disk-bytes", "BYTES", "0",
      "The most disk space for that history, including its checkpoints. 0 means a quarter of what "
-     "would be free without it, or four times the node's data if that is more. History always "
-     "gives way when the disk runs short.",
+     "would be free without it, or four times the node's data if that is more. History is always "
+     "deleted when the disk runs short.",
      skein_option_bytes, FIELD(partitions.history.budget_bytes), 0, UINT64_C(1) << 50, .live = true,
      .yields = true},
     {"files-revision", "TEXT", NULL,

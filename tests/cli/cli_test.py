@@ -53,7 +53,7 @@ def command_lines(cluster):
         "nonsense": "no such command",
         "serve": "--node N is required",
         "serve --node 0": '--node: "0" is not a whole number from 1 to 65535',
-        f"serve --node 2 {alone}": "does not stand in --peers",
+        f"serve --node 2 {alone}": "is not listed in --peers",
         "serve --node 1 --peers 1=node/1:7101 --data x": r"the host is an IPv4 address, \[an IPv6 address\] or localhost",
         "serve --node 1 --peers 1=127.0.0.1:0 --data x": "the port is 1 to 65535",
         f"{serve(cluster)} --data x --tick-ms": "--tick-ms: needs a value",

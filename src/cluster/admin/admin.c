@@ -14,8 +14,9 @@
 #define DRAIN_NS (250 * ADMIN_MS_NS)
 
 static const struct skein_metric metrics[] = {
-    {"skein_admin_denied_total", "Management requests refused for their credentials or role.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, audit.denied_count)},
+    {"skein_admin_denied_total",
+     "HTTP and QUIC requests refused for their credentials, role or origin.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_admin, audit.denied_count)},
     {"skein_admin_audit_dropped_total", "Audit records that were logged but not replicated.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, audit.dropped_count)},
     {"skein_admin_event_followers", "Clients that follow this node's events.", SKEIN_GAUGE,

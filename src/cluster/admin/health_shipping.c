@@ -18,14 +18,14 @@ static const struct skein_metric metrics[] = {
      "The length of the last gap in the shipped history, for a day after its end.", FIGURE(gap_s)},
     {"skein_cluster_shipping_reach_seconds",
      "The age of the earliest time that the shipped history can restore.", FIGURE(reach_s)},
-    {"skein_cluster_shipping_damaged_places", "The places that have lost pieces of the history.",
-     FIGURE(damaged_count)},
+    {"skein_cluster_shipping_damaged_places",
+     "Buckets or folders that have lost pieces of the history.", FIGURE(damaged_count)},
 };
 
 static const struct skein_metric rehearsal_metrics[] = {
     {"skein_cluster_rehearsal_age_seconds", "The time since a restore was last rehearsed.",
      SKEIN_GAUGE, SKEIN_FIELD(struct health_rehearsals, age_s)},
-    {"skein_cluster_rehearsal_failed_places", "The places whose last rehearsal has failed.",
+    {"skein_cluster_rehearsal_failed_places", "Buckets or folders whose last rehearsal has failed.",
      SKEIN_GAUGE, SKEIN_FIELD(struct health_rehearsals, failed_count)},
 };
 

@@ -272,9 +272,9 @@ open_gossip(struct skein_cluster *cluster, const struct skein_cluster_options *o
     cluster_announce(cluster);
 }
 
-#define ROW(name, help, kind, type, field)                                                \
-    {                                                                                     \
-        "skein_cluster_" name, help, kind, offsetof(struct type, field), sizeof(uint64_t) \
+#define ROW(name, help, kind, type, field)                               \
+    {                                                                    \
+        name, help, kind, offsetof(struct type, field), sizeof(uint64_t) \
     }
 
 static void
@@ -282,29 +282,30 @@ add_metrics(struct skein_cluster *cluster)
 {
     static const char *const states[] = {"alive", "suspect", "failed", "left"};
     static const struct skein_metric members =
-        ROW("members", "Nodes in the gossip member list, by state.", SKEIN_GAUGE, gossip_stats,
-            member_counts);
+        ROW("skein_cluster_members", "Nodes in the gossip member list, by state.", SKEIN_GAUGE,
+            gossip_stats, member_counts);
     static const struct skein_metric gossip[] = {
-        ROW("gossip_sent_bytes_total", "Bytes of gossip packets, before encryption.", SKEIN_COUNTER,
-            gossip_stats, sent_bytes),
-        ROW("refuted_total", "Reports of this node's failure that it refuted.", SKEIN_COUNTER,
-            gossip_stats, refuted_count),
-        ROW("malformed_total", "Malformed packets and member lists from members.", SKEIN_COUNTER,
-            gossip_stats, malformed_count),
-        ROW("overflow_total", "Members and broadcasts dropped at a limit.", SKEIN_COUNTER,
-            gossip_stats, overflow_count),
-        ROW("health_score", "0 to 8; above 0, this node doubts its own connectivity.", SKEIN_GAUGE,
-            gossip_stats, health_score),
+        ROW("skein_cluster_gossip_sent_bytes_total", "Bytes of gossip packets, before encryption.",
+            SKEIN_COUNTER, gossip_stats, sent_bytes),
+        ROW("skein_cluster_refuted_total", "Reports of this node's failure that it refuted.",
+            SKEIN_COUNTER, gossip_stats, refuted_count),
+        ROW("skein_cluster_malformed_total", "Malformed packets and member lists from members.",
+            SKEIN_COUNTER, gossip_stats, malformed_count),
+        ROW("skein_cluster_overflow_total", "Members and broadcasts dropped at a limit.",
+            SKEIN_COUNTER, gossip_stats, overflow_count),
+        ROW("skein_cluster_health_score", "0 to 8; above 0, this node doubts its own connectivity.",
+            SKEIN_GAUGE, gossip_stats, health_score),
     };
     static const struct skein_metric counts[] = {
-        ROW("undecryptable_total", "Datagrams that were not sealed with the cluster's key.",
-            SKEIN_COUNTER, cluster_counts, undecryptable),
-        ROW("refused_total", "Connections refused for their secret or ticket.", SKEIN_COUNTER,
-            cluster_counts, refused),
-        ROW("unsent_total", "Gossip packets that could not be sent.", SKEIN_COUNTER, cluster_counts,
-            unsent),
-        ROW("exchanges_total", "Whole member lists received.", SKEIN_COUNTER, cluster_counts,
-            exchanges),
+        ROW("skein_cluster_undecryptable_total",
+            "Datagrams that were not sealed with the cluster's key.", SKEIN_COUNTER, cluster_counts,
+            undecryptable),
+        ROW("skein_cluster_refused_total", "Connections refused for their secret or ticket.",
+            SKEIN_COUNTER, cluster_counts, refused),
+        ROW("skein_cluster_unsent_total", "Gossip packets that could not be sent.", SKEIN_COUNTER,
+            cluster_counts, unsent),
+        ROW("skein_cluster_exchanges_total", "Whole member lists received.", SKEIN_COUNTER,
+            cluster_counts, exchanges),
     };
     struct skein_metrics *metrics = skein_shard_metrics();
     const struct gossip_stats *stats = gossip_stats(cluster->gossip);

@@ -7,19 +7,22 @@
 
 #define TIMEOUT_NS (60 * CLUSTER_SECOND_NS)
 
-#define ROW(name, help, kind, field)                                                      \
-    {                                                                                     \
-        "skein_cluster_" name, help, kind, offsetof(struct post, field), sizeof(uint64_t) \
+#define ROW(name, help, kind, field)                                     \
+    {                                                                    \
+        name, help, kind, offsetof(struct post, field), sizeof(uint64_t) \
     }
 
 static const struct skein_metric metrics[] = {
-    ROW("queue_bytes", "Messages for other nodes that await their outcome.", SKEIN_GAUGE, bytes),
-    ROW("delivered_total", "Messages that their addressee acknowledged.", SKEIN_COUNTER,
-        delivered_count),
-    ROW("undelivered_total", "Messages that were given up.", SKEIN_COUNTER, undelivered_count),
-    ROW("received_total", "Messages that the program accepted.", SKEIN_COUNTER, received_count),
-    ROW("repeated_total", "Ordered messages that arrived again and were skipped.", SKEIN_COUNTER,
-        repeated_count),
+    ROW("skein_cluster_queue_bytes", "Messages for other nodes that await their outcome.",
+        SKEIN_GAUGE, bytes),
+    ROW("skein_cluster_delivered_total", "Messages that their addressee acknowledged.",
+        SKEIN_COUNTER, delivered_count),
+    ROW("skein_cluster_undelivered_total", "Messages that were given up.", SKEIN_COUNTER,
+        undelivered_count),
+    ROW("skein_cluster_received_total", "Messages that the program accepted.", SKEIN_COUNTER,
+        received_count),
+    ROW("skein_cluster_repeated_total", "Ordered messages that arrived again and were skipped.",
+        SKEIN_COUNTER, repeated_count),
 };
 
 struct addressee {

@@ -38,30 +38,29 @@ READ_MEMORY(remote_free_count)
 READ_MEMORY(refused_count)
 
 static const struct skein_metric memory_rows[] = {
-    {"skein_memory_used_bytes", "In objects of the shard's heap.", SKEIN_GAUGE,
+    {"skein_memory_used_bytes", "Bytes in objects of the shard's heap.", SKEIN_GAUGE,
      .read = read_used_bytes},
-    {"skein_memory_held_bytes", "What the heap has taken from the machine.", SKEIN_GAUGE,
+    {"skein_memory_held_bytes", "Bytes that the heap has taken from the system.", SKEIN_GAUGE,
      .read = read_held_bytes},
     {"skein_memory_allocations_total", "Objects allocated.", SKEIN_COUNTER,
      .read = read_alloc_count},
     {"skein_memory_frees_total", "Objects freed.", SKEIN_COUNTER, .read = read_free_count},
-    {"skein_memory_remote_frees_total", "Of these, by another shard.", SKEIN_COUNTER,
+    {"skein_memory_remote_frees_total", "Objects freed by another shard.", SKEIN_COUNTER,
      .read = read_remote_free_count},
-    {"skein_memory_refused_total", "Allocations refused: the heap's limit.", SKEIN_COUNTER,
+    {"skein_memory_refused_total", "Allocations refused at the heap's limit.", SKEIN_COUNTER,
      .read = read_refused_count},
 };
 
 static const struct skein_metric rows[] = {
-    {"skein_fibers", "Fibers that live.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct skein_shard, fiber_count)},
+    {"skein_fibers", "Live fibers.", SKEIN_GAUGE, SKEIN_FIELD(struct skein_shard, fiber_count)},
     {"skein_fibers_spawned_total", "Fibers started.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_shard, stats.spawns)},
     {"skein_fiber_switches_total", "Times a fiber was switched to.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_shard, stats.switches)},
-    {"skein_shard_turns_total", "Rounds of the shard: fibers, completions, timers.", SKEIN_COUNTER,
+    {"skein_shard_turns_total", "Iterations of the event loop.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_shard, stats.turns)},
-    {"skein_shard_sleep_seconds_total", "Time in which the shard waited for something to happen.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct skein_shard, stats.sleep_ns), .decimals = 9},
+    {"skein_shard_sleep_seconds_total", "Time spent waiting for events.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_shard, stats.sleep_ns), .decimals = 9},
     {"skein_shard_uptime_seconds", "Time since the shard was opened.", SKEIN_GAUGE, .decimals = 9,
      .read = read_uptime, .merge = SKEIN_MERGE_MAX},
     {"skein_timers", "Timers armed.", SKEIN_GAUGE, .read = read_timers},
@@ -88,11 +87,11 @@ static const struct skein_metric op_row = {"skein_io_operations_total",
                                            SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
 static const struct skein_metric errors_row = {
-    "skein_io_errors_total", "Operations that ended in an error, by kind (cancelled ones: none).",
+    "skein_io_errors_total", "Operations that failed and were not cancelled, by kind.",
     SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
 static const struct skein_metric bytes_row = {"skein_io_bytes_total",
-                                              "Bytes read, written, received and sent.",
+                                              "Bytes read, written, received and sent, by kind.",
                                               SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
 static const char *const op_names[SHARD_OP_KINDS] = {
@@ -159,11 +158,11 @@ add_operations(struct skein_shard *shard)
 }
 
 static const struct skein_metric wait_rows[] = {
-    {"skein_waits_total", "Times a fiber had to wait, by what for.", SKEIN_COUNTER,
+    {"skein_waits_total", "Times that a fiber had to wait.", SKEIN_COUNTER,
      SKEIN_FIELD(struct wait_stats, count)},
-    {"skein_waits_given_up_total", "Of these, ended by a deadline or a cancellation.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct wait_stats, gave_up)},
-    {"skein_wait_seconds_total", "Time waited; what ends in the turn it began in counts nothing.",
+    {"skein_waits_given_up_total", "Waits ended by a timeout or cancellation.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct wait_stats, gave_up)},
+    {"skein_wait_seconds_total", "Time waited. A wait within one turn counts no time.",
      SKEIN_COUNTER, SKEIN_FIELD(struct wait_stats, ns), .decimals = 9},
     {"skein_waiting", "Fibers that wait now.", SKEIN_GAUGE,
      SKEIN_FIELD(struct wait_stats, waiting)},

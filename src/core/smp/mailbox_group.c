@@ -16,8 +16,8 @@
 static const struct skein_metric rows[] = {
     {"skein_mailbox_sent_total", "Calls, messages and answers sent to other shards.", SKEIN_COUNTER,
      SKEIN_FIELD(struct shard_port, stats.sent_count)},
-    {"skein_mailbox_received_total", "Of these, received.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct shard_port, stats.received_count)},
+    {"skein_mailbox_received_total", "Calls, messages and answers received from other shards.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct shard_port, stats.received_count)},
     {"skein_mailbox_full_total", "Messages and posts refused: the ring was full.", SKEIN_COUNTER,
      SKEIN_FIELD(struct shard_port, stats.full_count)},
     {"skein_mailbox_wakes_total", "Sleeping shards that were woken for a message.", SKEIN_COUNTER,

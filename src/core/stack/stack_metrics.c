@@ -16,9 +16,8 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct stack_class_state, free_count)},
     {"skein_stacks_mapped_bytes", "Address space of all stacks, guards included.", SKEIN_GAUGE,
      .read = read_mapped_bytes},
-    {"skein_stacks_high_water_bytes", "The deepest use of a stack; 0: the pool does not measure.",
-     SKEIN_GAUGE, SKEIN_FIELD(struct stack_class_state, high_water_bytes),
-     .merge = SKEIN_MERGE_MAX},
+    {"skein_stacks_high_water_bytes", "Deepest stack use, or 0 if it is not measured.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct stack_class_state, high_water_bytes), .merge = SKEIN_MERGE_MAX},
 };
 
 int

@@ -17,13 +17,13 @@ enum kv_budget_use {
     KV_BUDGET_REPLIES,       /* all replies that wait for their clients */
     KV_BUDGET_QUERIES,       /* all clients' input, transactions, watches and subscriptions */
     KV_BUDGET_OUTBOX,        /* the messages that wait for one subscriber */
-    KV_BUDGET_OUTBOXES,      /* and for all subscribers */
+    KV_BUDGET_OUTBOXES,      /* the messages that wait for all subscribers */
     KV_BUDGET_TRACKING,      /* the keys that clients cache */
     KV_BUDGET_WORK,          /* the working memory of one command, such as SORT */
-    KV_BUDGET_TXN,           /* the values that the coordinator of one transaction fetches */
+    KV_BUDGET_TXN,           /* the values that one transaction across partitions fetches */
     KV_BUDGET_SCRIPT_HEAP,   /* the Lua interpreter */
     KV_BUDGET_SCRIPT_OUTPUT, /* the writes and results of one batch's scripts */
-    KV_BUDGET_SCRIPT_CACHE,  /* the texts of scripts */
+    KV_BUDGET_SCRIPT_CACHE,  /* the cached texts of scripts */
     KV_BUDGET_USE_COUNT
 };
 

@@ -85,7 +85,7 @@ read_slow(const void *object)
 
 /* With a table on disk (store/table.h). */
 static const struct skein_metric disk_rows[] = {
-    {"skein_kv_table_file_bytes", "The table's file.", SKEIN_GAUGE, .read = read_file},
+    {"skein_kv_table_file_bytes", "Size of the LMDB file.", SKEIN_GAUGE, .read = read_file},
     {"skein_kv_table_unwritten_bytes", "Memory of changes that are not in the file yet.",
      SKEIN_GAUGE, .read = read_unwritten},
     {"skein_kv_table_flushes_total", "Transactions that wrote changes to the file.", SKEIN_COUNTER,
@@ -103,8 +103,8 @@ static const struct skein_metric rows[] = {
      .read = read_expired},
     {"skein_kv_commands_applied_total", "Commands executed by the state machine.", SKEIN_COUNTER,
      .read = read_applied},
-    {"skein_kv_memory_bytes", "Memory of the table.", SKEIN_GAUGE, .read = read_memory},
-    {"skein_kv_data_bytes", "Keys and values in the table.", SKEIN_GAUGE, .read = read_data},
+    {"skein_kv_memory_bytes", "Memory used by the table.", SKEIN_GAUGE, .read = read_memory},
+    {"skein_kv_data_bytes", "Size of all keys and values.", SKEIN_GAUGE, .read = read_data},
 };
 
 void

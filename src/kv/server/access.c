@@ -18,8 +18,9 @@
 #define FIELD(member) SKEIN_FIELD(struct kv_access, member)
 
 static const struct skein_metric rows[] = {
-    {"skein_kv_auth_failures_total", "Attempts to authenticate with a wrong name or password.",
-     SKEIN_COUNTER, FIELD(auth_failure_count)},
+    {"skein_kv_auth_failures_total",
+     "Logins with a wrong name, password, token or key, on any port.", SKEIN_COUNTER,
+     FIELD(auth_failure_count)},
     {"skein_kv_commands_denied_total", "Commands refused with NOAUTH or NOPERM.", SKEIN_COUNTER,
      FIELD(denied_count)},
     {"skein_kv_unauthenticated_dropped_total",
@@ -37,8 +38,9 @@ static const struct skein_metric tls_rows[] = {
      FIELD(tls_stats.resumed_count)},
     {"skein_kv_tls_handshakes_pending", "TLS handshakes in progress.", SKEIN_GAUGE,
      FIELD(tls_stats.pending_count)},
-    {"skein_kv_tls_certificate_expiry_seconds", "When the certificate expires, since 1970.",
-     SKEIN_GAUGE, FIELD(tls_watch.certificate_expiry_s)},
+    {"skein_kv_tls_certificate_expiry_seconds",
+     "When the certificate or an intermediate expires, since 1970.", SKEIN_GAUGE,
+     FIELD(tls_watch.certificate_expiry_s)},
 };
 
 static const struct skein_metric authority_row = {
@@ -49,9 +51,9 @@ static const struct skein_metric crl_row = {
     "skein_kv_tls_crl_expiry_seconds", "When the first revocation list is overdue, since 1970.",
     SKEIN_GAUGE, FIELD(tls_watch.crl_expiry_s)};
 
-static const struct skein_metric failure_row = {
-    "skein_kv_tls_failures_total", "TLS connections that failed, by the check that failed.",
-    SKEIN_COUNTER, 0, sizeof(uint64_t)};
+static const struct skein_metric failure_row = {"skein_kv_tls_failures_total",
+                                                "TLS connections that failed, by reason.",
+                                                SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
 /* The server runs even if the registry has no room for these metrics. */
 static void

@@ -21,8 +21,9 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, clients.count)},
     {"skein_kv_connections_accepted_total", "Clients accepted.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.connections)},
-    {"skein_kv_connections_refused_total", "Clients refused: too many, or no memory.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.rejected)},
+    {"skein_kv_connections_refused_total",
+     "Clients refused at --clients-max or for lack of memory.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_server, stats.rejected)},
     {"skein_kv_connections_lent_total", "Times that a busy client migrated to another shard.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.migrations)},
     {"skein_kv_accept_pauses_total", "Times there was no descriptor or memory for a client.",
@@ -31,11 +32,11 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, stats.input_bytes)},
     {"skein_kv_sent_bytes_total", "Bytes sent to clients.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.output_bytes)},
-    {"skein_kv_batches_total", "Groups of commands submitted together.", SKEIN_COUNTER,
+    {"skein_kv_batches_total", "Batches of pipelined commands submitted.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.batches)},
-    {"skein_kv_batches_failed_total", "Groups of commands that the replica did not execute.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.failed_batches)},
-    {"skein_kv_protocol_errors_total", "Clients that broke the protocol.", SKEIN_COUNTER,
+    {"skein_kv_batches_failed_total", "Batches that ended with a replication error.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_server, stats.failed_batches)},
+    {"skein_kv_protocol_errors_total", "Clients that sent malformed RESP.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.protocol_errors)},
     {"skein_kv_query_buffer_bytes", "Memory for commands being received.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, buffers.query_bytes)},
@@ -54,14 +55,18 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, pubsub.gap_count)},
     {"skein_kv_transactions_total", "Transactions across partitions that this node has begun.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, txn.coordinator.stats.started)},
-    {"skein_kv_transactions_committed_total", "Those that committed, or only read.", SKEIN_COUNTER,
+    {"skein_kv_transactions_committed_total",
+     "Transactions across partitions that committed, or only read.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, txn.coordinator.stats.committed)},
-    {"skein_kv_transactions_aborted_total", "Those that ended without effect.", SKEIN_COUNTER,
+    {"skein_kv_transactions_aborted_total",
+     "Transactions across partitions that WATCH or an error ended without effect.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, txn.coordinator.stats.aborted)},
-    {"skein_kv_transactions_unknown_total", "Those whose outcome this node has not learned.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, txn.coordinator.stats.unknown)},
-    {"skein_kv_transaction_conflicts_total", "Attempts at such transactions that were repeated.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, txn.coordinator.stats.conflicts)},
+    {"skein_kv_transactions_unknown_total",
+     "Transactions across partitions whose outcome this node has not learned.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_server, txn.coordinator.stats.unknown)},
+    {"skein_kv_transaction_conflicts_total",
+     "Attempts that were repeated after a conflict or a silent partition.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_server, txn.coordinator.stats.conflicts)},
 };
 
 static int64_t
@@ -97,14 +102,15 @@ static const struct skein_metric map_rows[] = {
      .read = read_epoch},
 };
 
-static const struct skein_metric command_row = {
-    "skein_kv_commands_total", "Commands received, by name.", SKEIN_COUNTER, 0, sizeof(uint64_t)};
+static const struct skein_metric command_row = {"skein_kv_commands_total",
+                                                "Commands received, by command.", SKEIN_COUNTER, 0,
+                                                sizeof(uint64_t)};
 
-#define LATENCY(FIELD)                                                                            \
-    {                                                                                             \
-        "skein_kv_batch_seconds",                                                                 \
-            "Time from submitting a group of commands to its replies, by kind.", SKEIN_HISTOGRAM, \
-            SKEIN_FIELD(struct kv_server, metrics.FIELD), .decimals = 9                           \
+#define LATENCY(FIELD)                                                                   \
+    {                                                                                    \
+        "skein_kv_batch_seconds",                                                        \
+            "Time from submitting a batch to its replies, by kind: read or write.",      \
+            SKEIN_HISTOGRAM, SKEIN_FIELD(struct kv_server, metrics.FIELD), .decimals = 9 \
     }
 static const struct skein_metric read_row = LATENCY(read_latency);
 static const struct skein_metric write_row = LATENCY(write_latency);
