@@ -88,7 +88,7 @@ docs: deps-docs  ## build the manual and the reference as a site in build/docs
 diagrams: deps-diagrams  ## draw docs/diagrams/*.svg from their sources
 	@tools/diagrams $(BUILD)/docs
 
-manual: build  ## regenerate the options in the manual pages from the program's tables
+manual: build  ## regenerate the manual's references from the code's tables
 	@tools/update-manual $(BUILD)/skein
 
 install: installable  ## install to PREFIX (/usr/local), below DESTDIR

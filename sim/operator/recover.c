@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A majority loses its disks, and the operator follows docs/store/recovery.md. The disaster waits
+ * A majority loses its disks, and the operator follows docs/store/by-hand.md. The disaster waits
  * for an instant at which a survivor has every committed entry, so nothing may be lost.
  */
 #include <stdio.h>

@@ -340,7 +340,7 @@ def audited():
 
 
 def locked_out():
-    """The way back of docs/store/security.md."""
+    """The way back of docs/store/recovery.md."""
     with Cluster(SKEIN, 1) as cluster:
         admin = client(cluster)
         assert admin("SET", CANARY, 1) == OK and admin("ACL", "SETUSER", "default", "reset") == OK

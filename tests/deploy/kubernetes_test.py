@@ -95,7 +95,7 @@ def apply_released(name):
 def move_to_chart(values):
     VALUES.write_text(json.dumps(BASE | {"auth": {"existingSecret": "skein"}} | values))
     before = identities("persistentvolumeclaims"), identities("services"), secret()
-    shell(commands("From the Kubernetes manifests", TOP / "docs/store/upgrades.md"))
+    shell(commands("From the Kubernetes manifests", TOP / "docs/store/older-releases.md"))
     patiently(lambda: all("ownerReferences" in pod["metadata"] for pod in pods().values()), "their adoption")
     assert before == (identities("persistentvolumeclaims"), identities("services"), secret())
 

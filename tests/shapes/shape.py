@@ -5,7 +5,7 @@
     replicated    three voters
     partitioned   four partitions on three voters, a learner (node 4) and a data node (node 5)
 
-A case must not ask which shape it has, except for a difference that docs/store/clients.md lists.
+A case must not ask which shape it has, except for a difference that the manual lists.
 """
 import collections
 import pathlib

@@ -4,7 +4,7 @@
 
 #include "cluster/admin/internal.h"
 
-/* Crashes and fatal entries, as reports, problems and events (docs/store/recovery.md#crashes). */
+/* Crashes and fatal entries, as reports, problems and events (docs/store/crashes.md). */
 
 /* admin_report_crashes - add this node's last crash and its halted replicas. Suspends. */
 void admin_report_crashes(struct skein_admin *admin, json_t *report);

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The point to which a history is restored, as people write it (docs/store/undo.md). */
+/* The point to which a history is restored, as people write it (docs/store/history.md). */
 
 #define MOMENT_TEXT_BYTES 96u
 
