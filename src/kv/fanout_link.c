@@ -2,6 +2,7 @@
 #include "kv/fanout_link.h"
 
 #include "cluster/partition/node.h"
+#include "cluster/partition/node_list.h"
 #include "kv/server/server.h"
 #include "replica/control.h"
 
@@ -20,12 +21,12 @@ list_members(struct replica *root, struct wire_writer *out)
 static void
 list_nodes_of_map(const struct kv_server *server, struct wire_writer *out)
 {
-    const struct partition_map *map = partition_shard_map(server->partitions);
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        uint32_t node = map->nodes[i].peer.node;
-        if (node != server->options.node &&
-            !(map->nodes[i].flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
-            partition_node_is_up(server->partitions, node))
+    struct node_list nodes = {0};
+    node_list_add_cluster(&nodes, NULL, partition_shard_map(server->partitions),
+                          PARTITION_NODE_NO_DATA);
+    for (uint32_t i = 0; i < nodes.count; i++) {
+        uint32_t node = node_list_at(&nodes, i);
+        if (node != server->options.node && partition_node_is_up(server->partitions, node))
             wire_put_u32(out, node);
     }
 }

@@ -5,8 +5,7 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "cluster/partition/node.h"
-#include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "node/service.h"
@@ -249,10 +248,10 @@ node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply
     const struct node_versions *versions = &node->versions;
     if (!versions->is_running)
         return -SKEIN_ENOTLEADER;
-    if (request.count < 2)
+    if (request.count == 0)
         return -SKEIN_EPROTO;
-    struct bytes body = bytes_borrow(request.data + 2, request.count - 2);
-    if (request.data[1] == CALL_TRY && versions->encode_again) {
+    struct bytes body = bytes_borrow(request.data + 1, request.count - 1);
+    if (request.data[0] == CALL_TRY && versions->encode_again) {
         /* The caller may not know yet that this node has restarted with another version. */
         if (body.count < 4 || wire_load(body.data, 4) != crc32c(0, versions->description.data,
                                                                 versions->description.count))
@@ -262,20 +261,10 @@ node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply
             reply->count = 0;
         return 0;
     }
-    if (request.data[1] != CALL_HELLO || take_hello(node, body) == 0)
+    if (request.data[0] != CALL_HELLO || take_hello(node, body) == 0)
         return -SKEIN_EPROTO;
     put_hello(node, reply);
     return 0;
-}
-
-static struct partition_call
-call_to(uint32_t number, const struct wire_writer *request)
-{
-    return (struct partition_call){
-        PARTITION_SERVE,
-        PARTITION_LOCAL_REPORT,
-        number,
-        {.kind = REPLICA_READ, .command = bytes_borrow(request->data, request->count)}};
 }
 
 /* The node with @description that has the lowest number above @after; or 0. The list changes its
@@ -300,20 +289,21 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
     struct node_versions *versions = &node->versions;
     struct wire_writer request = {0};
     bool is_answered = false;
-    wire_put_raw(&request, (uint8_t[]){PARTITION_VERSIONS_MARK, CALL_TRY}, 2);
+    wire_put_u8(&request, CALL_TRY);
     wire_put_u32(&request, crc32c(0, description.data, description.count));
     wire_put_raw(&request, command.data, command.count);
     uint32_t number = 0;
     while (!is_answered && (number = next_to_ask(versions, description, number)) != 0) {
-        struct partition_call one = call_to(number, &request);
+        struct ask_reply reply =
+            ask_one(shard_of(node), number, ASK_VERSIONS, bytes_borrow(request.data, request.count),
+                    skein_deadline_in(CALL_NS));
         struct node_version *version;
-        partition_call_all(shard_of(node), &one, 1, skein_deadline_in(CALL_NS));
-        is_answered = one.call.status == 0;
+        is_answered = reply.status == 0;
         if (is_answered)
-            wire_put_raw(out, one.call.reply.data, one.call.reply.count);
-        else if ((version = find(versions, one.node)))
+            wire_put_raw(out, reply.body.data, reply.body.count);
+        else if ((version = find(versions, number)))
             version->is_silent = true;
-        bytes_unref(&one.call.reply);
+        bytes_unref(&reply.body);
     }
     wire_writer_deinit(&request);
     return is_answered;
@@ -321,70 +311,31 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
 
 /* ---- rounds ---- */
 
-struct numbers {
-    uint32_t *list;
-    size_t count, capacity;
-};
-
-static bool
-has_number(const struct numbers *numbers, uint32_t number)
-{
-    for (size_t i = 0; i < numbers->count; i++)
-        if (numbers->list[i] == number)
-            return true;
-    return false;
-}
-
-static void
-add_number(struct numbers *numbers, uint32_t number)
-{
-    if (has_number(numbers, number))
-        return;
-    mem_grow(&numbers->list, &numbers->capacity, numbers->count, sizeof *numbers->list);
-    numbers->list[numbers->count++] = number;
-}
-
-/* This node comes first. */
-static struct numbers
-list_nodes(const struct skein_node *node)
-{
-    const struct partition_map *map = partition_shard_map(shard_of(node));
-    const struct roster *roster = node->replicas.root ? replica_roster(node->replicas.root) : NULL;
-    struct numbers numbers = {0};
-    add_number(&numbers, node->node.settings->replica.node);
-    for (uint32_t i = 0; roster && i < roster->count; i++)
-        add_number(&numbers, roster->peers[i].node);
-    for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (!(partition_node_at(map, i)->flags & PARTITION_NODE_GONE))
-            add_number(&numbers, partition_node_at(map, i)->peer.node);
-    return numbers;
-}
-
-/* **Returns** the lowest edition among this node and those that were asked; 0 if one was silent. */
+/* This node is the first of @nodes.
+ * **Returns** the lowest edition among this node and those that were asked; 0 if one was silent. */
 static uint16_t
-greet(struct skein_node *node, const struct numbers *numbers, bool asks_all)
+greet(struct skein_node *node, const struct node_list *nodes, bool asks_all)
 {
-    struct partition_call *calls = mem_alloc(numbers->count * sizeof *calls);
+    struct node_list asked = {0};
     struct wire_writer request = {0};
     uint16_t common = own_edition(node);
-    uint32_t count = 0;
-    wire_put_raw(&request, (uint8_t[]){PARTITION_VERSIONS_MARK, CALL_HELLO}, 2);
+    wire_put_u8(&request, CALL_HELLO);
     put_hello(node, &request);
-    for (size_t i = 1; i < numbers->count; i++) {
-        const struct node_version *version = find(&node->versions, numbers->list[i]);
+    for (uint32_t i = 1; i < nodes->count; i++) {
+        const struct node_version *version = find(&node->versions, node_list_at(nodes, i));
         if (asks_all || !version || !version->is_greeted || node_version_matters(node, version))
-            calls[count++] = call_to(numbers->list[i], &request);
+            node_list_add(&asked, node_list_at(nodes, i));
     }
-    if (count > 0)
-        partition_call_all(shard_of(node), calls, count, skein_deadline_in(CALL_NS));
-    for (uint32_t i = 0; i < count; i++) {
-        uint16_t edition = calls[i].call.status == 0 ? take_hello(node, calls[i].call.reply) : 0;
+    struct ask_replies replies =
+        ask_all(shard_of(node), &asked, ASK_VERSIONS, bytes_borrow(request.data, request.count),
+                skein_deadline_in(CALL_NS));
+    for (uint32_t i = 0; i < replies.count; i++) {
+        uint16_t edition = replies.list[i].status == 0 ? take_hello(node, replies.list[i].body) : 0;
         if (edition < common)
             common = edition;
-        bytes_unref(&calls[i].call.reply);
     }
     wire_writer_deinit(&request);
-    mem_free(calls);
+    ask_replies_deinit(&replies);
     return common;
 }
 
@@ -443,13 +394,14 @@ run_round(struct skein_node *node)
         node->machine.adapter->upgrade.edition_allowed = highest_in_force(node);
         return;
     }
-    struct numbers numbers = list_nodes(node);
-    uint16_t common = greet(node, &numbers, awaits_edition);
+    struct node_list nodes = {0};
+    node_list_add(&nodes, node->node.settings->replica.node);
+    node_list_add_cluster(&nodes, node->replicas.root, partition_shard_map(shard_of(node)), 0);
+    uint16_t common = greet(node, &nodes, awaits_edition);
     versions->is_known |= has_joined && !skein_cancelled();
     for (size_t i = 0; i < versions->count && has_joined; i++)
-        if (versions->list[i].node != 0 && !has_number(&numbers, versions->list[i].node))
+        if (versions->list[i].node != 0 && !node_list_has(&nodes, versions->list[i].node))
             retire(versions, &versions->list[i]);
-    mem_free(numbers.list);
     judge(node);
     save(node);
     /* Nodes of release 0.5.0 do not tell a data node which edition is in force. */

@@ -30,25 +30,12 @@ admin_subject_group(const struct admin_subject *subject, uint32_t group)
 }
 
 void
-admin_nodes(const struct skein_admin *admin, struct admin_nodes *out_nodes)
+admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes)
 {
     const struct partition_map *map =
         admin->partitions ? partition_shard_map(admin->partitions) : NULL;
-    struct member_list members;
-    member_list_read(admin->replica, &members);
     out_nodes->count = 0;
-    for (uint32_t i = 0; i < members.count; i++)
-        out_nodes->numbers[out_nodes->count++] = member_list_at(&members, i)->node;
-    for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (!(partition_node_at(map, i)->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
-            out_nodes->numbers[out_nodes->count++] = map->nodes[i].peer.node;
-}
-
-uint32_t
-admin_nodes_at(const struct admin_nodes *nodes, uint32_t place)
-{
-    skein_assert(place < nodes->count);
-    return nodes->numbers[place];
+    node_list_add_cluster(out_nodes, admin->replica, map, PARTITION_NODE_ROOT);
 }
 
 bool

@@ -222,12 +222,12 @@ split_lines(const struct wire_writer *text)
 }
 
 static void
-reply_with_halted(struct admin_call *call, enum halted_action action)
+reply_with_halted(struct admin_call *call, enum ask_service service)
 {
     struct halted_replicas halted = {0};
     json_t *entries = json_array();
     if (call->subject.partitions)
-        halted_of_cluster(call->subject.partitions, action,
+        halted_of_cluster(call->subject.partitions, service,
                           (uint32_t)admin_integer_or(call->args, "group", HALTED_ALL), 0, &halted);
     for (size_t i = 0; i < halted.count; i++) {
         json_t *entry = describe_halted(&halted.list[i]);
@@ -241,11 +241,11 @@ reply_with_halted(struct admin_call *call, enum halted_action action)
 void
 admin_list_fatal_entries(struct admin_call *call)
 {
-    reply_with_halted(call, HALTED_LIST_WRITES);
+    reply_with_halted(call, ASK_HALTED_WRITES);
 }
 
 void
 admin_retry_entry(struct admin_call *call)
 {
-    reply_with_halted(call, HALTED_RETRY);
+    reply_with_halted(call, ASK_HALTED_RETRY);
 }

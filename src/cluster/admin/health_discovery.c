@@ -40,11 +40,11 @@ admin_report_discovery(struct skein_admin *admin, json_t *report)
 bool
 admin_has_discovery(const struct skein_admin *admin)
 {
-    struct admin_nodes nodes;
+    struct node_list nodes;
     bool has_discovery = admin->insight.find_in_discovery != NULL;
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        const json_t *report = admin_report_of(admin, admin_nodes_at(&nodes, i), false);
+        const json_t *report = admin_report_of(admin, node_list_at(&nodes, i), false);
         has_discovery |= json_is_array(json_object_get(report, "discovery"));
     }
     return has_discovery;

@@ -43,7 +43,7 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
 {
     const char *header = skein_http_header(x, "origin");
     const char *site = skein_http_header(x, "sec-fetch-site");
-    struct admin_nodes nodes;
+    struct node_list nodes;
     struct http_url origin;
     /* Images, frames and links carry no Origin. */
     if (!header)
@@ -56,7 +56,7 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
         return ADMIN_ORIGIN_OWN;
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        const json_t *report = admin_report_of(admin, admin_nodes_at(&nodes, i), false);
+        const json_t *report = admin_report_of(admin, node_list_at(&nodes, i), false);
         if (is_dashboard_of(&origin, admin_text(report, "url")))
             return ADMIN_ORIGIN_MEMBER;
     }

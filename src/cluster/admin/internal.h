@@ -11,6 +11,7 @@
 #include "cluster/admin/verify.h"
 #include "cluster/failure/detector.h"
 #include "cluster/member_list.h"
+#include "cluster/partition/node_list.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -189,11 +190,7 @@ struct admin_subject admin_subject_of(const struct skein_admin *admin);
 /* admin_subject_group - one of its group_count Raft groups. */
 struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
 /* admin_nodes - the numbers of the members, and then of the data nodes. */
-struct admin_nodes {
-    uint32_t count, numbers[ADMIN_NODE_COUNT_MAX];
-};
-void admin_nodes(const struct skein_admin *admin, struct admin_nodes *out_nodes);
-uint32_t admin_nodes_at(const struct admin_nodes *nodes, uint32_t place);
+void admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes);
 bool admin_is_witness(const struct skein_admin *admin);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);

@@ -73,11 +73,11 @@ admin_describe_standbys(struct skein_admin *admin)
 void
 admin_list_slow_commands(struct admin_call *call)
 {
-    struct admin_nodes nodes;
+    struct node_list nodes;
     json_t *all = json_array();
     admin_nodes(call->admin, &nodes);
     for (uint32_t m = 0; m < nodes.count; m++) {
-        const uint32_t node = admin_nodes_at(&nodes, m);
+        const uint32_t node = node_list_at(&nodes, m);
         const json_t *report = admin_report_of(call->admin, node, false);
         const json_t *own = json_object_get(report, "slow_commands");
         for (size_t i = 0, at = 0; i < json_array_size(own); i++) {
@@ -144,7 +144,7 @@ admin_list_contended_keys(struct admin_call *call)
 {
     const struct admin_store *store = call->admin->insight.store;
     const struct admin_caller *caller = &call->caller;
-    struct admin_nodes nodes;
+    struct node_list nodes;
     json_t *all = json_array();
     struct admin_browse browse = {
         .args = all, .client = call->client, .deadline_ns = call->deadline_ns};
@@ -161,7 +161,7 @@ admin_list_contended_keys(struct admin_call *call)
     }
     admin_nodes(call->admin, &nodes);
     for (uint32_t i = 0; store && may_browse && i < nodes.count; i++) {
-        const json_t *report = admin_report_of(call->admin, admin_nodes_at(&nodes, i), true);
+        const json_t *report = admin_report_of(call->admin, node_list_at(&nodes, i), true);
         json_array_extend(all, json_object_get(report, "contended_keys"));
     }
     int rc = store && json_array_size(all) > 0

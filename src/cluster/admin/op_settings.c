@@ -119,12 +119,12 @@ admin_unset_setting(struct admin_call *call)
 /* ---- listing ---- */
 
 static json_t *
-describe_setting(struct skein_admin *admin, const struct admin_nodes *nodes,
+describe_setting(struct skein_admin *admin, const struct node_list *nodes,
                  struct cluster_setting setting)
 {
     json_t *pending = json_array(), *absent = json_array();
     for (uint32_t i = 0; i < nodes->count; i++) {
-        uint32_t node = admin_nodes_at(nodes, i);
+        uint32_t node = node_list_at(nodes, i);
         const json_t *applied = json_object_get(admin_report_of(admin, node, true), "settings");
         if (!applied)
             json_array_append_new(absent, json_integer(node));
@@ -154,7 +154,7 @@ admin_list_settings(struct admin_call *call)
     const struct skein_config *config = admin->options.config;
     struct skein_config_entry entry;
     struct wire_writer out = {0};
-    struct admin_nodes nodes;
+    struct node_list nodes;
     json_t *list = json_array();
     admin_nodes(admin, &nodes);
     cluster_settings_export(registry, &out);

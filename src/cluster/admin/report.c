@@ -256,12 +256,12 @@ silent_members(struct skein_admin *admin)
 static void
 add_connections(json_t *report, struct skein_admin *admin)
 {
-    struct admin_nodes nodes;
+    struct node_list nodes;
     json_t *undialable = json_array();
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++)
-        if (partition_cannot_dial(admin->partitions, admin_nodes_at(&nodes, i)))
-            json_array_append_new(undialable, json_integer(admin_nodes_at(&nodes, i)));
+        if (partition_cannot_dial(admin->partitions, node_list_at(&nodes, i)))
+            json_array_append_new(undialable, json_integer(node_list_at(&nodes, i)));
     if (json_array_size(undialable))
         json_object_set(report, "undialable", undialable);
     json_decref(undialable);

@@ -248,10 +248,10 @@ note_findings(struct verifier *verifier, const struct comparison *found)
 bool
 verify_has_one_version(const struct skein_admin *admin)
 {
-    struct admin_nodes nodes;
+    struct node_list nodes;
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        uint32_t node = admin_nodes_at(&nodes, i);
+        uint32_t node = node_list_at(&nodes, i);
         const json_t *report = admin_report_of(admin, node, false);
         if (report ? strcmp(compat_report_version(report), skein_version()) != 0
                    : verify_node_is_up(admin, node))

@@ -1,19 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The requests of request.h between nodes. They are addressed like a request for a node's report,
- * and an earlier release refuses them as an unknown version of that.
+ * ASK_HISTORY, which carries the requests of request.h between nodes.
  *
- *   request: u8 PARTITION_HISTORY_MARK | u8 action | u32 partition | u64 offset | u64 number | file
+ *   request: u8 action | u32 partition | u64 offset | u64 number | file
  *   reply:   u16 error | the action's reply
  */
 #include <errno.h>
 #include <stdio.h>
 
 #include "cluster/history/keeper_internal.h"
-#include "cluster/member_list.h"
-#include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "skein/file.h"
 
 #define BARRIER_NS (1500 * HISTORY_MS_NS)
 #define FLUSH_NS (1500 * HISTORY_MS_NS)
@@ -236,7 +235,6 @@ int
 history_keeper_serve(void *keeper, struct bytes data, struct wire_writer *reply)
 {
     struct wire_reader in = wire_reader_of(data.data, data.count);
-    (void)wire_get_u8(&in);
     uint8_t action = wire_get_u8(&in);
     struct history_request request = {.partition = wire_get_u32(&in)};
     request.offset = wire_get_u64(&in);
@@ -299,50 +297,22 @@ call_main(void *arg)
         return;
     }
     struct partition_shard *shard = partition_host_shard(keeper->host);
-    wire_put_u8(&out, PARTITION_HISTORY_MARK);
     wire_put_u8(&out, (uint8_t)request->action);
     wire_put_u32(&out, request->partition);
     wire_put_u64(&out, request->offset);
     wire_put_u64(&out, request->number);
     wire_put_raw(&out, request->file, strlen(request->file));
-    struct partition_call remote = {
-        PARTITION_SERVE,
-        PARTITION_LOCAL_REPORT,
-        call->node,
-        {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-    partition_call_all(shard, &remote, 1, skein_deadline_in(patience_ns(call)));
-    struct bytes reply = remote.call.reply;
-    call->status = remote.call.status;
+    const struct ask_reply remote =
+        ask_one(shard, call->node, ASK_HISTORY, bytes_borrow(out.data, out.count),
+                skein_deadline_in(patience_ns(call)));
+    struct bytes reply = remote.body;
+    call->status = remote.status;
     if (call->status == 0)
         call->status = reply.count < 2 ? -SKEIN_EPROTO : -(int)wire_load(reply.data, 2);
     if (call->status == 0)
         wire_put_raw(&call->reply, reply.data + 2, reply.count - 2);
     bytes_unref(&reply);
     wire_writer_deinit(&out);
-}
-
-/* This node, then the members, then the data nodes. **Ownership**: mem_free. */
-static struct call *
-calls_to_all(struct history_keeper *keeper, size_t *out_count)
-{
-    const struct partition_map *map = partition_shard_map(partition_host_shard(keeper->host));
-    struct member_list members;
-    member_list_read(keeper->root, &members);
-    size_t count = 1, all_count = members.count + (map ? map->node_count : 0);
-    struct call *calls = mem_zalloc((1 + all_count) * sizeof *calls);
-    calls[0].node = keeper->replica->node;
-    for (uint32_t i = 0; i < all_count; i++) {
-        const struct partition_node *listed =
-            i < members.count ? NULL : partition_node_at(map, i - members.count);
-        uint32_t node = listed ? listed->peer.node : member_list_at(&members, i)->node;
-        bool is_new = !listed || !(listed->flags & PARTITION_NODE_GONE);
-        for (size_t k = 0; k < count; k++)
-            is_new &= calls[k].node != node;
-        if (is_new)
-            calls[count++].node = node;
-    }
-    *out_count = count;
-    return calls;
 }
 
 static void
@@ -365,21 +335,25 @@ await_calls(const struct call *calls, size_t count)
             (void)!skein_wait(call->ended, skein_deadline_in(SILENT_CALL_NS));
 }
 
+/* Unlike in ask_all, each node has its own fiber and deadline, so a long action does not wait for a
+ * silent node. */
 static int
 call_all(struct history_keeper *keeper, const struct history_request *request,
          struct wire_writer *reply)
 {
     struct history_survey survey = {0};
     struct skein_scope scope;
-    size_t count;
-    struct call *calls = calls_to_all(keeper, &count);
+    struct node_list nodes = {0};
+    node_list_add(&nodes, keeper->replica->node);
+    node_list_add_cluster(&nodes, keeper->root,
+                          partition_shard_map(partition_host_shard(keeper->host)), 0);
+    const uint32_t count = nodes.count;
+    struct call *calls = mem_alloc(count * sizeof *calls);
     struct skein_waitq ended;
     skein_waitq_init(&ended);
     skein_scope_init(&scope);
-    for (size_t i = 0; i < count; i++) {
-        calls[i].ended = &ended;
-        calls[i].keeper = keeper;
-        calls[i].request = request;
+    for (uint32_t i = 0; i < count; i++) {
+        calls[i] = (struct call){keeper, request, node_list_at(&nodes, i), .ended = &ended};
         calls[i].status =
             skein_spawn(&scope, "history-call", caller_main, &calls[i], SKEIN_STACK_LARGE);
         calls[i].is_running = calls[i].status == 0;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds halted replicas. Earlier releases refuse the request as one of an unknown version.
+ * Finds halted replicas. The services ASK_HALTED, ASK_HALTED_WRITES and ASK_HALTED_RETRY share
+ * their formats.
  *
- *   request: u8 enum halted_action | u32 Raft group, or HALTED_ALL
+ *   request: u32 Raft group, or HALTED_ALL
  *   reply:   for each replica, u32 group | u64 index | u32 deaths | u32 seconds until it retries |
  *            u8 bytes | cause | u32 bytes | lines of writes
  */
@@ -24,7 +25,7 @@
 
 struct visit {
     struct partition_host *host;
-    enum halted_action action;
+    enum ask_service service;
     uint32_t group;
     struct wire_writer *reply;
 };
@@ -57,11 +58,11 @@ visit_replica(const struct visit *visit, struct replica *replica)
     wire_put_u32(visit->reply, halt.retry_in_s);
     wire_put_u8(visit->reply, (uint8_t)strlen(halt.cause));
     wire_put_raw(visit->reply, halt.cause, strlen(halt.cause));
-    if (visit->action == HALTED_LIST_WRITES)
+    if (visit->service == ASK_HALTED_WRITES)
         put_writes(replica, visit->reply);
     else
         wire_put_u32(visit->reply, 0);
-    if (visit->action == HALTED_RETRY)
+    if (visit->service == ASK_HALTED_RETRY)
         fatal_retry(replica);
 }
 
@@ -89,18 +90,11 @@ visit_node(struct visit *visit)
         partition_on_all(visit_shard, visit);
 }
 
-bool
-halted_is_request(struct bytes request)
-{
-    return request.count > 0 && request.data[0] >= HALTED_LIST && request.data[0] <= HALTED_RETRY;
-}
-
 int
-halted_serve(struct partition_shard *shard, struct bytes request, struct wire_writer *reply)
+halted_serve(const struct ask_request *request, struct wire_writer *reply)
 {
-    struct wire_reader in = wire_reader_of(request.data, request.count);
-    struct visit visit = {.host = shard->host, .action = wire_get_u8(&in), .reply = reply};
-    visit.group = wire_get_u32(&in);
+    struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
+    struct visit visit = {request->host, request->service, wire_get_u32(&in), reply};
     if (!wire_done(&in))
         return -SKEIN_EPROTO;
     visit_node(&visit);
@@ -135,50 +129,30 @@ halted_of_node(struct partition_shard *shard, struct halted_replicas *out)
 {
     struct wire_writer reply = {0};
     *out = (struct halted_replicas){0};
-    visit_node(&(struct visit){shard->host, HALTED_LIST, HALTED_ALL, &reply});
+    visit_node(&(struct visit){shard->host, ASK_HALTED, HALTED_ALL, &reply});
     take_reply(txn_view(&reply), shard->node, out);
     wire_writer_deinit(&reply);
 }
 
-static void
-add_call(struct partition_call *calls, uint32_t *count, uint32_t node, struct bytes request)
-{
-    for (uint32_t i = 0; i < *count; i++)
-        if (calls[i].node == node)
-            return;
-    /* As a read, it is repeated until the node's connection is up. A second retry changes nothing.
-     */
-    calls[(*count)++] = (struct partition_call){
-        PARTITION_SERVE, PARTITION_LOCAL_REPORT, node, {.kind = REPLICA_READ, .command = request}};
-}
-
 void
-halted_of_cluster(struct partition_shard *shard, enum halted_action action, uint32_t group,
+halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint32_t group,
                   uint32_t node, struct halted_replicas *out)
 {
-    const struct replica *root = node ? NULL : shard->host->options.root;
-    const struct partition_map *map = node ? NULL : shard->map;
-    struct partition_call *calls =
-        mem_alloc((REPLICA_NODES_MAX + SKEIN_PARTITION_NODES_MAX) * sizeof *calls);
-    uint8_t request[5] = {(uint8_t)action};
-    uint32_t count = 0;
-    wire_store(request + 1, group, 4);
+    struct node_list nodes = {0};
+    uint8_t body[4];
+    wire_store(body, group, sizeof body);
     if (node)
-        add_call(calls, &count, node, bytes_borrow(request, sizeof request));
-    for (uint32_t i = 0; root && i < replica_roster(root)->count; i++)
-        add_call(calls, &count, replica_roster(root)->peers[i].node,
-                 bytes_borrow(request, sizeof request));
-    for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (!(partition_node_at(map, i)->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)))
-            add_call(calls, &count, map->nodes[i].peer.node, bytes_borrow(request, sizeof request));
-    partition_call_all(shard, calls, count, skein_deadline_in(ASK_NS));
+        node_list_add(&nodes, node);
+    else
+        node_list_add_cluster(&nodes, shard->host->options.root, shard->map,
+                              PARTITION_NODE_NO_DATA);
+    struct ask_replies replies =
+        ask_all(shard, &nodes, service, bytes_borrow(body, sizeof body), skein_deadline_in(ASK_NS));
     *out = (struct halted_replicas){0};
-    for (uint32_t i = 0; i < count; i++) {
-        if (calls[i].call.status == 0)
-            take_reply(calls[i].call.reply, calls[i].node, out);
-        bytes_unref(&calls[i].call.reply);
-    }
-    mem_free(calls);
+    for (uint32_t i = 0; i < replies.count; i++)
+        if (replies.list[i].status == 0)
+            take_reply(replies.list[i].body, replies.list[i].node, out);
+    ask_replies_deinit(&replies);
 }
 
 void

@@ -21,8 +21,8 @@
 
 #define PARTITION_MS UINT64_C(1000000)
 #define PARTITION_SECOND (1000 * PARTITION_MS)
-/* The pseudo-partition that serves a node's replica report. Version 0.2.0 lacks it. */
-#define PARTITION_LOCAL_REPORT (UINT32_MAX - 1)
+/* The pseudo-partition of a node's own services (transport/ask.h). Version 0.2.0 lacks it. */
+#define PARTITION_ASK (UINT32_MAX - 1)
 #define PARTITION_CALL_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
 
@@ -237,9 +237,6 @@ bool retire_may_delete(const struct part_replica *part_replica);
 
 /* ---- local_report.c, replica_reports.c ---- */
 void local_report_request(struct wire_writer *out, uint32_t partition);
-/* local_report_serve - answer a call for PARTITION_LOCAL_REPORT. Suspends. */
-int local_report_serve(struct partition_host *host, struct bytes request,
-                       struct wire_writer *reply);
 /* local_report_decode - append @node's report. **Returns** false, and appends nothing, if it is
  * malformed. */
 bool local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *out);
@@ -249,14 +246,11 @@ void replica_reports_of_holders(struct partition_shard *shard, struct partition_
                                 uint32_t partition, struct replica_reports *out);
 
 /* ---- local_links.c ---- */
-#define LOCAL_PRESENCE 0x81u /* in place of a request's version, as is verify_call.c's mark */
 #define LOCAL_LINKS_MARK UINT32_MAX /* in place of a replica's partition */
 struct presence {
     uint64_t process, uptime_ns;
     bool is_ready; /* as partition_is_ready, if that was asked */
 };
-void local_presence_serve(struct partition_host *host, bool asks_readiness,
-                          struct wire_writer *reply);
 /* local_presence_ask - suspends. **Returns** 0; -SKEIN_EFORMAT if @node runs an older version;
  * -SKEIN_ENOLEADER if it does not answer. */
 int local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readiness,
@@ -278,15 +272,13 @@ void reserve_bar_nodes(const struct reservations *reservations, const struct par
 void reserve_turn(struct partition_host *host);
 
 /* ---- measure.c ---- */
-#define LOCAL_ROOM 0x82u /* like LOCAL_PRESENCE */
 /* measure_bytes - the data of @replica; 0 if that is unknown. */
 uint64_t measure_bytes(const struct partition_host *host, struct replica *replica);
 /* measure_disk_room - what copies may still take of this node's disk. */
 uint64_t measure_disk_room(const struct partition_host *host);
-/* measure_put_report, measure_serve - run on shard 0, and suspend. */
+/* measure_put_report - runs on shard 0, and suspends. */
 struct partition_room measure_put_report(struct partition_host *host, bool is_poll,
                                          struct wire_writer *out);
-void measure_serve(struct partition_host *host, struct wire_writer *reply);
 /* measure_ask - the measures and rooms of the nodes that answer. Suspends. **Ownership**:
  * partition_load_deinit. */
 struct partition_load measure_ask(struct partition_host *host, const struct partition_map *map);

@@ -8,12 +8,13 @@
  *   to the end: u16 node | u8 whether it is the root's link that fails
  *
  * Followers say nothing to each other until their leader is gone, so a partition's links must be
- * tried. The question for that also tells which process answers:
+ * tried. The service for that, ASK_PRESENCE, also tells which process answers:
  *
- *   request: u8 LOCAL_PRESENCE | u8 asks for readiness
+ *   request: u8 asks for readiness
  *   reply:   u64 process | u64 uptime in ns | u8 is ready
  */
 #include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
@@ -22,43 +23,36 @@
 
 /* ---- presence ---- */
 
-void
-local_presence_serve(struct partition_host *host, bool asks_readiness, struct wire_writer *reply)
+int
+local_presence_serve(const struct ask_request *request, struct wire_writer *reply)
 {
+    struct partition_host *host = request->host;
+    bool asks_readiness = request->body.count > 0 && request->body.data[0] != 0;
     char why[256];
     bool is_ready = asks_readiness && partition_is_ready(host->shards[0], why);
     wire_put_u64(reply, host->stops.process);
     wire_put_u64(reply, skein_now_ns() - host->stops.started_ns);
     wire_put_u8(reply, is_ready);
-}
-
-static struct partition_call
-presence_call(uint32_t node, bool asks_readiness)
-{
-    static const uint8_t requests[2][2] = {{LOCAL_PRESENCE, false}, {LOCAL_PRESENCE, true}};
-    return (struct partition_call){
-        PARTITION_SERVE,
-        PARTITION_LOCAL_REPORT,
-        node,
-        {.kind = REPLICA_READ, .command = bytes_borrow(requests[asks_readiness], 2)}};
+    return 0;
 }
 
 int
 local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readiness,
                    struct presence *out_presence)
 {
-    struct partition_call call = presence_call(node, asks_readiness);
-    int rc = call_one(shard, &call, skein_deadline_in(TRY_NS));
-    struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
+    const uint8_t body = asks_readiness;
+    struct ask_reply reply =
+        ask_one(shard, node, ASK_PRESENCE, bytes_borrow(&body, 1), skein_deadline_in(TRY_NS));
+    struct wire_reader in = wire_reader_of(reply.body.data, reply.body.count);
     out_presence->process = wire_get_u64(&in);
     out_presence->uptime_ns = wire_get_u64(&in);
     out_presence->is_ready = wire_get_u8(&in) != 0;
-    bytes_unref(&call.call.reply);
-    if (rc == 0 && !in.failed)
+    bytes_unref(&reply.body);
+    if (reply.status == 0 && !in.failed)
         return 0;
     *out_presence = (struct presence){0};
     /* A node that is stopping gives the same answer as one of release 0.2.0. */
-    return rc == -SKEIN_EPROTO ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
+    return reply.status == -SKEIN_EPROTO ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
 }
 
 /* ---- links ---- */
@@ -94,29 +88,28 @@ void
 local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
 {
     bool is_neighbour[SKEIN_PARTITION_NODES_MAX] = {false};
-    uint32_t count = 0;
+    struct node_list nodes = {0};
+    const uint8_t asks_readiness = false;
     if (!shard->map)
         return;
     find_neighbours(shard, is_neighbour);
-    struct partition_call *calls = mem_alloc(shard->map->node_count * sizeof *calls);
     for (uint32_t i = 0; i < shard->map->node_count; i++) {
         uint32_t node = shard->map->nodes[i].peer.node;
         if (!is_neighbour[i])
             continue;
         /* A report must not wait for a node that is known to be down. */
         if (mesh_connected(shard, node) || partition_node_is_up(shard, node))
-            calls[count++] = presence_call(node, false);
+            node_list_add(&nodes, node);
         else
             put_cut(out_cuts, node, false);
     }
-    partition_call_all(shard, calls, count, skein_deadline_in(TRY_NS));
-    for (uint32_t i = 0; i < count; i++) {
-        /* An error from the node, as release 0.4.0 gives, proves the link just as well. */
-        if (calls[i].call.status == -SKEIN_ENOLEADER)
-            put_cut(out_cuts, calls[i].node, false);
-        bytes_unref(&calls[i].call.reply);
-    }
-    mem_free(calls);
+    struct ask_replies replies = ask_all(
+        shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1), skein_deadline_in(TRY_NS));
+    /* An error from the node, as release 0.4.0 gives, proves the link just as well. */
+    for (uint32_t i = 0; i < replies.count; i++)
+        if (replies.list[i].status == -SKEIN_ENOLEADER)
+            put_cut(out_cuts, replies.list[i].node, false);
+    ask_replies_deinit(&replies);
 }
 
 void

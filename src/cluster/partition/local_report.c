@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A node's report on its own replicas. A follower cannot tell from its log whether it lags, so a
- * replica counts as current only after a read barrier that began after the question.
+ * ASK_REPLICAS, a node's report on its own replicas. A follower cannot tell from its log whether it
+ * lags, so a replica counts as current only after a read barrier that began after the question.
  *
- *   request: u8 version | u32 partition, or REPLICA_REPORTS_ALL | u8 enum extras
+ *   request: u32 partition, or REPLICA_REPORTS_ALL | u8 enum extras
  *   reply:   for each replica, u32 partition | u32 since | u8 state | u64 lineage |
  *            u64 last term | u64 last index | u64 commit | u64 applied |
  *            u64 keys | u8 count x (u16 node | u8 roles);
@@ -14,12 +14,12 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/peer/slow_disk.h"
 #include "replica/reconfig/steer.h"
 
-#define LOCAL_REPORT_VERSION 1
 #define BARRIER_NS (500 * PARTITION_MS)
 /* A probe does not wait for a slow barrier. The next probe sees its result. */
 #define READY_WAIT_NS (100 * PARTITION_MS)
@@ -232,7 +232,6 @@ partition_disk_state(const struct partition_shard *shard)
 void
 local_report_request(struct wire_writer *out, uint32_t partition)
 {
-    wire_put_u8(out, LOCAL_REPORT_VERSION);
     wire_put_u32(out, partition);
     wire_put_u8(out, partition == REPLICA_REPORTS_ALL ? EXTRAS_OUTLOOK : EXTRAS_NONE);
 }
@@ -321,23 +320,15 @@ visit_with_links(struct visit *visit, struct link_trial *trial)
 }
 
 int
-local_report_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply)
+local_report_serve(const struct ask_request *request, struct wire_writer *reply)
 {
-    struct wire_reader in = wire_reader_of(request.data, request.count);
+    struct partition_host *host = request->host;
+    struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     struct replica_reports found = {0};
     struct link_trial trial = {.shard = host->shards[0]};
-    uint8_t version = wire_get_u8(&in);
-    if (version == LOCAL_ROOM) {
-        measure_serve(host, reply);
-        return 0;
-    }
-    if (version == LOCAL_PRESENCE) {
-        local_presence_serve(host, wire_get_u8(&in) != 0, reply);
-        return 0;
-    }
     struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
                           &found, describe};
-    if (in.failed || version != LOCAL_REPORT_VERSION)
+    if (in.failed)
         return -SKEIN_EPROTO;
     visit.leaderless_until_ns = skein_deadline_in(TRANSFER_NS);
     uint8_t extras = wire_get_u8(&in);

@@ -18,8 +18,6 @@
 
 /* The partition number of calls for the root. */
 #define PARTITION_DIRECTORY UINT32_MAX
-#define PARTITION_HISTORY_MARK 0xa0u
-#define PARTITION_VERSIONS_MARK 0xb3u
 
 struct detector;
 struct history_chain;
@@ -67,8 +65,7 @@ struct partition_hooks {
      * or the call's status. -SKEIN_ENOTLEADER makes the caller try the leader. */
     int (*serve)(void *owner, uint32_t id, struct replica *replica, struct bytes request,
                  struct wire_writer *reply, uint64_t deadline_ns);
-    /* On shard 0: answer a call for this node that begins with PARTITION_VERSIONS_MARK. It may be
-     * NULL. */
+    /* On shard 0: answer ASK_VERSIONS (transport/ask.h). It may be NULL. */
     int (*serve_versions)(void *owner, struct bytes request, struct wire_writer *reply);
     /* Whether a node that is not in the map may connect. NULL admits none. */
     bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
@@ -113,7 +110,7 @@ struct partition_options {
     int (*serve_root)(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
                       uint64_t deadline_ns);
     void *root_arg;
-    /* Answers the calls for a node that begin with PARTITION_HISTORY_MARK. It may be NULL. */
+    /* Answers ASK_HISTORY (transport/ask.h). It may be NULL. */
     int (*serve_history)(void *arg, struct bytes request, struct wire_writer *reply);
     void *history_arg;
 };

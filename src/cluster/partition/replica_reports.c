@@ -5,6 +5,7 @@
 #include "cluster/compat/peers.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
@@ -40,8 +41,7 @@ struct inquiry {
     struct partition_shard *shard;
     struct partition_map *map;
     uint32_t partition;
-    struct partition_call calls[SKEIN_PARTITION_NODES_MAX];
-    uint32_t call_count;
+    struct ask_replies replies;
     struct replica_reports reported;
 };
 
@@ -92,27 +92,21 @@ await_connections(const struct inquiry *inquiry)
              skein_sleep(skein_deadline_in(10 * PARTITION_MS)) == 0);
 }
 
-static const struct partition_call *
-call_to(const struct inquiry *inquiry, uint32_t node)
+static struct node_list
+choose_nodes(const struct inquiry *inquiry, bool asks_all)
 {
-    for (uint32_t i = 0; i < inquiry->call_count; i++) {
-        skein_assert(inquiry->calls[i].partition == PARTITION_LOCAL_REPORT);
-        if (inquiry->calls[i].node == node)
-            return &inquiry->calls[i];
+    struct partition_map *map = inquiry->map;
+    struct partition *one = map ? partition_map_find(map, inquiry->partition) : NULL;
+    struct node_list all = {0}, chosen = {0};
+    if (asks_all)
+        all.count = list_members(inquiry, all.numbers);
+    node_list_add_cluster(&all, NULL, map, PARTITION_NODE_NO_DATA);
+    for (uint32_t i = 0; i < all.count; i++) {
+        uint32_t node = node_list_at(&all, i);
+        if ((asks_all || (one && partition_holder(one, node))) && is_worth_asking(inquiry, node))
+            node_list_add(&chosen, node);
     }
-    return NULL;
-}
-
-static void
-add_call(struct inquiry *inquiry, uint32_t node, struct bytes request)
-{
-    if (inquiry->call_count < SKEIN_PARTITION_NODES_MAX && !call_to(inquiry, node) &&
-        is_worth_asking(inquiry, node))
-        inquiry->calls[inquiry->call_count++] =
-            (struct partition_call){PARTITION_SERVE,
-                                    PARTITION_LOCAL_REPORT,
-                                    node,
-                                    {.kind = REPLICA_READ, .command = request}};
+    return chosen;
 }
 
 static int
@@ -139,34 +133,23 @@ sort(struct replica_reports *replica_reports)
 static void
 ask(struct inquiry *inquiry, bool asks_all)
 {
-    struct partition_map *map = inquiry->map;
-    struct partition *one = map ? partition_map_find(map, inquiry->partition) : NULL;
     struct wire_writer out = {0};
-    uint32_t members[REPLICA_NODES_MAX];
     bool is_patient = asks_all && inquiry->partition != REPLICA_REPORTS_ALL;
     if (is_patient)
         await_connections(inquiry);
     local_report_request(&out, inquiry->partition);
-    struct bytes request = bytes_borrow(out.data, out.count);
-    for (uint32_t i = 0, count = asks_all ? list_members(inquiry, members) : 0; i < count; i++)
-        add_call(inquiry, members[i], request);
-    for (uint32_t i = 0; map && i < map->node_count; i++) {
-        const struct partition_node *node = partition_node_at(map, i);
-        if (!(node->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
-            (asks_all || (one && partition_holder(one, node->peer.node))))
-            add_call(inquiry, node->peer.node, request);
-    }
-    partition_call_all(inquiry->shard, inquiry->calls, inquiry->call_count,
-                       skein_deadline_in(is_patient ? ASK_ONE_NS : ASK_NS));
-    for (uint32_t i = 0; i < inquiry->call_count; i++) {
-        struct replica_call *call = &inquiry->calls[i].call;
-        skein_assert(call->command.data == request.data);
-        if (call->status == 0 &&
-            !local_report_decode(call->reply, inquiry->calls[i].node, &inquiry->reported))
-            call->status = -SKEIN_EPROTO;
-        if (call->status < 0 && call->status != -SKEIN_ENOLEADER && call->status != -SKEIN_EFORMAT)
-            inquiry->reported.failed_node = inquiry->calls[i].node;
-        bytes_unref(&call->reply);
+    const struct node_list nodes = choose_nodes(inquiry, asks_all);
+    inquiry->replies =
+        ask_all(inquiry->shard, &nodes, ASK_REPLICAS, bytes_borrow(out.data, out.count),
+                skein_deadline_in(is_patient ? ASK_ONE_NS : ASK_NS));
+    for (uint32_t i = 0; i < inquiry->replies.count; i++) {
+        struct ask_reply *reply = &inquiry->replies.list[i];
+        if (reply->status == 0 &&
+            !local_report_decode(reply->body, reply->node, &inquiry->reported))
+            reply->status = -SKEIN_EPROTO;
+        if (reply->status < 0 && reply->status != -SKEIN_ENOLEADER &&
+            reply->status != -SKEIN_EFORMAT)
+            inquiry->reported.failed_node = reply->node;
     }
     wire_writer_deinit(&out);
     sort(&inquiry->reported);
@@ -177,7 +160,7 @@ static void
 expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t since,
        struct replica_reports *out)
 {
-    const struct partition_call *call = call_to(inquiry, node);
+    const struct ask_reply *reply = ask_replies_find(&inquiry->replies, node);
     struct replica_reports *reported = &inquiry->reported;
     struct replica_report *replica_report = replica_reports_add(out, partition, node);
     size_t low = 0;
@@ -196,11 +179,11 @@ expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t sinc
         replica_report->state =
             found->state == REPLICA_REPORT_UNLISTED ? REPLICA_REPORT_CLOSED : found->state;
         found->state = REPLICA_REPORT_UNKNOWN;
-    } else if (call && call->call.status == 0) {
+    } else if (reply && reply->status == 0) {
         replica_report->state = REPLICA_REPORT_EMPTY;
     }
     replica_report->is_root = since == 0;
-    replica_report->is_older = call && call->call.status == -SKEIN_EFORMAT;
+    replica_report->is_older = reply && reply->status == -SKEIN_EFORMAT;
 }
 
 struct replica_reports
@@ -307,6 +290,7 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
         first += replicas.count;
     }
     replica_reports_deinit(&inquiry->reported);
+    ask_replies_deinit(&inquiry->replies);
     mem_free(inquiry);
 }
 

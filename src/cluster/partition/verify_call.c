@@ -1,17 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * These calls are addressed like a request for a node's report. An earlier release takes their
- * first byte for an unknown version of that, and refuses them.
+ * The service ASK_DIGEST.
  *
- *   request: u8 0x80 | u8 action | u32 group | u64 number | u8 count x u16 node
+ *   request: u8 action | u32 group | u64 number | u8 count x u16 node
  *            | only to begin a range: u64 index | u32 range
  *   reply:   u8 state | u64 index | u64 hash | u16 machine edition | since 0.6.0: u32 range
  */
 #include "cluster/partition/verify_call.h"
 
 #include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 
-#define VERIFY_MARK 0x80
 #define BEGIN_NS (2 * PARTITION_SECOND)
 #define CALL_NS (BEGIN_NS + PARTITION_SECOND)
 
@@ -34,10 +33,9 @@ void
 verify_call(struct partition_shard *shard, const struct verify_request *request,
             const uint16_t *nodes, uint32_t count, struct verify_reply *out_replies)
 {
-    struct partition_call calls[RAFT_MEMBERS_MAX];
+    struct node_list asked = {0};
     struct wire_writer out = {0};
     skein_assert(count <= RAFT_MEMBERS_MAX && request->distrusted_count <= RAFT_MEMBERS_MAX);
-    wire_put_u8(&out, VERIFY_MARK);
     wire_put_u8(&out, (uint8_t)request->action);
     wire_put_u32(&out, request->group);
     wire_put_u64(&out, request->number);
@@ -49,18 +47,12 @@ verify_call(struct partition_shard *shard, const struct verify_request *request,
         wire_put_u32(&out, request->range);
     }
     for (uint32_t i = 0; i < count; i++)
-        calls[i] = (struct partition_call){
-            PARTITION_SERVE,
-            PARTITION_LOCAL_REPORT,
-            nodes[i],
-            {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-    if (count > 0)
-        partition_call_all(shard, calls, count, skein_deadline_in(CALL_NS));
-    for (uint32_t i = 0; i < count; i++) {
-        struct replica_call *call = &calls[i].call;
-        out_replies[i] = call->status == 0 ? decode_reply(call->reply) : (struct verify_reply){0};
-        bytes_unref(&call->reply);
-    }
+        node_list_add(&asked, nodes[i]);
+    struct ask_replies replies = ask_all(
+        shard, &asked, ASK_DIGEST, bytes_borrow(out.data, out.count), skein_deadline_in(CALL_NS));
+    for (uint32_t i = 0; i < count; i++)
+        out_replies[i] = decode_reply(ask_replies_find(&replies, nodes[i])->body);
+    ask_replies_deinit(&replies);
     wire_writer_deinit(&out);
 }
 
@@ -75,7 +67,6 @@ static bool
 decode_request(struct bytes data, struct verify_request *out_request)
 {
     struct wire_reader in = wire_reader_of(data.data, data.count);
-    (void)wire_get_u8(&in);
     out_request->action = wire_get_u8(&in);
     out_request->group = wire_get_u32(&in);
     out_request->number = wire_get_u64(&in);
@@ -116,17 +107,12 @@ run_job(void *arg, struct replica *replica)
     job->reply.is_answered = true;
 }
 
-bool
-verify_is_request(struct bytes request)
-{
-    return request.count > 0 && request.data[0] == VERIFY_MARK;
-}
-
 int
-verify_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply)
+verify_serve(const struct ask_request *request, struct wire_writer *reply)
 {
+    struct partition_host *host = request->host;
     struct job job = {0};
-    if (!decode_request(request, &job.request))
+    if (!decode_request(request->body, &job.request))
         return -SKEIN_EPROTO;
     struct replica *root = host->options.root;
     if (root && job.request.group < replica_group_count(root))

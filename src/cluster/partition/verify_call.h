@@ -40,9 +40,4 @@ struct verify_reply {
 void verify_call(struct partition_shard *shard, const struct verify_request *request,
                  const uint16_t *nodes, uint32_t count, struct verify_reply *out_replies);
 
-/* verify_is_request - whether a call for PARTITION_LOCAL_REPORT is one of these. */
-bool verify_is_request(struct bytes request);
-/* verify_serve - answer it. Suspends. **Returns** the call's status. */
-int verify_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply);
-
 #endif

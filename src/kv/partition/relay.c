@@ -3,6 +3,7 @@
  *
  *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 room, or 0 (from release 0.5.0 on)
  */
+#include "cluster/partition/node_list.h"
 #include "kv/partition/shards.h"
 #include "kv/server/fanout.h"
 #include "skein/shard.h"
@@ -102,10 +103,11 @@ kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
         ((own || room_bytes) && now_ns - shards->reported_ns >= repeat_ns)) {
         uint8_t note[NOTE_BYTES] = {KV_NOTE_SHORTAGE, own};
         wire_store(note + 2, room_bytes, 8);
-        for (uint32_t i = 0; i < map->node_count; i++)
-            if (!(map->nodes[i].flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)))
-                partition_note(partitions, map->nodes[i].peer.node, false,
-                               bytes_borrow(note, sizeof note), (struct bytes){0});
+        struct node_list nodes = {0};
+        node_list_add_cluster(&nodes, NULL, map, PARTITION_NODE_NO_DATA);
+        for (uint32_t i = 0; i < nodes.count; i++)
+            partition_note(partitions, node_list_at(&nodes, i), false,
+                           bytes_borrow(note, sizeof note), (struct bytes){0});
         shards->reported_shortage = own;
         shards->reported_ns = now_ns;
     }

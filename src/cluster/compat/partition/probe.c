@@ -39,7 +39,7 @@ compat_probe_replicas(struct partition_shard *shard, bool has_map,
 int
 compat_reply_status(const struct partition_call *call, int status)
 {
-    if (call->partition == PARTITION_LOCAL_REPORT && status == -SKEIN_ENOTLEADER)
+    if (call->partition == PARTITION_ASK && status == -SKEIN_ENOTLEADER)
         return -SKEIN_EFORMAT;
     return status;
 }

@@ -4,10 +4,11 @@
  * room (room.h). Both come with each poll. An operator's order is checked on the node that takes
  * it, and perhaps before there is a map, so that node asks:
  *
- *   request: u8 LOCAL_ROOM        reply: the report | the room
+ *   request to ASK_ROOM: empty        reply: the report | the room
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/transport/ask.h"
 #include "core/process/headroom.h"
 #include "disk/account.h"
 #include "replica/control.h"
@@ -137,11 +138,12 @@ measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer
     return room;
 }
 
-void
-measure_serve(struct partition_host *host, struct wire_writer *reply)
+int
+measure_serve(const struct ask_request *request, struct wire_writer *reply)
 {
-    const struct partition_room room = measure_put_report(host, false, reply);
+    const struct partition_room room = measure_put_report(request->host, false, reply);
     partition_room_encode(reply, &room);
+    return 0;
 }
 
 struct inquiry {
@@ -153,35 +155,28 @@ struct inquiry {
 static int64_t
 ask_nodes(void *arg)
 {
-    static const uint8_t request = LOCAL_ROOM;
     const struct inquiry *inquiry = arg;
     const struct partition_map *map = inquiry->map;
     struct partition_shard *shard = inquiry->host->shards[0];
-    struct partition_call *calls = mem_alloc(map->node_count * sizeof *calls);
     struct partition_reports reports = {0};
-    uint32_t count = 0;
-    for (uint32_t i = 0; inquiry->host->options.hooks->count_bytes && i < map->node_count; i++) {
-        const struct partition_node *node = partition_node_at(map, i);
-        if (!(node->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
-            partition_node_is_up(shard, node->peer.node))
-            calls[count++] = (struct partition_call){
-                PARTITION_SERVE,
-                PARTITION_LOCAL_REPORT,
-                node->peer.node,
-                {.kind = REPLICA_READ, .command = bytes_borrow(&request, 1)}};
-    }
-    partition_call_all(shard, calls, count, skein_deadline_in(ASK_NS));
-    for (uint32_t i = 0; i < count; i++) {
-        struct bytes *reply = &calls[i].call.reply;
-        struct wire_reader in = wire_reader_of(reply->data, reply->count);
+    struct node_list all = {0}, up = {0};
+    if (inquiry->host->options.hooks->count_bytes)
+        node_list_add_cluster(&all, NULL, map, PARTITION_NODE_NO_DATA);
+    for (uint32_t i = 0; i < all.count; i++)
+        if (partition_node_is_up(shard, node_list_at(&all, i)))
+            node_list_add(&up, node_list_at(&all, i));
+    struct ask_replies replies =
+        ask_all(shard, &up, ASK_ROOM, (struct bytes){0}, skein_deadline_in(ASK_NS));
+    for (uint32_t i = 0; i < replies.count; i++) {
+        const struct ask_reply *reply = &replies.list[i];
+        struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
         if (partition_report_take(&reports, &in, skein_now_ns(), &(uint64_t){0}))
-            inquiry->load->rooms[partition_map_node(map, calls[i].node) - map->nodes] =
+            inquiry->load->rooms[partition_map_node(map, reply->node) - map->nodes] =
                 partition_room_decode(&in);
-        bytes_unref(reply);
     }
     partition_load_fill(inquiry->load, map, &reports, skein_now_ns());
     partition_reports_deinit(&reports);
-    mem_free(calls);
+    ask_replies_deinit(&replies);
     return 0;
 }
 

@@ -344,7 +344,7 @@ static bool
 may_call(const struct partition_shard *shard, const struct partition_call *call)
 {
     return (call->op != PARTITION_SUBMIT && call->op != PARTITION_SERVE) ||
-           call->partition == PARTITION_LOCAL_REPORT ||
+           call->partition == PARTITION_ASK ||
            atomic_load(&shard->host->admission.state) == PARTITION_SERVING;
 }
 
@@ -686,7 +686,7 @@ static __attribute__((cold, noinline)) void
 audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
 {
     for (const struct partition_call *one = calls; one < calls + count; one++) {
-        if (one->op != PARTITION_SUBMIT || one->partition >= PARTITION_LOCAL_REPORT)
+        if (one->op != PARTITION_SUBMIT || one->partition >= PARTITION_ASK)
             continue;
         struct audit_event event = {AUDIT_BEGIN, .request = audit_request_of(&one->call)};
         event.request.address = one;

@@ -11,7 +11,7 @@
 #include "skein/timer.h"
 
 /* A probe is a call for a partition that no node has, which every version answers at once. */
-#define NO_PARTITION (PARTITION_LOCAL_REPORT - 1)
+#define NO_PARTITION (PARTITION_ASK - 1)
 
 static uint64_t
 timeout_ns(const struct partition_shard *shard)

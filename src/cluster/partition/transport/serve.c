@@ -2,8 +2,7 @@
 /* The answering side of a call. Each has a fiber, except the plain commands for a replica. */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/split_seed.h"
-#include "cluster/partition/verify_call.h"
-#include "cluster/partition/halted.h"
+#include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "skein/group.h"
@@ -14,7 +13,7 @@
 
 struct served {
     struct partition_shard *shard;
-    /* NULL for the directory and the local report, and without a map. */
+    /* NULL for the directory and the node's services, and without a map. */
     struct part_replica *part_replica;
     struct replica *replica;
     struct skein_scope *scope; /* for its fiber */
@@ -132,18 +131,8 @@ execute(struct served *served, struct wire_writer *out)
     const struct partition_options *options = &served->shard->host->options;
     struct replica *replica = served->replica;
     struct bytes request = served->call.call.command;
-    if (served->call.partition == PARTITION_LOCAL_REPORT && verify_is_request(request))
-        return verify_serve(served->shard->host, request, out);
-    if (served->call.partition == PARTITION_LOCAL_REPORT && halted_is_request(request))
-        return halted_serve(served->shard, request, out);
-    if (served->call.partition == PARTITION_LOCAL_REPORT && options->serve_history &&
-        request.count > 0 && request.data[0] == PARTITION_HISTORY_MARK)
-        return options->serve_history(options->history_arg, request, out);
-    if (served->call.partition == PARTITION_LOCAL_REPORT && options->hooks->serve_versions &&
-        request.count > 0 && request.data[0] == PARTITION_VERSIONS_MARK)
-        return options->hooks->serve_versions(options->owner, request, out);
-    if (served->call.partition == PARTITION_LOCAL_REPORT)
-        return local_report_serve(served->shard->host, request, out);
+    if (served->call.partition == PARTITION_ASK)
+        return ask_serve(served->shard->host, request, out);
     if (served->call.partition == PARTITION_DIRECTORY)
         return directory_serve(served->shard->host, served->from, served->call.op, request, out,
                                served->deadline_ns);
@@ -274,7 +263,7 @@ static struct skein_scope *
 find_replica(struct served *served)
 {
     struct partition_shard *shard = served->shard;
-    if (served->call.partition == PARTITION_LOCAL_REPORT)
+    if (served->call.partition == PARTITION_ASK)
         return shard->index == 0 && !shard->stopping ? &shard->serving : NULL;
     if (served->call.partition == PARTITION_DIRECTORY) {
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
@@ -311,9 +300,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
     if (rc == 0 && served->offers_stamp)
         rc = -SKEIN_ESTALE;
-    if (rc == 0 && served->call.op == PARTITION_SUBMIT &&
-        head->partition < PARTITION_LOCAL_REPORT && !served->is_traced &&
-        !call_is_long(shard, call))
+    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_ASK &&
+        !served->is_traced && !call_is_long(shard, call))
         rc = replica_start(call, served->deadline_ns, on_done, served);
     else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",
                                        serve_main, served, SKEIN_STACK_LARGE) < 0)

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_NODE_LIST_H
+#define PARTITION_NODE_LIST_H
+
+#include "cluster/partition/map/map.h"
+
+struct replica;
+
+/* The numbers of some nodes, each once, in the order in which they were added. It has room for
+ * the root's members, the map's nodes and this node. */
+struct node_list {
+    uint32_t count;
+    uint32_t numbers[REPLICA_NODES_MAX + SKEIN_PARTITION_NODES_MAX + 1];
+};
+
+bool node_list_has(const struct node_list *list, uint32_t node);
+/* node_list_add - append @node, unless it is listed. */
+void node_list_add(struct node_list *list, uint32_t node);
+
+/*
+ * node_list_add_cluster - append the members of @root, and then the nodes of @map that are not
+ * removed and have none of @excluded_flags. Both are needed to reach all nodes, because the map
+ * lags behind the root, and only the map has the data nodes. Either may be NULL.
+ */
+void node_list_add_cluster(struct node_list *list, const struct replica *root,
+                           const struct partition_map *map, unsigned excluded_flags);
+
+static inline uint32_t
+node_list_at(const struct node_list *list, uint32_t place)
+{
+    skein_assert(place < list->count);
+    return list->numbers[place];
+}
+
+#endif

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a node refuses requests that it does not know, a request to all nodes reaches each once
+ * even without a leader, and the services keep the first bytes that releases send. */
+#include "tests/scenario/fixture/partitions.h"
+#include "cluster/partition/transport/ask.h"
+
+static struct partition_shard *
+own_shard(void)
+{
+    return partitions_of(1)->shards[0];
+}
+
+/* **Returns** the length of node 2's reply, or the error. */
+static int
+send_raw(const char *command, size_t bytes)
+{
+    struct partition_call call = {PARTITION_SERVE,
+                                  UINT32_MAX - 1,
+                                  2,
+                                  {.kind = REPLICA_READ, .command = bytes_borrow(command, bytes)}};
+    int rc = call_one(own_shard(), &call, soon());
+    if (rc == 0)
+        rc = (int)call.call.reply.count;
+    bytes_unref(&call.call.reply);
+    return rc;
+}
+#define SEND(literal) send_raw(literal, sizeof(literal) - 1)
+
+static int
+echo(void *owner, struct bytes request, struct wire_writer *reply)
+{
+    wire_put_raw(reply, request.data, request.count);
+    return 0;
+}
+
+PARTITION_SCENARIO(first_bytes, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    settle(ROOT_COUNT);
+    EXPECT_IS(SEND(""), -SKEIN_EPROTO);
+    /* Unknown services, those of layers that this node lacks, and requests that are cut short. */
+    for (const char *first = "\x02\xff\xa0\xb3\x01\x80\x90\x91\x92"; *first; first++)
+        EXPECT_IS(send_raw(first, 1), -SKEIN_EPROTO);
+
+    EXPECT(SEND("\x01\xff\xff\xff\xff") > 0);
+    EXPECT_IS(SEND("\x80\x01\0\0\0\0\0\0\0\0\0\0\0\0\0"), 23);
+    EXPECT_IS(SEND("\x81\x01"), 17);
+    EXPECT(SEND("\x82") > 0);
+    EXPECT_IS(SEND("\x90\xff\xff\xff\xff"), 0);
+    EXPECT_IS(SEND("\x91\xff\xff\xff\xff"), 0);
+    EXPECT_IS(SEND("\x92\xff\xff\xff\xff"), 0);
+    partitions_of(2)->options.serve_history = echo;
+    EXPECT_IS(SEND("\xa0xyz"), 3);
+    own_hooks(2)->serve_versions = echo;
+    EXPECT_IS(SEND("\xb3xy"), 2);
+}
+
+PARTITION_SCENARIO(all_nodes_without_a_leader, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    struct node_list nodes = {0};
+    set_running(4, true);
+    settle(4);
+    set_running(2, false);
+    set_running(3, false);
+    sleep_ms(3000);
+    node_list_add_cluster(&nodes, partitions_of(1)->options.root, own_shard()->map, 0);
+    struct ask_replies replies = ask_all(own_shard(), &nodes, ASK_PRESENCE, bytes_borrow("", 1),
+                                         skein_deadline_in(SIM_SECOND));
+    EXPECT(replies.count == 4 && !ask_replies_find(&replies, 5));
+    for (uint32_t number = 1; number <= 4; number++) {
+        const struct ask_reply *reply = &replies.list[number - 1];
+        EXPECT(reply == ask_replies_find(&replies, number));
+        if (t.nodes[number].running)
+            EXPECT(reply->status == 0 &&
+                   wire_load(reply->body.data, 8) == partitions_of(number)->stops.process);
+        else
+            EXPECT(reply->status == -SKEIN_ENOLEADER && reply->body.count == 0);
+    }
+    ask_replies_deinit(&replies);
+    set_running(2, true);
+    set_running(3, true);
+}
