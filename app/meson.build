@@ -24,8 +24,8 @@ app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
   'manage/data.c', 'manage/resp.c', 'manage/wait.c')
 app_sources += files('relay/cmd_relay.c')
-app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_iotune.c',
-  'setup/cmd_key.c', 'setup/cmd_version.c')
+app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_iotune.c',
+  'local/cmd_key.c', 'local/cmd_version.c')
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c', 'sim/cmd_sim_hunt.c')
 app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/download.c', 'snapshot/fit.c', 'snapshot/load.c',
   'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c',
@@ -42,8 +42,8 @@ app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/c
 app_dependencies += testkit
 
 if have_tls
-  app_sources += files('folder/authority.c', 'folder/cmd_setup.c', 'folder/machine.c',
-    'folder/members.c', 'folder/plan.c', 'folder/secrets.c', 'folder/issued.c', 'folder/show.c')
+  app_sources += files('folder/authority.c', 'folder/issued.c', 'setup/cmd_setup.c',
+    'setup/machine.c', 'setup/members.c', 'setup/plan.c', 'setup/secrets.c', 'setup/show.c')
   app_sources += custom_target('unit', output: 'unit.h', capture: true,
     input: '../packaging/skein@.service.in', command: [find_program('../tools/embed'), '@INPUT@'])
   app_args += '-DSKEIN_HAVE_SETUP'

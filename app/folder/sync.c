@@ -281,7 +281,7 @@ folder_adopt(struct folder *folder, const struct folder_machines *members)
             continue;
         folder_say(folder, "node %u on %s is no member, and has left the folder's list",
                    machine->node, machine->host);
-        if (!folder_delete(folder, FOLDER_UNFINISHED)) /* see plan.c */
+        if (!folder_delete(folder, FOLDER_UNFINISHED)) /* see app/setup/plan.c */
             return false;
     }
     folder->machines = machines;

@@ -8,7 +8,7 @@
 #include "app/commands.h"
 #include "app/folder/remote.h"
 #include "app/folder/revision.h"
-#include "app/folder/setup.h"
+#include "app/setup/setup.h"
 #include "app/world.h"
 
 #define DEFAULT_DIR "skein-admin"

@@ -6,7 +6,7 @@
 #include "app/folder/check.h"
 #include "app/folder/remote.h"
 #include "app/folder/revision.h"
-#include "app/folder/setup.h"
+#include "app/setup/setup.h"
 #include "app/manage/call.h"
 
 static const char *

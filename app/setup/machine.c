@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "app/folder/setup.h"
+#include "app/setup/setup.h"
 #include "app/serve/serve.h"
 #include "app/unit.h"
 #include "base/mem.h"

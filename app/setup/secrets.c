@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "app/folder/setup.h"
+#include "app/setup/setup.h"
 #include "skein/file.h"
 
 #define CLIENT_PREFIX "client-"

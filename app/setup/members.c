@@ -6,7 +6,7 @@
 #include <strings.h>
 #include <sys/stat.h>
 
-#include "app/folder/setup.h"
+#include "app/setup/setup.h"
 #include "skein/file.h"
 
 /* ---- telling the operator what to do next ---- */

@@ -16,7 +16,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "app/folder/setup.h"
+#include "app/setup/setup.h"
 
 /* ---- numbering ---- */
 
