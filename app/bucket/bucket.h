@@ -60,6 +60,8 @@ struct bucket_text bucket_text(const char *format, ...) __attribute__((format(pr
 void bucket_use_folder(struct bucket *bucket);
 void bucket_use_remote(struct bucket *bucket);
 bool bucket_is_folder(const struct bucket *bucket);
+struct bucket *bucket_of(struct place *place);
+struct bucket_text bucket_path(struct place *place, const char *name);
 /* bucket_part_path - the hidden name under which @name is uploaded. */
 struct bucket_text bucket_part_path(const struct bucket *bucket, const char *name);
 /* bucket_download - copy @files of the remote's @folder. Success does not prove that any came. */

@@ -13,7 +13,7 @@
 #define CURSOR_BYTES_MAX ((size_t)1 << 20)
 
 static struct bucket *
-bucket_of(struct ship_cluster *cluster)
+owner_of(struct ship_cluster *cluster)
 {
     return BASE_CONTAINER_OF(cluster, struct bucket, cluster);
 }
@@ -79,7 +79,7 @@ run_export(struct bucket *bucket, const char *path, const char *cursor,
 static int
 export_piece(struct ship_cluster *cluster, struct history_export *export)
 {
-    struct bucket *bucket = bucket_of(cluster);
+    struct bucket *bucket = owner_of(cluster);
     /* A folder of its own also takes what an export that was killed leaves behind. */
     const struct bucket_text folder = bucket_text("%s.export", export->path);
     const struct bucket_text plain = bucket_text("%s/piece", folder.text);
@@ -143,7 +143,7 @@ tell(struct bucket *bucket, const char *operation, json_t *args, struct wire_wri
 static int
 tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
 {
-    struct bucket *bucket = bucket_of(cluster);
+    struct bucket *bucket = owner_of(cluster);
     struct wire_writer errors = {0};
     json_t *args =
         json_pack("{s:i,s:I,s:I,s:s,s:s}", "max_lag_seconds", 2 * (int)bucket->loss_s, "until_ms",
@@ -176,7 +176,7 @@ static void
 tell_contents(struct ship_cluster *cluster, const struct ship_contents *contents)
 {
     static const char *const losses[] = {"none", "older", "newest"};
-    struct bucket *bucket = bucket_of(cluster);
+    struct bucket *bucket = owner_of(cluster);
     struct wire_writer errors = {0};
     json_t *args = json_pack("{s:s,s:s,s:s,s:I,s:I,s:s}", "place", bucket->label, "timeline",
                              contents->timeline, "missing", losses[contents->loss], "from_ms",
@@ -219,7 +219,7 @@ bucket_tell_backup(struct bucket *bucket, const char *name)
 static void
 tell_backup(struct ship_cluster *cluster, const char *timeline, const struct ship_piece *piece)
 {
-    struct bucket *bucket = bucket_of(cluster);
+    struct bucket *bucket = owner_of(cluster);
     bucket_say_stored(bucket,
                       bucket_text("the backup %s", ship_piece_path(timeline, piece).text).text);
     bucket_tell_backup(bucket, bucket_text("history-%s", ship_stamp(piece->until_ms).text).text);

@@ -19,14 +19,14 @@ bucket_is_folder(const struct bucket *bucket)
     return bucket->root[0] == '/';
 }
 
-static struct bucket *
+struct bucket *
 bucket_of(struct place *place)
 {
     return BASE_CONTAINER_OF(place, struct bucket, place);
 }
 
-static struct bucket_text
-path_of(struct place *place, const char *name)
+struct bucket_text
+bucket_path(struct place *place, const char *name)
 {
     return bucket_text("%s%s", bucket_of(place)->root, name);
 }
@@ -50,7 +50,7 @@ static int
 explain(struct place *place, int rc, const char *verb, const char *name)
 {
     if (rc < 0)
-        place_say(place, PLACE_ERROR, "cannot %s %s: %s", verb, path_of(place, name).text,
+        place_say(place, PLACE_ERROR, "cannot %s %s: %s", verb, bucket_path(place, name).text,
                   skein_error_text(rc));
     return rc;
 }
@@ -59,7 +59,7 @@ static int
 list_folder(struct place *place, const char *folder, struct place_files *out_files,
             uint64_t deadline_ns)
 {
-    const struct bucket_text path = path_of(place, folder);
+    const struct bucket_text path = bucket_path(place, folder);
     struct skein_names names = {0};
     int rc = skein_file_list(path.text, &names);
     if (rc == -ENOENT && folder[0])
@@ -83,7 +83,7 @@ read_file(struct place *place, const char *name, struct wire_writer *out, uint64
 {
     void *data;
     size_t bytes;
-    int rc = skein_file_load(path_of(place, name).text, SMALL_FILE_BYTES_MAX, &data, &bytes);
+    int rc = skein_file_load(bucket_path(place, name).text, SMALL_FILE_BYTES_MAX, &data, &bytes);
     if (rc == 0) {
         wire_put_raw(out, data, bytes);
         skein_free(data);
@@ -112,7 +112,7 @@ static int
 publish(struct place *place, int rc, const char *part, const char *name)
 {
     if (rc == 0)
-        rc = skein_file_rename_durable(part, path_of(place, name).text);
+        rc = skein_file_rename_durable(part, bucket_path(place, name).text);
     /* It also stays if both names are links to one file, as when only the sync had failed. */
     (void)!skein_file_unlink(part, 0);
     return explain(place, rc, "write", name);
@@ -158,7 +158,7 @@ remove_files(struct place *place, const struct place_files *files, uint64_t dead
 {
     for (size_t i = 0; i < files->count; i++) {
         const char *name = files->list[i].name;
-        int rc = skein_file_unlink(path_of(place, name).text, 0);
+        int rc = skein_file_unlink(bucket_path(place, name).text, 0);
         if (rc < 0 && rc != -ENOENT)
             return explain(place, rc, "remove", name);
         /* This succeeds with a timeline's last file. */
@@ -172,14 +172,14 @@ static void
 tidy(struct place *place, const char *folder, uint64_t deadline_ns)
 {
     struct skein_names names;
-    if (skein_file_list(path_of(place, folder).text, &names) < 0)
+    if (skein_file_list(bucket_path(place, folder).text, &names) < 0)
         return;
     for (size_t i = 0; i < names.count; i++) {
         const char *name = names.names[i];
         if (strncmp(name, SHIP_PART_PREFIX, strlen(SHIP_PART_PREFIX)) != 0 &&
             strncmp(name, WORK_PREFIX, strlen(WORK_PREFIX)) != 0)
             continue;
-        const struct bucket_text path = bucket_text("%s%s", path_of(place, folder).text, name);
+        const struct bucket_text path = bucket_text("%s%s", bucket_path(place, folder).text, name);
         struct skein_stat stat;
         if (skein_file_stat(path.text, &stat) == 0 &&
             stat.modified_ns + BUCKET_DAY_MS / 1000 * BUCKET_SECOND_NS < skein_wall_ns())

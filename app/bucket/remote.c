@@ -11,18 +11,6 @@
 #define NO_SUCH_FOLDER 3
 #define NO_SUCH_FILE 4
 
-static struct bucket *
-bucket_of(struct place *place)
-{
-    return BASE_CONTAINER_OF(place, struct bucket, place);
-}
-
-static struct bucket_text
-path_of(struct place *place, const char *name)
-{
-    return bucket_text("%s%s", bucket_of(place)->root, name);
-}
-
 static int
 run(struct place *place, struct tool tool, uint64_t deadline_ns)
 {
@@ -49,7 +37,7 @@ static int
 list_folder(struct place *place, const char *folder, struct place_files *out_files,
             uint64_t deadline_ns)
 {
-    const struct bucket_text path = path_of(place, folder);
+    const struct bucket_text path = bucket_path(place, folder);
     struct wire_writer lines = {0};
     const struct tool tool = {{"rclone", "lsf", "--format", "sp", "--separator", " ", path.text},
                               .output = &lines};
@@ -68,7 +56,7 @@ list_folder(struct place *place, const char *folder, struct place_files *out_fil
 static int
 read_file(struct place *place, const char *name, struct wire_writer *out, uint64_t deadline_ns)
 {
-    const struct bucket_text path = path_of(place, name);
+    const struct bucket_text path = bucket_path(place, name);
     return run_leniently(place, (struct tool){{"rclone", "cat", path.text}, .output = out},
                          deadline_ns);
 }
@@ -100,12 +88,12 @@ upload(struct place *place, const char *path, const char *name, uint64_t deadlin
     if (bucket->moving == BUCKET_MOVE_UNKNOWN && ask_features(bucket) < 0)
         return -EIO;
     if (bucket->moving == BUCKET_CANNOT_MOVE)
-        return transfer(place, "copyto", path, path_of(place, name).text, deadline_ns);
+        return transfer(place, "copyto", path, bucket_path(place, name).text, deadline_ns);
     /* A file system, as behind SFTP, shows half an upload, which would pass for a whole one. */
     const struct bucket_text part = bucket_part_path(bucket, name);
     int rc = transfer(place, "copyto", path, part.text, deadline_ns);
     if (rc == 0)
-        rc = transfer(place, "moveto", part.text, path_of(place, name).text,
+        rc = transfer(place, "moveto", part.text, bucket_path(place, name).text,
                       place_deadline(place, 0));
     return rc;
 }
@@ -146,7 +134,7 @@ remove_files(struct place *place, const struct place_files *files, uint64_t dead
             (struct tool){{"rclone", "delete", "--files-from-raw", "-", bucket_of(place)->root}},
             files, deadline_ns);
     /* This needs no listing. */
-    const struct bucket_text path = path_of(place, files->list[0].name);
+    const struct bucket_text path = bucket_path(place, files->list[0].name);
     return run(place, (struct tool){{"rclone", "deletefile", path.text}}, deadline_ns);
 }
 
@@ -154,7 +142,7 @@ static void
 tidy(struct place *place, const char *folder, uint64_t deadline_ns)
 {
     static const char parts[] = "/" SHIP_PART_PREFIX "*";
-    const struct bucket_text path = path_of(place, folder);
+    const struct bucket_text path = bucket_path(place, folder);
     const struct tool tool = {
         {"rclone", "delete", "--max-depth", "1", "--min-age", "1d", "--include", parts, path.text}};
     if (bucket_of(place)->moving == BUCKET_MOVES)
@@ -165,7 +153,7 @@ int
 bucket_download(struct bucket *bucket, const char *folder, const struct place_files *files,
                 const char *to)
 {
-    const struct bucket_text from = path_of(&bucket->place, folder);
+    const struct bucket_text from = bucket_path(&bucket->place, folder);
     const struct tool tool = {
         {"rclone", "copy", "--no-traverse", "--files-from-raw", "-", from.text, to}};
     return run_on_files(&bucket->place, tool, files, 0);
