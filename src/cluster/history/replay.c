@@ -1,12 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs all tracks in turn until none moves, and then settles what they owe each other:
+ * Replays the partitions to one consistent state. A track is the replay of one partition's log
+ * (track.c). All tracks run in turn until none moves. A track is extended past the requested time
+ * where one of these invariants of the result requires it:
  *
- * - A participant that has only prepared what another has committed commits it too. Its locks have
- *   kept every write in between away from the keys, so nothing else is needed.
- * - A base may contain a transaction that it has already forgotten. The other participants had
- *   committed that before, so they go on to their own COMMIT, which a look ahead finds.
- * - The root and each partition go on until they agree on the splits that were completed.
+ * 1. A transaction that one participant has committed is committed by all, unless a recovery lost a
+ *    part. A participant that has only prepared it commits it at the end. Its locks have kept every
+ *    write in between away from the keys, so nothing else is needed.
+ * 2. That includes a transaction that a base contains but has already forgotten. The other
+ *    participants had committed it before, so they go on to their COMMIT, which a look ahead finds.
+ * 3. Each partition of the root's map has one track, and both agree on the completed splits.
+ * 4. No track goes back behind its base, or skips an entry.
+ *
+ * An archive that cannot satisfy them is refused. The assertions check only the replay itself.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -92,8 +98,8 @@ has_forgotten(const struct track *track, struct txn_id id, uint64_t number)
 }
 
 static bool
-is_owed(const struct replaying *replaying, const struct track *track,
-        const struct txn_request *commit)
+is_required(const struct replaying *replaying, const struct track *track,
+            const struct txn_request *commit)
 {
     bool is_listed = false, is_forgotten = false;
     if (offline_locks(track->replica)->last_record_number >= commit->record_number &&
@@ -118,8 +124,7 @@ has_passed(const struct track *track, uint64_t index, uint32_t ordinal)
            (own_index == index && track->has_entry && track->ordinal > ordinal);
 }
 
-/* Finds the next COMMIT that the track owes. A repeated one is not owed once the first is applied.
- */
+/* Finds the next COMMIT that invariant 2 requires. A repetition of an applied one is not. */
 static void
 look_ahead(struct replaying *replaying, struct track *track)
 {
@@ -127,22 +132,22 @@ look_ahead(struct replaying *replaying, struct track *track)
                                     track->reader.next_index - track->has_entry};
     struct bytes entry;
     int rc = 0;
-    track->owed_index = 0;
-    while (!track->owed_index &&
+    track->required_index = 0;
+    while (!track->required_index &&
            (rc = archive_read(replaying->archive, &reader, &entry, replaying->why)) == 0 &&
            entry_time_ms(entry) <= replaying->result->time_ms + HISTORY_SKEW_MS) {
         struct entry_reader commands;
         if (entry_open(&commands, entry) < 0)
             continue;
-        for (uint32_t ordinal = 0; commands.left > 0 && !track->owed_index; ordinal++) {
+        for (uint32_t ordinal = 0; commands.left > 0 && !track->required_index; ordinal++) {
             struct txn_request request;
             bool in_session;
             struct bytes command = entry_next(&commands, &in_session);
             if (!has_passed(track, reader.next_index - 1, ordinal) &&
                 offline_txn_request(command, in_session, &request) && request.op == TXN_COMMIT &&
-                is_owed(replaying, track, &request)) {
-                track->owed_index = reader.next_index - 1;
-                track->owed_ordinal = ordinal;
+                is_required(replaying, track, &request)) {
+                track->required_index = reader.next_index - 1;
+                track->required_ordinal = ordinal;
             }
         }
     }
@@ -161,7 +166,7 @@ raised_generation(struct bytes command, bool in_session)
 }
 
 /* The root's base does not say whether a split before it was completed or aborted (is_abort in
- * track.c), but the parent's log does: a fence adds one to the generation, and an abort two. */
+ * track.c), but the parent's log does. */
 static void
 look_for_fence(struct replaying *replaying, struct track *track)
 {
@@ -181,7 +186,7 @@ look_for_fence(struct replaying *replaying, struct track *track)
             uint32_t raised = raised_generation(command, in_session);
             if (raised <= generation)
                 continue;
-            if ((raised - generation) % 2 == 1 && raised <= track->map_generation)
+            if (partition_is_split_fence(generation, raised) && raised <= track->map_generation)
                 track->due_generation = raised;
             generation = raised;
         }
@@ -193,33 +198,44 @@ look_for_fence(struct replaying *replaying, struct track *track)
 
 /* ---- settling ---- */
 
-/* Pulls the tracks that must go on. **Returns** one that is not where it must be, or NULL. */
+/* A track that has no more entries was fetched before its leader had raised the generation. */
+static bool
+is_behind_map(const struct track *track)
+{
+    return track->generation < track->due_generation && track->state != TRACK_AT_END;
+}
+
+/* After its fence a parent still has all keys, but a later base has dropped some. */
+static bool
+is_ahead_of_map(const struct replaying *replaying, const struct track *track)
+{
+    return track != replaying->tracks[0] && track->generation > track->map_generation &&
+           offline_index(track->replica) == track->start.base->block.index;
+}
+
+/* Extends the tracks that must go on. **Returns** one that is not where it must be, or NULL. */
 static const struct track *
-pull_debtors(struct replaying *replaying)
+extend_lagging(struct replaying *replaying)
 {
     const struct track *behind = NULL;
     for (size_t i = 0; i < replaying->track_count; i++) {
         struct track *track = replaying->tracks[i];
-        if (track->owed_index && has_passed(track, track->owed_index, track->owed_ordinal))
+        if (track->required_index &&
+            has_passed(track, track->required_index, track->required_ordinal))
             look_ahead(replaying, track);
-        /* One that has no more entries was asked before its leader had raised the generation. */
-        bool lags = track->generation < track->due_generation && track->state != TRACK_AT_END;
-        /* After its fence a parent still has all keys, but one that has gone on has dropped some.
-         */
-        bool leads = track != replaying->tracks[0] && track->generation > track->map_generation &&
-                     offline_index(track->replica) == track->start.base->block.index;
-        if (track->owed_index || lags)
-            track_pull(replaying, track);
-        else if (leads)
-            track_pull(replaying, NULL);
-        if (track->owed_index || lags || leads)
+        if (track->required_index || is_behind_map(track)) {
+            track_extend(replaying, track);
             behind = track;
+        } else if (is_ahead_of_map(replaying, track)) {
+            track_extend(replaying, NULL);
+            behind = track;
+        }
     }
-    for (size_t i = 0; i < replaying->debt_count; i++) {
-        const struct debt *debt = &replaying->debts[i];
-        const struct track *track = track_find(replaying, debt->participant.partition);
-        if (!track_has_prepared(replaying, debt->id, debt->participant) ||
-            txn_id_equal(debt->id, replaying->left_out))
+    for (size_t i = 0; i < replaying->pending_count; i++) {
+        const struct pending_commit *pending = &replaying->pending[i];
+        const struct track *track = track_find(replaying, pending->participant.partition);
+        if (!track_require_prepared(replaying, pending->id, pending->participant) ||
+            txn_id_equal(pending->id, replaying->left_out))
             behind = track ? track : replaying->tracks[0];
     }
     return behind;
@@ -253,27 +269,27 @@ settle(struct replaying *replaying)
         for (size_t i = 0; looks && i < looked_count && !replaying->failure; i++)
             look_ahead(replaying, replaying->tracks[i]);
         if (!replaying->failure)
-            behind = pull_debtors(replaying);
+            behind = extend_lagging(replaying);
     } while (replaying->has_moved && !replaying->failure);
     if (behind)
         refuse(replaying, behind->partition, "cannot match what another's base already contains");
     /* At the very end of the history, whatever waits is simply not part of it yet. */
-    if (replaying->starved && replaying->job->moment.kind != MOMENT_LATEST)
-        refuse(replaying, replaying->starved->partition,
+    if (replaying->exhausted && replaying->job->moment.kind != MOMENT_LATEST)
+        refuse(replaying, replaying->exhausted->partition,
                "lacks entries that others depend on, because its clock was far ahead or its "
                "history ends there");
 }
 
 static void
-pay_debts(struct replaying *replaying)
+apply_pending_commits(struct replaying *replaying)
 {
-    for (size_t i = 0; i < replaying->debt_count && !replaying->failure; i++) {
-        const struct debt *debt = &replaying->debts[i];
-        const struct track *track = track_find(replaying, debt->participant.partition);
-        uint64_t number = debt->participant.record_number;
-        const struct txn_record *record = track_open_record(track, debt->id, number);
+    for (size_t i = 0; i < replaying->pending_count && !replaying->failure; i++) {
+        const struct pending_commit *pending = &replaying->pending[i];
+        const struct track *track = track_find(replaying, pending->participant.partition);
+        uint64_t number = pending->participant.record_number;
+        const struct txn_record *record = track_open_record(track, pending->id, number);
         if (record && record->participants.count > 0)
-            offline_commit(track->replica, debt->id, number, debt->time_ms);
+            offline_commit(track->replica, pending->id, number, pending->time_ms);
         else if (record || offline_locks(track->replica)->last_record_number < number)
             replaying->result->torn_count++;
         replaying->failure = offline_failure(track->replica, replaying->why);
@@ -287,6 +303,32 @@ check_write_reached(struct replaying *replaying)
     const struct track *track = track_find(replaying, moment->write.partition);
     if (moment->kind == MOMENT_BEFORE && (!track || track->state != TRACK_STOPPED))
         refuse(replaying, moment->write.partition, "does not get to that write");
+}
+
+/* Runs before the pending commits, which then complete invariant 1. */
+static void
+assert_invariants(const struct replaying *replaying)
+{
+    const struct partition_map *map = replaying->result->map;
+    for (size_t i = 0; i < replaying->pending_count; i++) {
+        const struct pending_commit *pending = &replaying->pending[i];
+        const struct track *track = track_find(replaying, pending->participant.partition);
+        skein_assert(track && !txn_id_equal(pending->id, replaying->left_out));
+        skein_assert(track->was_recovered ||
+                     track_is_prepared(track, pending->id, pending->participant.record_number));
+    }
+    for (uint32_t i = 0; map && i < map->count; i++)
+        skein_assert(track_find(replaying, partition_at(map, i)->id));
+    for (size_t i = 0; i < replaying->track_count; i++) {
+        const struct track *track = replaying->tracks[i];
+        uint64_t applied_index = offline_index(track->replica);
+        bool has_unapplied_entry = track->has_entry && !track->has_begun_entry;
+        skein_assert(track->required_index == 0);
+        skein_assert(track_find(replaying, track->partition) == track);
+        skein_assert(!is_behind_map(track) && !is_ahead_of_map(replaying, track));
+        skein_assert(applied_index >= track->start.base->block.index);
+        skein_assert(applied_index + has_unapplied_entry == track->reader.next_index - 1);
+    }
 }
 
 /* ---- in order ---- */
@@ -316,7 +358,7 @@ reach_write(struct replaying *replaying)
            !track_find(replaying, moment->write.partition)) {
         run_tracks(replaying);
         if (!track_find(replaying, moment->write.partition))
-            track_pull(replaying, NULL);
+            track_extend(replaying, NULL);
         if (!replaying->has_moved)
             return;
     }
@@ -338,7 +380,9 @@ run(const struct replay_job *job, struct archive *archive, struct replay *out_re
     if (!replaying.failure)
         settle(&replaying);
     check_write_reached(&replaying);
-    pay_debts(&replaying);
+    if (!replaying.failure)
+        assert_invariants(&replaying);
+    apply_pending_commits(&replaying);
     out_replay->parts = mem_alloc((replaying.track_count + 1) * sizeof *out_replay->parts);
     for (size_t i = 0; i < replaying.track_count; i++) {
         struct track *track = replaying.tracks[i];
@@ -347,7 +391,7 @@ run(const struct replay_job *job, struct archive *archive, struct replay *out_re
         track_free(track);
     }
     mem_free(replaying.tracks);
-    mem_free(replaying.debts);
+    mem_free(replaying.pending);
     return replaying.failure;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The replay of one partition. Its clock decides where it stops, but clocks differ. So a command
- * also waits for what preceded it in other partitions, and pulls those beyond their own time:
+ * also waits for what preceded it in other partitions, and extends those beyond their own time:
  *
  *   a COMMIT                          every participant has prepared the transaction
  *   anything after a fence            the root's map has that generation
@@ -21,7 +21,7 @@
 #include "replica/session/sessions.h"
 #include "skein/file.h"
 
-#define DEBT_COUNT_MIN 1024u
+#define PENDING_COUNT_MIN 1024u
 
 struct track *
 track_find(const struct replaying *replaying, uint32_t partition)
@@ -43,8 +43,8 @@ track_open_record(const struct track *track, struct txn_id id, uint64_t number)
                                                                                       : NULL;
 }
 
-static bool
-is_prepared(const struct track *track, struct txn_id id, uint64_t number)
+bool
+track_is_prepared(const struct track *track, struct txn_id id, uint64_t number)
 {
     const struct txn_record *record = track_open_record(track, id, number);
     if (record)
@@ -53,13 +53,13 @@ is_prepared(const struct track *track, struct txn_id id, uint64_t number)
 }
 
 void
-track_pull(struct replaying *replaying, struct track *track)
+track_extend(struct replaying *replaying, struct track *track)
 {
     track = track ? track : replaying->tracks[0];
     if (track->state == TRACK_AT_END)
-        replaying->starved = track;
-    if (track->state == TRACK_AT_TIME && !track->is_pulled)
-        track->is_pulled = replaying->has_moved = true;
+        replaying->exhausted = track;
+    if (track->state == TRACK_AT_TIME && !track->is_extended)
+        track->is_extended = replaying->has_moved = true;
 }
 
 /* A recovery cannot have lost a transaction that began well after it. That part is only late. A
@@ -75,49 +75,53 @@ track_may_have_lost(const struct replaying *replaying, const struct track *track
 }
 
 bool
-track_has_prepared(struct replaying *replaying, struct txn_id id,
-                   struct txn_participant participant)
+track_require_prepared(struct replaying *replaying, struct txn_id id,
+                       struct txn_participant participant)
 {
     struct track *track = track_find(replaying, participant.partition);
-    if (is_prepared(track, id, participant.record_number))
+    if (track_is_prepared(track, id, participant.record_number))
         return true;
     if (track && track->was_recovered && track_may_have_lost(replaying, track, id))
         return true;
-    track_pull(replaying, track);
+    track_extend(replaying, track);
     return false;
 }
 
 static void
-drop_paid_debts(struct replaying *replaying)
+drop_applied_commits(struct replaying *replaying)
 {
     size_t count = 0;
-    for (size_t i = 0; i < replaying->debt_count; i++) {
-        const struct debt *debt = &replaying->debts[i];
-        const struct track *track = track_find(replaying, debt->participant.partition);
-        uint64_t number = debt->participant.record_number;
-        if (!is_prepared(track, debt->id, number) || track_open_record(track, debt->id, number))
-            replaying->debts[count++] = *debt;
+    for (size_t i = 0; i < replaying->pending_count; i++) {
+        const struct pending_commit *pending = &replaying->pending[i];
+        const struct track *track = track_find(replaying, pending->participant.partition);
+        uint64_t number = pending->participant.record_number;
+        if (!track_is_prepared(track, pending->id, number) ||
+            track_open_record(track, pending->id, number))
+            replaying->pending[count++] = *pending;
     }
-    replaying->debt_count = count;
+    replaying->pending_count = count;
 }
 
 /* A committed record may be forgotten before the other participants have stopped. */
 static void
-note_debts(struct replaying *replaying, const struct track *track, const struct txn_record *record)
+note_pending_commits(struct replaying *replaying, const struct track *track,
+                     const struct txn_record *record)
 {
     struct bytes list = txn_view(&record->participants);
     for (size_t i = 0; i < list.count / TXN_PARTICIPANT_BYTES; i++) {
-        const struct debt debt = {record->id, txn_participant_at(list, i), record->time_ms};
-        if (debt.participant.partition == track->partition)
+        const struct pending_commit pending = {record->id, txn_participant_at(list, i),
+                                               record->time_ms};
+        if (pending.participant.partition == track->partition)
             continue;
-        if (replaying->debt_count == replaying->debt_capacity &&
-            replaying->debt_count >= DEBT_COUNT_MIN) {
-            drop_paid_debts(replaying);
-            if (replaying->debt_count > replaying->debt_capacity / 2)
-                mem_grow_now(&replaying->debts, &replaying->debt_capacity, sizeof debt);
+        if (replaying->pending_count == replaying->pending_capacity &&
+            replaying->pending_count >= PENDING_COUNT_MIN) {
+            drop_applied_commits(replaying);
+            if (replaying->pending_count > replaying->pending_capacity / 2)
+                mem_grow_now(&replaying->pending, &replaying->pending_capacity, sizeof pending);
         }
-        mem_grow(&replaying->debts, &replaying->debt_capacity, replaying->debt_count, sizeof debt);
-        replaying->debts[replaying->debt_count++] = debt;
+        mem_grow(&replaying->pending, &replaying->pending_capacity, replaying->pending_count,
+                 sizeof pending);
+        replaying->pending[replaying->pending_count++] = pending;
     }
 }
 
@@ -137,7 +141,7 @@ may_commit(struct replaying *replaying, const struct track *track, const struct 
     for (size_t i = 0; i < commit->participants.count / TXN_PARTICIPANT_BYTES; i++) {
         struct txn_participant participant = txn_participant_at(commit->participants, i);
         if (participant.partition != track->partition &&
-            !track_has_prepared(replaying, commit->id, participant))
+            !track_require_prepared(replaying, commit->id, participant))
             return false;
     }
     return true;
@@ -161,7 +165,7 @@ may_store_map(struct replaying *replaying, struct bytes command)
                  parent->generation <= old->split.child.generation;
     partition_map_unref(map);
     if (waits)
-        track_pull(replaying, parent);
+        track_extend(replaying, parent);
     return !waits;
 }
 
@@ -263,7 +267,7 @@ static bool
 is_in_time(struct track *track, uint64_t time_ms)
 {
     if (time_ms <= track->limit_ms || track->generation < track->founded_generation ||
-        track->is_pulled)
+        track->is_extended)
         return true;
     track->state = TRACK_AT_TIME;
     return false;
@@ -308,7 +312,7 @@ may_apply(struct replaying *replaying, struct track *track, struct bytes command
     if (!is_in_time(track, commit && commit->time_ms > time_ms ? commit->time_ms : time_ms))
         return false;
     if (!is_root && track->generation > track->map_generation) {
-        track_pull(replaying, NULL);
+        track_extend(replaying, NULL);
         return false;
     }
     if (is_root && in_session && control_is(command))
@@ -348,11 +352,11 @@ step(struct replaying *replaying, struct track *track)
     offline_apply(track->replica, rest.time_ms, command, in_session);
     track->commands = rest;
     track->ordinal++;
-    track->is_pulled = false;
+    track->is_extended = false;
     const struct txn_record *record =
         commits ? txn_record_find(offline_locks(track->replica), request.id) : NULL;
     if (record && record->state == TXN_STATE_COMMITTED)
-        note_debts(replaying, track, record);
+        note_pending_commits(replaying, track, record);
     if (in_session && control_is(command)) {
         track->generation = fence_offline_generation(track->replica);
         if (track == replaying->tracks[0])
@@ -366,7 +370,7 @@ track_run(struct replaying *replaying, struct track *track)
 {
     enum track_state before = track->state;
     if (track->state == TRACK_STOPPED || track->state == TRACK_AT_END ||
-        (track->state == TRACK_AT_TIME && !track->is_pulled))
+        (track->state == TRACK_AT_TIME && !track->is_extended))
         return;
     track->state = TRACK_RUNNING;
     while (!replaying->failure && step(replaying, track)) {
@@ -452,7 +456,7 @@ track_open(struct replaying *replaying, const struct start_wish *given)
         note_base_record(track, LIST_ENTRY(link, struct txn_record, link));
     list_for_each (link, &locks->committed) {
         note_base_record(track, LIST_ENTRY(link, struct txn_record, link));
-        note_debts(replaying, track, LIST_ENTRY(link, struct txn_record, link));
+        note_pending_commits(replaying, track, LIST_ENTRY(link, struct txn_record, link));
     }
     return track;
 }

@@ -24,7 +24,7 @@ struct track {
     uint32_t generation, map_generation;
     uint32_t due_generation;     /* the map's, without the splits that were aborted since */
     uint32_t founded_generation; /* until it has this one, it only repeats its parent's log */
-    bool was_recovered, is_pulled;
+    bool was_recovered, is_extended;
 
     struct archive_reader reader;
     bool has_entry, has_begun_entry;
@@ -37,13 +37,13 @@ struct track {
     struct txn_id *base_ids;
     size_t base_id_count, base_id_capacity;
     /* It must apply this command, unless the index is 0. */
-    uint64_t owed_index;
-    uint32_t owed_ordinal;
+    uint64_t required_index;
+    uint32_t required_ordinal;
     uint64_t memory_bytes;
 };
 
 /* A participant's part of a transaction that another has committed. */
-struct debt {
+struct pending_commit {
     struct txn_id id;
     struct txn_participant participant;
     uint64_t time_ms;
@@ -55,13 +55,13 @@ struct replaying {
     struct replay *result;
     struct track **tracks; /* the first is the root's first Raft group */
     size_t track_count, track_capacity;
-    struct debt *debts;
-    size_t debt_count, debt_capacity;
+    struct pending_commit *pending;
+    size_t pending_count, pending_capacity;
     struct txn_id left_out; /* the transaction of the write to stop before; zero if it has none */
     uint32_t map_epoch;
-    bool has_moved;              /* some track has, in this round */
-    const struct track *starved; /* one that was needed beyond its end */
-    uint64_t memory_bytes;       /* of all tracks */
+    bool has_moved;                /* some track has, in this round */
+    const struct track *exhausted; /* one that was needed beyond its end */
+    uint64_t memory_bytes;         /* of all tracks */
     int failure;
     char *why;
 };
@@ -76,13 +76,15 @@ void track_free(struct track *track);
 
 /* track_find - NULL unless it is open. */
 struct track *track_find(const struct replaying *replaying, uint32_t partition);
-/* track_pull - another needs @track to go on, even beyond its time. NULL stands for a partition
+/* track_extend - another needs @track to go on, even beyond its time. NULL stands for a partition
  * that the root's map does not have yet. */
-void track_pull(struct replaying *replaying, struct track *track);
-/* track_has_prepared - whether the participant has got so far, or has lost its part. If not, it is
- * pulled. */
-bool track_has_prepared(struct replaying *replaying, struct txn_id id,
-                        struct txn_participant participant);
+void track_extend(struct replaying *replaying, struct track *track);
+/* track_is_prepared - whether @track, which may be NULL, has prepared or ended that record. */
+bool track_is_prepared(const struct track *track, struct txn_id id, uint64_t number);
+/* track_require_prepared - whether the participant has got so far, or has lost its part. If not, it
+ * is extended. */
+bool track_require_prepared(struct replaying *replaying, struct txn_id id,
+                            struct txn_participant participant);
 /* track_may_have_lost - whether the recovery of @track may have lost its part of @id. */
 bool track_may_have_lost(const struct replaying *replaying, const struct track *track,
                          struct txn_id id);

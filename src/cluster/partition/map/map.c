@@ -254,7 +254,7 @@ partition_map_commit_split(struct partition_map *map)
     struct partition *parent = partition_map_find(map, map->split.parent), *first = parent + 1;
     memmove(first + count, first, (size_t)(map->partitions + map->count - first) * sizeof *first);
     map->count += count;
-    parent->generation++;
+    parent->generation += PARTITION_GENERATION_SPLIT;
     parent->pruning = true;
     for (uint32_t i = 0; i < count; i++) {
         first[i] = *partition_child_at(map, i);
@@ -268,7 +268,13 @@ void
 partition_map_abort_split(struct partition_map *map)
 {
     skein_assert(map->split.pending);
-    /* Past the generation of the fence, whether or not that has been or will be written. */
-    partition_map_find(map, map->split.parent)->generation += 2;
+    partition_map_find(map, map->split.parent)->generation += PARTITION_GENERATION_SKIP;
     map->split = (struct partition_split){0};
+}
+
+bool
+partition_is_split_fence(uint32_t from, uint32_t to)
+{
+    skein_assert(to > from);
+    return (to - from) % PARTITION_GENERATION_SKIP == PARTITION_GENERATION_SPLIT;
 }

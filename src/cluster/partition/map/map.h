@@ -225,6 +225,13 @@ struct partition_holder *partition_holder(struct partition *partition, uint32_t 
 void partition_map_commit_split(struct partition_map *map);
 void partition_map_abort_split(struct partition_map *map);
 
+/* What a completed split adds to a generation, and what an abort or a recovery adds. The latter
+ * skip the generation of a split's fence, whether or not that has been or will be written. */
+enum { PARTITION_GENERATION_SPLIT = 1, PARTITION_GENERATION_SKIP = 2 };
+/* partition_is_split_fence - whether one log entry that raises a generation @from @to is the fence
+ * of a split. Otherwise it only catches up with aborts and recoveries. */
+bool partition_is_split_fence(uint32_t from, uint32_t to);
+
 /* ---- map_codec.c ---- */
 void partition_map_encode(struct wire_writer *out, const struct partition_map *map);
 /* partition_map_is_known - whether @data encodes @map or an earlier epoch of it. */

@@ -351,7 +351,7 @@ partition_plan_recover(struct partition_map *map, struct partition *partition, u
         partition->holders[i].role =
             partition_holder_at(partition, i)->node == node ? PARTITION_VOTER : PARTITION_LEAVING;
     /* If the old majority returns, it refuses everybody who has this map. */
-    partition->generation += 2;
+    partition->generation += PARTITION_GENERATION_SKIP;
     partition->moving = partition->recovering = true;
     /* The replica may be from before a split. */
     partition->pruning = true;
