@@ -21,6 +21,8 @@ memtable_record_drop(struct memtable *table, struct record *record)
     skein_assert(record->node_refs > 0);
     if (--record->node_refs > 0)
         return;
+    if (table->lender && !record_is_packed(record) && record_large(record)->was_lent)
+        table = table->lender;
     table->memory_bytes -= record_memory_bytes(record);
     if (!record_is_packed(record) && record_large(record)->has_shortcut)
         memtable_forget(table, record);
@@ -43,6 +45,8 @@ memtable_reclaim(struct memtable *table, size_t node_count_max)
     for (size_t i = 0; i < node_count_max && table->pending; i++) {
         struct node *node = table->pending;
         table->pending = node->next_free;
+        for (size_t k = 0; k < node->count; k++)
+            __builtin_prefetch(node_records(node)[k], 1);
         for (size_t k = 0; k < node->count; k++) {
             memtable_record_drop(table, node_records(node)[k]);
             if (!node->is_leaf && node_children(node)[k]) /* NULL behind a draining cursor */
@@ -80,6 +84,8 @@ memtable_close(struct store_table *base)
     skein_assert(table->cursor_count == 0);
     memtable_node_drop(table, table->root);
     memtable_reclaim(table, SIZE_MAX);
+    if (table->lender)
+        table->lender->cursor_count--;
     skein_assert(table->memory_bytes == 0);
     skein_assert(table->slabs.used_bytes == 0 && table->slabs.free_bytes == 0);
     bytes_unref(&(struct bytes){.buf = table->loan});

@@ -52,6 +52,8 @@ struct memtable {
     uint64_t version; /* of the current tree: a cursor on it notices that it has become invalid */
     struct memtable_hint *hints; /* NULL while the table is small */
     struct bytes_buf *loan;      /* the last copy of a packed value, reused once it is released */
+    struct memtable *lender;     /* these two are for store/lend.h, and usually NULL */
+    struct record *offered;
     struct memtable_shortcuts shortcuts;
     struct slabs slabs;
 };

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "skein/error.h"
 #include "store/memtable.h"
@@ -270,6 +271,37 @@ compact_step(struct memtable *table)
         slabs_evacuate(&table->slabs, on_record_moved, table);
 }
 
+static bool
+is_above_all(const struct memtable *table, const void *key, size_t key_bytes)
+{
+    const struct node *node = table->root;
+    while (!node->is_leaf)
+        node = node_children(node)[node->count - 1];
+    if (node->count == 0)
+        return true;
+    const struct record *last = node_records(node)[node->count - 1];
+    size_t common = amount_min(key_bytes, record_key_bytes(last));
+    int order = common ? memcmp(key, record_key(last), common) : 0;
+    return order > 0 || (order == 0 && key_bytes > common);
+}
+
+/* The offered record, if it is this row and can be shared; else NULL. */
+static struct record *
+borrow(struct memtable *table, const void *key, size_t key_bytes, struct bytes value)
+{
+    struct record *record = table->offered;
+    if (!record || record_is_packed(record) || record->node_refs == RECORD_REFS_MAX)
+        return NULL;
+    const struct bytes own = record_large_value(record);
+    if (key != record_key(record) || key_bytes != record_key_bytes(record) ||
+        value.data != own.data || value.count != own.count)
+        return NULL;
+    record->node_refs++;
+    record_large(record)->was_lent = true;
+    table->memory_bytes -= record_memory_bytes(record); /* which install adds */
+    return record;
+}
+
 int
 memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
 {
@@ -277,6 +309,8 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
     struct memtable_place place;
     skein_assert(key_bytes <= STORE_KEY_BYTES_MAX);
     skein_assert(value.count <= STORE_VALUE_BYTES_MAX);
+    if (table->offered && is_above_all(table, key, key_bytes))
+        return memtable_append(base, key, key_bytes, value);
     memtable_reclaim_step(table);
     table->version++;
     struct record *old = find_owned(table, key, key_bytes, &place);
@@ -312,7 +346,9 @@ memtable_append(struct store_table *base, const void *key, size_t key_bytes, str
         table->memory_bytes += node_memory_bytes(*place.leaf);
         free_empty(table, node);
     }
-    struct record *record = record_new(&table->slabs, key, key_bytes, value);
+    struct record *record = borrow(table, key, key_bytes, value);
+    if (!record)
+        record = record_new(&table->slabs, key, key_bytes, value);
     if (!record)
         return -SKEIN_ENOMEM;
     install(table, &place, record);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "skein/error.h"
+#include "store/lend.h"
 #include "store/memtable.h"
 
 struct store_cursor {
@@ -9,6 +10,7 @@ struct store_cursor {
     uint64_t version;  /* of the current version when it was opened */
     size_t depth;      /* levels above the leaf */
     bool is_draining;  /* it owns the branches on its path, and drops the children behind it */
+    bool has_left_leaf;
     const struct node *nodes[NODE_DEPTH_MAX];
     size_t at[NODE_DEPTH_MAX]; /* of the leaf: the next entry to give; of branches: where we are */
     uint8_t unpacked[RECORD_UNPACKED_BYTES];
@@ -39,7 +41,7 @@ memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, 
     cursor->root = snapshot ? snapshot->root : NULL;
     cursor->version = table->version;
     cursor->depth = 0;
-    cursor->is_draining = false;
+    cursor->is_draining = cursor->has_left_leaf = false;
     skein_assert(!snapshot || snapshot->root);
     if (snapshot)
         cursor->root->refs++;
@@ -82,6 +84,24 @@ drop_behind(struct memtable *table, struct node **slot)
     memtable_reclaim(table, 1);
 }
 
+/* For a long walk. Nearly every record misses the TLB, and the processor overlaps the walks of its
+ * page tables only for prefetches that come close together. */
+static void
+prefetch_leaf(struct store_cursor *cursor)
+{
+    const struct node *leaf = cursor->nodes[cursor->depth];
+    const struct node *branch = cursor->nodes[cursor->depth - 1];
+    size_t next = cursor->at[cursor->depth - 1] + 1;
+    if (!cursor->has_left_leaf) {
+        cursor->has_left_leaf = true;
+        return;
+    }
+    if (next < branch->count)
+        mem_prefetch(node_children(branch)[next], NODE_LEAF_BYTES_MAX);
+    for (size_t i = 0; i < leaf->count; i++)
+        mem_prefetch(node_records(leaf)[i], MEM_LINE_BYTES * 3 / 4);
+}
+
 /* Go on to the next leaf; false: that was the last. */
 static bool
 next_leaf(struct store_cursor *cursor)
@@ -96,6 +116,7 @@ next_leaf(struct store_cursor *cursor)
             continue;
         cursor->at[cursor->depth++] = at;
         descend_first(cursor, &node_children(branch)[at]);
+        prefetch_leaf(cursor);
         return true;
     }
     return false;
@@ -116,12 +137,17 @@ memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct 
     /* Records lie anywhere: a later one comes into the cache while the caller is at this one. */
     if (at + 4 < leaf->count)
         record_prefetch(node_records(leaf)[at + 4]);
-    struct bytes value =
-        record_is_packed(record)
-            ? bytes_borrow(cursor->unpacked, record_unpack(record, cursor->unpacked))
-            : record_large_value(record);
-    *out_key = bytes_borrow(record_key(record), record_key_bytes(record));
-    *out_value = bytes_borrow(value.data, value.count);
+    /* Field by field, because a struct that passes through the stack stalls on its own stores. */
+    out_key->buf = out_value->buf = NULL;
+    out_key->data = record_key(record);
+    out_key->count = record_key_bytes(record);
+    if (record_is_packed(record)) {
+        out_value->data = cursor->unpacked;
+        out_value->count = record_unpack(record, cursor->unpacked);
+    } else {
+        out_value->data = record_large_value(record).data;
+        out_value->count = record_large_value(record).count;
+    }
     return 0;
 }
 
@@ -134,4 +160,26 @@ memtable_cursor_close(struct store_cursor *cursor)
     if (cursor->root)
         memtable_node_drop(cursor->table, cursor->root);
     mem_free(cursor);
+}
+
+bool
+store_can_lend(const struct store_table *from, const struct store_table *to)
+{
+    return from->ops->cursor_next == memtable_cursor_next && to->ops->put == memtable_put;
+}
+
+void
+store_lend_row(struct store_cursor *cursor, struct store_table *to)
+{
+    struct memtable *table = BASE_CONTAINER_OF(to, struct memtable, base);
+    table->offered = NULL;
+    if (!cursor)
+        return;
+    if (!table->lender) {
+        table->lender = cursor->table;
+        table->lender->cursor_count++; /* its old records may live on, as under a cursor */
+    }
+    skein_assert(table->lender == cursor->table && table != cursor->table &&
+                 !cursor->table->lender);
+    table->offered = node_records(cursor->nodes[cursor->depth])[cursor->at[cursor->depth] - 1];
 }

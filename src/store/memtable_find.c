@@ -169,7 +169,7 @@ void
 memtable_remember(struct memtable *table, struct record *record)
 {
     struct memtable_shortcuts *shortcuts = &table->shortcuts;
-    if (record_is_packed(record))
+    if (record_is_packed(record) || table->lender)
         return;
     /* A larger array starts empty, because moving the entries would stall the shard. */
     if (shortcuts->used_count >= shortcuts->slot_count / 4 * 3) {

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "skein/error.h"
+#include "store/lend.h"
 #include "store/memtable.h"
 
 static struct store_table *
@@ -430,6 +431,45 @@ test_draining_spares_other_versions(void **state)
     }
 }
 
+/* Closing checks that each table has given back exactly the memory that it has counted. */
+static void
+test_lent_rows_are_shared_and_keep_their_values(void **state)
+{
+    struct store_table *lender = open_table(), *borrower = open_table();
+    const struct store_ops *ops = lender->ops;
+    struct store_stats stats;
+    struct bytes key, value;
+    uint8_t data[2000] = {1}, first[4] = {0}, *edited;
+    size_t count;
+    for (uint32_t i = 0; i < 500; i++)
+        put(lender, i, bytes_borrow(data, i % 5 == 4 ? 10 : sizeof data));
+    assert_non_null(ops->peek(lender, first, sizeof first, &count));
+    assert_true(store_can_lend(lender, borrower));
+    struct store_cursor *cursor = ops->cursor_open(lender, NULL, "", 0);
+    while (ops->cursor_next(cursor, &key, &value) == 0) {
+        store_lend_row(cursor, borrower);
+        assert_int_equal(ops->put(borrower, key.data, key.count, value), 0);
+        store_lend_row(NULL, borrower);
+    }
+    ops->cursor_close(cursor);
+    ops->stats(borrower, &stats);
+    assert_true(stats.memory_bytes < stats.data_bytes / 10);
+
+    assert_null(ops->peek(lender, first, sizeof first, &count));
+    assert_int_equal(ops->edit(lender, first, sizeof first, sizeof data, &edited), 0);
+    edited[0] = data[0] = 2;
+    for (uint32_t i = 1; i < 250; i++)
+        put(lender, i, bytes_borrow(data, sizeof data));
+    cursor = ops->cursor_open(borrower, NULL, "", 0);
+    for (count = 0; ops->cursor_next(cursor, &key, &value) == 0; count++)
+        assert_int_equal(value.data[0], 1);
+    assert_int_equal(count, 500);
+    ops->cursor_close(cursor);
+    ops->close(borrower);
+    assert_int_equal(ops->peek(lender, first, sizeof first, &count)[0], 2);
+    ops->close(lender);
+}
+
 int
 main(void)
 {
@@ -447,6 +487,7 @@ main(void)
         cmocka_unit_test(test_sparse_slabs_are_given_back),
         cmocka_unit_test(test_peek_lends_only_what_nobody_shares),
         cmocka_unit_test(test_shortcuts_lead_only_to_current_records),
+        cmocka_unit_test(test_lent_rows_are_shared_and_keep_their_values),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -44,6 +44,7 @@ struct record {
 struct large_record {
     struct record head;
     bool has_shortcut; /* it may be in the table's shortcuts */
+    bool was_lent;     /* in a table that has a lender, it is the lender's (store/lend.h) */
     uint32_t key_bytes;
     uint32_t value_bytes; /* RECORD_EXTERNAL: the key is followed by an aligned struct bytes */
     _Alignas(struct bytes) uint8_t data[];
