@@ -172,7 +172,8 @@ enum {
     KV_INTERNAL_META,    /* name [value]: put or remove a row that is no key */
     KV_INTERNAL_PUBLISH, /* kv/machine/publish.h */
     /* u16 first slot, u16 last slot, u64 hash: remove some keys of other slots, from that hash on.
-     * The reply is the u64 hash at which to go on, or 0 at the end. */
+     * The reply is the u64 hash at which to go on, or 0 at the end. From edition 8 a u8 may follow
+     * the request, and makes it take so many steps. */
     KV_INTERNAL_PRUNE,
     /* In a query: the edition in force in this Raft group, as an integer. Earlier releases reply
      * that the command is unknown. */

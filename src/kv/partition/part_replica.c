@@ -14,6 +14,9 @@
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
+#define PRUNE_STEPS_MAX 16u
+#define PRUNE_ROW_BYTES 1024u
+
 /* A node's limits are for about this many partition replicas together. */
 #define PART_REPLICAS_EXPECTED 8u
 #define DORMANT_SURVEY_NS UINT64_C(10000000000)
@@ -176,6 +179,22 @@ kv_part_replica_close(void *owner, uint32_t id, struct replica *replica)
     remove_part_replica(part_replica);
 }
 
+/* The steps of pruning for one entry. Each entry waits for a sync, but holds up the shard while it
+ * runs. That takes longer with large rows, several databases or a table on disk. */
+static uint8_t
+prune_step_count(struct replica *replica)
+{
+    const struct keyspace *keys = kv_machine_keys(replica_machine(replica));
+    struct store_stats stats;
+    if (keys->table->ops->disk)
+        return 1;
+    keys->table->ops->stats(keys->table, &stats);
+    uint64_t cost = stats.data_bytes / (stats.key_count + 1) / PRUNE_ROW_BYTES;
+    for (size_t i = 0; i < KV_DB_COUNT; i++)
+        cost += keys->dbs[i].key_count > 0;
+    return (uint8_t)amount_max(PRUNE_STEPS_MAX / amount_max(cost, 1), 1);
+}
+
 int
 kv_part_replica_prune(void *owner, struct replica *replica, uint32_t generation,
                       const struct skein_partition_range *keep, struct wire_writer *cursor,
@@ -187,14 +206,18 @@ kv_part_replica_prune(void *owner, struct replica *replica, uint32_t generation,
     struct kv_slots slots = kept.first < kept.end
                                 ? (struct kv_slots){kept.first, (uint16_t)(kept.end - 1)}
                                 : KV_SLOTS_NONE;
-    uint8_t what[KV_PRUNE_BYTES];
+    bool is_bounded = replica_edition(replica).machine >= KV_EDITION_BOUNDED;
+    uint8_t what[KV_PRUNE_BYTES + 1];
     struct wire_writer out = {0};
     wire_store(what, slots.first, 2);
     wire_store(what + 2, slots.last, 2);
     wire_store(what + 4, cursor->count ? wire_load(cursor->data, 8) : 0, 8);
+    what[KV_PRUNE_BYTES] = prune_step_count(replica);
     kv_batch_begin(&out, &shards->options.server.limits);
-    kv_batch_add(&out, (const struct kv_arg[]){{&name, 1}, {what, sizeof(what)}}, 2);
-    if (replica_edition(replica).machine >= KV_EDITION_BOUNDED)
+    kv_batch_add(
+        &out,
+        (const struct kv_arg[]){{&name, 1}, {what, is_bounded ? sizeof(what) : KV_PRUNE_BYTES}}, 2);
+    if (is_bounded)
         kv_batch_require(&out, KV_EDITION_BOUNDED);
     struct replica_call call = {.replica = replica,
                                 .kind = REPLICA_WRITE,

@@ -38,27 +38,37 @@ prune_database(struct keyspace *keys, struct kv_slots keep, uint64_t from, bool 
 }
 
 /* Every step covers the same hashes in all databases, so SWAPDB between steps does no harm. */
-void
-kv_exec_cmd_prune(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+static uint64_t
+step(struct keyspace *keys, struct kv_slots keep, uint64_t from, bool is_bounded)
 {
-    struct keyspace *keys = exec->keys;
     uint64_t next = 0;
-    if (argv[1].count != KV_PRUNE_BYTES || wire_load(argv[1].data + 4, 8) > KEYSPACE_HASH_MAX) {
-        kv_exec_syntax_error(exec);
-        return;
-    }
-    struct kv_slots keep = {(uint16_t)wire_load(argv[1].data, 2),
-                            (uint16_t)wire_load(argv[1].data + 2, 2)};
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
         uint64_t own = 0;
         if (keys->dbs[keys->db].key_count > 0 && kv_slots_is_empty(keep))
             kv_keyspace_flush(keys);
         else if (keys->dbs[keys->db].key_count > 0)
-            own = prune_database(keys, keep, wire_load(argv[1].data + 4, 8),
-                                 exec->edition >= KV_EDITION_BOUNDED);
+            own = prune_database(keys, keep, from, is_bounded);
         next = own && (!next || own < next) ? own : next;
     }
     keys->db = 0;
+    return next;
+}
+
+void
+kv_exec_cmd_prune(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    bool is_bounded = exec->edition >= KV_EDITION_BOUNDED;
+    bool has_count = is_bounded && argv[1].count == KV_PRUNE_BYTES + 1;
+    if ((argv[1].count != KV_PRUNE_BYTES && !has_count) ||
+        wire_load(argv[1].data + 4, 8) > KEYSPACE_HASH_MAX) {
+        kv_exec_syntax_error(exec);
+        return;
+    }
+    struct kv_slots keep = {(uint16_t)wire_load(argv[1].data, 2),
+                            (uint16_t)wire_load(argv[1].data + 2, 2)};
+    uint64_t next = step(exec->keys, keep, wire_load(argv[1].data + 4, 8), is_bounded);
+    for (uint32_t i = 1; has_count && next && i < argv[1].data[KV_PRUNE_BYTES]; i++)
+        next = step(exec->keys, keep, next, is_bounded);
     if (exec->out)
         wire_put_u64(exec->out, next);
 }

@@ -240,6 +240,21 @@ STORE_SCENARIO(check_pruning_step)
     }
 }
 
+STORE_SCENARIO(check_several_pruning_steps)
+{
+    uint8_t name = KV_INTERNAL_PRUNE, request[KV_PRUNE_BYTES + 1] = {[KV_PRUNE_BYTES] = 3};
+    wire_store(request + 2, 16383, 2);
+    for (uint32_t excess = 0; excess < 2; excess++) {
+        struct rig rig;
+        rig_open(&rig);
+        for (rig.context.db = 0; rig.context.db < 2; rig.context.db++)
+            fill(&rig, 3 * 1024 + excess);
+        rig_add(&rig, (struct kv_arg[]){{&name, 1}, {request, sizeof request}}, 2);
+        EXPECT_IS(wire_load(rig_apply(&rig), 8) != 0, excess);
+        rig_close(&rig);
+    }
+}
+
 /* The second word of the key undoes the first, so that all such keys have one hash. */
 static struct kv_arg
 colliding_key(uint64_t number, uint8_t out_key[16])
