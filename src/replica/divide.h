@@ -35,7 +35,7 @@ struct replica_divide_ops {
     struct store_table *(*table)(void *machine);
     /* locate - @out_by is the routing key or the prefix. */
     enum divide_row (*locate)(void *machine, struct bytes key, struct bytes *out_by);
-    /* owned_prefix - of a routed row. Returns its length, or 0. It may be NULL. */
+    /* owned_prefix - returns its length, or 0. Only a routed row has one. It may be NULL. */
     size_t (*owned_prefix)(struct bytes key, struct bytes value,
                            uint8_t out_prefix[DIVIDE_PREFIX_BYTES_MAX]);
     /* put_fields - append the state that is not in the table. It may be NULL. */
@@ -73,8 +73,9 @@ uint64_t divide_index(const struct divide *divide);
 /* divide_obstacle - why it cannot go on, or NULL. */
 const char *divide_obstacle(const struct divide *divide);
 
-/* divide_scan - copy the next rows to @seeds, which are replicas of driver/offline.h. Suspends.
- * **Returns** 1 if there are more; 0; an error with @out_why. */
+/* divide_scan - copy the next rows to @seeds, which are replicas of driver/offline.h, and must
+ * be closed before the parent. Suspends. **Returns** 1 if there are more; 0; an error with
+ * @out_why. */
 int divide_scan(struct divide *divide, struct replica *const *seeds, struct progress_task *task,
                 char out_why[512]) SKEIN_MUST_CHECK;
 /* divide_save - make the complete @seed durable, as a state of @identity's cluster. Suspends. */

@@ -79,6 +79,9 @@ void fence_set_disposable(struct replica *replica, bool is_disposable);
 /* fence_is_unfinished - whether @replica is a split's child whose rows may contradict each other
  * (replica/divide.h). It need not be started. */
 bool fence_is_unfinished(const struct replica *replica);
+/* fence_set_shrinking - whether @replica is losing keys to a split, or is about to. It then avoids
+ * copies of its state, which would soon be obsolete and would keep the rows that it drops. */
+void fence_set_shrinking(struct replica *replica, bool is_shrinking);
 /* fence_note_pruned - @replica has dropped its children's keys, so a checkpoint may free much. */
 void fence_note_pruned(struct replica *replica);
 /* fence_is_missing - whether the log is known to hold no fence of @generation or a later one. */

@@ -174,8 +174,10 @@ if jansson.found() and have_quic
   test('history/undo', find_program('undo_test.py'),
     args: [skein_exe, 'times', 'packed', 'sample', 'wrong_writes', 'limits', 'long_hold', 'stopped', 'repair'],
     suite: 'program', timeout: 600)
-  test('history/size', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', 'bucket', 'tools'],
+  test('history/size', find_program('undo_size_test.py'), args: [skein_exe, 'nodes', 'bucket', 'tools', 'split'],
     suite: ['program', 'full', 'unsanitized'], timeout: 1200)
+  test('history/large_split', find_program('undo_size_test.py'), args: [skein_exe, 'split', '--size', '1100', '--memory', '512'],
+    suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
   foreach case : ['minority', 'large_table', 'aborted_split', 'routine']
     test('history/' + case, find_program('undo_test.py'), args: [skein_exe, case],
       suite: ['program', case == 'minority' ? 'long' : 'full'], timeout: 600)

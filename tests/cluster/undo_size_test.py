@@ -4,6 +4,7 @@
 
     undo_size_test.py SKEIN nodes --size 1600
     undo_size_test.py SKEIN bucket --size 4000 --memory 512
+    undo_size_test.py SKEIN split --size 1100
 """
 import argparse
 import contextlib
@@ -21,7 +22,7 @@ from offsite import SCRIPT, Place
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
 parser.add_argument("skein")
-parser.add_argument("drills", nargs="+", choices=["nodes", "bucket", "tools"])
+parser.add_argument("drills", nargs="+", choices=["nodes", "bucket", "tools", "split"])
 parser.add_argument("--size", type=int, default=160, help="of the data, in MB")
 parser.add_argument("--memory", type=int, default=150, help="of each tool and LMDB node, in MB")
 parser.add_argument("--nodes", type=int, default=1, help="for the drill of that name")
@@ -160,6 +161,22 @@ def drill_tools():
         cluster.ask(1, "FLUSHALL")
         snapshot(cluster, "load", *cluster.dir.glob("files/checkpoint-*"))
         check(cluster)
+
+
+def drill_split():
+    """A table above 1 GiB gets no regular bases, so its history depends on the one from its split."""
+    with Cluster(ARGS.skein, 1, *FLAGS, "--store", "lmdb", started=False) as cluster:
+        cluster.start(1, disk=Disk(size_bytes=10 * SIZE))
+        cluster.await_serving(1)
+        write(cluster, COUNT)
+        cluster.run("cluster", "rebalance", "--partitions", 1, "--replicas", 1, "--connect", cluster.address(),
+                    seconds=SECONDS)
+        until(lambda: list(cluster.data(1).glob("history/*.first")), "the child has its first base")
+        write(cluster, BATCH_COUNT, BATCH_COUNT)
+        snapshot(cluster, "save", cluster.dir / "past", "--at", flush(cluster))
+        cluster.kill(1)
+        restore_lmdb(cluster, cluster.dir / "past", None)
+        check(cluster, BATCH_COUNT)
 
 
 for drill in ARGS.drills:

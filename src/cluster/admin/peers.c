@@ -10,6 +10,7 @@
  *   {"answer": ID, "status": N, "result": {}}
  */
 #include "cluster/admin/internal.h"
+#include "cluster/partition/node.h"
 #include "replica/membership/member_change.h"
 
 #define INBOX_COUNT_MAX 1024
@@ -171,13 +172,26 @@ admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
 
 /* ---- receiving ---- */
 
+/* A node with a replica of a partition observes its elections, in order with its losses of leaders.
+ */
+static bool
+is_observed_here(const struct skein_admin *admin, json_t *event)
+{
+    struct partition_map *map = admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+    if (!map || strcmp(admin_text(event, "type"), "leader.elected") != 0)
+        return false;
+    struct partition *partition =
+        partition_map_find(map, (uint32_t)admin_integer(json_object_get(event, "data"), "group"));
+    return partition && partition_holder(partition, admin->node);
+}
+
 static void
 take_news(struct skein_admin *admin, uint32_t from, json_t *message)
 {
     json_t *report = json_object_get(message, "report"), *event = json_object_get(message, "event");
     if (json_is_object(report))
         admin_keep_report(admin, from, report);
-    else if (json_is_object(json_object_get(event, "data")))
+    else if (json_is_object(json_object_get(event, "data")) && !is_observed_here(admin, event))
         admin_emit(admin, admin_event(admin_text(event, "type"), from,
                                       json_string(admin_text(event, "message")),
                                       json_incref(json_object_get(event, "data"))));

@@ -5,12 +5,15 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/crashes.h"
+#include "cluster/partition/news.h"
 #include "core/housekeeping.h"
 #include "replica/reconfig/roles.h"
 #include "replica/reconfig/steer.h"
 #include "skein/config.h"
 
 #define LOOK_NS (100 * ADMIN_MS_NS)
+/* In one look. More would crowd reports and calls out of the inboxes of the other members. */
+#define NEWS_COUNT_MAX 16u
 
 struct watched_member {
     uint32_t node;
@@ -39,42 +42,75 @@ announce(struct skein_admin *admin, json_t *event)
     admin_emit(admin, event);
 }
 
+/* The root's Raft groups have the first numbers, and the partitions those after them. */
+static bool
+is_partition(const struct skein_admin *admin, uint32_t group)
+{
+    return !admin->replica || group >= admin->group_count;
+}
+
+static const char *
+noun_of(const struct skein_admin *admin, uint32_t group)
+{
+    return is_partition(admin, group) ? "partition" : "group";
+}
+
 static void
 watch_leader(struct skein_admin *admin, uint32_t group, const struct control_figures *before,
              const struct control_figures *now)
 {
-    bool several = admin->group_count > 1;
+    bool several = admin->group_count > 1 || is_partition(admin, group);
     if (now->leader == before->leader && (!now->leader || now->term == before->term))
         return;
     uint32_t node = now->leader ? now->leader : before->leader;
     const char *verb = now->leader ? "leads" : "no longer leads";
     json_t *message = several
-                          ? admin_json_format("node %u %s group %u in term %" PRIu64, node, verb,
-                                              group, now->term)
+                          ? admin_json_format("node %u %s %s %u in term %" PRIu64, node, verb,
+                                              noun_of(admin, group), group, now->term)
                           : admin_json_format("node %u %s in term %" PRIu64, node, verb, now->term);
-    admin_emit(admin, admin_event(now->leader ? "leader.elected" : "leader.lost", node, message,
-                                  json_pack("{s:i,s:I}", "group", (int)group, "term",
-                                            (json_int_t)now->term)));
+    json_t *event =
+        admin_event(now->leader ? "leader.elected" : "leader.lost", node, message,
+                    json_pack("{s:i,s:I}", "group", (int)group, "term", (json_int_t)now->term));
+    /* For the members that have no replica of it. */
+    if (is_partition(admin, group) && now->leader == admin->node)
+        admin_broadcast(admin, "event", event);
+    admin_emit(admin, event);
 }
 
 static void
 watch_snapshot(struct skein_admin *admin, uint32_t group, const struct control_figures *before,
                const struct control_figures *now)
 {
-    if (now->checkpoint_count != before->checkpoint_count)
-        announce(admin, admin_event("snapshot.done", admin->node,
-                                    admin_json_format("node %u saved group %u at index %" PRIu64,
-                                                      admin->node, group, now->checkpoint_index),
-                                    json_pack("{s:i,s:I}", "group", (int)group, "index",
-                                              (json_int_t)now->checkpoint_index)));
-    /* A failed checkpoint is retried every second, and only a new cause is an event. */
-    if (now->checkpoint_failure < 0 && now->checkpoint_failure != before->checkpoint_failure)
+    if (now->checkpoint_count > before->checkpoint_count)
         announce(admin,
-                 admin_event("snapshot.failed", admin->node,
-                             admin_json_format("node %u cannot write a checkpoint: %s", admin->node,
-                                               skein_error_text(now->checkpoint_failure)),
-                             json_pack("{s:i,s:s}", "group", (int)group, "error",
-                                       skein_error_name(now->checkpoint_failure))));
+                 admin_event("snapshot.done", admin->node,
+                             admin_json_format("node %u saved %s %u at index %" PRIu64, admin->node,
+                                               noun_of(admin, group), group, now->checkpoint_index),
+                             json_pack("{s:i,s:I}", "group", (int)group, "index",
+                                       (json_int_t)now->checkpoint_index)));
+    /* A failed checkpoint is retried every second, and only a new cause is an event. */
+    if (now->checkpoint_failure == 0 || now->checkpoint_failure == before->checkpoint_failure)
+        return;
+    const char *cause = skein_error_text(now->checkpoint_failure);
+    json_t *message;
+    if (is_partition(admin, group))
+        message = admin_json_format("node %u cannot write a checkpoint of partition %u: %s",
+                                    admin->node, group, cause);
+    else
+        message = admin_json_format("node %u cannot write a checkpoint: %s", admin->node, cause);
+    announce(admin, admin_event("snapshot.failed", admin->node, message,
+                                json_pack("{s:i,s:s}", "group", (int)group, "error",
+                                          skein_error_name(now->checkpoint_failure))));
+}
+
+static void
+watch_partitions(struct skein_admin *admin)
+{
+    struct partition_news news;
+    for (uint32_t i = 0; i < NEWS_COUNT_MAX && news_take(admin->partitions, &news); i++) {
+        watch_leader(admin, news.partition, &news.before, &news.now);
+        watch_snapshot(admin, news.partition, &news.before, &news.now);
+    }
 }
 
 static void
@@ -185,6 +221,8 @@ admin_watch_main(void *arg)
     do {
         if (admin->replica)
             look(admin, &watch);
+        if (admin->partitions)
+            watch_partitions(admin);
         if (skein_now_ns() < report_ns)
             continue;
         report_ns = skein_deadline_in(ADMIN_SECOND_NS - LOOK_NS / 2);

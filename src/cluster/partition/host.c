@@ -477,6 +477,7 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
         partition_map_unref(host->sent_maps[i]);
     explicit_bzero(&host->key, sizeof host->key);
     controller_close(host);
+    mem_free(host->news.list);
     mem_free(host->root_currency);
     mem_free(host->shards);
     mem_free(host->data_dir);

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cluster/partition/replica_reports.h"
 #include "cluster/partition/transport/mesh.h"
+#include "cluster/partition/news.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/transport/router.h"
 #include "cluster/partition/transport/succession.h"
@@ -52,6 +53,7 @@ struct admission {
 struct pruned {
     uint32_t generation; /* in which it is known to have only its own keys */
     uint64_t peak_bytes; /* since the splits began; 0 once its files have been told to shrink */
+    uint64_t shrinks_until_ns; /* for fence_set_shrinking; 0 if it does not */
     bool has_shrunk;
 };
 
@@ -86,6 +88,7 @@ struct part_replica {
     bool awaits_room; /* it has logged that the disk is full */
     struct currency currency;
     struct pruned pruned;
+    struct control_figures posted; /* as of its last news */
 };
 
 struct partition_shard {
@@ -153,6 +156,7 @@ struct partition_host {
     struct skein_waitq root_changed;
     struct controller *controller;
     struct partition_outlook outlook;
+    struct news_queue news;
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
     struct admission admission;
@@ -284,6 +288,8 @@ struct partition_room measure_put_report(struct partition_host *host, bool is_po
 struct partition_load measure_ask(struct partition_host *host, const struct partition_map *map);
 
 /* ---- part_replica_room.c ---- */
+/* part_replica_follow_shrinking - tell an open replica whether it is losing keys. */
+void part_replica_follow_shrinking(struct part_replica *part_replica);
 /* part_replica_follow_pruning - for an open replica, after each change of the map. Suspends. */
 void part_replica_follow_pruning(struct part_replica *part_replica);
 

@@ -172,6 +172,7 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
                        "cannot start a fiber of a partition");
     part_replica->opened_ns = skein_now_ns();
     part_replica->currency.proven_ns = 0;
+    part_replica->posted = (struct control_figures){0};
     part_replica->is_unfenced = false;
     part_replica->is_corrupt = rc == -SKEIN_ECORRUPT;
     return rc;
@@ -400,7 +401,8 @@ is_settled(const struct part_replica *part_replica, bool busy)
     const struct partition *partition =
         part_replica_partition(part_replica, part_replica->shard->map);
     if (busy || !partition || !part_replica->replica || part_replica->is_home ||
-        part_replica->pruned.generation != partition->generation)
+        part_replica->pruned.generation != partition->generation ||
+        part_replica->pruned.shrinks_until_ns || news_is_due(part_replica))
         return false;
     return !replica_leads(part_replica->replica) ||
            (partition->holders[0].node == part_replica->shard->node &&
@@ -444,10 +446,12 @@ run(struct part_replica *part_replica, char out_why[512])
             follow_rate(part_replica);
             introduce_holders(part_replica);
             split_follow_map(part_replica);
+            part_replica_follow_shrinking(part_replica);
             if (part_replica_lead(part_replica))
                 continue;
             split_tend_copy(part_replica);
             part_replica_follow_pruning(part_replica);
+            news_post(part_replica);
         }
         const struct partition *partition = part_replica_partition(part_replica, shard->map);
         bool busy = partition && (partition->moving || partition->pruning ||

@@ -9,6 +9,8 @@
 #include "replica/inspect.h"
 
 #define BARRIER_NS (250 * PARTITION_MS)
+/* A rebalancing that splits a partition again begins to do so within this time. */
+#define NEXT_SPLIT_NS (2 * PARTITION_SECOND)
 
 enum partition_contents
 partition_contents(struct partition_shard *shard, uint32_t id)
@@ -25,6 +27,23 @@ partition_contents(struct partition_shard *shard, uint32_t id)
     if (partition_is_empty(shard->map, partition))
         return PARTITION_HAS_COPIES;
     return part_replica->pruned.has_shrunk ? PARTITION_HAS_GAPS : PARTITION_HAS_OWN;
+}
+
+void
+part_replica_follow_shrinking(struct part_replica *part_replica)
+{
+    struct partition_map *map = part_replica->shard->map;
+    struct pruned *pruned = &part_replica->pruned;
+    const struct partition *partition = part_replica_partition(part_replica, map);
+    if (!partition || partition_is_child(map, partition))
+        return;
+    bool has_dropped = pruned->generation == partition->generation;
+    bool is_last = !map->rebalancing || partition_is_empty(map, partition);
+    if (partition->pruning || (map->split.pending && map->split.parent == partition->id))
+        pruned->shrinks_until_ns = skein_deadline_in(NEXT_SPLIT_NS);
+    else if (skein_now_ns() >= pruned->shrinks_until_ns || (has_dropped && is_last))
+        pruned->shrinks_until_ns = 0;
+    fence_set_shrinking(part_replica->replica, pruned->shrinks_until_ns != 0);
 }
 
 void

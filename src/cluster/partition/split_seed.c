@@ -21,6 +21,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hash_slot.h"
 #include "base/sometimes.h"
 #include "disk/explain.h"
 #include "replica/control.h"
@@ -50,6 +51,7 @@ struct seeding {
     uint8_t clusters[PARTITION_SPLIT_CHILDREN_MAX][16];
     enum seeding_state state;
     char why[512];
+    uint8_t slot_places[HASH_SLOT_COUNT]; /* one more than place_of; 0 until that is known */
 };
 
 static uint32_t
@@ -93,14 +95,25 @@ can_seed(struct partition_map *map, uint32_t node)
 
 /* A parent can have rows above its range, such as expired keys, which no child needs. */
 static uint32_t
-route(void *arg, struct bytes key)
+place_of(const struct partition_map *map, struct bytes key)
 {
-    const struct partition_map *map = arg;
     const struct partition_bound position = partition_position(map->scheme, key.data, key.count);
     for (uint32_t i = partition_child_count(map); i-- > 0;)
         if (partition_bound_compare(&partition_child_at(map, i)->start, &position) <= 0)
             return partition_map_owner(map, &position)->id == map->split.parent ? i : DIVIDE_STAYS;
     return DIVIDE_STAYS;
+}
+
+static uint32_t
+route(void *arg, struct bytes key)
+{
+    struct seeding *seeding = arg;
+    if (seeding->map->scheme != SKEIN_PARTITION_SLOTS)
+        return place_of(seeding->map, key);
+    uint8_t *known = &seeding->slot_places[hash_slot(key.data, key.count)];
+    if (*known == 0)
+        *known = (uint8_t)(place_of(seeding->map, key) + 1);
+    return *known - 1u;
 }
 
 /* ---- the seeds of this node ---- */
@@ -204,15 +217,20 @@ write_seeds(struct seeding *seeding)
 int
 seeding_open(struct seeding **out_seeding, struct part_replica *parent, struct partition_map *map)
 {
+    struct seeding *seeding = mem_zalloc(sizeof *seeding);
     const struct divide_options options = {map->split.child.id, partition_child_count(map), route,
-                                           map, source_of(map) == parent->shard->node};
-    struct divide *divide;
-    int rc = parent->replica ? divide_open(&divide, parent->replica, &options) : -SKEIN_ECLOSED;
-    if (rc < 0)
+                                           seeding, source_of(map) == parent->shard->node};
+    int rc =
+        parent->replica ? divide_open(&seeding->divide, parent->replica, &options) : -SKEIN_ECLOSED;
+    if (rc < 0) {
+        mem_free(seeding);
         return rc;
-    *out_seeding = mem_alloc(sizeof **out_seeding);
-    **out_seeding = (struct seeding){parent, parent->replica, partition_map_ref(map), divide,
-                                     .state = SEEDING_RUNNING};
+    }
+    seeding->parent = parent;
+    seeding->replica = parent->replica;
+    seeding->map = partition_map_ref(map);
+    seeding->state = SEEDING_RUNNING;
+    *out_seeding = seeding;
     return 0;
 }
 

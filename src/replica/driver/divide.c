@@ -11,6 +11,7 @@
 #include "replica/divide.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -25,12 +26,15 @@
 #include "replica/driver/offline.h"
 #include "replica/fence.h"
 #include "replica/history/folder.h"
+#include "replica/propose/write_limit.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/persist.h"
+#include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
+#include "store/lend.h"
 #include "store/watch.h"
 
 #define ALL_PARTS (DIVIDE_STAYS + 1)
@@ -42,11 +46,14 @@
 /* In one delta. A child on disk reads each old row, however small the change is. */
 #define DISK_ROWS_MAX 2048u
 #define CAUGHT_UP_BYTES ((uint64_t)256 << 10)
-#define FRUITLESS_SWEEPS_MAX 4u
+#define FRUITLESS_SWEEPS_MAX 7u
+/* No write is slowed down to avoid a shorter pause at the fence. */
+#define SHORT_PAUSE_SECONDS 0.02
+#define WRITE_RATE_MIN 256u
 #define RECLAIM_NODES 64u
-/* The history keeps no base of a larger table on disk, or of one above this part of the room. */
-#define HISTORY_TABLE_BYTES_MAX (UINT64_C(1) << 30)
-#define HISTORY_ROOM_PARTS 10u
+/* The files of tables on disk may take this part of the room, because they cannot give way before
+ * the history has them. */
+#define HISTORY_ROOM_PARTS 5u
 
 struct divide {
     struct fence_tap tap;
@@ -72,7 +79,9 @@ struct divide {
     struct store_snapshot *sweep_keys; /* NULL between sweeps */
     struct store_cursor *sweep_cursor;
     uint64_t sweep_bytes, least_sweep_bytes;
+    uint64_t sweep_begun_ns, sweep_begun_log_bytes;
     uint32_t fruitless_sweep_count;
+    bool was_sweep_short;
     uint32_t generation;           /* at the marker */
     struct store_snapshot *fenced; /* the rows at the fence, or NULL */
     bool has_ended;
@@ -142,6 +151,17 @@ release_snapshot(struct divide *divide)
     pin_end(&divide->pin);
 }
 
+/* In bytes of the log a second; 0 lifts the limit. */
+static void
+limit_writes(struct divide *divide, uint64_t rate)
+{
+    struct host *host = divide->replica->host;
+    if (host->room.split_rate == rate)
+        return;
+    host->room.split_rate = rate;
+    write_limit_tick(host, skein_now_ns());
+}
+
 /* The parent's timers go on, but nobody hears what they do to the children's keys. So the children
  * must do that themselves. */
 static void
@@ -150,6 +170,7 @@ stop_at_fence(struct divide *divide)
     read_fields(divide);
     divide->fenced = divide->table->ops->snapshot_take(divide->table);
     store_watch_stop(&divide->watch);
+    limit_writes(divide, 0);
 }
 
 static void
@@ -215,6 +236,7 @@ divide_close(struct divide *divide)
     if (!divide)
         return;
     fence_detach_tap(divide->replica, &divide->tap);
+    limit_writes(divide, 0);
     release_snapshot(divide);
     if (divide->fenced)
         divide->table->ops->snapshot_release(divide->fenced);
@@ -286,16 +308,22 @@ set_owner(struct divide *divide, const struct place *place)
                                     bytes_borrow(&(uint8_t){(uint8_t)place->part}, 1));
 }
 
-static struct place
-place_of(const struct divide *divide, struct bytes key, const struct bytes *value)
+static uint32_t
+part_of(const struct divide *divide, struct bytes key)
 {
     struct bytes by;
     enum divide_row kind = divide->ops->locate(divide->replica->machine, key, &by);
     if (kind == DIVIDE_SHARED)
-        return (struct place){ALL_PARTS};
+        return ALL_PARTS;
     if (kind == DIVIDE_OWNED)
-        return (struct place){owner_of(divide, by)};
-    struct place place = {divide->options.route(divide->options.arg, by)};
+        return owner_of(divide, by);
+    return divide->options.route(divide->options.arg, by);
+}
+
+static struct place
+place_of(const struct divide *divide, uint32_t part, struct bytes key, const struct bytes *value)
+{
+    struct place place = {part};
     if (value && divide->ops->owned_prefix)
         place.prefix_bytes = divide->ops->owned_prefix(key, *value, place.prefix);
     return place;
@@ -311,6 +339,19 @@ check_disk(const struct divide *divide)
     return disk.freeable_bytes < disk.reserve_bytes / 2 ? -ENOSPC : 0;
 }
 
+/* A seed in memory lives only until it is saved, so it borrows the row. */
+static void
+add_row(const struct divide *divide, struct replica *seed, struct bytes key, struct bytes value)
+{
+    struct store_table *table = divide->ops->table(seed->machine);
+    bool lends = store_can_lend(divide->table, table);
+    if (lends)
+        store_lend_row(divide->cursor, table);
+    divide->ops->set_row(seed->machine, key, &value);
+    if (lends)
+        store_lend_row(NULL, table);
+}
+
 /* **Returns** -SKEIN_ENOTFOUND after the last row. */
 static int
 scan_rows(struct divide *divide, struct replica *const *seeds)
@@ -324,9 +365,10 @@ scan_rows(struct divide *divide, struct replica *const *seeds)
             return rc == -SKEIN_ENOTFOUND && divide->unscanned_count ? -SKEIN_ECORRUPT : rc;
         divide->unscanned_count--;
         divide->scanned_bytes += key.count + value.count;
-        const struct place place = place_of(divide, key, &value);
-        if (place.part == DIVIDE_STAYS)
+        uint32_t part = part_of(divide, key);
+        if (part == DIVIDE_STAYS)
             continue;
+        const struct place place = place_of(divide, part, key, &value);
         if (place.prefix_bytes && (rc = set_owner(divide, &place)) < 0)
             return rc;
         /* Tables in memory share large values. One that a file lends would pin its pages. */
@@ -336,7 +378,7 @@ scan_rows(struct divide *divide, struct replica *const *seeds)
             return -SKEIN_ENOMEM;
         for (uint32_t i = 0; i < divide->options.part_count; i++)
             if (place.part == i || place.part == ALL_PARTS)
-                divide->ops->set_row(seeds[i]->machine, key, &value);
+                add_row(divide, seeds[i], key, value);
     }
     if (table->ops->disk && table->ops->disk->is_cold(table))
         table->ops->disk->warm_from(table, key, 2 * SCAN_BYTES);
@@ -404,17 +446,16 @@ write_piece(struct replica_sink *base, const void *data, size_t count)
     return rc < 0 ? rc : checkpoint_write(sink->writer, data, count);
 }
 
-/* A table on disk needs no file. But the history would soon ask for one, and a later base would
- * leave the first moments of the child out. */
+/* A table on disk needs no file. But a later base would leave the first moments of the child out
+ * of the history, and a large table gets no later one. */
 static bool
-is_file_wanted(const struct divide *divide, const struct replica *seed, uint64_t bytes)
+is_file_wanted(const struct divide *divide, const struct replica *seed)
 {
     const struct replica_options *options = &divide->replica->host->options;
     if (!persist_is_machines(seed))
         return true;
-    return options->history && options->history->is_on && bytes <= HISTORY_TABLE_BYTES_MAX &&
-           divide->scanned_bytes <=
-               account_disk(options->account).freeable_bytes / HISTORY_ROOM_PARTS;
+    return options->history && options->history->is_on &&
+           divide->scanned_bytes <= account_disk(options->account).slack_bytes / HISTORY_ROOM_PARTS;
 }
 
 int
@@ -436,7 +477,7 @@ divide_save(struct divide *divide, struct replica *seed, const struct identity *
     int rc = fence_record_child(seed->sessions->table, FENCE_CHILD_CONSISTENT);
     if (rc == 0 && persist_is_machines(seed))
         rc = persist_take(seed, &info);
-    if (rc < 0 || !is_file_wanted(divide, seed, stats.data_bytes) ||
+    if (rc < 0 || !is_file_wanted(divide, seed) ||
         (rc = checkpoint_create(&sink.writer, seed->dir, &info)) < 0)
         return rc;
     rc = sessions_save(seed->sessions, seed->host->options.machine_ops, seed->machine, &sink.base);
@@ -514,11 +555,47 @@ collect_row(struct divide *divide, struct bytes key)
     bool exists = rc == 0;
     if (!exists && mutation_on(MUTATION_SPLIT_KEEPS_REMOVED))
         return 0;
-    const struct place place = place_of(divide, key, exists ? &value : NULL);
+    const struct place place = place_of(divide, part_of(divide, key), key, exists ? &value : NULL);
     rc = add_step(divide, place.part, exists ? DELTA_PUT : DELTA_REMOVE, key, value);
     bytes_unref(&value);
     divide->sweep_bytes += ROW_COST_BYTES;
     return rc == 0 && place.prefix_bytes ? follow_owner(divide, &place) : rc;
+}
+
+/* Requests would wait at the fence for as long as this sweep took. So writes get half of the rate
+ * that they had during it, or half of the sweep's own if that is less. */
+static void
+slow_writes_down(struct divide *divide)
+{
+    const struct replica *replica = divide->replica;
+    uint64_t logged_bytes = replica->checkpoint.log_bytes - divide->sweep_begun_log_bytes;
+    double seconds = (double)(skein_now_ns() - divide->sweep_begun_ns) / 1e9;
+    if (divide->fenced || logged_bytes == 0 || seconds < SHORT_PAUSE_SECONDS)
+        return;
+    double bytes = (double)amount_min(logged_bytes, divide->sweep_bytes);
+    uint64_t rate = (uint64_t)(bytes / seconds / 2);
+    /* If half was not enough, short commands change large rows. */
+    if (replica->host->room.split_rate)
+        rate = amount_min(rate, replica->host->room.split_rate / 4);
+    rate = amount_max(rate, WRITE_RATE_MIN);
+    replica_log(replica, OBS_INFO, "writes are slowed down, so that a split can catch up",
+                "bytes_per_second=%" PRIu64, rate);
+    limit_writes(divide, rate);
+}
+
+static void
+judge_sweep(struct divide *divide)
+{
+    divide->was_sweep_short = divide->sweep_bytes <= CAUGHT_UP_BYTES;
+    if (divide->was_sweep_short)
+        return;
+    if (divide->sweep_bytes < divide->least_sweep_bytes / 4 * 3) {
+        divide->least_sweep_bytes = divide->sweep_bytes;
+        return;
+    }
+    /* The sweep after a new limit still has the rows that were written before it. */
+    if (divide->fruitless_sweep_count++ % 2 == 0)
+        slow_writes_down(divide);
 }
 
 static int
@@ -533,6 +610,9 @@ sweep(struct divide *divide)
     struct bytes key, unused;
     int rc;
     if (!divide->sweep_keys) {
+        divide->was_sweep_short = false;
+        divide->sweep_begun_ns = skein_now_ns();
+        divide->sweep_begun_log_bytes = divide->replica->checkpoint.log_bytes;
         divide->sweep_keys = changed->ops->snapshot_take(changed);
         divide->sweep_cursor = changed->ops->cursor_open(changed, divide->sweep_keys, "", 0);
     }
@@ -544,10 +624,7 @@ sweep(struct divide *divide)
             return rc;
     }
     end_sweep(divide);
-    if (divide->sweep_bytes < divide->least_sweep_bytes / 8 * 7)
-        divide->least_sweep_bytes = divide->sweep_bytes;
-    else
-        divide->fruitless_sweep_count++;
+    judge_sweep(divide);
     divide->sweep_bytes = 0;
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
@@ -555,8 +632,7 @@ sweep(struct divide *divide)
 bool
 divide_has_caught_up(const struct divide *divide)
 {
-    return divide->least_sweep_bytes <= CAUGHT_UP_BYTES ||
-           divide->fruitless_sweep_count >= FRUITLESS_SWEEPS_MAX;
+    return divide->was_sweep_short || divide->fruitless_sweep_count >= FRUITLESS_SWEEPS_MAX;
 }
 
 static int

@@ -39,7 +39,9 @@ own_rate(struct host *host, uint64_t now_ns)
                  cause->what, cause->is_of_disk ? "disk" : "memory", least,
                  amount_less(cause->allowed_bytes, cause->pinned_bytes));
     }
-    return least;
+    if (least == 0 || host->room.split_rate == 0)
+        return amount_max(least, host->room.split_rate);
+    return amount_min(least, host->room.split_rate);
 }
 
 /* **Returns** whether the peers are to be told. */

@@ -6,8 +6,9 @@
 #include <stdint.h>
 
 /*
- * Slows writes down while background work on a voter is running out of room (state/room.h). Each
- * node asks for a rate in its status messages, and a leader keeps to the lowest.
+ * Slows writes down while background work on a voter is running out of room (state/room.h), or
+ * while they outrun a split. Each node asks for a rate in its status messages, and a leader keeps
+ * to the lowest.
  *
  * It admits all writes that wait, and then none until the rate has paid for them. That pause is
  * bounded, so a write is late but never fails for it. Reads are not held.

@@ -48,8 +48,8 @@ open_newest(struct replica *replica, struct replica_backup_file *out_file)
 
 /* A machine that persists itself has no use for the file. Whoever else waits for one asks again.
  * Any other machine's checkpoint goes on, because it shortens the log. */
-static void
-abandon(struct replica *replica)
+void
+replica_backup_abandon(struct replica *replica)
 {
     if (!persist_is_machines(replica))
         return;
@@ -88,7 +88,7 @@ replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline
         uint64_t failures = replica->checkpoint.failures;
         rc = skein_wait(&replica->checkpoint.ended, deadline_ns);
         if (rc == -SKEIN_ECANCELED)
-            abandon(replica);
+            replica_backup_abandon(replica);
         if (rc == 0 && replica->checkpoint.failures > failures && persist_is_machines(replica))
             rc = replica->checkpoint.failure == -ENOSPC ? -ENOSPC : 0;
         if (rc < 0)
@@ -150,7 +150,7 @@ replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
     while (rc == 0 && checkpoint->busy)
         rc = skein_wait(&checkpoint->ended, deadline_ns);
     if (rc == -SKEIN_ECANCELED)
-        abandon(replica);
+        replica_backup_abandon(replica);
     if (rc == 0 && checkpoint->file_index != checkpoint->claimed_index) {
         /* Either the write failed, or a snapshot from the leader has replaced the state. */
         sometimes_if(!checkpoint->failure, "backup.overtaken_by_snapshot");

@@ -40,6 +40,8 @@ int replica_backup(struct replica *replica, uint64_t deadline_ns,
  * applied. */
 int replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline_ns,
                          struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
+/* replica_backup_abandon - the caller has timed out, and will not ask again. */
+void replica_backup_abandon(struct replica *replica);
 
 /* replica_backup in steps, for a consistent snapshot of several Raft groups. The first three
  * suspend. They return as replica_backup, or -SKEIN_EBUSY if a snapshot from the leader

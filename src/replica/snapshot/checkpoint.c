@@ -424,6 +424,7 @@ take_turn(struct replica *replica)
     /* A failure is not fatal, because the log still has every entry. */
     if (!replica->host->ending && replica->quarantine.cause == QUARANTINE_NONE)
         note_outcome(replica, rc);
+    skein_wake_all(&replica->host->schedule.awakened); /* a dormant partition reports it too */
     if (rc < 0 && !replica->host->ending)
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     replica->checkpoint.busy = false;

@@ -68,6 +68,17 @@ obsolete_bytes(const struct replica *replica)
     return amount_less(replica->checkpoint.file_bytes + log_bytes, replica->room.state_bytes);
 }
 
+/* One checkpoint after the last of several splits will do, if a start has room to load the dropped
+ * keys and the next children do not need their disk space. */
+static bool
+awaits_last_split(const struct replica *replica)
+{
+    struct account *account = replica->host->options.account;
+    return replica->fence.is_shrinking &&
+           obsolete_bytes(replica) + replica->room.state_bytes < account_memory_room(account) &&
+           replica->room.state_bytes < account_disk(account).slack_bytes / 4;
+}
+
 /* A checkpoint of a log that is mostly live data would only move that data. */
 static bool
 can_wait(const struct replica *replica, uint64_t log_bytes)
@@ -88,7 +99,7 @@ can_wait(const struct replica *replica, uint64_t log_bytes)
     if (log_bytes >= amount_max(REPLAY_FACTOR * least, file_bytes) ||
         log_bytes >= room_share_of(replica, account_memory_room(options->account)) / 2)
         return false;
-    return obsolete_bytes(replica) < replica->room.state_bytes / 2;
+    return obsolete_bytes(replica) < replica->room.state_bytes / 2 || awaits_last_split(replica);
 }
 
 /* It is due early once the obsolete bytes have taken half of the room that there was for them. Less
@@ -116,11 +127,22 @@ is_log_long(const struct replica *replica)
 void
 fence_note_pruned(struct replica *replica)
 {
+    replica->fence.has_pruned = false;
     if (persist_is_machines(replica))
         replica->checkpoint.persist_wanted = true;
+    else if (awaits_last_split(replica))
+        replica->fence.has_pruned = true;
     else if (obsolete_bytes(replica) >= amount_max(replica->room.state_bytes, SHARE_BYTES_MIN))
         replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
+}
+
+void
+fence_set_shrinking(struct replica *replica, bool is_shrinking)
+{
+    replica->fence.is_shrinking = is_shrinking;
+    if (replica->fence.has_pruned && !awaits_last_split(replica))
+        fence_note_pruned(replica);
 }
 
 bool

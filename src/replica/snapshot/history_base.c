@@ -41,6 +41,14 @@ table_bytes(const struct replica *replica)
     return bytes;
 }
 
+/* Dropping a child's keys changes every page of a table on disk. While a file is being written
+ * from it no page is reused, so the table would fill the disk. */
+static bool
+yields_to_split(const struct replica *replica, const struct history_base_order *order)
+{
+    return replica->fence.is_shrinking && persist_is_machines(replica) && !order->is_lent;
+}
+
 /* So that no checkpoint is written in vain. */
 static int
 check_fit(const struct replica *replica, const struct history_base_order *order, uint64_t index_min)
@@ -55,7 +63,9 @@ check_fit(const struct replica *replica, const struct history_base_order *order,
     }
     if (needs_file && replica->room.is_measured)
         bytes = replica->room.state_bytes;
-    return bytes <= order->bytes_max ? 0 : -SKEIN_ETOOBIG;
+    if (bytes > order->bytes_max)
+        return -SKEIN_ETOOBIG;
+    return needs_file && yields_to_split(replica, order) ? -SKEIN_EAGAIN : 0;
 }
 
 static int
@@ -157,6 +167,15 @@ store(const struct replica *replica, const struct replica_backup_file *file,
     return rc;
 }
 
+/* Whether a split's child has begun with the state at @index. It may have recorded nothing yet. */
+static bool
+is_first_state(const struct replica *replica, uint64_t index)
+{
+    if (replica->recorder.run == 0)
+        return replica->fence.is_disposable;
+    return replica->fence.least_generation > 0 && index == replica->recorder.run;
+}
+
 static int
 store_checkpoint(struct replica *replica, const struct history_base_order *order,
                  uint64_t index_min, struct history_name *name)
@@ -171,13 +190,16 @@ store_checkpoint(struct replica *replica, const struct history_base_order *order
         rc = replica_backup_since(replica, index_min, skein_deadline_in(LOOK_NS), &file);
         if (rc == -SKEIN_ETIMEDOUT && (replica->checkpoint.failure || replica_is_halted(replica)))
             rc = -SKEIN_EAGAIN; /* the other replicas must not wait for this one */
+        if (rc == -SKEIN_ETIMEDOUT && yields_to_split(replica, order)) {
+            replica_backup_abandon(replica);
+            rc = -SKEIN_EAGAIN;
+        }
     }
     if (rc < 0)
         return rc;
     name->index = file.index;
     name->kept_ms = skein_wall_ns() / MS_NS;
-    if (!order->is_lent && !order->has_base && replica->fence.least_generation > 0 &&
-        file.index == replica->recorder.run)
+    if (!order->is_lent && !order->has_base && is_first_state(replica, file.index))
         name->kind = HISTORY_FILE_FIRST_BASE;
     rc = file.bytes > order->bytes_max ? -SKEIN_ETOOBIG : read_time(&file, &name->time_ms);
     if (rc == 0 && (!may_link(replica) || link_checkpoint(replica, name) < 0))

@@ -113,6 +113,8 @@ struct fence {
     /* Below this generation the group is the copy in a split, and takes no writes of its own. */
     uint32_t least_generation;
     bool is_disposable; /* see fence_set_disposable */
+    bool is_shrinking;  /* see fence_set_shrinking */
+    bool has_pruned;    /* and has put off the checkpoint that would free the keys */
     struct fence_tap *tap;
     struct fence_guard *guard;
     struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */

@@ -103,6 +103,7 @@ struct host_room {
     struct skein_list pins;
     /* In bytes a second; 0: no limit. What this node asks for, and the least of all voters. */
     uint64_t own_rate, rate;
+    uint64_t split_rate; /* what the source of a split asks for, so that its deltas catch up */
     uint64_t next_log_ns;
 };
 

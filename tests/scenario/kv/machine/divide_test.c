@@ -252,9 +252,9 @@ split_once(bool is_outrun)
         EXPECT(count < 100);
     divide_close(f.divide);
     compare();
-    close_replica(f.parent, &f.rig);
     for (uint32_t i = 0; i < CHILD_COUNT; i++)
         close_replica(f.children[i], &f.rigs[i]);
+    close_replica(f.parent, &f.rig);
 }
 
 HOST_SCENARIO(divide_under_writes)
