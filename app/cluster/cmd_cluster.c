@@ -83,7 +83,7 @@ static const struct flags_row rows[] = {
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, learner)},
     {"reserve", NULL, NULL,
      "can-stop: after a yes, the cluster counts the node as lost until it has restarted and caught "
-     "up, so that nobody else takes the same spare.",
+     "up, so that nobody stops a second node meanwhile.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, reserve)},
     {"reserve-seconds", "N", "600",
      "can-stop and restart: the reservation ends after this time at the latest.",
