@@ -114,7 +114,9 @@ memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct
     struct memtable *table = memtable_of(base);
     struct memtable_place place;
     memtable_reclaim_step(table);
-    const struct record *record = memtable_find(table, key, key_bytes, false, &place);
+    const struct record *record = memtable_is_page(table, key, key_bytes)
+                                      ? memtable_find_page(table, key, key_bytes)
+                                      : memtable_find(table, key, key_bytes, false, &place);
     if (!record)
         return -SKEIN_ENOTFOUND;
     *out_value =

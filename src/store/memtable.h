@@ -37,6 +37,9 @@ struct memtable_shortcuts {
     struct record **slots; /* each is NULL or a large record that has not been freed */
     size_t slot_count, used_count;
     size_t last; /* the slot of the latest peek */
+    /* Of the latest key that got one. */
+    size_t key_bytes;
+    uint8_t first_byte;
 };
 
 struct memtable {
@@ -94,6 +97,14 @@ memtable_has_one_version(const struct memtable *table)
     return table->snapshot_count == 0 && table->cursor_count == 0 && !table->pending;
 }
 
+/* memtable_is_page - a guess, for speed: @key looks like those that have shortcuts. */
+static inline bool
+memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_bytes)
+{
+    return key_bytes == table->shortcuts.key_bytes && key_bytes > 0 &&
+           key[0] == table->shortcuts.first_byte;
+}
+
 /* The tree's changes (store/memtable_change.c). */
 /* memtable_own - the node behind @slot, which is cloned if another version shares it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
@@ -110,6 +121,8 @@ struct record *memtable_find(struct memtable *table, const void *key, size_t key
                              bool is_page, struct memtable_place *out_place);
 uint8_t *memtable_peek(struct store_table *base, const void *key, size_t key_bytes,
                        size_t *out_value_bytes);
+/* memtable_find_page - as memtable_find, if memtable_is_page. */
+struct record *memtable_find_page(struct memtable *table, const void *key, size_t key_bytes);
 /* memtable_last_peeked - the owned record of @key, if the latest peek was at it; else NULL. */
 struct record *memtable_last_peeked(const struct memtable *table, const void *key,
                                     size_t key_bytes);

@@ -4,6 +4,8 @@
 #include "store/lend.h"
 #include "store/memtable.h"
 
+#define AHEAD_COUNT 8u
+
 struct store_cursor {
     struct memtable *table;
     struct node *root; /* of a snapshot: referenced; NULL: the current version */
@@ -122,6 +124,30 @@ next_leaf(struct store_cursor *cursor)
     return false;
 }
 
+/* Records lie anywhere: a later one comes into the cache while the caller is at entry @at. */
+static inline __attribute__((always_inline)) void
+prefetch_ahead(const struct store_cursor *cursor, const struct node *leaf, size_t at)
+{
+    /* Each line costs memory bandwidth, and neighbours tend to have one size. */
+    const struct record *own = node_records(leaf)[at];
+    size_t ahead = at + AHEAD_COUNT, bytes = (size_t)2 * MEM_LINE_BYTES;
+    if (record_is_packed(own))
+        bytes = sizeof(*own) + own->key_bytes + own->stored_bytes;
+    if (ahead < leaf->count)
+        mem_prefetch(node_records(leaf)[ahead], bytes);
+    if (cursor->depth == 0)
+        return;
+    const struct node *branch = cursor->nodes[cursor->depth - 1];
+    size_t next_at = cursor->at[cursor->depth - 1] + 1;
+    if (next_at == branch->count)
+        return;
+    const struct node *next = node_children(branch)[next_at];
+    if (at == 0)
+        mem_prefetch(next, NODE_LEAF_BYTES_MAX);
+    else if (ahead >= leaf->count && ahead - leaf->count < next->count)
+        mem_prefetch(node_records(next)[ahead - leaf->count], bytes);
+}
+
 int
 memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
@@ -134,9 +160,7 @@ memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct 
     }
     size_t at = cursor->at[cursor->depth]++;
     const struct record *record = node_records(leaf)[at];
-    /* Records lie anywhere: a later one comes into the cache while the caller is at this one. */
-    if (at + 4 < leaf->count)
-        record_prefetch(node_records(leaf)[at + 4]);
+    prefetch_ahead(cursor, leaf, at);
     /* Field by field, because a struct that passes through the stack stalls on its own stores. */
     out_key->buf = out_value->buf = NULL;
     out_key->data = record_key(record);

@@ -14,15 +14,17 @@
 #define HINTED_KEY_COUNT_MIN 1024
 #define HINTED_BYTES_MIN (256u << 10)
 
+/* With @back 1, of the key whose last bytes have the previous number. */
 static inline struct memtable_hint *
-hint_of(const struct memtable *table, const uint8_t *key, size_t key_bytes, uint16_t *out_tag)
+hint_of(const struct memtable *table, const uint8_t *key, size_t key_bytes, unsigned back,
+        uint16_t *out_tag)
 {
     uint64_t first = key_bytes, last = 0;
     if (key_bytes >= 8) {
         first = wire_load(key, 8);
         last = wire_load(key + key_bytes - 8, 8);
     }
-    uint64_t hash = (first * UINT64_C(0x9e3779b97f4a7c15)) ^ __builtin_bswap64(last);
+    uint64_t hash = (first * UINT64_C(0x9e3779b97f4a7c15)) ^ (__builtin_bswap64(last) - back);
     hash *= UINT64_C(0x9e3779b97f4a7c15);
     *out_tag = (uint16_t)(hash >> 32);
     return &table->hints[hash >> (64 - HINT_BITS)];
@@ -51,7 +53,7 @@ prefetch_page(const struct record *record)
         __builtin_prefetch((const uint8_t *)record + at);
 }
 
-static inline bool
+static inline __attribute__((always_inline)) bool
 follow(struct memtable *table, struct memtable_hint *hint, const uint8_t *key, size_t key_bytes,
        bool is_page, struct memtable_place *out_place)
 {
@@ -95,14 +97,38 @@ memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
 {
     if (!has_hints(table))
         return;
-    struct memtable_hint *hint = hint_of(table, key, key_bytes, &path.tag);
+    struct memtable_hint *hint = hint_of(table, key, key_bytes, 0, &path.tag);
     *hint = path;
+}
+
+/* Pages are copied and removed in the order of their numbers, and new ones often end the table. */
+static __attribute__((noinline)) bool
+follow_previous(struct memtable *table, const void *key, size_t key_bytes,
+                struct memtable_place *out_place)
+{
+    uint16_t tag;
+    struct memtable_hint path = *hint_of(table, key, key_bytes, 1, &tag);
+    if (path.tag != tag)
+        return false;
+    out_place->leaf = NULL;
+    if (!follow(table, &path, key, key_bytes, false, out_place)) {
+        const struct node *last = table->root;
+        while (!last->is_leaf)
+            last = node_children(last)[last->count - 1];
+        if (!out_place->leaf || *out_place->leaf != last || out_place->at == 0)
+            return false;
+    }
+    memtable_suggest(table, key, key_bytes, path);
+    return true;
 }
 
 static __attribute__((noinline)) struct record *
 search(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
        struct memtable_place *out_place)
 {
+    if (memtable_is_page(table, key, key_bytes) && table->hints &&
+        follow_previous(table, key, key_bytes, out_place))
+        return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
     struct memtable_hint taken = {0};
     struct node **slot = &table->root, *node = *slot;
     uint32_t refs = node->refs;
@@ -142,7 +168,7 @@ memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is
 {
     if (table->hints) {
         uint16_t tag;
-        struct memtable_hint *hint = hint_of(table, key, key_bytes, &tag);
+        struct memtable_hint *hint = hint_of(table, key, key_bytes, 0, &tag);
         if (hint->tag == tag && follow(table, hint, key, key_bytes, is_page, out_place))
             return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
     }
@@ -153,7 +179,7 @@ memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is
  * A write to a collection peeks at one page on each level of its tree. A *shortcut* leads from such
  * a key straight to its record. It is dropped only when the record is freed, so it counts only
  * while there is no other version: every record is then the current one of its key, and nothing
- * shares it.
+ * shares it. Reads of pages use the shortcuts too.
  */
 
 /* Pages are numbered in the last bytes of their keys, so those of one collection do not collide. */
@@ -165,6 +191,12 @@ shortcut_of(const struct memtable_shortcuts *shortcuts, const uint8_t *key, size
     return (base + last) & (shortcuts->slot_count - 1);
 }
 
+static bool
+is_crowded(const struct memtable_shortcuts *shortcuts)
+{
+    return shortcuts->used_count >= shortcuts->slot_count / 4 * 3;
+}
+
 void
 memtable_remember(struct memtable *table, struct record *record)
 {
@@ -172,7 +204,7 @@ memtable_remember(struct memtable *table, struct record *record)
     if (record_is_packed(record) || table->lender)
         return;
     /* A larger array starts empty, because moving the entries would stall the shard. */
-    if (shortcuts->used_count >= shortcuts->slot_count / 4 * 3) {
+    if (is_crowded(shortcuts)) {
         size_t count = shortcuts->slots ? 2 * shortcuts->slot_count : SHORTCUT_COUNT_MIN;
         mem_free(shortcuts->slots);
         *shortcuts =
@@ -182,6 +214,28 @@ memtable_remember(struct memtable *table, struct record *record)
     shortcuts->used_count += !shortcuts->slots[shortcuts->last];
     shortcuts->slots[shortcuts->last] = record;
     record_large(record)->has_shortcut = true;
+    shortcuts->key_bytes = record_key_bytes(record);
+    if (shortcuts->key_bytes > 0)
+        shortcuts->first_byte = record_key(record)[0];
+}
+
+struct record *
+memtable_find_page(struct memtable *table, const void *key, size_t key_bytes)
+{
+    struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    struct memtable_place place;
+    if (!memtable_has_one_version(table))
+        return memtable_find(table, key, key_bytes, true, &place);
+    struct record *record = shortcuts->slots[shortcut_of(shortcuts, key, key_bytes)];
+    if (record) {
+        prefetch_page(record);
+        if (has_key(record, key, key_bytes))
+            return record;
+    }
+    record = memtable_find(table, key, key_bytes, true, &place);
+    if (record && !is_crowded(shortcuts)) /* a read allocates nothing */
+        memtable_remember(table, record);
+    return record;
 }
 
 void

@@ -310,6 +310,42 @@ expect_pages(struct store_table *table, uint64_t count, uint8_t fill)
         assert_int_equal(peek_page(table, i % count), fill);
 }
 
+/* Runs of neighbouring pages come and go, with and without an older version. */
+static void
+test_runs_of_pages_agree_with_a_model(void **state)
+{
+    enum { COUNT = 3000 };
+    struct store_table *table = open_table();
+    struct store_snapshot *snapshot = NULL;
+    uint8_t fills[COUNT] = {0}, text[400];
+    for (uint64_t run = 1; run < 250; run++) {
+        uint64_t first = run * 7919 % COUNT;
+        memset(text, (int)run, sizeof(text));
+        for (uint64_t i = first; i < first + run * 3 && i < COUNT; i++) {
+            uint64_t key = __builtin_bswap64(i);
+            if (run % 3 == 0)
+                assert_int_equal(table->ops->remove(table, &key, 8) == 0, fills[i] != 0);
+            else
+                assert_int_equal(table->ops->put(table, &key, 8, bytes_borrow(text, sizeof(text))),
+                                 0);
+            fills[i] = run % 3 == 0 ? 0 : text[0];
+            (void)peek_page(table, i);
+        }
+        if (snapshot)
+            table->ops->snapshot_release(snapshot);
+        snapshot = run % 4 == 0 ? table->ops->snapshot_take(table) : NULL;
+        for (uint64_t i = 0; i < COUNT; i++) {
+            uint64_t key = __builtin_bswap64(i);
+            struct bytes value = {0};
+            int rc = snapshot && i % 2 ? table->ops->snapshot_get(snapshot, &key, 8, &value)
+                                       : table->ops->get(table, &key, 8, &value);
+            assert_int_equal(rc == 0 ? value.data[0] : 0, fills[i]);
+            bytes_unref(&value);
+        }
+    }
+    table->ops->close(table);
+}
+
 static void
 test_shortcuts_lead_only_to_current_records(void **state)
 {
@@ -486,6 +522,7 @@ main(void)
         cmocka_unit_test(test_record_in_more_versions_than_its_count_holds),
         cmocka_unit_test(test_sparse_slabs_are_given_back),
         cmocka_unit_test(test_peek_lends_only_what_nobody_shares),
+        cmocka_unit_test(test_runs_of_pages_agree_with_a_model),
         cmocka_unit_test(test_shortcuts_lead_only_to_current_records),
         cmocka_unit_test(test_lent_rows_are_shared_and_keep_their_values),
     };

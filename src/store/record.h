@@ -129,8 +129,9 @@ record_unpack(const struct record *record, uint8_t to[RECORD_UNPACKED_BYTES])
     return (size_t)record->zero_bytes + record->stored_bytes;
 }
 
-/* record_prefetch - its head, the key, and a small value or its beginning. */
-static inline void
+/* record_prefetch - its head, the key, and a small value or its beginning. Unless it is inlined,
+ * GCC takes it for a function without effect and drops the call. */
+static inline __attribute__((always_inline)) void
 record_prefetch(const struct record *record)
 {
     mem_prefetch(record_buf(record), (size_t)3 * MEM_LINE_BYTES);
