@@ -96,7 +96,8 @@ kv_field_set_expiry(struct kv_object *hash, struct kv_arg name, uint64_t expiry_
     if (hash->keys->failure)
         return;
     hash->expiring_count = hash->expiring_count + (expiry_ms != 0) - (old_ms != 0);
-    hash->first_expiry_ms = first_field(hash, NULL);
+    if (old_ms == hash->first_expiry_ms || (expiry_ms && expiry_ms < hash->first_expiry_ms))
+        hash->first_expiry_ms = first_field(hash, NULL);
 }
 
 bool

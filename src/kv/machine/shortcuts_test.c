@@ -182,12 +182,45 @@ seeking_near(void **state)
     assert_int_equal(owner.failure, 0);
 }
 
+/* Many keys are prefixes of others, or differ only in a late byte. */
+static void
+seeking_among_similar_keys(void **state)
+{
+    enum { COUNT = 1500, BYTES_MAX = 44 };
+    static uint8_t texts[COUNT][BYTES_MAX];
+    static struct kv_arg stored[COUNT];
+    struct keyspace *keys = kv_keyspace_open_scratch(), owner = {0};
+    struct kv_object tree;
+    kv_object_create(&tree, keys, (struct kv_arg){0}, KV_STREAM);
+    for (size_t i = 0, count = 0; i < COUNT; i++) {
+        struct kv_arg key = {memset(texts[i], i % 2 ? 0 : 20, BYTES_MAX),
+                             prng_below(&prng, BYTES_MAX)};
+        texts[i][prng_below(&prng, BYTES_MAX)] = (uint8_t)(prng_below(&prng, 3) * 100);
+        size_t rank = 0;
+        bool is_new = true;
+        for (const struct kv_arg *other = stored; other < stored + count; other++) {
+            int order =
+                memcmp(other->data, key.data, other->count < key.count ? other->count : key.count);
+            rank += order < 0 || (order == 0 && other->count < key.count);
+            is_new &= order != 0 || other->count != key.count;
+        }
+        assert_int_equal(kv_tree_rank(&tree, key), rank);
+        assert_int_equal(kv_tree_put(&tree, key, (struct kv_arg){texts[0], i % 5}), is_new);
+        if (is_new)
+            stored[count++] = key;
+    }
+    kv_object_abandon(&tree);
+    kv_keyspace_close_scratch(keys, &owner);
+    assert_int_equal(owner.failure, 0);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(bitmaps), cmocka_unit_test(registers),
-                                       cmocka_unit_test(doubles), cmocka_unit_test(circles),
-                                       cmocka_unit_test(seeking_near)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(bitmaps),      cmocka_unit_test(registers),
+        cmocka_unit_test(doubles),      cmocka_unit_test(circles),
+        cmocka_unit_test(seeking_near), cmocka_unit_test(seeking_among_similar_keys)};
     prng_init(&prng, 1);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

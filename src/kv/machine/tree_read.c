@@ -17,6 +17,11 @@ compare(struct kv_arg a, struct kv_arg b)
         if (order)
             return order;
         at = common;
+    } else if (at > 0) { /* the last word overlaps bytes that are equal */
+        uint64_t x = wire_load(a.data + common - 8, 8), y = wire_load(b.data + common - 8, 8);
+        if (x != y)
+            return __builtin_bswap64(x) < __builtin_bswap64(y) ? -1 : 1;
+        at = common;
     }
     for (; at < common; at++)
         if (a.data[at] != b.data[at])
@@ -213,14 +218,31 @@ head_at(const uint8_t *entry)
     return __builtin_bswap64(wire_load(entry + 2, 8));
 }
 
+/* The keys of pending entries and of expiries share their heads, so further words are compared in
+ * the same way. False may also mean that the page's @end is too near to tell. */
+static inline __attribute__((always_inline)) bool
+is_below(const uint8_t *entry, const uint8_t *end, struct kv_arg key, uint64_t head)
+{
+    if (__builtin_expect(head_at(entry) < head, 1))
+        return true;
+    if (head_at(entry) > head || key.count <= 8 || (size_t)(end - entry) < 2 + key.count)
+        return false;
+    size_t at = 8, last = key.count - 8;
+    while (at < last && wire_load(entry + 2 + at, 8) == wire_load(key.data + at, 8))
+        at += 8;
+    if (at > last)
+        at = last;
+    return head_at(entry + at) < kv_load_big_endian(key.data + at, 8);
+}
+
 /* Returns the offset of a link that is the first or is below the key, given that the page
  * has an intact first link that ends at @second. Adds the entries before it to *@rank, if given. */
 static inline __attribute__((always_inline)) size_t
-skip_links(struct kv_arg page, size_t second, uint64_t head, uint64_t *rank)
+skip_links(struct kv_arg page, size_t second, struct kv_arg key, uint64_t head, uint64_t *rank)
 {
     const uint8_t *last = page.data, *at = page.data + second, *end = page.data + page.count;
     for (const uint8_t *limit = end - HEAD_END; at <= limit;) {
-        if ((wire_load(at, 2) & 0xff80) != PAGE_LINK_BYTES << 8 || head_at(at) >= head)
+        if ((wire_load(at, 2) & 0xff80) != PAGE_LINK_BYTES << 8 || !is_below(at, end, key, head))
             break;
         if (rank)
             *rank += wire_load(at - 8, 8) >> 16;
@@ -232,19 +254,20 @@ skip_links(struct kv_arg page, size_t second, uint64_t head, uint64_t *rank)
 
 /* Returns an offset before which all entries of the leaf are below the key, and counts them. */
 static inline __attribute__((always_inline)) size_t
-skip_entries(struct kv_arg page, uint64_t head, uint64_t *rank)
+skip_entries(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank)
 {
+    const uint8_t *end = page.data + page.count;
     size_t at = 0;
     /* Entries often have one size. The next one's place then does not wait for this one's load. */
     uint64_t sizes = page.count >= HEAD_END ? wire_load(page.data, 2) : 0x8080;
     size_t step = 2 + (sizes & 0xff) + (sizes >> 8);
     while (!(sizes & 0x8080) && at + HEAD_END <= page.count &&
-           wire_load(page.data + at, 2) == sizes && head_at(page.data + at) < head) {
+           wire_load(page.data + at, 2) == sizes && is_below(page.data + at, end, key, head)) {
         at += step;
         ++*rank;
     }
     while (at + HEAD_END <= page.count && !(wire_load(page.data + at, 2) & 0x8080) &&
-           head_at(page.data + at) < head) {
+           is_below(page.data + at, end, key, head)) {
         at += 2 + (size_t)page.data[at] + page.data[at + 1];
         ++*rank;
     }
@@ -269,7 +292,7 @@ find_link(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank, 
 {
     struct tree_entry entry;
     size_t at = 0, next = page_read_link(page, 0, out_link), end;
-    if (next && (at = skip_links(page, next, head, rank)))
+    if (next && (at = skip_links(page, next, key, head, rank)))
         next = page_read_link(page, at, out_link);
     while (next && (end = page_read_link(page, next, &entry)) && compare(entry.key, key) <= 0) {
         if (rank)
@@ -288,7 +311,7 @@ find_entry(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *rank,
            struct kv_arg *out_value)
 {
     struct tree_entry entry;
-    size_t at = skip_entries(page, head, rank);
+    size_t at = skip_entries(page, key, head, rank);
     int order = -1;
     for (size_t end; (end = page_read(page, at, &entry)) && (order = compare(entry.key, key)) < 0;
          at = end)
@@ -382,13 +405,22 @@ kv_tree_search(struct tree_cursor *cursor, struct kv_object *object, size_t skip
                struct kv_arg wanted, struct tree_entry *out_entry)
 {
     struct tree_level *level = begin(cursor, object, false);
-    for (size_t end; (end = page_read(object->root, level->at, out_entry)); level->at = end) {
-        if (out_entry->key.count == skip + wanted.count &&
-            compare((struct kv_arg){out_entry->key.data + skip, wanted.count}, wanted) == 0)
-            return true;
-        cursor->rank++;
+    struct kv_arg root = object->root;
+    struct tree_entry entry;
+    size_t at = 0, rank = 0, end;
+    for (; (end = page_read(root, at, &entry)); at = end, rank++) {
+        /* Names often begin alike, and seldom end so. */
+        if (entry.key.count == skip + wanted.count &&
+            (wanted.count == 0 ||
+             (entry.key.data[entry.key.count - 1] == wanted.data[wanted.count - 1] &&
+              compare((struct kv_arg){entry.key.data + skip, wanted.count}, wanted) == 0))) {
+            *out_entry = entry;
+            break;
+        }
     }
-    return false;
+    level->at = at;
+    cursor->rank = rank;
+    return end != 0;
 }
 
 uint64_t

@@ -73,7 +73,9 @@ find_cut(struct kv_arg page, bool is_leaf, enum cut cut, struct kv_arg *out_key)
     size_t total = 0, index = 0, part_min = is_leaf ? 1 : 2, end;
     if (page.count <= TREE_PAGE_BYTES)
         return 0;
-    for (size_t at = 0; (at = page_read(page, at, &entry));)
+    /* A cut at the front only needs to know that both parts get enough entries. */
+    size_t total_max = cut == CUT_AFTER_FIRST ? 2 * part_min : SIZE_MAX;
+    for (size_t at = 0; total < total_max && (at = page_read(page, at, &entry));)
         total++;
     if (total < 2 * part_min)
         return 0;
@@ -93,7 +95,8 @@ count_entries(struct kv_arg page, bool is_leaf)
 {
     struct tree_entry entry;
     uint64_t count = 0;
-    for (size_t at = 0; (at = (is_leaf ? page_read : page_read_link)(page, at, &entry));)
+    for (size_t at = 0;
+         (at = is_leaf ? page_read(page, at, &entry) : page_read_link(page, at, &entry));)
         count += is_leaf ? 1 : page_link_count(&entry);
     return count;
 }

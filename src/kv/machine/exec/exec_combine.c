@@ -170,7 +170,9 @@ add(struct combination *job, struct kv_arg member, double score)
     job->count++;
     if (!job->result || (job->may_stream && stream(job, member)))
         return;
-    if (job->type == KV_ZSET && job->operation == UNION && kv_zset_score(job->result, member, &old))
+    /* The members of the first source are all new. */
+    if (job->type == KV_ZSET && job->operation == UNION && job->count > job->sources[0].size &&
+        kv_zset_score(job->result, member, &old))
         score = aggregate(job->aggregate, old, score);
     bool is_new = job->type == KV_SET ? kv_map_put(job->result, member, (struct kv_arg){0})
                                       : kv_zset_put(job->result, member, score);

@@ -169,15 +169,12 @@ reply_key(struct kv_exec *exec, struct kv_arg key)
  * delivered before. */
 static struct stream_id
 reply_delivery(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
-               uint64_t rank, uint64_t idle_ms, int64_t delivery_count)
+               struct tree_cursor *cursor, uint64_t idle_ms, int64_t delivery_count)
 {
     size_t mark = kv_exec_mark(exec);
-    struct tree_cursor cursor;
     struct stream_entry entry = {0};
-    kv_tree_at(&cursor, &stream->object, rank);
-    if (kv_stream_step(stream, &cursor, false, &entry))
+    if (kv_stream_step(stream, cursor, false, &entry))
         kv_exec_entry(exec, &entry);
-    kv_tree_close(&cursor);
     if (read->idle_ms_min < 0 || kv_exec_mark(exec) == mark)
         return entry.id;
     skein_assert(exec->out->data[mark + 1] == '2'); /* the length of the entry's array */
@@ -243,11 +240,26 @@ deliver_idle(struct kv_exec *exec, const struct read *read, struct kv_stream *st
         const struct stream_pending claimed = {old->id, (int64_t)exec->keys->time_ms,
                                                old->delivery_count + 1, consumer->number,
                                                consumer->name};
-        reply_delivery(exec, read, stream, kv_stream_entries(stream, old->id, old->id).first,
-                       idle_ms_of(stream, old), kv_stream_deliveries(old));
+        struct tree_cursor cursor;
+        kv_tree_at(&cursor, &stream->object, kv_stream_entries(stream, old->id, old->id).first);
+        reply_delivery(exec, read, stream, &cursor, idle_ms_of(stream, old),
+                       kv_stream_deliveries(old));
+        kv_tree_close(&cursor);
         kv_stream_put_pending(stream, group, &claimed);
     }
     return count;
+}
+
+static void
+advance_group(struct kv_stream *stream, struct stream_group *group, struct stream_id first_id,
+              struct stream_id id)
+{
+    if (group->read_count >= 0 && kv_stream_id_compare(group->last_id, first_id) >= 0 &&
+        !kv_stream_has_holes(stream, group->last_id))
+        group->read_count += group->read_count < INT64_MAX;
+    else if (stream->added_count > 0)
+        group->read_count = kv_stream_read_count_at(stream, id);
+    group->last_id = id;
 }
 
 /* Delivers the @idle entries and the last @left of the stream, or some of them. Returns how many.
@@ -263,18 +275,22 @@ deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *str
                                      .consumer_name = consumer->name};
     struct stream_id first_id = kv_stream_end_id(stream, false);
     uint64_t count = deliver_idle(exec, read, stream, group, consumer, idle);
-    for (; left > 0 && count < read->count && kv_exec_may_deliver(exec); count++, left--) {
+    for (uint32_t taken = RUN_COUNT; taken == RUN_COUNT;) {
+        struct stream_id run[RUN_COUNT];
+        struct tree_cursor cursor;
         /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
-        uint64_t rank = stream->object.count - left;
-        pending.id = reply_delivery(exec, read, stream, rank, 0, 0);
-        if (group->read_count >= 0 && kv_stream_id_compare(group->last_id, first_id) >= 0 &&
-            !kv_stream_has_holes(stream, group->last_id))
-            group->read_count += group->read_count < INT64_MAX;
-        else if (stream->added_count > 0)
-            group->read_count = kv_stream_read_count_at(stream, pending.id);
-        group->last_id = pending.id;
-        if (!read->no_ack)
-            kv_stream_put_pending(stream, group, &pending);
+        kv_tree_at(&cursor, &stream->object, stream->object.count - left);
+        for (taken = 0;
+             taken < RUN_COUNT && left > 0 && count < read->count && kv_exec_may_deliver(exec);
+             count++, left--)
+            run[taken++] = reply_delivery(exec, read, stream, &cursor, 0, 0);
+        kv_tree_close(&cursor);
+        for (uint32_t i = 0; i < taken; i++) {
+            pending.id = run[i];
+            advance_group(stream, group, first_id, run[i]);
+            if (!read->no_ack)
+                kv_stream_put_pending(stream, group, &pending);
+        }
     }
     kv_stream_put_group(stream, group);
     if (!read->no_ack || idle->count > 0) {
