@@ -2,7 +2,7 @@
 # The machine's side: what every member executes alike.
 kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'machine/exec/command_data.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
   'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_string_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
-  'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/scratch.c', 'machine/machine_prepare.c', 'machine/summary.c', 'command/reply.c')
+  'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/scratch.c', 'machine/machine_prepare.c', 'machine/summary.c', 'machine/takes.c', 'command/reply.c')
 kv_machine_sources += files('compat/batch.c', 'compat/machine/commands.c', 'compat/machine/plain_layout.c', 'compat/machine/scripts.c', 'compat/script/eval.c',
   'compat/machine/payloads.c', 'compat/machine/revisions.c',
   'compat/script/script_compile.c', 'compat/script/script_lex.c', 'compat/script/script_lib.c', 'compat/script/script_run.c', 'compat/script/script_value.c')

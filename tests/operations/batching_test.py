@@ -151,6 +151,22 @@ def uneven_values():
             check_rule(store, [[[read, "INCR n"]] * 30], [30], [["DEL", "n"]])
 
 
+def uneven_queues():
+    """Repeated pops reach large elements that are neither first nor in the middle."""
+    small, large = [f"{n}" for n in range(4000)], [f"{n:02}" * 30000 for n in range(40)]
+    jobs = [*small[:5], *large, *small[5:]]
+    stream = [["XGROUP", "CREATE", "q", "g", 0, "MKSTREAM"],
+              *(["XADD", "q", n + 1, "job", job] for n, job in enumerate(jobs[:150]))]
+    read = "XREADGROUP GROUP g c COUNT %d STREAMS q %s"
+    fills = {"LPOP q": [["RPUSH", "q", *jobs]], "RPOP q 2": [["LPUSH", "q", *jobs]],
+             "ZPOPMIN q": [["ZADD", "q", *(word for n, job in enumerate(jobs) for word in (n, job))]],
+             "ZPOPMAX q 2": [["ZADD", "q", *(word for n, job in enumerate(jobs) for word in (-n, job))]],
+             read % (2, ">"): stream, read % (2, 6): [*stream, (read % (9, ">")).split()]}
+    with node("--value-bytes-max", "256K", "--reply-bytes-max", "1M") as store:
+        for take, fill in fills.items():
+            check_rule(store, [[[take, "INCR n"]] * 40], [40], [["FLUSHALL"], *fill])
+
+
 def tracking():
     with node("--partitions", 8) as store:
         keys = [f"user:{n}" for n in draw.sample(range(10000), 300)]
@@ -196,5 +212,5 @@ def memory_limit():
             assert check_rule(store, [plan], [350], setup=()).commits < 100
 
 
-run_cases([hot_keys, any_commands, large_values, uneven_values, tracking, maxmemory, memory_limit],
+run_cases([hot_keys, any_commands, large_values, uneven_values, uneven_queues, tracking, maxmemory, memory_limit],
           sys.argv[2:])

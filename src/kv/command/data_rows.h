@@ -261,13 +261,14 @@ ROW("lpos", lpos, -3, READ, F_READONLY, ONE, LIST,
 ROW("lpush", lpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the front.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true)
 ROW("lpushx", lpushx, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
-    "Add elements at the front of an existing list.", .edition = 3, .uses = {RW | INSERT})
+    "Add elements at the front of an existing list.", .edition = 3, .uses = {RW | INSERT},
+    .brief = true)
 ROW("lrange", lrange, 4, READ, F_READONLY, ONE, LIST, "key start stop", "Get a range of elements.",
     .edition = 3, .reach = KV_REACH_RANKS)
 ROW("lrem", lrem, 4, WRITE, F_WRITE, ONE, LIST, "key count element", "Remove equal elements.",
     .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_WHOLE)
 ROW("lset", lset, 4, WRITE, F_WRITE | F_DENYOOM, ONE, LIST, "key index element",
-    "Replace an element by index.", .edition = 3, .uses = {RW | UPDATE})
+    "Replace an element by index.", .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("ltrim", ltrim, 4, WRITE, F_WRITE, ONE, LIST, "key start stop",
     "Keep only a range of elements.", .edition = 3, .uses = {RW | DELETE},
     .reach = KV_REACH_OUTSIDE, .brief = true)
@@ -337,7 +338,8 @@ ROW("rpoplpush", rpoplpush, 3, WRITE, F_WRITE | F_DENYOOM, TWO, LIST, "source de
 ROW("rpush", rpush, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
     "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true, .wakes = true)
 ROW("rpushx", rpushx, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, LIST, "key element+",
-    "Add elements at the end of an existing list.", .edition = 3, .uses = {RW | INSERT})
+    "Add elements at the end of an existing list.", .edition = 3, .uses = {RW | INSERT},
+    .brief = true)
 ROW("sadd", sadd, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SET, "key member+", "Add members.",
     .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("scan", scan, -2, READ, F_READONLY, NO_KEYS, GENERIC,
@@ -363,7 +365,7 @@ ROW("setnx", setnx, 3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key va
     "Set a string unless it exists.", .uses = {OW | INSERT}, .brief = true)
 ROW("setrange", setrange, 4, WRITE, F_WRITE | F_DENYOOM, ONE, STRING, "key offset value",
     "Overwrite part of a string.", .uses = {RW | UPDATE}, .reach = KV_REACH_OFFSET,
-    .growth = KV_GROWS_TO_BYTE)
+    .growth = KV_GROWS_TO_BYTE, .brief = true)
 ROW("sinter", sinter, -2, READ, F_READONLY, ALL, SET, "key+", "Intersect sets.", .edition = 3,
     .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
 ROW("sintercard", sintercard, -3, READ, F_READONLY | F_MOVABLEKEYS, NO_KEYS, SET,
@@ -379,7 +381,8 @@ ROW("smembers", smembers, 2, READ, F_READONLY, ONE, SET, "key", "List the member
 ROW("smismember", smismember, -3, READ, F_READONLY | F_FAST, ONE, SET, "key member+",
     "Check several members.", .edition = 3)
 ROW("smove", smove, 4, WRITE, F_WRITE | F_FAST, TWO, SET, "source destination member",
-    "Move a member to another set.", .edition = 3, .uses = {RW | ACCESS | DELETE, RW | INSERT})
+    "Move a member to another set.", .edition = 3, .uses = {RW | ACCESS | DELETE, RW | INSERT},
+    .brief = true)
 ROW("sort", sort, -2, WRITE, F_WRITE | F_DENYOOM | F_MOVABLEKEYS, ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA] [STORE destination]",
     "Sort a collection.", .edition = 3, .find_keys = kv_keys_sort,
@@ -441,7 +444,7 @@ ROW("xclaim", xclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "[JUSTID] [LASTID id]", "Take over pending entries by ID.", .edition = 3, .uses = {RW | UPDATE},
     .growth = KV_GROWS_UNKNOWN)
 ROW("xdel", xdel, -3, WRITE, F_WRITE | F_FAST, ONE, STREAM, "key id+", "Delete entries.",
-    .edition = 3, .uses = {RW | DELETE})
+    .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("xdelex", xdelex, -5, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key [KEEPREF|DELREF|ACKED] IDS numids id+", "Delete entries, with regard to their groups.",
     .edition = 6, .uses = {RW | DELETE})
@@ -478,11 +481,11 @@ ROW("xrevrange", xrevrange, -4, READ, F_READONLY, ONE, STREAM, "key end start [C
     "Get a range of entries, newest first.", .edition = 3, .reach = KV_REACH_RANGE)
 ROW("xsetid", xsetid, -3, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STREAM,
     "key id [ENTRIESADDED count] [MAXDELETEDID id]", "Set the last ID.", .edition = 3,
-    .uses = {RW | UPDATE})
+    .uses = {RW | UPDATE}, .brief = true)
 ROW("xtrim", xtrim, -4, WRITE, F_WRITE, ONE, STREAM,
     "key <MAXLEN|MINID> [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
     "Delete the oldest entries.", .edition = 3,
-    .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED, .has_new_options = true)
+    .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED, .has_new_options = true, .brief = true)
 ROW("zadd", zadd, -4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, SORTED_SET,
     "key [NX|XX] [GT|LT] [CH] [INCR] <score member>+", "Add members or change their scores.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true, .wakes = true)
@@ -547,11 +550,13 @@ ROW("zrem", zrem, -3, WRITE, F_WRITE | F_FAST, ONE, SORTED_SET, "key member+", "
     .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("zremrangebylex", zlexcount, 4, WRITE, F_WRITE, ONE, SORTED_SET, "key min max",
     "Remove a range by name.", .edition = 3, .revised = 5, .uses = {RW | DELETE},
-    .reach = KV_REACH_RANGE)
+    .reach = KV_REACH_RANGE, .brief = true)
 ROW("zremrangebyrank", zremrangebyrank, 4, WRITE, F_WRITE, ONE, SORTED_SET, "key start stop",
-    "Remove a range by rank.", .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_RANKS)
+    "Remove a range by rank.", .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_RANKS,
+    .brief = true)
 ROW("zremrangebyscore", zcount, 4, WRITE, F_WRITE, ONE, SORTED_SET, "key min max",
-    "Remove a range by score.", .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_RANGE)
+    "Remove a range by score.", .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_RANGE,
+    .brief = true)
 ROW("zrevrange", zrevrange, -4, READ, F_READONLY, ONE, SORTED_SET, "key start stop [WITHSCORES]",
     "Get a range by rank, highest first.", .edition = 3, .reach = KV_REACH_RANKS)
 ROW("zrevrangebylex", zrevrangebylex, -4, READ, F_READONLY, ONE, SORTED_SET,

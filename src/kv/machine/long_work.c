@@ -13,6 +13,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/object.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/takes.h"
 #include "kv/machine/trial.h"
 #include "resp/resp.h"
 #include "store/view.h"
@@ -456,9 +457,17 @@ kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_
 
 /* ---- batches that are timed ---- */
 
+static bool
+takes_few(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t count =
+        kv_take_count(command, argv, argc) * kv_key_count(kv_command_keys(command, argv, argc));
+    return count > 0 && count < COMMAND_US_MIN / WRITE_US;
+}
+
 /* The other commands remove what they visit, or are stopped by the limit of the replies. */
 static bool
-can_repeat_work(const struct kv_command *command)
+can_repeat_work(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     switch (command->reach) {
     case KV_REACH_WHOLE:
@@ -467,10 +476,11 @@ can_repeat_work(const struct kv_command *command)
     case KV_REACH_KEYSPACE:
     case KV_REACH_PRODUCT:
     case KV_REACH_SKETCHES:
-    case KV_REACH_UNREAD:
     case KV_REACH_SORTED:
     case KV_REACH_PENDING:
         return true;
+    case KV_REACH_UNREAD:
+        return !takes_few(command, argv, argc);
     case KV_REACH_COUNTED:
         return command->growth == KV_GROWS_UNKNOWN;
     default:
@@ -513,7 +523,7 @@ add_work(struct batch_work *work, struct keyspace *keys, const struct kv_command
         visited = KV_LCS_CELLS_MAX / LCS_CELLS_PER_US;
     else if (command->reach == KV_REACH_STRING) /* RENAME also moves a collection */
         visited = size_of(keys, argv[1]);
-    else if (can_repeat_work(command))
+    else if (can_repeat_work(command, argv, argc))
         visited = elements_of(keys, command, command->reach, argv, argc);
     if (command->reach != KV_REACH_STRING)
         work->visited += visited;
@@ -541,7 +551,7 @@ survey_work(struct keyspace *keys, struct kv_batch_reader reader)
             !kv_command_arity_ok(command, argc))
             continue;
         uint64_t filled = filled_steps(command, argv, argc, &reader.limits);
-        work.costly_count += can_repeat_work(command);
+        work.costly_count += can_repeat_work(command, argv, argc);
         work.move_count += command->exec == kv_exec_cmd_rename ||
                            command->exec == kv_exec_cmd_renamenx ||
                            command->exec == kv_exec_cmd_move;

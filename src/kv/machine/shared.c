@@ -7,6 +7,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/object.h"
+#include "kv/machine/takes.h"
 
 /* A u64 and KV_INTERNAL_SHARED, so that every marked batch ends with that byte. */
 #define LIMIT_BYTES 9u
@@ -170,6 +171,8 @@ kv_shared_may_overflow(struct keyspace *keys, struct bytes batch)
     uint64_t bytes = 0, hit_count = keys->hit_count, miss_count = keys->miss_count;
     uint8_t selected = keys->db;
     bool has_limit = false;
+    struct kv_takes takes;
+    takes.count = 0;
     while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         has_limit |= kv_shared_is_limit(argv, argc);
@@ -177,15 +180,20 @@ kv_shared_may_overflow(struct keyspace *keys, struct bytes batch)
             continue;
         keys->db = reader.context.db;
         /* It may also return the longest value that the batch has written. */
-        if (!kv_command_replies_briefly(command, argv, argc))
-            bytes += reply_bytes(keys, command, argv, argc) + written_bytes;
+        if (!kv_command_replies_briefly(command, argv, argc)) {
+            bytes += written_bytes;
+            if (!kv_takes_add(&takes, keys->db, command, argv, argc))
+                bytes += reply_bytes(keys, command, argv, argc);
+        }
         for (uint32_t i = 2; i < argc && command->kind == KV_WRITE; i++)
             if (argv[i].count > written_bytes)
                 written_bytes = argv[i].count;
     }
+    uint64_t bytes_max = kv_shared_reply_bytes_max(keys, &reader.limits) / 4;
+    bytes += kv_takes_bytes(&takes, keys, bytes_max);
     keys->db = selected;
     keys->hit_count = hit_count;
     keys->miss_count = miss_count;
     mem_free(argv);
-    return has_limit && bytes > kv_shared_reply_bytes_max(keys, &reader.limits) / 4;
+    return has_limit && bytes > bytes_max;
 }

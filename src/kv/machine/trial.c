@@ -7,6 +7,7 @@
 #include "kv/machine/object.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/shared.h"
+#include "kv/machine/takes.h"
 
 /* Batches without a trial are in flight together, so each may take only a small part of the room.
  * The replica bounds the sum of their sizes, but not of what they amplify. */
@@ -89,20 +90,19 @@ kv_command_may_amplify(const struct kv_command *command)
              command->reach == KV_REACH_UNREAD));
 }
 
-/* XREADGROUP GROUP group consumer COUNT count. Each entry that it reads becomes pending, with a
- * copy of the consumer's name. An earlier command of the batch may make or rewind the group, so
- * only COUNT bounds them. */
+/* XREADGROUP and XCLAIM. Each entry that they return becomes pending, with a copy of the consumer's
+ * name. An earlier command of the batch may make or rewind the group, so only the arguments bound
+ * them. */
 static uint64_t
 pending_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_key_range streams = kv_command_keys(command, argv, argc);
-    int64_t count;
-    bool is_usual = streams.first == 7 || (streams.first == 9 && kv_exec_is(argv[6], "block"));
-    if (!is_usual || !kv_exec_is(argv[1], "group") || !kv_exec_is(argv[4], "count") ||
-        !kv_exec_parse_integer(argv[5], &count) || count < 1 || count > UINT16_MAX ||
-        argv[2].count + argv[3].count > TREE_PAGE_BYTES)
+    uint64_t count = argc;
+    if (command->exec != kv_exec_cmd_xclaim)
+        count =
+            kv_take_count(command, argv, argc) * kv_key_count(kv_command_keys(command, argv, argc));
+    if (count == 0 || argv[2].count + argv[3].count > TREE_PAGE_BYTES)
         return KV_ROOM_UNLIMITED;
-    return (uint64_t)count * kv_key_count(streams) * (PENDING_BYTES + 2 * argv[3].count);
+    return count * (PENDING_BYTES + 2 * argv[3].count);
 }
 
 /* However many writes are in flight, they copy each string once. A trial would itself copy a string
@@ -127,7 +127,7 @@ amplified_bytes(struct keyspace *keys, const struct kv_command *command, const s
 {
     struct keyspace_entry entry = {0};
     int64_t offset = 0;
-    if (command->reach == KV_REACH_UNREAD && command->kind == KV_WRITE)
+    if (command->blocks == KV_BLOCKS_GROUP || command->exec == kv_exec_cmd_xclaim)
         return pending_bytes(command, argv, argc);
     if (command->growth == KV_GROWS_UNKNOWN)
         return KV_ROOM_UNLIMITED;

@@ -36,6 +36,20 @@ kv_turn_command_of(const struct kv_turn_entry *entry)
 
 /* ---- taking ---- */
 
+/* A wide window's turn that is hardly larger than a narrow one's can rely on the same estimate. */
+static bool
+is_long_run(const struct kv_turn_end *ending)
+{
+    const struct kv_turn *turn = ending->turn;
+    if (!turn->is_wide)
+        return false;
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < turn->batch_count; i++)
+        bytes += ending->conn->server->turn.batches[i].data.count;
+    return turn->count > KV_CONN_BATCH_COMMANDS || bytes > 2 * KV_WINDOW_BYTES_MIN ||
+           turn->has_script || turn->edition < KV_EDITION_DIVIDED;
+}
+
 static void
 take_local_replies(struct kv_turn_end *ending)
 {
@@ -44,7 +58,7 @@ take_local_replies(struct kv_turn_end *ending)
     bool has_between = turn->entries[turn->count - 1].reply_at > first_at;
     ending->is_mixed =
         turn->edition >= KV_EDITION_SHARED && turn->count > 1 &&
-        (has_between || turn->has_multi || turn->is_wide || turn->kind == KV_TURN_BULK);
+        (has_between || turn->has_multi || is_long_run(ending) || turn->kind == KV_TURN_BULK);
     if (conn_buffer_pending(ending->conn) == first_at)
         return;
     struct wire_writer *out = conn_buffer_out(ending->conn);
