@@ -62,7 +62,8 @@ def contention(session: Session) -> None:
     def compare(what: str, other: str, measure: Callable[[bool], Run], floor: float, goal: float) -> None:
         runs = session.precise_turns(["own", "other"], lambda name: measure(name == "other"))
         rates = ratios(runs["own"], runs["other"])
-        rows.append([what, mean(runs["own"]), other, mean(runs["other"]), estimate(rates)])
+        compared = ["", "", ""] if RELEASE in other else [other, mean(runs["other"]), estimate(rates)]
+        rows.append([what, mean(runs["own"]), *compared])
         session.target(f"{what}, to {other}", rates, floor, goal)
 
     with partitioned(session, session.program("skein")) as ours, partitioned(session, release) as old:

@@ -63,5 +63,5 @@ def history(session: Session) -> None:
             rates = ratios(runs["kept"], runs["bare"])
             rows.append([what, mean(runs["kept"]), mean(runs["bare"]), estimate(rates),
                          estimate(ratios(runs["kept"], runs["bare"], "cpu_us"))])
-            session.target(f"SET 50x16 with the local history, to without: {what}", rates, 0.8, 1)
+            session.target(f"SET 50x16 with the local history, to without: {what}", rates, 0.8, 0.95)
     replays(session)

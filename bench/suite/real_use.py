@@ -29,16 +29,15 @@ def take_turns(session: Session, setups: dict[str, Server], *words: str) -> dict
 
 
 def setups(session: Session) -> None:
-    """The load is that of the comparison with Valkey. The first three nodes have default settings, as do
-    those of release {release}. The secure cluster runs on the files of `skein setup`, with TLS for
+    """The load is that of the comparison with Valkey. The first three nodes have default settings.
+    The secure cluster runs on the files of `skein setup`, with TLS for
     clients and peers, the production preset and the user `app`. It ships no backups. Its {peer} has TLS
     and such a user too. The nodes of the second table have one shard each, and the clients use one node."""
     kind = ["optimized"] if session.form.is_real else []
     release = output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"
-    session.result.values["release"] = RELEASE
     with (servers.skein(session, 3, ()) as ours, servers.skein(session, 3, (), release) as old,
           servers.valkey(session) as peer, secure.skein(session) as ours_tls, secure.valkey(session) as peer_tls):
-        rows = session.table("command", "per second", f"to {RELEASE}", f"to {peer.name}", "secure, per second",
+        rows = session.table("command", "per second", f"to {peer.name}", "secure, per second",
                              f"to {peer.name} with TLS")
         warmed = {"old": old.warm(), "ours": ours.warm(), "peer": peer.warm(), "ours_tls": ours_tls.warm(),
                   "peer_tls": peer_tls.warm()}
@@ -46,7 +45,7 @@ def setups(session: Session) -> None:
             what, runs = f"SET {clients}x{outstanding}", take_turns(session, warmed, *SET, *shape(clients, outstanding))
             to_old, to_peer = ratios(runs["ours"], runs["old"]), ratios(runs["ours"], runs["peer"])
             with_tls = ratios(runs["ours_tls"], runs["peer_tls"])
-            rows.append([what, median(runs["ours"]), spread(to_old), spread(to_peer), median(runs["ours_tls"]), spread(with_tls)])
+            rows.append([what, median(runs["ours"]), spread(to_peer), median(runs["ours_tls"]), spread(with_tls)])
             session.target(f"{what}, to release {RELEASE}", to_old, AS_RELEASED, 1)
             session.target(f"{what}, to one durable {peer.name}", to_peer, None, goal)
             session.target(f"{what} in the secure set-up, to {peer.name} with TLS", with_tls, None, secure_goal)
