@@ -24,23 +24,28 @@
 
 #define MS_NS UINT64_C(1000000)
 #define DELAY_NS (1000 * MS_NS)
-#define URGENT_BYTES ((uint64_t)512 << 10)
+#define URGENT_BYTES ((uint64_t)256 << 10)
 /* So a queue is mostly one block. A short rest would not end on a page. */
-#define BLOCK_BYTES (2 * URGENT_BYTES)
+#define BLOCK_BYTES (4 * URGENT_BYTES)
 #define BLOCK_ENTRY_COUNT 256u
 /* More in the page cache would make the log's own syncs wait for long. Direct writes leave nothing
  * there, and each sync of a growing file commits the file system's journal. */
 #define CACHED_BYTES_MAX ((uint64_t)512 << 10)
 #define UNSYNCED_BYTES_MAX ((uint64_t)16 << 20)
 /* After a block that has not shrunk, so many are not compressed. */
-#define UNCOMPRESSED_BLOCK_COUNT 31u
+#define UNCOMPRESSED_BLOCK_COUNT 63u
 /* What an entry is taken to cost beside its bytes, since it may keep a larger buffer alive. */
 #define ENTRY_OVERHEAD_BYTES 256u
 
-/* One queue on its way to the disk. */
+/* Queues that follow each other within this time share the open file. Only opening it again shows
+ * that it was deleted, and an idle replica must hold no descriptor. */
+#define OPEN_NS_MAX (100 * MS_NS)
+
+/* The open file, and the block that is on its way to it. */
 struct writing {
     struct replica *replica;
-    int handle; /* of recorder.path, or -1 */
+    int handle, direct_handle; /* of recorder.path, or -1 */
+    uint64_t close_ns;
     uint8_t head[HISTORY_HEAD_BYTES];
     uint8_t lengths[BLOCK_ENTRY_COUNT][4];
     struct iovec parts[1 + 2 * BLOCK_ENTRY_COUNT];
@@ -133,12 +138,20 @@ resume(struct replica *replica)
 /* ---- files ---- */
 
 static void
+close_file(struct writing *writing)
+{
+    if (writing->handle >= 0)
+        skein_close(writing->handle);
+    if (writing->direct_handle >= 0)
+        skein_close(writing->direct_handle);
+    writing->handle = writing->direct_handle = -1;
+}
+
+static void
 drop_file(struct writing *writing)
 {
     struct recorder *recorder = &writing->replica->recorder;
-    if (writing->handle >= 0)
-        skein_close(writing->handle);
-    writing->handle = -1;
+    close_file(writing);
     mem_free(recorder->path);
     recorder->path = NULL;
 }
@@ -163,6 +176,8 @@ begin_file(struct writing *writing, uint64_t index, uint64_t time_ms)
     struct history_folder *folder = folder_of(writing->replica);
     const uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC;
     bool continues = sync_file(writing) == 0 && index == recorder->next_index;
+    if (continues && writing->handle >= 0) /* it may have been deleted while it was open */
+        continues = skein_file_stat(recorder->path, &(struct skein_stat){0}) == 0;
     skein_assert(writing->handle < 0 || recorder->synced_bytes == recorder->file_bytes);
     skein_assert(index > 0);
     drop_file(writing);
@@ -207,16 +222,15 @@ append_packed(struct writing *writing, struct history_block *block, const struct
     block->body_bytes = packed->bytes - HISTORY_HEAD_BYTES;
     block->body_crc = crc32c(0, packed->data + HISTORY_HEAD_BYTES, block->body_bytes);
     history_block_encode(packed->data, block);
-    int direct = -1;
-    if (recorder->file_bytes % PACKING_PAGE_BYTES == 0 && packed->bytes % PACKING_PAGE_BYTES == 0)
-        direct = skein_file_open(recorder->path, SKEIN_FILE_RDWR | SKEIN_FILE_DIRECT, 0);
-    int rc = skein_file_pwrite(direct >= 0 ? direct : writing->handle, packed->data, packed->bytes,
-                               recorder->file_bytes, 0);
-    if (direct >= 0)
-        skein_close(direct);
-    else
+    bool is_aligned = (recorder->file_bytes | packed->bytes) % PACKING_PAGE_BYTES == 0;
+    if (is_aligned && writing->direct_handle < 0)
+        writing->direct_handle =
+            skein_file_open(recorder->path, SKEIN_FILE_RDWR | SKEIN_FILE_DIRECT, 0);
+    bool is_direct = is_aligned && writing->direct_handle >= 0;
+    if (!is_direct)
         recorder->cached_bytes += packed->bytes;
-    return rc;
+    return skein_file_pwrite(is_direct ? writing->direct_handle : writing->handle, packed->data,
+                             packed->bytes, recorder->file_bytes, 0);
 }
 
 /* The plain body is in the parts after the first. */
@@ -296,7 +310,11 @@ write_entries(struct writing *writing, const struct recorded_entry *entries, siz
     recorder->wants_sync = recorder->wants_new_file = false;
     if (!recorder->has_looked)
         resume(writing->replica);
-    int rc = recorder->path ? skein_file_open(recorder->path, SKEIN_FILE_RDWR, 0) : -1;
+    int rc = writing->handle;
+    if (rc < 0 && recorder->path) {
+        rc = skein_file_open(recorder->path, SKEIN_FILE_RDWR, 0);
+        writing->close_ns = skein_deadline_in(OPEN_NS_MAX);
+    }
     if (rc >= 0)
         writing->handle = rc;
     else if (recorder->path) /* the file was deleted, for its age or to free space */
@@ -332,8 +350,6 @@ note_outcome(struct writing *writing, int rc)
         recorder->next_index = 0;
     if (writing->handle < 0 || rc < 0)
         drop_file(writing);
-    else
-        skein_close(writing->handle);
 }
 
 static void
@@ -353,8 +369,9 @@ recorder_post_size(struct replica *replica)
     replica->recorder.state_bytes = replica->room.state_bytes;
 }
 
+/* Without @writing, the entries are left out. */
 static void
-write_queue(struct replica *replica)
+write_queue(struct replica *replica, struct writing *writing)
 {
     struct recorder *recorder = &replica->recorder;
     skein_assert(recorder->done_count == recorder->taken_count);
@@ -366,18 +383,37 @@ write_queue(struct replica *replica)
     recorder->is_urgent = false;
     recorder->taken_count++;
     recorder_post_size(replica);
-    struct writing *writing = folder_of(replica)->is_on ? mem_try_alloc(sizeof *writing) : NULL;
-    if (writing) {
-        writing->replica = replica;
-        writing->handle = -1;
+    if (writing && folder_of(replica)->is_on)
         note_outcome(writing, write_entries(writing, entries, count));
-        mem_free(writing);
-    } else {
+    else
         recorder->wants_sync = recorder->wants_new_file = false;
-    }
     release(replica, entries, count, bytes);
     recorder->done_count++;
     skein_wake_all(&recorder->progress);
+}
+
+/* Writes the queue, and under a heavy load also those that follow it. */
+static void
+write_queues(struct replica *replica)
+{
+    struct recorder *recorder = &replica->recorder;
+    struct writing *writing = mem_try_alloc(sizeof *writing);
+    if (!writing) {
+        write_queue(replica, NULL);
+        return;
+    }
+    writing->replica = replica;
+    writing->handle = writing->direct_handle = -1;
+    writing->close_ns = 0;
+    bool is_heavy = recorder->queued_bytes >= URGENT_BYTES;
+    do {
+        write_queue(replica, writing);
+        if (is_heavy && !recorder->is_urgent)
+            (void)!skein_wait(&recorder->wake, writing->close_ns);
+        is_heavy = recorder->queued_bytes >= URGENT_BYTES;
+    } while (is_heavy && skein_now_ns() < writing->close_ns);
+    close_file(writing);
+    mem_free(writing);
 }
 
 static void
@@ -390,7 +426,7 @@ recorder_main(void *arg)
         if (!recorder->is_urgent && (recorder->next_index || recorder->failure))
             (void)!skein_wait(&recorder->wake, skein_deadline_in(DELAY_NS));
         skein_shield(true); /* a replica that closes, as after a move, leaves all that it has */
-        write_queue(replica);
+        write_queues(replica);
         skein_shield(false);
     }
     recorder->is_running = false;
