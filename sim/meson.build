@@ -5,6 +5,7 @@ subdir('linear')
 sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
   'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
+  'runner/runner.c', 'runner/shrinker.c',
   'world/judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
@@ -67,7 +68,7 @@ if build_tests
     c_args: (have_tls ? ['-DHAVE_TLS'] : []) + (have_msg ? ['-DHAVE_MSG'] : []),
     dependencies: [sim_user, testkit, db, gnutls, cmocka]),
     suite: 'unit', protocol: 'exitcode')
-  test('sim/hunt', executable('sim_hunt_test', 'hunt/hunt_test.c', dependencies: [sim_user, cmocka]),
+  test('sim/hunt', executable('sim_hunt_test', 'hunt/hunt_test.c', 'hunt/kinds.c', dependencies: [sim_user, cmocka]),
     suite: 'unit', protocol: 'exitcode', timeout: 180)
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')

@@ -4,15 +4,8 @@
 
 #include "sim/run.h"
 
-/*
- * A failing seed made smaller: fewer kinds of faults, fewer steps of them, fewer clients, a shorter
- * run. Each trial is a run of its own in a child process; what stays fails with the same verdict.
- *
- * Another choice of faults is another run of the seed: what is found is a smaller failure, and not
- * always the same one.
- */
-
-#define SIM_SHRINK_RUNS_MAX 200
+/* Shrinks a failing seed of the store (runner/shrinker.h): its length, its kinds of faults, their
+ * number, and its clients. */
 
 struct sim_shrink_result {
     struct sim_run_options options; /* the smallest that fails */

@@ -1,113 +1,44 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/sweep.h"
 
-#include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/resource.h>
-#include <sys/wait.h>
-#include <time.h>
-#include <unistd.h>
+#include "sim/runner/runner.h"
 
-#define JOBS_MAX 64
-/* A seed that spins inside a node never gets to the world's own limit of events. */
-#define CPU_SECONDS_MAX 300
+_Static_assert(SIM_CRASHED == SIM_JOB_CRASHED, "a verdict is an exit status");
 
-struct job {
-    pid_t pid; /* 0: free */
-    int fd;
-    uint64_t seed;
+struct sweep {
+    const struct sim_sweep_options *options;
+    struct sim_sweep_result *sum;
+    uint64_t begun_count;
 };
 
-static uint64_t
-wall_now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * SIM_SECOND + (uint64_t)now.tv_nsec;
-}
-
-/* Of the children that were waited for. */
-static uint64_t
-children_cpu_ns(void)
-{
-    struct rusage usage;
-    getrusage(RUSAGE_CHILDREN, &usage);
-    return (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SIM_SECOND +
-           (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * 1000;
-}
-
-static _Noreturn void
-child(const struct sim_sweep_options *options, uint64_t seed, int fd)
-{
-    struct sim_run_options run = options->run;
+struct seed {
+    uint64_t number;
     struct sim_run_result result;
-    const struct rlimit cpu = {CPU_SECONDS_MAX, CPU_SECONDS_MAX + 1};
-    const struct rlimit no_core = {0, 0};
-    setrlimit(RLIMIT_CPU, &cpu);
-    setrlimit(RLIMIT_CORE, &no_core);
-    mem_prefer_huge_pages();
-    run.seed = seed;
-    sim_run(&run, &result);
-    const char *at = (const char *)&result;
-    for (size_t left = sizeof(result); left > 0;) {
-        ssize_t n = write(fd, at, left);
-        if (n < 0)
-            _exit(SIM_CRASHED);
-        at += n;
-        left -= (size_t)n;
-    }
-    fflush(NULL);
-    _exit((int)result.verdict);
+};
+
+static bool
+next_seed(void *owner, struct sim_job *job)
+{
+    struct sweep *sweep = owner;
+    const struct sim_sweep_options *options = sweep->options;
+    struct seed *seed = job->data;
+    if (sweep->begun_count == options->seed_count ||
+        (options->stop_at_failure && sweep->sum->failed > 0))
+        return false;
+    seed->number = options->first_seed + sweep->begun_count++;
+    job->cpu_seconds_max = SIM_JOB_CPU_SECONDS;
+    return true;
 }
 
 static int
-start_job(const struct sim_sweep_options *options, struct job *job, uint64_t seed)
+run_seed(void *owner, void *data)
 {
-    int fds[2];
-    fflush(NULL);
-    if (pipe(fds) < 0)
-        return -errno;
-    pid_t pid = fork();
-    if (pid < 0) {
-        int rc = -errno;
-        close(fds[0]);
-        close(fds[1]);
-        return rc;
-    }
-    if (pid == 0) {
-        close(fds[0]);
-        child(options, seed, fds[1]);
-    }
-    close(fds[1]);
-    *job = (struct job){pid, fds[0], seed};
-    return 0;
-}
-
-/* What the child has left behind, once it has ended. */
-static void
-read_result(struct job *job, int status, struct sim_run_result *result)
-{
-    char *to = (char *)result;
-    size_t got = 0;
-    for (;;) {
-        ssize_t n = read(job->fd, to + got, sizeof(*result) - got);
-        if (n <= 0)
-            break;
-        got += (size_t)n;
-    }
-    close(job->fd);
-    if (got == sizeof(*result) && WIFEXITED(status) && WEXITSTATUS(status) == (int)result->verdict)
-        return;
-    *result = (struct sim_run_result){.verdict = SIM_CRASHED};
-    if (WIFSIGNALED(status))
-        snprintf(result->reason, sizeof(result->reason), "ended by signal %d (%s)",
-                 WTERMSIG(status), strsignal(WTERMSIG(status)));
-    else
-        snprintf(result->reason, sizeof(result->reason), "ended with status %d",
-                 WEXITSTATUS(status));
+    const struct sweep *sweep = owner;
+    struct seed *seed = data;
+    struct sim_run_options run = sweep->options->run;
+    run.seed = seed->number;
+    sim_run(&run, &seed->result);
+    return (int)seed->result.verdict;
 }
 
 static void
@@ -126,57 +57,35 @@ account(struct sim_sweep_result *sum, uint64_t seed, const struct sim_run_result
     sum->failed++;
 }
 
-static struct job *
-wait_for_one(struct job *jobs, int *out_status)
+static bool
+on_end(void *owner, const struct sim_job *job)
 {
-    for (;;) {
-        pid_t pid = waitpid(-1, out_status, 0);
-        if (pid < 0 && errno != EINTR)
-            return NULL;
-        for (int i = 0; i < JOBS_MAX && pid > 0; i++)
-            if (jobs[i].pid == pid)
-                return &jobs[i];
+    struct sweep *sweep = owner;
+    struct seed *seed = job->data;
+    if (job->crash[0]) {
+        seed->result = (struct sim_run_result){.verdict = SIM_CRASHED};
+        snprintf(seed->result.reason, sizeof(seed->result.reason), "%s", job->crash);
     }
+    sweep->sum->cpu_ns += job->cpu_ns;
+    account(sweep->sum, seed->number, &seed->result);
+    if (sweep->options->on_result)
+        sweep->options->on_result(sweep->options->owner, seed->number, &seed->result);
+    return true;
 }
 
 int
 sim_sweep(const struct sim_sweep_options *options, struct sim_sweep_result *out_result)
 {
-    struct job jobs[JOBS_MAX] = {0};
-    struct sim_sweep_result sum = {0};
-    uint64_t next = 0, begun_ns = wall_now_ns(), begun_cpu_ns = children_cpu_ns();
-    uint32_t running = 0;
-    uint32_t job_count = options->job_count < JOBS_MAX ? options->job_count : JOBS_MAX;
-    while (next < options->seed_count || running > 0) {
-        bool more = next < options->seed_count && !(options->stop_at_failure && sum.failed > 0);
-        if (!more && running == 0)
-            break;
-        if (more && running < job_count) {
-            struct job *job = jobs;
-            while (job->pid != 0)
-                job++;
-            int rc = start_job(options, job, options->first_seed + next);
-            if (rc < 0 && running == 0)
-                return rc;
-            next += rc == 0;
-            running += rc == 0;
-            if (rc == 0)
-                continue;
-        }
-        int status;
-        struct sim_run_result result;
-        struct job *job = wait_for_one(jobs, &status);
-        if (!job)
-            return -ECHILD;
-        read_result(job, status, &result);
-        running--;
-        job->pid = 0;
-        account(&sum, job->seed, &result);
-        if (options->on_result)
-            options->on_result(options->owner, job->seed, &result);
-    }
-    sum.wall_ns = wall_now_ns() - begun_ns;
-    sum.cpu_ns = children_cpu_ns() - begun_cpu_ns;
-    *out_result = sum;
-    return 0;
+    struct sweep sweep = {options, out_result};
+    const struct sim_runner runner = {.owner = &sweep,
+                                      .data_bytes = sizeof(struct seed),
+                                      .run = run_seed,
+                                      .job_count = options->job_count,
+                                      .next = next_seed,
+                                      .on_end = on_end};
+    uint64_t begun_ns = sim_runner_now_ns();
+    *out_result = (struct sim_sweep_result){0};
+    int rc = sim_runner_many(&runner);
+    out_result->wall_ns = sim_runner_now_ns() - begun_ns;
+    return rc;
 }

@@ -4,17 +4,12 @@
 
 #include "sim/run.h"
 
-/*
- * Many seeds, each in a child process, so that an assertion or a sanitizer's abort is a result like
- * the others and carries its seed.
- *
- *   parent -- fork --> child: sim_run(seed) -- one struct through a pipe --> parent: on_result
- */
+/* Consecutive seeds of the store, each in a child process (runner/runner.h). */
 
 struct sim_sweep_options {
     struct sim_run_options run; /* seed is overwritten */
     uint64_t first_seed, seed_count;
-    uint32_t job_count;
+    uint32_t job_count; /* 0: one for each processor */
     bool stop_at_failure;
     /* Called for each seed as it ends, not in order. */
     void (*on_result)(void *owner, uint64_t seed, const struct sim_run_result *result);

@@ -3,8 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "app/commands.h"
@@ -15,6 +13,7 @@
 #include "base/mutation.h"
 #include "sim/draw.h"
 #include "sim/faults.h"
+#include "sim/runner/runner.h"
 #include "sim/scenario.h"
 #include "sim/shrink.h"
 #include "sim/sweep.h"
@@ -475,29 +474,32 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
     return (int)result.verdict;
 }
 
+static int
+run_in_child(void *flags, void *run)
+{
+    int status = run_one(flags, run);
+    if (status != 0 || (fflush(stdout) == 0 && !ferror(stdout)))
+        return status;
+    fprintf(stderr, "skein sim: standard output cannot be written\n");
+    return FLAGS_EXIT_OUTPUT;
+}
+
 /* In a process of its own: a crash is a verdict, too, and says how to see it again. */
 static int
-run_apart(const struct sim_flags *flags, struct sim_run_options *run)
+run_apart(struct sim_flags *flags, struct sim_run_options *run)
 {
+    const struct sim_runner runner = {flags, sizeof(*run), run_in_child,
+                                      .calls_exit_handlers = true};
     struct sim_run_result result = {.verdict = SIM_CRASHED};
-    int status = 0;
-    fflush(NULL);
-    pid_t pid = fork();
-    if (pid == 0) {
-        prctl(PR_SET_PDEATHSIG, SIGKILL);
-        return run_one(flags, run);
-    }
-    pid_t ended = pid;
-    while (pid > 0 && (ended = waitpid(pid, &status, 0)) < 0 && errno == EINTR)
-        ;
-    if (ended < 0) {
-        fprintf(stderr, "skein sim: no process could be started: %s\n", strerror(errno));
+    struct sim_job job = {run};
+    int rc = sim_runner_one(&runner, &job);
+    if (rc < 0) {
+        fprintf(stderr, "skein sim: no process could be started: %s\n", skein_error_text(rc));
         return SIM_CRASHED;
     }
-    if (WIFEXITED(status))
-        return WEXITSTATUS(status);
-    snprintf(result.reason, sizeof(result.reason), "ended by signal %d (%s)", WTERMSIG(status),
-             strsignal(WTERMSIG(status)));
+    if (!job.crash[0])
+        return job.status;
+    snprintf(result.reason, sizeof(result.reason), "%s", job.crash);
     if (flags->json) {
         print_json(flags, run, flags->seed, &result);
         return SIM_CRASHED;
@@ -578,7 +580,6 @@ run_many(const struct sim_flags *flags, const struct sim_run_options *run)
                                 .total = flags->seeds,
                                 .terminal = isatty(STDOUT_FILENO),
                                 .marks = *sim_sites_table()};
-    long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     struct sim_sweep_options sweep = {.run = *run,
                                       .first_seed = flags->start,
                                       .seed_count = flags->seeds,
@@ -586,8 +587,6 @@ run_many(const struct sim_flags *flags, const struct sim_run_options *run)
                                       .stop_at_failure = flags->first,
                                       .on_result = on_result,
                                       .owner = &progress};
-    if (sweep.job_count == 0)
-        sweep.job_count = cpus > 0 ? (uint32_t)cpus : 1;
     struct sim_sweep_result sum;
     int rc = sim_sweep(&sweep, &sum);
     if (rc < 0) {

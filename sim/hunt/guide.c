@@ -8,6 +8,7 @@
 #include "base/assert.h"
 
 #define FAVOURITE_TURN_COUNT 3u
+#define RATE_SEED_COUNT 4u /* in the moving average of a kind's rate */
 
 void
 sim_guide_init(struct sim_guide *guide, const struct sim_kind *kinds, uint32_t kind_count,
@@ -27,12 +28,12 @@ weight_of(const struct sim_guide *guide, uint32_t kind)
 {
     double rate_sum = 0, share_sum = 0, factor = 1;
     for (uint32_t i = 0; i < guide->kind_count; i++) {
-        if (guide->states[i].seed_count == 0)
+        if (guide->states[i].seed_count <= RATE_SEED_COUNT)
             continue;
         rate_sum += guide->states[i].rate * guide->kinds[i].share;
         share_sum += guide->kinds[i].share;
     }
-    if (guide->states[kind].seed_count > 0 && rate_sum > 0)
+    if (guide->states[kind].seed_count > RATE_SEED_COUNT && rate_sum > 0)
         factor = guide->states[kind].rate * share_sum / rate_sum;
     if (factor < 0.5)
         factor = 0.5;
@@ -42,16 +43,22 @@ weight_of(const struct sim_guide *guide, uint32_t kind)
 }
 
 static double
-expected_charge(const struct sim_guide *guide, uint32_t kind)
+expected_ns(const struct sim_guide *guide, uint32_t kind)
 {
     const struct sim_kind_state *state = &guide->states[kind];
     double sum_ns = (double)state->cpu_ns + guide->kinds[kind].cost_ms * 1e6;
-    return sum_ns / (double)(state->seed_count + 1) / weight_of(guide, kind);
+    return sum_ns / (double)(state->seed_count + 1);
+}
+
+static double
+expected_charge(const struct sim_guide *guide, uint32_t kind)
+{
+    return expected_ns(guide, kind) / weight_of(guide, kind);
 }
 
 /* Counting half of the next seed keeps the costly kinds from filling a short hunt. */
 static uint32_t
-choose_kind(const struct sim_guide *guide)
+choose_by_share(const struct sim_guide *guide)
 {
     uint32_t best = guide->kind_count;
     double best_pass = 0;
@@ -65,6 +72,25 @@ choose_kind(const struct sim_guide *guide)
         }
     }
     skein_assert(best < guide->kind_count);
+    return best;
+}
+
+/* By its share alone, a rare and costly kind would not get one seed in ten minutes. */
+static uint32_t
+choose_kind(struct sim_guide *guide)
+{
+    uint32_t best = choose_by_share(guide);
+    for (uint32_t i = 0; i < guide->kind_count && guide->first_seeds_lead_ns <= 0; i++) {
+        if (guide->kinds[i].share == 0 || guide->states[i].begun_count > 0)
+            continue;
+        if (guide->states[best].begun_count > 0 ||
+            guide->kinds[i].cost_ms < guide->kinds[best].cost_ms)
+            best = i;
+    }
+    if (guide->states[best].begun_count++ == 0)
+        guide->first_seeds_lead_ns += expected_ns(guide, best);
+    else
+        guide->first_seeds_lead_ns -= expected_ns(guide, best);
     return best;
 }
 
@@ -139,8 +165,9 @@ sim_guide_on_result(struct sim_guide *guide, const struct sim_trial *trial,
         add_favourite(guide, trial);
     state->pass += (double)cpu_ns / weight_of(guide, trial->kind) - trial->charge;
     /* Whatever runs first finds all pairs new, so a kind's first rate says nothing about it. */
-    if (state->seed_count > 0)
-        state->rate += (rate - state->rate) / 4;
+    uint64_t count = state->seed_count < RATE_SEED_COUNT ? state->seed_count : RATE_SEED_COUNT;
+    if (count > 0)
+        state->rate += (rate - state->rate) / (double)count;
     state->seed_count++;
     state->failed_count += !has_passed;
     state->pair_count += new_count;

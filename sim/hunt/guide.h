@@ -10,7 +10,8 @@
  *
  * - The kinds of runs share the processor time, not the seeds. A kind that reaches more new pairs
  *   per second than the others gets up to twice its share, and one that reaches fewer at least
- * half.
+ * half. That begins after a few seeds of its own.
+ * - Until every kind has had a seed, half of the time goes to those that have not, cheapest first.
  * - Within a kind, each trial draws a value for some knobs. A trial that reaches more new pairs
  * than is usual for its kind becomes a favourite, whose settings get further seeds.
  */
@@ -38,7 +39,7 @@ struct sim_trial {
 };
 
 struct sim_kind_state {
-    uint64_t seed_count, failed_count, pair_count, cpu_ns;
+    uint64_t begun_count, seed_count, failed_count, pair_count, cpu_ns;
     double pass; /* processor time divided by weight; the kind with the least goes next */
     double rate; /* a moving average of the new pairs per second */
     uint32_t favourite_count;
@@ -53,6 +54,7 @@ struct sim_guide {
     uint32_t kind_count;
     struct prng random;
     struct sim_kind_state states[SIM_KINDS_MAX];
+    double first_seeds_lead_ns; /* expected time of the kinds' first seeds, less that of others */
     uint64_t pair_count;
     uint64_t pairs[SIM_PAIR_COUNT / 64];
 };

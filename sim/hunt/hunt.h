@@ -15,7 +15,6 @@
 
 #define SIM_HUNT_WHY_BYTES 768
 #define SIM_HUNT_WORDS_BYTES_MAX 256u /* of last_words */
-#define SIM_HUNT_JOBS_MAX 64u
 
 struct sim_hunt_options {
     const char *command; /* what precedes the flags in a replay, such as "skein sim" */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a hunt shares its time among the kinds, returns to settings that reach new pairs, goes on
- * after failures and crashes, and prints commands that replay them. Bad flags are refused.
+ * after failures and crashes, and prints commands that replay them. A failure shrinks. Bad flags
+ * are refused.
  */
 #include <setjmp.h>
 #include <signal.h>
@@ -14,6 +15,7 @@
 #include <cmocka.h>
 
 #include "sim/hunt/hunt.h"
+#include "sim/hunt/kinds.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 #include "skein/sim.h"
@@ -64,6 +66,28 @@ kinds_share_time_and_not_seeds(void **state)
     assert_int_equal(guide.states[2].seed_count, 0);
 }
 
+/* Two minutes on one processor. Only the cheapest kind finds anything new. */
+static void
+a_short_hunt_is_fair_to_every_kind(void **state)
+{
+    const uint64_t hunt_ns = 120 * SIM_SECOND;
+    uint64_t share_sum = 0;
+    sim_guide_init(&guide, sim_kinds, sim_kind_count, 1);
+    for (uint64_t ns = 0, i = 0; ns < hunt_ns; i++) {
+        struct sim_trial trial = sim_guide_next(&guide);
+        uint64_t cost_ns = sim_kinds[trial.kind].cost_ms * SIM_MS;
+        coverage.pairs[i] = trial.kind == 0;
+        (void)sim_guide_on_result(&guide, &trial, &coverage, true, cost_ns);
+        ns += cost_ns;
+    }
+    memset(&coverage, 0, sizeof(coverage));
+    for (uint32_t i = 0; i < sim_kind_count; i++)
+        share_sum += sim_kinds[i].share;
+    for (uint32_t i = 0; i < sim_kind_count; i++)
+        if (guide.states[i].cpu_ns < hunt_ns * sim_kinds[i].share / share_sum / 3)
+            fail_msg("%s got %d seeds", sim_kinds[i].name, (int)guide.states[i].seed_count);
+}
+
 /* By chance, one trial in sixteen has the setting. */
 static void
 fruitful_settings_get_more_seeds(void **state)
@@ -112,6 +136,13 @@ run_badly(const struct skein_sim_options *options, struct skein_sim_result *out_
     int rc = skein_sim_run(options, out_result);
     if (options->seed == 12)
         raise(SIGKILL);
+    /* These two need pauses and late messages for 2.5 s. */
+    bool is_hit = (options->faults & SKEIN_SIM_PAUSE) && options->always.late > 0 &&
+                  (options->faults_ns == 0 || options->faults_ns >= 2500 * SIM_MS);
+    if (options->seed == 7 && is_hit)
+        raise(SIGKILL);
+    if (options->seed == 8)
+        out_result->verdict = is_hit ? SKEIN_SIM_SAFETY : SKEIN_SIM_LIVENESS;
     if (options->seed == 14) {
         out_result->verdict = SKEIN_SIM_SAFETY;
         snprintf(out_result->why, sizeof(out_result->why), "lost %llx.",
@@ -150,9 +181,17 @@ simulate(const char *flags)
 static void
 bad_flags_are_refused(void **state)
 {
-    static const char *const bad[] = {"--hunt",           "--hunt 0",    "--seed -1",
-                                      "--seeds 1x",       "--first=yes", "7",
-                                      "--hunt 1 --trace", "--jobs 2",    "--set crush=on"};
+    static const char *const bad[] = {"--hunt",
+                                      "--hunt 0",
+                                      "--seed -1",
+                                      "--seeds 1x",
+                                      "--first=yes",
+                                      "7",
+                                      "--hunt 1 --trace",
+                                      "--jobs 2",
+                                      "--set crush=on",
+                                      "--shrink",
+                                      "--seed 1 --seeds 2 --shrink"};
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
         assert_int_equal(simulate(bad[i]), 64);
     assert_int_equal(simulate("--seed=3 --seeds 2 --faults crash=40"), 0);
@@ -184,6 +223,32 @@ a_hunt_goes_on_and_its_failures_replay(void **state)
     assert_non_null(strstr(output, reason));
 }
 
+static void
+seeds_run_side_by_side(void **state)
+{
+    assert_int_equal(simulate("--seed 10 --seeds 6 --jobs 3"), 1);
+    assert_non_null(strstr(output, "seed 12: FAILED: ended by signal 9"));
+    assert_non_null(strstr(output, "4 of 6 seeds passed"));
+}
+
+static void
+a_failure_and_a_crash_shrink(void **state)
+{
+    char flags[SIM_TRIAL_TEXT_BYTES];
+    assert_int_equal(simulate("--seed 7 --shrink"), 0);
+    for (int seed = 7; seed <= 8; seed++) {
+        snprintf(flags, sizeof(flags),
+                 "--seed %d --trace --aim --set late=1%%,duplicate=1%% --shrink", seed);
+        assert_int_equal(simulate(flags), 1);
+        copy_line_after(output, "runs:\n  replay: ./simulate ", flags);
+        assert_non_null(strstr(flags, "faults-ms=2500,crash=off,power-loss=off,partition=off"));
+        assert_non_null(strstr(flags, "duplicate=off"));
+        assert_null(strstr(flags, ",late=off"));
+        assert_null(strstr(flags, "--aim"));
+        assert_int_equal(simulate(flags), 1);
+    }
+}
+
 int
 main(void)
 {
@@ -191,6 +256,9 @@ main(void)
         cmocka_unit_test(bad_flags_are_refused),
         cmocka_unit_test(only_close_marks_are_pairs),
         cmocka_unit_test(kinds_share_time_and_not_seeds),
+        cmocka_unit_test(a_short_hunt_is_fair_to_every_kind),
+        cmocka_unit_test(seeds_run_side_by_side),
+        cmocka_unit_test(a_failure_and_a_crash_shrink),
         cmocka_unit_test(fruitful_settings_get_more_seeds),
         cmocka_unit_test(a_hunt_goes_on_and_its_failures_replay),
     };

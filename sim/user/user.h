@@ -7,6 +7,8 @@
 
 /* The inside of skein/sim.h: user.c has the machines and the phases, user_faults.c the trouble. */
 
+#define USER_FAULTS_NS (30 * SIM_SECOND) /* unless the options say otherwise */
+
 struct user_node {
     struct skein_sim *sim;
     uint32_t number;
@@ -58,6 +60,11 @@ void user_marks_watch_library(bool aims);
 
 /* user_fault_name - by the bit of enum skein_sim_fault. */
 const char *user_fault_name(uint32_t kind);
+
+/* The settings that can be turned off: the kinds of faults, and then the base rates. */
+#define USER_SETTING_COUNT (SKEIN_SIM_FAULT_KINDS + 8)
+const char *user_setting_name(uint32_t number);
+bool user_setting_is_on(const struct skein_sim_options *options, uint32_t number);
 
 void user_faults_start(struct skein_sim *sim);
 /* user_faults_strike - the next fault comes at once, and is for @node. */

@@ -5,14 +5,15 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <sysexits.h>
-#include <unistd.h>
 
 #include "sim/hunt/hunt.h"
+#include "sim/runner/shrinker.h"
 #include "sim/user/user.h"
 
 #define SECONDS_MAX 10000000
+#define SHRINK_STEP_MS 100u
+#define SHRUNK_TEXT_BYTES 512u
 
 static const char help[] =
     "  --seed N         The first seed (default 1; in a hunt, a fresh one).\n"
@@ -21,16 +22,17 @@ static const char help[] =
     "  --faults LIST    The same as --set.\n"
     "  --aim            Aim faults at marks, and arm the fault points of Skein's own code.\n"
     "  --trace          Print every event and log line.\n"
+    "  --shrink         Search for a smaller failure of the seed, with fewer and shorter faults.\n"
     "  --hunt SECONDS   Run fresh seeds for so long, and favour the settings that reach new\n"
     "                   pairs of marks and faults.\n"
     "  --cpu-seconds N  Hunt until the seeds have used so much processor time.\n"
-    "  --jobs N         The parallel processes of a hunt (default: one per processor).\n"
+    "  --jobs N         Seeds at a time (default 1; in a hunt, one per processor).\n"
     "  --first          Stop at the first seed that fails.\n";
 
 struct flags {
     uint64_t seed, seed_count, seconds, cpu_seconds, job_count;
     const char *set;
-    bool has_seed, aims, traces, stops, helps;
+    bool has_seed, aims, traces, shrinks, stops, helps;
 };
 
 /* ---- flags ---- */
@@ -65,11 +67,12 @@ parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_SIM_WHY_BYTES
                                 {"--seeds", NULL, &out->seed_count, 1, INT64_MAX},
                                 {"--hunt", NULL, &out->seconds, 1, SECONDS_MAX},
                                 {"--cpu-seconds", NULL, &out->cpu_seconds, 1, SECONDS_MAX},
-                                {"--jobs", NULL, &out->job_count, 0, SIM_HUNT_JOBS_MAX},
+                                {"--jobs", NULL, &out->job_count, 0, SIM_JOBS_MAX},
                                 {"--set", .text = &out->set},
                                 {"--faults", .text = &out->set},
                                 {"--aim", &out->aims},
                                 {"--trace", &out->traces},
+                                {"--shrink", &out->shrinks},
                                 {"--first", &out->stops},
                                 {"--help", &out->helps},
                                 {"-h", &out->helps}};
@@ -113,8 +116,10 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
     else if (hunts &&
              (strlen(flags->set) > SIM_HUNT_WORDS_BYTES_MAX / 2 || strchr(flags->set, ' ')))
         why = "--set: a hunt takes at most 128 bytes, without spaces";
-    else if (!hunts && flags->job_count)
-        why = "--jobs is for a hunt; add --hunt SECONDS";
+    else if (flags->shrinks && (hunts || flags->seed_count || !flags->has_seed))
+        why = "--shrink is about one run; give --seed, and neither --seeds nor a hunt";
+    else if (!hunts && flags->job_count && (!flags->seed_count || flags->traces))
+        why = "--jobs is for many seeds without --trace; add --seeds N or --hunt SECONDS";
     if (why)
         snprintf(out_why, SKEIN_SIM_WHY_BYTES, "%s", why);
     return !why;
@@ -122,75 +127,193 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
 
 /* ---- seeds ---- */
 
-/* Returns the exit status. */
-static int
-run_seed(const struct skein_sim_program *program, const struct flags *flags, uint64_t seed,
-         struct skein_sim_result *out_result)
-{
-    struct skein_sim_options options = program->options;
-    options.seed = seed;
-    if (program->prepare)
-        program->prepare(&options);
-    if (flags->traces)
-        options.trace = stdout;
-    user_marks_watch_library(flags->aims);
-    *out_result = (struct skein_sim_result){0};
-    if (skein_sim_set(&options, flags->set, out_result->why) < 0 ||
-        (program->run ? program->run : skein_sim_run)(&options, out_result) < 0)
-        return EX_USAGE;
-    return out_result->verdict != SKEIN_SIM_PASSED;
-}
+struct seed {
+    uint64_t number;
+    bool aims, traces;
+    /* What shrinking has changed, after --set. */
+    uint64_t faults_ms;
+    uint32_t faults_off; /* bits by user_setting_name */
 
-static _Noreturn void
-run_and_print(const struct skein_sim_program *program, const struct flags *flags, uint64_t seed)
-{
+    struct skein_sim_options options; /* that it ran with */
     struct skein_sim_result result;
-    int status = run_seed(program, flags, seed, &result);
-    if (status == EX_USAGE)
-        fprintf(stderr, "%s: %s\n", program->command, result.why);
-    else if (status != 0)
-        printf("seed %" PRIu64 ": FAILED: %s\n", seed, result.why);
-    else
-        printf("seed %" PRIu64 ": passed; %" PRIu64 " faults, %s%strace %016" PRIx64 "\n", seed,
-               result.faults, result.why, result.why[0] ? ", " : "", result.trace_hash);
-    fflush(NULL);
-    _exit(status); /* a leak check would find what the crashed nodes held */
+};
+
+struct command {
+    const struct skein_sim_program *program;
+    const struct flags *flags;
+    uint64_t begun_count, passed_count, failed_count;
+    int status;
+    struct seed smallest; /* of the failures with that status, while shrinking */
+};
+
+/* Each setting begins with a comma. */
+static void
+list_shrunk(const struct seed *seed, char out[SHRUNK_TEXT_BYTES])
+{
+    size_t at = 0;
+    out[0] = '\0';
+    if (seed->faults_ms)
+        at = (size_t)snprintf(out, SHRUNK_TEXT_BYTES, ",faults-ms=%" PRIu64, seed->faults_ms);
+    for (uint32_t i = 0; i < USER_SETTING_COUNT; i++)
+        if (seed->faults_off >> i & 1)
+            at +=
+                (size_t)snprintf(out + at, SHRUNK_TEXT_BYTES - at, ",%s=off", user_setting_name(i));
+}
+
+/* Returns the verdict, or EX_USAGE. */
+static int
+run_seed(void *owner, void *data)
+{
+    const struct command *command = owner;
+    const struct skein_sim_program *program = command->program;
+    struct seed *seed = data;
+    struct skein_sim_options *options = &seed->options;
+    char shrunk[SHRUNK_TEXT_BYTES];
+    *options = program->options;
+    options->seed = seed->number;
+    if (program->prepare)
+        program->prepare(options);
+    if (seed->traces)
+        options->trace = stdout;
+    user_marks_watch_library(seed->aims);
+    list_shrunk(seed, shrunk);
+    seed->result = (struct skein_sim_result){0};
+    if (skein_sim_set(options, command->flags->set, seed->result.why) < 0 ||
+        (shrunk[0] && skein_sim_set(options, shrunk + 1, seed->result.why) < 0) ||
+        (program->run ? program->run : skein_sim_run)(options, &seed->result) < 0)
+        return EX_USAGE;
+    return (int)seed->result.verdict;
+}
+
+static void
+print_replay(const struct command *command, const struct seed *seed)
+{
+    const char *set = command->flags->set;
+    char shrunk[SHRUNK_TEXT_BYTES];
+    list_shrunk(seed, shrunk);
+    printf("  replay: %s --seed %" PRIu64 " --trace%s", command->program->command, seed->number,
+           seed->aims ? " --aim" : "");
+    if (set[0])
+        printf(" --set %s%s", set, shrunk);
+    else if (shrunk[0])
+        printf(" --set %s", shrunk + 1);
+    printf("\n");
+}
+
+static void
+print_end(const struct command *command, const struct sim_job *job)
+{
+    const struct seed *seed = job->data;
+    const char *why = job->crash[0] ? job->crash : seed->result.why;
+    if (job->status == EX_USAGE) {
+        fprintf(stderr, "%s: %s\n", command->program->command, why);
+    } else if (job->status != 0) {
+        printf("seed %" PRIu64 ": FAILED: %s\n", seed->number, why);
+        print_replay(command, seed);
+    } else {
+        printf("seed %" PRIu64 ": passed; %" PRIu64 " faults, %s%strace %016" PRIx64 "\n",
+               seed->number, seed->result.faults, why, why[0] ? ", " : "", seed->result.trace_hash);
+    }
+}
+
+static bool
+next_seed(void *owner, struct sim_job *job)
+{
+    struct command *command = owner;
+    const struct flags *flags = command->flags;
+    struct seed *seed = job->data;
+    *seed = (struct seed){flags->seed + command->begun_count, flags->aims, flags->traces};
+    return command->begun_count++ < (flags->seed_count ? flags->seed_count : 1);
+}
+
+static bool
+on_end(void *owner, const struct sim_job *job)
+{
+    struct command *command = owner;
+    print_end(command, job);
+    if (job->status == 0) {
+        command->passed_count++;
+        return true;
+    }
+    command->failed_count++;
+    command->status = job->status;
+    return job->status != EX_USAGE && !command->flags->stops;
+}
+
+/* Like shrink and hunt, it returns 0, the status of a seed that has failed, or -errno. */
+static int
+sweep(const struct skein_sim_program *program, const struct flags *flags)
+{
+    struct command command = {program, flags};
+    const struct sim_runner runner = {.owner = &command,
+                                      .data_bytes = sizeof(struct seed),
+                                      .run = run_seed,
+                                      .job_count =
+                                          flags->job_count ? (uint32_t)flags->job_count : 1,
+                                      .next = next_seed,
+                                      .on_end = on_end};
+    int rc = sim_runner_many(&runner);
+    if (rc == 0 && command.status != EX_USAGE)
+        printf("%" PRIu64 " of %" PRIu64 " seeds passed\n", command.passed_count,
+               command.passed_count + command.failed_count);
+    return rc < 0 ? rc : command.status;
+}
+
+/* ---- shrinking ---- */
+
+enum size { LENGTH, AIM, FIRST_FAULT, SIZE_COUNT = FIRST_FAULT + USER_SETTING_COUNT };
+
+static struct sim_size
+size_of(void *owner, uint32_t which)
+{
+    const struct seed *seed = &((struct command *)owner)->smallest;
+    uint64_t faults_ns = seed->options.faults_ns ? seed->options.faults_ns : USER_FAULTS_NS;
+    if (which == LENGTH)
+        return (struct sim_size){1, faults_ns / SIM_MS / SHRINK_STEP_MS};
+    if (which == AIM)
+        return (struct sim_size){0, seed->aims};
+    return (struct sim_size){0, user_setting_is_on(&seed->options, which - FIRST_FAULT)};
 }
 
 static int
-run_apart(const struct skein_sim_program *program, const struct flags *flags, uint64_t seed)
+try_size(void *owner, uint32_t which, uint64_t value)
 {
-    int status = 0;
-    fflush(NULL);
-    pid_t child = fork();
-    if (child == 0)
-        run_and_print(program, flags, seed);
-    if (child < 0 || waitpid(child, &status, 0) < 0) {
-        perror(program->command);
-        return EX_OSERR;
-    }
-    if (WIFEXITED(status))
-        return WEXITSTATUS(status);
-    printf("seed %" PRIu64 ": FAILED: %s\n", seed, strsignal(WTERMSIG(status)));
+    struct command *command = owner;
+    struct seed seed = command->smallest;
+    struct sim_job job = {&seed, SIM_JOB_CPU_SECONDS};
+    if (which == LENGTH)
+        seed.faults_ms = value * SHRINK_STEP_MS;
+    else if (which == AIM)
+        seed.aims = false;
+    else
+        seed.faults_off |= 1u << (which - FIRST_FAULT);
+    int rc = sim_runner_one(&(struct sim_runner){command, sizeof(seed), run_seed}, &job);
+    if (rc < 0 || job.status != command->status)
+        return rc;
+    command->smallest = seed;
+    print_end(command, &job);
     return 1;
 }
 
+/* It ignores --trace, so that --shrink can be added to any command that replays a failure. */
 static int
-run_all(const struct skein_sim_program *program, const struct flags *flags)
+shrink(const struct skein_sim_program *program, const struct flags *flags)
 {
-    uint64_t count = flags->seed_count ? flags->seed_count : 1, done_count = 0, failed_count = 0;
-    for (; done_count < count && !(flags->stops && failed_count); done_count++) {
-        uint64_t seed = flags->seed + done_count;
-        int status = run_apart(program, flags, seed);
-        if (status == EX_USAGE || status == EX_OSERR)
-            return status;
-        failed_count += status != 0;
-        if (status != 0)
-            printf("  replay: %s --seed %" PRIu64 " --trace%s%s%s\n", program->command, seed,
-                   flags->aims ? " --aim" : "", flags->set[0] ? " --set " : "", flags->set);
-    }
-    printf("%" PRIu64 " of %" PRIu64 " seeds passed\n", done_count - failed_count, done_count);
-    return failed_count > 0;
+    struct command command = {program, flags, .smallest = {flags->seed, flags->aims}};
+    struct sim_job job = {&command.smallest, SIM_JOB_CPU_SECONDS};
+    int rc = sim_runner_one(&(struct sim_runner){&command, sizeof(struct seed), run_seed}, &job);
+    if (rc < 0)
+        return rc;
+    print_end(&command, &job);
+    command.status = job.status;
+    if (job.status == 0 || job.status == EX_USAGE)
+        return job.status;
+    rc = sim_shrinker_run(&(struct sim_shrinker){&command, SIZE_COUNT, size_of, try_size});
+    if (rc < 0)
+        return rc;
+    printf("the smallest of %d runs:\n", rc + 1);
+    print_replay(&command, &command.smallest);
+    return command.status;
 }
 
 /* ---- the hunt ---- */
@@ -198,12 +321,12 @@ run_all(const struct skein_sim_program *program, const struct flags *flags)
 static int
 run_trial(const void *program, int argc, char **argv, char out_why[SIM_HUNT_WHY_BYTES])
 {
-    struct skein_sim_result result;
     struct flags flags;
     if (!parse(argc, argv, &flags, out_why))
         return EX_USAGE;
-    int status = run_seed(program, &flags, flags.seed, &result);
-    snprintf(out_why, SIM_HUNT_WHY_BYTES, "%s", result.why);
+    struct seed seed = {flags.seed, flags.aims};
+    int status = run_seed(&(struct command){program, &flags}, &seed);
+    snprintf(out_why, SIM_HUNT_WHY_BYTES, "%s", seed.result.why);
     return status;
 }
 
@@ -245,11 +368,7 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
                                              .marks = marks};
     int rc = sim_hunt(&options);
     mem_free(marks);
-    if (rc < 0)
-        fprintf(stderr, "%s: no process could be started: %s\n", program->command, strerror(-rc));
-    if (rc < 0)
-        return EX_OSERR;
-    return rc == EX_USAGE ? rc : rc != 0;
+    return rc;
 }
 
 int
@@ -270,5 +389,15 @@ skein_sim_main(const struct skein_sim_program *program, int argc, char **argv)
                named.command, help);
         return 0;
     }
-    return flags.seconds || flags.cpu_seconds ? hunt(&named, &flags) : run_all(&named, &flags);
+    int rc;
+    if (flags.seconds || flags.cpu_seconds)
+        rc = hunt(&named, &flags);
+    else if (flags.shrinks)
+        rc = shrink(&named, &flags);
+    else
+        rc = sweep(&named, &flags);
+    if (rc >= 0)
+        return rc == EX_USAGE ? rc : rc != 0;
+    fprintf(stderr, "%s: no process could be started: %s\n", named.command, strerror(-rc));
+    return EX_OSERR;
 }

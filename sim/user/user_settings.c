@@ -48,6 +48,28 @@ static const struct {
     {"time-ms", offsetof(struct skein_sim_options, time_ns_max), SIM_MS},
 };
 
+_Static_assert(USER_SETTING_COUNT == SKEIN_SIM_FAULT_KINDS + BASE_COUNT_OF(rates),
+               "each has a number");
+
+const char *
+user_setting_name(uint32_t number)
+{
+    if (number < SKEIN_SIM_FAULT_KINDS)
+        return kinds[number];
+    return rates[number - SKEIN_SIM_FAULT_KINDS].name;
+}
+
+bool
+user_setting_is_on(const struct skein_sim_options *options, uint32_t number)
+{
+    uint32_t rate;
+    if (number < SKEIN_SIM_FAULT_KINDS)
+        return options->faults >> number & 1;
+    memcpy(&rate, (const char *)&options->always + rates[number - SKEIN_SIM_FAULT_KINDS].offset,
+           sizeof(rate));
+    return rate > 0;
+}
+
 static bool
 set_kind(struct skein_sim_options *options, uint32_t kind, const char *value)
 {

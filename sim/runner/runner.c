@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/runner/runner.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "sim/world/world.h"
+
+struct shared {
+    bool has_returned;
+    max_align_t data[];
+};
+
+struct child {
+    struct sim_job job;
+    struct shared *shared;
+    pid_t pid;
+};
+
+uint64_t
+sim_runner_now_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * SIM_SECOND + (uint64_t)now.tv_nsec;
+}
+
+uint32_t
+sim_runner_job_count(const struct sim_runner *runner)
+{
+    long count = runner->job_count ? runner->job_count : sysconf(_SC_NPROCESSORS_ONLN);
+    if (count < 1)
+        return 1;
+    return count < SIM_JOBS_MAX ? (uint32_t)count : SIM_JOBS_MAX;
+}
+
+/* ---- one child ---- */
+
+static bool
+child_init(const struct sim_runner *runner, struct child *child)
+{
+    struct shared *shared = mmap(NULL, sizeof(*shared) + runner->data_bytes, PROT_READ | PROT_WRITE,
+                                 MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared == MAP_FAILED)
+        return false;
+    *child = (struct child){.job.data = shared->data, .shared = shared};
+    return true;
+}
+
+static void
+child_deinit(const struct sim_runner *runner, struct child *child)
+{
+    if (child->pid > 0) {
+        kill(child->pid, SIGKILL);
+        while (waitpid(child->pid, NULL, 0) < 0 && errno == EINTR)
+            continue;
+    }
+    munmap(child->shared, sizeof(*child->shared) + runner->data_bytes);
+}
+
+static _Noreturn void
+child_main(const struct sim_runner *runner, const struct child *child)
+{
+    rlim_t seconds = child->job.cpu_seconds_max;
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (seconds > 0) {
+        setrlimit(RLIMIT_CPU, &(struct rlimit){seconds, seconds + 1});
+        setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+    }
+    mem_prefer_huge_pages();
+    int status = runner->run(runner->owner, child->job.data);
+    child->shared->has_returned = true;
+    if (runner->calls_exit_handlers)
+        exit(status);
+    fflush(NULL);
+    _exit(status);
+}
+
+static int
+child_start(const struct sim_runner *runner, struct child *child)
+{
+    fflush(NULL);
+    child->pid = fork();
+    if (child->pid == 0)
+        child_main(runner, child);
+    return child->pid < 0 ? -errno : 0;
+}
+
+static void
+note_end(struct child *child, int wait_status, const struct rusage *usage)
+{
+    struct sim_job *job = &child->job;
+    child->pid = 0;
+    job->cpu_ns = (uint64_t)(usage->ru_utime.tv_sec + usage->ru_stime.tv_sec) * SIM_SECOND +
+                  (uint64_t)(usage->ru_utime.tv_usec + usage->ru_stime.tv_usec) * 1000;
+    job->status = SIM_JOB_CRASHED;
+    if (WIFSIGNALED(wait_status))
+        snprintf(job->crash, sizeof(job->crash), "ended by signal %d (%s)", WTERMSIG(wait_status),
+                 strsignal(WTERMSIG(wait_status)));
+    else if (!child->shared->has_returned)
+        snprintf(job->crash, sizeof(job->crash), "ended with status %d", WEXITSTATUS(wait_status));
+    else
+        job->status = WEXITSTATUS(wait_status);
+}
+
+/* **Returns** the place of the child that has ended, or -errno. */
+static int
+await_any(struct child *children, uint32_t count)
+{
+    for (;;) {
+        struct rusage usage;
+        int wait_status;
+        pid_t pid = wait4(count == 1 ? children->pid : -1, &wait_status, 0, &usage);
+        if (pid < 0 && errno != EINTR)
+            return -errno;
+        for (uint32_t i = 0; pid > 0 && i < count; i++) {
+            if (children[i].pid != pid)
+                continue;
+            note_end(&children[i], wait_status, &usage);
+            return (int)i;
+        }
+    }
+}
+
+int
+sim_runner_one(const struct sim_runner *runner, struct sim_job *job)
+{
+    struct child child;
+    if (!child_init(runner, &child))
+        return -ENOMEM;
+    memcpy(child.job.data, job->data, runner->data_bytes);
+    child.job.cpu_seconds_max = job->cpu_seconds_max;
+    int rc = child_start(runner, &child);
+    if (rc == 0)
+        rc = await_any(&child, 1);
+    child.job.data = memcpy(job->data, child.job.data, runner->data_bytes);
+    *job = child.job;
+    child_deinit(runner, &child);
+    return rc;
+}
+
+/* ---- many ---- */
+
+struct pool {
+    const struct sim_runner *runner;
+    struct child children[SIM_JOBS_MAX];
+    uint32_t count;
+    bool is_stopped;
+};
+
+static int
+end_one(struct pool *pool)
+{
+    int at = await_any(pool->children, pool->count);
+    if (at < 0)
+        return at;
+    pool->is_stopped = !pool->runner->on_end(pool->runner->owner, &pool->children[at].job);
+    child_deinit(pool->runner, &pool->children[at]);
+    pool->children[at] = pool->children[--pool->count];
+    return 0;
+}
+
+/* **Returns** 1; 0 if there are no more jobs; -errno. */
+static int
+start_next(struct pool *pool)
+{
+    const struct sim_runner *runner = pool->runner;
+    struct child child;
+    int rc = 0;
+    if (!child_init(runner, &child))
+        return -ENOMEM;
+    if (runner->next(runner->owner, &child.job)) {
+        /* At a limit on processes, the job waits for another one's end. */
+        do
+            rc = child_start(runner, &child);
+        while (rc < 0 && pool->count > 0 && (rc = end_one(pool)) == 0 && !pool->is_stopped);
+    }
+    if (child.pid <= 0) {
+        child_deinit(runner, &child);
+        return rc;
+    }
+    pool->children[pool->count++] = child;
+    return 1;
+}
+
+int
+sim_runner_many(const struct sim_runner *runner)
+{
+    struct pool pool = {runner};
+    uint32_t count_max = sim_runner_job_count(runner);
+    bool has_more = true;
+    int rc = 0;
+    while (rc >= 0 && !pool.is_stopped && (has_more || pool.count > 0)) {
+        if (has_more && pool.count < count_max) {
+            rc = start_next(&pool);
+            has_more = rc > 0;
+        } else {
+            rc = end_one(&pool);
+        }
+    }
+    while (pool.count > 0)
+        child_deinit(runner, &pool.children[--pool.count]);
+    return rc < 0 ? rc : 0;
+}

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_RUNNER_H
+#define SIM_RUNNER_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "skein/error.h"
+
+/*
+ * Runs each seed in a child process, so that a failed assertion is a result like any other. Single
+ * seeds, sweeps, hunts and shrinking all use it, for the store and for users' programs.
+ *
+ *   parent: next(job) -- fork --> child: run(data) -- shared memory --> parent: on_end(job)
+ */
+
+#define SIM_JOBS_MAX 64u
+#define SIM_JOB_CRASHED 3
+/* A seed that spins inside a node never gets to the world's own limit of events. */
+#define SIM_JOB_CPU_SECONDS 300u
+
+struct sim_job {
+    void *data;               /* the parent sees what the child wrote here, even after a crash */
+    uint32_t cpu_seconds_max; /* 0: no limit, and a crash may dump core */
+
+    int status;     /* what `run` has returned, or SIM_JOB_CRASHED */
+    char crash[64]; /* such as "ended by signal 6 (Aborted)"; empty if `run` has returned */
+    uint64_t cpu_ns;
+};
+
+struct sim_runner {
+    void *owner;
+    size_t data_bytes;
+    /* Runs in the child. **Returns** 0 if the seed has passed, else a status from 1 to 125. */
+    int (*run)(void *owner, void *data);
+    /* Coverage needs them. But a leak check would find what crashed nodes had from malloc. */
+    bool calls_exit_handlers;
+
+    /* The rest is only for sim_runner_many. */
+    uint32_t job_count; /* at a time; 0: one for each processor */
+    /* Fills the zeroed data. False if there are no more jobs; those that run then go on. */
+    bool (*next)(void *owner, struct sim_job *job);
+    /* Jobs end in any order. False kills those that still run. */
+    bool (*on_end)(void *owner, const struct sim_job *job);
+};
+
+/* sim_runner_many - **Returns** 0, or -errno if no child could be started. */
+int sim_runner_many(const struct sim_runner *runner) SKEIN_MUST_CHECK;
+
+/* sim_runner_one - run @job, whose data is the caller's. **Returns** as sim_runner_many. */
+int sim_runner_one(const struct sim_runner *runner, struct sim_job *job) SKEIN_MUST_CHECK;
+
+/* sim_runner_job_count - how many jobs it runs at a time. */
+uint32_t sim_runner_job_count(const struct sim_runner *runner);
+
+/* sim_runner_now_ns - the real monotonic clock. */
+uint64_t sim_runner_now_ns(void);
+
+#endif
