@@ -6,6 +6,7 @@
 #include "skein/fiber.h"
 
 #define WRITER_COUNT 4
+#define INSISTER_COUNT 2
 #define WATCHER_COUNT 2
 /* Each writer goes on until it has had so many answers, however bad the faults were. */
 #define ANSWER_COUNT_MIN 20
@@ -131,6 +132,94 @@ writer_main(void *arg)
     }
 }
 
+/* ---- clients that insist ---- */
+
+/* One request that goes to several nodes at once. */
+struct volley {
+    struct clients *clients;
+    const struct request *request;
+    uint32_t next_node, written_count;
+    bool is_answered;
+};
+
+static void send_volley(struct volley *volley, int64_t count);
+
+static void
+copy_main(void *arg)
+{
+    struct volley *volley = arg;
+    struct clients *clients = volley->clients;
+    const struct request *sent =
+        client_send(clients, volley->next_node++ % clients->node_count, volley->request);
+    volley->is_answered |= sent->outcome != OUTCOME_UNKNOWN && sent->outcome != OUTCOME_NOT_APPLIED;
+    if (!sent->has_written || volley->written_count++ > 0)
+        return;
+    /* The other clients avoid a node that is silent, which a deposed or lagging one often is. */
+    const struct request read = read_of_all(0);
+    send_volley(&(struct volley){clients, &read}, clients->node_count);
+}
+
+static void
+send_volley(struct volley *volley, int64_t count)
+{
+    struct skein_scope copies;
+    skein_scope_init(&copies);
+    for (int64_t i = 0; i < count; i++)
+        if (skein_spawn(&copies, "copy", copy_main, volley, SKEIN_STACK_LARGE) < 0)
+            skein_sim_fail(volley->clients->sim, "cannot start a client");
+    skein_scope_join(&copies);
+}
+
+/* Kubernetes' update, which is safe to repeat: put the key if it is unchanged, or else read it. */
+static struct request
+draw_update(struct clients *clients)
+{
+    const struct record *record = clients->record;
+    int64_t key = client_draw(0, MODEL_KEY_COUNT - 1);
+    int64_t mod = record->revisions[record->last_revision].pairs[key].mod;
+    return (struct request){.txn = {.has_compare = true,
+                                    .compare = {MODEL_MOD, MODEL_EQUAL, key, mod},
+                                    .ops[0][0] = {MODEL_GET, key, key},
+                                    .ops[1][0] = {MODEL_PUT, key, key, ++clients->last_value},
+                                    .op_counts = {1, 1}}};
+}
+
+/* Any client's earlier request, whose lease or revision may have gone since. */
+static struct request
+draw_repetition(struct clients *clients)
+{
+    const struct record *record = clients->record;
+    const struct request *old = &record->requests[skein_random() % record->request_count];
+    /* A lease that is not found counts as ended, so only a granted one may be named. */
+    if (old->kind == REQUEST_GRANT && old->outcome != OUTCOME_DONE)
+        return draw_update(clients);
+    /* A second grant would rightly revive a lease that has ended. */
+    return (struct request){.kind = old->kind == REQUEST_GRANT ? REQUEST_RENEW : old->kind,
+                            .txn = old->txn,
+                            .is_serializable = old->is_serializable,
+                            .lease = old->lease,
+                            .target = old->target};
+}
+
+/* It repeats each request until it has an answer. The model judges every copy by itself. */
+static void
+insister_main(void *arg)
+{
+    struct clients *clients = arg;
+    while (!skein_sim_calm(clients->sim)) {
+        bool repeats = clients->record->request_count > 0 && client_one_in(2);
+        const struct request request = repeats ? draw_repetition(clients) : draw_update(clients);
+        struct volley volley = {clients, &request,
+                                (uint32_t)(skein_random() % clients->node_count)};
+        while (!volley.is_answered && !skein_sim_calm(clients->sim)) {
+            send_volley(&volley, client_draw(2, clients->node_count + 1));
+            client_pause(400);
+        }
+    }
+}
+
+/* ---- the run ---- */
+
 static void
 insist(struct clients *clients, uint32_t node, const struct request *request,
        enum request_outcome wanted)
@@ -182,6 +271,7 @@ workload_run(struct skein_sim *sim, uint32_t node_count, struct record *record)
     spawn(&watchers, 1, watcher_record_history, &clients);
     spawn(&watchers, WATCHER_COUNT, watcher_run_random, &clients);
     spawn(&writers, WRITER_COUNT, writer_main, &clients);
+    spawn(&writers, INSISTER_COUNT, insister_main, &clients);
     skein_scope_join(&writers);
     come_to_rest(&clients);
     skein_scope_join(&watchers);
