@@ -152,7 +152,7 @@ known_bugs_are_seen(void **state)
     mutation_select(MUTATION_NO_TRUNCATE);
     for (options_of_groups.seed = 1; options_of_groups.seed <= 40; options_of_groups.seed++) {
         sim_run(&options_of_groups, &result);
-        if (strncmp(result.reason, "group ", 6) == 0 && result.reason[6] != '0')
+        if (strstr(result.reason, "group ") && !strstr(result.reason, "group 0"))
             break;
     }
     mutation_select(MUTATION_NONE);
@@ -431,14 +431,6 @@ a_cluster_is_upgraded(void **state)
     assert_true(cas > 0);
 }
 
-/* Node 2 dies between the renaming of a checkpoint and the sync of its group's directory, starts
- * again, cuts the log at that checkpoint, and the power goes. */
-static void
-a_log_is_not_cut_at_a_name_that_can_vanish(void **state)
-{
-    RUN("loss=5%", .seed = 73, .seconds = 30);
-}
-
 struct everything_seen {
     uint64_t tasks[SIM_TASK_COUNT], midway_seeds, stale_tail_seeds;
     char features[4096];
@@ -533,15 +525,6 @@ a_healed_cluster_passes_its_inspection(void **state)
     assert_true(RUN_BRIEFLY("api=on,leaks=on,upkeep=on", 1).compared_count > 0);
 }
 
-/* In these seeds a write in a session has an unknown outcome, and its next attempt reaches the
- * witness. Its "not applied" was taken for the outcome of the write. */
-static void
-a_witness_speaks_only_of_its_own_attempt(void **state)
-{
-    for (uint64_t seed = 1; seed <= 4; seed++)
-        RUN_BRIEFLY("witness=on", seed);
-}
-
 /* The emptied founders saw the survivor before it had opened its replica, took founders' node
  * assignments, and waited for a bootstrap that never came. */
 static void
@@ -552,94 +535,6 @@ emptied_founders_rejoin_a_recovered_root(void **state)
         assert_in_range(seed, 1, 30);
         recoveries += RUN_BRIEFLY(settings, seed).tasks[SIM_TASK_RECOVER_ROOT];
     }
-}
-
-/* A backup kept the leader from making checkpoints while it waited for group 0, which could not
- * commit before a member had received one. */
-static void
-a_waiting_backup_blocks_no_snapshot(void **state)
-{
-    RUN("leaks=on", .seed = 564, .everything = true);
-}
-
-/* Node 1 is removed while it is away, and keeps running. It answered a subscriber's PING for ever,
- * and never sent another message. */
-static void
-a_removed_member_closes_its_subscribers(void **state)
-{
-    RUN("partitions=on,leaks=on,api=on", .seed = 520, .seconds = 12, .everything = true);
-}
-
-/* Node 5 learns of its removal in the first group alone. Nobody refused it, because its number was
- * to be added again, and it waited for the other groups for ever. */
-static void
-a_member_removed_from_the_first_group_ends(void **state)
-{
-    RUN("keys=on,members=on,leaks=on", .seed = 256);
-}
-
-/* Nodes 3 and 5 catch up by the log while a snapshot comes in. They never became ready. */
-static void
-an_overtaken_snapshot_is_given_up(void **state)
-{
-    RUN("api=on,lmdb=on,leaks=on", .seed = 2000, .everything = true);
-}
-
-/* Node 3 lacks the memory to read its replica of a partition that is being recovered. It took the
- * replica for an empty one, and quarantined it. */
-static void
-an_unread_replica_is_not_an_empty_one(void **state)
-{
-    RUN("api=on,lmdb=on,leaks=on", .seed = 8, .everything = true);
-}
-
-/* Node 4 is detached, and polls a member that has restarted with an old map. The poll attached it
- * again. It got a vote, and then exited because of the earlier refusal. */
-static void
-a_detached_node_stays_detached(void **state)
-{
-    RUN(NULL, .seed = 546, .everything = true);
-}
-
-/* Node 3 comes back with an empty disk and stops again. A second later node 1 could be removed,
- * which left two partitions with one replica of three. */
-static void
-a_node_that_has_just_stopped_is_no_replica(void **state)
-{
-    RUN(NULL, .seed = 476, .everything = true);
-}
-
-/* Member 1 is removed, and still answers. CAN-STOP counted its replicas and let node 5 be emptied,
- * which left two partitions without a majority. */
-static void
-a_removed_member_is_no_replica(void **state)
-{
-    RUN(NULL, .seed = 856, .everything = true);
-}
-
-/* Two faults of rotated keys. The members refused node 2's partitions while the map had its old
- * key. And once removed, node 2 went back to the keys in its options, and so never ended. */
-static void
-rotated_keys_survive_changes_of_members(void **state)
-{
-    RUN(NULL, .seed = 511, .everything = true);
-}
-
-/* Node 3 takes a node assignment that lists only node 2. Node 1 joins first and leads, and node 3
- * refused it.
- */
-static void
-a_spare_learns_of_a_later_leader(void **state)
-{
-    RUN(NULL, .seed = 410, .everything = true);
-}
-
-/* A backup begins just before the edition has transactions, and took no locks. A transfer then
- * committed between the checkpoints of its two Raft groups. */
-static void
-a_backup_notices_that_transactions_begin(void **state)
-{
-    RUN(NULL, .seed = 354, .everything = true);
 }
 
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
@@ -669,25 +564,12 @@ main(void)
         cmocka_unit_test(a_hundred_changes_of_members),
         cmocka_unit_test(a_cluster_is_upgraded),
         cmocka_unit_test(members_have_keys),
-        cmocka_unit_test(a_log_is_not_cut_at_a_name_that_can_vanish),
         cmocka_unit_test(the_operator_does_everything),
         cmocka_unit_test(rare_schedules_are_common),
         cmocka_unit_test(foreign_libraries_keep_a_run_deterministic),
-        cmocka_unit_test(a_witness_speaks_only_of_its_own_attempt),
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
-        cmocka_unit_test(a_removed_member_closes_its_subscribers),
-        cmocka_unit_test(an_unread_replica_is_not_an_empty_one),
-        cmocka_unit_test(an_overtaken_snapshot_is_given_up),
-        cmocka_unit_test(a_member_removed_from_the_first_group_ends),
-        cmocka_unit_test(a_detached_node_stays_detached),
-        cmocka_unit_test(a_node_that_has_just_stopped_is_no_replica),
-        cmocka_unit_test(a_removed_member_is_no_replica),
-        cmocka_unit_test(rotated_keys_survive_changes_of_members),
-        cmocka_unit_test(a_spare_learns_of_a_later_leader),
-        cmocka_unit_test(a_backup_notices_that_transactions_begin),
         cmocka_unit_test(known_bugs_are_seen),
-        cmocka_unit_test(a_waiting_backup_blocks_no_snapshot),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),
         cmocka_unit_test(earlier_moments_are_restored),

@@ -60,6 +60,46 @@ PARTITION_SCENARIO(return_after_removal, {1, .manual = true}, SKEIN_PARTITION_RA
     EXPECT(!mesh_uses_seeds(partitions_of(4)->shards[0]));
 }
 
+static void
+put_map_back(void *map)
+{
+    partition_api_shard(t.node)->map = map;
+}
+
+/* The poll of a forgotten node reaches a member whose own map still lists it. */
+PARTITION_SCENARIO(poll_by_an_outdated_map, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct wire_writer poll = {0}, reply = {0};
+    struct skein_scope scope;
+    (void)settle(ROOT_COUNT);
+    set_running(4, true);
+    (void)settle(4);
+    set_running(4, false);
+    admit_strangers(false);
+    struct partition_map *outdated = partition_map_ref(shard->map);
+    struct partition_node said = *partition_map_node(outdated, 4);
+    EXPECT(skein_partitions_set_use(t.node, 4, SKEIN_PARTITION_FORGET, soon(), t.why) == 0);
+    (void)settle(ROOT_COUNT);
+    sleep_ms(1000);
+
+    said.shard_count++;
+    wire_put_u32(&poll, outdated->epoch);
+    partition_node_encode(&poll, &said);
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "catch-up", put_map_back, shard->map, SKEIN_STACK_LARGE), 0);
+    shard->map = outdated;
+    EXPECT_IS(
+        agent_answer_poll(shard->host, 4, bytes_borrow(poll.data, poll.count), &reply, soon()),
+        -SKEIN_EIDENTITY);
+    skein_scope_join(&scope);
+    sleep_ms(1000);
+    EXPECT(!partition_map_node(shard->map, 4));
+    partition_map_unref(outdated);
+    wire_writer_deinit(&poll);
+    wire_writer_deinit(&reply);
+}
+
 static bool may_exit;
 
 /* As a process does that first lets its clients finish. */

@@ -728,3 +728,22 @@ REPLICA_SCENARIO(former_peers_give_way, 3)
     BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22);
     EXPECT(is_peer(cluster, 2) != is_peer(cluster, 3) && is_peer(cluster, 22));
 }
+
+/* Only the first group has heard of the removal. A leader that waits to add the number again
+ * refuses nothing, so its member list must end the wait for the second group. */
+REPLICA_SCENARIO(removed_from_the_first_group_alone, 2)
+{
+    cluster->group_count = 2;
+    fixture_start_led_by(cluster, 2);
+    test_cut(cluster, 2);
+    sleep_ms(2 * LONELY_MS);
+    struct replica *first = fixture_replica(cluster, 1);
+    first->phase = REPLICA_JOINING;
+    first->removal.removed = true;
+    first->removal.stop_ns = skein_now_ns();
+    sleep_ms(LONELY_MS);
+    EXPECT(!fixture_has_failed(cluster, 1));
+    inject_roster(cluster, first->applied_index + 4, 2, 3);
+    EXPECT_IN(fixture_await(cluster, fixture_has_failed, 1), 0, FIXTURE_TICK_MS);
+    EXPECT_HAS(fixture_why, "was removed");
+}

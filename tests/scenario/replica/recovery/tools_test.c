@@ -669,13 +669,17 @@ REPLICA_SCENARIO(backup_of_an_instant, 1)
         EXPECT(locks_of(cluster, 1, group)->record_count == 0);
 }
 
+static const struct replica *laggard;
+
 static bool
 loses_read_indexes(uint32_t from, uint32_t to, struct bytes message)
 {
+    EXPECT(!laggard->checkpoint.is_claimed);
     return fixture_raft_count(message, RAFT_READ_INDEX) == 0;
 }
 
-/* A node that cannot catch up takes no locks, for which the writers would wait. */
+/* A node that cannot catch up takes no locks, for which the writers would wait. Nor does it hold
+ * back checkpoints, which a member may need before its group can commit. */
 REPLICA_SCENARIO(backup_of_a_laggard, 3)
 {
     fixture.tune = tune_transactions;
@@ -683,8 +687,10 @@ REPLICA_SCENARIO(backup_of_a_laggard, 3)
     cluster->ranks[0] = REPLICA_RANK_MAX;
     fixture_start_all(cluster);
     sleep_ms(3000);
+    laggard = fixture_replica(cluster, 1);
     fixture.passes = loses_read_indexes;
     EXPECT(save(cluster, skein_deadline_in(SIM_SECOND)) == -SKEIN_ENOLEADER);
+    fixture.passes = NULL;
     EXPECT(locks_of(cluster, 2, 0)->last_record_number == 0);
 }
 
