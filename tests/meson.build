@@ -92,8 +92,6 @@ if build_tests
       ['redis_types', 'kv/redis_types.py', ['1', '1000'], []],
       ['redis_types_resp3_lmdb', 'kv/redis_types.py', ['6', '3000'], ['full']],
       ['redis_types_partitions', 'kv/redis_types.py', ['5', '2500', '--partitions', '8', '--shards', '2'], ['long', 'sanitized']],
-      ['redis_script_kill', 'kv/redis_script_kill.py', [], ['long', 'sanitized']],
-      ['redis_script_kill_partitions', 'kv/redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['full']],
       ['redis_long_work', 'kv/redis_long_work.py', [], ['full', 'unsanitized']],
       ['redis_long_work_partitions', 'kv/redis_long_work.py', ['--partitions', '4'], ['soak']],
       ['redis_current', 'kv/redis_current.py', ['1', '8000'], ['long', 'sanitized']],

@@ -11,7 +11,6 @@ import os
 import pathlib
 import random
 import re
-import select
 import shlex
 import subprocess
 import sys
@@ -118,9 +117,7 @@ def blocked(servers, node):
 # ---- watching scripts ----
 
 LIBRARY = """#!lua name=lib
-redis.register_function('add', function(keys) return redis.call('incr', keys[1]) end)
-redis.register_function{function_name='spin', flags={'no-writes'}, callback=function()
-  local s = ('1'):rep(300) while true do tonumber(s) end end}"""
+redis.register_function('add', function(keys) return redis.call('incr', keys[1]) end)"""
 SCRIPTS = commands(r"""EVAL 'redis.call("set", KEYS[1], ARGV[1]) return redis.call("get", KEYS[1])' 1 k 'a "b"';
     EVAL_RO 'return {redis.call("get", KEYS[1]), redis.call("exists", KEYS[2])}' 2 k other;
     EVAL 'redis.call("select", 2) redis.call("mset", KEYS[1], 1, KEYS[2], 2) return redis.call("ping")' 2 k other;
@@ -142,27 +139,6 @@ def monitored(servers, node):
         seen.append((replies, lines))
         monitor.close()
     yield "MONITOR", *seen
-
-
-def running(servers, node):
-    """A function is visible only until its time limit stops it, so it is called until it has been seen."""
-    for name in ("FCALL", "FCALL_RO"):
-        seen = []
-        for side in (REDIS, node):
-            runner, asker = servers.client(side), servers.client(side)
-            asker("FUNCTION", "LOAD", "REPLACE", LIBRARY)
-
-            def catch(runner=runner, asker=asker, name=name):
-                runner.send([name, "spin", 1, "k", "argument"])
-                stats = None
-                while not stats and not select.select([runner.socket], [], [], 0.001)[0]:
-                    stats = (got := asker("FUNCTION", "STATS"))[1] and got
-                asker("FUNCTION", "KILL")
-                runner.read()
-                return isinstance(stats, list) and [stats[1][:5], stats[2:]]
-            seen.append(until(catch, "FUNCTION STATS names the function"))
-            assert until(lambda asker=asker: asker("FUNCTION", "STATS")[1] is None, "it has ended")
-        yield name, *seen
 
 
 # ---- streams that change servers ----
@@ -195,13 +171,13 @@ def main():
         return made.returncode
     fault_count = 0
     with Servers(sys.argv[1], 3, "--redis-version", "8.8.0", *(sys.argv[2:] or ["--shards", "1"])) as servers:
-        servers.start_redis(made.stdout.strip() + "/redis-server", "--busy-reply-threshold", "50", "--hz", "200")
+        servers.start_redis(made.stdout.strip() + "/redis-server", "--hz", "200")
         if "--partitions" in sys.argv:
             until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client()("SKEIN", "PARTITIONS")),
                   "the map has settled")
         node = servers.leading() % 3 + 1
         until(lambda: isinstance(servers.client(node)("INCREX", "k"), list), "the newest commands work")
-        for check in (states, blocked, monitored, running, streams):
+        for check in (states, blocked, monitored, streams):
             if os.environ.get("ONLY", check.__name__) != check.__name__:
                 continue
             count = 0

@@ -18,6 +18,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import ENVIRONMENT, PATIENCE, Cluster, until
+from harness.disk import library
 
 SKEIN, JOBS = (os.path.abspath(path) for path in sys.argv[1:3])
 QUEUES = [f"queue-{i}" for i in range(6)]
@@ -158,29 +159,28 @@ def killed():
 
 
 def store():
-    with Supervised(1, program=[SKEIN, "serve"]) as cluster:
-        script = "while true do end"
+    preload = f"LD_PRELOAD={library('fatal_sinh')}:{ENVIRONMENT['LD_PRELOAD']}"
+    with Supervised(1, program=["env", preload, SKEIN, "serve"]) as cluster:
+        script = "for i = 1, tonumber(ARGV[1]) do end return math.sinh(1)"
         with cluster.resp(1) as client:
             assert client("ACL", "SETUSER", "bob", "on", ">hunter2", "~*", "+@all") == "+OK"
 
-        def crash_in_script(*login):
+        def crash_in_script(step_count, *login):
             with cluster.resp(1) as client:
                 assert client("AUTH", *login) == "+OK"
-                client.socket.sendall(f'EVAL_RO "{script}" 1 secret-key\r\n'.encode())
-                stat = pathlib.Path(f"/proc/{cluster.processes[1].pid}/stat")
-                before = int(stat.read_text().split()[13])
-                until(lambda: int(stat.read_text().split()[13]) > before + 3, "the script runs")
-                assert cluster.kill(1, signal.SIGSEGV) == -signal.SIGSEGV
+                client.socket.sendall(f'EVAL_RO "{script}" 1 secret-key {step_count}\r\n'.encode())
+                assert cluster.processes[1].wait(PATIENCE) == -signal.SIGSEGV
             cluster.start(1)
             cluster.await_ready(1)
-            # The signal may have hit one of the script's pauses.
-            return [one for one in until(lambda: cluster.problems("crash"), "the crash is listed")
-                    if "eval_ro" in one["message"]]
+            problem, = until(lambda: cluster.problems("crash"), "the crash is listed")
+            assert "eval_ro" in problem["message"], problem
+            return problem
 
         token = cluster.api(1, "POST", "access/tokens", {"name": "ci", "role": "admin"})["token"]
-        advice = until(lambda: crash_in_script(token), "the script is named")[0]["fix"]
+        advice = crash_in_script(1, token)["fix"]
         assert "ACL SETUSER token:ci off" in advice, advice
-        problem = until(lambda: crash_in_script("bob", "hunter2"), "the script is named")[0]
+        # A long read runs in a fiber of its own.
+        problem = crash_in_script(3_000_000, "bob", "hunter2")
         assert hashlib.sha1(script.encode()).hexdigest() in problem["message"], problem
         assert "user bob at 127.0.0.1:" in problem["message"], problem
         assert "ACL SETUSER bob off" in problem["fix"] and "bob -@scripting" in problem["fix"], problem

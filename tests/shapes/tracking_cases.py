@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a client that caches what it reads never keeps a stale value, in any mode of CLIENT TRACKING,
-through any node, and also when its node misses changes."""
+through any node, and also when its node misses changes.
+
+On a busy machine a node may invalidate all keys at any time. That it does not do so without cause is
+checked in virtual time, by tests/scenario/kv/server/caching_modes.txt."""
 import functools
 import random
 import signal
@@ -17,7 +20,7 @@ class Tracker(Client):
     """Keeps the invalidations apart from the replies. None stands for all keys."""
 
     def __init__(self, shape, node, *options):
-        self.heard = []
+        self.heard, self.was_flushed = [], False
         super().__init__(shape.port(node), resp3=True, form=exact)
         shape.clients.append(self)
         assert self.ask("CLIENT", "TRACKING", "ON", *options) == OK
@@ -35,33 +38,25 @@ class Tracker(Client):
     def take(self):
         assert self.ask("PING") == PONG
         heard, self.heard = self.heard, []
+        self.was_flushed |= None in heard
         return heard
 
 
-class Dropped(Exception):
-    """A busy machine or a new leader has made a node invalidate everything, so try again."""
-
-
 def through_each_node(check):
-    def passes(shape, number):
-        shape.reset()
-        try:
-            return not check(shape, number, shape.client(number % 3 + 1))
-        except Dropped:
-            return False
-
     @functools.wraps(check)
     def run(shape):
         for number in (1, 2, 3):
-            until(functools.partial(passes, shape, number), f"{check.__name__} passes without another flush")
+            shape.reset()
+            check(shape, number, shape.client(number % 3 + 1))
     return case(run, flags=FLAGS, sampled=True)
 
 
 def expect(tracker, *keys):
     heard = tracker.take()
-    if None in heard:
-        raise Dropped
-    assert sorted(heard) == sorted(keys), heard
+    if tracker.was_flushed:  # a key's own invalidation may then still follow
+        assert None in heard or set(heard) >= set(keys), heard
+    else:
+        assert sorted(heard) == sorted(keys), heard
 
 
 @through_each_node
@@ -78,7 +73,7 @@ def default_mode(shape, node, writer):
     expect(tracker, b"c")
     tracker.ask("GET", "b")
     writer("PEXPIRE", "b", 1)
-    assert tracker.read()[1][1] in ([b"b"], None)
+    assert tracker.read()[1][1] in ([b"b"], None) or tracker.was_flushed
     tracker.ask("GET", "a")
     assert tracker.ask("CLIENT", "TRACKING", "OFF") == OK
     writer("DEL", "a")
@@ -178,16 +173,13 @@ def races(shape, node, writer):
 
 
 @through_each_node
-def one_flush(shape, node, writer):
+def flush(shape, node, writer):
     writer("MSET", *"a1b1c1d1")
     tracker = Tracker(shape, node)
     tracker.ask("MGET", *"abcd")
     tracker.take()
     writer("FLUSHALL")
-    heard = tracker.take()
-    assert heard, "the flush was not reported before the reply to PING"
-    if heard + tracker.take() != [None]:
-        raise Dropped
+    assert None in tracker.take(), "the flush was not reported before the reply to PING"
 
 
 @case(flags=FLAGS, nodes_min=3, destructive=True, sampled=True)
