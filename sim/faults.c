@@ -481,8 +481,6 @@ on_sent(void *owner, uint32_t from, uint32_t to, struct bytes message)
         return;
     while (envelope_next_raft(&items, &group, &body) == 0) {
         uint8_t type = body.count ? body.data[0] : 0;
-        if (type == RAFT_APPEND_RESPONSE || type == RAFT_VOTE || type == RAFT_VOTE_RESPONSE)
-            sim_oracle_on_sent(cluster, from, group, body);
         if (cluster->faults_on)
             trouble(cluster, from, to, type);
     }

@@ -6,7 +6,7 @@ sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
   'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'runner/runner.c', 'runner/shrinker.c',
-  'world/judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
+  'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
@@ -46,10 +46,10 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'oracle/oracle_answers.c', 'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_health.c', 'oracle/oracle_learner.c',
   'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
-  'digests.c', 'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c', 'oracle/oracle_append_only.c', 'oracle/oracle_commit.c',
-  'oracle/oracle_completeness.c', 'oracle/oracle_durability.c', 'oracle/oracle_election.c', 'oracle/oracle_forgery.c',
-  'oracle/oracle_history.c', 'oracle/oracle_lease.c', 'oracle/oracle_log_matching.c', 'oracle/oracle_memory.c', 'oracle/oracle_progress.c', 'oracle/oracle_removal.c',
-  'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'oracle/oracle_vote.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
+  'digests.c', 'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c',
+  'oracle/oracle_forgery.c',
+  'oracle/oracle_history.c', 'oracle/oracle_memory.c', 'oracle/oracle_progress.c', 'oracle/oracle_removal.c',
+  'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'transactions/appends.c', 'transactions/deadlines.c', 'transactions/graph.c', 'transactions/jobs.c', 'transactions/order.c', 'transactions/pipelines.c', 'transactions/serial.c', 'transactions/tokens.c',
   'transactions/transactions.c', 'transactions/wide.c',
   'workload_bank.c', 'workload_call.c',
@@ -60,7 +60,7 @@ sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_counters, sim_world, sim_user, linear, shipping, partition, kv, db, replica, base, have_cluster ? recovery : []])
 
 if build_tests
-  foreach t : ['disk', 'judge', 'net']
+  foreach t : ['disk', 'judge', 'net', 'raft_judge']
     test('sim/' + t, executable('sim_' + t + '_test', 'world' / t + '_test.c',
         dependencies: [sim_world, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
@@ -72,7 +72,7 @@ if build_tests
     suite: 'unit', protocol: 'exitcode', timeout: 180)
   test('sim/user', executable('sim_user_test', 'user/user_test.c', dependencies: [sim_user, net, cmocka]),
     suite: 'unit', protocol: 'exitcode')
-  foreach t : ['commands/generate', 'oracle/oracle', 'oracle/oracle_fire', 'settings']
+  foreach t : ['commands/generate', 'oracle/oracle_fire', 'settings']
     test('sim/' + fs.name(t), executable('sim_' + fs.name(t) + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
@@ -93,7 +93,6 @@ if build_tests
       suite: ['unit', 'unsanitized'], timeout: 180)
   endforeach
   errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c', dependencies: [sim_user, replica])
-  # Seed 1 has lost a restored directory, and recovered one of two Raft groups.
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', 'oracle/oracle_raft.c',

@@ -52,9 +52,7 @@ get_known(struct sim_cluster *cluster, uint32_t group)
 void
 oracle_group_deinit(struct oracle_group *known)
 {
-    mem_free(known->leaders);
     mem_free(known->applied);
-    mem_free(known->before);
     *known = (struct oracle_group){0};
 }
 
@@ -176,8 +174,7 @@ begin_life(const struct oracle_view *view)
     if (known->lives[i] == view->life)
         return;
     known->lives[i] = view->life;
-    known->checked[i] = known->matched[i] = known->matched_term[i] = known->log_time_ms[i] =
-        known->state_terms[i] = 0;
+    known->checked[i] = known->log_time_ms[i] = known->state_terms[i] = 0;
 }
 
 /* Two events that hide many bugs, and must therefore be common. */
@@ -187,8 +184,10 @@ count_events(const struct oracle_view *view)
     struct oracle_group *known = view->known;
     uint64_t term = view->status.hard_state.term;
     uint32_t leader = replica_raft_node(view->status.leader);
-    if (view->status.role == RAFT_LEADER && term + 1 >= known->leader_count) {
-        view->cluster->midway_elections += term >= known->leader_count && known->is_midway;
+    if (view->status.role == RAFT_LEADER && term >= known->led_term) {
+        view->cluster->midway_elections += term > known->led_term && known->is_midway;
+        view->cluster->elections += term > known->led_term;
+        known->led_term = term;
         known->is_midway = sim_is_midway(view->node, view->group, view->replica);
     } else if (leader != 0 && view->status.last_term < term &&
                known->stale_terms[view->number - 1] != term &&
@@ -209,11 +208,7 @@ note_reign(const struct oracle_view *view)
         *reign = (struct reign){.boot = view->life,
                                 .clocks_known_ns = awaits_clock ? view->reign.clocks_known_ns
                                                                 : view->cluster->world.now_ns,
-                                .term = view->status.hard_state.term,
-                                .commit = view->status.hard_state.commit,
-                                .last_index = view->status.last_index,
-                                .last_term =
-                                    raft_entry_term(view->replica->raft, view->status.last_index)};
+                                .term = view->status.hard_state.term};
 }
 
 /* For whoever reads the trace, and for the page that draws it. */
@@ -260,9 +255,8 @@ is_as_seen(const struct sim_cluster *cluster, const struct sim_node *node,
         .applied = replica->applied_index,
         .log_time_ms = replica->log_time_ms,
         .repairing = replica->repairing,
-        .promised = known->promises[i].index,
         .applied_anywhere = known->applied_count,
-        .led_anywhere = known->leader_count,
+        .led_anywhere = known->led_term,
     };
     bool same = memcmp(&now, &known->glances[i], sizeof(now)) == 0;
     known->glances[i] = now;
@@ -304,14 +298,7 @@ look_at_group(struct sim_cluster *cluster, struct sim_node *node, const struct s
         view.reign = *reign;
     begin_life(&view);
     count_events(&view);
-    oracle_election(&view);
-    oracle_lease(&view);
-    oracle_append_only(&view);
-    oracle_log_matching(&view);
-    oracle_completeness(&view);
-    oracle_commit(&view);
     oracle_state_machine(&view);
-    oracle_durability(&view);
     oracle_state(&view);
     oracle_forgery(&view);
     oracle_members(&view);

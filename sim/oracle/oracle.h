@@ -11,18 +11,9 @@
 /*
  * What must hold at every instant, looked at often, from outside the nodes; one file for each:
  *
- *   oracle_election.c      one leader a term, elected by a majority (Raft section 5.2)
- *   oracle_vote.c          one vote a term, for ever (section 5.2)
- *   oracle_lease.c         no lease beside a newer leader (thesis section 6.4.1)
- *   oracle_append_only.c   a leader adds to its log and changes nothing in it (section 5.3)
- *   oracle_log_matching.c  equal index and term: equal logs up to there (section 5.3)
- *   oracle_completeness.c  who leads has everything that was committed before (section 5.4)
- *   oracle_commit.c        a leader commits older terms' entries only with its own (5.4.2), and
- *                          nothing that is not durable on a majority
- *   oracle_state_machine.c what is applied at an index is the same everywhere (5.4.3)
+ *   oracle_state_machine.c what is applied at an index is the same everywhere (Raft section 5.4.3)
  *   oracle_state.c         the state at an index has the same checksum everywhere
  *   oracle_store.c         a state's counters add up, and it has no orphaned page
- *   oracle_durability.c    a node that comes back has what it had acknowledged, if committed
  *   oracle_forgery.c       forged messages are counted, not believed
  *   oracle_history.c       the clients' history is linearizable, and long enough
  *   oracle_memory.c        a node's memory is bounded, and freed when it stops
@@ -41,49 +32,31 @@
  *
  * A group is a Raft group of the root or a partition. oracle.c looks at each group of each node
  * every few simulated milliseconds and asks them in this order. What is known is known of a group:
- * no oracle compares two of them.
+ * no oracle compares two of them. Raft's own promises are judged in sim/world/raft_judge.h.
  */
 
 #define ORACLE_NUMBER_MAX (1u << 24)
-#define ORACLE_TERMS 4
-#define ORACLE_VOTE_TERMS 8
 #define ORACLE_LINEAGES 8
 
 struct seen {
-    uint64_t term;        /* of the entry */
-    uint64_t within_term; /* it was committed in this term or in an earlier one */
-    uint64_t digest;      /* 0: none was taken */
+    uint64_t term;   /* of the entry */
+    uint64_t digest; /* 0: none was taken */
     uint32_t checksum;
     uint32_t node; /* who was seen with it; 0: nobody */
     bool has_checksum;
 };
 
-/* The newest acknowledgement of a node: its log is the leader's of @term, up to @index. */
-struct promise {
-    uint64_t raft_id, index, term;
-};
-
-/* A vote that a node has given, or asked for. */
-struct vote {
-    uint64_t raft_id, term, candidate;
-};
-
 /* A leader when it was last looked at. */
 struct reign {
-    uint64_t boot, term, commit, last_index, last_term;
+    uint64_t boot, term;
     uint64_t clocks_known_ns; /* when it began, or last knew the clocks of all its voters */
-};
-
-/* The terms of the entries that were seen before the entry of an index, by its own term. */
-struct before {
-    uint64_t term[ORACLE_TERMS], previous[ORACLE_TERMS];
 };
 
 /* What an oracle's answer hangs on, as it was at the last look; no padding, it is compared as a
  * whole. */
 struct glance {
     uint64_t boot, role, term, commit, last_index, last_term, log_bytes;
-    uint64_t applied, log_time_ms, repairing, promised, applied_anywhere, led_anywhere;
+    uint64_t applied, log_time_ms, repairing, applied_anywhere, led_anywhere;
 };
 
 /* The state that a node's checksum was last made of. */
@@ -94,17 +67,10 @@ struct summed {
 /* What is known of one group. */
 struct oracle_group {
     struct reign reigns[REPLICA_NODES_MAX];
-    struct promise promises[REPLICA_NODES_MAX];
-    struct vote votes[REPLICA_NODES_MAX][ORACLE_VOTE_TERMS];
-    uint32_t *leaders; /* by term; 0: none seen */
-    size_t leader_count, leader_capacity;
+    uint64_t led_term;    /* the latest in which a leader was seen */
     struct seen *applied; /* by index */
     size_t applied_count, applied_capacity;
-    struct before *before; /* by index */
-    size_t before_count, before_capacity;
-    uint64_t checked[REPLICA_NODES_MAX]; /* applied entries of the present life looked at */
-    uint64_t matched[REPLICA_NODES_MAX]; /* log_matching: up to here, in the present life */
-    uint64_t matched_term[REPLICA_NODES_MAX], matched_first[REPLICA_NODES_MAX];
+    uint64_t checked[REPLICA_NODES_MAX];     /* applied entries of the present life looked at */
     uint64_t log_time_ms[REPLICA_NODES_MAX]; /* of the present life */
     uint64_t state_terms[REPLICA_NODES_MAX]; /* role and term, as the trace has them */
     struct raft_config members;              /* as of the newest applied entry that was seen */
@@ -153,15 +119,8 @@ void oracle_violation(const struct oracle_view *view, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 void oracle_answers_start(struct sim_cluster *cluster, struct sim_judge *judge);
-void oracle_election(const struct oracle_view *view);
-void oracle_lease(const struct oracle_view *view);
-void oracle_append_only(const struct oracle_view *view);
-void oracle_log_matching(const struct oracle_view *view);
-void oracle_completeness(const struct oracle_view *view);
-void oracle_commit(const struct oracle_view *view);
 void oracle_state_machine(const struct oracle_view *view);
 void oracle_state(const struct oracle_view *view);
-void oracle_durability(const struct oracle_view *view);
 void oracle_forgery(const struct oracle_view *view);
 void oracle_calm_note_map(struct sim_cluster *cluster);
 void oracle_calm(const struct oracle_view *view);
@@ -234,15 +193,9 @@ struct oracle_increments {
 void oracle_ledger_instant(struct sim_cluster *cluster, const struct oracle_increments *increments,
                            const uint64_t values[ORACLE_LEDGER_KEYS]);
 
-/* oracle_vote - node @from has sent @sent. */
-void oracle_vote(struct sim_cluster *cluster, uint32_t from, uint32_t group,
-                 const struct raft_message *sent);
 /* oracle_forgery_note - a forged message reaches node @to; fits sim_links.on_forged. */
 void oracle_forgery_note(void *owner, uint32_t to, struct bytes message);
 /* oracle_seen_at - what is known of an index, growing the table. */
 struct seen *oracle_seen_at(struct oracle_group *known, uint64_t index);
-/* oracle_can_count - whether votes and acknowledgements can be counted: the founders are still the
- * voters, and the simulated link reports what is sent. */
-bool oracle_can_count(const struct sim_cluster *cluster);
 
 #endif

@@ -5,6 +5,7 @@
 #include "kv/machine/noop.h"
 #include "kv/machine/overlay.h"
 #include "sim/oracle/oracle.h"
+#include "sim/world/raft_judge.h"
 
 static void
 on_violation(void *owner, const char *why)
@@ -60,4 +61,5 @@ oracle_answers_start(struct sim_cluster *cluster, struct sim_judge *judge)
     *judge = (struct sim_judge){cluster, &cluster->world.now_ns, on_violation, are_faults_on,
                                 on_shortcut};
     sim_judge_start(judge, cluster->plan.seed);
+    sim_raft_judge_start(judge);
 }

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: each oracle fires when what it watches over is violated, and is silent as long as it is
- * not. The states are made by hand. Those of the vote and of completeness are in oracle_test.c;
- * those of the lease and of the states' checksums need whole nodes: tools/mutation-gate feeds them
- * (lease-too-long, local-clock).
+ * not. The states are made by hand. That of the states' checksums needs whole nodes, and
+ * tools/mutation-gate feeds it (local-clock).
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -89,82 +88,8 @@ fixture_close(struct fixture *fixture)
 {
     struct oracle_group *known = fixture->view.known;
     raft_close(fixture->replica.raft);
-    mem_free(known->leaders);
     mem_free(known->applied);
-    mem_free(known->before);
     mem_free(fixture);
-}
-
-static void
-two_leaders_in_a_term(void **state)
-{
-    struct fixture *fixture = fixture_open();
-    fixture->view.known->votes[2][TERM] = (struct vote){ID(3), TERM, ID(1)};
-    oracle_election(look(fixture, 1, RAFT_LEADER, "12"));
-    oracle_election(look(fixture, 2, RAFT_FOLLOWER, "12"));
-    oracle_election(look(fixture, 1, RAFT_LEADER, "12"));
-    assert_int_equal(found(fixture), SIM_PASSED);
-    oracle_election(look(fixture, 2, RAFT_LEADER, "12"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture_close(fixture);
-}
-
-static void
-a_leader_without_votes(void **state)
-{
-    struct fixture *fixture = fixture_open();
-    fixture->view.known->votes[2][TERM] = (struct vote){ID(3), TERM, ID(2)};
-    oracle_election(look(fixture, 1, RAFT_LEADER, "12"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture_close(fixture);
-}
-
-static void
-a_leader_changes_its_log(void **state)
-{
-    struct fixture *fixture = fixture_open();
-    fixture->view.reign = (struct reign){.boot = 1, .term = TERM, .last_index = 3, .last_term = 2};
-    oracle_append_only(look(fixture, 1, RAFT_LEADER, "112"));
-    oracle_append_only(look(fixture, 1, RAFT_LEADER, "11255"));
-    oracle_append_only(look(fixture, 1, RAFT_FOLLOWER, "11"));
-    assert_int_equal(found(fixture), SIM_PASSED);
-    oracle_append_only(look(fixture, 1, RAFT_LEADER, "11"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    oracle_append_only(look(fixture, 1, RAFT_LEADER, "1155"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture_close(fixture);
-}
-
-static void
-logs_differ_before_an_equal_entry(void **state)
-{
-    struct fixture *fixture = fixture_open();
-    oracle_log_matching(look(fixture, 1, RAFT_LEADER, "1123"));
-    oracle_log_matching(look(fixture, 2, RAFT_FOLLOWER, "1124"));
-    assert_int_equal(found(fixture), SIM_PASSED);
-    oracle_log_matching(look(fixture, 3, RAFT_FOLLOWER, "1113"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture_close(fixture);
-}
-
-static void
-a_commit_counts_what_it_must_not(void **state)
-{
-    struct fixture *fixture = fixture_open();
-    struct promise *promises = fixture->view.known->promises;
-    fixture->view.reign = (struct reign){.boot = 1, .term = TERM, .commit = 1};
-    look(fixture, 1, RAFT_LEADER, "1145");
-    fixture->view.status.hard_state.commit = 4;
-    promises[1] = (struct promise){ID(2), 4, TERM};
-    oracle_commit(&fixture->view);
-    assert_int_equal(found(fixture), SIM_PASSED);
-    promises[1].index = 3; /* on the leader's own disk alone */
-    oracle_commit(&fixture->view);
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture->view.status.hard_state.commit = 3; /* figure 8 */
-    oracle_commit(&fixture->view);
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture_close(fixture);
 }
 
 static void
@@ -180,23 +105,6 @@ another_entry_is_applied(void **state)
     assert_int_equal(found(fixture), SIM_SAFETY);
     fixture->replica.log_time_ms = 49; /* node 1 was at 50 */
     oracle_state_machine(look(fixture, 1, RAFT_LEADER, "1124"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    fixture_close(fixture);
-}
-
-static void
-an_acknowledged_entry_is_forgotten(void **state)
-{
-    struct fixture *fixture = fixture_open();
-    fixture->view.known->promises[0] = (struct promise){ID(1), 3, 2};
-    oracle_durability(
-        look(fixture, 1, RAFT_FOLLOWER, "11")); /* never committed, as far as is known */
-    *oracle_seen_at(fixture->view.known, 3) = (struct seen){.node = 2, .term = 2};
-    oracle_durability(look(fixture, 1, RAFT_FOLLOWER, "112"));
-    assert_int_equal(found(fixture), SIM_PASSED);
-    oracle_durability(look(fixture, 1, RAFT_FOLLOWER, "11"));
-    assert_int_equal(found(fixture), SIM_SAFETY);
-    oracle_durability(look(fixture, 1, RAFT_FOLLOWER, "113"));
     assert_int_equal(found(fixture), SIM_SAFETY);
     fixture_close(fixture);
 }
@@ -394,13 +302,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(two_leaders_in_a_term),
-        cmocka_unit_test(a_leader_without_votes),
-        cmocka_unit_test(a_leader_changes_its_log),
-        cmocka_unit_test(logs_differ_before_an_equal_entry),
-        cmocka_unit_test(a_commit_counts_what_it_must_not),
         cmocka_unit_test(another_entry_is_applied),
-        cmocka_unit_test(an_acknowledged_entry_is_forgotten),
         cmocka_unit_test(a_forged_sender_is_believed),
         cmocka_unit_test(a_voter_ends_as_removed),
         cmocka_unit_test(memory_and_clients_are_watched),

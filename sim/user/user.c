@@ -7,8 +7,8 @@
 
 #include "base/usage.h"
 #include "sim/world/disk.h"
-#include "sim/world/judge.h"
 #include "sim/world/net.h"
+#include "sim/world/raft_judge.h"
 
 #define EVENTS_PER_SECOND_MAX 200000
 
@@ -292,7 +292,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
     if (sim.options.shard_count == 0)
         sim.options.shard_count = 1;
     if (sim.options.faults_ns == 0)
-        sim.options.faults_ns = 30 * SIM_SECOND;
+        sim.options.faults_ns = USER_FAULTS_NS;
     if (sim.options.fault_gap_ns_max == 0)
         sim.options.fault_gap_ns_max = SIM_SECOND;
     if (sim.options.latency_ns_max == 0)
@@ -306,6 +306,9 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
     sim_judge_start(&judge, sim.options.seed);
+    /* A program that scripts its own faults may forge messages, or put an old disk back. */
+    if (sim.options.faults)
+        sim_raft_judge_start(&judge);
     open_world(&sim);
     bool within = sim_world_run(&sim.world, SIM_TIME_START + sim.options.time_ns_max);
     if (!sim.failed && !sim.done) {

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "sim/world/raft_judge.h"
 
 #define FIRST_SLOT_COUNT 4096u
 /* The judge forgets nothing, so it ends its work in a run that is too long for its memory. */
@@ -665,6 +666,7 @@ sim_judge_start(struct sim_judge *judge, uint64_t seed)
 void
 sim_judge_stop(struct sim_judge *judge)
 {
+    sim_raft_judge_stop();
     audit_hook = NULL;
     current = NULL;
     for (size_t i = 0; i < judge->group_count; i++) {

@@ -3,9 +3,12 @@
 
 #include <skein/error.h>
 
+#include "base/audit_raft.h"
 #include "base/crc32c.h"
 
 __thread bool (*audit_hook)(const struct audit_event *event);
+__thread void (*audit_raft_hook)(const struct audit_core *core,
+                                 const struct audit_raft_event *event);
 
 uint64_t
 audit_hash(const void *data, uint64_t count)

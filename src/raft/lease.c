@@ -18,6 +18,7 @@
 
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "raft/audit.h"
 #include "raft/internal.h"
 
 void
@@ -69,6 +70,16 @@ lease_end_ns(const struct raft *raft, uint64_t now_ns)
     return from_ns && drift_ns < lease_ns ? from_ns + lease_ns - drift_ns : 0;
 }
 
+uint64_t
+raft_lease_left_ns(const struct raft *raft, uint64_t now_ns)
+{
+    if (raft->role != RAFT_LEADER || !raft->options.lease_ns || raft->lease_void ||
+        !raft_committed_in_term(raft) || !raft->config.count)
+        return 0;
+    uint64_t end_ns = lease_end_ns(raft, now_ns);
+    return end_ns > now_ns ? end_ns - now_ns : 0;
+}
+
 int
 raft_read_lease(const struct raft *raft, uint64_t now_ns, uint64_t *out_index)
 {
@@ -76,9 +87,7 @@ raft_read_lease(const struct raft *raft, uint64_t now_ns, uint64_t *out_index)
     if (raft->role != RAFT_LEADER)
         return -SKEIN_ENOTLEADER;
     sometimes_if(raft->lease_void, "raft.lease_void_after_transfer");
-    if (!raft->options.lease_ns || raft->lease_void || !raft_committed_in_term(raft))
-        return -SKEIN_EAGAIN;
-    if (!raft->config.count || now_ns >= lease_end_ns(raft, now_ns))
+    if (raft_lease_left_ns(raft, now_ns) == 0)
         return -SKEIN_EAGAIN;
     *out_index = raft->log.commit;
     return 0;

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 raft_lib = static_library('skein_raft',
-  'campaign.c', 'codec.c', 'codec_config.c', 'commit.c', 'confchange.c', 'config.c', 'lease.c', 'inspect.c', 'log.c',
+  'audit.c', 'campaign.c', 'codec.c', 'codec_config.c', 'commit.c', 'confchange.c', 'config.c', 'lease.c', 'inspect.c', 'log.c',
   'members.c', 'message.c', 'open.c', 'progress.c', 'propose.c', 'public.c',
   'public_ready.c', 'public_status.c', 'failover.c', 'quiesce.c', 'quorum.c',
   'read_index.c',

@@ -22,6 +22,7 @@
 #include "replica/send/outbox.h"
 #include "replica/send/pause.h"
 #include "replica/snapshot/transfer.h"
+#include "replica/state/audit_raft.h"
 #include "replica/state/log.h"
 #include "replica/state/prefetch.h"
 #include "replica/recovery/log_repair.h"
@@ -214,8 +215,11 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         beat_probe_leader(replica);
     if (audit_is_on())
         audit_note(replica, AUDIT_STEP, type == RAFT_HEARTBEAT);
-    if (genuine && may_step(replica, &message))
+    if (genuine && may_step(replica, &message)) {
         rc = raft_step(replica->raft, &message);
+        if (audit_is_on())
+            audit_raft_stepped(replica, &message);
+    }
     if (rc == -SKEIN_ECORRUPT)
         repair_on_denied(replica, from);
     if (genuine)

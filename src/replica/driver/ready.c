@@ -17,6 +17,7 @@
 #include "replica/send/commit_notice.h"
 #include "replica/send/outbox.h"
 #include "replica/send/deferred_append.h"
+#include "replica/state/audit_raft.h"
 #include "replica/state/log.h"
 #include "replica/wire/entry.h"
 #include "replica/snapshot/transfer.h"
@@ -32,6 +33,8 @@
 static void
 send_message(struct replica *replica, const struct raft_message *message)
 {
+    if (audit_is_on())
+        audit_raft_sends(replica, message);
     if (message->type == RAFT_SNAPSHOT)
         snapshot_send_begin(replica, message);
     else
@@ -103,12 +106,17 @@ finish_write(struct replica *replica, struct durable_write *write)
         timing_synced(replica, ready->entries[ready->entry_count - 1].index,
                       replica->writes.moved_ns);
     }
+    if (audit_is_on() && write->status == 0 && write->write.sync)
+        audit_raft_synced(replica, ready);
     for (size_t i = 0; write->status == 0 && i < ready->response_count; i++) {
         struct raft_message *response = &ready->responses[i];
-        if (response->to == replica->host->raft_id)
-            raft_step(replica->raft, response);
-        else
+        if (response->to != replica->host->raft_id) {
             send_message(replica, response);
+            continue;
+        }
+        raft_step(replica->raft, response);
+        if (audit_is_on())
+            audit_raft_stepped(replica, response);
     }
     if (write->status < 0) {
         char why[512];
@@ -214,6 +222,8 @@ take_one(struct replica *replica)
 {
     struct raft_ready ready;
     raft_take_ready(replica->raft, &ready);
+    if (audit_is_on())
+        audit_raft_taken(replica, &ready);
     uint32_t partner = ready.entry_count > 0 ? partner_on_entry(replica, ready.entries) : 0;
     if (partner)
         deferred_append_prefer(replica, partner);

@@ -15,6 +15,7 @@
 #include "replica/recovery/startup.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/persist.h"
+#include "replica/state/audit_raft.h"
 #include "replica/state/log.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -336,6 +337,8 @@ open_raft(struct replica *replica, struct wal_group_recovery *log,
                                    .promised_index = replica->promise.last_index,
                                    .promised_term = replica->promise.last_term};
     rc = raft_open(&replica->raft, &options);
+    if (audit_is_on() && rc == 0)
+        audit_raft_opened(replica);
     if (rc < 0)
         snprintf(out_why, 512,
                  "%.300s: log and checkpoint contradict each other (%s): start %" PRIu64
