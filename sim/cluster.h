@@ -558,9 +558,6 @@ void sim_oracle_start(struct sim_cluster *cluster);
  * sends it again. */
 void sim_oracle_look_now(struct sim_cluster *cluster);
 void sim_oracle_close(struct sim_cluster *cluster);
-/* sim_oracle_on_sent - a RAFT message of node @from is on its way. */
-void sim_oracle_on_sent(struct sim_cluster *cluster, uint32_t from, uint32_t group,
-                        struct bytes message);
 /* sim_oracle_on_start - a process of @node begins. */
 void sim_oracle_on_start(struct sim_node *node);
 /* sim_oracle_ready - @node has just reported that it is ready. It allocates nothing. */
