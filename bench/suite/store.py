@@ -56,7 +56,9 @@ def valkey(session: Session) -> None:
                 if name == "bare" and clients == 1:
                     return bare_chain(session)
                 seconds = session.form.seconds / (6 if name == "bare" else 1)
-                return setups[name].load(*words, *shape(clients, outstanding), seconds=seconds)
+                # The bare loop counts the asterisks that begin commands, so its values must have none.
+                sent = [word.replace("{random-body}", "{body}") if name == "bare" else word for word in words]
+                return setups[name].load(*sent, *shape(clients, outstanding), seconds=seconds)
 
             what, runs = f"{words[0]} {clients}x{outstanding}", session.precise_turns(list(setups), measure)
             rates = ratios(runs["ours"], runs["peer"])
