@@ -15,7 +15,7 @@
 /* Received bytes are buffered until their block is complete and can be verified. */
 #define BUFFER_BYTES (4u * CHECKPOINT_BLOCK_BYTES)
 /* Sync after this many bytes, so that a crash loses little and the final sync is short. */
-#define SYNC_BYTES (UINT64_C(4) << 20)
+#define SYNC_BYTES (UINT64_C(32) << 20)
 
 struct checkpoint_receiver {
     char *dir; /* NULL: nothing is stored */
@@ -224,13 +224,14 @@ part_resume(struct checkpoint_receiver *receiver)
 }
 
 /* Reserves the file's space, so that a transfer that cannot fit fails at once and does not fill the
- * disk that the log needs. File systems that cannot reserve fail at a later write. */
+ * disk that the log needs. File systems that cannot reserve fail at a later write. The file gets
+ * its length too, because writes that extend it are slower. A resumption cuts off the zeros. */
 static int
 part_reserve(struct checkpoint_receiver *receiver)
 {
     uint64_t expected = checkpoint_expected_bytes(&receiver->identity);
     uint64_t left = expected > receiver->verified_bytes ? expected - receiver->verified_bytes : 0;
-    int rc = left == 0 ? 0 : skein_file_reserve(receiver->handle, receiver->verified_bytes, left);
+    int rc = left == 0 ? 0 : skein_file_allocate(receiver->handle, receiver->verified_bytes, left);
     return rc == -ENOSPC || rc == -EDQUOT || rc == -EFBIG ? rc : 0;
 }
 

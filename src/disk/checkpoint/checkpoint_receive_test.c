@@ -244,7 +244,11 @@ damaged_main(void *arg)
     checkpoint_receive_close(receiver);
     disk_test_truncate(path, 300001);
     receiver = begin(&source, 266240);
-    assert_int_equal(disk_test_size(path), 266240);
+    size_t kept_bytes;
+    uint8_t *kept = disk_test_read(path, &kept_bytes);
+    for (size_t at = 266240; at < kept_bytes; at++)
+        assert_int_equal(kept[at], 0);
+    mem_free(kept);
     checkpoint_receive_close(receiver);
     disk_test_truncate(path, 2000000); /* zeros behind it */
     receiver = begin(&source, 266240);
@@ -327,7 +331,7 @@ static int
 failing_main(void *arg)
 {
     (void)arg;
-    struct source source = source_make(&info, 6000000, 0);
+    struct source source = source_make(&info, 36000000, 0);
     static const enum backend_op_kind kinds[] = {BACKEND_WRITE, BACKEND_SYNC};
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++) {
         struct checkpoint_receiver *receiver = begin(&source, 0);
