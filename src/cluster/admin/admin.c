@@ -81,7 +81,7 @@ create(struct root_access *root, const struct skein_admin_options *options)
     skein_waitq_init(&admin->peers.changed);
     skein_waitq_init(&admin->gauges.refreshed);
     list_init(&admin->peers.inbox);
-    list_init(&admin->peers.asks);
+    pending_init(&admin->peers.asks);
     list_init(&admin->quic_conns);
     return admin;
 }

@@ -12,6 +12,7 @@
 #include "cluster/failure/detector.h"
 #include "cluster/member_list.h"
 #include "cluster/partition/node_list.h"
+#include "core/pending.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -77,7 +78,8 @@ struct admin_report {
 struct admin_peers {
     struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* this node's too */
     json_t *news; /* on a data node: the messages that wait for admin_send_news */
-    struct skein_list inbox, asks;
+    struct pending_table asks;
+    struct skein_list inbox;
     uint32_t inbox_count;
     struct skein_waitq changed;
 };

@@ -23,11 +23,9 @@ struct message {
 };
 
 struct ask {
-    struct skein_list link;
-    int64_t id;
+    struct pending_call pending;
     uint32_t node;
     json_t *answer;
-    struct skein_waitq answered;
 };
 
 static bool
@@ -122,23 +120,31 @@ answer(struct skein_admin *admin, const char *operation, json_t *args)
     return result;
 }
 
+/* Sends the call once, and waits for its answer. **Returns** false if it could not be sent. */
+static bool
+ask_peer(struct skein_admin *admin, struct ask *ask, const char *operation, json_t *args,
+         uint64_t deadline_ns)
+{
+    pending_add(&admin->peers.asks, &ask->pending);
+    json_t *message = json_pack("{s:I,s:s,s:O}", "ask", (json_int_t)ask->pending.id, "operation",
+                                operation, "args", args);
+    if (!send_to(admin, ask->node, message)) {
+        pending_end(&ask->pending);
+        return false;
+    }
+    (void)pending_await(&ask->pending, deadline_ns);
+    return true;
+}
+
 void
 admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
           uint64_t deadline_ns)
 {
     struct skein_admin *admin = call->admin;
-    struct ask ask = {.id = (int64_t)(skein_random() >> 12), .node = node};
+    struct ask ask = {.node = node};
     if (node == admin->node) {
         ask.answer = answer(admin, operation, args);
-    } else if (send_to(admin, node,
-                       json_pack("{s:I,s:s,s:O}", "ask", (json_int_t)ask.id, "operation", operation,
-                                 "args", args))) {
-        skein_waitq_init(&ask.answered);
-        list_push_back(&admin->peers.asks, &ask.link);
-        while (!ask.answer && skein_wait(&ask.answered, deadline_ns) == 0)
-            continue;
-        list_remove(&ask.link);
-    } else {
+    } else if (!ask_peer(admin, &ask, operation, args, deadline_ns)) {
         admin_fail(call, 503, "not_leader",
                    "node %u leads, but is unreachable or runs an older version", node);
         return;
@@ -207,6 +213,20 @@ admin_relay(struct skein_admin *admin, uint32_t node, json_t *message)
 }
 
 static void
+take_answer(struct skein_admin *admin, uint32_t from, json_t *message)
+{
+    struct pending_call *pending =
+        pending_find(&admin->peers.asks, (uint64_t)admin_integer_or(message, "answer", -1));
+    if (!pending)
+        return;
+    struct ask *ask = BASE_CONTAINER_OF(pending, struct ask, pending);
+    if (ask->node != from)
+        return;
+    ask->answer = json_incref(message);
+    pending_end(pending);
+}
+
+static void
 take(struct skein_admin *admin, uint32_t from, json_t *message)
 {
     json_t *relayed = json_object_get(message, "relayed");
@@ -222,14 +242,7 @@ take(struct skein_admin *admin, uint32_t from, json_t *message)
         json_object_set(reply, "answer", json_object_get(message, "ask"));
         send_to(admin, from, reply);
     }
-    list_for_each (link, &admin->peers.asks) {
-        struct ask *ask = LIST_ENTRY(link, struct ask, link);
-        if (ask->node == from && ask->id == admin_integer_or(message, "answer", -1) &&
-            !ask->answer) {
-            ask->answer = json_incref(message);
-            skein_wake_all(&ask->answered);
-        }
-    }
+    take_answer(admin, from, message);
 }
 
 /* Parsing is left to a fiber of our own, which has the stack for it and delays no heartbeat. */
@@ -275,7 +288,7 @@ admin_peers_deinit(struct admin_peers *peers)
 {
     for (struct skein_list *link; (link = list_pop_front(&peers->inbox)); peers->inbox_count--)
         free_message(LIST_ENTRY(link, struct message, link));
-    skein_assert(peers->inbox_count == 0 && list_is_empty(&peers->asks));
+    skein_assert(peers->inbox_count == 0 && pending_is_empty(&peers->asks));
     for (size_t i = 0; i < BASE_COUNT_OF(peers->reports); i++)
         json_decref(peers->reports[i].value);
     json_decref(peers->news);

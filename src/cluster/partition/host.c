@@ -243,7 +243,7 @@ open_shard(void *arg)
     shard->host = host;
     shard->index = skein_shard_index();
     shard->node = host->options.replica.node;
-    shard->last_call_id = skein_random() >> 1; /* a reply to an earlier process matches no call */
+    pending_init(&shard->calls);
     metric_reserve(skein_shard_metrics(), SKEIN_PARTITION_COUNT_MAX * SERIES_PER_REPLICA_MAX,
                    SKEIN_PARTITION_COUNT_MAX);
     skein_waitq_init(&shard->map_changed);
@@ -251,10 +251,8 @@ open_shard(void *arg)
     partition_router_init(&shard->router, shard, host->options.root);
     skein_scope_init(&shard->part_replica_fibers);
     skein_scope_init(&shard->serving);
-    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
-        list_init(&shard->calls[i]);
+    for (uint32_t i = 0; i < PARTITION_REPLICA_BUCKETS; i++)
         list_init(&shard->part_replicas_by_id[i]);
-    }
     if (host->options.root && !host->options.creates_map)
         shard->fixed_map =
             partition_map_create(0, host->options.scheme, replica_group_count(host->options.root));
@@ -444,7 +442,7 @@ free_shard(void *arg)
 {
     struct partition_shard *shard = partition_host_shard(arg);
     skein_assert(shard->stopping && list_is_empty(&shard->part_replicas));
-    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++)
+    for (uint32_t i = 0; i < PARTITION_REPLICA_BUCKETS; i++)
         skein_assert(list_is_empty(&shard->part_replicas_by_id[i]));
     mesh_deinit(&shard->mesh);
     partition_map_unref(shard->map);

@@ -14,6 +14,7 @@
 #include "cluster/partition/transport/succession.h"
 #include "replica/fence.h"
 #include "replica/order.h"
+#include "core/pending.h"
 #include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
 #include "skein/call.h"
@@ -24,7 +25,7 @@
 #define PARTITION_SECOND (1000 * PARTITION_MS)
 /* The pseudo-partition of a node's own services (transport/ask.h). Version 0.2.0 lacks it. */
 #define PARTITION_ASK (UINT32_MAX - 1)
-#define PARTITION_CALL_BUCKETS 256u
+#define PARTITION_REPLICA_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
 
 /* The evidence that a replica has caught up (local_report.c). */
@@ -104,14 +105,13 @@ struct partition_shard {
     bool stopping;
     bool is_judging_log; /* a fiber is in damage_replace_log */
     uint64_t stop_deadline_ns;
-    struct skein_list part_replicas, part_replicas_by_id[PARTITION_CALL_BUCKETS];
+    struct skein_list part_replicas, part_replicas_by_id[PARTITION_REPLICA_BUCKETS];
     struct skein_scope part_replica_fibers;
     struct skein_scope serving; /* calls for the directory */
     uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
     struct mesh mesh;
     struct partition_router router;
-    struct skein_list calls[PARTITION_CALL_BUCKETS]; /* that await a reply, by id */
-    uint64_t last_call_id;
+    struct pending_table calls;
     uint32_t relay_node;  /* the last one that has answered a call in a leader's place */
     uint64_t reported_ns; /* when its partitions were last measured for the root */
     struct partition_holdings holdings;

@@ -50,7 +50,7 @@ part_replica_peer(uint32_t node)
 struct part_replica *
 part_replica_find(struct partition_shard *shard, uint32_t id)
 {
-    list_for_each (link, &shard->part_replicas_by_id[id % PARTITION_CALL_BUCKETS])
+    list_for_each (link, &shard->part_replicas_by_id[id % PARTITION_REPLICA_BUCKETS])
         if (LIST_ENTRY(link, struct part_replica, bucket_link)->id == id)
             return LIST_ENTRY(link, struct part_replica, bucket_link);
     return NULL;
@@ -533,7 +533,7 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
                                               part_replica->since);
     list_push_back(&shard->part_replicas, &part_replica->link);
     /* In front, because an earlier replica of the partition may still be closing. */
-    list_push_front(&shard->part_replicas_by_id[part_replica->id % PARTITION_CALL_BUCKETS],
+    list_push_front(&shard->part_replicas_by_id[part_replica->id % PARTITION_REPLICA_BUCKETS],
                     &part_replica->bucket_link);
 }
 

@@ -9,6 +9,7 @@
  */
 #include "kv/server/fanout.h"
 
+#include "core/pending.h"
 #include "kv/compat/features.h"
 #include "kv/server/server.h"
 #include "skein/shard.h"
@@ -31,20 +32,17 @@ struct peer {
 struct kv_fanout {
     struct peer *peers;
     size_t peer_count, peer_capacity;
-    struct skein_list calls;
-    uint64_t last_call_id;
+    struct pending_table calls;
     uint32_t serving_count;
     size_t serving_bytes;
 };
 
 struct call {
-    struct skein_list link;
-    uint64_t id;
+    struct pending_call pending;
     uint32_t *awaited; /* the nodes that have yet to answer */
     uint32_t awaited_count;
     kv_fanout_take_fn *take;
     void *arg;
-    struct skein_waitq answered;
 };
 
 struct message {
@@ -66,9 +64,7 @@ fanout_of(struct kv_server *server)
 {
     if (!server->fanout) {
         server->fanout = mem_zalloc(sizeof(*server->fanout));
-        list_init(&server->fanout->calls);
-        /* An answer to this node's previous process must not match a call. */
-        server->fanout->last_call_id = skein_random();
+        pending_init(&server->fanout->calls);
     }
     return server->fanout;
 }
@@ -91,7 +87,7 @@ kv_fanout_close(struct kv_server *server)
     struct kv_fanout *fanout = server->fanout;
     if (!fanout)
         return;
-    skein_assert(list_is_empty(&fanout->calls) && fanout->serving_count == 0);
+    skein_assert(pending_is_empty(&fanout->calls) && fanout->serving_count == 0);
     for (size_t i = 0; i < fanout->peer_count; i++)
         wire_writer_deinit(&fanout->peers[i].partial);
     mem_free(fanout->peers);
@@ -163,15 +159,14 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
     if (kv_compat_skips_fanout(server))
         return 0;
     struct kv_fanout *fanout = fanout_of(server);
-    struct call call = {.id = ++fanout->last_call_id, .take = take, .arg = arg};
+    struct call call = {.take = take, .arg = arg};
     uint64_t deadline_ns = skein_deadline_in(KV_FANOUT_TIMEOUT_NS);
-    int rc = 0;
-    skein_waitq_init(&call.answered);
-    uint32_t missing_node = send_to_all(&call, (struct message){server, 0, kind, call.id, request});
-    list_push_back(&fanout->calls, &call.link);
-    while (call.awaited_count > 0 && rc == 0)
-        rc = skein_wait(&call.answered, deadline_ns);
-    list_remove(&call.link);
+    pending_add(&fanout->calls, &call.pending);
+    uint32_t missing_node =
+        send_to_all(&call, (struct message){server, 0, kind, call.pending.id, request});
+    if (call.awaited_count == 0)
+        pending_end(&call.pending);
+    int rc = pending_await(&call.pending, deadline_ns);
     for (uint32_t i = 0; i < call.awaited_count; i++) {
         missing_node = call.awaited[i];
         if (rc == -SKEIN_ETIMEDOUT)
@@ -184,17 +179,19 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
 static void
 on_answer(const struct message *answer)
 {
-    list_for_each (link, &answer->server->fanout->calls) {
-        struct call *call = LIST_ENTRY(link, struct call, link);
-        for (uint32_t i = 0; call->id == answer->call_id && i < call->awaited_count; i++) {
-            if (call->awaited[i] != answer->node)
-                continue;
-            call->awaited[i] = call->awaited[--call->awaited_count];
-            if (call->take)
-                call->take(call->arg, answer->body);
-            skein_wake_one(&call->answered);
-            return;
-        }
+    struct pending_call *pending = pending_find(&answer->server->fanout->calls, answer->call_id);
+    if (!pending)
+        return;
+    struct call *call = BASE_CONTAINER_OF(pending, struct call, pending);
+    for (uint32_t i = 0; i < call->awaited_count; i++) {
+        if (call->awaited[i] != answer->node)
+            continue;
+        call->awaited[i] = call->awaited[--call->awaited_count];
+        if (call->take)
+            call->take(call->arg, answer->body);
+        if (call->awaited_count == 0)
+            pending_end(pending);
+        return;
     }
 }
 

@@ -87,6 +87,42 @@ a_silent_node_delays_one_call(void)
 }
 
 static void
+answer_from(uint32_t node, uint64_t call_id, char letter)
+{
+    uint8_t frame[] = HEAD("\0", "\1", "\0");
+    wire_store(frame + 2, call_id, 8);
+    frame[sizeof frame - 1] = (uint8_t)letter;
+    kv_fanout_on_frame(&server, node, bytes_borrow(frame, sizeof frame));
+}
+
+static void
+peer_main(void *arg)
+{
+    uint64_t call_id = wire_load(sent.data + 2, 8);
+    answer_from(3, call_id, 'a');
+    answer_from(2, call_id + (UINT64_C(1) << 32), 'b');
+    answer_from(2, call_id, 'c');
+    answer_from(2, call_id, 'd');
+}
+
+static void
+take_letter(void *letters, struct bytes answer)
+{
+    strncat(letters, (const char *)answer.data, 1);
+}
+
+static void
+a_call_takes_only_its_own_answer(void)
+{
+    char letters[8] = "";
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(skein_spawn(&server.scope, "peer", peer_main, NULL, SKEIN_STACK_SMALL) == 0);
+    EXPECT(kv_fanout_ask(&server, KV_FANOUT_REFRESH, TEXT(""), take_letter, letters) == 0);
+    EXPECT(strcmp(letters, "c") == 0 && skein_now_ns() - begun_ns < KV_FANOUT_TIMEOUT_NS);
+    EXPECT(sent.count == sizeof(HEAD("\5", "\0", "\0")) - 1);
+}
+
+static void
 with_server(clock_case_fn *body)
 {
     static const struct kv_fanout_link link = {list_nodes, send_frame};
@@ -107,6 +143,7 @@ int
 main(void)
 {
     static clock_case_fn *cases[] = {malformed_frames, updates_apply_in_order,
-                                     a_silent_node_delays_one_call};
+                                     a_silent_node_delays_one_call,
+                                     a_call_takes_only_its_own_answer};
     return CLOCK_CASES_RUN(cases, with_server);
 }

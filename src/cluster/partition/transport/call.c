@@ -25,10 +25,10 @@
 
 /* One call while it is being made. */
 struct attempt {
-    struct skein_list link;
+    struct pending_call pending; /* in shard->calls */
     struct partition_call *call;
     enum { ATTEMPT_NONE, ATTEMPT_LOCAL, ATTEMPT_SENT, ATTEMPT_ANSWERED, ATTEMPT_FINAL } state;
-    uint64_t id, sent_ns, until_ns;
+    uint64_t sent_ns, until_ns;
     struct trace_stages *stages; /* the caller's, if it watches them */
     uint32_t node;               /* in ATTEMPT_NONE, the one whose answer to a probe it waits for */
     uint32_t count, lane;
@@ -36,9 +36,7 @@ struct attempt {
     struct order_stamp stamp;                /* as of its last message */
     bool is_stamped;                         /* that message has carried it */
     bool doubtful;                           /* an earlier attempt may have been applied */
-    bool is_linked;                          /* in shard->calls */
     bool is_long;                            /* the other side has said that it is still working */
-    struct skein_waitq answered;
     struct {
         struct bytes_buf *buf;
         uint64_t tag, received_bytes, total_bytes;
@@ -61,9 +59,7 @@ takes_late_replies(const struct partition_call *call)
 static void
 unlink_attempt(struct attempt *attempt)
 {
-    if (attempt->is_linked)
-        list_remove(&attempt->link);
-    attempt->is_linked = false;
+    pending_end(&attempt->pending);
     if (attempt->pieces.buf)
         mem_free(attempt->pieces.buf);
     attempt->pieces.buf = NULL;
@@ -286,7 +282,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     size_t head_bytes = CALL_HEAD_BYTES;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
-    wire_store(head, attempt->id, 8);
+    wire_store(head, attempt->pending.id, 8);
     wire_store(head + 8, shard->index, 2);
     head[10] = (uint8_t)(outer->op | (attempt->trace ? CALL_TRACED : 0));
     head[11] = (uint8_t)call->kind;
@@ -326,17 +322,17 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     bool is_only_attempt = !is_repeatable(outer) || (outer->op == PARTITION_SERVE && !outer->node);
     if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
         return;
-    if (!attempt->is_linked)
-        attempt->id = ++shard->last_call_id;
+    bool is_new = !pending_is_open(&attempt->pending);
+    if (is_new)
+        pending_add(&shard->calls, &attempt->pending);
     attempt->lane = choices.lane;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
     int rc = attempt->node ? transmit(shard, attempt, now_ns) : -SKEIN_ENOLEADER;
     attempt->call->call.status = rc == -SKEIN_EAGAIN ? -SKEIN_EBUSY : rc;
     attempt->state = rc < 0 ? ATTEMPT_ANSWERED : ATTEMPT_SENT;
-    if (rc == 0 && !attempt->is_linked)
-        list_push_back(&shard->calls[attempt->id % PARTITION_CALL_BUCKETS], &attempt->link);
-    attempt->is_linked |= rc == 0;
+    if (rc < 0 && is_new)
+        pending_end(&attempt->pending);
 }
 
 /* Clients' calls wait while this node's map may be outdated (admission.c). */
@@ -392,7 +388,7 @@ answer(struct attempt *attempt, int status)
         unlink_attempt(attempt);
     attempt->call->call.status = status;
     attempt->state = ATTEMPT_ANSWERED;
-    skein_wake_all(&attempt->answered);
+    pending_wake(&attempt->pending);
 }
 
 static int
@@ -420,11 +416,8 @@ note_stages(const struct attempt *attempt, const uint8_t *reported)
 static struct attempt *
 find_attempt(struct partition_shard *shard, struct bytes body)
 {
-    uint64_t id = wire_load(body.data, 8);
-    list_for_each (link, &shard->calls[id % PARTITION_CALL_BUCKETS])
-        if (LIST_ENTRY(link, struct attempt, link)->id == id)
-            return LIST_ENTRY(link, struct attempt, link);
-    return NULL;
+    struct pending_call *pending = pending_find(&shard->calls, wire_load(body.data, 8));
+    return pending ? BASE_CONTAINER_OF(pending, struct attempt, pending) : NULL;
 }
 
 /* A write was refused for its stamp, or for the lack of one. It goes again at once, because the
@@ -518,16 +511,18 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
     answer(attempt, 0);
 }
 
+static void
+fail_if_sent_to(struct pending_call *pending, void *node)
+{
+    struct attempt *attempt = BASE_CONTAINER_OF(pending, struct attempt, pending);
+    if (attempt->node == *(uint32_t *)node && attempt->state == ATTEMPT_SENT)
+        answer(attempt, unanswered_status(attempt));
+}
+
 void
 call_on_lost(struct partition_shard *shard, uint32_t node)
 {
-    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
-        list_for_each_safe (link, &shard->calls[i]) {
-            struct attempt *attempt = LIST_ENTRY(link, struct attempt, link);
-            if (attempt->node == node && attempt->state == ATTEMPT_SENT)
-                answer(attempt, unanswered_status(attempt));
-        }
-    }
+    pending_visit(&shard->calls, fail_if_sent_to, &node);
 }
 
 static void
@@ -537,7 +532,7 @@ await(struct partition_shard *shard, struct attempt *attempt)
     skein_hurry(true);
     while (attempt->state == ATTEMPT_SENT && rc == 0) {
         uint64_t until_ns = attempt->until_ns;
-        rc = skein_wait(&attempt->answered, until_ns);
+        rc = skein_wait(&attempt->pending.answered, until_ns);
         if (rc == -SKEIN_ETIMEDOUT && attempt->until_ns > until_ns)
             rc = 0;
     }
@@ -577,7 +572,7 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
     struct replica_call *call = &attempt->call->call;
     int status = call->status;
     /* A late reply to anything but a read would be taken for the reply to the next attempt. */
-    skein_assert(!attempt->is_linked || takes_late_replies(attempt->call));
+    skein_assert(!pending_is_open(&attempt->pending) || takes_late_replies(attempt->call));
     if (status == 0 || attempt->call->home) {
         attempt->state = ATTEMPT_FINAL;
         return;
@@ -722,10 +717,8 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     struct attempt on_stack[STACK_CALL_COUNT];
     struct attempt *attempts =
         count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof *attempts);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         attempts[i] = (struct attempt){.call = &calls[i]};
-        skein_waitq_init(&attempts[i].answered);
-    }
     if (audit_is_on())
         audit_calls(calls, count, false);
     struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);

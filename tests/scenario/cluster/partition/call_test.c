@@ -308,7 +308,7 @@ caller_main(void *arg)
     struct caller *caller = arg;
     struct partition_shard *shard = partition_api_shard(t.node);
     uint64_t begun_ns = skein_now_ns();
-    caller->id = shard->last_call_id + 1;
+    caller->id = shard->calls.last_id + 1;
     (void)call_one(shard, &caller->call, in_ms(caller->patience_ms));
     caller->took_ms = ms_since(begun_ns);
     caller->is_done = true;

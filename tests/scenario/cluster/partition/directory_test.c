@@ -304,7 +304,7 @@ forge_reports(void *arg)
     uint8_t body[REPLY_HEAD_BYTES + 1] = {0};
     sleep_ms(100);
     for (uint64_t age = 0; age < 10; age++) {
-        wire_store(body, shard->last_call_id - age, 8);
+        wire_store(body, shard->calls.last_id - age, 8);
         struct bytes reply = bytes_copy(body, sizeof body);
         call_on_reply(shard, &(struct mesh_head){MESH_REPLY, 4}, reply);
         bytes_unref(&reply);

@@ -1,0 +1,109 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_PENDING_H
+#define CORE_PENDING_H
+
+#include "base/list.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+
+/*
+ * A shard's calls to other nodes that await a reply, by the id that the reply carries. The table
+ * sends nothing. Each protocol has its own bytes, checks who replies, and decides on repeats.
+ */
+
+#define PENDING_BUCKET_COUNT 256u
+
+struct pending_table {
+    uint64_t last_id;
+    struct skein_list buckets[PENDING_BUCKET_COUNT];
+};
+
+/* It is a member of the caller's own struct, and starts zeroed. */
+struct pending_call {
+    struct skein_list link;
+    uint64_t id;
+    struct skein_waitq answered;
+};
+
+/* pending_init - ids start at random, so that a reply to this node's previous process matches no
+ * call. They are small enough to be exact in JSON. */
+static inline void
+pending_init(struct pending_table *table)
+{
+    table->last_id = skein_random() >> 13;
+    for (uint32_t i = 0; i < PENDING_BUCKET_COUNT; i++)
+        list_init(&table->buckets[i]);
+}
+
+/* pending_add - give @call a new id. It must be ended before its memory goes. */
+static inline void
+pending_add(struct pending_table *table, struct pending_call *call)
+{
+    call->id = ++table->last_id;
+    skein_waitq_init(&call->answered);
+    list_push_back(&table->buckets[call->id % PENDING_BUCKET_COUNT], &call->link);
+}
+
+static inline bool
+pending_is_open(const struct pending_call *call)
+{
+    return list_is_linked(&call->link);
+}
+
+/* pending_find - **Returns** NULL if the call has ended, or was never made. */
+static inline struct pending_call *
+pending_find(struct pending_table *table, uint64_t id)
+{
+    list_for_each (link, &table->buckets[id % PENDING_BUCKET_COUNT])
+        if (LIST_ENTRY(link, struct pending_call, link)->id == id)
+            return LIST_ENTRY(link, struct pending_call, link);
+    return NULL;
+}
+
+/* pending_wake - wake the caller of an open call, which still takes replies. */
+static inline void
+pending_wake(struct pending_call *call)
+{
+    if (pending_is_open(call))
+        skein_wake_all(&call->answered);
+}
+
+/* pending_end - wake the caller, and take no further reply. @call need not be open. */
+static inline void
+pending_end(struct pending_call *call)
+{
+    pending_wake(call);
+    list_remove(&call->link);
+}
+
+/* pending_await - wait until @call has ended, or else end it. **Returns** as skein_wait. */
+static inline int
+pending_await(struct pending_call *call, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (pending_is_open(call) && rc == 0)
+        rc = skein_wait(&call->answered, deadline_ns);
+    pending_end(call);
+    return rc;
+}
+
+/* pending_visit - pass each open call to @visit, which may end that call. */
+static inline void
+pending_visit(struct pending_table *table, void (*visit)(struct pending_call *call, void *arg),
+              void *arg)
+{
+    for (uint32_t i = 0; i < PENDING_BUCKET_COUNT; i++)
+        list_for_each_safe (link, &table->buckets[i])
+            visit(LIST_ENTRY(link, struct pending_call, link), arg);
+}
+
+static inline bool
+pending_is_empty(const struct pending_table *table)
+{
+    for (uint32_t i = 0; i < PENDING_BUCKET_COUNT; i++)
+        if (!list_is_empty(&table->buckets[i]))
+            return false;
+    return true;
+}
+
+#endif
