@@ -42,9 +42,8 @@ struct ask_replies {
     uint32_t count;
 };
 
-/* ask_all - ask @nodes concurrently. A node that is down makes it wait until @deadline_ns. Requests
- * are repeated in rounds, so while a connected node hangs, one that is still being dialled counts
- * as not answering too.
+/* ask_all - ask @nodes concurrently. A node that is down or hangs makes it wait until
+ * @deadline_ns, but keeps no other from answering.
  * **Returns** a reply for each, in their order. **Ownership**: ask_replies_deinit. */
 struct ask_replies ask_all(struct partition_shard *shard, const struct node_list *nodes,
                            enum ask_service service, struct bytes body, uint64_t deadline_ns);

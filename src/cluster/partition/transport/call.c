@@ -525,19 +525,22 @@ call_on_lost(struct partition_shard *shard, uint32_t node)
     pending_visit(&shard->calls, fail_if_sent_to, &node);
 }
 
+/* Waits until the attempt has ended, or until @look_ns. */
 static void
-await(struct partition_shard *shard, struct attempt *attempt)
+await(struct partition_shard *shard, struct attempt *attempt, uint64_t look_ns)
 {
     int rc = 0;
+    bool is_look = false;
     skein_hurry(true);
-    while (attempt->state == ATTEMPT_SENT && rc == 0) {
+    while (attempt->state == ATTEMPT_SENT && rc == 0 && !is_look) {
         uint64_t until_ns = attempt->until_ns;
-        rc = skein_wait(&attempt->pending.answered, until_ns);
-        if (rc == -SKEIN_ETIMEDOUT && attempt->until_ns > until_ns)
+        is_look = look_ns < until_ns;
+        rc = skein_wait(&attempt->pending.answered, is_look ? look_ns : until_ns);
+        if (rc == -SKEIN_ETIMEDOUT && (is_look || attempt->until_ns > until_ns))
             rc = 0;
     }
     skein_hurry(false);
-    if (attempt->state != ATTEMPT_SENT)
+    if (attempt->state != ATTEMPT_SENT || rc == 0)
         return;
     answer(attempt, rc == -SKEIN_ECANCELED ? rc : unanswered_status(attempt));
     if (rc == -SKEIN_ECANCELED || attempt->node == shard->node)
@@ -649,6 +652,41 @@ begin_all(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
     }
 }
 
+/* Such calls begin without suspending, because they need no probe and no local replica. */
+static bool
+are_reads_of_nodes(const struct partition_shard *shard, const struct attempt *attempts,
+                   uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct partition_call *call = attempts[i].call;
+        if (!call->node || call->home || call->call.kind != REPLICA_READ ||
+            (call->op == PARTITION_SUBMIT && call_is_long(shard, &call->call)))
+            return false;
+    }
+    return true;
+}
+
+/* A node that hangs can take all the time, so the other nodes' calls are repeated meanwhile. */
+static void
+await_nodes(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
+            uint64_t deadline_ns)
+{
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    for (uint32_t at = 0; at < count;) {
+        if (attempts[at].state == ATTEMPT_SENT)
+            await(shard, &attempts[at], skein_deadline_in(backoff_next(&backoff)));
+        if (attempts[at].state != ATTEMPT_SENT) {
+            at++;
+            continue;
+        }
+        for (uint32_t i = 0; i < count; i++)
+            if (attempts[i].state == ATTEMPT_ANSWERED)
+                judge(shard, &attempts[i], deadline_ns);
+        begin_all(shard, attempts, count, deadline_ns);
+        at = 0;
+    }
+}
+
 /* **Returns** whether a call is to be made again. */
 static bool
 run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
@@ -657,11 +695,13 @@ run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
     bool again = false;
     begin_all(shard, attempts, count, *deadline_ns);
     submit_local(attempts, count);
+    if (count > 1 && are_reads_of_nodes(shard, attempts, count))
+        await_nodes(shard, attempts, count, *deadline_ns);
     for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state != ATTEMPT_SENT)
             continue;
         uint64_t begun_ns = skein_now_ns();
-        await(shard, &attempts[i]);
+        await(shard, &attempts[i], SKEIN_NEVER);
         /* As without partitions, the time that a long read runs does not count. */
         if (attempts[i].is_long && attempts[i].call->call.status == 0 &&
             *deadline_ns != SKEIN_NEVER)

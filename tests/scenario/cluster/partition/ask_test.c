@@ -79,3 +79,55 @@ PARTITION_SCENARIO(all_nodes_without_a_leader, {3, .manual = true}, SKEIN_PARTIT
     set_running(2, true);
     set_running(3, true);
 }
+
+static uint32_t hung_count;
+
+static int
+hang(void *owner, struct bytes request, struct wire_writer *reply)
+{
+    hung_count++;
+    return skein_sleep(skein_deadline_in(20 * SIM_SECOND));
+}
+
+static void
+start_main(void *number)
+{
+    sleep_ms(200);
+    set_running(*(uint32_t *)number, true);
+}
+
+/* Node 1 asks the others. @late can be dialled only after the request has reached @hung. */
+static void
+ask_hung_and_late(uint32_t hung, uint32_t late)
+{
+    struct node_list nodes = {0};
+    struct skein_scope scope;
+    settle(ROOT_COUNT);
+    EXPECT_IS(ask_one(own_shard(), hung, ASK_HISTORY, (struct bytes){0}, soon()).status,
+              -SKEIN_EPROTO);
+    hung_count = 0;
+    partitions_of(hung)->options.serve_history = hang;
+    set_running(late, false);
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "start", start_main, &late, SKEIN_STACK_LARGE) == 0);
+    node_list_add(&nodes, 2);
+    node_list_add(&nodes, 3);
+    struct ask_replies replies = ask_all(own_shard(), &nodes, ASK_HISTORY, (struct bytes){0},
+                                         skein_deadline_in(10 * SIM_SECOND));
+    skein_scope_join(&scope);
+    EXPECT_IS(ask_replies_find(&replies, hung)->status, -SKEIN_ENOLEADER);
+    EXPECT(hung_count == 1);
+    /* It has answered that it lacks the service. */
+    EXPECT_IS(ask_replies_find(&replies, late)->status, -SKEIN_EPROTO);
+    ask_replies_deinit(&replies);
+}
+
+PARTITION_SCENARIO(first_node_hangs, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    ask_hung_and_late(2, 3);
+}
+
+PARTITION_SCENARIO(last_node_hangs, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    ask_hung_and_late(3, 2);
+}
