@@ -19,16 +19,38 @@ static struct {
 
 /* Another user's files, as in /tmp, must not redirect a command unasked. */
 static bool
-is_own(const char *command, const struct nodes *nodes)
+is_own(const char *command, const struct nodes *nodes, const char *name)
 {
-    struct stat peers;
-    if (stat(FOLDER_PEERS, &peers) == 0 && peers.st_uid == geteuid())
+    struct stat file;
+    if (stat(name, &file) == 0 && file.st_uid == geteuid())
         return true;
     if (nodes->is_default)
         fprintf(stderr,
                 "skein %s: ignoring this folder of skein setup, which belongs to another user; "
                 "--context . uses it\n",
                 command);
+    return false;
+}
+
+/* Whether the current directory is meant as the context. An incomplete folder of skein setup is, so
+ * that the command fails instead of reaching whatever listens on the default ports. */
+static bool
+is_in_folder(const char *command, const struct nodes *nodes)
+{
+    struct folder_list missing;
+    uint32_t count = folder_survey(".", &missing);
+    if (!missing.text[0])
+        return is_own(command, nodes, FOLDER_PEERS);
+    if (count == 0 || !nodes->is_default)
+        return false;
+    if (access(FOLDER_SETTINGS, F_OK) == 0)
+        return is_own(command, nodes, FOLDER_SETTINGS);
+    /* It may have been made by hand, or have these names by chance. */
+    if (count > 1)
+        fprintf(stderr,
+                "skein %s: the current directory lacks %s, so it is not used as a folder of "
+                "skein setup; trying the default ports\n",
+                command, missing.text);
     return false;
 }
 
@@ -65,7 +87,7 @@ nodes_use_context(const char *command, struct nodes *nodes)
     if (nodes->has_sought_context)
         return 0;
     nodes->has_sought_context = true;
-    if (!dir && !(folder_is_at(".") && is_own(command, nodes)))
+    if (!dir && !is_in_folder(command, nodes))
         return 0;
     /* A command that was told where to connect works beside a broken folder too. */
     if (!folder_open(&context.folder, command, dir ? dir : "."))

@@ -318,14 +318,27 @@ folder_insert(struct folder_machines *machines, const struct folder_machine *mac
 
 /* ---- opening ---- */
 
+static const char *const required_files[] = {FOLDER_PEERS, FOLDER_AUTHORITY, FOLDER_PASSWORD};
+
+uint32_t
+folder_survey(const char *dir, struct folder_list *out_missing)
+{
+    uint32_t count = 0;
+    out_missing->text[0] = '\0';
+    for (size_t i = 0; i < BASE_COUNT_OF(required_files); i++) {
+        if (access(folder_format("%s/%s", dir, required_files[i]).text, F_OK) == 0)
+            count++;
+        else
+            folder_append(out_missing, " and ", required_files[i]);
+    }
+    return count;
+}
+
 bool
 folder_is_at(const char *dir)
 {
-    static const char *const names[] = {FOLDER_PEERS, FOLDER_AUTHORITY, FOLDER_PASSWORD};
-    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
-        if (access(folder_format("%s/%s", dir, names[i]).text, F_OK) < 0)
-            return false;
-    return true;
+    struct folder_list missing;
+    return folder_survey(dir, &missing) == BASE_COUNT_OF(required_files);
 }
 
 /* "Skein" would silently be taken for somebody's service. */
@@ -472,12 +485,19 @@ folder_open(struct folder *out_folder, const char *command, const char *dir)
     struct lines_variable program;
     if (!folder_init(folder, command, dir, "skein"))
         return false;
-    if (!folder_is_at(dir))
+    const char *place = strcmp(dir, ".") == 0 ? "the current directory" : dir;
+    struct folder_list missing;
+    if (folder_survey(dir, &missing) == 0)
         return folder_say(folder,
                           "%s is no folder of skein setup, which has " FOLDER_PEERS
                           ", " FOLDER_AUTHORITY " and " FOLDER_PASSWORD
                           "; enter yours, give --context DIR, or make one with: skein setup new",
-                          strcmp(dir, ".") == 0 ? "the current directory" : dir);
+                          place);
+    if (missing.text[0])
+        return folder_say(folder,
+                          "%s lacks %s, which a folder of skein setup needs; restore that from a "
+                          "copy of the folder, or name another with --context DIR",
+                          place, missing.text);
     /* The manual of 0.4.0 had a folder made by hand. It has no settings, and backs up on db3. */
     if (!folder_has(folder, FOLDER_SETTINGS)) {
         if (folder_has(folder, FOLDER_BACKUP_ENV))

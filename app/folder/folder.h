@@ -77,6 +77,9 @@ struct folder_list {
 
 /* ---- folder.c: reading and naming ---- */
 
+/* folder_survey - **Returns** how many of the three files that every folder needs are in @dir. */
+uint32_t folder_survey(const char *dir, struct folder_list *out_missing);
+/* folder_is_at - whether all of them are. */
 bool folder_is_at(const char *dir);
 /* folder_init - a folder without machines for @program, with that program's defaults. */
 bool folder_init(struct folder *out_folder, const char *command, const char *dir,

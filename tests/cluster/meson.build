@@ -27,7 +27,7 @@ if is_variable('skein_etcd_exe')
     suite: ['program', 'full'], timeout: 600)
 endif
 if have_tls and have_quic
-  foreach case, tiers : {'files': [], 'cluster': ['long']}
+  foreach case, tiers : {'files': [], 'incomplete': [], 'cluster': ['long']}
     test('cluster/setup_' + case, find_program('setup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach

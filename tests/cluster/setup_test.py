@@ -3,7 +3,7 @@
 """Goal: skein setup refuses bad input and loses no secret, its folder follows the cluster, and a
 rolling restart stops at the first failure and can be repeated.
 
-    setup_test.py SKEIN files|cluster|upgrade
+    setup_test.py SKEIN files|incomplete|cluster|upgrade
     setup_test.py SKEIN interrupted FAILING-DISK.so
 
 guide_test.py runs the ordinary course of events. Here the machines are loopback addresses.
@@ -21,7 +21,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import ENVIRONMENT, Sandbox, free_port, until
+from harness import ENVIRONMENT, Sandbox, enter_namespaces, free_port, until
 
 SKEIN = os.path.abspath(sys.argv[1])
 PRELOAD = os.path.abspath(sys.argv[-1])
@@ -189,6 +189,29 @@ def test_files():
     printed_commands()
     service()
     data_node()
+
+
+def test_incomplete():
+    skein("setup", "new", "127.0.0.2", "--context", "admin")
+    for name in "peers", "ca.pem", "admin.password":
+        os.rename(f"admin/{name}", "aside")
+        for words in ["status"], ["set", "a", "b"]:
+            output = skein(*words, cwd="admin", status=64)
+            assert f"lacks {name}," in output and "127.0.0.1" not in output, output
+        assert f"admin lacks {name}," in skein("status", "--context", "admin", status=64)
+        assert f"lacks {name}," in skein("setup", "renew", cwd="admin", status=1)
+        os.rename("aside", f"admin/{name}")
+
+    os.remove("admin/admin.password")
+    output = skein("status", "--connect", "127.0.0.3:7001", cwd="admin", status=None)
+    assert "lacks" not in output and "127.0.0.3" in output, output
+    # A folder that was made by hand gets a warning, and a single file means nothing.
+    os.remove("admin/setup.conf")
+    output = skein("status", cwd="admin", status=None)
+    assert "lacks admin.password," in output and "127.0.0.1" in output, output
+    os.remove("admin/peers")
+    output = skein("status", cwd="admin", status=None)
+    assert "lacks" not in output and "127.0.0.1" in output, output
 
 
 # ---- on a disk that fails ----
@@ -372,6 +395,8 @@ def test_cluster():
 def main():
     if not shutil.which("openssl") or not shutil.which("flock"):
         return 77
+    if sys.argv[2] == "incomplete":  # it tries the default ports
+        enter_namespaces()
     with Sandbox() as sandbox:
         os.chdir(sandbox.dir)
         try:
