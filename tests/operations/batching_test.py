@@ -167,6 +167,17 @@ def uneven_queues():
             check_rule(store, [[[take, "INCR n"]] * 40], [40], [["FLUSHALL"], *fill])
 
 
+def shifted_queues():
+    """Another command of the pipeline decides which elements the repeated ones get."""
+    jobs = [*(f"{n}" for n in range(100)), *(f"{n:03}" * 5000 for n in range(90)), *["x" * 40] * 4000]
+    queue = [["RPUSH", "q", *jobs]]
+    stream = [["XGROUP", "CREATE", "q", "g", 0, "MKSTREAM"], *(["XADD", "q", n + 1, "job", "x" * 999] for n in range(20))]
+    read = "XREADGROUP GROUP g c COUNT 20 STREAMS q "
+    with node("--value-bytes-max", "256K", "--reply-bytes-max", "1M") as store:
+        for fill, first, take in (stream, read + ">", read + "0"), (queue, "LTRIM q 100 -1", "LPOP q"):
+            check_rule(store, [[[first], *[[take]] * 80]], [81], [["FLUSHALL"], *fill])
+
+
 def tracking():
     with node("--partitions", 8) as store:
         keys = [f"user:{n}" for n in draw.sample(range(10000), 300)]
@@ -212,5 +223,5 @@ def memory_limit():
             assert check_rule(store, [plan], [350], setup=()).commits < 100
 
 
-run_cases([hot_keys, any_commands, large_values, uneven_values, uneven_queues, tracking, maxmemory, memory_limit],
-          sys.argv[2:])
+run_cases([hot_keys, any_commands, large_values, uneven_values, uneven_queues, shifted_queues, tracking,
+           maxmemory, memory_limit], sys.argv[2:])

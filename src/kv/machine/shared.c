@@ -172,17 +172,18 @@ kv_shared_may_overflow(struct keyspace *keys, struct bytes batch)
     uint8_t selected = keys->db;
     bool has_limit = false;
     struct kv_takes takes;
-    takes.count = 0;
+    kv_takes_init(&takes);
     while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         has_limit |= kv_shared_is_limit(argv, argc);
         if (!command || command->internal || !kv_command_arity_ok(command, argc))
             continue;
         keys->db = reader.context.db;
+        bool is_measured = kv_takes_add(&takes, keys->db, command, argv, argc);
         /* It may also return the longest value that the batch has written. */
         if (!kv_command_replies_briefly(command, argv, argc)) {
             bytes += written_bytes;
-            if (!kv_takes_add(&takes, keys->db, command, argv, argc))
+            if (!is_measured)
                 bytes += reply_bytes(keys, command, argv, argc);
         }
         for (uint32_t i = 2; i < argc && command->kind == KV_WRITE; i++)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/takes.h"
 
+#include "base/crc32c.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/machine/object.h"
 
@@ -48,25 +49,59 @@ is_same(const struct kv_take *take, const struct kv_arg *argv, uint32_t argc)
     return same;
 }
 
+void
+kv_takes_init(struct kv_takes *takes)
+{
+    takes->count = 0;
+    memset(takes->mover_counts, 0, sizeof takes->mover_counts);
+}
+
+static uint32_t
+bucket_of(struct kv_arg key)
+{
+    return crc32c(0, key.data, key.count) % KV_TAKES_BUCKET_COUNT;
+}
+
+/* Whether a later take may get other stored elements for it. A worker's usual companions do not
+ * count: the estimate covers what they add, and XACK leaves the unread entries alone. */
+static bool
+may_move_elements(const struct kv_command *command)
+{
+    if (command->kind != KV_WRITE || command->group == KV_GROUP_STRING)
+        return false;
+    return command->exec != kv_exec_cmd_lpush && command->exec != kv_exec_cmd_rpush &&
+           command->exec != kv_exec_cmd_zadd && command->exec != kv_exec_cmd_xadd &&
+           command->exec != kv_exec_cmd_xack;
+}
+
 bool
 kv_takes_add(struct kv_takes *takes, uint8_t db, const struct kv_command *command,
              const struct kv_arg *argv, uint32_t argc)
 {
+    if (!may_move_elements(command))
+        return false;
     struct kv_take *take = takes->takes;
     for (; take < takes->takes + takes->count; take++) {
         if (take->command == command && take->db == db && is_same(take, argv, argc)) {
+            if (takes->mover_counts[take->bucket] > 1)
+                return false;
             take->call_count++;
             return true;
         }
     }
+    struct kv_key_range range = kv_command_keys(command, argv, argc);
+    for (uint32_t i = 0; i < kv_key_count(range); i++) {
+        uint8_t *mover_count = &takes->mover_counts[bucket_of(argv[kv_key_at(range, i)])];
+        *mover_count += *mover_count < 2;
+    }
     uint64_t count = kv_take_count(command, argv, argc);
     if (count == 0 || takes->count == KV_TAKES_COUNT_MAX || argc > KV_TAKE_ARGC_MAX)
         return false;
-    struct kv_key_range range = kv_command_keys(command, argv, argc);
     if (kv_key_count(range) != 1 || argv[range.first].count > KV_KEY_BYTES_MAX)
         return false;
     *take =
         (struct kv_take){command, .argc = argc, .call_count = 1, .element_count = count, .db = db};
+    take->bucket = bucket_of(argv[range.first]);
     memcpy(take->argv, argv, argc * sizeof(*argv));
     takes->count++;
     return false;
