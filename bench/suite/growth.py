@@ -80,7 +80,7 @@ def growth(session: Session) -> None:
     session.result.values["megabytes"] = megabytes
     text, times = f"time, to that of a start after a crash in {RELEASE}", ratios(runs["split"], runs["start"], "seconds")
     table = session.table("from one partition to eight", "Skein")
-    table += [["time, s", median(runs["split"], "seconds")], [text, spread(times)]]
+    table.append(["time, s", median(runs["split"], "seconds")])
     session.target(text, times, 12, 2, at_most=True)
     for figure, (text, floor, goal) in FIGURES.items():
         table.append([text, median(runs["split"], figure)])

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 from .contention import partitioned
 from .servers import Server, peers
-from .session import ROOT, Failed, Run, Session, estimate, mean, output, ratios
+from .session import ROOT, Failed, Run, Session, mean, output, ratios
 
 RELEASE = "0.4.0"
 CLIENTS, KEYS = 36, 10
@@ -51,14 +51,13 @@ def hot_keys(session: Session) -> None:
     units of work that each choose among ten keys. The CPU time is that of all nodes for one unit."""
     kind = ["optimized"] if session.form.is_real else []
     release = output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"
-    rows = session.table("unit", "pipelined", "per second", "CPU, µs", f"CPU of {RELEASE}, µs", "ratio")
+    rows = session.table("unit", "pipelined", "per second", "CPU, µs")
 
     def compare(what: str, depth: int) -> None:
         runs = session.turns(list(setups), lambda name: load(setups[name], UNITS[what], depth))
         costs = ratios(runs["own"], runs["old"], "cpu_us")
-        rows.append([what, str(depth), mean(runs["own"]), mean(runs["own"], "cpu_us"), mean(runs["old"], "cpu_us"),
-                     estimate(costs)])
-        session.target(f"CPU of {what} on hot keys, {depth} at a time, to {RELEASE}", costs, 1.2, 0.7)
+        rows.append([what, str(depth), mean(runs["own"]), mean(runs["own"], "cpu_us")])
+        session.target(f"CPU of {what} on hot keys, {depth} at a time, to {RELEASE}", costs, 1.2, 0.7, at_most=True)
 
     with partitioned(session, session.program("skein")) as ours, partitioned(session, release) as old:
         setups = {"own": ours, "old": old}
