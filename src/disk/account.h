@@ -8,7 +8,7 @@
 #include "base/assert.h"
 
 /*
- * A node's account of disk space and memory (docs/design/0091-resources.md). It alone measures the
+ * A node's account of disk space and memory (docs/design/0036-shortage.md). It alone measures the
  * data directory's disk. Whoever will need room, or has some that it could give up, posts that
  * here.
  *

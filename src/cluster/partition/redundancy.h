@@ -6,8 +6,9 @@
 #include "replica/membership/quorum.h"
 
 /*
- * Which nodes the cluster can do without (docs/design/0082-guards.md). can-stop, the health verdict
- * and the guard of a removal all ask here, so they cannot disagree. Everything is pure.
+ * Which nodes the cluster can do without (docs/design/0008-members-at-run-time.md). can-stop, the
+ * health verdict and the guard of a removal all ask here, so they cannot disagree. Everything is
+ * pure.
  *
  * An answer must still hold when the operator acts on it. So each Raft group is judged with every
  * set of voters that it has or is about to have: both halves of a joint configuration, and the

@@ -7,7 +7,7 @@
 #include "kv/command/command.h"
 
 /*
- * Which group a key belongs to (docs/design/0022-the-store-on-groups.md).
+ * Which group a key belongs to (docs/design/0046-the-store-on-partitions.md).
  *
  *   key --> {tag} of it, if it has one --> CRC16 mod 16384: its slot --> slot x groups / 16384
  *

@@ -12,9 +12,9 @@
 
 /*
  * The driver steps the Raft groups of one host, or of all hosts that share a shard
- * (docs/design/0015-groups.md). Whoever has work for a host signals it, and the driver gives one
- * round (round.c) to each signalled host in turn. The log's writer and the links run after that, so
- * the hosts share a sync and a packet.
+ * (docs/design/0014-one-log-many-groups.md). Whoever has work for a host signals it, and the driver
+ * gives one round (round.c) to each signalled host in turn. The log's writer and the links run
+ * after that, so the hosts share a sync and a packet.
  *
  * One fiber does all that until a round suspends, as for a long script or a read from disk. A spare
  * fiber then serves the other hosts. A host is never in two rounds at once.

@@ -9,7 +9,7 @@
 #include "replica/peer/claim.h"
 
 /*
- * Two clusters of one name must not both serve (docs/design/0047-one-cluster.md).
+ * Two clusters of one name must not both serve (docs/design/0005-membership-of-disks.md).
  *
  * A cluster of one needs nobody's vote, so it looks for a foreign cluster before it serves. If it
  * was given peers, as after a restore, it asks them. If it lists only itself, it listens at its

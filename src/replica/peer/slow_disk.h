@@ -7,7 +7,7 @@
 /*
  * A leader applies only what its own log has synced, so its disk delays every request, while a slow
  * follower's delays none. A node whose syncs are persistently much slower than a peer's therefore
- * *declines* to lead (docs/design/0092-progress.md): it transfers its leadership, and is passed
+ * *declines* to lead (docs/design/0024-leaders.md): it transfers its leadership, and is passed
  * over when leaders move for priority or balance. It can still be elected, so availability is
  * unchanged.
  */

@@ -5,9 +5,10 @@
 #include "base/bytes.h"
 
 /*
- * The nodes that operators are about to stop, or have stopped (docs/design/0082-guards.md). Every
- * guard counts them as lost. They are one record of the first Raft group's registry, so that a
- * compare-and-swap puts two operators in order. cluster/partition/reserve.c makes and ends them.
+ * The nodes that operators are about to stop, or have stopped
+ * (docs/design/0008-members-at-run-time.md). Every guard counts them as lost. They are one record
+ * of the first Raft group's registry, so that a compare-and-swap puts two operators in order.
+ * cluster/partition/reserve.c makes and ends them.
  *
  *   "stops" -> u8 version 1 | u8 count x (u16 node | u64 id | u64 process | u32 seconds)
  *

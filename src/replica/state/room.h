@@ -6,7 +6,7 @@
 #include "disk/account.h"
 
 /*
- * A replica's dealings with its node's account of disk and memory (docs/design/0091-resources.md).
+ * A replica's dealings with its node's account of disk and memory (docs/design/0036-shortage.md).
  * Everything runs on the replica's shard, and nothing suspends. A replica without an account always
  * has room.
  */
