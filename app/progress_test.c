@@ -4,9 +4,8 @@
 
 #include <string.h>
 
+#include "base/units.h"
 #include "tests/support/clock_cases.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static struct progress_wait waiting;
 

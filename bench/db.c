@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
+#include "base/units.h"
 #include "skein/db.h"
 #include "skein/fiber.h"
 #include "skein/redis.h"
@@ -16,7 +17,6 @@
 
 #define WIDTH_MAX 256
 #define ACCOUNT_COUNT 100000 /* pgbench's scale 1 */
-#define SECOND_NS UINT64_C(1000000000)
 
 static const char *url;
 static size_t connection_count, width;

@@ -11,9 +11,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "tests/support/gossip_net.h"
 
-#define SECOND_NS GOSSIP_NET_SECOND_NS
 #define CRASHES 10u
 
 struct figures {

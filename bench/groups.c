@@ -19,11 +19,11 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "core/backend/uring.h"
 #include "skein/group.h"
 #include "skein/metrics.h"
 
-#define MS UINT64_C(1000000)
 #define REPEATS 5
 #define HOGS 8
 #define ASKS 20000000
@@ -83,7 +83,7 @@ critical(void *arg)
 {
     struct bench *bench = arg;
     while (skein_now_ns() < bench->end_ns) {
-        uint64_t due_ns = skein_deadline_in(2 * MS);
+        uint64_t due_ns = skein_deadline_in(2 * MS_NS);
         int rc = skein_sleep(due_ns);
         skein_assert(rc == 0);
         skein_histogram_record(bench->lateness, skein_now_ns() - due_ns);
@@ -99,7 +99,7 @@ measure_bare(struct bench *bench)
     skein_histogram_reset(bench->lateness);
     bench->end_ns = skein_deadline_in(bench->critical_ns);
     while (skein_now_ns() < bench->end_ns) {
-        uint64_t due_ns = skein_deadline_in(2 * MS), now_ns;
+        uint64_t due_ns = skein_deadline_in(2 * MS_NS), now_ns;
         do {
             now_ns = skein_now_ns();
         } while (now_ns < due_ns);
@@ -153,7 +153,7 @@ cpu_ns(void)
 static double
 measure_idle(struct bench *bench)
 {
-    int rc = skein_sleep(skein_deadline_in(100 * MS));
+    int rc = skein_sleep(skein_deadline_in(100 * MS_NS));
     double before_ns = cpu_ns();
     rc = rc == 0 ? skein_sleep(skein_deadline_in(bench->idle_ns)) : rc;
     skein_assert(rc == 0);

@@ -30,9 +30,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "skein/linear.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define LINE_BYTES 256
 #define FORM_SECONDS_MAX 120
 #define SETTLE_SECONDS 5

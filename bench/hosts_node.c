@@ -7,11 +7,11 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "skein/core.h"
 #include "skein/replica.h"
 #include "skein/runtime.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define WRITERS 64
 
 struct node {

@@ -29,7 +29,7 @@ node_main(void *arg)
     char why[SKEIN_REPLICA_WHY_BYTES];
     skein_assert(sim_partitions_open(&node, number, root_count, options) == 0);
     shards[number] = partition_api_shard(node);
-    while (skein_sleep(skein_deadline_in(SIM_SECOND)) == 0) {
+    while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0) {
         /* A manual policy starts no rebalancing, so this is exactly one change. */
         options.policy.manual = true;
         if (number == node_count && change_wanted)
@@ -49,7 +49,7 @@ run_for(struct sim_world *world, uint32_t seconds)
     struct traffic sent = {0};
     for (uint32_t node = 1; node <= node_count; node++)
         sent.bytes[node] = world->hosts[node - 1]->sent_bytes;
-    skein_assert(sim_world_run(world, world->now_ns + seconds * SIM_SECOND));
+    skein_assert(sim_world_run(world, world->now_ns + seconds * SECOND_NS));
     for (uint32_t node = 1; node <= node_count; node++)
         sent.bytes[node] = world->hosts[node - 1]->sent_bytes - sent.bytes[node];
     return sent;

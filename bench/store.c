@@ -16,13 +16,13 @@
 #include <sys/resource.h>
 
 #include "base/prng.h"
+#include "base/units.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
 #include "store/lmdb/lmdb_table.h"
 
-#define SECOND UINT64_C(1000000000)
 #define KEY_BYTES 23
 #define GETS 500000u
 #define YIELD_EVERY 256u
@@ -96,7 +96,7 @@ cpu_ns(void)
 {
     struct rusage usage;
     getrusage(RUSAGE_SELF, &usage);
-    return (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SECOND +
+    return (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SECOND_NS +
            (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * 1000;
 }
 
@@ -119,7 +119,7 @@ static uint64_t
 put_all(struct bench *bench)
 {
     uint8_t key[KEY_BYTES], *value = malloc(bench->value_bytes);
-    uint64_t until_ns = skein_now_ns() + bench->seconds * SECOND, i = 0;
+    uint64_t until_ns = skein_now_ns() + bench->seconds * SECOND_NS, i = 0;
     memset(value, 'v', bench->value_bytes);
     for (; i < bench->keys && skein_now_ns() < until_ns; i++) {
         make_key(i, key);
@@ -159,7 +159,7 @@ get_random(struct bench *bench, uint64_t keys)
         if (i % YIELD_EVERY == 0)
             skein_yield();
     }
-    return (double)GETS * (double)SECOND / (double)total_ns;
+    return (double)GETS * (double)SECOND_NS / (double)total_ns;
 }
 
 static double
@@ -181,7 +181,7 @@ run(void *arg)
         return 1;
     uint64_t begun_ns = skein_now_ns(), begun_cpu_ns = cpu_ns();
     uint64_t keys = put_all(bench);
-    double seconds = (double)(skein_now_ns() - begun_ns) / (double)SECOND;
+    double seconds = (double)(skein_now_ns() - begun_ns) / (double)SECOND_NS;
     double cpu_us = (double)(cpu_ns() - begun_cpu_ns) / 1000 / (double)keys;
     uint64_t rss_kib = rss_anon_kib(), open_ns = 0;
     struct store_disk_stats stats = {0};

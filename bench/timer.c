@@ -20,6 +20,7 @@
 #include <time.h>
 
 #include "base/prng.h"
+#include "base/units.h"
 #include "bench/series.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
@@ -30,7 +31,6 @@
 #define OPERATIONS 500000
 #define LATE_COUNT 500
 #define LATE_SPACING_NS 500000u
-#define SECOND 1000000000ull
 
 /* Of each repeat the median and the 99th percentile: what the machine takes away for a while spoils
  * one of them, not all. */
@@ -75,13 +75,13 @@ never_called(void *arg)
 static uint64_t
 far_away(struct bench *bench, uint64_t now_ns)
 {
-    return now_ns + SECOND + prng_below(&bench->random, 59 * SECOND);
+    return now_ns + SECOND_NS + prng_below(&bench->random, 59 * SECOND_NS);
 }
 
 static void
 measure_arm(struct bench *bench, bool stay)
 {
-    uint64_t now_ns = skein_now_ns() + 100 * SECOND;
+    uint64_t now_ns = skein_now_ns() + 100 * SECOND_NS;
     for (size_t i = 0; i < bench->armed_count; i++)
         skein_timer_init(&bench->timers[i], never_called, NULL);
     uint64_t start_ns = skein_now_ns();
@@ -109,7 +109,7 @@ measure_pair(struct bench *bench)
     }
     bench->pair.values[bench->pair.count++] = (double)(skein_now_ns() - start_ns) / OPERATIONS;
     start_ns = skein_now_ns();
-    now_ns += 100 * SECOND;
+    now_ns += 100 * SECOND_NS;
     for (int i = 0; i < OPERATIONS; i++)
         skein_timer_arm(&bench->timers[prng_below(&bench->random, bench->armed_count)],
                         far_away(bench, now_ns));

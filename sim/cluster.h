@@ -39,7 +39,7 @@
 /* A simulated second that does nothing proves nothing. */
 #define SIM_CHECKED_PER_SECOND 10
 /* Once the faults end, every client must get a write acknowledged within this time. */
-#define SIM_PROGRESS_NS (30 * SIM_SECOND)
+#define SIM_PROGRESS_NS (30 * SECOND_NS)
 /* The liveness phase may end when each client has also completed this many operations. */
 #define SIM_CALM_OPS 20
 /* What the nodes are told of their clocks: two that are as wrong as SIM_FAULT_CLOCK makes them. */
@@ -48,8 +48,8 @@
 #define SIM_DENSE_DIVISOR 8u
 /* A large run has so much data, and one copy of it takes so long. */
 #define SIM_LARGE_BYTES (UINT64_C(16) << 20)
-#define SIM_LARGE_COPY_NS (80 * SIM_SECOND)
-#define SIM_LARGE_BYTES_PER_SECOND (SIM_LARGE_BYTES / (SIM_LARGE_COPY_NS / SIM_SECOND))
+#define SIM_LARGE_COPY_NS (80 * SECOND_NS)
+#define SIM_LARGE_BYTES_PER_SECOND (SIM_LARGE_BYTES / (SIM_LARGE_COPY_NS / SECOND_NS))
 
 enum sim_verdict {
     SIM_PASSED = 0,

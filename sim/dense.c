@@ -11,16 +11,16 @@
 #include "sim/transactions/transactions.h"
 
 #define DENSE_SEED UINT64_C(0x64656e7365)
-#define FAULTS_NS (4 * SIM_SECOND)
+#define FAULTS_NS (4 * SECOND_NS)
 /* By then the cluster has formed, or has also split into its first partitions. */
-#define FORMED_NS (400 * SIM_MS)
-#define SPLIT_NS (900 * SIM_MS)
-#define IDLE_THINK_NS (200 * SIM_MS)
-#define BRIEF_GAP_NS_MAX (25 * SIM_MS)
-#define BRIEF_NS_MAX (6 * SIM_MS)
+#define FORMED_NS (400 * MS_NS)
+#define SPLIT_NS (900 * MS_NS)
+#define IDLE_THINK_NS (200 * MS_NS)
+#define BRIEF_GAP_NS_MAX (25 * MS_NS)
+#define BRIEF_NS_MAX (6 * MS_NS)
 /* So a cut lasts about as long as two elections. */
 #define HEAL_PER_MILLE 50
-#define CALM_THINK_NS (30 * SIM_MS)
+#define CALM_THINK_NS (30 * MS_NS)
 
 /* As work() in workload.c reads them. */
 #define DICE_RECORDED 10u
@@ -40,11 +40,11 @@ static void
 draw_partitions(struct sim_plan *plan, struct prng *random)
 {
     memcpy(plan->weights, weights, sizeof(weights));
-    plan->fault_gap_ns_max = prng_range(random, 1000, 8000) * SIM_MS;
+    plan->fault_gap_ns_max = prng_range(random, 1000, 8000) * MS_NS;
     plan->strike_after_count = 8u << prng_below(random, 4);
     plan->strike_per_mille /= 3;
     plan->client_count = 2 * SIM_TEAM_CLIENTS;
-    plan->think_ns_max = prng_range(random, 1, 4) * SIM_MS;
+    plan->think_ns_max = prng_range(random, 1, 4) * MS_NS;
     plan->faults_from_ns = SIM_TIME_START + SPLIT_NS;
     plan->safety_ns = SPLIT_NS + 4 * FAULTS_NS; /* forming and settling cost more too */
     plan->partitions_by_flag = true;
@@ -81,14 +81,14 @@ sim_dense_draw(struct sim_plan *plan)
     prng_init(&random, plan->seed ^ DENSE_SEED);
     plan->safety_ns = FAULTS_NS;
     plan->faults_from_ns = SIM_TIME_START + FORMED_NS;
-    plan->fault_gap_ns_max = prng_range(&random, 200, 1000) * SIM_MS;
+    plan->fault_gap_ns_max = prng_range(&random, 200, 1000) * MS_NS;
     plan->client_count = SIM_TEAM_CLIENTS;
-    plan->think_ns_max = prng_range(&random, 2, 20) * SIM_MS;
-    plan->tick_ns = 20 * SIM_MS;
+    plan->think_ns_max = prng_range(&random, 2, 20) * MS_NS;
+    plan->tick_ns = 20 * MS_NS;
     plan->election_ticks = 5;
-    plan->command_timeout_ns = prng_range(&random, 500, 1000) * SIM_MS;
-    plan->client_timeout_ns = prng_range(&random, 500, 1200) * SIM_MS;
-    plan->latency_ns_max = plan->latency_ns_min + prng_range(&random, 50000, 2 * SIM_MS);
+    plan->command_timeout_ns = prng_range(&random, 500, 1000) * MS_NS;
+    plan->client_timeout_ns = prng_range(&random, 500, 1200) * MS_NS;
+    plan->latency_ns_max = plan->latency_ns_min + prng_range(&random, 50000, 2 * MS_NS);
     plan->upgrade = false;
     plan->strike_per_mille = (uint32_t)prng_range(&random, 0, 150);
     plan->loaded_per_mille = prng_chance(&random, 2, 3) ? 500 : 0;
@@ -117,13 +117,13 @@ on_brief(struct sim_event *event)
     const struct sim_plan *plan = &cluster->plan;
     uint32_t from = (uint32_t)sim_draw(world, 1, plan->node_count);
     uint32_t to = (uint32_t)sim_draw(world, 1, plan->node_count);
-    uint64_t span_ns = sim_draw(world, SIM_MS / 2, BRIEF_NS_MAX);
+    uint64_t span_ns = sim_draw(world, MS_NS / 2, BRIEF_NS_MAX);
     struct sim_node *node = &cluster->nodes[from - 1];
     enum sim_fault fault = from == to ? SIM_FAULT_PAUSE : SIM_FAULT_CLOG;
     cluster->plan.think_ns_max = cluster->busy_think_ns_max;
     if (plan->fault_steps_max && cluster->fault_steps > plan->fault_steps_max)
         return;
-    sim_event_at(world, event, world->now_ns + sim_draw(world, SIM_MS, BRIEF_GAP_NS_MAX));
+    sim_event_at(world, event, world->now_ns + sim_draw(world, MS_NS, BRIEF_GAP_NS_MAX));
     if (sim_faults_staged_running(cluster))
         return;
     if (sim_chance(world, HEAL_PER_MILLE)) {

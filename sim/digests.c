@@ -8,12 +8,12 @@
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 
-#define PAUSE_NS_MAX (3 * SIM_SECOND)
+#define PAUSE_NS_MAX (3 * SECOND_NS)
 /* Slow enough that commands are applied and faults fall while the larger states are read. */
 #define BYTES_PER_SECOND (UINT64_C(512) << 10)
 #define QUARANTINE_ONE_IN 6
 /* The other copies may have been lost meanwhile, and this one is not really wrong. */
-#define QUARANTINE_NS_MAX (8 * SIM_SECOND)
+#define QUARANTINE_NS_MAX (8 * SECOND_NS)
 
 static bool
 is_any_quarantined(const struct sim_cluster *cluster, uint32_t group)
@@ -39,7 +39,7 @@ quarantine_for_a_while(struct sim_node *node, struct replica *replica)
     quarantine_begin(replica, QUARANTINE_DIVERGED, "the simulator says so");
     uint64_t until_ns = skein_deadline_in(QUARANTINE_NS_MAX);
     while (replica_quarantine(replica, NULL) != QUARANTINE_NONE) {
-        if (skein_sleep(skein_deadline_in(100 * SIM_MS)) < 0)
+        if (skein_sleep(skein_deadline_in(100 * MS_NS)) < 0)
             return;
         if (skein_now_ns() > until_ns && !replica->load)
             quarantine_lift(replica);
@@ -60,7 +60,7 @@ check_findings(struct sim_node *node, const struct skein_admin *admin)
 int
 sim_digests_start_verifier(struct sim_node *node, struct skein_admin *admin)
 {
-    node->verification = (struct admin_verification){2 * SIM_SECOND, BYTES_PER_SECOND};
+    node->verification = (struct admin_verification){2 * SECOND_NS, BYTES_PER_SECOND};
     /* A low rate makes short ranges, so that even a small state has several. */
     if (node->cluster->plan.seed / 8 % 2)
         node->verification.bytes_per_second = 2048;
@@ -81,7 +81,7 @@ sim_digests_run(struct sim_node *node, struct replica *root, const struct skein_
             continue;
         }
         if (replica_leads(replica))
-            (void)!digest_begin(replica, BYTES_PER_SECOND, skein_deadline_in(SIM_SECOND), &index);
+            (void)!digest_begin(replica, BYTES_PER_SECOND, skein_deadline_in(SECOND_NS), &index);
         if (skein_random() % QUARANTINE_ONE_IN == 0 && !skein_cancelled())
             quarantine_for_a_while(node, replica);
     }

@@ -29,8 +29,8 @@
 #define GROUP_COUNT_MAX 2
 #define COMMAND_BYTES 5000
 #define BALLAST_BYTES (SKEIN_SINK_HELD_BYTES + 5000)
-#define CALL_NS (3 * SIM_SECOND)
-#define LIFE_NS (60 * SIM_SECOND)
+#define CALL_NS (3 * SECOND_NS)
+#define LIFE_NS (60 * SECOND_NS)
 #define DATA "/data"
 #define BACKUP "/backup"
 
@@ -148,7 +148,7 @@ read_all(struct trial *trial, struct skein_replica *replica)
         while ((n = skein_replica_read_at(skein_replica_group(replica, group), SKEIN_READ_FOLLOWER,
                                           0, "?", 1, &value, sizeof value, deadline_ns)) < 0)
             if (skein_replica_failure(replica, trial->why) < 0 || skein_now_ns() >= deadline_ns ||
-                skein_sleep(skein_deadline_in(50 * SIM_MS)) < 0)
+                skein_sleep(skein_deadline_in(50 * MS_NS)) < 0)
                 return (int)n;
         if (value < trial->acknowledged[group] || value > trial->begun[group])
             fail(trial, "group %u has %" PRIu64 " of %" PRIu64 " acknowledged writes", group, value,
@@ -302,7 +302,7 @@ peer_main(void *arg)
     char why[SKEIN_REPLICA_WHY_BYTES];
     struct skein_replica *replica;
     int rc = open_node(trial, host->number, &replica, why);
-    while (rc == 0 && (rc = skein_sleep(skein_deadline_in(20 * SIM_MS))) == 0) {
+    while (rc == 0 && (rc = skein_sleep(skein_deadline_in(20 * MS_NS))) == 0) {
         if (host->number != 2 || !trial->wants_writes)
             continue;
         rc = add(trial, replica, 30);
@@ -317,7 +317,7 @@ fall_behind(struct trial *trial)
 {
     int rc = look(trial);
     for (trial->wants_writes = true; trial->wants_writes;)
-        (void)!skein_sleep(skein_deadline_in(20 * SIM_MS));
+        (void)!skein_sleep(skein_deadline_in(20 * MS_NS));
     return rc;
 }
 

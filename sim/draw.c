@@ -178,7 +178,7 @@ put_data(FILE *page, const struct drawing *drawing, const struct sim_run_options
     fprintf(page,
             ",\"figures\":\"%" PRIu32 " nodes, %" PRIu64 " simulated seconds, %" PRIu64
             " crashes, %" PRIu64 " elections, %" PRIu64 " operations checked\"",
-            drawing->node_max, (uint64_t)(result->simulated_ns / SIM_SECOND), result->crashes,
+            drawing->node_max, (uint64_t)(result->simulated_ns / SECOND_NS), result->crashes,
             result->elections, result->checked_ops);
     fputs(",\"kinds\":[", page);
     for (uint32_t i = 0; i < drawing->kind_count; i++) {

@@ -4,14 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "cluster/partition/map/map.h"
 #include "replica/wire/envelope.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "sim/sites.h"
 #include "skein/error.h"
-
-#define MS SIM_MS
 
 static const char *const names[SIM_FAULT_COUNT] = {"crash",          "crash-all",
                                                    "stop",           "pause",
@@ -121,10 +120,10 @@ link_trouble(struct sim_cluster *cluster)
     cluster->links.loss_per_mille = always->loss + (uint32_t)sim_draw(world, 0, loss_max);
     cluster->links.repeat_per_mille = always->repeat + (uint32_t)sim_draw(world, 0, 100);
     cluster->links.delay_per_mille = always->late + (uint32_t)sim_draw(world, 0, 300);
-    cluster->links.delay_ns_max = sim_faults_span_ns(cluster, 1 * MS, 2 * SIM_SECOND);
+    cluster->links.delay_ns_max = sim_faults_span_ns(cluster, 1 * MS_NS, 2 * SECOND_NS);
     struct sim_net_options *net = sim_net_options(world->net);
     net->tail_per_mille = (uint32_t)sim_draw(world, 0, 50);
-    net->tail_ns_max = sim_faults_span_ns(cluster, 1 * MS, 500 * MS);
+    net->tail_ns_max = sim_faults_span_ns(cluster, 1 * MS_NS, 500 * MS_NS);
 }
 
 static void
@@ -135,10 +134,10 @@ link_calm(struct sim_cluster *cluster)
     cluster->links.delay_per_mille = always->late;
     cluster->links.repeat_per_mille = cluster->plan.calm ? 0 : 5 + always->repeat;
     cluster->links.keeps_order = cluster->plan.calm;
-    cluster->links.delay_ns_max = 100 * MS;
+    cluster->links.delay_ns_max = 100 * MS_NS;
     struct sim_net_options *net = sim_net_options(cluster->world.net);
     net->tail_per_mille = cluster->plan.calm ? 0 : 5;
-    net->tail_ns_max = 20 * MS;
+    net->tail_ns_max = 20 * MS_NS;
 }
 
 static void
@@ -203,7 +202,7 @@ leave_leader_behind(struct sim_node *leader, uint32_t group)
 {
     struct sim_cluster *cluster = leader->cluster;
     struct sim_world *world = &cluster->world;
-    uint64_t until_ns = world->now_ns + sim_draw(world, 100 * MS, 500 * MS);
+    uint64_t until_ns = world->now_ns + sim_draw(world, 100 * MS_NS, 500 * MS_NS);
     uint32_t successor = begin_transfer(leader, group);
     int64_t latest_ns = 0;
     if (successor == 0 || successor > cluster->plan.node_count)
@@ -216,7 +215,7 @@ leave_leader_behind(struct sim_node *leader, uint32_t group)
             latest_ns = host->wall_offset_ns;
     }
     set_clock(&cluster->nodes[successor - 1],
-              latest_ns + (int64_t)sim_draw(world, 100 * MS, SIM_SECOND));
+              latest_ns + (int64_t)sim_draw(world, 100 * MS_NS, SECOND_NS));
     return true;
 }
 
@@ -225,7 +224,7 @@ static bool
 clog_paths(struct sim_cluster *cluster, uint32_t number)
 {
     struct sim_world *world = &cluster->world;
-    uint64_t until_ns = world->now_ns + sim_faults_span_ns(cluster, 10 * MS, 3 * SIM_SECOND);
+    uint64_t until_ns = world->now_ns + sim_faults_span_ns(cluster, 10 * MS_NS, 3 * SECOND_NS);
     bool both = sim_chance(world, 500);
     for (uint32_t other = 1; other <= cluster->plan.node_count; other++) {
         if (other == number || !sim_chance(world, 600))
@@ -272,7 +271,7 @@ begin(struct sim_node *node, uint32_t group, enum sim_fault fault)
         return true;
     case SIM_FAULT_PAUSE:
         node = leader && sim_chance(world, 600) ? leader : node;
-        sim_host_pause(node->host, sim_faults_span_ns(cluster, 10 * MS, 4 * SIM_SECOND));
+        sim_host_pause(node->host, sim_faults_span_ns(cluster, 10 * MS_NS, 4 * SECOND_NS));
         return true;
     case SIM_FAULT_SPLIT:
         return split(cluster);
@@ -292,7 +291,7 @@ begin(struct sim_node *node, uint32_t group, enum sim_fault fault)
         link_trouble(cluster);
         return true;
     case SIM_FAULT_CLOCK:
-        set_clock(node, (int64_t)sim_draw(world, 0, 20 * SIM_SECOND) - (int64_t)(10 * SIM_SECOND));
+        set_clock(node, (int64_t)sim_draw(world, 0, 20 * SECOND_NS) - (int64_t)(10 * SECOND_NS));
         sim_host_drift(node->host, (int64_t)sim_draw(world, 0, 1000) - 500);
         return true;
     case SIM_FAULT_DISK_ERRORS:
@@ -384,7 +383,7 @@ on_step(struct sim_event *event)
     if (!cluster->faults_on)
         return;
     if (sim_faults_staged_running(cluster)) {
-        sim_event_at(world, event, world->now_ns + 20 * MS);
+        sim_event_at(world, event, world->now_ns + 20 * MS_NS);
         return;
     }
     if (sim_chance(world, 500))
@@ -408,7 +407,7 @@ on_step(struct sim_event *event)
     struct sim_node *node = draw_node(cluster);
     inject(node, draw_group(cluster), fault);
     sim_event_at(world, event,
-                 world->now_ns + sim_draw(world, 20 * MS, cluster->plan.fault_gap_ns_max));
+                 world->now_ns + sim_draw(world, 20 * MS_NS, cluster->plan.fault_gap_ns_max));
 }
 
 /* A crash just when something was promised: the instant that tells whether it was durable. */
@@ -421,7 +420,7 @@ on_aimed(struct sim_event *event)
         return;
     sim_trace_text(&cluster->world.trace, node->host->number, "fault", "aimed crash");
     sim_sites_on_fault("aimed");
-    sim_node_crash(node, true, sim_draw(&cluster->world, 1 * MS, 60 * MS));
+    sim_node_crash(node, true, sim_draw(&cluster->world, 1 * MS_NS, 60 * MS_NS));
 }
 
 static bool
@@ -538,7 +537,7 @@ heal_network(struct sim_cluster *cluster)
 {
     sim_net_heal(cluster->world.net);
     link_calm(cluster);
-    sim_net_options(cluster->world.net)->heavy_ns_max = 100 * MS;
+    sim_net_options(cluster->world.net)->heavy_ns_max = 100 * MS_NS;
 }
 
 /* What stays broken, in one of several ways. */

@@ -85,8 +85,8 @@ uint64_t
 sim_faults_restart_ns(struct sim_cluster *cluster)
 {
     return sim_chance(&cluster->world, 600)
-               ? sim_draw(&cluster->world, 1 * SIM_MS, 100 * SIM_MS)
-               : sim_faults_span_ns(cluster, 100 * SIM_MS, 5 * SIM_SECOND);
+               ? sim_draw(&cluster->world, 1 * MS_NS, 100 * MS_NS)
+               : sim_faults_span_ns(cluster, 100 * MS_NS, 5 * SECOND_NS);
 }
 
 void

@@ -9,7 +9,7 @@
 #include "sim/cluster.h"
 #include "sim/sites.h"
 
-#define POLL_NS (10 * SIM_MS)
+#define POLL_NS (10 * MS_NS)
 
 bool
 sim_is_midway(const struct sim_node *node, uint32_t group, const struct replica *leader)
@@ -68,7 +68,7 @@ depose(struct sim_node *leader, uint32_t group)
     if (way == 0) {
         (void)sim_faults_transfer(leader, group);
     } else if (way == 1) {
-        sim_node_crash(leader, true, sim_faults_span_ns(cluster, SIM_MS, SIM_SECOND));
+        sim_node_crash(leader, true, sim_faults_span_ns(cluster, MS_NS, SECOND_NS));
     } else {
         /* For longer than an election takes, and then all that it has said arrives. */
         uint64_t until_ns =
@@ -106,7 +106,7 @@ on_poll(struct sim_event *event)
                  strike(&cluster->nodes[i]);
     sim_event_at(world, event,
                  world->now_ns +
-                     (struck ? sim_draw(world, 2 * SIM_SECOND, 8 * SIM_SECOND) : POLL_NS));
+                     (struck ? sim_draw(world, 2 * SECOND_NS, 8 * SECOND_NS) : POLL_NS));
 }
 
 void

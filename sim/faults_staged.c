@@ -6,8 +6,8 @@
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 
-#define POLL_NS (5 * SIM_MS)
-#define DURATION_NS_MAX (4 * SIM_SECOND)
+#define POLL_NS (5 * MS_NS)
+#define DURATION_NS_MAX (4 * SECOND_NS)
 
 static void
 next_stage(struct sim_cluster *cluster, uint64_t after_ns)
@@ -73,7 +73,7 @@ stale_suffix(struct sim_cluster *cluster)
         append_empty_entries(old, staged->group, sim_draw(world, 5, 100));
         next_stage(cluster, 0);
     } else if (staged->stage == 1 && next) {
-        next_stage(cluster, sim_draw(world, 0, 100 * SIM_MS));
+        next_stage(cluster, sim_draw(world, 0, 100 * MS_NS));
     } else if (staged->stage == 2) {
         sim_net_heal(world->net);
         if (next && sim_chance(world, 500))
@@ -103,7 +103,7 @@ election_in_repair(struct sim_cluster *cluster)
     if (cluster->staged.stage == 0) {
         for (uint32_t place = quorum; place < count; place++)
             sim_faults_isolate(cluster, after_leader(cluster, place)->host->number, true, true);
-        next_stage(cluster, sim_draw(world, 100 * SIM_MS, SIM_SECOND));
+        next_stage(cluster, sim_draw(world, 100 * MS_NS, SECOND_NS));
         return false;
     }
     if (cluster->staged.stage > 1 || !sim_faults_on_disk(after_leader(cluster, 1), SIM_FAULT_ROT))

@@ -13,19 +13,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "cluster/node/node.h"
 #include "sim/library_tests.h"
 #include "skein/cluster.h"
 #include "skein/fiber.h"
 #include "skein/sim.h"
 
-#define MS UINT64_C(1000000)
 #define NODE_COUNT 4u
 #define ALL ((1u << NODE_COUNT) - 1)
 #define LAST (NODE_COUNT - 1)
 #define WAITING_MAX 1024u /* events, as skein/cluster.h says */
-#define POLL_NS (50 * MS)
-#define FORGET_NS (20000 * MS)
+#define POLL_NS (50 * MS_NS)
+#define FORGET_NS (20000 * MS_NS)
 
 /* All nodes finish each phase before any begins the next. */
 enum phase { AGREE, ANNOUNCE, LEAVE, PHASE_COUNT };
@@ -162,7 +162,7 @@ agree(struct node *node)
         if (!is_final && ((is_final = skein_sim_calm(truth->sim)) || skein_random() % 40 == 0))
             set_tags(node, is_final ? "final" : tag);
         if (node->number == 0 && !truth->ticket[0])
-            EXPECT(node, skein_cluster_invite(node->cluster, 30000 * MS, truth->ticket) == 0);
+            EXPECT(node, skein_cluster_invite(node->cluster, 30000 * MS_NS, truth->ticket) == 0);
         follow_events(node);
     }
     finish(node, AGREE);
@@ -174,9 +174,9 @@ announce(struct node *node)
     const struct skein_cluster_send_options ordered = {.guarantee = SKEIN_CLUSTER_ORDERED};
     const uint8_t number = (uint8_t)node->number;
     /* Suspicions from the time of the faults may still be on their way. */
-    for (uint64_t end_ns = skein_deadline_in(3000 * MS); skein_now_ns() < end_ns;)
+    for (uint64_t end_ns = skein_deadline_in(3000 * MS_NS); skein_now_ns() < end_ns;)
         follow_events(node);
-    uint64_t deadline_ns = skein_deadline_in(10000 * MS);
+    uint64_t deadline_ns = skein_deadline_in(10000 * MS_NS);
     EXPECT(node, skein_cluster_broadcast(node->cluster, &number, 1) == 0);
     EXPECT(node, skein_cluster_send_tag(node->cluster, "none", "", 0, NULL, NULL, deadline_ns) ==
                      -SKEIN_ENOTFOUND);
@@ -250,7 +250,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     struct node *node = &truth->nodes[number - 1];
     truth->sim = sim;
     while (open_node(node) < 0)
-        (void)!skein_sleep(skein_deadline_in(1000 * MS));
+        (void)!skein_sleep(skein_deadline_in(1000 * MS_NS));
     agree(node);
     fall_behind(node, node->number);
     announce(node);
@@ -292,8 +292,8 @@ run_seed(uint64_t seed)
                                               .faults = SKEIN_SIM_PAUSE | SKEIN_SIM_PARTITION |
                                                         SKEIN_SIM_ONE_WAY | SKEIN_SIM_ISOLATE |
                                                         SKEIN_SIM_DELAY | SKEIN_SIM_LOSS,
-                                              .faults_ns = 15000 * MS,
-                                              .time_ns_max = 150000 * MS};
+                                              .faults_ns = 15000 * MS_NS,
+                                              .time_ns_max = 150000 * MS_NS};
     bool passed = skein_sim_run(&options, &result) == 0 && result.verdict == SKEIN_SIM_PASSED;
     if (passed)
         printf("seed %" PRIu64 ": passed\n", seed);

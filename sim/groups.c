@@ -3,7 +3,7 @@
 #include "kv/server/server.h"
 #include "sim/cluster.h"
 
-#define SEND_TIMEOUT_NS (60 * SIM_SECOND)
+#define SEND_TIMEOUT_NS (60 * SECOND_NS)
 
 struct sim_groups {
     uint64_t shutdown_timeout_ns;

@@ -7,7 +7,7 @@
 #include "replica/white_box.h"
 #include "sim/transcript/transcript.h"
 
-#define INSPECTION_NS (300 * SIM_SECOND)
+#define INSPECTION_NS (300 * SECOND_NS)
 
 extern const char sim_inspection_text[];
 
@@ -56,7 +56,7 @@ sim_inspect(struct sim_cluster *cluster, FILE *output)
     sim_host_start(host);
     for (uint64_t end_ns = world->now_ns + INSPECTION_NS;
          host->state == SIM_HOST_UP && cluster->verdict == SIM_PASSED && world->now_ns < end_ns &&
-         sim_world_run(world, world->now_ns + 20 * SIM_MS);)
+         sim_world_run(world, world->now_ns + 20 * MS_NS);)
         continue;
     if (host->state == SIM_HOST_UP) {
         sim_host_crash(host, false);

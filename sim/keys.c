@@ -14,7 +14,7 @@
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 
-#define LOOK_NS (50 * SIM_MS)
+#define LOOK_NS (50 * MS_NS)
 
 static bool
 has_real_keys(const struct sim_plan *plan)
@@ -152,7 +152,7 @@ on_look(struct sim_event *event)
     if (leader && cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
         const struct roster members = *members_roster(leader);
         cluster->keys.next_rotation_ns =
-            cluster->world.now_ns + sim_draw(&cluster->world, 0, 2 * SIM_SECOND);
+            cluster->world.now_ns + sim_draw(&cluster->world, 0, 2 * SECOND_NS);
         rotate(cluster, &members);
     }
     sim_event_at(&cluster->world, event, cluster->world.now_ns + LOOK_NS);

@@ -123,7 +123,7 @@ static struct mail *post(struct sim_links *links, uint32_t claims, uint32_t from
 static void
 refuse(struct sim_links *links, uint32_t by, uint32_t node, enum link_verdict verdict)
 {
-    struct mail *mail = post(links, by, by, node, (struct bytes){0}, SIM_MS);
+    struct mail *mail = post(links, by, by, node, (struct bytes){0}, MS_NS);
     mail->refusal = true;
     mail->verdict = verdict;
 }
@@ -223,7 +223,7 @@ lose(struct sim_links *links, uint32_t from, uint32_t to)
     links->lost++;
     if (!sim_chance(links->world, 500))
         return;
-    uint64_t delay_ns = sim_draw(links->world, 0, 300 * SIM_MS);
+    uint64_t delay_ns = sim_draw(links->world, 0, 300 * MS_NS);
     struct mail *mail = post(links, to, to, from, (struct bytes){0}, delay_ns);
     mail->notice = true;
     mail->id = 0;
@@ -267,7 +267,7 @@ forge(struct sim_links *links, uint32_t claims, uint32_t to, struct bytes messag
         pick -= from != claims && from != to;
     }
     links->forged++;
-    post(links, claims, from, to, message, sim_draw(links->world, 0, SIM_SECOND));
+    post(links, claims, from, to, message, sim_draw(links->world, 0, SECOND_NS));
 }
 
 /* The same message and credential once more, from somebody with a key of its own. A ticket is left
@@ -279,7 +279,7 @@ impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes me
     if (proof->credential_bytes > 1 + SKEIN_SIGNATURE_BYTES ||
         !sim_chance(links->world, links->forge_per_mille))
         return;
-    struct mail *mail = post(links, from, from, to, message, sim_draw(links->world, 0, SIM_SECOND));
+    struct mail *mail = post(links, from, from, to, message, sim_draw(links->world, 0, SECOND_NS));
     mail->proof = copy_proof(proof);
     mail->proof->key.bytes[SKEIN_PUBLIC_KEY_BYTES - 1] ^= 0xff;
     mail->proof->impostor = true;

@@ -18,10 +18,10 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define TURN_NS (100 * SIM_MS)
-#define ANSWER_NS (500 * SIM_MS)
+#define TURN_NS (100 * MS_NS)
+#define ANSWER_NS (500 * MS_NS)
 /* A change that does not come on is left alone after so long. */
-#define PATIENCE_NS (20 * SIM_SECOND)
+#define PATIENCE_NS (20 * SECOND_NS)
 
 struct sim_members {
     bool stopping;
@@ -126,7 +126,7 @@ draw_change(struct sim_cluster *cluster, const struct replica *replica)
     if (by_ticket && sim_keys_invite(leader_of(cluster), &cluster->nodes[absent - 1],
                                      change->kind == REPLICA_ADD_LEARNER)) {
         members->active = false;
-        members->next_ns = cluster->world.now_ns + sim_draw(&cluster->world, 0, 3 * SIM_SECOND);
+        members->next_ns = cluster->world.now_ns + sim_draw(&cluster->world, 0, 3 * SECOND_NS);
     }
     members->begun = false;
     members->leader = NULL;
@@ -143,8 +143,8 @@ end_change(struct sim_cluster *cluster, const char *how)
     struct sim_members *members = cluster->members;
     members->active = false;
     /* Careless operators are refused while a change runs, and would get little done. */
-    uint64_t pause_ns_max = cluster->plan.careless ? 8 * SIM_SECOND : SIM_SECOND;
-    members->next_ns = cluster->world.now_ns + sim_draw(&cluster->world, 50 * SIM_MS, pause_ns_max);
+    uint64_t pause_ns_max = cluster->plan.careless ? 8 * SECOND_NS : SECOND_NS;
+    members->next_ns = cluster->world.now_ns + sim_draw(&cluster->world, 50 * MS_NS, pause_ns_max);
     say(cluster, how);
 }
 
@@ -248,7 +248,7 @@ void
 sim_members_open(struct sim_cluster *cluster)
 {
     cluster->members = mem_zalloc(sizeof(*cluster->members));
-    cluster->members->next_ns = cluster->world.now_ns + 2 * SIM_SECOND;
+    cluster->members->next_ns = cluster->world.now_ns + 2 * SECOND_NS;
 }
 
 void

@@ -15,13 +15,13 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 #include "skein/sim.h"
 
-#define MS UINT64_C(1000000)
-#define CALL_NS (1000 * MS)
+#define CALL_NS (1000 * MS_NS)
 #define NODE_COUNT 4
 #define SHARD_COUNT 2
 
@@ -82,7 +82,7 @@ change(const struct process *process, enum skein_members_kind kind, const char *
     int rc = skein_members_change(process->replica, kind, nodes, false, &id, why);
     EXPECT(process->story, rc == 0 ? id != 0 : why[0] != '\0');
     while (rc == 0 && status.state == SKEIN_MEMBERS_RUNNING && skein_now_ns() < deadline_ns) {
-        rc = skein_sleep(skein_deadline_in(10 * MS));
+        rc = skein_sleep(skein_deadline_in(10 * MS_NS));
         skein_members_status(process->replica, &status);
     }
     EXPECT(process->story, status.state != SKEIN_MEMBERS_FAILED || status.failure < 0);
@@ -170,7 +170,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *arg)
     char why[SKEIN_REPLICA_WHY_BYTES];
     story->sim = sim;
     while (node == 4 && story->step == INVITE)
-        (void)!skein_sleep(skein_deadline_in(100 * MS));
+        (void)!skein_sleep(skein_deadline_in(100 * MS_NS));
     const struct skein_replica_options options = {.cluster_name = node < 4 ? "sim" : NULL,
                                                   .node = node < 4 ? node : 0,
                                                   .peers = node < 4 ? story->peers : NULL,
@@ -184,7 +184,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *arg)
                                                   .keep_log_bytes = 1};
     int rc = skein_replica_open(&process.replica, &options, why);
     while (rc == 0 && (rc = skein_replica_failure(process.replica, why)) == 0 &&
-           (rc = skein_sleep(skein_deadline_in(skein_random() % (400 * MS)))) == 0)
+           (rc = skein_sleep(skein_deadline_in(skein_random() % (400 * MS_NS)))) == 0)
         (void)!skein_call((unsigned)(skein_random() % SHARD_COUNT), take_turn_with_large_stack,
                           &process, SKEIN_NEVER);
     if (process.replica)
@@ -202,7 +202,7 @@ await_end(struct skein_sim *sim, void *arg)
 {
     const struct story *story = arg;
     while (story->step != DONE || !story->has_seen_removal)
-        if (skein_sleep(skein_deadline_in(100 * MS)) < 0)
+        if (skein_sleep(skein_deadline_in(100 * MS_NS)) < 0)
             return 1;
     return 0;
 }
@@ -230,8 +230,8 @@ run_seed(uint64_t seed)
                                               .node_main = node_main,
                                               .workload_main = await_end,
                                               .faults = SKEIN_SIM_FAULTS_USUAL,
-                                              .faults_ns = 15000 * MS,
-                                              .time_ns_max = 75000 * MS};
+                                              .faults_ns = 15000 * MS_NS,
+                                              .time_ns_max = 75000 * MS_NS};
     bool passed = skein_sim_run(&options, &result) == 0 && result.verdict == SKEIN_SIM_PASSED;
     if (passed)
         printf("seed %" PRIu64 ": passed, the counter is %" PRIu64 "\n", seed, story.count);

@@ -134,7 +134,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.edition_max = sim_upgrade_edition(node);
     options->command_timeout_ns = plan->command_timeout_ns;
     options->listen = sim_host_addr(node->host->number, SIM_CLIENT_PORT);
-    options->shutdown_timeout_ns = 2 * SIM_SECOND;
+    options->shutdown_timeout_ns = 2 * SECOND_NS;
     options->allow_plaintext = true; /* simulated addresses are none of loopback */
     if (sim_node_sends_events(plan, node->host->number))
         (void)kv_events_parse((struct kv_arg){(const uint8_t *)"KA", 2},
@@ -235,7 +235,7 @@ probe_readiness(void *arg)
         ready = partition_is_ready(kv_node_partitions(process->kv), why);
         if (ready && process->node->kv)
             sim_oracle_ready(process->node);
-    } while (skein_sleep(skein_deadline_in(ready ? 3 * SIM_SECOND : 50 * SIM_MS)) == 0);
+    } while (skein_sleep(skein_deadline_in(ready ? 3 * SECOND_NS : 50 * MS_NS)) == 0);
 }
 
 static void
@@ -252,7 +252,7 @@ probe_detector(void *arg)
     struct process *process = arg;
     struct sim_cluster *cluster = process->node->cluster;
     struct node_replicas *own = kv_node_replicas(process->kv);
-    while (skein_sleep(skein_deadline_in(SIM_SECOND)) == 0 && !cluster->workload_stopping)
+    while (skein_sleep(skein_deadline_in(SECOND_NS)) == 0 && !cluster->workload_stopping)
         for (uint32_t node = 1; replica_leads(own->root) && node <= cluster->plan.founder_count;
              node++)
             if (detector_judge(&own->detector, own->root, node, false) == DETECTOR_GONE)
@@ -477,7 +477,7 @@ process_ended(struct sim_node *node, int code)
         node->host->state = SIM_HOST_BROKEN;
         return;
     }
-    start_later(node, sim_faults_span_ns(cluster, 100 * SIM_MS, 2 * SIM_SECOND));
+    start_later(node, sim_faults_span_ns(cluster, 100 * MS_NS, 2 * SECOND_NS));
 }
 
 static void

@@ -12,7 +12,7 @@
 #include "cluster/recovery/reconciler.h"
 
 #define GOSSIP_PORT 7301
-#define ASSIGNMENT_NS (100 * SIM_MS)
+#define ASSIGNMENT_NS (100 * MS_NS)
 
 bool
 sim_discovery_is_built(void)

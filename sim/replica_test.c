@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/addr.h"
 #include "sim/library_tests.h"
 #include "skein/call.h"
@@ -21,8 +22,7 @@
 #include "skein/shard.h"
 #include "skein/sim.h"
 
-#define MS UINT64_C(1000000)
-#define CALL_NS (1000 * MS)
+#define CALL_NS (1000 * MS_NS)
 #define NODE_COUNT 3
 #define PEER_PORT 7100
 #define ATTEMPT_COUNT_MAX 4
@@ -138,8 +138,8 @@ open_with_bad_options(struct skein_sim *sim, const struct skein_replica_options 
     bad[count++].peers = "1=nowhere";
     bad[count++].data_dir = "";
     bad[count++].machine = &incomplete;
-    bad[count++].tick_ns = MS - 1;
-    bad[count++].tick_ns = 60000 * MS + 1;
+    bad[count++].tick_ns = MS_NS - 1;
+    bad[count++].tick_ns = 60000 * MS_NS + 1;
     bad[count++].command_bytes_max = (63 << 20) + 1;
     bad[count++].election_ticks = 1;
     bad[count++].election_ticks = 1001;
@@ -224,7 +224,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *ledger)
     struct turn turn = {sim, ledger, skein_replica_group(replica, 0)};
     EXPECT(sim, turn.replica == replica && !skein_replica_group(replica, 1));
     while (skein_replica_failure(replica, why) == 0 && skein_random() % 500 != 0 &&
-           skein_sleep(skein_deadline_in(skein_random() % (100 * MS))) == 0)
+           skein_sleep(skein_deadline_in(skein_random() % (100 * MS_NS))) == 0)
         (void)!skein_call((unsigned)(skein_random() % SHARD_COUNT), run_turn_with_large_stack,
                           &turn, SKEIN_NEVER);
     skein_replica_stop(replica, skein_deadline_in(CALL_NS));
@@ -239,7 +239,7 @@ await_progress(struct skein_sim *sim, void *arg)
     for (uint64_t wanted = UINT64_MAX; ledger->acknowledged < wanted;) {
         if (wanted == UINT64_MAX && skein_sim_calm(sim))
             wanted = ledger->acknowledged + CALM_COUNT;
-        if (skein_sleep(skein_deadline_in(100 * MS)) < 0)
+        if (skein_sleep(skein_deadline_in(100 * MS_NS)) < 0)
             return 1;
     }
     return 0;

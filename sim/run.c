@@ -16,7 +16,7 @@
 #define EVENTS_PER_SECOND_MAX 60000
 /* Time for elections, timeouts of commands on the way and reconnects, before a client has to get
  * on. */
-#define SETTLE_NS (15 * SIM_SECOND)
+#define SETTLE_NS (15 * SECOND_NS)
 /* One seed in this many keeps its minority broken for the whole liveness phase. */
 #define LONG_LIVENESS_EVERY 16
 /* With an operator, one seed in this many has hardly any fault but stale leaders. */
@@ -26,8 +26,8 @@
 #define BALANCE_SEED UINT64_C(0x62616c616e6365)
 #define FEATURES_SEED UINT64_C(0x66656174757265)
 #define CARELESS_SEED UINT64_C(0x736c697073)
-#define SHUTDOWN_NS (30 * SIM_SECOND)
-#define CONVERGE_NS (60 * SIM_SECOND)
+#define SHUTDOWN_NS (30 * SECOND_NS)
+#define CONVERGE_NS (60 * SECOND_NS)
 
 static uint64_t
 pick(struct prng *random, const uint64_t *values, size_t count)
@@ -55,11 +55,11 @@ draw_weights(struct sim_plan *plan, struct prng *random)
     if (flavour == BASE_COUNT_OF(flavours) - 1) {
         /* Leaders come and go before they are done, and keep nothing behind their checkpoints: who
          * comes back with a longer log of its own gets a snapshot. */
-        plan->fault_gap_ns_max = prng_range(random, 150, 800) * SIM_MS;
+        plan->fault_gap_ns_max = prng_range(random, 150, 800) * MS_NS;
         plan->checkpoint_log_bytes = 256;
         plan->keep_log_bytes = 0;
         plan->client_count = SIM_TEAM_CLIENTS;
-        plan->think_ns_max = 30 * SIM_MS;
+        plan->think_ns_max = 30 * MS_NS;
     }
     static const uint64_t aimed[] = {0, 0, 100, 300, 600};
     plan->aimed_per_mille = (uint32_t)pick(random, aimed, BASE_COUNT_OF(aimed));
@@ -187,7 +187,7 @@ leave_time_for_operator(struct sim_plan *plan)
     }
     if (plan->seed % STALE_LEADERS_EVERY == 0) {
         plan->weights[SIM_FAULT_STALE_LEADER] = 400;
-        plan->fault_gap_ns_max = SIM_SECOND;
+        plan->fault_gap_ns_max = SECOND_NS;
         plan->aimed_write_per_mille = plan->midway_per_mille = 0;
     }
     if (plan->partitions && plan->checkpoint_log_bytes < 2 << 10)
@@ -216,7 +216,7 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         plan->careless = set.careless;
         plan->splits = set.splits;
         sim_dense_draw(plan);
-        plan->safety_ns = options->seconds ? options->seconds * SIM_SECOND : plan->safety_ns;
+        plan->safety_ns = options->seconds ? options->seconds * SECOND_NS : plan->safety_ns;
         plan->node_count = plan->founder_count = options->node_count ? options->node_count : 3;
     }
     if (set.large)
@@ -257,33 +257,33 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     plan->founder_count = plan->node_count;
     plan->client_count = (uint32_t)prng_range(random, 3, SIM_TEAM_CLIENTS);
     plan->link_tcp = prng_chance(random, 1, 5);
-    plan->tick_ns = prng_range(random, 20, 50) * SIM_MS;
+    plan->tick_ns = prng_range(random, 20, 50) * MS_NS;
     plan->election_ticks = (uint32_t)prng_range(random, 5, 10);
     plan->segment_bytes = pick(random, segments, BASE_COUNT_OF(segments));
     plan->checkpoint_log_bytes = pick(random, checkpoints, BASE_COUNT_OF(checkpoints));
     plan->keep_log_bytes = pick(random, keeps, BASE_COUNT_OF(keeps));
-    plan->scrub_period_ns = 2 * SIM_SECOND;
+    plan->scrub_period_ns = 2 * SECOND_NS;
     plan->append_bytes_max = pick(random, appends, BASE_COUNT_OF(appends));
-    plan->command_timeout_ns = prng_range(random, 500, 3000) * SIM_MS;
-    plan->client_timeout_ns = prng_range(random, 500, 4000) * SIM_MS;
-    plan->think_ns_max = prng_range(random, 20, 200) * SIM_MS;
-    plan->faults_from_ns = SIM_TIME_START + prng_range(random, 0, 2000) * SIM_MS;
-    plan->fault_gap_ns_max = prng_range(random, 300, 2500) * SIM_MS;
-    plan->layout_gap_ns_max = 2 * SIM_SECOND;
-    plan->safety_ns = seconds * SIM_SECOND;
-    plan->liveness_ns = (seconds > PHASE_SECONDS ? seconds : PHASE_SECONDS) * SIM_SECOND;
+    plan->command_timeout_ns = prng_range(random, 500, 3000) * MS_NS;
+    plan->client_timeout_ns = prng_range(random, 500, 4000) * MS_NS;
+    plan->think_ns_max = prng_range(random, 20, 200) * MS_NS;
+    plan->faults_from_ns = SIM_TIME_START + prng_range(random, 0, 2000) * MS_NS;
+    plan->fault_gap_ns_max = prng_range(random, 300, 2500) * MS_NS;
+    plan->layout_gap_ns_max = 2 * SECOND_NS;
+    plan->safety_ns = seconds * SECOND_NS;
+    plan->liveness_ns = (seconds > PHASE_SECONDS ? seconds : PHASE_SECONDS) * SECOND_NS;
     static const uint64_t catchups[] = {0, 2 << 10, 64 << 10, 64 << 20};
     plan->catchup_log_bytes = pick(random, catchups, BASE_COUNT_OF(catchups));
     plan->checkpoint_entries = prng_chance(random, 1, 4) ? prng_range(random, 1, 50) : 0;
     plan->checkpoint_interval_ns =
-        prng_chance(random, 1, 4) ? prng_range(random, 50, 2000) * SIM_MS : 0;
+        prng_chance(random, 1, 4) ? prng_range(random, 50, 2000) * MS_NS : 0;
     plan->checkpoints_kept = (uint32_t)prng_range(random, 1, 3);
     plan->snapshot_chunk_bytes = pick(random, chunks, BASE_COUNT_OF(chunks));
     static const uint64_t pieces[] = {100, 500, 65536, 65536};
     static const uint64_t shapes[] = {SIM_NET_UNIFORM, SIM_NET_UNIFORM,   SIM_NET_FIXED,
                                       SIM_NET_HEAVY,   SIM_NET_TWO_PEAKS, SIM_NET_EXPONENTIAL};
     plan->latency_ns_min = prng_range(random, 20000, 500000);
-    plan->latency_ns_max = plan->latency_ns_min + prng_range(random, 50000, 5 * SIM_MS);
+    plan->latency_ns_max = plan->latency_ns_min + prng_range(random, 50000, 5 * MS_NS);
     plan->latency_shape = (enum sim_net_shape)pick(random, shapes, BASE_COUNT_OF(shapes));
     plan->piece_bytes_max = pick(random, pieces, BASE_COUNT_OF(pieces));
     draw_weights(plan, random);
@@ -338,7 +338,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     uint64_t layout_factor = cluster->plan.careless && cluster->plan.partitions ? 3 : 1;
     cluster->world.event_count_max =
         EVENTS_PER_SECOND_MAX * team_count * layout_factor *
-        ((cluster->plan.safety_ns + cluster->plan.liveness_ns) / SIM_SECOND);
+        ((cluster->plan.safety_ns + cluster->plan.liveness_ns) / SECOND_NS);
     struct sim_net_options *net = sim_net_options(cluster->world.net);
     net->shape = cluster->plan.latency_shape;
     net->latency_ns_min = cluster->plan.latency_ns_min;
@@ -380,9 +380,9 @@ static void
 run_safety(struct sim_cluster *cluster)
 {
     const struct sim_plan *plan = &cluster->plan;
-    run_until(cluster, SIM_TIME_START + (plan->large ? SIM_SECOND : plan->safety_ns));
+    run_until(cluster, SIM_TIME_START + (plan->large ? SECOND_NS : plan->safety_ns));
     while (plan->large && cluster->verdict == SIM_PASSED && sim_operator_is_busy(cluster))
-        run_until(cluster, cluster->world.now_ns + SIM_SECOND);
+        run_until(cluster, cluster->world.now_ns + SECOND_NS);
     if (plan->large)
         cluster->plan.safety_ns = cluster->world.now_ns - SIM_TIME_START;
 }
@@ -427,8 +427,8 @@ run_healed(struct sim_cluster *cluster, uint64_t healed_ns, bool may_end_early)
     while (cluster->verdict == SIM_PASSED && cluster->healed_ns < healed_ns &&
            !(may_end_early && have_clients_recovered(cluster))) {
         retry_halted_replicas(cluster);
-        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
-        cluster->healed_ns += 100 * SIM_MS;
+        run_until(cluster, cluster->world.now_ns + 100 * MS_NS);
+        cluster->healed_ns += 100 * MS_NS;
     }
 }
 
@@ -474,14 +474,14 @@ static void
 run_convergence(struct sim_cluster *cluster)
 {
     /* A longer run has written more keys, and each is read once more. */
-    uint64_t longer_ns = cluster->plan.liveness_ns - PHASE_SECONDS * SIM_SECOND;
+    uint64_t longer_ns = cluster->plan.liveness_ns - PHASE_SECONDS * SECOND_NS;
     uint64_t until_ns = cluster->world.now_ns + CONVERGE_NS + longer_ns / 4;
     sim_faults_heal_all(cluster);
     sim_members_stop(cluster);
     sim_workload_stop(cluster);
     sim_operator_stop(cluster);
     while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
-        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
+        run_until(cluster, cluster->world.now_ns + 100 * MS_NS);
         if (sim_workload_done(cluster) && sim_commands_done(cluster) &&
             !sim_operator_doing(cluster) && sim_transactions_are_over(cluster, false) &&
             sim_oracle_converged(cluster))
@@ -499,7 +499,7 @@ run_convergence(struct sim_cluster *cluster)
     if (cluster->verdict == SIM_PASSED)
         sim_oracle_ownership(cluster);
     /* One more look at every state, all at the same index now. */
-    run_until(cluster, cluster->world.now_ns + 200 * SIM_MS);
+    run_until(cluster, cluster->world.now_ns + 200 * MS_NS);
 }
 
 /* Also after a failure to make progress: a history that does not fit says more. */
@@ -620,7 +620,7 @@ run_shutdown(struct sim_cluster *cluster)
                 sim_node_stop(node);
             }
         }
-        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
+        run_until(cluster, cluster->world.now_ns + 100 * MS_NS);
     }
     if (running)
         sim_violation(cluster, SIM_LIVENESS, "node %u does not stop", running);

@@ -273,7 +273,7 @@ leaders_go_where_there_is_least_to_do(void **state)
     assert_int_equal(without.moved, 0);
     assert_true(with.moved >= 4);
     assert_true(with.busiest < without.busiest * 9 / 10);
-    assert_true(with.write_ns_max <= without.write_ns_max + 200 * SIM_MS);
+    assert_true(with.write_ns_max <= without.write_ns_max + 200 * MS_NS);
 }
 
 /* A hundred changes under load with nothing broken: what a change does by itself may cost no more
@@ -286,7 +286,7 @@ a_hundred_changes_of_members(void **state)
         const struct sim_run_result result =
             RUN(NULL, .seed = seed, .seconds = 120, .members = true, .client_count = 8,
                 .faults_off = NO_FAULTS);
-        assert_in_range(result.write_gap_ns_max, 1, SIM_SECOND);
+        assert_in_range(result.write_gap_ns_max, 1, SECOND_NS);
         changes += result.member_changes;
     }
     assert_true(changes >= 100);

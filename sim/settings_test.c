@@ -57,7 +57,7 @@ what_is_set_is_in_the_plan(void **state)
     assert_int_equal(plan.latency_shape, SIM_NET_HEAVY);
     assert_int_equal(plan.latency_ns_min, 20000);
     assert_int_equal(plan.latency_ns_max, 20000);
-    assert_int_equal(plan.think_ns_max, 9 * SIM_MS);
+    assert_int_equal(plan.think_ns_max, 9 * MS_NS);
 }
 
 static int

@@ -44,7 +44,7 @@ size_of(void *owner, uint32_t which)
     const struct sim_shrink_result *best = ((struct shrink *)owner)->best;
     const struct sim_run_options *options = &best->options;
     uint64_t seconds = options->seconds ? options->seconds : 30;
-    uint64_t seen = best->result.simulated_ns / SIM_SECOND + 1;
+    uint64_t seen = best->result.simulated_ns / SECOND_NS + 1;
     switch (which) {
     case SECONDS:
         /* A crash does not tell how far the run has come. */

@@ -24,7 +24,7 @@ on_upgrade(struct sim_event *event)
     sim_node_stop(&cluster->nodes[i]);
     sim_event_at(&cluster->world, event,
                  cluster->world.now_ns +
-                     prng_range(&cluster->upgrade_random, 1, GAP_MS_MAX) * SIM_MS);
+                     prng_range(&cluster->upgrade_random, 1, GAP_MS_MAX) * MS_NS);
 }
 
 void
@@ -38,8 +38,8 @@ sim_upgrade_open(struct sim_cluster *cluster)
     cluster->upgrade_event = (struct sim_event){.fire = on_upgrade, .owner = cluster};
     sim_event_at(&cluster->world, &cluster->upgrade_event,
                  cluster->world.now_ns +
-                     prng_range(&cluster->upgrade_random, 1, cluster->plan.safety_ns / SIM_MS / 2) *
-                         SIM_MS);
+                     prng_range(&cluster->upgrade_random, 1, cluster->plan.safety_ns / MS_NS / 2) *
+                         MS_NS);
 }
 
 void

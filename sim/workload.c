@@ -17,7 +17,7 @@
  */
 
 #define IMPATIENT_ONE_IN 50
-#define IMPATIENT_NS_MAX (10 * SIM_MS)
+#define IMPATIENT_NS_MAX (10 * MS_NS)
 /* Stale reads overlap: each is a process of its own. */
 #define STALE_PROCESS_MIN 100000u
 
@@ -59,7 +59,7 @@ static void
 record_stale(struct sim_client *client, struct workload_op *op)
 {
     struct sim_cluster *cluster = client->cluster;
-    uint64_t back_ns = client->stale_ns + client->stale_ns / 500 + SIM_MS;
+    uint64_t back_ns = client->stale_ns + client->stale_ns / 500 + MS_NS;
     uint64_t now_ns = cluster->world.now_ns;
     uint64_t event = events_before(cluster, back_ns < now_ns ? now_ns - back_ns : 0);
     op->number = skein_linear_call_behind(
@@ -263,12 +263,12 @@ draw_level(struct sim_client *client)
     if (level == REPLICA_LEASE && !client->cluster->plan.leases)
         level = REPLICA_LINEARIZABLE;
     client->level = level;
-    client->stale_ns = ms * SIM_MS;
+    client->stale_ns = ms * MS_NS;
     if (level == REPLICA_LINEARIZABLE)
         return true;
     argv[2] = replica_level_name(level);
     snprintf(bound, sizeof(bound), "%llu", (unsigned long long)ms);
-    int rc = kv_client_call(client->connection, &reply, skein_deadline_in(400 * SIM_MS),
+    int rc = kv_client_call(client->connection, &reply, skein_deadline_in(400 * MS_NS),
                             level == REPLICA_STALE ? 4 : 3, argv);
     if (rc == 0 && begins_with(reply.text, "REFUSED"))
         sim_violation(client->cluster, SIM_SAFETY, "SKEIN READ %s is refused: %.*s", argv[2],
@@ -285,9 +285,9 @@ ensure_connected(struct sim_client *client)
     /* The next node in turn: whoever always meets the broken one proves nothing. */
     client->node = 1 + client->node % client->cluster->plan.node_count;
     struct skein_addr addr = sim_group_addr(client->cluster, client->node, client->group);
-    int rc = kv_client_connect(&client->connection, &addr, skein_deadline_in(400 * SIM_MS));
+    int rc = kv_client_connect(&client->connection, &addr, skein_deadline_in(400 * MS_NS));
     if (rc < 0)
-        return rc == -SKEIN_ECANCELED ? rc : skein_sleep(skein_deadline_in(20 * SIM_MS));
+        return rc == -SKEIN_ECANCELED ? rc : skein_sleep(skein_deadline_in(20 * MS_NS));
     if (!draw_level(client))
         workload_disconnect(client);
     return 0;

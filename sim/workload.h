@@ -12,7 +12,7 @@
 #define WORKLOAD_VALUE_BYTES_MAX 4096
 /* Keys of an epoch are left alone (but for reads) when the next one begins, so that operations
  * whose outcome is unknown do not pile up on one key: the checker's cost grows with them. */
-#define WORKLOAD_EPOCH_NS (6 * SIM_SECOND)
+#define WORKLOAD_EPOCH_NS (6 * SECOND_NS)
 #define WORKLOAD_EPOCH_UNKNOWN_MAX 12
 /* What a write in a session has, in timeouts of a client. */
 #define WORKLOAD_ONCE_TIMEOUTS 2

@@ -17,7 +17,7 @@
 #define ACCOUNTS 3
 #define KEYS (ACCOUNTS + 1)
 #define TEXT_BYTES 24
-#define BACKUP_REPLY_NS (4 * SIM_SECOND)
+#define BACKUP_REPLY_NS (4 * SECOND_NS)
 
 static const char transfer_script[] = "redis.call('DECRBY', KEYS[1], ARGV[1]) "
                                       "redis.call('INCRBY', KEYS[2], ARGV[1]) "
@@ -106,7 +106,7 @@ transfer_with_watch(struct turn *turn)
     }
     snprintf(from, sizeof from, "%" PRId64, number_of(&call->reply.elements[0]) - turn->amount);
     snprintf(to, sizeof to, "%" PRId64, number_of(&call->reply.elements[1]) + turn->amount);
-    if (skein_sleep(skein_deadline_in(skein_random() % (50 * SIM_MS))) < 0)
+    if (skein_sleep(skein_deadline_in(skein_random() % (50 * MS_NS))) < 0)
         return;
     WORKLOAD_SEND(call, "MULTI");
     WORKLOAD_SEND(call, "MSET", turn->from, from, turn->to, to);

@@ -8,7 +8,7 @@
 #include "kv/server/server.h"
 #include "sim/transactions/transactions.h"
 
-#define PLAIN_NS (20 * SIM_SECOND)
+#define PLAIN_NS (20 * SECOND_NS)
 #define ARGC_MAX 16
 
 void
@@ -223,7 +223,7 @@ workload_connect_at(const struct sim_cluster *cluster, uint32_t node, enum repli
     if (level == REPLICA_LINEARIZABLE || (level == REPLICA_LEASE && !cluster->plan.leases))
         return connection;
     snprintf(bound, sizeof(bound), "%llu", (unsigned long long)stale_ms);
-    (void)workload_ask(&connection, &reply, 100 * SIM_MS,
+    (void)workload_ask(&connection, &reply, 100 * MS_NS,
                        WORKLOAD_WORDS("SKEIN", "READ", replica_level_name(level),
                                       level == REPLICA_STALE ? bound : NULL));
     kv_reply_deinit(&reply);

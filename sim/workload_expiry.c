@@ -17,13 +17,13 @@
 
 #define TAG_COUNT 8u
 #define TEXT_BYTES 40
-#define PATIENCE_NS (300 * SIM_MS)
-#define GAP_NS_MAX (1200 * SIM_MS)
+#define PATIENCE_NS (300 * MS_NS)
+#define GAP_NS_MAX (1200 * MS_NS)
 #define STEP_COUNT_MAX 16u
 #define STEPS_AFTER_EXPIRY 3u
 #define WARMING_COUNT 8u
 #define LEAP_MS 300u
-#define CLOCK_AHEAD_NS_MAX ((int64_t)(10 * SIM_SECOND))
+#define CLOCK_AHEAD_NS_MAX ((int64_t)(10 * SECOND_NS))
 
 #define NOW "local t = redis.call('TIME') local now = t[1] * 1000 + math.floor(t[2] / 1000) "
 static const char set_script[] = NOW "redis.call('SET', KEYS[1], 1, 'PXAT', now + ARGV[1]) "
@@ -208,7 +208,7 @@ follow(struct watcher *self)
 static void
 step_clock(struct sim_node *node)
 {
-    node->host->wall_offset_ns += (int64_t)(LEAP_MS * SIM_MS);
+    node->host->wall_offset_ns += (int64_t)(LEAP_MS * MS_NS);
     if (node->host->wall_offset_ns > node->cluster->clock_ahead_ns)
         node->cluster->clock_ahead_ns = node->host->wall_offset_ns;
 }

@@ -17,8 +17,8 @@
 #define WRITE_COUNT_MAX 80u /* of one session */
 #define COPY_COUNT_MAX 3u
 #define TEXT_BYTES 32
-#define PATIENCE_NS (400 * SIM_MS)
-#define GAP_NS_MAX (150 * SIM_MS)
+#define PATIENCE_NS (400 * MS_NS)
+#define GAP_NS_MAX (150 * MS_NS)
 
 /* Those before MSETNX increment their first key, and reply its value. */
 enum kind { INCR, SCRIPT, PAIR, ROAMING, FICKLE, MSETNX, DEL, RENAME, KIND_COUNT };
@@ -144,7 +144,7 @@ send_copies(struct insister *self, uint32_t sequence, uint32_t count, int64_t le
             workload_close(connection);
         /* The next copy finds this one at any of its steps. */
         if (i + 1 < count && transactions_below(2))
-            (void)!skein_sleep(skein_deadline_in(skein_random() % (10 * SIM_MS)));
+            (void)!skein_sleep(skein_deadline_in(skein_random() % (10 * MS_NS)));
     }
     uint64_t deadline_ns = skein_deadline_in(PATIENCE_NS);
     for (uint32_t i = 0; i < count; i++) {

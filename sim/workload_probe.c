@@ -15,8 +15,8 @@
 
 #define TAG_COUNT 8u
 #define TEXT_BYTES 32
-#define LOOK_NS (25 * SIM_MS)
-#define PATIENCE_NS (150 * SIM_MS)
+#define LOOK_NS (25 * MS_NS)
+#define PATIENCE_NS (150 * MS_NS)
 #define IDLE_ONE_IN 16u
 #define LAGGING_ONE_IN 4u
 #define HISTORY_COUNT 16u
@@ -126,7 +126,7 @@ check_read(struct prober *self, uint32_t node, const struct counter *counter)
     int64_t least = 0;
     char text[TEXT_BYTES] = "";
     if (line->level == REPLICA_STALE)
-        until_ns -= (line->stale_ms + line->stale_ms / 50) * SIM_MS;
+        until_ns -= (line->stale_ms + line->stale_ms / 50) * MS_NS;
     for (uint32_t i = 0; i < HISTORY_COUNT; i++)
         if (counter->answers[i].at_ns <= until_ns && counter->answers[i].value > least)
             least = counter->answers[i].value;

@@ -15,10 +15,10 @@
 
 #define TEXT_BYTES 48
 #define CROWD_COUNT 15u
-#define PING_NS SIM_SECOND
-#define ANSWER_NS (8 * SIM_SECOND)
+#define PING_NS SECOND_NS
+#define ANSWER_NS (8 * SECOND_NS)
 /* A node that is cut off closes its subscribers after 30 to 40 s. */
-#define DRAIN_NS (45 * SIM_SECOND)
+#define DRAIN_NS (45 * SECOND_NS)
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 
 static const char script[] = "local n = redis.call('INCR', KEYS[1]) "
@@ -178,9 +178,9 @@ static bool
 join_crowd(struct kv_client **out_client, const struct skein_addr *addr)
 {
     struct kv_reply reply = {0};
-    if (kv_client_connect(out_client, addr, skein_deadline_in(400 * SIM_MS)) < 0)
+    if (kv_client_connect(out_client, addr, skein_deadline_in(400 * MS_NS)) < 0)
         return false;
-    int rc = kv_client_call(*out_client, &reply, skein_deadline_in(400 * SIM_MS), 2,
+    int rc = kv_client_call(*out_client, &reply, skein_deadline_in(400 * MS_NS), 2,
                             (const char *const[]){"SUBSCRIBE", "crowd"});
     kv_reply_deinit(&reply);
     if (rc < 0)
@@ -192,13 +192,13 @@ void
 workload_pubsub_listen(void *arg)
 {
     struct sim_cluster *cluster = arg;
-    while (!cluster->workload_stopping && skein_sleep(skein_deadline_in(100 * SIM_MS)) == 0) {
+    while (!cluster->workload_stopping && skein_sleep(skein_deadline_in(100 * MS_NS)) == 0) {
         uint32_t node = 1 + (uint32_t)(skein_random() % cluster->plan.node_count);
         struct subscriber subscriber = {cluster, .node = node,
                                         .has_events = sim_node_sends_events(&cluster->plan, node)};
         struct skein_addr addr = sim_group_addr(cluster, node, 0);
         if (sim_node_is_witness(&cluster->nodes[node - 1]) ||
-            kv_client_connect(&subscriber.connection, &addr, skein_deadline_in(400 * SIM_MS)) < 0)
+            kv_client_connect(&subscriber.connection, &addr, skein_deadline_in(400 * MS_NS)) < 0)
             continue;
         /* A node with this many lends the next subscriber to another shard. */
         struct kv_client *crowd[CROWD_COUNT];

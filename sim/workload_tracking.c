@@ -12,7 +12,7 @@
 
 #define TEXT_BYTES 24
 /* A node waits this long to catch up with a write, and then answers without the invalidation. */
-#define CATCH_UP_NS SIM_SECOND
+#define CATCH_UP_NS SECOND_NS
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 
 struct listener {
@@ -69,7 +69,7 @@ workload_tracking_turn(struct sim_client *client)
     struct skein_addr addr = sim_group_addr(client->cluster, client->node, client->group);
     struct listener listener = {.timeout_ns = client->cluster->plan.client_timeout_ns};
     struct workload_call call;
-    if (kv_client_connect(&listener.connection, &addr, skein_deadline_in(400 * SIM_MS)) < 0)
+    if (kv_client_connect(&listener.connection, &addr, skein_deadline_in(400 * MS_NS)) < 0)
         return;
     workload_call_init(&call, client);
     read_and_write(&call, &listener);

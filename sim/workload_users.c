@@ -55,8 +55,7 @@ workload_users_turn(struct sim_client *client)
     workload_call_deinit(&call);
     uint32_t node = 1 + (uint32_t)(skein_random() % client->node);
     struct skein_addr addr = sim_group_addr(cluster, node, client->group);
-    if (!exists ||
-        kv_client_connect(&tenant.connection, &addr, skein_deadline_in(400 * SIM_MS)) < 0)
+    if (!exists || kv_client_connect(&tenant.connection, &addr, skein_deadline_in(400 * MS_NS)) < 0)
         return;
     try_to_escape(client, node, &tenant, name);
     kv_reply_deinit(&tenant.reply);

@@ -8,17 +8,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "core/backend.h"
-
-#define SECOND UINT64_C(1000000000)
 
 uint64_t
 system_now_ns(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * SECOND + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
 }
 
 int
@@ -26,7 +25,7 @@ system_sleep(uint64_t ns)
 {
     if (skein_shard_current())
         return skein_sleep(skein_deadline_in(ns)) < 0 ? -SKEIN_ECANCELED : 0;
-    struct timespec left = {(time_t)(ns / SECOND), (long)(ns % SECOND)};
+    struct timespec left = {(time_t)(ns / SECOND_NS), (long)(ns % SECOND_NS)};
     while (nanosleep(&left, &left) < 0 && errno == EINTR)
         ;
     return 0;

@@ -2,6 +2,7 @@
 #ifndef APP_BUCKET_H
 #define APP_BUCKET_H
 
+#include "base/units.h"
 #include "cluster/history/moment.h"
 #include "cluster/shipping/shipper.h"
 
@@ -15,8 +16,6 @@
 
 #define BUCKET_EXIT_DAMAGED 2
 #define BUCKET_EXIT_NOT_REMOVED 3
-#define BUCKET_SECOND_NS UINT64_C(1000000000)
-#define BUCKET_DAY_MS UINT64_C(86400000)
 #define BUCKET_LABEL_BYTES 200u
 
 struct bucket {

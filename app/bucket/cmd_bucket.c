@@ -92,11 +92,11 @@ ship(void *arg)
                                          .base_path = base.text,
                                          .key = bucket->key,
                                          .loss_ms = bucket->loss_s * UINT64_C(1000),
-                                         .base_every_ms = BUCKET_DAY_MS,
-                                         .keep_ms = number_of(job, "keep-days") * BUCKET_DAY_MS,
+                                         .base_every_ms = DAY_MS,
+                                         .keep_ms = number_of(job, "keep-days") * DAY_MS,
                                          .keep_count = number_of(job, "keep-count"),
                                          .is_once = text_of(job, "once") != NULL};
-    bucket->place.patience_ns = (SHIPPING_PATIENCE_S + 2 * bucket->loss_s) * BUCKET_SECOND_NS;
+    bucket->place.patience_ns = (SHIPPING_PATIENCE_S + 2 * bucket->loss_s) * SECOND_NS;
     return statuses[ship_run(&options)];
 }
 
@@ -105,7 +105,7 @@ keep(void *arg)
 {
     struct job *job = arg;
     uint64_t now_ms = skein_wall_ns() / 1000000;
-    uint64_t keep_ms = number_of(job, "keep-days") * BUCKET_DAY_MS;
+    uint64_t keep_ms = number_of(job, "keep-days") * DAY_MS;
     const struct ship_retention retention = {now_ms > keep_ms ? now_ms - keep_ms : 0,
                                              number_of(job, "keep-count")};
     return bucket_keep(&job->bucket, job->restore.name, retention);
@@ -154,7 +154,7 @@ rehearse(void *arg)
         return status;
     for (size_t i = 0; status == 0 && i < BASE_COUNT_OF(steps); i++)
         status = tool_run(bucket, &steps[i]);
-    uint64_t seconds = (skein_now_ns() - begun_ns) / BUCKET_SECOND_NS + 1;
+    uint64_t seconds = (skein_now_ns() - begun_ns) / SECOND_NS + 1;
     if (status == 0)
         place_say(&bucket->place, PLACE_INFO, "the rehearsal has restored %s in %" PRIu64 " s",
                   restore->source, seconds);
@@ -182,7 +182,7 @@ run(struct job *job, int (*action)(void *job))
     else
         bucket_use_remote(bucket);
     bucket->place.say = say;
-    bucket->place.patience_ns = PATIENCE_S * BUCKET_SECOND_NS;
+    bucket->place.patience_ns = PATIENCE_S * SECOND_NS;
     bucket->age_hours_max = number_of(job, "max-age-hours");
     bucket_use_cluster(bucket);
     bucket_set_recipients(bucket, recipients ? recipients : "");

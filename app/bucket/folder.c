@@ -182,7 +182,7 @@ tidy(struct place *place, const char *folder, uint64_t deadline_ns)
         const struct bucket_text path = bucket_text("%s%s", bucket_path(place, folder).text, name);
         struct skein_stat stat;
         if (skein_file_stat(path.text, &stat) == 0 &&
-            stat.modified_ns + BUCKET_DAY_MS / 1000 * BUCKET_SECOND_NS < skein_wall_ns())
+            stat.modified_ns + DAY_MS / 1000 * SECOND_NS < skein_wall_ns())
             (void)!skein_file_remove_tree(path.text);
     }
     skein_names_deinit(&names);

@@ -6,9 +6,9 @@
 #include "app/cluster/cluster.h"
 #include "skein/shard.h"
 
-#define ASK_NS (2000 * CLUSTER_MS_NS)
+#define ASK_NS (2000 * MS_NS)
 /* Over HTTP and QUIC, the node itself waits for the leader, and for a removal to end. */
-#define FORWARD_NS (15000 * CLUSTER_MS_NS)
+#define FORWARD_NS (15000 * MS_NS)
 
 json_t *
 cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,

@@ -5,6 +5,7 @@
 #include "app/cluster/tell.h"
 #include "app/manage/call.h"
 #include "app/manage/wait.h"
+#include "base/units.h"
 #include "replica/membership/member_change.h"
 #include "skein/partition.h"
 
@@ -14,9 +15,8 @@
  * that returns JSON owns it.
  */
 
-#define CLUSTER_MS_NS UINT64_C(1000000)
 /* Longer than a node's own limit for an order, so that its explanation arrives. */
-#define CLUSTER_ORDER_NS (15000 * CLUSTER_MS_NS)
+#define CLUSTER_ORDER_NS (15000 * MS_NS)
 
 enum cluster_policy {
     CLUSTER_PARTITIONS,

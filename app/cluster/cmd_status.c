@@ -12,10 +12,10 @@
 #include "skein/error.h"
 
 /* The node itself waits for the others. */
-#define VERDICT_NS (3000 * CLUSTER_MS_NS)
+#define VERDICT_NS (3000 * MS_NS)
 /* An election, as in a rolling restart, only delays requests. An outage outlasts it. */
-#define ELECTION_NS (3000 * CLUSTER_MS_NS)
-#define PAUSE_NS (250 * CLUSTER_MS_NS)
+#define ELECTION_NS (3000 * MS_NS)
+#define PAUSE_NS (250 * MS_NS)
 
 struct status_options {
     struct nodes nodes;

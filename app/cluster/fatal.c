@@ -7,7 +7,7 @@
 #include "app/cluster/cluster.h"
 
 /* The node itself waits two seconds for those that are down, and a moment for a leader. */
-#define ASK_NS (6000 * CLUSTER_MS_NS)
+#define ASK_NS (6000 * MS_NS)
 
 /* **Returns** the answer of the first node that gives one, or NULL. */
 static json_t *

@@ -5,9 +5,9 @@
 #include "app/cluster/cluster.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (50 * CLUSTER_MS_NS)
+#define PAUSE_NS (50 * MS_NS)
 /* A leader that is to leave has handed over by then, or tries no more. */
-#define HAND_OVER_NS (1000 * CLUSTER_MS_NS)
+#define HAND_OVER_NS (1000 * MS_NS)
 #define AS_WANTED "the members are as wanted"
 
 static int

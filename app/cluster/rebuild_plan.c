@@ -12,7 +12,7 @@
 #include "base/mem.h"
 #include "skein/shard.h"
 
-#define ASK_NS (3000 * CLUSTER_MS_NS)
+#define ASK_NS (3000 * MS_NS)
 #define PIECE_BYTES ((size_t)1 << 20)
 /* The founder has the backup as it arrives, and its checkpoint. A table on disk needs as much. */
 #define ROOM_FACTOR 2

@@ -9,7 +9,7 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (200 * CLUSTER_MS_NS)
+#define PAUSE_NS (200 * MS_NS)
 /* Each order first waits seconds for the nodes that are down, so several are given at once. */
 #define WORKER_COUNT 16
 

@@ -17,10 +17,10 @@
 
 #include "app/cluster/restart.h"
 #include "app/folder/remote.h"
+#include "base/units.h"
 #include "skein/shard.h"
 
-#define SECOND_NS (1000 * CLUSTER_MS_NS)
-#define PAUSE_NS (200 * CLUSTER_MS_NS)
+#define PAUSE_NS (200 * MS_NS)
 #define LOOK_NS (5 * SECOND_NS)
 /* Another run sees that its node is back only while nobody has reserved that node again. */
 #define YIELD_NS (2 * SECOND_NS)

@@ -9,7 +9,7 @@
 #include "app/folder/remote.h"
 #include "skein/shard.h"
 
-#define ASK_NS (3000 * CLUSTER_MS_NS)
+#define ASK_NS (3000 * MS_NS)
 
 static const struct folder *
 folder_of(const struct restart *restart)

@@ -6,9 +6,9 @@
 #include "app/cluster/cluster.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (100 * CLUSTER_MS_NS)
+#define PAUSE_NS (100 * MS_NS)
 /* A node reports each second, so one that takes this long has refused the value. */
-#define APPLY_NS (10000 * CLUSTER_MS_NS)
+#define APPLY_NS (10000 * MS_NS)
 #define LIST_BYTES 96
 
 static const char *

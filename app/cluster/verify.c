@@ -6,7 +6,7 @@
 #include "app/cluster/cluster.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (100 * CLUSTER_MS_NS)
+#define PAUSE_NS (100 * MS_NS)
 
 static const char *
 plural(int64_t count)

@@ -7,11 +7,11 @@
 #include <unistd.h>
 
 #include "app/dev/dev.h"
+#include "base/units.h"
 #include "core/backoff.h"
 #include "skein/shard.h"
 #include "skein/error.h"
 
-#define MS_NS ((uint64_t)1000000)
 #define BACKOFF_MS_MIN 200
 #define BACKOFF_MS_MAX 5000
 /* A node that ran this long is well: its next end is a new story. */

@@ -4,11 +4,11 @@
 
 #include "app/dev/dev.h"
 #include "app/client/nodes.h"
+#include "base/units.h"
 #include "skein/shard.h"
 #include "net/addr.h"
 #include "skein/error.h"
 
-#define MS_NS ((uint64_t)1000000)
 /* Often until the cluster is there, then once a second. */
 #define FAST_NS (200 * MS_NS)
 #define SLOW_NS (1000 * MS_NS)

@@ -8,9 +8,9 @@
 #include <time.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/shard.h"
 
-#define DAY_S ((time_t)24 * 60 * 60)
 #define ROOT_DAYS 3650
 #define COMMON_NAME_BYTES_MAX 64 /* RFC 5280, appendix A */
 

@@ -9,11 +9,11 @@
 
 #include "app/folder/authority.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/shard.h"
 
 #define LIST "issued"
 #define SERIAL_BYTES_MAX 32
-#define DAY_S ((time_t)24 * 60 * 60)
 
 struct issued {
     char kind[8], serial[2 * SERIAL_BYTES_MAX + 1], last_day[11], name[FOLDER_HOST_BYTES];

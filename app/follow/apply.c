@@ -256,7 +256,7 @@ apply_batch(struct follow *follow, const struct follow_source *limited, uint64_t
     }
     if (has_advanced)
         return follow_target_advance(follow);
-    int rc = skein_wait(&follow->arrived, skein_deadline_in(FOLLOW_SECOND_NS));
+    int rc = skein_wait(&follow->arrived, skein_deadline_in(SECOND_NS));
     return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
 }
 
@@ -338,7 +338,7 @@ follow_keep_up(struct follow *follow)
 {
     int rc = 0;
     for (uint32_t turn = 0; rc == 0; turn++) {
-        uint64_t until_ns = skein_deadline_in(FOLLOW_SECOND_NS);
+        uint64_t until_ns = skein_deadline_in(SECOND_NS);
         while (rc == 0 && skein_now_ns() < until_ns)
             rc = apply_batch(follow, NULL, 0);
         if (rc == 0)

@@ -146,7 +146,7 @@ follow_main(void *arg)
         if (skein_now_ns() >= give_up_ns)
             break;
         follow_say(follow, "reconnecting: %s", follow->why);
-        (void)skein_sleep(skein_deadline_in(FOLLOW_SECOND_NS / 5));
+        (void)skein_sleep(skein_deadline_in(SECOND_NS / 5));
     }
     if (rc < 0 && !nodes_denied())
         fprintf(stderr, "skein follow: %s\n", follow->why);

@@ -178,7 +178,7 @@ resume_sources(struct follow *follow)
         int rc = follow_source_dial(follow, &follow->sources[i], &stream);
         if (rc == 0) {
             struct kv_client *client = kv_client_open(stream);
-            rc = kv_client_call(client, &reply, skein_deadline_in(5 * FOLLOW_SECOND_NS), 2,
+            rc = kv_client_call(client, &reply, skein_deadline_in(5 * SECOND_NS), 2,
                                 (const char *[]){"CLIENT", "UNPAUSE"});
             kv_client_close(client);
         }

@@ -5,6 +5,7 @@
 #include "base/link_window.h"
 #include "app/client/nodes.h"
 #include "app/cluster/tell.h"
+#include "base/units.h"
 #include "kv/command/route.h"
 #include "resp/resp.h"
 #include "store/table.h"
@@ -40,7 +41,6 @@
 /* As -SKEIN_EAGAIN, but what was read from the sources must be dropped: the marker has moved on. */
 #define FOLLOW_OVERTAKEN (-SKEIN_EMOVED)
 
-#define FOLLOW_SECOND_NS UINT64_C(1000000000)
 #define FOLLOW_MARKER "skein:follow"
 #define FOLLOW_SOURCES_MAX 255u
 #define FOLLOW_MARKER_BYTES (64 + 74 * FOLLOW_SOURCES_MAX)

@@ -10,7 +10,7 @@
 
 #define CHUNK_BYTES ((size_t)64 << 10)
 /* Redis' repl-timeout. A master sends PING every ten seconds. */
-#define SILENCE_NS (60 * FOLLOW_SECOND_NS)
+#define SILENCE_NS (60 * SECOND_NS)
 
 static void
 fail(struct follow_replication *replication, int rc)
@@ -48,7 +48,7 @@ send_acks(void *arg)
         snprintf(text, sizeof text, "%" PRIu64, offset);
         follow_replication_send(replication, (const char *[]){"REPLCONF", "ACK", text, NULL});
         if (offset == replication->ack_offset)
-            (void)!skein_wait(&replication->ack_wanted, skein_deadline_in(FOLLOW_SECOND_NS));
+            (void)!skein_wait(&replication->ack_wanted, skein_deadline_in(SECOND_NS));
     }
 }
 

@@ -9,7 +9,7 @@
 #include "skein/shard.h"
 
 /* After this long another node is tried. */
-#define TARGET_TIMEOUT_NS (30 * FOLLOW_SECOND_NS)
+#define TARGET_TIMEOUT_NS (30 * SECOND_NS)
 
 void
 follow_send(struct follow *follow, struct follow_source *side, const char *const *words,

@@ -89,7 +89,7 @@ show_progress(void *owner, const char *what, uint64_t done_bytes, uint64_t all_b
     struct follow *follow = owner;
     if (skein_now_ns() < follow->report_after_ns)
         return;
-    follow->report_after_ns = skein_deadline_in(FOLLOW_SECOND_NS);
+    follow->report_after_ns = skein_deadline_in(SECOND_NS);
     follow_say(follow, "copying the snapshot: %s %" PRIu64 " of %" PRIu64 " MiB", what,
                done_bytes >> 20, all_bytes >> 20);
 }

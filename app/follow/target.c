@@ -66,7 +66,7 @@ follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow,
         struct skein_stream *stream;
         int rc = target->client ? 0
                                 : nodes_open_stream(&stream, &nodes->list[target->node],
-                                                    skein_deadline_in(3 * FOLLOW_SECOND_NS));
+                                                    skein_deadline_in(3 * SECOND_NS));
         if (rc < 0) {
             rc = follow_fail(follow, nodes_denied() ? rc : -SKEIN_EAGAIN,
                              "no node answers at --connect (%s)", skein_error_text(rc));

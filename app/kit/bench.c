@@ -58,7 +58,7 @@ parse_pids(const struct flags_row *row, const char *text, void *field, char out_
 
 static const struct flags_row rows[] = {
     ROW("duration-ms", "MS", flags_parse_number, options.duration_ns, "How long to send requests.",
-        .fallback = "10s", .min = 1, .max = 604800000, .scale = KIT_MS),
+        .fallback = "10s", .min = 1, .max = 604800000, .scale = MS_NS),
     ROW("connections", "N", flags_parse_number, options.connection_count,
         "Connections, each with one request or pipeline outstanding.", .fallback = "50", .min = 1,
         .max = 10000),
@@ -74,7 +74,7 @@ static const struct flags_row rows[] = {
         "The low level of a ramp or spike.", .fallback = "10", .min = 1, .max = 100),
     ROW("timeout-ms", "MS", flags_parse_number, options.timeout_ns,
         "A request fails after this long.", .fallback = "5s", .min = 1, .max = 3600000,
-        .scale = KIT_MS),
+        .scale = MS_NS),
     ROW("pid", "LIST", parse_pids, pids, "Measure the CPU time and memory of these processes.",
         .repeats = true),
     ROW("size", "BYTES", flags_parse_bytes, size, "Send a body of this size.", .min = 1,

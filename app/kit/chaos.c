@@ -58,7 +58,7 @@ static const struct flags_row rows[] = {
         "Afterwards, empty a follower's disk and wait until it has caught up.", .min = 0),
     ROW("serve-within-ms", "MS", flags_parse_number, serve_within_ns,
         "Fail if the cluster takes longer to accept writes again.", .fallback = "20s", .min = 1,
-        .max = 60000, .scale = KIT_MS),
+        .max = 60000, .scale = MS_NS),
     ROW("transport", "NAME", flags_parse_text, transport,
         "Give the nodes keys, and connect them by quic or tls instead of plain TCP.", .min = 0),
     ROW("program", "FILE", flags_parse_text, program,
@@ -124,7 +124,7 @@ await_write(struct chaos *chaos, struct skein_fault_round *round, const char *wh
     int rc = chaos_history_await_write(chaos, round->message);
     if (rc == 0 && when)
         snprintf(round->message + at, sizeof(round->message) - at, "served %" PRIu64 " ms after %s",
-                 (history->written_ns - history->mark_ns) / KIT_MS, when);
+                 (history->written_ns - history->mark_ns) / MS_NS, when);
     return rc;
 }
 
@@ -191,7 +191,7 @@ inject_faults(struct chaos *chaos)
         rc = run_check(chaos, "repairs", damage_was_repaired);
     if (rc == 0 && o->wipe)
         rc = run_check(chaos, "wipe", chaos_wipe_follower);
-    return rc < 0 ? rc : skein_sleep(skein_deadline_in(500 * KIT_MS));
+    return rc < 0 ? rc : skein_sleep(skein_deadline_in(500 * MS_NS));
 }
 
 static int

@@ -13,7 +13,7 @@
 
 #define CHAOS_NODE_COUNT_MAX 7
 #define CHAOS_MESSAGE_BYTES 256
-#define CHAOS_PATIENCE_NS (60 * KIT_SECOND)
+#define CHAOS_PATIENCE_NS (60 * SECOND_NS)
 
 #define CHAOS_FAIL(code, message, ...) (snprintf(message, CHAOS_MESSAGE_BYTES, __VA_ARGS__), (code))
 

@@ -32,7 +32,7 @@ chaos_node_info(struct chaos *chaos, uint32_t node, const char *key)
 {
     struct skein_addr addr = chaos_node_addr(chaos, node);
     struct bytes text = {0};
-    if (nodes_info(&addr, &text, skein_deadline_in(2 * KIT_SECOND)) < 0)
+    if (nodes_info(&addr, &text, skein_deadline_in(2 * SECOND_NS)) < 0)
         return -1;
     int64_t value = (int64_t)nodes_number(text, key);
     bytes_unref(&text);
@@ -61,7 +61,7 @@ chaos_await_leader(struct chaos *chaos, char *message)
             if (chaos_node_info(chaos, node, "leader") == node)
                 return (int)node;
     } while (skein_now_ns() < deadline_ns && skein_rig_check(chaos->rig) == 0 &&
-             skein_sleep(skein_deadline_in(50 * KIT_MS)) == 0);
+             skein_sleep(skein_deadline_in(50 * MS_NS)) == 0);
     int rc = chaos_rig_result(chaos, skein_rig_check(chaos->rig), message);
     return rc < 0 ? rc : CHAOS_FAIL(-SKEIN_ETIMEDOUT, message, "no leader within a minute");
 }

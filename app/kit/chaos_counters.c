@@ -23,7 +23,7 @@ open_caller(struct chaos *chaos, uint32_t first)
     uint32_t count = chaos->options.node_count;
     for (uint32_t i = 0; i < count; i++)
         addrs[i] = chaos_node_addr(chaos, 1 + (first + i) % count);
-    kv_caller_open(&caller, addrs, count, 4 * CHAOS_PATIENCE_NS / KIT_MS);
+    kv_caller_open(&caller, addrs, count, 4 * CHAOS_PATIENCE_NS / MS_NS);
     return caller;
 }
 
@@ -58,7 +58,7 @@ count(void *arg)
                      "%s is %" PRId64 " after %" PRId64 " increments", key, value, added);
         bool shared = increment(chaos, caller, "all") != 0;
         counters->added_count += shared;
-        if (skein_sleep(skein_deadline_in(2 * KIT_MS)) < 0)
+        if (skein_sleep(skein_deadline_in(2 * MS_NS)) < 0)
             break;
     }
     counters->attempt_count += kv_caller_attempts(caller);

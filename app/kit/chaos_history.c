@@ -131,7 +131,7 @@ perform(struct client *client, const struct action *action)
     if (!client->connection) {
         struct skein_addr addr = chaos_node_addr(
             chaos, (uint32_t)prng_range(&client->prng, 1, chaos->options.node_count));
-        if (kv_client_connect(&client->connection, &addr, skein_deadline_in(KIT_SECOND)) < 0) {
+        if (kv_client_connect(&client->connection, &addr, skein_deadline_in(SECOND_NS)) < 0) {
             client->connection = NULL;
             return false;
         }
@@ -141,7 +141,7 @@ perform(struct client *client, const struct action *action)
         skein_linear_call(history->linear, client->process, action->kind, text_value(action->key),
                           text_value(action->arg), SKEIN_LINEAR_ABSENT, begun_ns);
     struct kv_reply reply = {0};
-    uint64_t deadline_ns = skein_deadline_in((chaos->stopping ? 6 : 1) * KIT_SECOND);
+    uint64_t deadline_ns = skein_deadline_in((chaos->stopping ? 6 : 1) * SECOND_NS);
     int rc = kv_client_call(client->connection, &reply, deadline_ns, action->argc, action->argv);
     bool ok = rc == 0 && reply.type != KV_REPLY_ERROR;
     if (rc == 0) {
@@ -172,7 +172,7 @@ run_client(void *arg)
         struct action action;
         random_action(client, &action);
         bool ok = perform(client, &action);
-        skein_sleep(skein_deadline_in(ok ? prng_below(&client->prng, 4 * KIT_MS) : 20 * KIT_MS));
+        skein_sleep(skein_deadline_in(ok ? prng_below(&client->prng, 4 * MS_NS) : 20 * MS_NS));
     }
     disconnect(client);
     mem_free(client);
@@ -206,7 +206,7 @@ chaos_history_await_write(struct chaos *chaos, char *message)
     while (history->written_ns == 0)
         if (skein_wait(&history->written, history->mark_ns + limit_ns) < 0)
             return CHAOS_FAIL(-SKEIN_ETIMEDOUT, message,
-                              "no write was acknowledged within %" PRIu64 " ms", limit_ns / KIT_MS);
+                              "no write was acknowledged within %" PRIu64 " ms", limit_ns / MS_NS);
     return 0;
 }
 
@@ -222,7 +222,7 @@ read_every_key(struct chaos *chaos)
             snprintf(action.key, sizeof(action.key), "%c-%u-%u", k & 1 ? 'n' : 's', round, k / 2);
             uint64_t deadline_ns = skein_deadline_in(CHAOS_PATIENCE_NS);
             while (!(ok = perform(&client, &action)) && skein_now_ns() < deadline_ns &&
-                   skein_sleep(skein_deadline_in(100 * KIT_MS)) == 0)
+                   skein_sleep(skein_deadline_in(100 * MS_NS)) == 0)
                 ;
         }
     disconnect(&client);

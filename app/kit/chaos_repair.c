@@ -65,7 +65,7 @@ walk_log(const char *folder, uint32_t last, uint32_t one_in, struct prng *prng, 
 static int
 keep_waiting(struct chaos *chaos, uint64_t deadline_ns, const char *what, char *message)
 {
-    if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(100 * KIT_MS)) < 0)
+    if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(100 * MS_NS)) < 0)
         return CHAOS_FAIL(-SKEIN_ETIMEDOUT, message, "waited a minute for %s", what);
     return chaos_rig_result(chaos, skein_rig_check(chaos->rig), message);
 }
@@ -80,7 +80,7 @@ chaos_damage_log(struct chaos *chaos, char *message)
     node = prng_chance(&chaos->prng, 1, 3) ? node : node % chaos->options.node_count + 1;
     const char *name = chaos_node_name(node);
     const char *folder = skein_rig_expand(chaos->rig, name, "{dir}/wal");
-    skein_sleep(skein_deadline_in(prng_range(&chaos->prng, 200, 700) * KIT_MS));
+    skein_sleep(skein_deadline_in(prng_range(&chaos->prng, 200, 700) * MS_NS));
     skein_rig_kill(chaos->rig, name);
     walk_log(folder, 0, 100, &chaos->prng, &last);
     int block_count = last > 2 ? walk_log(folder, last, 100, &chaos->prng, &again) : 0;

@@ -5,12 +5,11 @@
 #include <stdio.h>
 
 #include "app/flags.h"
+#include "base/units.h"
 #include "skein/test/netem.h"
 
 /* What `skein bench`, `skein netem` and `skein chaos` share. */
 
-#define KIT_MS UINT64_C(1000000)
-#define KIT_SECOND (1000 * KIT_MS)
 #define KIT_LIST_COUNT_MAX 64
 
 /* A row whose variable has the command's name in it, as SKEIN_BENCH_RATE has. */

@@ -10,6 +10,7 @@
 #include "app/world.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/io.h"
@@ -26,7 +27,6 @@
 #define BIG_DEPTH 4
 #define SMALL_DEPTH 32
 #define PART_COUNT 4
-#define SECOND_NS UINT64_C(1000000000)
 
 struct iotune_options {
     const char *dir;

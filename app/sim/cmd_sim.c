@@ -435,7 +435,7 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
     printf("  %" PRIu64 " operations checked, %" PRIu64 " refused, %" PRIu64 " unknown; %" PRIu64
            " simulated seconds, %" PRIu64 " events, trace %016" PRIx64 "\n",
            result.checked_ops, result.failed_ops, result.unknown_ops,
-           (uint64_t)(result.simulated_ns / SIM_SECOND), result.event_count, result.trace_hash);
+           (uint64_t)(result.simulated_ns / SECOND_NS), result.event_count, result.trace_hash);
     printf("  %" PRIu32 " groups, asleep at %" PRIu64 " looks; %" PRIu64
            " leaders moved, the busiest node led %" PRIu32 " %%; %" PRIu64 " nodes upgraded\n",
            result.group_count, result.slept, result.leaders_moved, result.busiest_per_mille / 10,
@@ -467,8 +467,8 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
            " ms at most for one\n",
            result.crashes, result.exits, result.elections, result.joins, result.repairs,
            result.quarantined, result.member_changes, result.lost_blocks,
-           result.memory_bytes_max >> 20, (uint64_t)(result.write_gap_ns_max / SIM_MS),
-           (uint64_t)(result.write_ns_max / SIM_MS));
+           result.memory_bytes_max >> 20, (uint64_t)(result.write_gap_ns_max / MS_NS),
+           (uint64_t)(result.write_ns_max / MS_NS));
     if (result.verdict != SIM_PASSED)
         print_replay(flags, run, flags->seed);
     return (int)result.verdict;

@@ -23,6 +23,7 @@
 #include "app/world.h"
 #include "base/escape.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/process/limits.h"
 #include "disk/explain.h"
 #include "kv/settings.h"
@@ -40,7 +41,6 @@
 #include "kv/command/route.h"
 #include "skein/socket.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* Between two lines of a log. */
 /* A cluster that has a majority has a leader again by then. */
 #define ELECTION_NS (10 * SECOND_NS)

@@ -4,7 +4,7 @@
 #include "etcd/api/token.h"
 #include "skein/timer.h"
 
-#define CHECK_NS (500 * ETCD_MS)
+#define CHECK_NS (500 * MS_NS)
 #define IMPORT_SLACK_BYTES ((size_t)64 << 10)
 
 enum { HEADER = 1 };

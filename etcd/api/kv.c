@@ -8,8 +8,8 @@
 /* With the pair that exceeds it, a piece usually stays within 64 KiB. */
 #define PIECE_BYTES ((size_t)56 << 10)
 /* For running watches to pass a compaction that is to be freed at once. */
-#define WATCH_GRACE_NS (200 * ETCD_MS)
-#define SWEEP_CHECK_NS (20 * ETCD_MS)
+#define WATCH_GRACE_NS (200 * MS_NS)
+#define SWEEP_CHECK_NS (20 * MS_NS)
 
 /* A piece of the one response of Range. */
 static enum etcd_error

@@ -7,7 +7,7 @@
 #include "skein/sim.h"
 
 #define RENEW_ATTEMPTS_MAX 3
-#define TERM_CHECK_NS (100 * ETCD_MS)
+#define TERM_CHECK_NS (100 * MS_NS)
 
 enum { TIME_TO_LIVE_KEYS = 5, LEASES = 2, LEASE_ID = 1 };
 

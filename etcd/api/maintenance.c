@@ -4,8 +4,8 @@
 #include "etcd/proto/maintenance.pb-c.h"
 #include "etcd/state/history.h"
 
-#define TRANSFER_NS (5000 * ETCD_MS)
-#define TRANSFER_CHECK_NS (10 * ETCD_MS)
+#define TRANSFER_NS (5000 * MS_NS)
+#define TRANSFER_CHECK_NS (10 * MS_NS)
 
 static bool
 is_voter(struct skein_replica *replica, uint64_t id)

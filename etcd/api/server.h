@@ -8,12 +8,11 @@
 #include "etcd/api/pages.h"
 #include "etcd/api/slices.h"
 #include "etcd/state/machine.h"
+#include "etcd/wire/units.h"
 #include "skein/node.h"
 #include "skein/sync.h"
 
 /* What the calls of one node share, and their way to the replicated state. */
-
-#define ETCD_MS UINT64_C(1000000)
 
 struct etcd_limits {
     uint64_t quota_bytes, history_bytes; /* the leader's count */

@@ -10,13 +10,13 @@
 #include "etcd/state/lease.h"
 #include "skein/sim.h"
 
-#define POLL_NS (100 * ETCD_MS)
+#define POLL_NS (100 * MS_NS)
 #define CLOCK_STEP_MS_MIN 200
 /* History is freed between one and two of these after its compaction. */
-#define SETTLE_NS (2000 * ETCD_MS)
-#define LEADERLESS_NS (3000 * ETCD_MS)
+#define SETTLE_NS (2000 * MS_NS)
+#define LEADERLESS_NS (3000 * MS_NS)
 /* The index is freed between one and two of these after its last use. */
-#define INDEX_IDLE_NS (10000 * ETCD_MS)
+#define INDEX_IDLE_NS (10000 * MS_NS)
 #define SWEEP_COUNT_MIN 2000
 #define SWEEP_COUNT_MAX 100000
 
@@ -65,7 +65,7 @@ static bool
 plan(struct ticker *ticker, struct etcd_store *store, uint64_t now_ns, Skeinetcd__Tick *tick)
 {
     const struct etcd_meta *meta = &store->meta;
-    uint64_t elapsed_ms = (now_ns - ticker->counted_ns) / ETCD_MS;
+    uint64_t elapsed_ms = (now_ns - ticker->counted_ns) / MS_NS;
     /* The sweep must outrun the writers. */
     uint64_t sweep_count =
         SWEEP_COUNT_MIN + 2 * (uint64_t)(meta->change_count - ticker->change_count);
@@ -121,7 +121,7 @@ step(struct ticker *ticker, bool leads)
     if (tick.elapsed_ms > 0) {
         SKEIN_SOMETIMES("lease.clock_advanced");
         ticker->clock_ms += tick.elapsed_ms;
-        ticker->counted_ns = now_ns - (now_ns - ticker->counted_ns) % ETCD_MS;
+        ticker->counted_ns = now_ns - (now_ns - ticker->counted_ns) % MS_NS;
     }
     return true;
 }

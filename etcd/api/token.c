@@ -3,10 +3,10 @@
 
 #include <gnutls/crypto.h>
 
+#include "etcd/wire/units.h"
 #include "skein/shard.h"
 
 #define MAC_BYTES 32
-#define SECOND_NS UINT64_C(1000000000)
 
 static bool
 sign(struct etcd_store *store, struct etcd_span claims, uint8_t out_mac[MAC_BYTES])

@@ -14,7 +14,7 @@
 #include "skein/sim.h"
 
 #define NO_WATCH_ID (-1)
-#define CATCH_UP_NS (200 * ETCD_MS)
+#define CATCH_UP_NS (200 * MS_NS)
 
 enum response_field { WATCH_ID = 2, CREATED, CANCELED, COMPACT_REVISION, CANCEL_REASON, FRAGMENT };
 
@@ -297,7 +297,7 @@ serve_round(struct stream *stream, int64_t ceiling)
         error = serve(stream, TAILQ_FIRST(&stream->ready), ceiling);
         /* A slow client holds its stream up in the same way. */
         if (SKEIN_BUGGIFY("watch.send_is_slow"))
-            (void)!skein_sleep(skein_deadline_in(skein_random() % (100 * ETCD_MS)));
+            (void)!skein_sleep(skein_deadline_in(skein_random() % (100 * MS_NS)));
         if (skein_should_yield())
             skein_yield();
     }

@@ -3,9 +3,9 @@
 #include "etcd/port/port.h"
 
 #include "etcd/api/server.h"
+#include "etcd/wire/units.h"
 #include "skein/memory.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define GRPC_TYPE "application/grpc"
 
 struct route {

@@ -16,8 +16,8 @@
 
 #define NODE_COUNT 3
 #define EXTRA_COUNT_MAX 100
-#define CHECK_NS (100 * ETCD_MS)
-#define STOP_NS (20000 * ETCD_MS)
+#define CHECK_NS (100 * MS_NS)
+#define STOP_NS (20000 * MS_NS)
 
 struct settings {
     uint32_t port;
@@ -77,7 +77,7 @@ reap(struct dev *dev)
     for (unsigned i = 0; i < NODE_COUNT; i++) {
         struct skein_child_status status;
         if (dev->nodes[i] &&
-            skein_child_wait(dev->nodes[i], &status, skein_deadline_in(ETCD_MS)) == 0) {
+            skein_child_wait(dev->nodes[i], &status, skein_deadline_in(MS_NS)) == 0) {
             fprintf(stderr, "skein-etcd dev: node %u has ended with %s %d\n", i + 1,
                     status.exited ? "status" : "signal", status.code);
             skein_child_close(dev->nodes[i]);

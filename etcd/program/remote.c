@@ -5,12 +5,12 @@
 #include <stdio.h>
 
 #include "etcd/proto/auth.pb-c.h"
+#include "etcd/wire/units.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/timer.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define CALL_NS (60 * SECOND_NS)
 #define ATTEMPT_COUNT_MAX 15
 #define RESPONSE_BYTES_MAX ((size_t)32 << 20)

@@ -11,8 +11,8 @@
 
 /* A node that is to be removed serves on for this long after it has left the member list, and then
  * has this long to finish its calls. */
-#define LEAVE_NOTICE_NS (1000 * ETCD_MS)
-#define LEAVE_DRAIN_NS (2500 * ETCD_MS)
+#define LEAVE_NOTICE_NS (1000 * MS_NS)
+#define LEAVE_DRAIN_NS (2500 * MS_NS)
 
 struct settings {
     struct etcd_limits limits;
@@ -79,11 +79,11 @@ static const struct skein_option rows[] = {
      skein_option_number, FIELD(limits.txn_op_count), 1, 8192, .live = true},
     {"watch-progress-ms", "MS", "600000",
      "How often an idle watch with progress_notify is told the revision.", skein_option_number,
-     FIELD(limits.progress_ns), 10, 86400000, ETCD_MS, .live = true},
+     FIELD(limits.progress_ns), 10, 86400000, MS_NS, .live = true},
     {"auth-token-ms", "MS", "86400000",
      "How long the token of a login is valid, or never for clients that log in only once. A new "
      "password ends it in either case.",
-     parse_lifetime, FIELD(limits.token_ns), 1000, UINT64_C(366) * 86400000, ETCD_MS, .live = true},
+     parse_lifetime, FIELD(limits.token_ns), 1000, UINT64_C(366) * 86400000, MS_NS, .live = true},
     {"tls-cert", "FILE", NULL,
      "Serve clients with TLS, with this certificate and its intermediates as PEM. Changes to the "
      "TLS files apply without a restart.",

@@ -40,7 +40,7 @@ const struct skein_rpc_codec client_codec = {NULL, encode, decode, release};
 void
 client_pause(int64_t ms_max)
 {
-    skein_sleep(skein_deadline_in((uint64_t)client_draw(1, ms_max) * CLIENT_MS));
+    skein_sleep(skein_deadline_in((uint64_t)client_draw(1, ms_max) * MS_NS));
 }
 
 void
@@ -154,7 +154,7 @@ ask(struct exchange *x, const char *path, const void *message,
     x->method =
         (struct skein_rpc_method){.path = path, .codec = &client_codec, .response_type = type};
     x->call = skein_rpc_open(x->clients->channels[x->node], &x->method,
-                             skein_deadline_in((uint64_t)client_draw(20, 1000) * CLIENT_MS));
+                             skein_deadline_in((uint64_t)client_draw(20, 1000) * MS_NS));
     if (skein_rpc_request(x->call, message, &response) < 0) {
         x->request->outcome = outcome_of_error(x);
         return NULL;

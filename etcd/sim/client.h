@@ -5,11 +5,11 @@
 #include "etcd/proto/pair.pb-c.h"
 #include "etcd/sim/record.h"
 #include "etcd/wire/message.h"
+#include "etcd/wire/units.h"
 #include "skein/sim.h"
 
 /* The clients of a simulation. They run on one machine, and reach the nodes with gRPC. */
 
-#define CLIENT_MS UINT64_C(1000000)
 #define CLIENT_PORT 2379
 
 struct clients {

@@ -17,8 +17,8 @@ etcd_sim_options(uint64_t seed)
     return (struct skein_sim_options){.seed = seed,
                                       .node_count = seed % 7 == 0 ? 5 : 3,
                                       .faults = SKEIN_SIM_FAULTS_ALL,
-                                      .faults_ns = 10000 * CLIENT_MS,
-                                      .fault_gap_ns_max = (seed % 3 + 1) * 700 * CLIENT_MS};
+                                      .faults_ns = 10000 * MS_NS,
+                                      .fault_gap_ns_max = (seed % 3 + 1) * 700 * MS_NS};
 }
 
 /* Small limits make checkpoints, snapshots and progress reports frequent. */
@@ -92,6 +92,6 @@ etcd_sim_run(const struct skein_sim_options *options, struct record *record,
     run.options.workload_main = workload_main;
     run.options.arg = &run;
     if (options->time_ns_max == 0)
-        run.options.time_ns_max = options->faults_ns + 90000 * CLIENT_MS;
+        run.options.time_ns_max = options->faults_ns + 90000 * MS_NS;
     return skein_sim_run(&run.options, out_result);
 }

@@ -178,7 +178,7 @@ connect_once(struct stream *stream)
                                                    .server_streams = true};
     struct clients *clients = stream->clients;
     void *response;
-    uint64_t life_ns = (uint64_t)client_draw(100, stream->is_history ? 1500 : 5000) * CLIENT_MS;
+    uint64_t life_ns = (uint64_t)client_draw(100, stream->is_history ? 1500 : 5000) * MS_NS;
     stream->call = skein_rpc_open(clients->channels[skein_random() % clients->node_count], &method,
                                   skein_deadline_in(life_ns));
     for (int64_t id = 1; id <= stream->watch_count; id++)

@@ -11,7 +11,7 @@
 
 #define CLIENT_COUNT 2
 #define SEED UINT64_C(0x636f6d6d616e6473)
-#define THINK_NS_MAX (100 * SIM_MS)
+#define THINK_NS_MAX (100 * MS_NS)
 #define RECONNECT_ONE_IN 25
 #define LAST_TURN_COUNT 30
 
@@ -63,7 +63,7 @@ take_turn(struct command_client *client)
         chosen = client_below(client, total += turns[i].weight) < turns[i].weight ? i : chosen;
     if (!client->line.stream || client_below(client, RECONNECT_ONE_IN) == 0)
         reconnect(client);
-    client->generator.wall_ms = skein_wall_ns() / SIM_MS;
+    client->generator.wall_ms = skein_wall_ns() / MS_NS;
     client->generator.tag += client_below(client, 20) == 0;
     client->generator.has_transactions = sim_transactions_are_on(client->cluster);
     client->generator.mixes_tags =

@@ -13,7 +13,7 @@
 #include "sim/workload.h"
 #include "skein/socket.h"
 
-#define CONNECT_NS (400 * SIM_MS)
+#define CONNECT_NS (400 * MS_NS)
 #define PIECE_BYTES 4096
 #define TOKEN_BYTES 40
 

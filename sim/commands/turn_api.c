@@ -11,7 +11,7 @@
 #include "sim/transcript/schema.h"
 
 #define EVENT_COUNT_MAX 3
-#define EVENT_NS (300 * SIM_MS)
+#define EVENT_NS (300 * MS_NS)
 
 static const char *
 pick(struct command_client *client, const char *words, char out[SIM_WORD_BYTES])

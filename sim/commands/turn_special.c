@@ -222,7 +222,7 @@ turn_blocking(struct command_client *client)
         if (line_open(client, &lines[i], 0))
             (void)exchange_send(client, &lines[i], &waits[i]);
     }
-    (void)!skein_sleep(skein_deadline_in(client_below(client, 200) * SIM_MS));
+    (void)!skein_sleep(skein_deadline_in(client_below(client, 200) * MS_NS));
     snprintf(syntax, sizeof(syntax), ways[way][1], key);
     add(client, &exchange, "", syntax);
     EXCHANGE_ADD(&exchange, "PEXPIRE", key, "2000");

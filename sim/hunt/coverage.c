@@ -7,7 +7,7 @@
 #include "sim/world/marks.h"
 
 /* About one election, so that a fault still counts when its successor begins. */
-#define CLOSE_NS (150 * SIM_MS)
+#define CLOSE_NS (150 * MS_NS)
 #define RECENT_COUNT 48u
 #define SEEN_COUNT (4 * SIM_MARKS_MAX)
 

@@ -10,7 +10,7 @@
 #define ARGC_MAX 64
 #define CPU_SECONDS_MIN 60u
 #define COST_FACTOR_MAX 40u
-#define PROGRESS_NS (60 * SIM_SECOND)
+#define PROGRESS_NS (60 * SECOND_NS)
 
 struct seed {
     struct sim_trial trial;
@@ -94,9 +94,9 @@ static bool
 has_time(const struct hunt *hunt)
 {
     const struct sim_hunt_options *options = hunt->options;
-    uint64_t seconds = (sim_runner_now_ns() - hunt->begun_ns) / SIM_SECOND;
+    uint64_t seconds = (sim_runner_now_ns() - hunt->begun_ns) / SECOND_NS;
     return (!options->seconds || seconds < options->seconds) &&
-           (!options->cpu_seconds || hunt->cpu_ns / SIM_SECOND < options->cpu_seconds);
+           (!options->cpu_seconds || hunt->cpu_ns / SECOND_NS < options->cpu_seconds);
 }
 
 /* Seeds that are running when the time is up go on, because one of them may be hanging. */

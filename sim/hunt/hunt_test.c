@@ -37,13 +37,13 @@ static void
 only_close_marks_are_pairs(void **state)
 {
     sim_coverage_record(&coverage);
-    sim_coverage_mark("a", SIM_SECOND);
-    sim_coverage_mark("a", SIM_SECOND);
-    sim_coverage_mark("b", 2 * SIM_SECOND);
+    sim_coverage_mark("a", SECOND_NS);
+    sim_coverage_mark("a", SECOND_NS);
+    sim_coverage_mark("b", 2 * SECOND_NS);
     assert_int_equal(pair_count(), 0);
-    sim_coverage_fault("crash", 2 * SIM_SECOND + SIM_MS);
+    sim_coverage_fault("crash", 2 * SECOND_NS + MS_NS);
     assert_int_equal(pair_count(), 1);
-    sim_coverage_mark("b", 2 * SIM_SECOND + 2 * SIM_MS);
+    sim_coverage_mark("b", 2 * SECOND_NS + 2 * MS_NS);
     assert_int_equal(pair_count(), 2);
     assert_int_equal(coverage.names_bytes, 4);
     assert_memory_equal(coverage.names, "a\0b", 4);
@@ -59,8 +59,7 @@ kinds_share_time_and_not_seeds(void **state)
     sim_guide_init(&guide, kinds, BASE_COUNT_OF(kinds), 1);
     for (int i = 0; i < 400; i++) {
         struct sim_trial trial = sim_guide_next(&guide);
-        (void)sim_guide_on_result(&guide, &trial, &coverage, true,
-                                  trial.kind ? 30 * SIM_MS : SIM_MS);
+        (void)sim_guide_on_result(&guide, &trial, &coverage, true, trial.kind ? 30 * MS_NS : MS_NS);
     }
     assert_in_range(guide.states[1].cpu_ns * 10 / guide.states[0].cpu_ns, 27, 33);
     assert_int_equal(guide.states[2].seed_count, 0);
@@ -70,12 +69,12 @@ kinds_share_time_and_not_seeds(void **state)
 static void
 a_short_hunt_is_fair_to_every_kind(void **state)
 {
-    const uint64_t hunt_ns = 120 * SIM_SECOND;
+    const uint64_t hunt_ns = 120 * SECOND_NS;
     uint64_t share_sum = 0;
     sim_guide_init(&guide, sim_kinds, sim_kind_count, 1);
     for (uint64_t ns = 0, i = 0; ns < hunt_ns; i++) {
         struct sim_trial trial = sim_guide_next(&guide);
-        uint64_t cost_ns = sim_kinds[trial.kind].cost_ms * SIM_MS;
+        uint64_t cost_ns = sim_kinds[trial.kind].cost_ms * MS_NS;
         coverage.pairs[i] = trial.kind == 0;
         (void)sim_guide_on_result(&guide, &trial, &coverage, true, cost_ns);
         ns += cost_ns;
@@ -104,7 +103,7 @@ fruitful_settings_get_more_seeds(void **state)
         struct sim_trial trial = sim_guide_next(&guide);
         count += trial.choices[0] == 7;
         coverage.pairs[i] = trial.choices[0] == 7;
-        assert_int_equal(sim_guide_on_result(&guide, &trial, &coverage, true, SIM_MS),
+        assert_int_equal(sim_guide_on_result(&guide, &trial, &coverage, true, MS_NS),
                          trial.choices[0] == 7);
     }
     assert_in_range(count, 2 * 800 / 16, 800);
@@ -115,7 +114,7 @@ fruitful_settings_get_more_seeds(void **state)
 static int
 node_main(struct skein_sim *sim, uint32_t node, void *arg)
 {
-    while (skein_sleep(skein_deadline_in(100 * SIM_MS)) == 0)
+    while (skein_sleep(skein_deadline_in(100 * MS_NS)) == 0)
         SKEIN_SOMETIMES("test.ticked");
     return 0;
 }
@@ -124,7 +123,7 @@ static int
 workload_main(struct skein_sim *sim, void *arg)
 {
     while (!skein_sim_calm(sim))
-        if (skein_sleep(skein_deadline_in(SIM_SECOND)) < 0)
+        if (skein_sleep(skein_deadline_in(SECOND_NS)) < 0)
             SKEIN_SOMETIMES("test.never");
     return 0;
 }
@@ -138,7 +137,7 @@ run_badly(const struct skein_sim_options *options, struct skein_sim_result *out_
         raise(SIGKILL);
     /* These two need pauses and late messages for 2.5 s. */
     bool is_hit = (options->faults & SKEIN_SIM_PAUSE) && options->always.late > 0 &&
-                  (options->faults_ns == 0 || options->faults_ns >= 2500 * SIM_MS);
+                  (options->faults_ns == 0 || options->faults_ns >= 2500 * MS_NS);
     if (options->seed == 7 && is_hit)
         raise(SIGKILL);
     if (options->seed == 8)

@@ -11,7 +11,7 @@
 #include "sim/transactions/transactions.h"
 #include "skein/file.h"
 
-#define PIECE_NS (5 * SIM_SECOND)
+#define PIECE_NS (5 * SECOND_NS)
 #define BACKUP_PATH "/backup"
 #define RESTORED_DIR "/restored"
 #define RESTORED_NAME "restored"
@@ -43,7 +43,7 @@ static int
 import(const struct backup_restore *target, const struct wire_writer *file, char why[512])
 {
     struct kv_import import;
-    uint64_t now_ms = skein_wall_ns() / SIM_MS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     int rc = kv_import_open(&import, file->data, file->count, 1, now_ms, why);
     const struct backup_state state = {.ops = &kv_machine_ops,
                                        .machines = import.machines,
@@ -181,7 +181,7 @@ operator_backup_main(void *arg)
         shipping = operator_shipping_open(admin);
     while (cluster->plan.upkeep && !cluster->plan.large && cluster->faults_on) {
         /* Mostly while partitions split or move. */
-        operator_nap(200 * SIM_MS);
+        operator_nap(200 * MS_NS);
         if (skein_random() % (is_changing(cluster) ? one_in : 4 * one_in) == 0)
             (void)operator_back_up(admin);
         else if (shipping && skein_random() % 2 == 0)

@@ -11,11 +11,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/shipping/sha256.h"
 #include "cluster/shipping/shipper.h"
 #include "tests/support/clock_cases.h"
 
-#define MINUTE_MS UINT64_C(60000)
 #define WINDOW_MS (15 * MINUTE_MS)
 #define KEEP_MS (40 * MINUTE_MS)
 #define LIFE_COUNT 40

@@ -9,10 +9,10 @@
 
 /* A number that no machine has. */
 #define NOBODY 14u
-#define PAUSE_NS_MAX (1500 * SIM_MS)
+#define PAUSE_NS_MAX (1500 * MS_NS)
 #define DENSE_DIVISOR 10
-#define POLL_NS (100 * SIM_MS)
-#define STOP_NS_MAX (6 * SIM_SECOND)
+#define POLL_NS (100 * MS_NS)
+#define STOP_NS_MAX (6 * SECOND_NS)
 /* Each partition costs the run its heartbeats. */
 #define PARTITIONS_MAX 6u
 
@@ -336,7 +336,7 @@ keep_down(struct sim_operator *admin, struct sim_node *node)
     state->stopped_ns = admin->cluster->world.now_ns;
     operator_act(admin, stop, node);
     hesitate(admin, STOP_NS_MAX);
-    while (admin->cluster->plan.faults_none && careless->served_ns < state->stopped_ns + SIM_SECOND)
+    while (admin->cluster->plan.faults_none && careless->served_ns < state->stopped_ns + SECOND_NS)
         operator_nap(POLL_NS);
     state->stopped_ns = 0;
     operator_act(admin, start_again, node);
@@ -516,7 +516,7 @@ operator_careless_main(void *arg)
     struct sim_cluster *cluster = admin->cluster;
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)
         admin->careless->first_keys[i] = cluster->nodes[i].key;
-    for (hesitate(admin, 3 * SIM_SECOND); cluster->faults_on; hesitate(admin, PAUSE_NS_MAX)) {
+    for (hesitate(admin, 3 * SECOND_NS); cluster->faults_on; hesitate(admin, PAUSE_NS_MAX)) {
         if (admin->careless->list_count == 0)
             keep_list(admin);
         take_turn(admin);

@@ -6,14 +6,14 @@
 #include "replica/fence.h"
 #include "sim/operator/careless.h"
 
-#define LOOK_NS (50 * SIM_MS)
-#define FOLLOW_NS (2 * SIM_SECOND)
+#define LOOK_NS (50 * MS_NS)
+#define FOLLOW_NS (2 * SECOND_NS)
 /* What the other oracles know of a group's members is a few looks old. */
-#define KNOWN_NS (300 * SIM_MS)
+#define KNOWN_NS (300 * MS_NS)
 /* An election, a client's timeout and a change of members, one after another. */
-#define OUTAGE_NS_MAX (12 * SIM_SECOND)
+#define OUTAGE_NS_MAX (12 * SECOND_NS)
 /* The leader counts a node as down for some seconds after it has returned. */
-#define STEADY_NS (5 * SIM_SECOND)
+#define STEADY_NS (5 * SECOND_NS)
 
 /* ---- done means done ---- */
 
@@ -248,7 +248,7 @@ operator_careless_probe_main(void *arg)
             admin->careless->served_ns + admin->careless->excused_ns + OUTAGE_NS_MAX)
             sim_violation(cluster, SIM_LIVENESS,
                           "without any fault, the operators have stopped the cluster for %u s",
-                          (unsigned)(OUTAGE_NS_MAX / SIM_SECOND));
+                          (unsigned)(OUTAGE_NS_MAX / SECOND_NS));
         operator_nap(10 * LOOK_NS);
     }
     admin->careless->served_ns = UINT64_MAX;

@@ -29,7 +29,7 @@ struct drill {
 static bool
 waits(const struct drill *drill)
 {
-    operator_nap(SIM_SECOND);
+    operator_nap(SECOND_NS);
     return skein_now_ns() < drill->deadline_ns && drill->cluster->verdict == SIM_PASSED;
 }
 
@@ -112,7 +112,7 @@ fill(struct drill *drill)
         drill->node = &drill->cluster->nodes[i];
         ok = checkpoint(drill);
     }
-    (void)!skein_sleep(skein_deadline_in(3 * SIM_SECOND)); /* the log is being cut */
+    (void)!skein_sleep(skein_deadline_in(3 * SECOND_NS)); /* the log is being cut */
     operator_act(drill->admin, tighten, drill->cluster);
     return ok;
 }
@@ -151,7 +151,7 @@ back_up(struct drill *drill)
 static void
 crash(void *node)
 {
-    sim_node_crash(node, false, SIM_SECOND);
+    sim_node_crash(node, false, SECOND_NS);
 }
 
 static bool
@@ -238,7 +238,7 @@ operator_large_main(void *arg)
     perform(admin, (struct task){"fill the store", fill});
     for (uint64_t i = 0; i < TASK_COUNT; i++)
         perform(admin, tasks[(admin->cluster->plan.seed + i * stride) % BASE_COUNT_OF(tasks)]);
-    admin->cluster->plan.think_ns_max = 200 * SIM_MS; /* each client must soon show a write */
+    admin->cluster->plan.think_ns_max = 200 * MS_NS; /* each client must soon show a write */
     admin->task = NULL;
     admin->fiber_count--;
 }
@@ -252,9 +252,9 @@ sim_large_draw(struct sim_plan *plan)
     plan->node_count = SPARE_NODE;
     plan->client_count = 3;
     /* Each write takes a block of the log, which should grow at a tenth of a copy's speed. */
-    plan->think_ns_max = 1500 * SIM_MS;
-    plan->tick_ns = 100 * SIM_MS;
-    plan->command_timeout_ns = 5 * SIM_SECOND;
+    plan->think_ns_max = 1500 * MS_NS;
+    plan->tick_ns = 100 * MS_NS;
+    plan->command_timeout_ns = 5 * SECOND_NS;
     plan->piece_bytes_max = 65536;
     plan->append_bytes_max = 1 << 20;
     plan->checkpoint_log_bytes = SIM_LARGE_BYTES / 32;

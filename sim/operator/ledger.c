@@ -8,7 +8,7 @@
 
 #define PREFIX "ledger:"
 #define PIPELINE_MAX 6u
-#define REPLY_NS (4 * SIM_SECOND)
+#define REPLY_NS (4 * SECOND_NS)
 
 uint32_t
 operator_ledger_slot(uint32_t key)
@@ -129,7 +129,7 @@ work(struct sim_operator *admin)
     while (!admin->stopping || admin->fiber_count > 0) {
         hurried = is_handing_over(admin) ? hurried + 1 : 0;
         for (int i = 0; i < 10 && (hurried == 0 || hurried > 50); i++) {
-            operator_nap((admin->cluster->plan.large ? 400 : 25) * SIM_MS);
+            operator_nap((admin->cluster->plan.large ? 400 : 25) * MS_NS);
             hurried += is_handing_over(admin);
         }
         if (!client && !(client = operator_connect(admin, 0)))
@@ -155,7 +155,7 @@ operator_ledger_main(void *arg)
     work(admin);
     mem_free(admin->journal);
     while (!admin->has_read_ledger) {
-        operator_nap(50 * SIM_MS);
+        operator_nap(50 * MS_NS);
         struct kv_client *client = operator_connect(admin, 0);
         if (!client)
             continue;

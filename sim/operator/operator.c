@@ -8,13 +8,13 @@
 
 #include "sim/operator/careless.h"
 
-#define CONNECT_NS (400 * SIM_MS)
-#define ANSWER_NS (3 * SIM_SECOND)
+#define CONNECT_NS (400 * MS_NS)
+#define ANSWER_NS (3 * SECOND_NS)
 /* Longer than the command works, so that no recovery or reservation begins after it was given up.
  */
-#define LONG_ANSWER_NS (12 * SIM_SECOND)
+#define LONG_ANSWER_NS (12 * SECOND_NS)
 /* A report on one partition, and a recovery that first waits for it to answer. */
-#define RECOVERY_NS (4 * SIM_SECOND)
+#define RECOVERY_NS (4 * SECOND_NS)
 #define WORDS_MAX 40u
 
 const char *
@@ -39,7 +39,7 @@ operator_rest(const struct sim_operator *admin, uint64_t ns_max)
 {
     uint64_t end_ns = skein_deadline_in(1 + skein_random() % ns_max);
     while (skein_now_ns() < end_ns && !(admin->cluster->plan.dense && admin->stopping)) {
-        uint64_t look_ns = admin->cluster->plan.dense ? skein_deadline_in(100 * SIM_MS) : end_ns;
+        uint64_t look_ns = admin->cluster->plan.dense ? skein_deadline_in(100 * MS_NS) : end_ns;
         if (skein_sleep(look_ns < end_ns ? look_ns : end_ns) < 0)
             return;
     }
@@ -64,14 +64,14 @@ operator_act(struct sim_operator *admin, void (*act)(void *arg), void *arg)
 {
     struct sim_world *world = &admin->cluster->world;
     while (admin->act)
-        operator_nap(SIM_MS);
+        operator_nap(MS_NS);
     admin->act = act;
     admin->act_arg = arg;
     struct mem_arena *previous = mem_arena_set_current(NULL);
     sim_event_at(world, &admin->event, world->now_ns);
     mem_arena_set_current(previous);
     /* Virtual time moves on only after the event. */
-    (void)!skein_sleep(skein_deadline_in(SIM_MS));
+    (void)!skein_sleep(skein_deadline_in(MS_NS));
 }
 
 static bool

@@ -12,8 +12,8 @@
 #include "sim/operator/operator.h"
 #include "skein/file.h"
 
-#define POLL_NS (200 * SIM_MS)
-#define SETTLE_NS (6 * SIM_SECOND)
+#define POLL_NS (200 * MS_NS)
+#define SETTLE_NS (6 * SECOND_NS)
 #define LOST_MAX 32u
 
 struct disaster {
@@ -62,7 +62,7 @@ await_disaster(struct disaster *disaster, void (*strike)(void *arg), uint64_t pa
 {
     uint64_t end_ns = skein_deadline_in(patience_ns);
     while (!disaster->victims && disaster->admin->cluster->faults_on && skein_now_ns() < end_ns) {
-        operator_nap(20 * SIM_MS);
+        operator_nap(20 * MS_NS);
         operator_act(disaster->admin, strike, disaster);
     }
     return disaster->victims != 0;

@@ -127,7 +127,7 @@ audit(struct shipping *shipping)
     skein_assert(rc == 0);
     for (size_t i = 0, count = 0; i < shipping->report_count; i++) {
         const struct report *report = &shipping->reports[i];
-        if (report->until_ms + KEEP_MS < skein_wall_ns() / SIM_MS)
+        if (report->until_ms + KEEP_MS < skein_wall_ns() / MS_NS)
             continue;
         rc = ship_choose(&inventory, report->until_ms, report->timeline, &choice, why);
         if (rc == 0 && skein_random() % ++count == 0)
@@ -157,7 +157,7 @@ operator_shipping_open(struct sim_operator *admin)
     sim_bucket_init(bucket);
     bucket->load = load;
     bucket->place.say = say;
-    bucket->place.patience_ns = 500 * SIM_MS;
+    bucket->place.patience_ns = 500 * MS_NS;
     bucket->fault_per_mille = (uint32_t)(skein_random() % 150);
     shipping->options = (struct ship_options){.place = &bucket->place,
                                               .cluster = &shipping->cluster,
@@ -177,7 +177,7 @@ operator_ship(struct shipping *shipping)
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "ship", ship_main, &shipping->options, SKEIN_STACK_LARGE);
     skein_assert(rc == 0);
-    operator_nap(3 * SIM_SECOND);
+    operator_nap(3 * SECOND_NS);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     audit(shipping);

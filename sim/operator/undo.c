@@ -15,8 +15,8 @@
 #include "skein/file.h"
 #include "skein/memory.h"
 
-#define REPLY_NS (8 * SIM_SECOND)
-#define HEALED_NS (20 * SIM_SECOND)
+#define REPLY_NS (8 * SECOND_NS)
+#define HEALED_NS (20 * SECOND_NS)
 /* A replay then mostly moves to tables on disk. */
 #define TIGHT_MEMORY_BYTES 8192u
 #define PIECE_PATH "/piece"
@@ -37,7 +37,7 @@ operator_journal_add(struct sim_operator *admin)
     mem_grow(&admin->journal, &admin->journal_capacity, admin->journal_count,
              sizeof *admin->journal);
     struct operator_page *page = &admin->journal[admin->journal_count++];
-    *page = (struct operator_page){skein_wall_ns() / SIM_MS, admin->ledger};
+    *page = (struct operator_page){skein_wall_ns() / MS_NS, admin->ledger};
     memcpy(page->banks, admin->cluster->banks, sizeof page->banks);
 }
 
@@ -205,9 +205,9 @@ undo(struct sim_operator *admin, const char *pieces, struct moment moment, char 
     if (!is_saved)
         return false;
     const struct operator_page before =
-        page_before(admin, moment.time_ms - (uint64_t)cluster->clock_ahead_ns / SIM_MS - 1);
+        page_before(admin, moment.time_ms - (uint64_t)cluster->clock_ahead_ns / MS_NS - 1);
     const struct oracle_ledger after =
-        ledger_after(admin, moment.time_ms + (uint64_t)cluster->clock_behind_ns / SIM_MS + 1);
+        ledger_after(admin, moment.time_ms + (uint64_t)cluster->clock_behind_ns / MS_NS + 1);
     operator_try_backup(admin, &file, before.banks, values);
     oracle_ledger_backup(cluster, &before.ledger, &after, values);
     if (has_right_clocks(cluster))
@@ -231,7 +231,7 @@ void
 operator_undo(struct sim_operator *admin)
 {
     static const uint64_t ages_ms[] = {100, 1000, 5000, 30000};
-    uint64_t now_ms = skein_wall_ns() / SIM_MS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     uint64_t age_ms = ages_ms[skein_random() % BASE_COUNT_OF(ages_ms)];
     char why[512];
     if (admin->journal_count == 0)
@@ -269,7 +269,7 @@ operator_undo_after_faults(struct sim_operator *admin)
             sim_violation(admin->cluster, SIM_LIVENESS, "the present cannot be restored: %s", why);
             return;
         }
-        operator_nap(SIM_SECOND);
+        operator_nap(SECOND_NS);
     }
     operator_undo(admin);
     operator_undo(admin);

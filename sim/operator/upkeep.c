@@ -4,10 +4,10 @@
 
 #include "sim/operator/operator.h"
 
-#define POLL_NS (100 * SIM_MS)
+#define POLL_NS (100 * MS_NS)
 /* A reservation whose answer is lost keeps the map from settling for so long. */
 #define RESERVE_S 20u
-#define DRAIN_NS (8 * SIM_SECOND)
+#define DRAIN_NS (8 * SECOND_NS)
 
 static struct sim_node *
 draw_node(struct sim_operator *admin)
@@ -134,7 +134,7 @@ stop_for_wrong_flags(void *arg)
     if (!is_in_service(node))
         return;
     node->tool = start_wrongly;
-    sim_node_crash(node, false, SIM_MS);
+    sim_node_crash(node, false, MS_NS);
 }
 
 static bool
@@ -190,7 +190,7 @@ detach(struct sim_operator *admin)
     }
     /* Mostly it notices, and exits by itself. */
     if (detached)
-        operator_nap(3 * SIM_SECOND);
+        operator_nap(3 * SECOND_NS);
     if (detached && !node->spare)
         operator_act(admin, retire, node);
     admin->detaching = 0;
@@ -244,7 +244,7 @@ operator_upkeep_main(void *arg)
                  {SIM_TASK_RECOVER_PARTITION, "recover a partition", operator_recover_partitions}};
     struct sim_operator *admin = arg;
     struct sim_cluster *cluster = admin->cluster;
-    for (operator_rest(admin, 8 * SIM_SECOND); cluster->faults_on; operator_nap(3 * POLL_NS)) {
+    for (operator_rest(admin, 8 * SECOND_NS); cluster->faults_on; operator_nap(3 * POLL_NS)) {
         size_t i = cluster->plan.upkeep ? skein_random() % BASE_COUNT_OF(tasks) : 0;
         if (!takes(cluster, tasks[i].task))
             continue;
@@ -253,7 +253,7 @@ operator_upkeep_main(void *arg)
         admin->task = NULL;
         admin->counts[tasks[i].task] += done;
         if (done)
-            operator_rest(admin, 4 * SIM_SECOND);
+            operator_rest(admin, 4 * SECOND_NS);
     }
     if (cluster->plan.upkeep && takes(cluster, SIM_TASK_LONE_START)) {
         admin->task = "keep an emptied node from founding a cluster";

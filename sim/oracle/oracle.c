@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define SAMPLE_NS (5 * SIM_MS)
+#define SAMPLE_NS (5 * MS_NS)
 #define LOOK_EVERY 10
 
 void

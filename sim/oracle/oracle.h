@@ -153,8 +153,8 @@ void oracle_leave(struct oracle_visit visit);
 
 #define ORACLE_WHY_BYTES 128
 /* A node must be idle at one of the looks in this time. Their period fits no timer's. */
-#define ORACLE_IDLE_NS (30 * SIM_SECOND)
-#define ORACLE_IDLE_LOOK_NS (7 * SIM_MS + 1013)
+#define ORACLE_IDLE_NS (30 * SECOND_NS)
+#define ORACLE_IDLE_LOOK_NS (7 * MS_NS + 1013)
 /* oracle_is_idle - whether all its running totals are zero. It allocates nothing. */
 bool oracle_is_idle(struct kv_node *node, bool has_lacked_memory, char out_why[ORACLE_WHY_BYTES]);
 /* oracle_store_fault - what is wrong with the rows and counters of @keys, or NULL. */

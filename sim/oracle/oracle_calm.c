@@ -10,14 +10,14 @@
 
 #include "cluster/partition/map/map.h"
 
-#define FORMED_NS (SIM_TIME_START + 4 * SIM_SECOND)
-#define SETTLED_NS (2 * SIM_SECOND)
+#define FORMED_NS (SIM_TIME_START + 4 * SECOND_NS)
+#define SETTLED_NS (2 * SECOND_NS)
 /* Shorter than any tick. */
-#define REPLY_NS (15 * SIM_MS)
+#define REPLY_NS (15 * MS_NS)
 /* Transactions across partitions may conflict, and then begin again. One that meets a lock waits
  * for up to 25 ms first (kv/server/txn/remote_keys.c), and this allows for three such waits. */
-#define PARTITIONED_REPLY_NS (100 * SIM_MS)
-#define DISTURBED_REPLY_NS (400 * SIM_MS)
+#define PARTITIONED_REPLY_NS (100 * MS_NS)
+#define DISTURBED_REPLY_NS (400 * MS_NS)
 
 /* The planner may prefer other leaders in a map that stays settled, and handovers follow. */
 static uint64_t
@@ -142,5 +142,5 @@ sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t se
                       (const char *)error.data);
     else if (took_ns > took_ns_max && !may_wait(command))
         sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s takes %" PRIu64 " ms",
-                      (int)command.count, (const char *)command.data, (uint64_t)(took_ns / SIM_MS));
+                      (int)command.count, (const char *)command.data, (uint64_t)(took_ns / MS_NS));
 }

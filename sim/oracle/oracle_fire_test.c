@@ -174,7 +174,7 @@ a_history_is_wrong_or_too_short(void **state)
     struct fixture *fixture = fixture_open();
     struct skein_linear_history *history = skein_linear_open(0);
     fixture->cluster.history = history;
-    fixture->cluster.plan.safety_ns = SIM_SECOND;
+    fixture->cluster.plan.safety_ns = SECOND_NS;
     sim_oracle_history(&fixture->cluster, NULL);
     assert_int_equal(found(fixture), SIM_LIVENESS);
     for (int i = 0; i < SIM_CHECKED_PER_SECOND; i++)

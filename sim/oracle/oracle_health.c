@@ -5,7 +5,7 @@
 #include "cluster/admin/health.h"
 #include "sim/oracle/oracle.h"
 
-#define PAUSE_NS_MAX (6 * SIM_SECOND)
+#define PAUSE_NS_MAX (6 * SECOND_NS)
 
 /* A Raft group that one more failure would stop. It has no padding, and is compared as a whole. */
 struct weakness {

@@ -25,7 +25,7 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     uint64_t lost_ns = 2 * (cluster->outage_ns < faulty_ns ? cluster->outage_ns : faulty_ns);
     if (lost_ns < cluster->write_gap_ns_max)
         lost_ns = cluster->write_gap_ns_max;
-    uint64_t seconds = (lost_ns < whole_ns ? whole_ns - lost_ns : 0) / SIM_SECOND;
+    uint64_t seconds = (lost_ns < whole_ns ? whole_ns - lost_ns : 0) / SECOND_NS;
     uint64_t least = SIM_CHECKED_PER_SECOND * seconds;
     /* Each partition has outages of its own, so only the calm phase counts then. */
     if (sim_plan_has_operator(&cluster->plan))

@@ -2,7 +2,7 @@
 #include "sim/oracle/oracle.h"
 
 /* By then every group has had its first leader. */
-#define FORMED_NS (5 * SIM_SECOND)
+#define FORMED_NS (5 * SECOND_NS)
 
 void
 sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority)
@@ -22,7 +22,7 @@ sim_oracle_all_wrote(struct sim_cluster *cluster, uint64_t after_ns)
     if (stuck)
         sim_violation(cluster, SIM_LIVENESS,
                       "client %u could not write in the %u s after the faults", stuck,
-                      (unsigned)(after_ns / SIM_SECOND));
+                      (unsigned)(after_ns / SECOND_NS));
 }
 
 void
@@ -30,7 +30,7 @@ sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns)
 {
     uint64_t now_ns = cluster->world.now_ns, before_ns = cluster->written_ns;
     cluster->written_ns = now_ns;
-    if (now_ns - (before_ns ? before_ns : SIM_TIME_START) > SIM_SECOND &&
+    if (now_ns - (before_ns ? before_ns : SIM_TIME_START) > SECOND_NS &&
         !cluster->workload_stopping)
         cluster->outage_ns += now_ns - (before_ns ? before_ns : SIM_TIME_START);
     if (before_ns && !cluster->workload_stopping && now_ns - before_ns > cluster->write_gap_ns_max)

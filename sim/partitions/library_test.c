@@ -22,7 +22,7 @@
 #define VALUE_MAX 65536u
 #define SHARD_COUNT_MAX 3u
 #define PARTITIONS_MAX 16u
-#define CALL_NS (3 * SIM_SECOND)
+#define CALL_NS (3 * SECOND_NS)
 #define SESSION_TTL_MS 600000u
 
 struct counter {
@@ -101,7 +101,7 @@ ledger_attach(struct ledger *ledger, struct skein_sim *sim)
 static bool
 ledger_keeps_running(struct ledger *ledger)
 {
-    return nap(200 * SIM_MS) && !(!skein_sim_calm(ledger->sim) && below(1000) == 0);
+    return nap(200 * MS_NS) && !(!skein_sim_calm(ledger->sim) && below(1000) == 0);
 }
 
 struct process {
@@ -139,9 +139,9 @@ increment(struct process *process, uint8_t key, uint64_t session, uint64_t seque
     do {
         n = skein_partitions_request(
             process->node, &request, &value, 8,
-            skein_deadline_in(session && below(4) == 0 ? below(20 * SIM_MS) : CALL_NS));
+            skein_deadline_in(session && below(4) == 0 ? below(20 * MS_NS) : CALL_NS));
         doubtful |= n == -SKEIN_EUNKNOWN || n == -SKEIN_ECANCELED;
-    } while (n < 0 && n != -SKEIN_ESESSION && doubtful && session && nap(20 * SIM_MS));
+    } while (n < 0 && n != -SKEIN_ESESSION && doubtful && session && nap(20 * MS_NS));
     if (n == -SKEIN_ESESSION || n == -SKEIN_EINVALID || n == -SKEIN_EREPEATED || n == -SKEIN_EMOVED)
         skein_sim_fail(ledger->sim, "a write to counter %u ended with %s", key,
                        skein_error_name((int)n));
@@ -186,7 +186,7 @@ transact(struct process *process, uint8_t key, uint64_t session, uint64_t sequen
                      : skein_partitions_transact(process->node, increment_both, keys, deadline_ns);
         doubtful |= rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ECANCELED;
     } while (session && rc != -SKEIN_ESESSION && (rc < 0 ? doubtful : (doubtful = below(3) == 0)) &&
-             nap(20 * SIM_MS));
+             nap(20 * MS_NS));
     for (int i = 0; i < 2; i++) {
         if (rc >= 0)
             ledger_judge(ledger, keys[i], true, least[i],
@@ -309,9 +309,9 @@ operator_main(void *arg)
 {
     struct process *process = arg;
     struct ledger *ledger = process->ledger;
-    while (nap(2 * SIM_SECOND * ledger->node_count) && !skein_sim_calm(ledger->sim))
+    while (nap(2 * SECOND_NS * ledger->node_count) && !skein_sim_calm(ledger->sim))
         change_something(process);
-    while (!ledger->settled && nap(SIM_SECOND))
+    while (!ledger->settled && nap(SECOND_NS))
         ledger->settled |= has_settled(process);
     for (uint8_t key = 0; key < SIM_COUNTER_COUNT && !skein_cancelled();)
         key += read_counter(process, key, SKEIN_READ_LINEARIZABLE);
@@ -341,7 +341,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
         rc = skein_partitions_failure(process.node, why);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    skein_partitions_stop(process.node, skein_deadline_in(SIM_SECOND));
+    skein_partitions_stop(process.node, skein_deadline_in(SECOND_NS));
     return 1;
 }
 
@@ -349,7 +349,7 @@ static int
 workload_main(struct skein_sim *sim, void *arg)
 {
     const struct ledger *ledger = arg;
-    while (ledger->verified != (2u << ledger->node_count) - 2 && nap(SIM_SECOND))
+    while (ledger->verified != (2u << ledger->node_count) - 2 && nap(SECOND_NS))
         continue;
     return 0;
 }
@@ -366,9 +366,9 @@ passes(uint64_t seed)
     ledger->policy.replica_count =
         prng_chance(&random, 1, 8) ? (uint32_t)prng_range(&random, 1, 2) : 3;
     ledger->policy.read_replica_count = prng_chance(&random, 1, 4);
-    ledger->policy.down_ns = prng_chance(&random, 1, 3) ? 4 * SIM_SECOND : 0;
+    ledger->policy.down_ns = prng_chance(&random, 1, 3) ? 4 * SECOND_NS : 0;
     ledger->policy.manual = prng_chance(&random, 1, 4);
-    ledger->think_ns_max = prng_range(&random, 30, 200) * SIM_MS;
+    ledger->think_ns_max = prng_range(&random, 30, 200) * MS_NS;
     ledger->may_lose_disk = ledger->policy.replica_count == 3 && ledger->policy.down_ns == 0;
     struct skein_sim_options world = {.seed = seed,
                                       .node_count = ledger->node_count,
@@ -378,9 +378,9 @@ passes(uint64_t seed)
                                       .workload_main = workload_main,
                                       .arg = ledger,
                                       .faults = SKEIN_SIM_FAULTS_USUAL,
-                                      .faults_ns = 30 * SIM_SECOND,
-                                      .time_ns_max = 180 * SIM_SECOND};
-    world.fault_gap_ns_max = prng_range(&random, 1, 8) * SIM_SECOND;
+                                      .faults_ns = 30 * SECOND_NS,
+                                      .time_ns_max = 180 * SECOND_NS};
+    world.fault_gap_ns_max = prng_range(&random, 1, 8) * SECOND_NS;
     int rc = skein_sim_run(&world, &result);
     skein_assert(rc == 0);
     bool passed = result.verdict == SKEIN_SIM_PASSED && ledger->checked_count > 0;

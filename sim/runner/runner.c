@@ -32,7 +32,7 @@ sim_runner_now_ns(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * SIM_SECOND + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
 }
 
 uint32_t
@@ -101,7 +101,7 @@ note_end(struct child *child, int wait_status, const struct rusage *usage)
 {
     struct sim_job *job = &child->job;
     child->pid = 0;
-    job->cpu_ns = (uint64_t)(usage->ru_utime.tv_sec + usage->ru_stime.tv_sec) * SIM_SECOND +
+    job->cpu_ns = (uint64_t)(usage->ru_utime.tv_sec + usage->ru_stime.tv_sec) * SECOND_NS +
                   (uint64_t)(usage->ru_utime.tv_usec + usage->ru_stime.tv_usec) * 1000;
     job->status = SIM_JOB_CRASHED;
     if (WIFSIGNALED(wait_status))

@@ -13,8 +13,8 @@
 #define KEY_COUNT 2u
 #define WRITE_COUNT 64u /* on one connection; each is one character from FIRST_MARK on */
 #define FIRST_MARK '0'
-#define GAP_NS_MAX (400 * SIM_MS)
-#define PATIENCE_NS (5 * SIM_SECOND)
+#define GAP_NS_MAX (400 * MS_NS)
+#define PATIENCE_NS (5 * SECOND_NS)
 
 struct writer {
     struct sim_cluster *cluster;

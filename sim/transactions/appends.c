@@ -278,7 +278,7 @@ run_with_watch(struct trans *txn)
     draw_texts(txn);
     WORKLOAD_SEND(call, "WATCH", steps[0].name, steps[1].name);
     if (workload_receive(call) != WORKLOAD_DONE || !run_mget(txn) ||
-        skein_sleep(skein_deadline_in(transactions_below(20) * SIM_MS)) < 0)
+        skein_sleep(skein_deadline_in(transactions_below(20) * MS_NS)) < 0)
         return;
     if (rewrites) {
         add_step(txn, steps[0].key, true);

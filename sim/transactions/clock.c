@@ -14,7 +14,7 @@
 #include "replica/white_box.h"
 #include "sim/transactions/transactions.h"
 
-#define LOOK_NS (40 * SIM_MS)
+#define LOOK_NS (40 * MS_NS)
 #define IDLE_ONE_IN 100
 #define TAG_COUNT 16u
 #define KEY_BYTES 24

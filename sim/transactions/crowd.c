@@ -89,7 +89,7 @@ run_round(struct member *member, bool writes)
     uint64_t deadline_ns = skein_deadline_in(member->cluster->plan.client_timeout_ns);
     /* A client that leaves early must not take the others' replies with it. */
     if (transactions_below(40) == 0)
-        deadline_ns = skein_deadline_in(SIM_MS);
+        deadline_ns = skein_deadline_in(MS_NS);
     for (uint32_t i = 0; i < count; i++)
         send_one(member, (first + i) % KEY_COUNT, writes);
     for (uint32_t i = 0; i < count; i++) {
@@ -112,7 +112,7 @@ set_up(struct member *member)
     uint32_t dice = transactions_below(5);
     if (dice > 1)
         return true;
-    int rc = kv_client_call(member->client, &reply, skein_deadline_in(SIM_SECOND), dice ? 3 : 2,
+    int rc = kv_client_call(member->client, &reply, skein_deadline_in(SECOND_NS), dice ? 3 : 2,
                             dice ? read : select);
     kv_reply_deinit(&reply);
     return rc == 0;
@@ -135,7 +135,7 @@ void
 crowd_main(void *arg)
 {
     struct sim_cluster *cluster = arg;
-    uint64_t gap_ns_max = cluster->plan.dense ? 2 * SIM_SECOND : 10 * SIM_SECOND;
+    uint64_t gap_ns_max = cluster->plan.dense ? 2 * SECOND_NS : 10 * SECOND_NS;
     for (uint32_t burst = 0;
          skein_sleep(skein_deadline_in(skein_random() % gap_ns_max)) == 0 && cluster->faults_on;
          burst++) {

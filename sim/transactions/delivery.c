@@ -10,8 +10,8 @@
 #include "replica/locks/protocol.h"
 #include "sim/transactions/transactions.h"
 
-#define APART_NS_MAX (80 * SIM_MS)
-#define LATE_NS_MAX (600 * SIM_MS)
+#define APART_NS_MAX (80 * MS_NS)
+#define LATE_NS_MAX (600 * MS_NS)
 
 /* The same function on every node. */
 static void (*deliver)(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
@@ -27,7 +27,7 @@ late_copy_main(void *arg)
 {
     struct late_copy *copy = arg;
     if (skein_sleep(skein_deadline_in(skein_random() % LATE_NS_MAX)) == 0)
-        deliver(copy->coordinator, &copy->call, 1, skein_deadline_in(SIM_SECOND));
+        deliver(copy->coordinator, &copy->call, 1, skein_deadline_in(SECOND_NS));
     bytes_unref(&copy->call.call.command);
     bytes_unref(&copy->call.call.reply);
     mem_free(copy);
@@ -99,7 +99,7 @@ deliver_some(struct txn_coordinator *coordinator, struct txn_call *calls, uint32
             deliver(coordinator, &calls[i], 1, deadline_ns);
     }
     /* A real failure takes time, so a caller may try again without a pause. */
-    (void)!skein_sleep(skein_deadline_in(SIM_MS + skein_random() % APART_NS_MAX));
+    (void)!skein_sleep(skein_deadline_in(MS_NS + skein_random() % APART_NS_MAX));
 }
 
 static void

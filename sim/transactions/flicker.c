@@ -12,8 +12,8 @@
 #include "sim/transactions/transactions.h"
 
 #define READER_COUNT 6
-#define BURST_NS SIM_SECOND
-#define DWELL_NS_MAX (40 * SIM_MS)
+#define BURST_NS SECOND_NS
+#define DWELL_NS_MAX (40 * MS_NS)
 
 struct burst {
     struct sim_cluster *cluster;
@@ -80,7 +80,7 @@ flicker_main(void *arg)
     struct sim_cluster *cluster = arg;
     uint32_t number = 0;
     /* Bursts cost much work, so only some seeds have many. */
-    uint64_t gap_ns_max = transactions_below(3) == 0 ? 200 * SIM_MS : 10 * SIM_SECOND;
+    uint64_t gap_ns_max = transactions_below(3) == 0 ? 200 * MS_NS : 10 * SECOND_NS;
     while (skein_sleep(skein_deadline_in(skein_random() % gap_ns_max)) == 0 && cluster->faults_on) {
         struct burst burst = {cluster};
         /* Before every node has transactions, such a read is not atomic. */

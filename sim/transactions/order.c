@@ -17,7 +17,7 @@
 #define LENGTH_MAX 10u
 #define KEY_BYTES 24
 #define BURST_COUNT_MAX 4u
-#define GAP_NS_MAX (1000 * SIM_MS)
+#define GAP_NS_MAX (1000 * MS_NS)
 #define TOTAL_ORDER_EVERY 8u /* seeds */
 
 enum kind { DATA, JOB, SCRIPT, MULTI, MSET, MESSAGE };
@@ -122,7 +122,7 @@ static void
 reader_main(void *arg)
 {
     struct order_pipeline *pipeline = arg;
-    while (!pipeline->is_answered && skein_sleep(skein_deadline_in(SIM_MS)) == 0) {
+    while (!pipeline->is_answered && skein_sleep(skein_deadline_in(MS_NS)) == 0) {
         for (uint32_t i = pipeline->count; i-- > 0;) {
             if (pipeline->found >> i & 1 || pipeline->steps[i].kind == MESSAGE)
                 continue;
@@ -198,7 +198,7 @@ receive_step(struct kv_client *writer, struct step *step, uint64_t deadline_ns)
 static void
 write_all(struct order_pipeline *pipeline, struct kv_client *writer)
 {
-    uint64_t deadline_ns = skein_deadline_in(SIM_SECOND);
+    uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
     for (uint32_t i = 0; i < pipeline->count; i++)
         send_step(writer, &pipeline->steps[i]);
     for (uint32_t i = 0; i < pipeline->count; i++)

@@ -17,7 +17,7 @@
 #define LENGTH_MAX 1200u /* more than a turn holds before its window has grown */
 #define DEEP_ONE_IN 16u
 #define PADDING_BYTES 6000u
-#define GAP_NS_MAX (4000 * SIM_MS)
+#define GAP_NS_MAX (4000 * MS_NS)
 #define OTHER_DB "11"
 #define SCRIPT_ERROR "pipe-failure"
 #define MISTAKE_ERROR "not an integer"
@@ -134,7 +134,7 @@ receive(struct pipeline *pipeline)
 {
     kv_reply_deinit(&pipeline->reply);
     return kv_client_receive(pipeline->client, &pipeline->reply,
-                             skein_deadline_in(3 * SIM_SECOND)) == 0;
+                             skein_deadline_in(3 * SECOND_NS)) == 0;
 }
 
 static bool
@@ -345,7 +345,7 @@ check_messages(struct pipeline *pipeline)
     int64_t last = -1;
     for (;;) {
         kv_reply_deinit(reply);
-        if (kv_client_receive(pipeline->subscriber, reply, skein_deadline_in(50 * SIM_MS)) < 0)
+        if (kv_client_receive(pipeline->subscriber, reply, skein_deadline_in(50 * MS_NS)) < 0)
             return;
         if (reply->element_count != 3 || !begins_with(reply->elements, "message"))
             continue;
@@ -388,7 +388,7 @@ run_pipeline(struct pipeline *pipeline)
             unit->keys[0] += KEY_COUNT;
         send_unit(pipeline, place);
     }
-    if (kv_client_flush(pipeline->client, skein_deadline_in(3 * SIM_SECOND)) < 0)
+    if (kv_client_flush(pipeline->client, skein_deadline_in(3 * SECOND_NS)) < 0)
         return;
     while (pipeline->place < pipeline->count && pipeline->cluster->faults_on && receive(pipeline) &&
            check_unit(pipeline))

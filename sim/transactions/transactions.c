@@ -11,7 +11,7 @@
 
 #define BURST_COUNT_MAX 3
 #define FLUSH_TURN_COUNT 12
-#define FOCUS_NS (500 * SIM_MS)
+#define FOCUS_NS (500 * MS_NS)
 
 static uint32_t
 key_space_count(const struct sim_plan *plan)
@@ -184,7 +184,7 @@ transactions_connect(const struct sim_cluster *cluster, uint32_t node)
     if (node == 0)
         node = 1 + transactions_below(cluster->plan.node_count);
     struct skein_addr addr = sim_group_addr(cluster, node, 0);
-    return kv_client_connect(&client, &addr, skein_deadline_in(100 * SIM_MS)) == 0 ? client : NULL;
+    return kv_client_connect(&client, &addr, skein_deadline_in(100 * MS_NS)) == 0 ? client : NULL;
 }
 
 int64_t
@@ -194,7 +194,7 @@ transactions_ask(struct kv_client *client, const char *const *words)
     uint32_t count = 0;
     while (words[count])
         count++;
-    int rc = kv_client_call(client, &reply, skein_deadline_in(SIM_SECOND), count, words);
+    int rc = kv_client_call(client, &reply, skein_deadline_in(SECOND_NS), count, words);
     int64_t value = rc == 0 && reply.type == KV_REPLY_INTEGER ? reply.integer : -1;
     kv_reply_deinit(&reply);
     return value;
@@ -229,7 +229,7 @@ transactions_await_flush(struct sim_client *client)
     cluster->transactions->flusher_count++;
     while (!sim_workload_done(cluster) || sim_operator_doing(cluster) ||
            !sim_commands_done(cluster))
-        if (skein_sleep(skein_deadline_in(20 * SIM_MS)) < 0)
+        if (skein_sleep(skein_deadline_in(20 * MS_NS)) < 0)
             break;
     cluster->transactions->wide.flushes_all = true;
     return true;

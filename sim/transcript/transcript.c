@@ -9,9 +9,9 @@
 
 #include "skein/fiber.h"
 
-#define WITHIN_NS (20 * SIM_MS)
-#define RETRY_NS (50 * SIM_MS)
-#define UNTIL_NS (40 * SIM_SECOND)
+#define WITHIN_NS (20 * MS_NS)
+#define RETRY_NS (50 * MS_NS)
+#define UNTIL_NS (40 * SECOND_NS)
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyz0123456789_"
 #define SHOWN_BYTES 400
 #define ARROW " => "
@@ -191,13 +191,13 @@ let(struct transcript *transcript, const struct transcript_words *words)
 static void
 pause_for(struct transcript *transcript, const struct transcript_words *words)
 {
-    (void)!skein_sleep(skein_deadline_in(transcript_number(transcript, words, 1, 600000) * SIM_MS));
+    (void)!skein_sleep(skein_deadline_in(transcript_number(transcript, words, 1, 600000) * MS_NS));
 }
 
 static void
 within(struct transcript *transcript, const struct transcript_words *words)
 {
-    transcript->within_ns = transcript_number(transcript, words, 1, 600000) * SIM_MS;
+    transcript->within_ns = transcript_number(transcript, words, 1, 600000) * MS_NS;
 }
 
 static const struct transcript_verb plain_verbs[] = {
@@ -298,7 +298,7 @@ run_once(struct transcript *transcript, const struct statement *statement, bool 
     const char *reply = (const char *)transcript->reply.data + transcript->body_at;
     if (transcript->output)
         fprintf(transcript->output, "%u (%" PRIu64 " ms) %.*s" ARROW "%s\n", transcript->line,
-                (uint64_t)((transcript->world->now_ns - begun_ns) / SIM_MS),
+                (uint64_t)((transcript->world->now_ns - begun_ns) / MS_NS),
                 (int)(statement->words.end - statement->words.at), statement->words.at, reply);
     if (misfit.at)
         transcript_fail(transcript, "expected %.*s, but got %.*s", (int)(misfit.end - misfit.at),
@@ -340,7 +340,7 @@ run_statement(struct transcript *transcript, struct statement statement)
     for (unsigned long i = 1; i <= count && goes_on(transcript); i++) {
         transcript_set(transcript, "i", number, (size_t)snprintf(number, sizeof number, "%lu", i));
         if (pause_ms > 0)
-            (void)!skein_sleep(skein_deadline_in(pause_ms * SIM_MS));
+            (void)!skein_sleep(skein_deadline_in(pause_ms * MS_NS));
         run_once(transcript, &statement, retries);
     }
 }

@@ -73,7 +73,7 @@ static void
 freeze(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_host_pause(host_of(transcript, words, 1),
-                   transcript_number(transcript, words, 2, 600000) * SIM_MS);
+                   transcript_number(transcript, words, 2, 600000) * MS_NS);
 }
 
 /* Every message takes so long from now on, so that a reply's time counts its round trips. */
@@ -82,7 +82,7 @@ set_distance(struct transcript *transcript, const struct transcript_words *words
 {
     struct sim_net_options *net = sim_net_options(transcript->world->net);
     net->latency_ns_min = net->latency_ns_max =
-        transcript_number(transcript, words, 1, 1000) * SIM_MS;
+        transcript_number(transcript, words, 1, 1000) * MS_NS;
 }
 
 static void
@@ -96,7 +96,7 @@ static void
 move_clock(struct transcript *transcript, const struct transcript_words *words)
 {
     host_of(transcript, words, 1)->wall_offset_ns +=
-        strtoll(words->at[2], NULL, 10) * (int64_t)SIM_MS;
+        strtoll(words->at[2], NULL, 10) * (int64_t)MS_NS;
 }
 
 static void
@@ -110,7 +110,7 @@ static void
 lag_syncs(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_disk_faults(host_of(transcript, words, 1)->disk)->sync_delay_ns =
-        transcript_number(transcript, words, 2, 5000) * SIM_MS;
+        transcript_number(transcript, words, 2, 5000) * MS_NS;
 }
 
 static void
@@ -272,7 +272,7 @@ show_usage(struct transcript *transcript, const struct transcript_words *words)
     transcript_print(transcript,
                      "ms=%" PRIu64 " turns=%" PRIu64 " sent=%" PRIu64 " writes=%" PRIu64
                      " syncs=%" PRIu64 " memory=%zu",
-                     (uint64_t)((host->world->now_ns - last->now_ns) / SIM_MS),
+                     (uint64_t)((host->world->now_ns - last->now_ns) / MS_NS),
                      host->turns - last->turns, host->sent_bytes - last->sent_bytes,
                      disk->writes - last->writes, disk->syncs - last->syncs,
                      host->arena ? arena_used_bytes(host->arena) : 0);

@@ -32,8 +32,8 @@ static void
 restart_later(struct user_node *node)
 {
     struct sim_world *world = &node->sim->world;
-    uint64_t delay_ns = sim_chance(world, 700) ? sim_draw(world, 1, 200) * SIM_MS
-                                               : sim_draw(world, 200, 5000) * SIM_MS;
+    uint64_t delay_ns = sim_chance(world, 700) ? sim_draw(world, 1, 200) * MS_NS
+                                               : sim_draw(world, 200, 5000) * MS_NS;
     sim_event_at(world, &node->restart_event, world->now_ns + delay_ns);
 }
 
@@ -142,7 +142,7 @@ open_world(struct skein_sim *sim)
     sim_world_open(world, options->seed, options->trace);
     world->owner = sim;
     user_diagnostics_open(sim);
-    world->event_count_max = EVENTS_PER_SECOND_MAX * (options->time_ns_max / SIM_SECOND + 1);
+    world->event_count_max = EVENTS_PER_SECOND_MAX * (options->time_ns_max / SECOND_NS + 1);
     struct sim_net_options *net = sim_net_options(world->net);
     net->latency_ns_max = options->latency_ns_max;
     net->latency_ns_min = options->latency_ns_max / 10;
@@ -294,12 +294,12 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
     if (sim.options.faults_ns == 0)
         sim.options.faults_ns = USER_FAULTS_NS;
     if (sim.options.fault_gap_ns_max == 0)
-        sim.options.fault_gap_ns_max = SIM_SECOND;
+        sim.options.fault_gap_ns_max = SECOND_NS;
     if (sim.options.latency_ns_max == 0)
-        sim.options.latency_ns_max = 2 * SIM_MS;
+        sim.options.latency_ns_max = 2 * MS_NS;
     if (sim.options.time_ns_max == 0)
-        sim.options.time_ns_max = sim.options.faults_ns < SKEIN_SIM_TIME_NS_MAX - 600 * SIM_SECOND
-                                      ? sim.options.faults_ns + 600 * SIM_SECOND
+        sim.options.time_ns_max = sim.options.faults_ns < SKEIN_SIM_TIME_NS_MAX - 600 * SECOND_NS
+                                      ? sim.options.faults_ns + 600 * SECOND_NS
                                       : SKEIN_SIM_TIME_NS_MAX;
     if (is_refused(&sim.options, out_result->why))
         return -SKEIN_EINVALID;
@@ -316,7 +316,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
         snprintf(sim.result.why, sizeof(sim.result.why),
                  within ? "the workload has not ended after %llu simulated seconds"
                         : "something goes round in circles after %llu simulated seconds",
-                 (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SIM_SECOND);
+                 (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SECOND_NS);
     }
     explain_exits(&sim);
     explain_loopback(&sim);

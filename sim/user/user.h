@@ -7,7 +7,7 @@
 
 /* The inside of skein/sim.h: user.c has the machines and the phases, user_faults.c the trouble. */
 
-#define USER_FAULTS_NS (30 * SIM_SECOND) /* unless the options say otherwise */
+#define USER_FAULTS_NS (30 * SECOND_NS) /* unless the options say otherwise */
 
 struct user_node {
     struct skein_sim *sim;

@@ -6,7 +6,7 @@
 #include "sim/user/user.h"
 
 #define WEIGHT_USUAL 10
-#define LATE_NS_MAX (100 * SIM_MS)
+#define LATE_NS_MAX (100 * MS_NS)
 
 static struct user_node *
 draw_node(struct skein_sim *sim)
@@ -90,7 +90,7 @@ trouble_net(struct skein_sim *sim, enum skein_sim_fault fault)
         return;
     }
     net->tail_per_mille = (uint32_t)sim_draw(world, 1, 300);
-    net->tail_ns_max = sim_draw(world, 1, 1000) * SIM_MS;
+    net->tail_ns_max = sim_draw(world, 1, 1000) * MS_NS;
     net->duplicate_per_mille = (uint32_t)sim_draw(world, 0, 100);
 }
 
@@ -130,7 +130,7 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
         lose_power(sim, fault, node);
         return;
     case SKEIN_SIM_PAUSE:
-        sim_host_pause(node->host, sim_draw(world, 10, 4000) * SIM_MS);
+        sim_host_pause(node->host, sim_draw(world, 10, 4000) * MS_NS);
         return;
     case SKEIN_SIM_PARTITION:
         split(sim);
@@ -155,7 +155,7 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
         return;
     case SKEIN_SIM_CLOCK:
         node->host->wall_offset_ns =
-            (int64_t)sim_draw(world, 0, 20 * SIM_SECOND) - (int64_t)(10 * SIM_SECOND);
+            (int64_t)sim_draw(world, 0, 20 * SECOND_NS) - (int64_t)(10 * SECOND_NS);
         return;
     case SKEIN_SIM_FAULTS_ALL:
         break;

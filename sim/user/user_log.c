@@ -7,7 +7,7 @@
 #include "sim/user/user.h"
 
 /* Real time. It is longer than the runtime's threshold, because simulations run side by side. */
-#define STALL_NS (100 * SIM_MS)
+#define STALL_NS (100 * MS_NS)
 
 static void
 write_line(void *owner, const char *line, uint64_t line_bytes)
@@ -15,7 +15,7 @@ write_line(void *owner, const char *line, uint64_t line_bytes)
     struct sim_host *host = owner;
     struct sim_world *world = host->world;
     struct skein_sim *sim = world->owner;
-    uint64_t seconds = world->now_ns / SIM_SECOND, rest_ns = world->now_ns % SIM_SECOND;
+    uint64_t seconds = world->now_ns / SECOND_NS, rest_ns = world->now_ns % SECOND_NS;
     int bytes = (int)line_bytes - 1;
     /* Lines stay out of the hash, so that the level of logging does not change it. */
     if (world->trace.file && !watch_is_reporting(world->watch))

@@ -16,6 +16,7 @@
 #include <cmocka.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "skein/core.h"
 #include "skein/db.h"
 #include "skein/http_client.h"
@@ -28,8 +29,6 @@
 #ifdef HAVE_TLS
 #include "net/tls/context.h"
 #endif
-
-#define SECOND UINT64_C(1000000000)
 
 static char lines[16384];
 
@@ -68,7 +67,7 @@ noisy_node(struct skein_sim *sim, uint32_t number, void *arg)
 static int
 wait_a_second(struct skein_sim *sim, void *arg)
 {
-    return skein_sleep(skein_deadline_in(SECOND));
+    return skein_sleep(skein_deadline_in(SECOND_NS));
 }
 
 static void
@@ -206,7 +205,7 @@ serve_https(const struct skein_tls_options *tls)
     options.tls = tls;
     skein_assert(skein_http_server_start(&server, &options, NULL) == 0);
     /* It stops before the run ends, because a crash would leak what GnuTLS allocated. */
-    skein_assert(skein_sleep(skein_deadline_in(3 * SECOND)) == 0);
+    skein_assert(skein_sleep(skein_deadline_in(3 * SECOND_NS)) == 0);
     skein_http_server_stop(server, SKEIN_NEVER);
     return skein_sleep(SKEIN_NEVER);
 }
@@ -231,7 +230,7 @@ https_client(struct skein_sim *sim, void *arg)
     if (rc == 0)
         skein_http_close(x);
     skein_http_client_close(client);
-    return rc < 0 ? rc : skein_sleep(skein_deadline_in(20 * SECOND));
+    return rc < 0 ? rc : skein_sleep(skein_deadline_in(20 * SECOND_NS));
 }
 
 static void
@@ -293,7 +292,7 @@ dated_client(struct skein_sim *sim, void *arg)
     struct skein_endpoint endpoint;
     struct skein_stream *stream;
     struct skein_tls *tls;
-    skein_assert(skein_sleep(skein_deadline_in(2 * SECOND)) == 0);
+    skein_assert(skein_sleep(skein_deadline_in(2 * SECOND_NS)) == 0);
     skein_assert(skein_tls_open(&tls, &options, NULL) == 0);
     skein_assert(skein_net_parse("10.0.0.1:443", &endpoint, error.text) == 0);
     skein_assert(skein_stream_connect(&stream, &endpoint, NULL, SKEIN_NEVER) == 0);
@@ -301,7 +300,7 @@ dated_client(struct skein_sim *sim, void *arg)
                                                                                      : SKEIN_TLS_OK;
     skein_stream_close(stream);
     skein_tls_close(tls);
-    return skein_sleep(skein_deadline_in(20 * SECOND));
+    return skein_sleep(skein_deadline_in(20 * SECOND_NS));
 }
 
 static enum skein_tls_failure

@@ -269,7 +269,7 @@ size_of(void *owner, uint32_t which)
     const struct seed *seed = &((struct command *)owner)->smallest;
     uint64_t faults_ns = seed->options.faults_ns ? seed->options.faults_ns : USER_FAULTS_NS;
     if (which == LENGTH)
-        return (struct sim_size){1, faults_ns / SIM_MS / SHRINK_STEP_MS};
+        return (struct sim_size){1, faults_ns / MS_NS / SHRINK_STEP_MS};
     if (which == AIM)
         return (struct sim_size){0, seed->aims};
     return (struct sim_size){0, user_setting_is_on(&seed->options, which - FIRST_FAULT)};

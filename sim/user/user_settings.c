@@ -42,10 +42,10 @@ static const struct {
     size_t offset; /* in struct skein_sim_options */
     uint64_t unit_ns;
 } times[] = {
-    {"faults-ms", offsetof(struct skein_sim_options, faults_ns), SIM_MS},
-    {"fault-gap-ms", offsetof(struct skein_sim_options, fault_gap_ns_max), SIM_MS},
+    {"faults-ms", offsetof(struct skein_sim_options, faults_ns), MS_NS},
+    {"fault-gap-ms", offsetof(struct skein_sim_options, fault_gap_ns_max), MS_NS},
     {"latency-max-us", offsetof(struct skein_sim_options, latency_ns_max), 1000},
-    {"time-ms", offsetof(struct skein_sim_options, time_ns_max), SIM_MS},
+    {"time-ms", offsetof(struct skein_sim_options, time_ns_max), MS_NS},
 };
 
 _Static_assert(USER_SETTING_COUNT == SKEIN_SIM_FAULT_KINDS + BASE_COUNT_OF(rates),

@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -20,8 +21,6 @@
 #include "skein/memory.h"
 #include "skein/shard.h"
 #include "skein/sim.h"
-
-#define SECOND 1000000000ull
 
 static int
 idle_node(struct skein_sim *sim, uint32_t node, void *arg)
@@ -32,7 +31,7 @@ idle_node(struct skein_sim *sim, uint32_t node, void *arg)
 static int
 ending_node(struct skein_sim *sim, uint32_t node, void *arg)
 {
-    (void)skein_sleep(skein_deadline_in(SECOND));
+    (void)skein_sleep(skein_deadline_in(SECOND_NS));
     return 0;
 }
 
@@ -40,7 +39,7 @@ static int
 until_calm(struct skein_sim *sim, void *arg)
 {
     while (!skein_sim_calm(sim))
-        (void)skein_sleep(skein_deadline_in(SECOND));
+        (void)skein_sleep(skein_deadline_in(SECOND_NS));
     return 0;
 }
 
@@ -88,7 +87,7 @@ bad_options_are_refused(void **state)
         {"shard_count", {.node_count = 3, .shard_count = SKEIN_SIM_SHARDS_MAX + 1}},
         {"a weight", {.node_count = 3, .weights = {[5] = SKEIN_SIM_WEIGHT_MAX + 1}}},
         {"a rate", {.node_count = 3, .always.torn = 1001}},
-        {"time_ns_max", {.node_count = 3, .time_ns_max = SECOND}},
+        {"time_ns_max", {.node_count = 3, .time_ns_max = SECOND_NS}},
         /* These ran, and ended as stuck or in circles. */
         {"fault_gap_ns_max", {.node_count = 3, .fault_gap_ns_max = 1}},
         {"a time", {.node_count = 3, .fault_gap_ns_max = long_ns}},
@@ -128,10 +127,10 @@ verdicts_are_told_apart(void **state)
     assert_int_equal(skein_sim_run(&options, &result), 0);
     assert_int_equal(result.verdict, SKEIN_SIM_SAFETY);
     options = options_of(never);
-    options.time_ns_max = 40 * SECOND;
+    options.time_ns_max = 40 * SECOND_NS;
     assert_int_equal(skein_sim_run(&options, &result), 0);
     assert_int_equal(result.verdict, SKEIN_SIM_LIVENESS);
-    assert_true(result.simulated_ns == 40 * SECOND);
+    assert_true(result.simulated_ns == 40 * SECOND_NS);
 }
 
 static int
@@ -145,7 +144,7 @@ yielding_node(struct skein_sim *sim, uint32_t node, void *arg)
 static int
 a_fifth_of_a_second(struct skein_sim *sim, void *arg)
 {
-    return skein_sleep(skein_deadline_in(SECOND / 5));
+    return skein_sleep(skein_deadline_in(SECOND_NS / 5));
 }
 
 /* Its time goes on as if yielding took some: the run ends, instead of going on for hours. */
@@ -250,15 +249,16 @@ ask_shards(struct skein_sim *sim, void *arg)
     unsigned *served = arg;
     for (int calm_count = 0; calm_count < 100; calm_count += skein_sim_calm(sim)) {
         char text[2] = "??";
-        int handle = skein_socket_connect(&addr, skein_deadline_in(SECOND));
-        ssize_t n = handle < 0 ? 0 : skein_socket_recv(handle, text, 2, skein_deadline_in(SECOND));
+        int handle = skein_socket_connect(&addr, skein_deadline_in(SECOND_NS));
+        ssize_t n =
+            handle < 0 ? 0 : skein_socket_recv(handle, text, 2, skein_deadline_in(SECOND_NS));
         if (n == 2 && text[1] != '0' + 0 + 1 + 2)
             skein_sim_fail(sim, "the shards are %c together", text[1]);
         if (n == 2 && text[0] >= '0' && text[0] < '0' + SHARDS)
             served[text[0] - '0']++;
         if (handle >= 0)
             (void)skein_close(handle);
-        (void)skein_sleep(skein_deadline_in(SECOND / 10));
+        (void)skein_sleep(skein_deadline_in(SECOND_NS / 10));
     }
     return skein_shard_count() == 1 && skein_call(0, where, NULL, SKEIN_NEVER) == 0 ? 0 : 1;
 }
@@ -299,7 +299,7 @@ what_is_set_is_in_the_options(void **state)
     assert_int_equal(skein_sim_set(&options, "loss=off,fault-gap-ms=20", why), 0);
     assert_int_equal(options.always.loss, 0);
     assert_true((options.faults & SKEIN_SIM_LOSS) == 0);
-    assert_true(options.fault_gap_ns_max == SECOND / 50);
+    assert_true(options.fault_gap_ns_max == SECOND_NS / 50);
     static const char *const bad[] = {"flood=on",      "crash",        "crash=1001",
                                       "crash=5%",      "late=101%",    "late=7",
                                       "faults-ms=0",   "faults-ms=on", "memory=0.1%,torn=x",
@@ -393,7 +393,7 @@ looking_node(struct skein_sim *sim, uint32_t node, void *arg)
         seen->no_memory |= rc == -ENOMEM;
         if (rc == 0)
             skein_budget_free(&budget, object);
-        if (skein_sleep(skein_deadline_in(SECOND / 100)) < 0)
+        if (skein_sleep(skein_deadline_in(SECOND_NS / 100)) < 0)
             break;
     }
     skein_budget_deinit(&budget);
@@ -442,9 +442,9 @@ static int
 visit_marks(struct skein_sim *sim, void *arg)
 {
     SKEIN_SOMETIMES("test.always");
-    while (!skein_sim_calm(sim) && skein_sleep(skein_deadline_in(SECOND / 10)) == 0)
+    while (!skein_sim_calm(sim) && skein_sleep(skein_deadline_in(SECOND_NS / 10)) == 0)
         *(int *)arg += SKEIN_BUGGIFY("test.point");
-    for (int i = 0; i < 100 && skein_sleep(skein_deadline_in(SECOND / 10)) == 0; i++)
+    for (int i = 0; i < 100 && skein_sleep(skein_deadline_in(SECOND_NS / 10)) == 0; i++)
         if (SKEIN_BUGGIFY("test.point"))
             SKEIN_SOMETIMES("test.fired_when_calm");
     return 0;

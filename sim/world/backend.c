@@ -136,7 +136,7 @@ submit(struct backend *backend, struct backend_op *op)
     op->scratch[0] = (uint64_t)(uintptr_t)sop;
     list_push_back(&sim->host->backend.ops, &sop->link);
     if (op->kind == BACKEND_WORK)
-        sim_event_at(world, &sop->event, world->now_ns + sim_draw(world, 5000, 2 * SIM_MS));
+        sim_event_at(world, &sop->event, world->now_ns + sim_draw(world, 5000, 2 * MS_NS));
     else if (sim_is_file_op(op->kind))
         submit_file(world, sop);
     else

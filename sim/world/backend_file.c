@@ -9,7 +9,7 @@
 
 #define DIRECT_ALIGN 4096u
 /* Healing a slow disk does not speed up an operation that has begun. */
-#define LATENCY_NS_MAX (5 * SIM_SECOND)
+#define LATENCY_NS_MAX (5 * SECOND_NS)
 
 bool
 sim_is_file_op(enum backend_op_kind kind)
@@ -41,7 +41,7 @@ copy_ns(struct sim_op *sop)
     if (op->kind == BACKEND_READ && sim_disk_stat(host->disk, path, &stat) == 0 &&
         op->offset + bytes > stat.size_bytes)
         bytes = amount_less(stat.size_bytes, op->offset);
-    faults->copy_busy_until_ns += bytes * SIM_SECOND / faults->copy_bytes_per_second;
+    faults->copy_busy_until_ns += bytes * SECOND_NS / faults->copy_bytes_per_second;
     return faults->copy_busy_until_ns - host->world->now_ns;
 }
 
@@ -55,13 +55,13 @@ sim_file_latency_ns(struct sim_op *sop)
     uint64_t latency_ns = durable ? sim_draw(world, 80000, 400000) : sim_draw(world, 5000, 60000);
     bool is_steady = sop->host->disk && sim_disk_faults(sop->host->disk)->is_steady;
     if (!is_steady && sim_chance(world, 10))
-        latency_ns += sim_draw(world, 0, 20 * SIM_MS);
+        latency_ns += sim_draw(world, 0, 20 * MS_NS);
     if (op->kind == BACKEND_SYNC && sop->host->disk)
         sop->stamp = sim_disk_stamp(sop->host->disk);
     if (sop->host->disk) {
         const struct sim_disk_faults *faults = sim_disk_faults(sop->host->disk);
         if (faults->is_hung)
-            return 3600 * SIM_SECOND;
+            return 3600 * SECOND_NS;
         latency_ns *= faults->slow_factor;
         latency_ns += durable ? faults->sync_delay_ns : 0;
         latency_ns += faults->delay ? faults->delay(faults->owner, op) : 0;

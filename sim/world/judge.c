@@ -7,13 +7,13 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "sim/world/raft_judge.h"
 
 #define FIRST_SLOT_COUNT 4096u
 /* The judge forgets nothing, so it ends its work in a run that is too long for its memory. */
 #define USED_COUNT_MAX (1u << 21)
 #define LISTENERS_MAX 32u
-#define MS_NS UINT64_C(1000000)
 
 /* What is known of a request, a reply, a command or a transaction. */
 struct judge_slot {

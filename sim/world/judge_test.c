@@ -7,9 +7,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "sim/world/judge.h"
-
-#define MS UINT64_C(1000000)
 
 static struct sim_judge judge;
 static uint64_t now_ns;
@@ -32,7 +31,7 @@ are_faults_on(void *owner)
 static void
 emit(enum audit_kind kind)
 {
-    now_ns += MS;
+    now_ns += MS_NS;
     event.kind = kind;
     (void)audit_hook(&event);
 }
@@ -62,13 +61,13 @@ static int
 start(void **state)
 {
     judge = (struct sim_judge){NULL, &now_ns, on_violation, are_faults_on};
-    now_ns = 10000 * MS;
+    now_ns = 10000 * MS_NS;
     sim_judge_start(&judge, 1);
     event = (struct audit_event){
-        .replica = {7, 5, 2, 100, 2, 500 * MS, .node = 1, .voter_count = 3, .leads = true},
+        .replica = {7, 5, 2, 100, 2, 500 * MS_NS, .node = 1, .voter_count = 3, .leads = true},
         .request = {&event, AUDIT_CONFIRMED, .command = 11, .reply = 12, .is_original = true}};
     emit(AUDIT_APPLY);
-    now_ns += 1000 * MS;
+    now_ns += 1000 * MS_NS;
     return 0;
 }
 
@@ -91,9 +90,9 @@ a_read_is_older_than_its_level(void **state)
     event.request.promise = AUDIT_UNCONFIRMED;
     expect(AUDIT_ANSWER, "rightful leader");
     event.request.promise = AUDIT_BOUNDED;
-    event.request.stale_ns = 1100 * MS;
+    event.request.stale_ns = 1100 * MS_NS;
     expect(AUDIT_ANSWER, "");
-    event.request.stale_ns = 900 * MS;
+    event.request.stale_ns = 900 * MS_NS;
     expect(AUDIT_ANSWER, "a stale read");
 }
 
@@ -119,7 +118,7 @@ a_read_ignores_what_guards_it(void **state)
 {
     event.request.promise = AUDIT_LEASED;
     hear_leader();
-    now_ns += 400 * MS;
+    now_ns += 400 * MS_NS;
     emit(AUDIT_BEGIN);
     expect(AUDIT_ANSWER, "");
     event.request.is_blocked = true;
@@ -127,7 +126,7 @@ a_read_ignores_what_guards_it(void **state)
     event.replica.generation = 1;
     expect(AUDIT_ANSWER, "generation");
     event.replica.generation = event.request.is_blocked = 0;
-    now_ns += 200 * MS;
+    now_ns += 200 * MS_NS;
     emit(AUDIT_BEGIN);
     expect(AUDIT_ANSWER, "only 0 followers");
 }

@@ -10,8 +10,8 @@
 
 #define REPORT_COLUMNS 100
 /* A target is struck about once in this time, however often it is reached. */
-#define STRIKE_PERIOD_NS (2 * SIM_SECOND)
-#define STRIKE_REST_NS_MAX (300 * SIM_MS)
+#define STRIKE_PERIOD_NS (2 * SECOND_NS)
+#define STRIKE_REST_NS_MAX (300 * MS_NS)
 #define LOAD_AREA "load."
 
 uint32_t
@@ -124,8 +124,8 @@ draw_point(const struct sim_points *points, struct sim_point *point, const char 
     point->is_drawn = true;
     point->is_armed = prng_chance(&area, points->armed_per_mille, 1000) && prng_chance(&own, 2, 3);
     point->per_mille = (uint32_t)prng_range(&own, 300, 900);
-    point->rest_ns_max = rests_ms[prng_below(&own, BASE_COUNT_OF(rests_ms))] * SIM_MS;
-    point->pause_ns_max = pauses_ms[prng_below(&own, BASE_COUNT_OF(pauses_ms))] * SIM_MS;
+    point->rest_ns_max = rests_ms[prng_below(&own, BASE_COUNT_OF(rests_ms))] * MS_NS;
+    point->pause_ns_max = pauses_ms[prng_below(&own, BASE_COUNT_OF(pauses_ms))] * MS_NS;
     point->is_loaded = prng_chance(&own, points->loaded_per_mille, 1000) && stands_for_load(name);
     point->is_target = prng_chance(&own, points->strike_per_mille, 1000);
     point->is_armed &= strncmp(name, LOAD_AREA, strlen(LOAD_AREA)) != 0;
@@ -171,7 +171,7 @@ sim_mark_strikes(struct sim_points *points, struct sim_world *world, uint32_t nu
 void
 sim_mark_strike_at(struct sim_world *world, struct sim_event *event)
 {
-    static const uint64_t delays_ns_max[] = {0, SIM_MS / 2, 3 * SIM_MS, 15 * SIM_MS};
+    static const uint64_t delays_ns_max[] = {0, MS_NS / 2, 3 * MS_NS, 15 * MS_NS};
     uint64_t delay_ns_max = delays_ns_max[sim_draw(world, 0, BASE_COUNT_OF(delays_ns_max) - 1)];
     struct mem_arena *previous = mem_arena_set_current(NULL);
     sim_event_at(world, event, world->now_ns + sim_draw(world, 0, delay_ns_max));

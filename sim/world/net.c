@@ -32,7 +32,7 @@ sim_net_open(struct sim_world *world)
     net->options = (struct sim_net_options){.latency_ns_min = 50000,
                                             .latency_ns_max = 500000,
                                             .tail_per_mille = 5,
-                                            .tail_ns_max = 50 * SIM_MS,
+                                            .tail_ns_max = 50 * MS_NS,
                                             .piece_bytes_max = 65536,
                                             .window_bytes = 256 << 10,
                                             .loss_per_mille = 10,
@@ -360,7 +360,7 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     }
     if (sim_net_blocked(net, client->number, server->number) ||
         sim_net_blocked(net, server->number, client->number)) {
-        connect_again(sop, SIM_SECOND);
+        connect_again(sop, SECOND_NS);
         return;
     }
     uint64_t back_ns = sim_net_latency_ns(net, server->number, client->number);

@@ -7,7 +7,7 @@
 
 #define DATAGRAM_BYTES_MAX 65507
 /* A Unix socket that is full is looked at again. */
-#define FULL_RETRY_NS (1 * SIM_MS)
+#define FULL_RETRY_NS (1 * MS_NS)
 
 struct sim_packet {
     struct skein_list link; /* net->packets; then a socket's rx */

@@ -9,8 +9,8 @@
 
 #define CALL_NS 2000 /* a socket call that need not wait */
 #define LOOPBACK_NS 10000
-#define RETRY_NS (200 * SIM_MS)
-#define RESET_AFTER_NS (6 * SIM_SECOND)
+#define RETRY_NS (200 * MS_NS)
+#define RESET_AFTER_NS (6 * SECOND_NS)
 #define BACKLOG_MAX 128
 
 enum segment_kind { SEGMENT_DATA, SEGMENT_END, SEGMENT_RESET };

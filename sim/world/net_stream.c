@@ -85,7 +85,7 @@ static void
 discover_later(struct sim_end *end)
 {
     struct sim_world *world = end->conn->net->world;
-    uint64_t idle_ns = (uint64_t)end->options.values[SKEIN_SOCKET_KEEPALIVE_IDLE_S] * SIM_SECOND;
+    uint64_t idle_ns = (uint64_t)end->options.values[SKEIN_SOCKET_KEEPALIVE_IDLE_S] * SECOND_NS;
     if (end->send_op)
         probe(end);
     else if (end->options.values[SKEIN_SOCKET_KEEPALIVE])

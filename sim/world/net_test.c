@@ -57,7 +57,7 @@ client_main(void *arg)
     static uint8_t data[BULK_BYTES];
     for (size_t i = 0; i < sizeof(data); i++)
         data[i] = (uint8_t)(i + 1);
-    fixture->connect_rc = skein_socket_connect(&addr, skein_deadline_in(3 * SIM_SECOND));
+    fixture->connect_rc = skein_socket_connect(&addr, skein_deadline_in(3 * SECOND_NS));
     int rc = fixture->connect_rc;
     if (rc >= 0)
         rc = skein_socket_send(fixture->connect_rc, data, sizeof(data), SKEIN_NEVER);
@@ -90,7 +90,7 @@ nobody_listens(void **state)
     struct fixture fixture;
     open_fixture(&fixture, 1);
     sim_host_start(fixture.client);
-    run_for(&fixture, SIM_SECOND);
+    run_for(&fixture, SECOND_NS);
     assert_int_equal(fixture.connect_rc, -ECONNREFUSED);
     sim_world_close(&fixture.world);
 }
@@ -101,10 +101,10 @@ no_way_to_connect(void **state)
     struct fixture fixture;
     open_fixture(&fixture, 1);
     sim_host_start(fixture.server);
-    run_for(&fixture, SIM_SECOND);
+    run_for(&fixture, SECOND_NS);
     sim_net_block(fixture.world.net, 1, 2, true); /* only the way back */
     sim_host_start(fixture.client);
-    run_for(&fixture, 10 * SIM_SECOND);
+    run_for(&fixture, 10 * SECOND_NS);
     assert_int_equal(fixture.connect_rc, -SKEIN_ETIMEDOUT);
     sim_world_close(&fixture.world);
 }
@@ -115,14 +115,14 @@ bulk_arrives(uint64_t seed, bool pause)
     struct fixture fixture;
     open_fixture(&fixture, seed);
     sim_host_start(fixture.server);
-    run_for(&fixture, SIM_SECOND);
+    run_for(&fixture, SECOND_NS);
     sim_host_start(fixture.client);
     if (pause) {
-        run_for(&fixture, 2 * SIM_MS);
-        sim_host_pause(fixture.server, 3 * SIM_SECOND);
-        sim_host_pause(fixture.client, SIM_SECOND);
+        run_for(&fixture, 2 * MS_NS);
+        sim_host_pause(fixture.server, 3 * SECOND_NS);
+        sim_host_pause(fixture.client, SECOND_NS);
     }
-    run_for(&fixture, 10 * SIM_SECOND);
+    run_for(&fixture, 10 * SECOND_NS);
     assert_int_equal(fixture.recv_rc, 0);
     assert_int_equal(fixture.received_bytes, BULK_BYTES);
     assert_true(fixture.order_ok);
@@ -145,17 +145,17 @@ a_partition_stalls_and_then_breaks(void **state)
     struct fixture fixture;
     open_fixture(&fixture, 3);
     sim_host_start(fixture.server);
-    run_for(&fixture, SIM_SECOND);
+    run_for(&fixture, SECOND_NS);
     sim_net_options(fixture.world.net)->piece_bytes_max = 100;
     sim_host_start(fixture.client);
-    run_for(&fixture, 2 * SIM_MS);
+    run_for(&fixture, 2 * MS_NS);
     sim_net_block(fixture.world.net, 2, 1, true);
-    run_for(&fixture, SIM_SECOND);
+    run_for(&fixture, SECOND_NS);
     uint64_t before_bytes = fixture.received_bytes;
-    run_for(&fixture, 3 * SIM_SECOND);
+    run_for(&fixture, 3 * SECOND_NS);
     assert_int_equal(fixture.received_bytes, before_bytes);
     assert_true(before_bytes < BULK_BYTES);
-    run_for(&fixture, 20 * SIM_SECOND);
+    run_for(&fixture, 20 * SECOND_NS);
     assert_int_equal(fixture.recv_rc, 1); /* the receiver has sent nothing and cannot know */
     sim_world_close(&fixture.world);
 }
@@ -167,12 +167,12 @@ a_dead_process_resets_and_a_dead_machine_is_silent(void **state)
         struct fixture fixture;
         open_fixture(&fixture, 4);
         sim_host_start(fixture.server);
-        run_for(&fixture, SIM_SECOND);
+        run_for(&fixture, SECOND_NS);
         sim_net_options(fixture.world.net)->piece_bytes_max = 100;
         sim_host_start(fixture.client);
-        run_for(&fixture, 2 * SIM_MS);
+        run_for(&fixture, 2 * MS_NS);
         sim_host_crash(fixture.client, power_loss);
-        run_for(&fixture, 30 * SIM_SECOND);
+        run_for(&fixture, 30 * SECOND_NS);
         assert_true(fixture.order_ok);
         assert_true(fixture.received_bytes < BULK_BYTES);
         assert_true(power_loss ? fixture.recv_rc == 1 : fixture.recv_rc <= 0);

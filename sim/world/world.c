@@ -251,7 +251,7 @@ sim_host_start(struct sim_host *host)
     host->boot++;
     host->state = SIM_HOST_UP;
     host->paused_until_ns = 0;
-    host->mono_offset_ns = sim_draw(world, 0, 1000 * SIM_SECOND);
+    host->mono_offset_ns = sim_draw(world, 0, 1000 * SECOND_NS);
     host->arena = arena_init(host->region, SIM_ARENA_LIMIT_BYTES);
     sim_trace_event(&world->trace, host->number, "host.start", host->boot, 0, 0);
     struct sim_context context = sim_host_enter(host);

@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "base/units.h"
 #include "core/backend.h"
 #include "skein/shard.h"
 #include "obs/log.h"
@@ -37,10 +38,8 @@
 #define SIM_HOST_MAX 17     /* on simulated links: 15 nodes, the clients, one spare */
 #define SIM_MACHINE_MAX 255 /* on the simulated network */
 #define SIM_SHARD_MAX 4
-#define SIM_MS 1000000ull
-#define SIM_SECOND 1000000000ull
 /* Virtual time begins here, so that "before" can be expressed. */
-#define SIM_TIME_START SIM_SECOND
+#define SIM_TIME_START SECOND_NS
 /* 2026-01-01T00:00:00Z */
 #define SIM_WALL_START 1767225600000000000ull
 #define SIM_ARENA_LIMIT_BYTES ((size_t)768 << 20)

@@ -8,8 +8,9 @@
 #include <stddef.h>
 #include <cmocka.h>
 
+#include "base/units.h"
+
 #define MIB (UINT64_C(1) << 20)
-#define MS_NS UINT64_C(1000000)
 
 /* A sender that waits for each answer. **Returns** the share of the link that it uses, in percent.
  */

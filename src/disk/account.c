@@ -6,6 +6,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/housekeeping.h"
 #include "core/io/space.h"
 #include "core/process/headroom.h"
@@ -15,7 +16,6 @@
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define LOOK_NEAR_NS (10 * MS_NS)
 #define LOOK_NS (100 * MS_NS)
 #define LOOK_IDLE_NS (1000 * MS_NS)

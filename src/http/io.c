@@ -47,7 +47,7 @@ void
 http_linger(struct skein_stream *stream, bool wait)
 {
     const size_t waste_bytes = 16384;
-    uint64_t deadline_ns = skein_deadline_in(HTTP_SECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(SECOND_NS);
     if (skein_stream_shutdown(stream, deadline_ns) < 0 || !wait)
         return;
     char *waste = mem_alloc(waste_bytes);

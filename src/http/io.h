@@ -2,6 +2,7 @@
 #ifndef HTTP_IO_H
 #define HTTP_IO_H
 
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/stream.h"
 
@@ -43,7 +44,5 @@ http_min(uint64_t a, uint64_t b)
 /* http_age_deadline - when a connection that opens now reaches @age_ns, give or take a tenth, so
  * that connections which opened together do not end together. SKEIN_NEVER for an age of 0. */
 uint64_t http_age_deadline(uint64_t age_ns);
-
-#define HTTP_SECOND_NS UINT64_C(1000000000)
 
 #endif

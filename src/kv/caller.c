@@ -5,11 +5,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/units.h"
 #include "core/backoff.h"
 #include "db/redis/internal.h"
 #include "net/addr.h"
 
-#define MS_NS UINT64_C(1000000)
 #define CONNECT_NS (400 * MS_NS)
 /* A node that is silent for so long may be frozen, so another is tried. The time doubles once all
  * were tried, because then it is the command that takes long. */

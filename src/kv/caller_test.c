@@ -12,13 +12,13 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "kv/caller.h"
 #include "kv/command/command.h"
 #include "tests/support/server_fake.h"
 #include "resp/resp.h"
 #include "skein/error.h"
 
-#define MS_NS UINT64_C(1000000)
 #define OPENED "$16\r\n00000000000000aa\r\n"
 #define OPENED_AGAIN "$16\r\n00000000000000bb\r\n"
 #define EXPIRED "-NOSESSION gone\r\n"

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "cluster/partition/transport/router.h"
 #include "core/housekeeping.h"
 #include "kv/server/acl_cache.h"
@@ -26,8 +27,6 @@
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
-#define SECOND_NS UINT64_C(1000000000)
 #define MIB (UINT64_C(1) << 20)
 #define IDLE_EVICT_NS (200 * MS_NS)
 #define EVICT_NS (10 * MS_NS)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "config/origin.h"
 #include "config/rows.h"
 #include "core/process/limits.h"
@@ -14,7 +15,6 @@
 #include "kv/shortage.h"
 #include "net/addr.h"
 
-#define MS ((uint64_t)1000000)
 #define KIB ((uint64_t)1 << 10)
 #define MIB ((uint64_t)1 << 20)
 #define GIB ((uint64_t)1 << 30)
@@ -249,11 +249,11 @@ static const struct skein_option rows[] = {
     {"keepalive-ms", "MS", "60000",
      "Close a client connection whose host has not answered TCP keepalive probes or data for this "
      "long. Idle clients are not affected. 0 disables it.",
-     skein_option_number, FIELD(store.server.keepalive_ns), 0, 3600000, MS, .live = true},
+     skein_option_number, FIELD(store.server.keepalive_ns), 0, 3600000, MS_NS, .live = true},
     {"client-idle-seconds", "SECONDS", "0",
      "Close a client connection that has sent nothing for this long, unless it is subscribed or "
      "blocked. 0 disables it.",
-     skein_option_number, FIELD(store.server.idle_ns), 0, INT32_MAX, 1000 * MS, .live = true},
+     skein_option_number, FIELD(store.server.idle_ns), 0, INT32_MAX, 1000 * MS_NS, .live = true},
     {"query-bytes-max", "BYTES", "auto",
      "The most unparsed input of one client; a client that exceeds it is disconnected. auto has "
      "room for the largest key and value, which is about 62M, and is at least 32M.",
@@ -267,7 +267,7 @@ static const struct skein_option rows[] = {
     {"latency-monitor-ms", "MS", "0",
      "Record a sample for LATENCY if a command takes this long, measured as for SLOWLOG. 0 "
      "disables it.",
-     skein_option_number, FIELD(store.server.slowlog.latency_ns), 0, 3600000, MS, .live = true},
+     skein_option_number, FIELD(store.server.slowlog.latency_ns), 0, 3600000, MS_NS, .live = true},
 };
 
 /* ---- checks ---- */

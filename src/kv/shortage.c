@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/amount.h"
+#include "base/units.h"
 #include "core/housekeeping.h"
 #include "core/io/space.h"
 #include "disk/account.h"
@@ -16,7 +17,6 @@
 #include "skein/shard.h"
 
 #define MIB (UINT64_C(1) << 20)
-#define MS_NS UINT64_C(1000000)
 /* A follower sees writes only as they are applied, so it must look often when little room is left.
  */
 #define NEAR_BYTES ACCOUNT_NEAR_BYTES

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "disk/account.h"
 #include "kv/shortage.h"
 #include "skein/metrics.h"
@@ -17,7 +18,6 @@
 #include "tests/support/clock_world.h"
 
 #define MIB (UINT64_C(1) << 20)
-#define MS_NS UINT64_C(1000000)
 #define RESERVE_BYTES (20 * MIB)
 #define EXPECT(condition) CHECK(&check, condition)
 

@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "base/prng.h"
+#include "base/units.h"
 #include "core/owner.h"
 #include "msg/topic/topic.h"
 #include "msg/queue/buffer.h"
@@ -20,8 +21,6 @@
  *   recv.c <-- inbox <-- pattern/ <-- wire/ parses in place <-- peer/reader.c <----- stream
  */
 
-#define MSG_MS UINT64_C(1000000)
-#define MSG_SECOND (1000 * MSG_MS)
 #define MSG_ERROR_BYTES (2 * (size_t)SKEIN_MSG_WHY_BYTES)
 #define MSG_UNLIKELY(condition) __builtin_expect(!!(condition), 0)
 

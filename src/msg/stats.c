@@ -25,7 +25,7 @@ static void
 record(struct skein_histogram **histogram, uint8_t digits, const struct msg_latency_run *run)
 {
     struct skein_histogram_options options = {
-        .lowest = 128, .highest = 60 * MSG_SECOND, .digits = digits};
+        .lowest = 128, .highest = 60 * SECOND_NS, .digits = digits};
     if (*histogram || skein_histogram_open(histogram, &options) == 0)
         skein_histogram_record_n(*histogram, run->value_ns, run->count);
 }
@@ -58,7 +58,7 @@ msg_stats_sample(struct msg_peer *peer)
     uint64_t now_ns = skein_coarse_now_ns();
     if (now_ns < peer->sample_due_ns)
         return;
-    peer->sample_due_ns = now_ns + MSG_SECOND;
+    peer->sample_due_ns = now_ns + SECOND_NS;
     int handle = skein_stream_socket(peer->stream);
     int64_t rtt_us, retransmit_count;
     if (handle < 0 || skein_net_get(handle, SKEIN_SOCKET_RTT_US, &rtt_us) < 0 ||

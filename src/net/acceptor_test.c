@@ -23,7 +23,7 @@ static void
 release_late(void *arg)
 {
     struct late *late = arg;
-    CHECK(late->check, skein_sleep(skein_deadline_in(30 * NET_TEST_MS)) == 0);
+    CHECK(late->check, skein_sleep(skein_deadline_in(30 * MS_NS)) == 0);
     CHECK(late->check, skein_close(late->handle) == 0);
     skein_acceptor_release(late->acceptor);
 }
@@ -44,7 +44,7 @@ keeps_to_its_limit(void *arg)
     first = skein_acceptor_accept(&acceptor, &peer, net_test_soon());
     second = skein_acceptor_accept(&acceptor, NULL, net_test_soon());
     CHECK(arg, first >= 0 && second >= 0 && peer.port != 0);
-    uint64_t deadline_ns = skein_deadline_in(10 * NET_TEST_MS);
+    uint64_t deadline_ns = skein_deadline_in(10 * MS_NS);
     CHECK(arg, skein_acceptor_accept(&acceptor, NULL, deadline_ns) == -SKEIN_ETIMEDOUT);
     struct late late = {.check = arg, .acceptor = &acceptor, .handle = first};
     skein_scope_init(&scope);
@@ -106,7 +106,7 @@ static void
 raise_limit(void *arg)
 {
     struct late *late = arg;
-    CHECK(late->check, skein_sleep(skein_deadline_in(40 * NET_TEST_MS)) == 0);
+    CHECK(late->check, skein_sleep(skein_deadline_in(40 * MS_NS)) == 0);
     CHECK(late->check, setrlimit(RLIMIT_NOFILE, &late->limit) == 0);
 }
 
@@ -127,10 +127,10 @@ serves_on_after_a_shortage(void *arg)
     CHECK(arg, skein_net_connect(&at, NULL, net_test_soon()) == -EMFILE);
     CHECK(arg, skein_net_listen(&net_test_loopback, NULL) == -EMFILE);
     CHECK(arg, skein_datagram_open(&net_test_loopback, NULL, NULL) == -EMFILE);
-    CHECK(arg, skein_acceptor_accept(&acceptor, NULL, skein_deadline_in(NET_TEST_MS)) ==
-                   -SKEIN_ETIMEDOUT);
+    CHECK(arg,
+          skein_acceptor_accept(&acceptor, NULL, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     struct skein_deadline near;
-    skein_deadline_push(&near, skein_deadline_in(15 * NET_TEST_MS));
+    skein_deadline_push(&near, skein_deadline_in(15 * MS_NS));
     CHECK(arg, skein_acceptor_accept(&acceptor, NULL, SKEIN_NEVER) == -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&near);
     CHECK(arg, acceptor.pause_count <= 4);
@@ -277,7 +277,7 @@ connects_to_the_dead(void *arg)
     int listener = skein_net_listen(&net_test_loopback, &options);
     CHECK(arg, skein_net_local(listener, &at) == 0);
     while (filler_count < 8) {
-        int rc = skein_net_connect(&at, NULL, skein_deadline_in(100 * NET_TEST_MS));
+        int rc = skein_net_connect(&at, NULL, skein_deadline_in(100 * MS_NS));
         if (rc == -SKEIN_ETIMEDOUT)
             break;
         if (!CHECK(arg, rc >= 0))
@@ -287,7 +287,7 @@ connects_to_the_dead(void *arg)
     CHECK(arg, filler_count < 8);
     unsigned before_count = net_test_descriptor_count();
     struct crowd crowd = {
-        .check = arg, .at = &at, .timeout_ns = 10 * NET_TEST_MS, .expected = -SKEIN_ETIMEDOUT};
+        .check = arg, .at = &at, .timeout_ns = 10 * MS_NS, .expected = -SKEIN_ETIMEDOUT};
     connect_all(arg, &crowd);
     CHECK(arg, net_test_descriptor_count() == before_count);
     for (int i = 0; i < filler_count; i++)
@@ -300,7 +300,7 @@ connects_to_the_dead(void *arg)
     CHECK(arg, bind(bound, (const struct sockaddr *)&any_port, sizeof any_port) == 0);
     CHECK(arg, skein_net_local(bound, &at) == 0);
     crowd = (struct crowd){
-        .check = arg, .at = &at, .timeout_ns = 5000 * NET_TEST_MS, .expected = -ECONNREFUSED};
+        .check = arg, .at = &at, .timeout_ns = 5000 * MS_NS, .expected = -ECONNREFUSED};
     before_count = net_test_descriptor_count();
     connect_all(arg, &crowd);
     CHECK(arg, net_test_descriptor_count() == before_count);

@@ -28,7 +28,7 @@ open_dead_host(struct dead_host *host, struct check *check)
     host->listener = skein_net_listen(&host->at, &options);
     CHECK(check, host->listener >= 0 && skein_net_local(host->listener, &host->at) == 0);
     while (host->filler_count < 8 && rc >= 0) {
-        rc = skein_net_connect(&host->at, NULL, skein_deadline_in(100 * NET_TEST_MS));
+        rc = skein_net_connect(&host->at, NULL, skein_deadline_in(100 * MS_NS));
         if (rc >= 0)
             host->fillers[host->filler_count++] = rc;
     }

@@ -62,7 +62,7 @@ pools_are_counted(void *arg)
     struct skein_pool *pool;
     options.name = "shop";
     options.breaker.call_count_min = 4;
-    options.breaker.open_ns = options.breaker.open_ns_max = 3600000 * NET_TEST_MS;
+    options.breaker.open_ns = options.breaker.open_ns_max = 3600000 * MS_NS;
     options.retry.attempt_count_max = 1;
     CHECK(arg, !says("skein_pool_connections{"));
     CHECK(arg, skein_pool_open(&pool, &options) == 0);

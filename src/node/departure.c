@@ -2,13 +2,13 @@
 /* A message is u8 CONTROL_SIDE_SERVICE | u8 kind. Release 0.4.0 ignores it. */
 #include "node/departure.h"
 
+#include "base/units.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* How long the leader waits for a node to drain. A change that waits 5 s may be replaced. */
 #define DRAIN_NS (4 * SECOND_NS)
 /* Without a further notice for this long, the removal was given up. */

@@ -8,11 +8,10 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "node/node.h"
 #include "skein/timer.h"
 #include "tests/support/clock_world.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 struct fixture {
     struct node node; /* first */

@@ -7,6 +7,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/addr.h"
 #include "net/listen.h"
 #include "obs/log.h"
@@ -17,7 +18,6 @@
 #include "skein/group.h"
 
 #define BACKLOG 16
-#define SECOND_NS UINT64_C(1000000000)
 #define READ_NS (5 * SECOND_NS)
 #define SEND_NS (10 * SECOND_NS)
 #define STATUS_VALUES_MAX 16

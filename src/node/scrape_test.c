@@ -14,6 +14,7 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "base/wire.h"
 #include "tests/support/check.h"
 #include "core/backend.h"
@@ -23,7 +24,6 @@
 #include "skein/file.h"
 #include "tests/support/kernel_backend.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define GET "GET /metrics HTTP/1.1\r\n"
 
 struct fixture {

@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "net/addr.h"
 #include "replica/options.h"
 
-#define MS UINT64_C(1000000)
 #define FIELD(member) SKEIN_OPTION_FIELD(struct node_settings, member)
 
 static int
@@ -250,15 +250,15 @@ static const struct skein_option common_rows[] = {
      skein_option_switch, FIELD(allow_tls12)},
     {"command-timeout-ms", "MS", "5000",
      "How long a command waits for a leader and for its outcome.", skein_option_number,
-     FIELD(command_timeout_ns), 1, 3600000, MS, .live = true},
+     FIELD(command_timeout_ns), 1, 3600000, MS_NS, .live = true},
     {"shutdown-timeout-ms", "MS", "5000",
      "How long a graceful shutdown waits for commands in flight and for a new leader.",
-     skein_option_number, FIELD(shutdown_timeout_ns), 1, 3600000, MS, .live = true},
+     skein_option_number, FIELD(shutdown_timeout_ns), 1, 3600000, MS_NS, .live = true},
     REPLICA_OPTION_ROWS(struct node_settings, replica.),
     {"scrub-hours", "HOURS", "24",
      "Re-read and verify the log and the checkpoint once in this period, and repair corruption by "
      "writing a new checkpoint. 0 disables scrubbing.",
-     skein_option_number, FIELD(replica.scrub_period_ns), 0, 8760, 3600 * 1000 * MS,
+     skein_option_number, FIELD(replica.scrub_period_ns), 0, 8760, 3600 * 1000 * MS_NS,
      .notes = "Corruption is logged as an error and counted in the metrics."},
     {"verify-interval-ms", "MS", "86400000",
      "How often the replicas' data is compared. 0 means only on skein cluster verify.",

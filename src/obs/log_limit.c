@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stddef.h>
 
+#include "base/units.h"
 #include "obs/log.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* Places that are looked at for one event; when all are others' of this second it is not limited.
  */
 #define PROBES 4

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "base/wire.h"
 #include "obs/log.h"
 #include "raft/internal.h"
@@ -16,7 +17,6 @@
 #include "skein/shard.h"
 
 #define GROUPS 6u
-#define SECOND_NS UINT64_C(1000000000)
 
 static int
 execute(struct test_cluster *cluster, uint32_t node, uint32_t group, enum replica_kind kind,

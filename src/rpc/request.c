@@ -10,8 +10,8 @@
 #define URL_BYTES 1024
 /* Of a stream's messages, kept until the response begins. */
 #define REPLAY_BYTES_MAX ((size_t)256 << 10)
-#define READY_PAUSE_NS_MIN (HTTP_SECOND_NS / 50)
-#define READY_PAUSE_NS_MAX HTTP_SECOND_NS
+#define READY_PAUSE_NS_MIN (SECOND_NS / 50)
+#define READY_PAUSE_NS_MAX SECOND_NS
 
 static int
 add_headers(struct skein_rpc_call *call)

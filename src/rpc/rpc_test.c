@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <stdlib.h>
 #include <cmocka.h>
+
+#include "base/units.h"
 #ifdef HAVE_JANSSON
 #include <jansson.h>
 #endif
@@ -16,7 +18,6 @@
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define BYTES(literal)               \
     &(struct skein_rpc_bytes)        \
     {                                \

@@ -6,6 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "base/utf8.h"
 #include "http/text.h"
 #include "http/url.h"
@@ -13,9 +14,6 @@
 #include "skein/shard.h"
 #include "skein/version.h"
 #include "telemetry/otlp.h"
-
-#define MS_NS UINT64_C(1000000)
-#define DAY_MS 86400000u
 
 struct signal {
     const char *word; /* in the names of variables */

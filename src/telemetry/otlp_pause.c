@@ -3,10 +3,10 @@
 #include <time.h>
 
 #include "base/base64.h"
+#include "base/units.h"
 #include "http/text.h"
 #include "telemetry/otlp.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define PAUSE_S_MAX 3600
 
 /* "Sun, 06 Nov 1994 08:49:37 GMT" */

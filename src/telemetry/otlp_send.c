@@ -2,6 +2,7 @@
 /* One OTLP request over HTTP or gRPC, with the retries that the specification asks for. */
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "compress/flate.h"
 #include "core/backoff.h"
 #include "core/why.h"
@@ -11,7 +12,6 @@
 #include "skein/shard.h"
 #include "telemetry/otlp.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define BACKOFF_NS_MIN (SECOND_NS / 2)
 #define BACKOFF_NS_MAX (16 * SECOND_NS)
 #define RESPONSE_BYTES_MAX (64u << 10)

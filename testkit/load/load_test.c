@@ -3,13 +3,11 @@
  * shows a stall that a closed loop hides. tests/kit/ drives real servers. */
 #include <errno.h>
 
+#include "base/units.h"
 #include "skein/test/property.h"
 #include "testkit/load/load.h"
 #include "testkit/tests.h"
 #include "tests/support/clock_world.h"
-
-#define MS UINT64_C(1000000)
-#define SECOND (1000 * MS)
 
 /* Answers in 1 ms, except between two times, when it stalls or is down. */
 struct server {
@@ -45,7 +43,7 @@ server_call(void *connection, uint64_t deadline_ns, char out_why[WHY_BYTES])
     struct server *server = connection;
     if (server->down && is_troubled(server))
         return -ECONNRESET;
-    return skein_sleep((is_troubled(server) ? server->until_ns : skein_now_ns()) + MS);
+    return skein_sleep((is_troubled(server) ? server->until_ns : skein_now_ns()) + MS_NS);
 }
 
 static void
@@ -78,18 +76,18 @@ run(struct server *server)
 static void
 test_open_loop_shows_a_pause(void **state)
 {
-    struct server s = {.from_ns = 2 * SECOND,
-                       .until_ns = 3 * SECOND,
-                       .options = {5 * SECOND, .connection_count = 4, .rate = 200}};
+    struct server s = {.from_ns = 2 * SECOND_NS,
+                       .until_ns = 3 * SECOND_NS,
+                       .options = {5 * SECOND_NS, .connection_count = 4, .rate = 200}};
     assert_int_equal(run(&s), 0);
     assert_int_equal(s.result.total.ok_count, 1000);
-    assert_in_range(s.result.total.p50_ns, MS, MS + MS / 100);
-    assert_in_range(s.result.total.p90_ns, 500 * MS, 550 * MS);
-    assert_in_range(s.result.total.p99_ns, 950 * MS, 970 * MS);
+    assert_in_range(s.result.total.p50_ns, MS_NS, MS_NS + MS_NS / 100);
+    assert_in_range(s.result.total.p90_ns, 500 * MS_NS, 550 * MS_NS);
+    assert_in_range(s.result.total.p99_ns, 950 * MS_NS, 970 * MS_NS);
     s.options.rate = 0;
     assert_int_equal(run(&s), 0);
-    assert_in_range(s.result.total.p999_ns, MS, MS + MS / 100);
-    assert_in_range(s.result.total.max_ns, SECOND, SECOND + MS);
+    assert_in_range(s.result.total.p999_ns, MS_NS, MS_NS + MS_NS / 100);
+    assert_in_range(s.result.total.max_ns, SECOND_NS, SECOND_NS + MS_NS);
     skein_load_result_deinit(&s.result);
 }
 
@@ -98,8 +96,8 @@ test_shapes(void **state)
 {
     /* Ten connections that take 1 ms make 10,000 a second, as the open loop is told to. */
     for (uint64_t rate = 0; rate <= 10000; rate += 10000) {
-        struct server s = {
-            .options = {SECOND, rate ? 20 : 10, rate, SKEIN_LOAD_SPIKE, .interval_ns = 200 * MS}};
+        struct server s = {.options = {SECOND_NS, rate ? 20 : 10, rate, SKEIN_LOAD_SPIKE,
+                                       .interval_ns = 200 * MS_NS}};
         assert_int_equal(run(&s), 0);
         assert_int_equal(s.result.interval_count, 5);
         for (size_t i = 0; i < 5; i++)
@@ -116,10 +114,10 @@ test_shapes(void **state)
 static void
 test_failures_are_counted(void **state)
 {
-    struct server s = {.from_ns = SECOND,
-                       .until_ns = 2 * SECOND,
+    struct server s = {.from_ns = SECOND_NS,
+                       .until_ns = 2 * SECOND_NS,
                        .down = true,
-                       .options = {3 * SECOND, .connection_count = 2, .rate = 100}};
+                       .options = {3 * SECOND_NS, .connection_count = 2, .rate = 100}};
     assert_int_equal(run(&s), 0);
     assert_int_equal(s.result.total.error_count, 100);
     assert_int_equal(s.result.total.ok_count, 200);
@@ -128,10 +126,10 @@ test_failures_are_counted(void **state)
     assert_int_equal(run(&s), -ECONNREFUSED);
 
     /* Ten times what the server can do: every request is accounted for, and the run ends. */
-    s = (struct server){.options = {SECOND, 1, 10000, .timeout_ns = 100 * MS}};
+    s = (struct server){.options = {SECOND_NS, 1, 10000, .timeout_ns = 100 * MS_NS}};
     assert_int_equal(run(&s), 0);
     assert_int_equal(s.result.total.ok_count + s.result.total.error_count, 10000);
-    assert_in_range(s.result.total.end_ns, SECOND, 1102 * MS);
+    assert_in_range(s.result.total.end_ns, SECOND_NS, 1102 * MS_NS);
     s.options.low_percent = 101;
     assert_int_equal(run(&s), -SKEIN_EINVALID);
 }

@@ -8,12 +8,12 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "testkit/load/load.h"
 
-#define SECOND UINT64_C(1000000000)
-#define WEEK (7 * 86400 * SECOND)
-#define RECONNECT_NS (SECOND / 50)
+#define WEEK (7 * 86400 * SECOND_NS)
+#define RECONNECT_NS (SECOND_NS / 50)
 #define CONNECTING_COUNT_MAX 64
 
 struct worker {
@@ -42,7 +42,7 @@ clock_ns(clockid_t clock)
 {
     struct timespec time = {0};
     clock_gettime(clock, &time);
-    return (uint64_t)time.tv_sec * SECOND + (uint64_t)time.tv_nsec;
+    return (uint64_t)time.tv_sec * SECOND_NS + (uint64_t)time.tv_nsec;
 }
 
 static uint64_t
@@ -256,14 +256,14 @@ generate(struct run *run)
 static int
 complete_options(struct skein_load_options *o, char out_why[WHY_BYTES])
 {
-    o->duration_ns = o->duration_ns ? o->duration_ns : 10 * SECOND;
+    o->duration_ns = o->duration_ns ? o->duration_ns : 10 * SECOND_NS;
     o->connection_count = o->connection_count ? o->connection_count : 50;
     o->low_percent = o->low_percent ? o->low_percent : 10;
-    o->timeout_ns = o->timeout_ns ? o->timeout_ns : 5 * SECOND;
+    o->timeout_ns = o->timeout_ns ? o->timeout_ns : 5 * SECOND_NS;
     if (o->interval_ns == 0)
-        o->interval_ns = o->duration_ns < 20 * SECOND     ? o->duration_ns / 20 + 1
-                         : o->duration_ns > 3600 * SECOND ? o->duration_ns / 3600
-                                                          : SECOND;
+        o->interval_ns = o->duration_ns < 20 * SECOND_NS     ? o->duration_ns / 20 + 1
+                         : o->duration_ns > 3600 * SECOND_NS ? o->duration_ns / 3600
+                                                             : SECOND_NS;
     if (o->duration_ns > WEEK || o->timeout_ns > WEEK || o->interval_ns > WEEK ||
         o->duration_ns / o->interval_ns > 1000000)
         return FAIL_WITH(-SKEIN_EINVALID, out_why,

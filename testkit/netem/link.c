@@ -7,8 +7,8 @@
 #include "testkit/netem/netem.h"
 
 #define FLIGHT_BYTES_MAX (UINT64_C(64) << 20)
-#define QUEUE_NS_DEFAULT (100 * NETEM_MS)
-#define RETRANSMIT_NS (200 * NETEM_MS) /* Linux's least retransmission timeout */
+#define QUEUE_NS_DEFAULT (100 * MS_NS)
+#define RETRANSMIT_NS (200 * MS_NS) /* Linux's least retransmission timeout */
 
 struct fate {
     bool lost, duplicated, reordered;
@@ -139,7 +139,7 @@ netem_send(struct netem_queue *queue, struct netem_link *link, uint64_t to, cons
         struct netem_packet *packet = transmit(link, data, count, fate.delay_ns, now_ns);
         packet->to = to;
         if (fate.reordered)
-            packet->due_ns += (uint64_t)fmax(link->settings.delay_ns, NETEM_MS);
+            packet->due_ns += (uint64_t)fmax(link->settings.delay_ns, MS_NS);
         queue_push(queue, packet);
     }
 }

@@ -104,7 +104,7 @@ netem_wait(struct skein_netem *netem, struct pollfd *fds, size_t count, uint64_t
     if (netem->queue.count > 0 && netem->queue.packets[0]->due_ns < deadline_ns)
         deadline_ns = netem->queue.packets[0]->due_ns;
     uint64_t now_ns = system_now_ns(), ns = deadline_ns > now_ns ? deadline_ns - now_ns : 0;
-    struct timespec timeout = {(time_t)(ns / (1000 * NETEM_MS)), (long)(ns % (1000 * NETEM_MS))};
+    struct timespec timeout = {(time_t)(ns / (1000 * MS_NS)), (long)(ns % (1000 * MS_NS))};
     fds[count] = (struct pollfd){netem->wake, POLLIN};
     pthread_mutex_unlock(&netem->mutex);
     ppoll(fds, count + 1, deadline_ns == UINT64_MAX ? NULL : &timeout, NULL);

@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "base/prng.h"
+#include "base/units.h"
 #include "skein/test/netem.h"
 #include "testkit/why.h"
 
@@ -15,7 +16,6 @@
  *   link.c      the fate of a packet, and the packets in flight
  */
 
-#define NETEM_MS UINT64_C(1000000)
 #define NETEM_PACKET_BYTES_MAX 65536
 
 /* Zeroed: a perfect link. */

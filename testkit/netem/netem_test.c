@@ -59,11 +59,11 @@ send_through(const char *rule, uint64_t seed)
     assert_int_equal(netem_new(&netem, names, 3, seed, why), 0);
     apply(netem, rule);
     for (uint64_t i = 0; i <= 10000; i++) {
-        uint64_t now_ns = i < 10000 ? i * NETEM_MS : UINT64_MAX;
+        uint64_t now_ns = i < 10000 ? i * MS_NS : UINT64_MAX;
         if (i < 10000)
             netem_send(&netem->queue, &netem->links[0][2], i, data, sizeof(data), now_ns);
         for (struct netem_packet *p; (p = netem_take_due(&netem->queue, now_ns));) {
-            uint64_t ns = p->due_ns - p->to * NETEM_MS;
+            uint64_t ns = p->due_ns - p->to * MS_NS;
             out.delay_ns_min = ns < out.delay_ns_min ? ns : out.delay_ns_min;
             out.delay_ns_max = ns > out.delay_ns_max ? ns : out.delay_ns_max;
             out.overtaken_count += p->to < highest;
@@ -88,7 +88,7 @@ test_link(void **state)
     o = send_through("a:b rate=5mbit queue=50ms", 1);
     assert_in_range(o.stats.delivered_count, 5000, 5030);
     assert_int_equal(o.stats.delivered_count + o.stats.overflow_count, 10000);
-    assert_int_equal(o.delay_ns_max, 52 * NETEM_MS);
+    assert_int_equal(o.delay_ns_max, 52 * MS_NS);
 
     const char *rule = "a:b delay=5ms loss=10% duplicate=10% reorder=10%";
     o = send_through(rule, 1);
@@ -139,7 +139,7 @@ check_datagrams(struct skein_netem *netem, int server, int client)
     char byte;
     apply(netem, "client:server partition=on");
     assert_int_equal(send(client, "1", 1, 0), 1);
-    while (stats.partitioned_count == 0 && system_sleep(NETEM_MS) == 0)
+    while (stats.partitioned_count == 0 && system_sleep(MS_NS) == 0)
         assert_int_equal(skein_netem_stats_read(netem, "client", "server", &stats), 0);
     apply(netem, "all:all clear");
     apply(netem, "server:client one-way duplicate=100% delay=5ms");
@@ -207,7 +207,7 @@ test_tcp_proxy(void **state)
     pthread_create(&sender, NULL, send_stream, &fds[1]);
     assert_int_equal(poll(&(struct pollfd){server, POLLIN}, 1, 30), 0);
     apply(netem, "client:server partition=off");
-    system_sleep(50 * NETEM_MS);
+    system_sleep(50 * MS_NS);
     assert_int_equal(recv(server, received, sizeof(received), MSG_WAITALL), sizeof(stream));
     assert_int_equal(memcmp(received, stream, sizeof(stream)), 0);
     pthread_join(sender, NULL);

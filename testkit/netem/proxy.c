@@ -192,7 +192,7 @@ forward_tcp(struct skein_netem *netem)
     if (fd >= 0)
         session_open(proxy, fd);
     else if (errno != EAGAIN) /* out of descriptors, and the listener stays readable */
-        proxy->accept_ns = system_now_ns() + 50 * NETEM_MS;
+        proxy->accept_ns = system_now_ns() + 50 * MS_NS;
 }
 
 static struct session *

@@ -229,7 +229,7 @@ netem_preset_apply(struct skein_netem *netem, const struct netem_preset *preset,
         placed |= rule.from;
         for (size_t b = a + 1; b < preset->region_count; b++) {
             rule.to = hosts_named(netem, preset->regions[b]);
-            rule.values[0] = *trip_ms++ * (double)NETEM_MS / 2;
+            rule.values[0] = *trip_ms++ * (double)MS_NS / 2;
             apply_rule(netem, &rule);
         }
     }

@@ -231,6 +231,6 @@ skein_fault_heal(struct skein_rig *rig, const char *name)
     }
     /* A service that has just run out of something needs a moment to exit. */
     if (starved)
-        system_sleep(300 * RIG_MS);
+        system_sleep(300 * MS_NS);
     return rig_start_some(rig, restarted);
 }

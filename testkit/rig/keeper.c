@@ -240,7 +240,7 @@ keeper_signal_all(const struct keeper *keeper, int signal)
     for (int round = 0; round < 20; round++) {
         struct sweep sweep = {keeper->supervisor, signal, false};
         rig_visit_numbers("/proc", signal_if_descendant, &sweep);
-        if (signal != SIGSTOP || !sweep.found_running || system_sleep(RIG_MS) < 0)
+        if (signal != SIGSTOP || !sweep.found_running || system_sleep(MS_NS) < 0)
             return;
     }
 }

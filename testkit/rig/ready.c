@@ -12,7 +12,7 @@
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 
-#define PROBE_NS (1000 * RIG_MS)
+#define PROBE_NS (1000 * MS_NS)
 
 char *
 rig_read_log(const struct service *service, off_t offset, size_t bytes_max, size_t *out_count)
@@ -57,7 +57,7 @@ await_event(int fd, short event, uint64_t deadline_ns)
 {
     struct pollfd polled = {fd, event};
     while (poll(&polled, 1, 0) <= 0)
-        if (system_now_ns() > deadline_ns || system_sleep(RIG_MS) < 0)
+        if (system_now_ns() > deadline_ns || system_sleep(MS_NS) < 0)
             return false;
     return !(polled.revents & POLLERR);
 }

@@ -27,7 +27,7 @@ skein_rig_open(struct skein_rig **out_rig, const struct skein_rig_options *optio
     if (options)
         rig->options = *options;
     if (rig->options.timeout_ns == 0)
-        rig->options.timeout_ns = 30000 * RIG_MS;
+        rig->options.timeout_ns = 30000 * MS_NS;
     rig->port_lock = -1;
     int rc = rig_folder_open(&rig->folder);
     *out_rig = rc < 0 ? NULL : rig;

@@ -8,10 +8,10 @@
 #include <stdatomic.h>
 #include <sys/resource.h>
 
+#include "base/units.h"
 #include "skein/test/chaos.h"
 #include "testkit/why.h"
 
-#define RIG_MS UINT64_C(1000000)
 #define RIG_SERVICE_COUNT_MAX 64
 #define RIG_PORT_COUNT 3 /* of a service */
 #define RIG_BURNER_COUNT 4

@@ -15,7 +15,7 @@
 #include "testkit/system.h"
 #include "testkit/tests.h"
 
-#define PATIENCE_NS (60000 * RIG_MS)
+#define PATIENCE_NS (60000 * MS_NS)
 #define IDLE "echo up; exec sleep 300"
 
 static char why[WHY_BYTES];
@@ -64,7 +64,7 @@ test_mistakes(void **state)
     assert_int_equal(skein_rig_start(rig, "c"), -SKEIN_ENOTFOUND);
     assert_int_equal(skein_rig_start(rig, "dies"), -ECHILD);
     assert_string_equal(skein_rig_why(rig), "dies ended with status 3; it last wrote: no licence");
-    rig->options.timeout_ns = 10 * RIG_MS;
+    rig->options.timeout_ns = 10 * MS_NS;
     assert_int_equal(skein_rig_start(rig, "mute"), -SKEIN_ETIMEDOUT);
     assert_int_equal(skein_fault_inject(rig, "mute", SKEIN_FAULT_PARTITION), -SKEIN_EINVALID);
     assert_int_equal(skein_fault_inject(rig, "dies", SKEIN_FAULT_PAUSE), -ESRCH);
@@ -82,7 +82,7 @@ test_order_and_placeholders(void **state)
     assert_int_equal(skein_rig_wipe(rig, "db"), -SKEIN_EBUSY);
     assert_int_equal(skein_rig_signal(rig, "cache", SIGUSR1), 0);
     while (skein_rig_check(rig) == 0)
-        system_sleep(RIG_MS);
+        system_sleep(MS_NS);
     assert_int_equal(skein_rig_wait(rig, "cache", 0), 128 + SIGUSR1);
     assert_int_equal(skein_rig_stop(rig, NULL), 0);
     assert_int_equal(skein_rig_wipe(rig, "db"), 0);
@@ -166,7 +166,7 @@ test_pause_reaches_other_sessions(void **state)
     assert_true(read(fd, pid, sizeof(pid) - 1) > 0 && close(fd) == 0 && unlink(path) == 0);
     assert_int_equal(skein_fault_inject(rig, "parent", SKEIN_FAULT_PAUSE), 0);
     for (uint64_t until_ns = system_now_ns() + PATIENCE_NS; state_of(pid) != 'T';)
-        assert_true(system_now_ns() < until_ns && system_sleep(RIG_MS) == 0);
+        assert_true(system_now_ns() < until_ns && system_sleep(MS_NS) == 0);
     assert_int_equal(skein_fault_heal(rig, "parent"), 0);
     assert_int_not_equal(state_of(pid), 'T');
 }

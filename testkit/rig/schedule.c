@@ -32,7 +32,7 @@ draw_fault(struct schedule *s)
 static uint64_t
 draw_ns(struct schedule *s)
 {
-    uint64_t mean_ns = s->options->hold_ns ? s->options->hold_ns : 500 * RIG_MS;
+    uint64_t mean_ns = s->options->hold_ns ? s->options->hold_ns : 500 * MS_NS;
     return mean_ns / 2 + prng_below(&s->prng, mean_ns);
 }
 

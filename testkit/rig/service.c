@@ -11,7 +11,7 @@
 #include "testkit/rig/rig.h"
 #include "testkit/system.h"
 
-#define POLL_NS (5 * RIG_MS)
+#define POLL_NS (5 * MS_NS)
 
 struct texts {
     char **items;

@@ -30,7 +30,7 @@ node_main(struct skein_sim *sim, uint32_t node, void *arg)
 static int
 workload_main(struct skein_sim *sim, void *arg)
 {
-    while (!case_ended && skein_sleep(skein_deadline_in(100 * MS)) == 0)
+    while (!case_ended && skein_sleep(skein_deadline_in(100 * MS_NS)) == 0)
         continue;
     return 0;
 }

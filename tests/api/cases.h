@@ -6,11 +6,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "skein/core.h"
 #include "skein/sim.h"
 #include "tests/support/check.h"
 
-#define MS UINT64_C(1000000)
 #define SHARD_COUNT 3
 
 /* Where a case runs: on a simulated node with SHARD_COUNT shards and a disk, in a real runtime with
@@ -35,7 +35,7 @@ extern struct check api_check;
 static inline void
 pause_ms(uint64_t count)
 {
-    skein_sleep(skein_deadline_in(count * MS));
+    skein_sleep(skein_deadline_in(count * MS_NS));
 }
 
 #endif

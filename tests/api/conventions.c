@@ -101,7 +101,7 @@ zero_is_default(void)
     EXPECT(breaker.options.failure_run == usual_breaker.failure_run);
     EXPECT(skein_retry_init(&retry, NULL) == 0 && retry.options.delay_ns == usual_retry.delay_ns);
     EXPECT(skein_adaptive_init(&adaptive, NULL) == 0 &&
-           skein_adaptive_timeout_ns(&adaptive) == 5000 * MS);
+           skein_adaptive_timeout_ns(&adaptive) == 5000 * MS_NS);
     MUST(skein_histogram_open(&histogram, OPTIONS(histogram, .digits = 0)));
     MUST(skein_balancer_open(&balancer, NULL));
     MUST(skein_pool_open(&pool, OPTIONS(pool, .conn_count_max = 0)));

@@ -93,11 +93,11 @@ runtime(void)
 {
     struct skein_deadline deadline;
     struct skein_span span;
-    uint64_t boot_ns = skein_boot_ns(), limit_ns = skein_deadline_in(1000 * MS);
+    uint64_t boot_ns = skein_boot_ns(), limit_ns = skein_deadline_in(1000 * MS_NS);
     skein_hurry(true);
     pause_ms(10);
     skein_hurry(false);
-    EXPECT(skein_boot_ns() - boot_ns >= 9 * MS);
+    EXPECT(skein_boot_ns() - boot_ns >= 9 * MS_NS);
     skein_deadline_push(&deadline, limit_ns);
     EXPECT(skein_deadline_nearest(SKEIN_NEVER) == limit_ns && skein_deadline_nearest(1) == 1);
     skein_deadline_pop(&deadline);
@@ -347,7 +347,7 @@ static void
 partitions(void)
 {
     static uint64_t counter;
-    uint64_t session, value = 0, deadline_ns = skein_deadline_in(60000 * MS);
+    uint64_t session, value = 0, deadline_ns = skein_deadline_in(60000 * MS_NS);
     struct skein_partitions *node;
     struct skein_partitions_status status;
     const struct skein_partitions_options options = {
@@ -397,7 +397,7 @@ raft_sleeps(void)
         .snapshot.members = {.ids = {1}, .roles = {SKEIN_RAFT_VOTER}, .count = 1}};
     MUST(skein_raft_open(&raft, &options));
     for (uint64_t tick = 1; tick <= 100; tick++) {
-        skein_raft_clock(raft, tick * MS);
+        skein_raft_clock(raft, tick * MS_NS);
         skein_raft_tick(raft);
         settle(raft);
     }
@@ -440,7 +440,7 @@ connect_nowhere(struct skein_load_target *target, void **out_connection, uint64_
 static int
 take_a_millisecond(void *connection, uint64_t deadline_ns, char out_why[SKEIN_LOAD_WHY_BYTES])
 {
-    return skein_sleep(skein_deadline_in(MS));
+    return skein_sleep(skein_deadline_in(MS_NS));
 }
 
 static void
@@ -452,11 +452,11 @@ static void
 load_reports(void)
 {
     struct skein_load_target target = {"sleeper", connect_nowhere, take_a_millisecond, disconnect};
-    const struct skein_load_options options = {.duration_ns = 100 * MS, .connection_count = 1};
+    const struct skein_load_options options = {.duration_ns = 100 * MS_NS, .connection_count = 1};
     struct skein_load_result result;
     MUST(skein_load_run(&target, &options, &result, why));
     EXPECT(skein_load_percentile_ns(&result, 50) == result.total.p50_ns &&
-           result.total.p50_ns >= MS / 2);
+           result.total.p50_ns >= MS_NS / 2);
     EXPECT(PRINTS(skein_load_write_text(&result, file), "sleeper"));
     EXPECT(PRINTS(skein_load_write_json(&result, file), "\"sleeper\""));
     EXPECT(PRINTS(skein_load_write_html(&result, file), "<svg"));

@@ -132,7 +132,7 @@ output_is_buffered(void)
     MUST(skein_stream_pipe(ends, 0));
     skein_stream_writer_init(&writer, ends[0], buffer, sizeof(buffer));
     MUST(skein_stream_writer_write(&writer, "abc", 3, SKEIN_NEVER));
-    EXPECT(skein_stream_read(ends[1], text, 7, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_stream_read(ends[1], text, 7, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     EXPECT(skein_stream_writer_flush(&writer, SKEIN_NEVER) == 0 &&
            skein_stream_shutdown(ends[0], SKEIN_NEVER) == 0);
     EXPECT(skein_stream_read(ends[1], text, 7, SKEIN_NEVER) == 3);
@@ -152,7 +152,7 @@ streams_copy(void)
     MUST(skein_stream_pipe(ends, 8));
     EXPECT(skein_stream_copy(ends[0], small, SKEIN_NEVER) == 3);
     EXPECT(skein_stream_read(ends[1], text, 7, SKEIN_NEVER) == 3 && IS(text, "abc"));
-    EXPECT(skein_stream_copy(ends[0], large, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_stream_copy(ends[0], large, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     skein_stream_close(small);
     skein_stream_close(large);
     skein_stream_close(ends[0]);
@@ -229,7 +229,8 @@ static int
 ask(const struct skein_rpc_method *method, const char *text)
 {
     void *response;
-    struct skein_rpc_call *call = skein_rpc_open(rpc.channel, method, skein_deadline_in(2000 * MS));
+    struct skein_rpc_call *call =
+        skein_rpc_open(rpc.channel, method, skein_deadline_in(2000 * MS_NS));
     int rc = skein_rpc_request(call, &(struct skein_rpc_bytes){text, strlen(text)}, &response);
     EXPECT(rc == skein_rpc_code_error(skein_rpc_status(call)) && !response == (rc < 0));
     EXPECT(rc < 0 || memcmp(((struct skein_rpc_bytes *)response)->data, text, strlen(text)) == 0);

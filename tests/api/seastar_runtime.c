@@ -44,7 +44,7 @@ static void
 timer_fires_once(void)
 {
     begin();
-    uint64_t deadline_ns = skein_deadline_in(10 * MS);
+    uint64_t deadline_ns = skein_deadline_in(10 * MS_NS);
     skein_timer_arm(&timer, deadline_ns);
     pause_ms(9);
     EXPECT(IS(story, "") && skein_timer_deadline_ns(&timer) == deadline_ns);
@@ -56,11 +56,11 @@ static void
 timer_cancels_and_moves(void)
 {
     begin();
-    skein_timer_arm(&timer, skein_deadline_in(10 * MS));
+    skein_timer_arm(&timer, skein_deadline_in(10 * MS_NS));
     skein_timer_cancel(&timer);
     pause_ms(20);
-    skein_timer_arm(&timer, skein_deadline_in(10 * MS));
-    skein_timer_arm(&timer, skein_deadline_in(50 * MS));
+    skein_timer_arm(&timer, skein_deadline_in(10 * MS_NS));
+    skein_timer_arm(&timer, skein_deadline_in(50 * MS_NS));
     pause_ms(20);
     EXPECT(IS(story, ""));
     pause_ms(40);
@@ -80,7 +80,7 @@ timer_repeats(void)
 {
     begin();
     skein_timer_init(&timer, stop_at_third, TEXT("p"));
-    skein_timer_arm_periodic(&timer, skein_deadline_in(10 * MS), 10 * MS);
+    skein_timer_arm_periodic(&timer, skein_deadline_in(10 * MS_NS), 10 * MS_NS);
     pause_ms(25);
     EXPECT(IS(story, "pp"));
     pause_ms(100);
@@ -129,7 +129,7 @@ gate_refuses(void)
 {
     begin();
     MUST(skein_gate_enter(&gate));
-    EXPECT(skein_gate_close(&gate, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_gate_close(&gate, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     EXPECT(skein_gate_enter(&gate) == -SKEIN_ECLOSED && skein_gate_count(&gate) == 1);
     skein_gate_leave(&gate);
     EXPECT(skein_gate_close(&gate, 0) == 0);
@@ -142,7 +142,7 @@ static void
 acquire(void *digit)
 {
     int rc = skein_semaphore_acquire(&semaphore, (uint64_t)(*(char *)digit - '0'),
-                                     skein_deadline_in(10 * MS));
+                                     skein_deadline_in(10 * MS_NS));
     note(rc == 0 ? digit : TEXT(rc == -SKEIN_ECLOSED ? "c" : "t"));
 }
 
@@ -230,8 +230,8 @@ abort_ends_sleep(void)
 {
     begin();
     skein_timer_init(&timer, request_abort, NULL);
-    skein_timer_arm(&timer, skein_deadline_in(10 * MS));
-    EXPECT(skein_abort_wait(&source, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    skein_timer_arm(&timer, skein_deadline_in(10 * MS_NS));
+    EXPECT(skein_abort_wait(&source, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     EXPECT(skein_abort_wait(&source, SKEIN_NEVER) == 0 && skein_abort_check(&source) == -EIO);
 }
 
@@ -249,11 +249,11 @@ abort_ends_any_wait(void)
     begin();
     skein_semaphore_release(&semaphore, 1);
     EXPECT(skein_abort_run(&source, acquire_one, NULL) == 0);
-    skein_deadline_push(&deadline, skein_deadline_in(MS));
+    skein_deadline_push(&deadline, skein_deadline_in(MS_NS));
     EXPECT(skein_abort_run(&source, acquire_one, NULL) == -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&deadline);
     skein_timer_init(&timer, request_abort, NULL);
-    skein_timer_arm(&timer, skein_deadline_in(MS));
+    skein_timer_arm(&timer, skein_deadline_in(MS_NS));
     EXPECT(skein_abort_run(&source, acquire_one, NULL) == -EIO);
     EXPECT(skein_abort_run(&source, acquire_one, NULL) == -EIO);
     EXPECT(IS(story, "www") && !skein_cancelled() && skein_semaphore_waiter_count(&semaphore) == 0);
@@ -365,7 +365,7 @@ sleep_forever(void *arg)
 static void
 calls_time_out(void)
 {
-    EXPECT(skein_call(1, sleep_forever, NULL, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_call(1, sleep_forever, NULL, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
 }
 
 static void

@@ -10,12 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "skein/cluster.h"
 #include "skein/fiber.h"
 #include "skein/net.h"
 #include "skein/sim.h"
 
-#define MS UINT64_C(1000000)
 #define NODES_MAX 8
 #define MESSAGES_MAX 4096
 #define NO_OUTCOME 1
@@ -53,7 +53,7 @@ static uint64_t repeat_count, given_up_count, recovered_count, message_count;
 static void
 pause_ms(uint64_t most)
 {
-    skein_sleep(skein_deadline_in(skein_random() % (most * MS)));
+    skein_sleep(skein_deadline_in(skein_random() % (most * MS_NS)));
 }
 
 static int
@@ -199,7 +199,7 @@ send_one(struct node *node, struct skein_cluster *cluster)
                       .to = 1 + (uint32_t)(skein_random() % world->node_count),
                       .from_process = node->process,
                       .options = {.guarantee = (enum skein_cluster_guarantee)(skein_random() % 3),
-                                  .timeout_ns = skein_random() % 5 ? SKEIN_NEVER : 500 * MS},
+                                  .timeout_ns = skein_random() % 5 ? SKEIN_NEVER : 500 * MS_NS},
                       .outcome = NO_OUTCOME};
     sent->options.durable = sent->options.guarantee && skein_random() % 2;
     sent->accepted =
@@ -233,7 +233,7 @@ await_outcomes(struct skein_sim *sim, void *arg)
     struct world *world = arg;
     while (!skein_sim_calm(sim))
         pause_ms(100);
-    skein_sleep(skein_deadline_in(1000 * MS));
+    skein_sleep(skein_deadline_in(1000 * MS_NS));
     for (uint32_t i = 0; i < world->sent_count; i++) {
         const struct sent *sent = &world->sent[i];
         while (sent->accepted && sent->outcome == NO_OUTCOME &&

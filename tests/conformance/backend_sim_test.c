@@ -43,7 +43,7 @@ run_in_sim(struct backend_suite_world *suite_world, int (*main_fn)(void *arg), v
     host->main_arg = arg;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
-    assert_true(sim_world_run(&world, 3600 * SIM_SECOND));
+    assert_true(sim_world_run(&world, 3600 * SECOND_NS));
     assert_true(outcome.done);
     sim_world_close(&world);
     return outcome.result;

@@ -15,6 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "base/units.h"
 #ifdef __GLIBC__
 #endif
 #ifdef __GLIBC__
@@ -32,7 +34,6 @@
 #define WARM_UP_COUNT 4096
 /* Less than the smallest block for each of 2,000 connections. */
 #define HEAP_SLACK_BYTES (48 << 10)
-#define SECOND_NS 1000000000ull
 
 struct soak {
     uint64_t count, done_count, failed_count;

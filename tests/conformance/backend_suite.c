@@ -6,12 +6,12 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "skein/error.h"
 
-#define MILLISECOND_NS 1000000ull
 #define PATH_BYTES 512
 #define BULK_BYTES ((size_t)1 << 20)
 
@@ -62,7 +62,7 @@ changes_its_time(struct backend_suite_run *run, int handle, const char *path)
 {
     struct check *check = &run->check;
     struct skein_stat before = {0}, after = {0};
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     CHECK(check, skein_file_stat(path, &before) == 0 && before.modified_ns > 0);
     do {
         CHECK(check, skein_file_pwrite(handle, "\0", 1, 8191, 0) == 0);
@@ -197,7 +197,7 @@ open_pair(struct backend_suite_run *run, struct pair *pair)
     struct check *check = &run->check;
     struct skein_addr peer = {0};
     struct skein_addr local = {0};
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     pair->listener = skein_socket_listen(&loopback, 16);
     if (!CHECK(check, pair->listener >= 0))
         return false;
@@ -230,7 +230,7 @@ refused_connects(struct backend_suite_run *run)
     CHECK(check, skein_socket_local_addr(listener, &addr) == 0);
     CHECK(check, skein_socket_listen(&addr, 1) == -EADDRINUSE);
     CHECK(check, skein_close(listener) == 0);
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     CHECK(check, skein_socket_connect(&addr, deadline_ns) == -ECONNREFUSED);
 }
 
@@ -240,7 +240,7 @@ streams(struct backend_suite_run *run)
     struct check *check = &run->check;
     struct pair pair;
     char data[16];
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     if (!open_pair(run, &pair))
         return;
     CHECK(check, skein_socket_send(pair.client, "hello", 5, deadline_ns) == 0);
@@ -282,7 +282,7 @@ send_bulk(void *arg)
         data[i] = (char)(i * 31 + (i >> 12));
     for (size_t i = 0; i < 4; i++)
         iov[i] = (struct iovec){data + i * (BULK_BYTES / 4), BULK_BYTES / 4};
-    uint64_t deadline_ns = skein_deadline_in(20000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     CHECK(&bulk->run->check, skein_socket_sendv(bulk->handle, iov, 4, deadline_ns) == 0);
     CHECK(&bulk->run->check, skein_socket_shutdown(bulk->handle) == 0);
     mem_free(data);
@@ -299,7 +299,7 @@ bulk_transfer(struct backend_suite_run *run)
     skein_scope_init(&scope);
     CHECK(&run->check, skein_spawn(&scope, "bulk", send_bulk, &bulk, SKEIN_STACK_SMALL) == 0);
     char data[8192];
-    uint64_t deadline_ns = skein_deadline_in(20000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     size_t count = 0;
     bool same = true;
     ssize_t n;
@@ -324,8 +324,8 @@ sends_to_a_closed_peer(struct backend_suite_run *run)
     CHECK(check, skein_close(pair.server) == 0);
     int rc = 0;
     for (int i = 0; i < 1000 && rc == 0; i++) {
-        rc = skein_socket_send(pair.client, "x", 1, skein_deadline_in(1000 * MILLISECOND_NS));
-        CHECK(check, skein_sleep(skein_deadline_in(MILLISECOND_NS)) == 0);
+        rc = skein_socket_send(pair.client, "x", 1, skein_deadline_in(1000 * MS_NS));
+        CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
     }
     CHECK(check, rc == -EPIPE || rc == -ECONNRESET);
     CHECK(check, skein_close(pair.client) == 0);
@@ -342,15 +342,15 @@ deadlines(struct backend_suite_run *run)
     char byte;
     if (!open_pair(run, &pair))
         return;
-    uint64_t deadline_ns = skein_deadline_in(5 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5 * MS_NS);
     CHECK(check, skein_socket_recv(pair.server, &byte, 1, deadline_ns) == -SKEIN_ETIMEDOUT);
     CHECK(check, skein_now_ns() >= deadline_ns);
     CHECK(check, skein_socket_accept(pair.listener, NULL, deadline_ns) == -SKEIN_ETIMEDOUT);
     CHECK(check, skein_sleep(deadline_ns) == 0);
-    deadline_ns = skein_deadline_in(3 * MILLISECOND_NS);
+    deadline_ns = skein_deadline_in(3 * MS_NS);
     CHECK(check, skein_sleep(deadline_ns) == 0);
     CHECK(check, skein_now_ns() >= deadline_ns);
-    deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    deadline_ns = skein_deadline_in(5000 * MS_NS);
     CHECK(check, skein_socket_send(pair.client, "x", 1, deadline_ns) == 0);
     CHECK(check, skein_socket_recv(pair.server, &byte, 1, deadline_ns) == 1 && byte == 'x');
     close_pair(run, &pair);
@@ -390,13 +390,13 @@ cancelled_waits(struct backend_suite_run *run)
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "recv", blocked_recv, &recv, SKEIN_STACK_SMALL) == 0);
     CHECK(check, skein_spawn(&scope, "accept", blocked_accept, &accept, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(2 * MILLISECOND_NS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(2 * MS_NS)) == 0);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     CHECK(check, recv.result == -SKEIN_ECANCELED);
     CHECK(check, accept.result == -SKEIN_ECANCELED);
     /* The stream is whole: nothing was taken from it by the cancelled recv. */
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     char byte = 0;
     CHECK(check, skein_socket_send(pair.client, "y", 1, deadline_ns) == 0);
     CHECK(check, skein_socket_recv(pair.server, &byte, 1, deadline_ns) == 1 && byte == 'y');
@@ -417,7 +417,7 @@ results_against_cancels(struct backend_suite_run *run)
     struct pair pair;
     if (!open_pair(run, &pair))
         return;
-    uint64_t deadline_ns = skein_deadline_in(20000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     for (int i = 0; i < 50; i++) {
         struct skein_scope scope;
         struct skein_scope canceller;
@@ -453,11 +453,11 @@ closed_under_a_receiver(struct backend_suite_run *run)
     struct blocked recv = {.handle = pair.server, .result = 1};
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "recv", blocked_recv, &recv, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(2 * MILLISECOND_NS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(2 * MS_NS)) == 0);
     CHECK(check, skein_close(pair.server) == 0);
     skein_scope_join(&scope);
     CHECK(check, recv.result == -ECONNRESET);
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     CHECK(check, skein_socket_recv(pair.client, &byte, 1, deadline_ns) == 0);
     CHECK(check, skein_socket_recv(pair.server, &byte, 1, deadline_ns) == -EBADF);
     CHECK(check, skein_close(pair.server) == -EBADF);
@@ -485,7 +485,7 @@ drain(int handle, size_t wanted)
 {
     char data[3000];
     size_t count = 0;
-    uint64_t deadline_ns = skein_deadline_in(20000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     while (count < wanted) {
         size_t room = wanted - count < sizeof(data) ? wanted - count : sizeof(data);
         ssize_t n = skein_socket_recv(handle, data, room, deadline_ns);
@@ -510,7 +510,7 @@ receivers_that_do_not_read(struct backend_suite_run *run)
     struct skein_scope scope;
     char byte = 0;
     skein_scope_init(&scope);
-    uint64_t deadline_ns = skein_deadline_in(20000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     for (size_t i = 0; i <= IDLE_PAIR_COUNT; i++)
         if (!open_pair(run, &pairs[i]))
             return;
@@ -541,7 +541,7 @@ closed_under_an_acceptor(struct backend_suite_run *run)
     struct skein_addr addr = {0};
     struct skein_scope scope;
     char byte;
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     struct blocked accept = {.handle = skein_socket_listen(&loopback, 4), .result = 1};
     CHECK(check, skein_socket_local_addr(accept.handle, &addr) == 0);
     skein_scope_init(&scope);
@@ -552,7 +552,7 @@ closed_under_an_acceptor(struct backend_suite_run *run)
     CHECK(check, skein_close((int)accept.result) == 0);
     CHECK(check, skein_socket_recv(first, &byte, 1, deadline_ns) == 0);
     CHECK(check, skein_spawn(&scope, "accept", blocked_accept, &accept, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(2 * MILLISECOND_NS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(2 * MS_NS)) == 0);
     CHECK(check, skein_close(accept.handle) == 0);
     skein_scope_join(&scope);
     CHECK(check, accept.result == -ECONNRESET);
@@ -577,15 +577,15 @@ waits_for_input(struct backend_suite_run *run)
     if (!open_pair(run, &pair))
         return;
     CHECK(check, skein_wait_readable(-1, SKEIN_NEVER) == -EBADF);
-    uint64_t soon_ns = skein_deadline_in(2 * MILLISECOND_NS);
+    uint64_t soon_ns = skein_deadline_in(2 * MS_NS);
     CHECK(check, skein_wait_readable(pair.server, soon_ns) == -SKEIN_ETIMEDOUT);
-    uint64_t deadline_ns = skein_deadline_in(5000 * MILLISECOND_NS);
+    uint64_t deadline_ns = skein_deadline_in(5000 * MS_NS);
     for (int i = 0; i < 3; i++) {
         CHECK(check, skein_socket_send(pair.client, "i", 1, deadline_ns) == 0);
         CHECK(check, skein_wait_readable(pair.server, deadline_ns) == 0);
         CHECK(check, skein_wait_readable(pair.server, deadline_ns) == 0);
         CHECK(check, skein_socket_recv(pair.server, data, 2, deadline_ns) == 1);
-        soon_ns = skein_deadline_in(MILLISECOND_NS);
+        soon_ns = skein_deadline_in(MS_NS);
         CHECK(check, skein_wait_readable(pair.server, soon_ns) == -SKEIN_ETIMEDOUT);
     }
     CHECK(check, skein_socket_shutdown(pair.client) == 0);
@@ -661,8 +661,8 @@ static void
 clocks_and_entropy(struct backend_suite_run *run)
 {
     uint64_t before_ns = skein_now_ns();
-    CHECK(&run->check, skein_sleep(skein_deadline_in(MILLISECOND_NS)) == 0);
-    CHECK(&run->check, skein_now_ns() >= before_ns + MILLISECOND_NS);
+    CHECK(&run->check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
+    CHECK(&run->check, skein_now_ns() >= before_ns + MS_NS);
     CHECK(&run->check, skein_wall_ns() > 0);
     CHECK(&run->check, skein_random() != skein_random());
 }

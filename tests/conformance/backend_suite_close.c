@@ -3,12 +3,11 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "conformance/backend_suite.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"
-
-#define MILLISECOND_NS 1000000ull
 
 static const struct skein_endpoint loopback = {
     .addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}},
@@ -23,7 +22,7 @@ struct waiter {
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(60000 * MILLISECOND_NS);
+    return skein_deadline_in(60000 * MS_NS);
 }
 
 static void
@@ -76,7 +75,7 @@ close_under(struct check *check, void (*wait)(void *arg), int handle)
     uint64_t send_count;
     do {
         send_count = waiter.send_count;
-        CHECK(check, skein_sleep(skein_deadline_in(20 * MILLISECOND_NS)) == 0);
+        CHECK(check, skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
     } while (waiter.send_count != send_count);
     CHECK(check, skein_close(handle) == 0);
     skein_scope_join(&scope);
@@ -150,7 +149,7 @@ backend_suite_waits_beside_receives(struct backend_suite_run *run)
     struct waiter receiver = {.handle = skein_socket_accept(listener, NULL, soon())};
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "recv", receive, &receiver, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(MILLISECOND_NS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
     CHECK(check, skein_net_wait(receiver.handle, SKEIN_READABLE | SKEIN_WRITABLE, soon()) == 0);
     CHECK(check, receiver.result == 0);
     CHECK(check, skein_socket_send(client, "x", 1, soon()) == 0);
@@ -177,7 +176,7 @@ backend_suite_released_handles(struct backend_suite_run *run)
     CHECK(check, skein_socket_send(client, "01", 2, soon()) == 0);
     CHECK(check, skein_socket_recv(server, data, 1, soon()) == 1);
     CHECK(check, skein_socket_send(client, "234", 3, soon()) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(20 * MILLISECOND_NS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
     /* Where something was read ahead there is no room for it. */
     ssize_t ahead = skein_socket_release(server, data + 1, 0);
     CHECK(check, ahead == 0 || ahead == -SKEIN_ETOOBIG);
@@ -198,7 +197,7 @@ backend_suite_released_handles(struct backend_suite_run *run)
     struct waiter receiver = {.handle = server};
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "recv", receive, &receiver, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(MILLISECOND_NS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
     CHECK(check, skein_socket_release(server, data, sizeof(data)) == -EBUSY);
     CHECK(check, skein_socket_send(client, "x", 1, soon()) == 0);
     skein_scope_join(&scope);

@@ -10,6 +10,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "conformance/backend_suite.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -17,7 +18,6 @@
 #include "skein/file_watch.h"
 #include "skein/socket.h"
 
-#define SECOND_NS 1000000000ull
 #define PATH_BYTES 512
 #define SENT_BYTES ((size_t)700000)
 

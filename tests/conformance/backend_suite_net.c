@@ -5,13 +5,13 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "conformance/backend_suite.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"
 
 #define NO_HANDLE 1000000
-#define MILLISECOND_NS 1000000ull
 
 static const struct skein_endpoint loopback = {
     .addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}},
@@ -20,7 +20,7 @@ static const struct skein_endpoint loopback = {
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(5000 * MILLISECOND_NS);
+    return skein_deadline_in(5000 * MS_NS);
 }
 
 static struct skein_endpoint
@@ -98,8 +98,8 @@ backend_suite_options(struct backend_suite_run *run)
     CHECK(check, local.addr.port == peer.addr.port && !local.is_unix);
     CHECK(check, skein_net_peer(listener, &peer) == -ENOTCONN);
     CHECK(check, skein_net_wait(client, SKEIN_WRITABLE, soon()) == 0);
-    CHECK(check, skein_net_wait(client, SKEIN_READABLE, skein_deadline_in(MILLISECOND_NS)) ==
-                     -SKEIN_ETIMEDOUT);
+    CHECK(check,
+          skein_net_wait(client, SKEIN_READABLE, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     /* Lingering 0 s means: reset. */
     char byte;
     CHECK(check, skein_net_set(server, SKEIN_SOCKET_LINGER_S, 0) == 0);
@@ -163,8 +163,7 @@ backend_suite_datagrams(struct backend_suite_run *run)
         return;
     CHECK(check, a_at.addr.port != 0 && b_at.addr.port != a_at.addr.port);
     CHECK(check, skein_datagram_open(&a_at, NULL, NULL) == -EADDRINUSE);
-    CHECK(check,
-          skein_datagram_recv(a, &in, 1, skein_deadline_in(MILLISECOND_NS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check, skein_datagram_recv(a, &in, 1, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     struct skein_datagram out[3] = {outgoing(&iovs[0], "a", NULL), outgoing(&iovs[1], "b", NULL),
                                     outgoing(&iovs[2], "c234567890", NULL)};
     CHECK(check, skein_datagram_send(b, out, 3, soon()) == 3);
@@ -183,8 +182,7 @@ backend_suite_datagrams(struct backend_suite_run *run)
     out[0] = outgoing(&iovs[0], "a", NULL);
     CHECK(check, skein_datagram_send(b, out, 1, soon()) == 1);
     CHECK(check, skein_datagram_recv(b, &in, 1, soon()) == -ECONNREFUSED);
-    CHECK(check,
-          skein_datagram_recv(b, &in, 1, skein_deadline_in(MILLISECOND_NS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check, skein_datagram_recv(b, &in, 1, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     CHECK(check, skein_close(b) == 0);
 }
 
@@ -237,7 +235,7 @@ backend_suite_unix_backlog(struct backend_suite_run *run)
     int listener = skein_net_listen(&at, &options);
     while (count < 8 && rc >= 0) {
         /* There is room for the first, however slow the world is. */
-        uint64_t patience_ns = count == 0 ? 5000 * MILLISECOND_NS : 20 * MILLISECOND_NS;
+        uint64_t patience_ns = count == 0 ? 5000 * MS_NS : 20 * MS_NS;
         rc = skein_net_connect(&at, NULL, skein_deadline_in(patience_ns));
         if (rc >= 0)
             clients[count++] = rc;
@@ -350,7 +348,7 @@ backend_suite_datagrams_for_two(struct backend_suite_run *run)
     for (int i = 0; i < 2; i++)
         CHECK(check,
               skein_spawn(&scope, "receiver", receive_one, &receivers[i], SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(MILLISECOND_NS)) == 0); /* both wait */
+    CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0); /* both wait */
     CHECK(check, skein_datagram_send(handle, &message, 1, soon()) == 1);
     while (receivers[0].rc == 0 && receivers[1].rc == 0)
         CHECK(check, skein_sleep(skein_now_ns()) == 0);
@@ -380,7 +378,7 @@ backend_suite_unix_datagrams_full(struct backend_suite_run *run)
     int b = skein_datagram_open(&b_at, NULL, NULL);
     int count = 0, rc = 1;
     for (; count < 2000 && rc == 1; count += rc == 1)
-        rc = skein_datagram_send(b, &out, 1, skein_deadline_in(20 * MILLISECOND_NS));
+        rc = skein_datagram_send(b, &out, 1, skein_deadline_in(20 * MS_NS));
     CHECK(check, rc == -SKEIN_ETIMEDOUT && count > 0);
     for (int i = 0; i < count; i++)
         CHECK(check, skein_datagram_recv(a, &in, 1, soon()) == 1 && in.bytes == sizeof(data));

@@ -6,12 +6,12 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "conformance/backend_suite.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"
 
-#define MILLISECOND_NS 1000000ull
 #define STREAM_BYTES ((size_t)3 << 20)
 #define PIECE_BYTES ((size_t)30000)
 /* What no pair of sockets holds by itself. */
@@ -20,13 +20,13 @@
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(20000 * MILLISECOND_NS);
+    return skein_deadline_in(20000 * MS_NS);
 }
 
 static uint64_t
 shortly(void)
 {
-    return skein_deadline_in(20 * MILLISECOND_NS);
+    return skein_deadline_in(20 * MS_NS);
 }
 
 /* The suites of several backends run at the same time. */
@@ -189,8 +189,8 @@ end_after_backlog(struct check *check, const char *address, size_t bytes, enum e
     connect_pair(check, &at, ends);
     CHECK(check, skein_net_set(ends[1], SKEIN_SOCKET_RECV_BUFFER_BYTES, 1 << 20) == 0);
     if (has_waited)
-        CHECK(check, skein_socket_recv(ends[1], data, 1, skein_deadline_in(MILLISECOND_NS)) ==
-                         -SKEIN_ETIMEDOUT);
+        CHECK(check,
+              skein_socket_recv(ends[1], data, 1, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     if (ending == BY_RESET)
         CHECK(check, skein_net_set(ends[0], SKEIN_SOCKET_LINGER_S, 0) == 0);
     if (ending == BY_CLOSE_WITH_UNREAD_DATA)

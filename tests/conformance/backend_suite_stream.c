@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "conformance/backend_suite.h"
 #include "core/backend.h"
 #include "skein/error.h"
@@ -20,7 +21,6 @@
 #include "skein/file_stream.h"
 #include "skein/shard.h"
 
-#define SECOND_NS 1000000000ull
 #define PATH_BYTES 512
 
 static int

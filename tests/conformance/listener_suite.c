@@ -5,13 +5,13 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "net/listener.h"
 #include "skein/core.h"
 #include "skein/listener.h"
 #include "skein/metrics.h"
 
 #define CLIENT_COUNT 180
-#define MS 1000000u
 
 static const struct skein_endpoint loopback = {
     .addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}},
@@ -44,7 +44,7 @@ connect_one(struct check *check, const struct skein_listener *listener, struct c
 {
     struct skein_endpoint endpoint = loopback;
     endpoint.addr.port = skein_listener_port(listener);
-    client->handle = skein_net_connect(&endpoint, NULL, skein_deadline_in(60000ull * MS));
+    client->handle = skein_net_connect(&endpoint, NULL, skein_deadline_in(60000ull * MS_NS));
     CHECK(check, client->handle >= 0);
 }
 
@@ -80,7 +80,7 @@ wait_for_live(struct check *check, struct skein_listener *listener, unsigned sha
 {
     struct skein_listener_stats stats[SHARDS_SUITE_COUNT];
     do {
-        CHECK(check, skein_sleep(skein_deadline_in(MS)) == 0);
+        CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
         CHECK(check, skein_listener_stats_read(listener, stats) == 0);
     } while (stats[shard].live_count > count);
 }

@@ -50,7 +50,7 @@ static void
 sleepy(void *arg)
 {
     for (int i = 0; i < 20; i++)
-        if (skein_sleep(skein_deadline_in(skein_random() % SIM_MS)) < 0)
+        if (skein_sleep(skein_deadline_in(skein_random() % MS_NS)) < 0)
             return;
 }
 
@@ -120,7 +120,7 @@ run_seed(struct run *run, uint64_t seed)
     host->main_arg = run;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
-    assert_true(sim_world_run(&world, 3600 * SIM_SECOND));
+    assert_true(sim_world_run(&world, 3600 * SECOND_NS));
     assert_true(run->done);
     assert_int_equal(run->result, 0);
     sim_world_close(&world);

@@ -48,7 +48,7 @@ run_suite(const struct shards_suite_case *cases)
             host->main_arg = &run;
             host->on_exit = on_exit_of_main;
             sim_host_start(host);
-            bool ended = sim_world_run(&world, 3600 * SIM_SECOND);
+            bool ended = sim_world_run(&world, 3600 * SECOND_NS);
             sim_world_close(&world);
             if (!ended || !outcome.done || outcome.result != 42 || run.check.failed_count > 0) {
                 fprintf(stderr, "seed %d, case %s: %u checks failed%s\n", (int)seed, c->name,
@@ -92,7 +92,7 @@ a_crash_does_not_unwind(void **state)
     host->main_fn = ping_for_ever;
     for (int life = 0; life < 3; life++) {
         sim_host_start(host);
-        assert_true(sim_world_run(&world, world.now_ns + SIM_MS));
+        assert_true(sim_world_run(&world, world.now_ns + MS_NS));
         sim_host_crash(host, life == 1);
     }
     sim_world_close(&world);

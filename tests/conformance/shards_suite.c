@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "skein/core.h"
 
-#define MS 1000000u
 #define CALLER_COUNT 600
 #define CALL_CREDIT_COUNT 256
 #define POST_COUNT 1000
@@ -64,7 +64,7 @@ sleep_there(void *arg)
     struct crowd *crowd = arg;
     if (++crowd->running > crowd->running_max)
         crowd->running_max = crowd->running;
-    int rc = skein_sleep(skein_deadline_in(MS));
+    int rc = skein_sleep(skein_deadline_in(MS_NS));
     crowd->running--;
     crowd->ended++;
     return rc;
@@ -150,7 +150,7 @@ static int64_t
 refuse_to_end(void *arg)
 {
     skein_shield(true);
-    int rc = skein_sleep(skein_deadline_in(20 * MS));
+    int rc = skein_sleep(skein_deadline_in(20 * MS_NS));
     skein_shield(false);
     return rc == 0 ? 7 : rc;
 }
@@ -160,12 +160,12 @@ a_deadline_cancels_what_runs_there(struct check *check)
 {
     int why = 0;
     CHECK(check,
-          skein_call(1, sleep_for_ever, &why, skein_deadline_in(5 * MS)) == -SKEIN_ETIMEDOUT);
+          skein_call(1, sleep_for_ever, &why, skein_deadline_in(5 * MS_NS)) == -SKEIN_ETIMEDOUT);
     CHECK(check, why == -SKEIN_ECANCELED);
     why = 0;
     CHECK(check, skein_call(0, sleep_for_ever, &why, skein_now_ns()) == -SKEIN_ETIMEDOUT);
     /* A result beats the deadline. */
-    CHECK(check, skein_call(2, refuse_to_end, NULL, skein_deadline_in(5 * MS)) == 7);
+    CHECK(check, skein_call(2, refuse_to_end, NULL, skein_deadline_in(5 * MS_NS)) == 7);
 }
 
 static void
@@ -190,7 +190,7 @@ a_cancelled_caller_takes_its_call_along(struct check *check)
     for (int i = 0; i < CALLER_COUNT; i++)
         CHECK(check,
               skein_spawn(&scope, "caller", cancelled_caller, &crowd, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(5 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     CHECK(check, crowd.ended == CALLER_COUNT);
@@ -303,7 +303,7 @@ messages_come_home(struct check *check)
     }
     /* Nothing but the coming home wakes this shard. */
     while (home_next < POST_COUNT)
-        CHECK(check, skein_sleep(skein_deadline_in(MS)) == 0);
+        CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
     bool each_once = true;
     for (int i = 0; i < POST_COUNT; i++)
         each_once = each_once && messages[i].runs == 1 && messages[i].home_in_order;
@@ -416,7 +416,8 @@ map_reduce_folds_in_order(struct check *check)
     CHECK(check, skein_call_all(fail_on_two, NULL, results, SKEIN_NEVER) == -1);
     CHECK(check, results[0] == 1 && results[1] == -1 && results[2] == -2);
     int why[SHARDS_SUITE_COUNT] = {0};
-    CHECK(check, skein_call_all(each_sleeps, why, NULL, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check,
+          skein_call_all(each_sleeps, why, NULL, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
 }
 
 /* ---- foreign pointers ---- */
@@ -571,7 +572,7 @@ slices_travel_without_copying(struct check *check)
         CHECK(check, dropped_on == -1);
         CHECK(check, skein_call(shard, let_go, &delivery, SKEIN_NEVER) == 0);
         while (dropped_on == -1)
-            CHECK(check, skein_sleep(skein_deadline_in(MS)) == 0);
+            CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
         CHECK(check, dropped_on == 0);
     }
     struct skein_bytes unwanted;
@@ -580,7 +581,7 @@ slices_travel_without_copying(struct check *check)
     skein_parcel_drop(skein_bytes_pack(&unwanted));
     skein_parcel_drop(NULL);
     while (dropped_on == -1)
-        CHECK(check, skein_sleep(skein_deadline_in(MS)) == 0);
+        CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
     CHECK(check, used_here(NULL) == 0);
 }
 
@@ -654,7 +655,7 @@ counter_slow(void *local, void *arg)
 {
     struct counter *counter = local;
     counter->slow_begun = true;
-    return skein_sleep(skein_deadline_in(20 * MS));
+    return skein_sleep(skein_deadline_in(20 * MS_NS));
 }
 
 static int64_t

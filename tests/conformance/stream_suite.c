@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 
-#define MS UINT64_C(1000000)
 #define CHUNK_BYTES ((size_t)64 << 10)
 #define BULK_BYTES (16 * CHUNK_BYTES)
 /* More than any stream may buffer for a peer that does not read. */
@@ -22,7 +22,7 @@ struct pair {
 static uint64_t
 patient(void)
 {
-    return skein_deadline_in(30000 * MS);
+    return skein_deadline_in(30000 * MS_NS);
 }
 
 static void
@@ -66,7 +66,7 @@ timeout_and_cancel_lose_nothing(struct pair *p)
 {
     char byte;
     CHECK(p->check,
-          skein_stream_read(p->ends[1], &byte, 1, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+          skein_stream_read(p->ends[1], &byte, 1, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     struct skein_task task;
     spawn(p, &task, read_one, p->ends[1]);
     skein_yield();
@@ -155,21 +155,21 @@ flood(void *arg)
 static void
 a_slow_reader_blocks_the_writer(struct pair *p)
 {
-    CHECK(p->check, flood(&(struct flood){p->ends[0], 50 * MS, 0}) == -SKEIN_ETIMEDOUT);
+    CHECK(p->check, flood(&(struct flood){p->ends[0], 50 * MS_NS, 0}) == -SKEIN_ETIMEDOUT);
 }
 
 static void
 cancel_ends_a_blocked_write(struct pair *p)
 {
-    struct flood f = {p->ends[0], 30000 * MS, 0};
+    struct flood f = {p->ends[0], 30000 * MS_NS, 0};
     struct skein_task task;
     spawn(p, &task, flood, &f);
     for (size_t seen = SIZE_MAX; seen != f.written_bytes;) {
         seen = f.written_bytes;
-        skein_sleep(skein_deadline_in(20 * MS));
+        skein_sleep(skein_deadline_in(20 * MS_NS));
     }
     /* Whatever it returns, a shutdown beside a blocked write must respect its deadline. */
-    (void)!skein_stream_shutdown(p->ends[0], skein_deadline_in(20 * MS));
+    (void)!skein_stream_shutdown(p->ends[0], skein_deadline_in(20 * MS_NS));
     skein_task_cancel(&task);
     int rc = result_of(&task);
     CHECK(p->check, rc < 0 && rc != -SKEIN_ETIMEDOUT);
@@ -185,7 +185,7 @@ close_reaches_the_peer(struct pair *p)
     p->ends[0] = NULL;
     int rc = result_of(&task);
     CHECK(p->check, rc <= 0 && rc != -SKEIN_ETIMEDOUT);
-    rc = flood(&(struct flood){p->ends[1], 30000 * MS, 0});
+    rc = flood(&(struct flood){p->ends[1], 30000 * MS_NS, 0});
     CHECK(p->check, rc < 0 && rc != -SKEIN_ETIMEDOUT);
 }
 

@@ -4,13 +4,12 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "skein/core.h"
 #include "skein/replica.h"
 #include "skein/sim.h"
 #include "skein/table.h"
 #include "tests/support/check.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static struct check check;
 static char why[SKEIN_WHY_BYTES_MAX];

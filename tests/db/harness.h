@@ -7,12 +7,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/process.h"
 
 /* What the database tests share. They run in fibers, and a failed check ends the process. */
-
-#define MS UINT64_C(1000000)
 
 struct setting {
     const char *program, *subject, *folder;

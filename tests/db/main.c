@@ -34,13 +34,13 @@ check_equal(const char *file, int line, const char *what, long long value, long 
 uint64_t
 patient(void)
 {
-    return skein_deadline_in(240000 * MS);
+    return skein_deadline_in(240000 * MS_NS);
 }
 
 void
 pause_ms(unsigned ms)
 {
-    (void)!skein_sleep(skein_deadline_in(ms * MS));
+    (void)!skein_sleep(skein_deadline_in(ms * MS_NS));
 }
 
 const char *

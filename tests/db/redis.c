@@ -30,7 +30,7 @@ struct skein_redis_options
 patient_options(void)
 {
     struct skein_redis_options options = SKEIN_REDIS_OPTIONS_INIT;
-    options.connect_ns = options.silence_ns = 60000 * MS;
+    options.connect_ns = options.silence_ns = 60000 * MS_NS;
     return options;
 }
 
@@ -241,9 +241,9 @@ blocking_and_timeouts(void)
     /* Late replies go to nobody else. */
     OK(skein_child_kill(server, SIGSTOP));
     EVENTUALLY(is_stopped(skein_child_pid(server)));
-    EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(20 * MS), "ECHO", "late", NULL),
+    EQUAL(skein_redis_command(redis, NULL, skein_deadline_in(20 * MS_NS), "ECHO", "late", NULL),
           -SKEIN_ETIMEDOUT);
-    int rc = skein_redis_command(redis, NULL, skein_deadline_in(20 * MS), "INCR", "late", NULL);
+    int rc = skein_redis_command(redis, NULL, skein_deadline_in(20 * MS_NS), "INCR", "late", NULL);
     OK(skein_child_kill(server, SIGCONT));
     MUST(DO(redis, "EXISTS", "late") == 0 &&
          rc == (last.integer ? -SKEIN_EUNKNOWN : -SKEIN_ETIMEDOUT));
@@ -304,7 +304,8 @@ publish_and_subscribe(void)
         OK(DO(redis, "PUBLISH", "news", "hi"));
         OK(skein_redis_subscribe(subscriber, SKEIN_REDIS_PATTERN, "log.*", patient()));
         expect_message(subscriber, "news", NULL);
-        EQUAL(skein_redis_receive(subscriber, &message, skein_deadline_in(MS)), -SKEIN_ETIMEDOUT);
+        EQUAL(skein_redis_receive(subscriber, &message, skein_deadline_in(MS_NS)),
+              -SKEIN_ETIMEDOUT);
         OK(skein_redis_unsubscribe(subscriber, SKEIN_REDIS_CHANNEL, "news", patient()));
         OK(DO(redis, "CLIENT", "KILL", "TYPE", "pubsub"));
         MUST(skein_redis_receive(subscriber, &message, patient()) == 0 && message.gap);
@@ -348,8 +349,8 @@ silent_host_is_left(void)
 {
     struct skein_child *spare = start_redis(3, (const char *[]){"--requirepass", "p@ss", NULL});
     struct skein_redis_options options = patient_options();
-    options.silence_ns = 200 * MS;
-    options.connect_ns = 1000 * MS;
+    options.silence_ns = 200 * MS_NS;
+    options.connect_ns = 1000 * MS_NS;
     skein_redis_close(connect_redis(text("redis://:p%%40ss@127.0.0.1:%u", setting.port + 3), NULL));
     struct skein_redis *redis =
         connect_redis(text("%s,127.0.0.1:%u", url, setting.port + 3), &options);
@@ -402,7 +403,7 @@ outlast_a_script(struct skein_redis *redis, struct skein_redis *admin, unsigned 
     struct skein_scope scope;
     skein_scope_init(&scope);
     OK(skein_spawn(&scope, "busy", stay_busy, looper, SKEIN_STACK_SMALL));
-    EVENTUALLY(skein_redis_command(redis, fresh_reply(), skein_deadline_in(300 * MS), "GET", "k",
+    EVENTUALLY(skein_redis_command(redis, fresh_reply(), skein_deadline_in(300 * MS_NS), "GET", "k",
                                    NULL) == -SKEIN_ETIMEDOUT);
     /* A pipeline is not repeated, so it gets past the errors that other calls wait out. */
     EVENTUALLY(skein_redis_pipeline(admin,

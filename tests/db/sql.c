@@ -19,7 +19,7 @@ connect_db(void)
     static struct skein_db_error error;
     struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
     struct skein_db *db;
-    options.cleanup_ns = 60000 * MS;
+    options.cleanup_ns = 60000 * MS_NS;
     options.statement_count_max = 8;
     failure_context = error.text;
     OK(skein_db_open(&db, url, &options, &error, patient()));
@@ -95,7 +95,7 @@ connect_to(const char *address)
     struct skein_db *db;
     char copy[sizeof(url)];
     snprintf(copy, sizeof(copy), "%s", address);
-    options.cleanup_ns = 60000 * MS;
+    options.cleanup_ns = 60000 * MS_NS;
     failure_context = error.text;
     EVENTUALLY(skein_db_open(&db, copy, &options, &error, patient()) == 0);
     failure_context = skein_db_last_error(db)->text;

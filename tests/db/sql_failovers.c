@@ -34,12 +34,13 @@ silent_first_host(void)
                          setting.port)));
     db = connect_to(text("%s&connect_timeout=1", both));
     /* The cancellation goes straight to the host that has the statement. */
-    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS_NS)),
+          -SKEIN_ETIMEDOUT);
     EQUAL(number(db, "SELECT 1"), 1);
     disconnect_db(db);
     /* Without connect_timeout, a host gets half the time. */
     failure_context = error.text;
-    EVENTUALLY(skein_db_open(&db, both, NULL, &error, skein_deadline_in(2000 * MS)) == 0);
+    EVENTUALLY(skein_db_open(&db, both, NULL, &error, skein_deadline_in(2000 * MS_NS)) == 0);
     disconnect_db(db);
     EQUAL(skein_db_open(&db, text("%s&connect_timeout=1", url_at(text("127.0.0.1:%u", silent))),
                         NULL, &error, SKEIN_NEVER),
@@ -75,7 +76,7 @@ pool_follows_the_primary(void)
     int attempt_count = 0;
     disconnect_db(fresh_table());
     run_sql(second, "CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT)");
-    options.connect_ns_max = 120000 * MS;
+    options.connect_ns_max = 120000 * MS_NS;
     OK(skein_db_pool_open(&pool,
                           text("%s&target_session_attrs=read-write",
                                url_at(text("127.0.0.1:%u,127.0.0.1:%u", setting.port, OTHER_PORT))),
@@ -173,7 +174,7 @@ cancel_behind_a_balancer(void)
     EVENTUALLY(number(gate, "SELECT count(*) FROM information_schema.processlist WHERE state = "
                             "'User lock'") == 1);
     OK(skein_db_prepare(hasty, endless_sql, patient()));
-    EQUAL(skein_db_exec(hasty, endless_sql, NULL, 0, skein_deadline_in(200 * MS)),
+    EQUAL(skein_db_exec(hasty, endless_sql, NULL, 0, skein_deadline_in(200 * MS_NS)),
           -SKEIN_ETIMEDOUT);
     disconnect_db(gate);
     skein_scope_join(&bystanders);

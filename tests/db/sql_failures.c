@@ -10,10 +10,11 @@ static void
 timeout(void)
 {
     struct skein_db *db = fresh_table();
-    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(100 * MS_NS)),
+          -SKEIN_ETIMEDOUT);
     MUST(skein_db_last_error(db)->retry_safe);
     MUST(kind == SKEIN_DB_SQLITE || endless_count(db) == 0);
-    EQUAL(skein_db_script(db, endless_sql, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_script(db, endless_sql, skein_deadline_in(20 * MS_NS)), -SKEIN_ETIMEDOUT);
     /* These cancellations race with the start of the statement. */
     for (uint64_t i = 0; i < 8; i++)
         EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(i * 20000)),
@@ -21,7 +22,7 @@ timeout(void)
 
     OK(skein_db_begin(db, 0, patient()));
     EQUAL(insert(db, 1), 1);
-    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS_NS)), -SKEIN_ETIMEDOUT);
     EQUAL(skein_db_commit(db, patient()), -SKEIN_ETIMEDOUT);
     EQUAL(number(db, "SELECT count(*) FROM t"), 0);
 
@@ -29,7 +30,7 @@ timeout(void)
     struct skein_db *holder = connect_db();
     OK(skein_db_begin(holder, 0, patient()));
     EQUAL(insert(holder, 2), 1);
-    EQUAL(skein_db_exec(db, "INSERT INTO t VALUES (2, 0)", NULL, 0, skein_deadline_in(100 * MS)),
+    EQUAL(skein_db_exec(db, "INSERT INTO t VALUES (2, 0)", NULL, 0, skein_deadline_in(100 * MS_NS)),
           -SKEIN_ETIMEDOUT);
     MUST(skein_db_last_error(db)->retry_safe);
     skein_db_rollback(holder);
@@ -77,11 +78,11 @@ timer_fires_among_100_slow_queries(void)
     EVENTUALLY(waiting_count == WAITER_COUNT &&
                (kind == SKEIN_DB_SQLITE || endless_count(db) == WAITER_COUNT));
     skein_timer_init(&timer, count_tick, &tick_count);
-    skein_timer_arm_periodic(&timer, skein_deadline_in(MS), MS);
+    skein_timer_arm_periodic(&timer, skein_deadline_in(MS_NS), MS_NS);
     EVENTUALLY(tick_count >= 50);
     skein_timer_cancel(&timer);
     /* On SQLite every helper thread is taken, and a deadline must hold all the same. */
-    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS_NS)), -SKEIN_ETIMEDOUT);
     printf("   the timer fired %u times while %u fibers waited\n", tick_count, waiting_count);
     EQUAL(waiting_count, WAITER_COUNT);
     skein_scope_cancel(&scope);
@@ -195,7 +196,7 @@ silent_server(void)
     int listener = skein_socket_listen(&addr, 4);
     OK(skein_socket_local_addr(listener, &addr));
     EQUAL(skein_db_open(&db, text("%s://app@127.0.0.1:%u/app", setting.subject, addr.port), NULL,
-                        NULL, skein_deadline_in(100 * MS)),
+                        NULL, skein_deadline_in(100 * MS_NS)),
           -SKEIN_ETIMEDOUT);
     OK(skein_close(listener));
 }
@@ -208,14 +209,14 @@ frozen_server(void)
         return;
     struct skein_db_options options = SKEIN_DB_OPTIONS_INIT;
     struct skein_db *db;
-    options.cleanup_ns = 200 * MS;
+    options.cleanup_ns = 200 * MS_NS;
     OK(skein_db_open(&db, url, &options, NULL, patient()));
     pid_t pid =
         kind == SKEIN_DB_POSTGRES ? (pid_t)number(db, "SELECT pg_backend_pid()") : server_pid();
     EQUAL(skein_db_prepare(db, "SELECT 1", patient()), 0);
     OK(kill(pid, SIGSTOP));
     EVENTUALLY(is_stopped(pid));
-    int64_t rc = skein_db_exec(db, "SELECT 1", NULL, 0, skein_deadline_in(500 * MS));
+    int64_t rc = skein_db_exec(db, "SELECT 1", NULL, 0, skein_deadline_in(500 * MS_NS));
     OK(kill(pid, SIGCONT));
     EQUAL(rc, -SKEIN_EUNKNOWN);
     EQUAL(insert(db, 1), -SKEIN_ECLOSED);

@@ -10,7 +10,7 @@ open_pool(uint32_t conn_count_max)
     struct skein_db_pool_options options = SKEIN_DB_POOL_OPTIONS_INIT;
     struct skein_db_pool *pool;
     options.conn_count_max = conn_count_max;
-    options.connect_ns_max = options.db.cleanup_ns = 60000 * MS;
+    options.connect_ns_max = options.db.cleanup_ns = 60000 * MS_NS;
     options.setup_sql = pooled ? NULL : "CREATE TEMPORARY TABLE set_up (i INT)";
     OK(skein_db_pool_open(&pool, url, &options, NULL));
     return pool;
@@ -49,7 +49,7 @@ never_returned_in_a_transaction(void)
     struct skein_db_pool *pool = open_pool(1);
     struct skein_db_error error;
     struct skein_db *db = acquire(pool), *second;
-    EQUAL(skein_db_acquire(pool, &second, &error, skein_deadline_in(MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_acquire(pool, &second, &error, skein_deadline_in(MS_NS)), -SKEIN_ETIMEDOUT);
     MUST(error.retry_safe && strstr(error.text, "free"));
     OK(skein_db_begin(db, 0, patient()));
     OK(skein_db_begin(db, 0, patient()));
@@ -94,7 +94,7 @@ health_checks(void)
     options.conn_count_min = 11;
     EQUAL(skein_db_pool_open(&pool, url, &options, &error), -SKEIN_EINVALID);
     options.conn_count_min = 1;
-    options.check_ns = 40 * MS;
+    options.check_ns = 40 * MS_NS;
     options.setup_sql = "SELEKT";
     OK(skein_db_pool_open(&pool, url, &options, NULL));
     EQUAL(skein_db_acquire(pool, &db, &error, patient()), -SKEIN_EREFUSED);

@@ -429,7 +429,8 @@ batches(void)
 
     steps[0] = (struct skein_db_step){.sql = "DELETE FROM t"};
     steps[1] = (struct skein_db_step){.sql = endless_sql};
-    EQUAL(skein_db_batch(db, steps, 2, NULL, NULL, skein_deadline_in(100 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_batch(db, steps, 2, NULL, NULL, skein_deadline_in(100 * MS_NS)),
+          -SKEIN_ETIMEDOUT);
     for (int i = 0; i < 9; i++)
         steps[i] = (struct skein_db_step){.sql = text("SELECT %d", i)};
     EQUAL(skein_db_batch(db, steps, 9, NULL, NULL, patient()), -SKEIN_ETOOBIG);

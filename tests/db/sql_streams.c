@@ -114,10 +114,10 @@ copy_interrupted(void)
     EQUAL(skein_db_copy_out(db, endless, consume, &(struct rows){0, 999, -ENOSPC}, patient()),
           -ENOSPC);
     EQUAL(skein_db_copy_out(db, endless, consume, &(struct rows){0, INT32_MAX},
-                            skein_deadline_in(100 * MS)),
+                            skein_deadline_in(100 * MS_NS)),
           -SKEIN_ETIMEDOUT);
     EQUAL(skein_db_copy_in(db, IN, produce, &(struct rows){0, INT32_MAX},
-                           skein_deadline_in(100 * MS)),
+                           skein_deadline_in(100 * MS_NS)),
           -SKEIN_ETIMEDOUT);
     EQUAL(number(db, "SELECT count(*) FROM t"), 0);
     EQUAL(skein_db_copy_in(db, IN, crash_server, &(struct rows){0, INT32_MAX}, patient()),
@@ -130,7 +130,7 @@ static struct skein_db_listener *
 open_listener(struct skein_db_listener_options options, const char *channel)
 {
     struct skein_db_listener *listener;
-    options.timeout_ns = options.timeout_ns ? options.timeout_ns : 60000 * MS;
+    options.timeout_ns = options.timeout_ns ? options.timeout_ns : 60000 * MS_NS;
     const char *database = pooled ? "session" : "app";
     OK(skein_db_listener_open(&listener,
                               text("%s&application_name=listener&dbname=%s", url, database),
@@ -203,7 +203,8 @@ static void
 listen_to_a_frozen_server(void)
 {
     struct skein_db_listener *listener = open_listener(
-        (struct skein_db_listener_options){.ping_ns = 500 * MS, .timeout_ns = 2000 * MS}, "frozen");
+        (struct skein_db_listener_options){.ping_ns = 500 * MS_NS, .timeout_ns = 2000 * MS_NS},
+        "frozen");
     struct skein_db *db = connect_db();
     struct skein_db_notification got;
     int64_t pid = number(db, "SELECT pid FROM pg_stat_activity WHERE application_name = "
@@ -219,7 +220,7 @@ listen_to_a_frozen_server(void)
 static void
 listen_unsupported(void)
 {
-    const struct skein_db_listener_options options = {.timeout_ns = 200 * MS};
+    const struct skein_db_listener_options options = {.timeout_ns = 200 * MS_NS};
     struct skein_db_listener *listener;
     char why[SKEIN_WHY_BYTES];
     EQUAL(skein_db_listener_open(&listener, url, &options, why, patient()), -EOPNOTSUPP);

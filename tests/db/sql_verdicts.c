@@ -6,7 +6,7 @@
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(400 * MS);
+    return skein_deadline_in(400 * MS_NS);
 }
 
 static bool
@@ -44,7 +44,7 @@ commit_within_a_transaction(void)
     OK(skein_db_begin(db, 0, patient()));
     EQUAL(insert(db, 1), 1);
     run_sql(db, "/* ; */ commit; BEGIN");
-    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS_NS)), -SKEIN_ETIMEDOUT);
     MUST(!retry_safe(db) && strstr(skein_db_last_error(db)->text, "may be committed"));
     MUST(skein_db_commit(db, patient()) < 0 && !retry_safe(db));
     EQUAL(number(db, "SELECT count(*) FROM t"), 1);
@@ -52,7 +52,7 @@ commit_within_a_transaction(void)
     /* The next transaction starts clean, and a word in a string is no statement. */
     OK(skein_db_begin(db, 0, patient()));
     run_sql(db, "SELECT '; COMMIT'");
-    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS)), -SKEIN_ETIMEDOUT);
+    EQUAL(skein_db_exec(db, endless_sql, NULL, 0, skein_deadline_in(20 * MS_NS)), -SKEIN_ETIMEDOUT);
     MUST(retry_safe(db));
     skein_db_rollback(db);
     if (kind == SKEIN_DB_POSTGRES) {

@@ -152,14 +152,14 @@ feed(void *arg)
         at += 2 + count;
         if (mode & (SHORT_PAUSE | LONG_PAUSE)) {
             use_side(&run->sides[mode & TO_CLIENT]);
-            skein_sleep(skein_deadline_in(mode & LONG_PAUSE ? 2 * QUIC_SECOND : QUIC_MS));
+            skein_sleep(skein_deadline_in(mode & LONG_PAUSE ? 2 * SECOND_NS : MS_NS));
         }
     }
     /* Closing asserts that all memory and every promise of the budget has come back. */
     for (size_t i = 0; i < 2; i++) {
         skein_stream_close(run->sides[i].stream);
         skein_quic_conn_close(run->sides[i].conn);
-        skein_quic_close(run->sides[i].quic, skein_deadline_in(100 * QUIC_MS));
+        skein_quic_close(run->sides[i].quic, skein_deadline_in(100 * MS_NS));
     }
     return 0;
 }
@@ -184,7 +184,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     host->main_arg = &run;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
-    skein_assert(sim_world_run(&world, 3600 * SIM_SECOND) && run.done);
+    skein_assert(sim_world_run(&world, 3600 * SECOND_NS) && run.done);
     sim_world_close(&world);
     return 0;
 }

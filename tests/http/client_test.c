@@ -21,12 +21,12 @@ static void
 connections_are_reused(void)
 {
     rig_route("GET", "/port", show_port);
-    rig.server_options.idle_ns = 20 * SECOND;
+    rig.server_options.idle_ns = 20 * SECOND_NS;
     rig_start();
     for (int i = 0; i < 5; i++)
         FINISH(rig_fetch("GET", "/port", NULL, NULL), 200, NULL);
     EXPECT(rig.count == 1);
-    EXPECT(skein_sleep(skein_deadline_in(27 * SECOND)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(27 * SECOND_NS)) == 0);
     FINISH(rig_fetch("POST", "/echo", NULL, "a"), 200, "a");
     FINISH(rig_fetch("GET", "/port", NULL, NULL), 200, NULL);
     EXPECT(rig.count == 2);
@@ -163,7 +163,7 @@ balancing(void)
     rig_start();
     for (int i = 0; i < 40; i++) {
         FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
-        (void)skein_sleep(skein_deadline_in(200 * MS));
+        (void)skein_sleep(skein_deadline_in(200 * MS_NS));
     }
     EXPECT(counts[0] >= 10 && counts[1] >= 10);
     skein_http_server_stop(servers[0], soon());
@@ -380,10 +380,10 @@ silent_server(void)
     rig_start();
     struct skein_http_request request = {.url = rig_url("/")};
     uint64_t begun_ns = skein_now_ns();
-    EXPECT(skein_http_fetch(rig.client, &request, &x, begun_ns + SECOND) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_http_fetch(rig.client, &request, &x, begun_ns + SECOND_NS) == -SKEIN_ETIMEDOUT);
     /* The client gives the connection up, on HTTP/2 because it was never greeted. */
     (void)rig_read_all(far);
-    EXPECT(skein_now_ns() - begun_ns < 9 * SECOND);
+    EXPECT(skein_now_ns() - begun_ns < 9 * SECOND_NS);
 }
 
 int

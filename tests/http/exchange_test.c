@@ -111,7 +111,7 @@ slow_reader(void)
     rig_route("GET", "/endless", endless);
     rig_start();
     struct skein_http_exchange *x = rig_fetch("GET", "/endless", NULL, NULL);
-    EXPECT(skein_sleep(skein_deadline_in(30 * SECOND)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(30 * SECOND_NS)) == 0);
     EXPECT(rig.count > 0 && rig.count < 1024 && rig.done_count == 0);
     FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
     WAIT_UNTIL(rig.done_count == 1); /* write_ns */
@@ -138,7 +138,7 @@ reset_cancels_the_handler(void)
     struct skein_http_exchange *x = rig_begin("GET", "/sleep");
     EXPECT(skein_http_end(x, NULL, 0, soon()) == 0);
     WAIT_UNTIL(rig.count == 1);
-    EXPECT(skein_http_await(x, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_http_await(x, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     skein_http_close(x);
     WAIT_UNTIL(rig.done_count == 1);
     EXPECT(rig.result == SKEIN_HTTP_RESET_CANCEL);
@@ -263,8 +263,9 @@ slow_body(void)
     uint64_t begun_ns = skein_now_ns();
     struct skein_http_exchange *x = rig_begin("POST", "/echo");
     while (rc == -SKEIN_ETIMEDOUT && skein_http_write(x, "a", 1, soon()) == 0)
-        rc = skein_http_await(x, skein_deadline_in(7 * SECOND));
-    EXPECT(skein_now_ns() - begun_ns >= 30 * SECOND && skein_now_ns() - begun_ns < 32 * SECOND);
+        rc = skein_http_await(x, skein_deadline_in(7 * SECOND_NS));
+    EXPECT(skein_now_ns() - begun_ns >= 30 * SECOND_NS &&
+           skein_now_ns() - begun_ns < 32 * SECOND_NS);
     FINISH(x, 408, NULL);
 }
 
@@ -276,7 +277,7 @@ expect_continue(void)
     struct skein_http_exchange *x = rig_begin("POST", "/echo");
     skein_http_add_header(x, "Expect", "100-continue");
     EXPECT(skein_http_write(x, NULL, 0, soon()) == 0);
-    EXPECT(skein_http_await(x, skein_deadline_in(20 * MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_http_await(x, skein_deadline_in(20 * MS_NS)) == -SKEIN_ETIMEDOUT);
     EXPECT(skein_http_end(x, "late", 4, soon()) == 0);
     FINISH(x, 200, "late");
 }
@@ -343,7 +344,7 @@ wait_for_drain(struct skein_http_exchange *x, void *arg)
 {
     rig.count++;
     WAIT_UNTIL(skein_http_draining(x));
-    EXPECT(skein_sleep(skein_deadline_in(3 * SECOND)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(3 * SECOND_NS)) == 0);
     return skein_http_reply_text(x, 200, "finished");
 }
 
@@ -363,7 +364,7 @@ static void
 connect_late(void *arg)
 {
     struct skein_stream *stream;
-    EXPECT(skein_sleep(skein_deadline_in(SECOND)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
     EXPECT(skein_stream_connect(&stream, &rig.endpoint, NULL, soon()) == -ECONNREFUSED);
 }
 
@@ -380,9 +381,9 @@ drain(bool stuck)
     WAIT_UNTIL(rig.count == 1u + stuck);
     rig_spawn(connect_late, NULL);
     uint64_t begun_ns = skein_now_ns();
-    skein_http_server_stop(rig.server, begun_ns + 8 * SECOND);
+    skein_http_server_stop(rig.server, begun_ns + 8 * SECOND_NS);
     rig.server = NULL;
-    EXPECT((skein_now_ns() - begun_ns >= 8 * SECOND) == stuck && rig.done_count == stuck);
+    EXPECT((skein_now_ns() - begun_ns >= 8 * SECOND_NS) == stuck && rig.done_count == stuck);
     EXPECT_TEXT(rig_read_all(idle), "");
     skein_scope_join(&rig.fibers);
 }

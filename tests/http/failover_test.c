@@ -19,7 +19,7 @@ static int
 count_slowly(struct skein_http_exchange *x, void *arg)
 {
     rig.count++;
-    return skein_sleep(skein_deadline_in(100 * MS));
+    return skein_sleep(skein_deadline_in(100 * MS_NS));
 }
 
 static struct skein_http_server *
@@ -74,7 +74,7 @@ closed_connection_is_not_used(void)
         skein_http_server_stop(rig.server, 0);
         rig.server = start_counting(skein_net_format(&rig.endpoint, address), &rig.count);
         if (rig.simulated)
-            (void)skein_sleep(skein_deadline_in(50 * MS)); /* the FIN crosses the network */
+            (void)skein_sleep(skein_deadline_in(50 * MS_NS)); /* the FIN crosses the network */
         FINISH(rig_fetch(i % 2 ? "POST" : "GET", "/", NULL, NULL), 200, "");
         EXPECT(rig.count == i);
     }
@@ -105,7 +105,7 @@ static void
 server_replaces_connections(void)
 {
     rig_route("POST", "/count", count_slowly);
-    rig.server_options.age_ns_max = 150 * MS;
+    rig.server_options.age_ns_max = 150 * MS_NS;
     rig.client_options.pool.retry.attempt_count_max = 1;
     rig.client_options.pool.conn_count_max = 1;
     rig_start();
@@ -135,8 +135,8 @@ frozen_address_is_passed_over(void)
     for (int i = 0; i < 100; i++) {
         uint64_t begun_ns = skein_now_ns();
         FINISH(rig_fetch("POST", "/", NULL, "body"), 200, "");
-        EXPECT(skein_now_ns() - begun_ns < SECOND);
-        (void)skein_sleep(skein_deadline_in(200 * MS));
+        EXPECT(skein_now_ns() - begun_ns < SECOND_NS);
+        (void)skein_sleep(skein_deadline_in(200 * MS_NS));
     }
     EXPECT(rig.count == 100);
     skein_http_server_stop(server, 0);
@@ -156,7 +156,7 @@ unreachable_address_leaves_time(void)
     int full = skein_net_listen(&endpoint, &net), rc = 0;
     while (count < BASE_COUNT_OF(queued) &&
            (rc = skein_stream_connect(&queued[count], &endpoint, NULL,
-                                      skein_deadline_in(SECOND))) == 0)
+                                      skein_deadline_in(SECOND_NS))) == 0)
         count++;
     REQUIRE(full >= 0 && rc == -SKEIN_ETIMEDOUT);
     struct skein_http_server *server = start_counting(backends[1], &rig.count);
@@ -167,7 +167,7 @@ unreachable_address_leaves_time(void)
         struct skein_http_exchange *x = NULL;
         rig.result =
             skein_http_fetch(rig.client, &(struct skein_http_request){"POST", rig_url("/")}, &x,
-                             skein_deadline_in(3 * SECOND));
+                             skein_deadline_in(3 * SECOND_NS));
         FINISH(x, 200, "");
     }
     while (count > 0)
@@ -241,7 +241,7 @@ post_until(const char *url, const unsigned *counter)
         rig.result =
             skein_http_fetch(rig.client, &(struct skein_http_request){"POST", url}, &x, until_ns);
         FINISH(x, 200, "");
-        (void)skein_sleep(skein_deadline_in(10 * MS));
+        (void)skein_sleep(skein_deadline_in(10 * MS_NS));
     }
 }
 
@@ -257,7 +257,7 @@ name_moves_and_its_server_fails(void)
     dns_options.resolv_conf_path = dns_options.hosts_path = NULL;
     dns_options.servers = &at.addr;
     dns_options.server_count = 1;
-    dns_options.timeout_ns = 60 * SECOND;
+    dns_options.timeout_ns = 60 * SECOND_NS;
     REQUIRE(skein_dns_open(&rig.client_options.dns, &dns_options) == 0);
     rig_route("POST", "/count", count_request);
     rig_start();
@@ -289,10 +289,10 @@ recovery_after_a_long_outage(void)
     rig_start();
     for (int i = 0; i < 1000; i++) {
         EXPECT(!rig_fetch("GET", "/", NULL, NULL));
-        (void)skein_sleep(skein_deadline_in(100 * MS));
+        (void)skein_sleep(skein_deadline_in(100 * MS_NS));
     }
     struct skein_http_server *server = start_counting(backend, &rig.count);
-    (void)skein_sleep(skein_deadline_in(SECOND));
+    (void)skein_sleep(skein_deadline_in(SECOND_NS));
     for (int i = 0; i < 10; i++)
         FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
     skein_http_server_stop(server, 0);
@@ -304,7 +304,7 @@ refuse_upload(struct skein_http_exchange *x, void *arg)
 {
     int rc = skein_http_reply_text(x, 413, "too much");
     while (rc == 0 && rig.done_count == 0)
-        rc = skein_sleep(skein_deadline_in(MS));
+        rc = skein_sleep(skein_deadline_in(MS_NS));
     return rc;
 }
 

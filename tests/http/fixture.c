@@ -22,7 +22,7 @@ static struct tls_fixture certificates;
 uint64_t
 soon(void)
 {
-    return skein_deadline_in((rig.simulated ? 3600 : 60) * SECOND);
+    return skein_deadline_in((rig.simulated ? 3600 : 60) * SECOND_NS);
 }
 
 void
@@ -226,7 +226,7 @@ run_simulated(const struct rig_case *one, uint64_t seed)
     host->main_arg = (void *)(uintptr_t)one;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
-    EXPECT(sim_world_run(&world, 100000 * SECOND) && finished);
+    EXPECT(sim_world_run(&world, 100000 * SECOND_NS) && finished);
     sim_world_close(&world);
 }
 

@@ -7,15 +7,13 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/http_client.h"
 #include "skein/http_middleware.h"
 #include "tests/support/check.h"
 
 /* A server with a router and a client of it, on one shard of the kernel or of the simulator. */
-
-#define MS UINT64_C(1000000)
-#define SECOND (1000 * MS)
 
 enum transport { TCP, UNIX, PIPE, TLS };
 
@@ -47,7 +45,7 @@ extern struct rig rig;
     do {                                                          \
         uint64_t until_ns = soon();                               \
         while (!(condition) && EXPECT(skein_now_ns() < until_ns)) \
-            (void)skein_sleep(skein_deadline_in(MS));             \
+            (void)skein_sleep(skein_deadline_in(MS_NS));          \
     } while (0)
 
 /* Where a case runs. */

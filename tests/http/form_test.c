@@ -113,7 +113,7 @@ forms_in_any_pieces(void)
         for (size_t at = 0, left; (left = sizeof(body) - 1 - at) > 0;
              at += left < piece ? left : piece) {
             EXPECT(skein_http_write(x, body + at, left < piece ? left : piece, soon()) == 0);
-            EXPECT(skein_sleep(skein_deadline_in(5 * MS)) == 0);
+            EXPECT(skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
         }
         EXPECT(skein_http_end(x, NULL, 0, soon()) == 0);
         FINISH(x, 200, wanted);

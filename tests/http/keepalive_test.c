@@ -78,7 +78,7 @@ begin_hanging(void)
 static void
 expect_elapsed(uint64_t begun_ns, uint64_t seconds_min, uint64_t seconds_max)
 {
-    uint64_t seconds = (skein_now_ns() - begun_ns) / SECOND;
+    uint64_t seconds = (skein_now_ns() - begun_ns) / SECOND_NS;
     if (!EXPECT(seconds >= seconds_min && seconds <= seconds_max))
         fprintf(stderr, "    took %u s\n", (unsigned)seconds);
 }
@@ -105,17 +105,17 @@ quiet_peers(void)
 {
     rig_route("GET", "/hang", hang);
     rig.client_options.connect = connect_link;
-    rig.client_options.ping_ns = 10 * SECOND;
-    rig.client_options.ping_timeout_ns = rig.server_options.ping_timeout_ns = SECOND;
-    rig.server_options.ping_ns = 25 * SECOND;
+    rig.client_options.ping_ns = 10 * SECOND_NS;
+    rig.client_options.ping_timeout_ns = rig.server_options.ping_timeout_ns = SECOND_NS;
+    rig.server_options.ping_ns = 25 * SECOND_NS;
     rig_start();
     struct skein_http_exchange *quiet = begin_hanging();
     for (int i = 0; i < 10; i++) {
         struct skein_http_exchange *x = begin_hanging();
-        EXPECT(skein_http_await(x, skein_deadline_in(SECOND)) == -SKEIN_ETIMEDOUT);
+        EXPECT(skein_http_await(x, skein_deadline_in(SECOND_NS)) == -SKEIN_ETIMEDOUT);
         skein_http_close(x);
     }
-    EXPECT(skein_http_await(quiet, skein_deadline_in(600 * SECOND)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_http_await(quiet, skein_deadline_in(600 * SECOND_NS)) == -SKEIN_ETIMEDOUT);
     EXPECT(rig.done_count == 10 && wire.ping_count == 1 && wire.settings_count > 50);
     /* Data from the server allows another ping. */
     FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
@@ -140,7 +140,7 @@ expect_replaced_every_ten_seconds(void)
     rig_start();
     for (int i = 0; i < 200; i++) {
         FINISH(rig_fetch("POST", "/port", NULL, NULL), 200, "");
-        (void)skein_sleep(skein_deadline_in(SECOND / 2));
+        (void)skein_sleep(skein_deadline_in(SECOND_NS / 2));
     }
     EXPECT(rig.count >= 8 && rig.count <= 12);
 }
@@ -155,7 +155,8 @@ announce_timeout(void *stream)
         snprintf(reply, sizeof(reply),
                  "HTTP/1.1 200 OK\r\nKeep-Alive: %s\r\nContent-Length: 0\r\n\r\n", announced);
     rig.count++;
-    while (skein_stream_read(stream, request, sizeof(request), skein_deadline_in(60 * SECOND)) > 0)
+    while (skein_stream_read(stream, request, sizeof(request), skein_deadline_in(60 * SECOND_NS)) >
+           0)
         EXPECT(skein_stream_write(stream, reply, (size_t)bytes, SKEIN_NEVER) == 0);
     skein_stream_close(stream);
 }
@@ -187,24 +188,24 @@ announced_timeouts(void)
         announced = rows[i].header;
         rig.count = 0;
         FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
-        (void)skein_sleep(skein_deadline_in(rows[i].pause_ms * SECOND / 1000));
+        (void)skein_sleep(skein_deadline_in(rows[i].pause_ms * SECOND_NS / 1000));
         FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
         EXPECT(rig.count == (rows[i].is_reused ? 1 : 2));
-        (void)skein_sleep(skein_deadline_in(100 * SECOND));
+        (void)skein_sleep(skein_deadline_in(100 * SECOND_NS));
     }
 }
 
 static void
 age_on_the_server(void)
 {
-    rig.server_options.age_ns_max = 10 * SECOND;
+    rig.server_options.age_ns_max = 10 * SECOND_NS;
     expect_replaced_every_ten_seconds();
 }
 
 static void
 age_on_the_client(void)
 {
-    rig.client_options.pool.lifetime_ns_max = 10 * SECOND;
+    rig.client_options.pool.lifetime_ns_max = 10 * SECOND_NS;
     expect_replaced_every_ten_seconds();
 }
 
@@ -212,9 +213,9 @@ static void
 grace_after_the_age(void)
 {
     rig_route("GET", "/hang", hang);
-    rig.client_options.pool.lifetime_ns_max = 5 * SECOND; /* this never cuts a request */
-    rig.server_options.age_ns_max = 10 * SECOND;
-    rig.server_options.age_grace_ns = 30 * SECOND;
+    rig.client_options.pool.lifetime_ns_max = 5 * SECOND_NS; /* this never cuts a request */
+    rig.server_options.age_ns_max = 10 * SECOND_NS;
+    rig.server_options.age_grace_ns = 30 * SECOND_NS;
     rig_start();
     uint64_t begun_ns = skein_now_ns();
     struct skein_http_exchange *x = begin_hanging();
@@ -233,7 +234,7 @@ slow_echo(struct skein_http_exchange *x, void *arg)
     struct skein_ws_options options = SKEIN_WS_OPTIONS_INIT;
     struct skein_ws_message m;
     struct skein_ws *ws;
-    options.age_ns_max = skein_http_query(x, "age") ? 100 * SECOND : 0;
+    options.age_ns_max = skein_http_query(x, "age") ? 100 * SECOND_NS : 0;
     options.ignore_server_stop = skein_http_query(x, "stay") != NULL;
     int rc = skein_ws_accept(x, &options, &ws);
     if (rc < 0)
@@ -241,11 +242,11 @@ slow_echo(struct skein_http_exchange *x, void *arg)
     while (rc == 0 && skein_ws_recv(ws, &m, SKEIN_NEVER) == 0) {
         rig.count++;
         do {
-            if ((rc = skein_sleep(skein_deadline_in(SECOND))) == 0)
+            if ((rc = skein_sleep(skein_deadline_in(SECOND_NS))) == 0)
                 rc = skein_ws_send(ws, m.type, m.data, m.count, SKEIN_NEVER);
         } while (rc == 0 && strcmp(m.data, "push") == 0);
     }
-    skein_ws_close(ws, skein_deadline_in(SECOND));
+    skein_ws_close(ws, skein_deadline_in(SECOND_NS));
     return 0;
 }
 
@@ -279,7 +280,7 @@ expect_going_away(struct skein_ws *ws)
 static void
 stop_server(void *arg)
 {
-    skein_http_server_stop(rig.server, skein_deadline_in(60 * SECOND));
+    skein_http_server_stop(rig.server, skein_deadline_in(60 * SECOND_NS));
     rig.server = NULL;
 }
 
@@ -310,7 +311,7 @@ websocket_that_stays(void)
     rig_start();
     struct skein_ws *ws = connect_ws("/ws?stay", NULL);
     rig_spawn(stop_server, NULL);
-    EXPECT(skein_ws_recv(ws, &m, skein_deadline_in(50 * SECOND)) == -SKEIN_ETIMEDOUT);
+    EXPECT(skein_ws_recv(ws, &m, skein_deadline_in(50 * SECOND_NS)) == -SKEIN_ETIMEDOUT);
     skein_ws_close(ws, soon());
 }
 

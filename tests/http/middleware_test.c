@@ -200,7 +200,7 @@ rate_limit(void)
     EXPECT_TEXT(skein_http_header(x, "retry-after"), "10");
     FINISH(x, 429, NULL);
     FINISH(GET("/", HEADERS("X-Client", "other")), 200, NULL);
-    EXPECT(skein_sleep(skein_deadline_in(10 * SECOND)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(10 * SECOND_NS)) == 0);
     FINISH(GET("/", NULL), 200, NULL);
     FINISH(GET("/", NULL), 429, NULL);
     skein_http_limiter_close(limiter);

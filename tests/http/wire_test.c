@@ -124,7 +124,7 @@ byte_by_byte(void)
     struct skein_stream *stream = rig_connect("");
     for (const char *at = text; *at; at++)
         EXPECT(skein_stream_write(stream, at, 1, soon()) == 0 &&
-               skein_sleep(skein_deadline_in(10 * MS)) == 0);
+               skein_sleep(skein_deadline_in(10 * MS_NS)) == 0);
     const char *answer = rig_read_all(stream);
     EXPECT_TEXT(statuses_of(answer), "200 200");
     EXPECT(strstr(answer, "\r\n\r\nabcHTTP/1.1"));
@@ -149,7 +149,7 @@ expect_end_after(struct skein_stream *stream, uint64_t seconds_min, uint64_t sec
 {
     uint64_t begun_ns = skein_now_ns();
     EXPECT_TEXT(statuses_of(rig_read_all(stream)), statuses);
-    uint64_t seconds = (skein_now_ns() - begun_ns + SECOND / 2) / SECOND;
+    uint64_t seconds = (skein_now_ns() - begun_ns + SECOND_NS / 2) / SECOND_NS;
     EXPECT(seconds >= seconds_min && seconds <= seconds_max);
 }
 
@@ -162,7 +162,7 @@ slow_senders(void)
     expect_end_after(rig_connect(POST "Content-Length: 2\r\n\r\nx"), 30, 30, "408");
     struct skein_stream *stream = rig_connect(GET "\r\n" GET);
     for (int i = 0; i < 3; i++) {
-        EXPECT(skein_sleep(skein_deadline_in(3 * SECOND)) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(3 * SECOND_NS)) == 0);
         EXPECT(skein_stream_write(stream, "A: b\r\n", 6, soon()) == 0);
         FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
     }
@@ -201,7 +201,7 @@ stubborn(struct skein_http_exchange *x, void *arg)
 {
     rig.count++;
     skein_shield(true);
-    (void)skein_sleep(skein_deadline_in(5 * SECOND));
+    (void)skein_sleep(skein_deadline_in(5 * SECOND_NS));
     skein_shield(false);
     return 0;
 }
@@ -216,7 +216,7 @@ reset_flood(void)
     int rc = 0;
     for (uint32_t id = 1; id < 5000 && rc == 0; id += 2) {
         rc = send_frame(stream, HEAD, END_STREAM | END_HEADERS, id, BLOCK, sizeof(BLOCK) - 1);
-        (void)skein_sleep(skein_deadline_in(MS / 4));
+        (void)skein_sleep(skein_deadline_in(MS_NS / 4));
         if (rc == 0)
             rc = send_frame(stream, RST_STREAM, 0, id, "\0\0\0\x08", 4);
     }
@@ -257,7 +257,7 @@ frames_for_closed_streams(void)
     for (int i = 0; i < 2; i++) {
         EXPECT(send_frame(stream, HEAD, END_STREAM | END_HEADERS, 1, BLOCK, sizeof(BLOCK) - 1) ==
                0);
-        EXPECT(skein_sleep(skein_deadline_in(SECOND)) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
     }
     expect_end_after(stream, 0, 0, "");
 }
@@ -341,7 +341,7 @@ await_departure(struct skein_http_exchange *x, void *arg)
     EXPECT(skein_http_wait_gone(x, soon()) == -SKEIN_EINVALID);
     EXPECT(skein_http_body(x, &body, NULL, soon()) == 0);
     rig.count++;
-    rig.result = skein_http_wait_gone(x, skein_deadline_in(SECOND));
+    rig.result = skein_http_wait_gone(x, skein_deadline_in(SECOND_NS));
     rig.done_count++;
     return 0;
 }

@@ -53,7 +53,7 @@ inject_run(const struct inject_plan *plan)
     if (sim_disk_mkdir(disk, "/case") < 0)
         base_die(__FILE__, __LINE__, "the simulated disk takes no directory");
     sim_host_start(host);
-    bool calm = sim_world_run(&world, RUN_SECONDS_MAX * SIM_SECOND);
+    bool calm = sim_world_run(&world, RUN_SECONDS_MAX * SECOND_NS);
     run.outcome.finished &= calm;
     mem_fail_at(0);
     sim_world_close(&world);

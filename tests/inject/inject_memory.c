@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
+#include "base/units.h"
 #include "base/wire.h"
 #include "inject/inject.h"
 #include "db/redis/client.h"
@@ -23,7 +24,6 @@
 
 #define SHARDS 3
 #define CLIENTS 24
-#define SECOND_NS 1000000000ull
 
 static const struct skein_endpoint loopback = {
     .addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}},

@@ -8,12 +8,12 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "inject/inject.h"
 #include "skein/core.h"
 
 #define ITEMS 12
 #define BUDGET 4
-#define MS 1000000ull
 
 struct mixed {
     struct skein_scope scope;
@@ -54,7 +54,7 @@ produce(void *arg)
         rc = skein_semaphore_acquire(&m->budget, 1, SKEIN_NEVER);
         if (rc < 0)
             return rc;
-        rc = skein_channel_send(&m->jobs, &i, skein_deadline_in(1000 * MS));
+        rc = skein_channel_send(&m->jobs, &i, skein_deadline_in(1000 * MS_NS));
         if (rc < 0)
             skein_semaphore_release(&m->budget, 1);
     }
@@ -111,7 +111,7 @@ collect(void *arg)
 static int
 doubled(void *arg, void **out_value)
 {
-    int rc = skein_sleep(skein_deadline_in(*(uint64_t *)arg * MS));
+    int rc = skein_sleep(skein_deadline_in(*(uint64_t *)arg * MS_NS));
     *out_value = rc < 0 ? NULL : arg;
     return rc;
 }
@@ -127,7 +127,7 @@ race(struct mixed *m)
         rc = skein_future_spawn(&futures[i], &m->scope, "future", doubled,
                                 (void *)(uintptr_t)&delays_ms[i], SKEIN_STACK_SMALL, NULL);
     if (rc == 0) {
-        struct skein_future *slow = skein_future_timeout(futures[1], skein_deadline_in(50 * MS));
+        struct skein_future *slow = skein_future_timeout(futures[1], skein_deadline_in(50 * MS_NS));
         struct skein_future *both[2] = {futures[0], slow};
         struct skein_future *all = skein_future_when_all(both, 2);
         rc = skein_future_wait(all, SKEIN_NEVER, NULL);
@@ -147,7 +147,7 @@ wait_for_sum(struct mixed *m)
     if (rc < 0)
         return rc;
     while (rc == 0 && m->sum < ITEMS * (ITEMS + 1) / 2)
-        rc = skein_cond_wait(&m->drained, &m->journal_lock, skein_deadline_in(5000 * MS));
+        rc = skein_cond_wait(&m->drained, &m->journal_lock, skein_deadline_in(5000 * MS_NS));
     skein_mutex_unlock(&m->journal_lock);
     return rc;
 }
@@ -157,7 +157,7 @@ work(struct mixed *m)
 {
     struct skein_task producer;
     int result = 0;
-    skein_timer_arm_periodic(&m->ticker, skein_deadline_in(MS), MS);
+    skein_timer_arm_periodic(&m->ticker, skein_deadline_in(MS_NS), MS_NS);
     int rc = skein_task_spawn(&producer, &m->scope, "producer", produce, m, SKEIN_STACK_SMALL);
     for (int i = 0; i < 2 && rc == 0; i++)
         rc = skein_spawn(&m->scope, "consumer", consume, m, SKEIN_STACK_SMALL);
@@ -170,7 +170,7 @@ work(struct mixed *m)
     if (rc == 0)
         rc = skein_task_join(&producer, SKEIN_NEVER, &result);
     if (rc == 0)
-        rc = skein_gate_close(&m->gate, skein_deadline_in(1000 * MS));
+        rc = skein_gate_close(&m->gate, skein_deadline_in(1000 * MS_NS));
     skein_timer_cancel(&m->ticker);
     skein_channel_close(&m->jobs);
     if (rc < 0)

@@ -8,12 +8,12 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "inject/inject.h"
 #include "tests/support/dns_fake.h"
 #include "skein/core.h"
 
 #define CLIENTS 3
-#define SECOND_NS 1000000000ull
 
 static const struct skein_endpoint loopback = {
     .addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}},

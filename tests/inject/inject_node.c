@@ -9,13 +9,12 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "inject/inject.h"
 #include "kv/node.h"
 #include "net/addr.h"
 #include "replica/link/link_tcp.h"
 #include "sim/world/net.h"
-
-#define SECOND 1000000000ull
 
 #define LARGE_BYTES 40000
 
@@ -32,10 +31,10 @@ ask(int handle, const char *command, const char *reply)
     size_t count = 0;
     size_t bytes = strlen(reply);
     skein_assert(bytes < sizeof(got));
-    int rc = skein_socket_send(handle, command, strlen(command), skein_deadline_in(9 * SECOND));
+    int rc = skein_socket_send(handle, command, strlen(command), skein_deadline_in(9 * SECOND_NS));
     while (rc == 0 && count < bytes) {
         ssize_t n =
-            skein_socket_recv(handle, got + count, bytes - count, skein_deadline_in(9 * SECOND));
+            skein_socket_recv(handle, got + count, bytes - count, skein_deadline_in(9 * SECOND_NS));
         if (n <= 0)
             return n < 0 ? (int)n : -SKEIN_EEOF;
         count += (size_t)n;
@@ -60,7 +59,7 @@ static void
 talk(void *arg)
 {
     struct client *client = arg;
-    int handle = skein_socket_connect(&client->addr, skein_deadline_in(5 * SECOND));
+    int handle = skein_socket_connect(&client->addr, skein_deadline_in(5 * SECOND_NS));
     int rc = handle < 0 ? handle : 0;
     if (rc == 0)
         rc = ask(handle, "SET a 1\r\n", "+OK\r\n");
@@ -82,7 +81,7 @@ stay(void *arg)
 {
     struct client *client = arg;
     char byte;
-    int handle = skein_socket_connect(&client->addr, skein_deadline_in(5 * SECOND));
+    int handle = skein_socket_connect(&client->addr, skein_deadline_in(5 * SECOND_NS));
     if (handle < 0)
         return;
     if (ask(handle, "PING\r\n", "+PONG\r\n") == 0)
@@ -105,7 +104,7 @@ serve_a_while(const struct kv_node_options *options, bool clients)
         rc = skein_spawn(&scope, "talk", talk, &client, SKEIN_STACK_SMALL);
     if (rc == 0 && clients)
         rc = skein_spawn(&scope, "stay", stay, &client, SKEIN_STACK_SMALL);
-    int slept = skein_sleep(skein_deadline_in(3 * SECOND));
+    int slept = skein_sleep(skein_deadline_in(3 * SECOND_NS));
     kv_node_stop(node);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
@@ -124,7 +123,7 @@ node_main(void *arg)
     options.replica.peers = &peer;
     options.replica.peer_count = 1;
     options.replica.data_dir = "/case/node";
-    options.shutdown_timeout_ns = 2 * SECOND;
+    options.shutdown_timeout_ns = 2 * SECOND_NS;
     const struct link_tcp_options link_options = {.cluster_name = "inject",
                                                   .node = 1,
                                                   .peers = &peer,

@@ -4,12 +4,12 @@
  * futures of calls, promises kept elsewhere, and a service with an instance and a fiber on each.
  */
 #include "base/assert.h"
+#include "base/units.h"
 #include "inject/inject.h"
 #include "skein/core.h"
 #include "skein/service.h"
 
 #define SHARDS 3
-#define MS 1000000ull
 
 struct instance {
     struct skein_waitq changed;
@@ -68,7 +68,7 @@ bump(void *local, void *arg)
     struct instance *instance = local;
     (void)arg;
     skein_wake_one(&instance->changed);
-    return skein_sleep(skein_deadline_in(MS));
+    return skein_sleep(skein_deadline_in(MS_NS));
 }
 
 static int64_t
@@ -95,14 +95,14 @@ static void
 calls(void *arg)
 {
     struct shards_case *c = arg;
-    uint64_t short_ns = MS;
-    uint64_t long_ns = 1000 * MS;
+    uint64_t short_ns = MS_NS;
+    uint64_t long_ns = 1000 * MS_NS;
     int64_t sum = 0;
     for (unsigned shard = 0; shard < SHARDS; shard++) {
         int64_t rc = skein_call(shard, index_there, &short_ns, SKEIN_NEVER);
         note(c, rc < 0 ? rc : rc == (int64_t)shard ? 0 : -SKEIN_EPROTO);
         note(c, skein_call(shard, nested, &short_ns, SKEIN_NEVER));
-        rc = skein_call(shard, index_there, &long_ns, skein_deadline_in(5 * MS));
+        rc = skein_call(shard, index_there, &long_ns, skein_deadline_in(5 * MS_NS));
         note(c, rc == -SKEIN_ETIMEDOUT ? 0 : rc < 0 ? rc : -SKEIN_EPROTO);
     }
     int rc = skein_map_reduce(index_there, &short_ns, add, 0, &sum, SKEIN_NEVER);
@@ -123,7 +123,7 @@ keep_promise(void *arg)
     struct shards_case *c = arg;
     struct skein_remote_promise *remote = c->remote;
     c->remote = NULL;
-    int rc = skein_sleep(skein_deadline_in(2 * MS));
+    int rc = skein_sleep(skein_deadline_in(2 * MS_NS));
     skein_remote_promise_complete(remote, rc, c);
     return rc;
 }
@@ -132,7 +132,7 @@ static void
 futures(void *arg)
 {
     struct shards_case *c = arg;
-    uint64_t delay_ns = 3 * MS;
+    uint64_t delay_ns = 3 * MS_NS;
     struct skein_future *future = NULL;
     struct skein_promise promise;
     void *value = NULL;
@@ -153,7 +153,7 @@ futures(void *arg)
     note(c, skein_call(1, keep_promise, c, SKEIN_NEVER));
     if (c->remote) /* the call did not begin */
         skein_remote_promise_complete(c->remote, -SKEIN_ECLOSED, NULL);
-    note(c, skein_future_wait(future, skein_deadline_in(100 * MS), &value));
+    note(c, skein_future_wait(future, skein_deadline_in(100 * MS_NS), &value));
     skein_future_unref(future);
 }
 

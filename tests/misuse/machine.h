@@ -4,13 +4,12 @@
 
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/memory.h"
 #include "skein/replica.h"
 
 /* A counter of commands. The command "sleep" suspends, which a state machine must not do. */
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static int
 counter_open(void **out_machine, void *config)

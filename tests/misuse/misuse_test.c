@@ -17,13 +17,12 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "skein/sim.h"
 #include "skein/sync.h"
 #include "skein/timer.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static const struct subject *subject;
 static void *object;

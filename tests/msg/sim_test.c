@@ -16,12 +16,12 @@
 
 #include "base/arena.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/msg.h"
 #include "skein/sim.h"
 
-#define MS UINT64_C(1000000)
-#define LINGER_NS (300 * MS)
+#define LINGER_NS (300 * MS_NS)
 #define EXPECT(condition) \
     ((condition) ? (void)0 : skein_sim_fail(run.sim, "line %d: %s", __LINE__, #condition))
 
@@ -125,10 +125,10 @@ open_socket(enum skein_msg_pattern pattern)
         .peer_recv_bytes_max = BUDGET,
         .send_bytes_max = (size_t)2 * BUDGET,
         .recv_bytes_max = (size_t)2 * BUDGET,
-        .timeout_ns = 1500 * MS,
-        .handshake_ns = 1000 * MS,
-        .reconnect_ns_max = 500 * MS,
-        .heartbeat_ns = 200 * MS,
+        .timeout_ns = 1500 * MS_NS,
+        .handshake_ns = 1000 * MS_NS,
+        .reconnect_ns_max = 500 * MS_NS,
+        .heartbeat_ns = 200 * MS_NS,
         .linger_ns = LINGER_NS,
         .compression = run.compression,
         .compress_bytes_min = 4000,
@@ -175,7 +175,7 @@ receive(void *arg)
     attach(socket, flow->node, flow->kind, true);
     for (;;) {
         struct skein_msg batch[16];
-        int n = skein_msg_recv_batch(socket, batch, 16, skein_deadline_in(500 * MS));
+        int n = skein_msg_recv_batch(socket, batch, 16, skein_deadline_in(500 * MS_NS));
         if (n == -SKEIN_ECANCELED)
             break;
         for (int i = n - 1; i >= 0; i--) { /* replies leave in another order */
@@ -189,7 +189,7 @@ receive(void *arg)
                    run.dialect != SKEIN_MSG_DIALECT_MSG);
             flow->received[id] = (uint8_t)run.boot_counts[flow->node];
             if (below(4) == 0)
-                nap(5 * MS);
+                nap(5 * MS_NS);
             int rc = skein_msg_reply(socket, &batch[i], &batch[i], SKEIN_NEVER);
             EXPECT(rc == 0 || rc == -SKEIN_ECANCELED);
         }
@@ -197,7 +197,7 @@ receive(void *arg)
         struct skein_msg_stats stats = check_memory(socket);
         flow->receiver_drop_count = drop_count(&stats);
         if (!skein_sim_calm(run.sim) && below(60) == 0)
-            nap(2000 * MS);
+            nap(2000 * MS_NS);
     }
     skein_msg_close(socket, SKEIN_NEVER, NULL);
 }
@@ -250,10 +250,10 @@ request(void *arg)
             message.tag = sent;
             sent += skein_msg_send_batch(socket, &message, 1, SKEIN_MSG_NOW) == 1;
         }
-        done += take_outcomes(socket, skein_deadline_in(1 + below(200 * MS)));
+        done += take_outcomes(socket, skein_deadline_in(1 + below(200 * MS_NS)));
         check_memory(socket);
     }
-    done += take_outcomes(socket, skein_deadline_in(10000 * MS));
+    done += take_outcomes(socket, skein_deadline_in(10000 * MS_NS));
     EXPECT(done == sent);
     struct skein_msg message = make_message(sent, buffer), reply;
     /* Without heartbeats, a connection to a node that lost power may still look open. */
@@ -275,7 +275,7 @@ send_burst(struct flow *flow, struct skein_msg_socket *socket)
         struct skein_msg message = make_message(flow->sent_count, buffer);
         if (flow->kind == PUBLICATIONS)
             message.topic = skein_bytes_static(topics[below(3)], 3);
-        int rc = skein_msg_send_batch(socket, &message, 1, skein_deadline_in(50 * MS));
+        int rc = skein_msg_send_batch(socket, &message, 1, skein_deadline_in(50 * MS_NS));
         EXPECT(rc == 1 || rc == -SKEIN_ETIMEDOUT);
         if (rc < 0)
             break;
@@ -318,9 +318,9 @@ stream(void *arg)
     attach(socket, flow->node, flow->kind, false);
     while (!skein_sim_calm(run.sim)) {
         send_burst(flow, socket);
-        nap(400 * MS);
+        nap(400 * MS_NS);
     }
-    skein_sleep(skein_deadline_in(10000 * MS));
+    skein_sleep(skein_deadline_in(10000 * MS_NS));
     EXPECT(skein_msg_flush(socket, SKEIN_NEVER) == 0);
     struct skein_msg_stats stats = check_memory(socket);
     balance(flow, &stats);
@@ -339,20 +339,20 @@ open_and_close(void *arg)
         attach(socket, flow->node, BRIEF, false);
         send_burst(flow, socket);
         /* The simulator cannot cancel a connect whose answer is already on its slow way back. */
-        uint64_t slack_ns = check_memory(socket).peer_count > 0 ? 50 * MS : 5000 * MS;
+        uint64_t slack_ns = check_memory(socket).peer_count > 0 ? 50 * MS_NS : 5000 * MS_NS;
         uint64_t start_ns = skein_now_ns();
         int rc = skein_msg_close(socket, SKEIN_NEVER, &report);
         if (report.unsent_count > 0) /* it may have been dialing again for those */
-            slack_ns = 5000 * MS;
+            slack_ns = 5000 * MS_NS;
         EXPECT(skein_now_ns() - start_ns <= LINGER_NS + slack_ns);
         EXPECT(rc == 0 ? report.unsent_count + report.unconfirmed_count == 0
                        : rc == -SKEIN_ETIMEDOUT);
         if (rc == 0 && drop_count(&report.stats) == 0 && run.dialect == SKEIN_MSG_DIALECT_MSG)
             memset(flow->confirmed + first, 1, flow->sent_count - first);
         totals.closes++;
-        nap(1500 * MS);
+        nap(1500 * MS_NS);
     }
-    skein_sleep(skein_deadline_in(10000 * MS));
+    skein_sleep(skein_deadline_in(10000 * MS_NS));
     for (uint32_t id = 0; id < flow->sent_count && run.boot_counts[flow->node] == 1; id++)
         EXPECT(flow->received[id] || !flow->confirmed[id]);
 }
@@ -397,8 +397,8 @@ run_seed(uint64_t seed, struct skein_sim_result *out_result)
         .faults = SKEIN_SIM_PAUSE | SKEIN_SIM_PARTITION | SKEIN_SIM_ONE_WAY | SKEIN_SIM_ISOLATE |
                   SKEIN_SIM_DELAY | SKEIN_SIM_LOSS | SKEIN_SIM_CLOCK |
                   (seed / 4 % 2 ? SKEIN_SIM_CRASH | SKEIN_SIM_POWER_LOSS : 0),
-        .faults_ns = 8000 * MS,
-        .time_ns_max = 120000 * MS,
+        .faults_ns = 8000 * MS_NS,
+        .time_ns_max = 120000 * MS_NS,
     };
     return skein_sim_run(&options, out_result) == 0 && out_result->verdict == SKEIN_SIM_PASSED;
 }

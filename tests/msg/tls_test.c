@@ -13,7 +13,7 @@ static struct skein_msg_tls_options
 secure(struct skein_tls_options options)
 {
     struct skein_msg_tls_options result = {0};
-    options.handshake_timeout_ns = 60000 * MSG_TEST_MS;
+    options.handshake_timeout_ns = 60000 * MS_NS;
     MUST_BE(skein_tls_open(&result.tls, &options, NULL), 0);
     return result;
 }

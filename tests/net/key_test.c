@@ -118,7 +118,7 @@ simulate(uint64_t seed, bool with_tls)
     host->main_arg = &outcome;
     host->on_exit = stop_world;
     sim_host_start(host);
-    assert_true(sim_world_run(&world, 3600 * SIM_SECOND));
+    assert_true(sim_world_run(&world, 3600 * SECOND_NS));
     assert_int_equal(outcome.check.failed_count, 0);
     sim_world_close(&world);
     return outcome.key;

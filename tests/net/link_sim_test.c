@@ -41,11 +41,11 @@ read_slowly(int handle)
     static uint8_t buffer[READ_BYTES];
     size_t have = 0;
     for (;;) {
-        ssize_t n = skein_socket_recv(handle, buffer, READ_BYTES, skein_deadline_in(SIM_SECOND));
+        ssize_t n = skein_socket_recv(handle, buffer, READ_BYTES, skein_deadline_in(SECOND_NS));
         if (n <= 0)
             return have;
         have += (size_t)n;
-        skein_assert(skein_sleep(skein_deadline_in((uint64_t)n * SIM_SECOND >> 18)) == 0);
+        skein_assert(skein_sleep(skein_deadline_in((uint64_t)n * SECOND_NS >> 18)) == 0);
     }
 }
 
@@ -69,14 +69,14 @@ slow_reader(void *arg)
     skein_assert(listener >= 0);
     skein_assert(link_tcp_open(&link, &options) == 0);
     skein_assert(link->ops->start(link, &handler) == 0);
-    int handle = skein_socket_accept(listener, &from, skein_deadline_in(5 * SIM_SECOND));
+    int handle = skein_socket_accept(listener, &from, skein_deadline_in(5 * SECOND_NS));
     skein_assert(handle >= 0);
-    skein_assert(skein_socket_recv(handle, hello, sizeof hello, skein_deadline_in(SIM_SECOND)) > 0);
+    skein_assert(skein_socket_recv(handle, hello, sizeof hello, skein_deadline_in(SECOND_NS)) > 0);
     link_frame_header(welcome, welcome + LINK_FRAME_HEADER_BYTES, 1);
-    skein_assert(
-        skein_socket_send(handle, welcome, sizeof welcome, skein_deadline_in(SIM_SECOND)) == 0);
+    skein_assert(skein_socket_send(handle, welcome, sizeof welcome, skein_deadline_in(SECOND_NS)) ==
+                 0);
     while (!link->ops->connected(link, 2))
-        skein_assert(skein_sleep(skein_deadline_in(SIM_SECOND / 100)) == 0);
+        skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     struct bytes message = bytes_of(bytes_new(MESSAGE_BYTES), MESSAGE_BYTES);
     memset((uint8_t *)(uintptr_t)message.data, 'm', MESSAGE_BYTES);
     skein_assert(link->ops->send(link, 2, message) == 0);
@@ -107,7 +107,7 @@ test_long_message(void **state)
     host->main_fn = slow_reader;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
-    assert_true(sim_world_run(&world, 3600 * SIM_SECOND));
+    assert_true(sim_world_run(&world, 3600 * SECOND_NS));
     assert_int_equal(result, 0);
     sim_world_close(&world);
 }

@@ -48,7 +48,7 @@ run(int (*main_fn)(void *arg))
         host->main_arg = &outcome.check;
         host->on_exit = on_exit_of_main;
         sim_host_start(host);
-        assert_true(sim_world_run(&world, 3600 * SIM_SECOND));
+        assert_true(sim_world_run(&world, 3600 * SECOND_NS));
         if (!outcome.done || outcome.check.failed_count > 0)
             fprintf(stderr, "seed %d\n", (int)seed);
         assert_true(outcome.done);

@@ -159,7 +159,7 @@ bad_clients(void *check)
     CHECK(check, lone_result(&s) == -SKEIN_ETOOBIG && s.error.failure == SKEIN_TLS_TOO_BIG);
     skein_tls_close(tls);
 
-    options.handshake_timeout_ns = NET_TEST_MS;
+    options.handshake_timeout_ns = MS_NS;
     CHECK(check, skein_tls_open(&tls, &options, NULL) == 0);
     lone_start(&s, &scope, tls);
     CHECK(check, lone_result(&s) == -SKEIN_ETIMEDOUT && s.error.failure == SKEIN_TLS_TIMEOUT);

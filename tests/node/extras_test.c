@@ -12,6 +12,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "disk/smallfile.h"
 #include "replica/snapshot/backup.h"
 #include "skein/call.h"
@@ -22,7 +23,6 @@
 #include "skein/test/machine.h"
 #include "tests/support/check.h"
 
-#define MS_NS UINT64_C(1000000)
 #define LONG_REPLY_BYTES ((size_t)9 << 20)
 
 static struct check check;

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "replica/api/api.h"
 #include "replica/control.h"
 #include "replica/fatal.h"
@@ -23,7 +24,6 @@
 #include "skein/process.h"
 #include "skein/sim.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define NODE_COUNT 3u
 #define KEY_COUNT 8u
 #define COUNTERS_BYTES (KEY_COUNT * sizeof(uint64_t))

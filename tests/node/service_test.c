@@ -12,6 +12,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "cluster/partition/operator.h"
 #include "replica/snapshot/backup.h"
 #include "skein/call.h"
@@ -23,7 +24,6 @@
 #include "skein/sim.h"
 #include "tests/support/check.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define KEY_COUNT 64u
 #define KEY_IN_SESSION 5
 /* More than one piece of a transfer, and more than a sink holds back. */

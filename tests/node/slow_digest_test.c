@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/machine.h"
 #include "skein/members.h"
@@ -16,7 +17,6 @@
 #include "skein/shard.h"
 #include "skein/sim.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define DIGEST_COUNT 7
 
 static unsigned digest_counts[3];       /* by the node */

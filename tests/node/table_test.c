@@ -12,6 +12,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "replica/snapshot/backup.h"
 #include "skein/core.h"
 #include "skein/node.h"
@@ -19,7 +20,6 @@
 #include "skein/table.h"
 #include "tests/support/check.h"
 
-#define MS_NS UINT64_C(1000000)
 #define KEY_COUNT 8
 #define ROW_COUNT 300 /* of each key, so that dropping takes several steps */
 

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/machine.h"
@@ -19,7 +20,6 @@
 #include "skein/sim.h"
 #include "tests/support/check.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define NODE_COUNT 3u
 #define PAIR_COUNT 4u
 #define KEY_COUNT (2 * PAIR_COUNT)

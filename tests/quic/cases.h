@@ -6,11 +6,10 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "tests/support/check.h"
 #include "tests/support/quic_fixture.h"
 
-#define MS QUIC_TEST_MS
-#define SECOND QUIC_TEST_SECOND
 #define KIB ((size_t)1 << 10)
 #define MIB ((size_t)1 << 20)
 #define DEFAULTS ((struct skein_quic_options){0})

@@ -155,7 +155,7 @@ addresses_are_tried_in_turn(struct check *check)
     struct skein_quic_peer peer = {&server.key.public_key, NULL, addrs, 3};
     uint64_t begun_ns = skein_now_ns();
     CHECK(check, !skein_quic_connect(client.quic, &peer, QUIC_TEST_PROTOCOL, &conn, NULL, PATIENT));
-    CHECK(check, skein_now_ns() - begun_ns < 300 * MS);
+    CHECK(check, skein_now_ns() - begun_ns < 300 * MS_NS);
     CHECK(check, quic_test_info(conn).peer.port == server.addr.port);
     CHECK(check, quic_node_stats(&server).retry_count == 1);
     CHECK(check, quic_node_stats(&client).connection_count == 1);
@@ -163,7 +163,7 @@ addresses_are_tried_in_turn(struct check *check)
     peer.addr_count = 1;
     int rc = skein_quic_connect(client.quic, &peer, QUIC_TEST_PROTOCOL, &conn, &error, PATIENT);
     CHECK(check, rc == -ETIMEDOUT && error.failure == SKEIN_TLS_TIMEOUT);
-    rc = skein_quic_connect(client.quic, &peer, "x", &conn, &error, skein_deadline_in(SECOND));
+    rc = skein_quic_connect(client.quic, &peer, "x", &conn, &error, skein_deadline_in(SECOND_NS));
     CHECK(check, rc == -SKEIN_ETIMEDOUT && quic_node_stats(&client).memory_bytes < 4 * KIB);
     quic_wire_close(&hole);
     skein_quic_close(client.quic, 0);
@@ -205,13 +205,14 @@ keep_alive_and_idle_timeout(struct check *check)
 {
     struct quic_pair pair;
     quic_pair_open(&pair, DEFAULTS);
-    CHECK(check,
-          skein_quic_conn_wait(pair.conns[0], skein_deadline_in(300 * SECOND)) == -SKEIN_ETIMEDOUT);
+    CHECK(check, skein_quic_conn_wait(pair.conns[0], skein_deadline_in(300 * SECOND_NS)) ==
+                     -SKEIN_ETIMEDOUT);
     CHECK(check, quic_node_stats(&pair.nodes[0]).sent_packet_count < 100);
     quic_pair_close(&pair);
     quic_pair_open(&pair, (struct skein_quic_options){.keep_alive_ns = SKEIN_NEVER,
-                                                      .idle_timeout_ns = 2 * SECOND});
-    CHECK(check, skein_quic_conn_wait(pair.conns[0], skein_deadline_in(3 * SECOND)) == -ETIMEDOUT);
+                                                      .idle_timeout_ns = 2 * SECOND_NS});
+    CHECK(check,
+          skein_quic_conn_wait(pair.conns[0], skein_deadline_in(3 * SECOND_NS)) == -ETIMEDOUT);
     quic_pair_close(&pair);
 }
 
@@ -227,11 +228,11 @@ a_restarted_peer_resets(struct check *check)
     quic_pair_connect(&pair, &wire.addr);
     wire.loss_percent = 100; /* so that the close is lost, as in a crash */
     skein_quic_close(pair.nodes[1].quic, 0);
-    skein_sleep(skein_deadline_in(100 * MS));
+    skein_sleep(skein_deadline_in(100 * MS_NS));
     quic_node_reopen(&pair.nodes[1], DEFAULTS);
     wire.loss_percent = 0;
     CHECK(check, skein_quic_stream_open(pair.conns[0], &stream, PATIENT) == 0);
-    CHECK(check, skein_quic_conn_wait(pair.conns[0], skein_deadline_in(SECOND)) == -ECONNRESET);
+    CHECK(check, skein_quic_conn_wait(pair.conns[0], skein_deadline_in(SECOND_NS)) == -ECONNRESET);
     skein_stream_close(stream);
     quic_wire_close(&wire);
     quic_pair_close(&pair);

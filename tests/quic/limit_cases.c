@@ -82,7 +82,7 @@ stall_handshakes(struct check *check, uint64_t count, uint32_t count_max)
     CHECK(check, quic_pair_streams(&pair, ends) == 0);
     struct staller staller = {.server = &pair.nodes[1]};
     struct skein_endpoint local = {.addr = quic_test_loopback};
-    quic_node_open(&staller.node, (struct skein_quic_options){.handshake_timeout_ns = 20 * MS});
+    quic_node_open(&staller.node, (struct skein_quic_options){.handshake_timeout_ns = 20 * MS_NS});
     staller.socket = skein_datagram_open(&local, NULL, NULL);
     CHECK(check, skein_net_local(staller.socket, &local) == 0);
     staller.addr = local.addr;
@@ -104,7 +104,7 @@ stall_handshakes(struct check *check, uint64_t count, uint32_t count_max)
     CHECK(check, bytes < 16 * MIB + 200 * KIB * count_max);
     fprintf(stderr, "  %llu stalled handshakes, %zu KiB\n",
             (unsigned long long)started_count(staller.server), bytes / KIB);
-    skein_sleep(skein_deadline_in(11 * SECOND));
+    skein_sleep(skein_deadline_in(11 * SECOND_NS));
     CHECK(check, quic_node_stats(staller.server).handshake_count == 0);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
@@ -142,9 +142,9 @@ a_thousand_unread_streams(struct check *check)
         skein_assert(quic_pair_streams(&pair, ends[i]) == 0);
     for (size_t i = 0; i < 2000; i++)
         blocked_count += skein_stream_write(ends[i / 2][i % 2], data, sizeof(data),
-                                            skein_deadline_in(20 * MS)) == -SKEIN_ETIMEDOUT;
+                                            skein_deadline_in(20 * MS_NS)) == -SKEIN_ETIMEDOUT;
     CHECK(check, blocked_count > 1500);
-    CHECK(check, skein_quic_stream_open(pair.conns[0], &extra, skein_deadline_in(SECOND)) ==
+    CHECK(check, skein_quic_stream_open(pair.conns[0], &extra, skein_deadline_in(SECOND_NS)) ==
                      -SKEIN_ETIMEDOUT);
     struct skein_quic_stats stats = quic_node_stats(&pair.nodes[1]);
     CHECK(check, stats.memory_bytes > 2 * MIB && stats.memory_bytes < stats.promised_bytes + MIB);
@@ -235,8 +235,9 @@ ask(int socket, uint8_t *data, size_t bytes)
     struct skein_datagram message = {.iov = &iov, .iov_count = 1};
     skein_assert(skein_datagram_send(socket, &message, 1, PATIENT) == 1);
     iov.iov_len = 1200;
-    return skein_datagram_recv(socket, &message, 1, skein_deadline_in(SECOND)) == 1 ? message.bytes
-                                                                                    : 0;
+    return skein_datagram_recv(socket, &message, 1, skein_deadline_in(SECOND_NS)) == 1
+               ? message.bytes
+               : 0;
 }
 
 static void

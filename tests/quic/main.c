@@ -42,7 +42,7 @@ passes_in_simulator(uint64_t seed)
     host->main_arg = &check;
     host->on_exit = on_exit_of_main;
     sim_host_start(host);
-    bool passed = sim_world_run(&world, 3600 * SIM_SECOND) && done && check.failed_count == 0;
+    bool passed = sim_world_run(&world, 3600 * SECOND_NS) && done && check.failed_count == 0;
     sim_world_close(&world);
     if (!passed)
         fprintf(stderr, "replay: quic_test sim %s %llu\n", current->name, (unsigned long long)seed);

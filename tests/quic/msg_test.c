@@ -38,7 +38,7 @@ transport_contract(void *check)
     side_open(&client);
     client.secure.server.key = &server.key.public_key;
     /* Some cases close while the peer does not read. */
-    server.secure.drain_ns = client.secure.drain_ns = 200 * MSG_TEST_MS;
+    server.secure.drain_ns = client.secure.drain_ns = 200 * MS_NS;
     msg_transport_suite_run(check, &(struct msg_transport_subject){
                                        .url = "quic://127.0.0.1:0",
                                        .bad_url = "quic://127.0.0.1",

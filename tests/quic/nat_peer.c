@@ -73,7 +73,7 @@ count_messages(struct skein_quic *quic, const char *peer_key, const char *stop_f
         must(skein_stream_read_all(stream, message, sizeof(message), PATIENT), "read");
         must(message[0] == received ? 0 : -SKEIN_ECORRUPT, "a message is missing");
         if (received % 8 == 0)
-            skein_sleep(skein_deadline_in(MS));
+            skein_sleep(skein_deadline_in(MS_NS));
         if (end == UINT64_MAX && access(stop_file, F_OK) == 0)
             end = sent + LAST_COUNT;
     }
@@ -100,7 +100,7 @@ run(void *arg)
         count_messages(node.quic, argv[4], argv[5]);
     else
         echo(node.quic);
-    skein_quic_close(node.quic, skein_deadline_in(10 * SECOND));
+    skein_quic_close(node.quic, skein_deadline_in(10 * SECOND_NS));
     return 0;
 }
 

@@ -24,8 +24,8 @@ over_bad_wire(struct check *check, uint32_t packet_bytes, size_t flow_bytes)
 {
     struct skein_quic_options options = {.packet_bytes = packet_bytes,
                                          .stream_window_bytes = 128 * KIB,
-                                         .handshake_timeout_ns = 90 * SECOND,
-                                         .idle_timeout_ns = 90 * SECOND};
+                                         .handshake_timeout_ns = 90 * SECOND_NS,
+                                         .idle_timeout_ns = 90 * SECOND_NS};
     struct quic_pair pair;
     struct quic_wire wire;
     struct skein_stream *ends[4][2];
@@ -142,7 +142,7 @@ a_nat_changes_the_port(struct check *check)
         CHECK(check, quic_test_transfer(ends[0], ends[1], 50 * KIB));
         CHECK(check, quic_test_transfer(ends[1], ends[0], 50 * KIB));
         CHECK(check, quic_test_info(pair.conns[1]).peer.port == (i % 2 ? wire : nat).addr.port);
-        skein_sleep(skein_deadline_in(SECOND));
+        skein_sleep(skein_deadline_in(SECOND_NS));
     }
     skein_stream_close(ends[0]);
     skein_stream_close(ends[1]);

@@ -60,11 +60,11 @@ a_pool_shares_and_cleans_up(struct check *check)
     pooled_open(&p, NULL);
     CHECK(check, skein_for_each(10, 10, take_one, &p) == 0);
     CHECK(check, quic_node_stats(&p.client).established_count == 1);
-    skein_sleep(skein_deadline_in(200 * SECOND));
+    skein_sleep(skein_deadline_in(200 * SECOND_NS));
     close_streams(&p);
-    skein_sleep(skein_deadline_in(55 * SECOND));
+    skein_sleep(skein_deadline_in(55 * SECOND_NS));
     CHECK(check, quic_node_stats(&p.client).connection_count == 1);
-    skein_sleep(skein_deadline_in(15 * SECOND));
+    skein_sleep(skein_deadline_in(15 * SECOND_NS));
     CHECK(check, quic_node_stats(&p.client).connection_count == 0);
     pooled_close(&p);
 }
@@ -73,12 +73,12 @@ static void
 a_pool_replaces_dead_connections(struct check *check)
 {
     struct pooled p;
-    pooled_open(&p, &(struct skein_quic_pool_options){.health_interval_ns = SECOND});
+    pooled_open(&p, &(struct skein_quic_pool_options){.health_interval_ns = SECOND_NS});
     CHECK(check, take(&p, 0, QUIC_TEST_PROTOCOL, PATIENT) == 0);
     close_streams(&p);
-    skein_sleep(skein_deadline_in(10 * SECOND));
+    skein_sleep(skein_deadline_in(10 * SECOND_NS));
     p.wire.loss_percent = 100;
-    skein_sleep(skein_deadline_in(5 * SECOND));
+    skein_sleep(skein_deadline_in(5 * SECOND_NS));
     CHECK(check, quic_node_stats(&p.client).connection_count == 0);
     CHECK(check, take(&p, 0, QUIC_TEST_PROTOCOL, PATIENT) == -ETIMEDOUT);
     p.wire.loss_percent = 0;

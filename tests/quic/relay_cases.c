@@ -90,7 +90,7 @@ a_failed_direct_path_returns_to_the_relay(struct check *check)
         CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
         direct.loss_percent = 0;
         for (int i = 0; i < 100 && is_relayed(&r); i++)
-            CHECK(check, !skein_sleep(skein_deadline_in(SECOND)) && talks(&r, 10));
+            CHECK(check, !skein_sleep(skein_deadline_in(SECOND_NS)) && talks(&r, 10));
     }
     quic_wire_close(&direct);
     relayed_close(&r);
@@ -107,17 +107,17 @@ a_dialer_that_only_receives_returns_to_the_relay(struct check *check)
     CHECK(check, talks(&r, 10));
     for (int round = 0; round < 4; round++) {
         /* Silence alone is no reason to leave the direct path. */
-        skein_sleep(skein_deadline_in(40 * SECOND));
+        skein_sleep(skein_deadline_in(40 * SECOND_NS));
         for (int i = 0; i < 100; i++)
-            CHECK(check, !skein_sleep(skein_deadline_in(SECOND / 4)) && !is_relayed(&r));
+            CHECK(check, !skein_sleep(skein_deadline_in(SECOND_NS / 4)) && !is_relayed(&r));
         direct.loss_percent = 100;
         if (round == 2) /* the path fails while nobody sends */
-            skein_sleep(skein_deadline_in(60 * SECOND));
+            skein_sleep(skein_deadline_in(60 * SECOND_NS));
         uint64_t begun_ns = skein_now_ns();
         CHECK(check, quic_test_transfer(r.ends[1], r.ends[0], 10) && is_relayed(&r));
-        CHECK(check, skein_now_ns() - begun_ns < 8 * SECOND);
+        CHECK(check, skein_now_ns() - begun_ns < 8 * SECOND_NS);
         direct.loss_percent = 0;
-        skein_sleep(skein_deadline_in(60 * SECOND));
+        skein_sleep(skein_deadline_in(60 * SECOND_NS));
     }
     quic_wire_close(&direct);
     relayed_close(&r);
@@ -133,7 +133,7 @@ a_path_is_kept_if_the_relay_has_no_other(struct check *check)
     quic_pair_connect(&r.pair, &direct.addr);
     CHECK(check, talks(&r, 10) && !is_relayed(&r));
     direct.loss_percent = r.nat.loss_percent = 100;
-    skein_sleep(skein_deadline_in(12 * SECOND));
+    skein_sleep(skein_deadline_in(12 * SECOND_NS));
     direct.loss_percent = 0;
     CHECK(check, talks(&r, 10) && !is_relayed(&r));
     quic_wire_close(&direct);
@@ -148,7 +148,7 @@ the_relay_limits_each_key(struct check *check)
     quic_pair_connect(&r.pair, NULL);
     uint64_t begun_ns = skein_now_ns();
     CHECK(check, talks(&r, 200 * KIB) && is_relayed(&r));
-    CHECK(check, skein_now_ns() - begun_ns > 7 * SECOND && stats_of(&r).limited_count > 0);
+    CHECK(check, skein_now_ns() - begun_ns > 7 * SECOND_NS && stats_of(&r).limited_count > 0);
     relayed_close(&r);
 }
 
@@ -161,15 +161,16 @@ clients_survive_a_restart_of_the_relay(struct check *check)
     CHECK(check, talks(&r, 10));
     skein_quic_relay_close(r.relay);
     skein_quic_close(r.node.quic, 0);
-    skein_sleep(skein_deadline_in(2 * SECOND));
+    skein_sleep(skein_deadline_in(2 * SECOND_NS));
     quic_node_reopen(&r.node, DEFAULTS);
     CHECK(check, skein_quic_relay_open(&r.relay, r.node.quic, NULL) == 0);
     CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
     /* A close also finds its way through the relay. */
-    skein_sleep(skein_deadline_in(SECOND));
+    skein_sleep(skein_deadline_in(SECOND_NS));
     skein_quic_close(r.pair.nodes[0].quic, PATIENT);
     r.pair.nodes[0].quic = NULL;
-    CHECK(check, skein_quic_conn_wait(r.pair.conns[1], skein_deadline_in(SECOND)) == -ECONNRESET);
+    CHECK(check,
+          skein_quic_conn_wait(r.pair.conns[1], skein_deadline_in(SECOND_NS)) == -ECONNRESET);
     relayed_close(&r);
 }
 
@@ -206,7 +207,7 @@ the_relay_checks_keys_and_messages(struct check *check)
     /* A peer does not answer the call of a key that it has no connection with. */
     memcpy(message + 1, r.pair.nodes[0].key.public_key.bytes, 32);
     CHECK(check, !skein_quic_datagram_send(conn, message, 33));
-    CHECK(check, skein_quic_datagram_recv(conn, got, 64, skein_deadline_in(SECOND)) < 0);
+    CHECK(check, skein_quic_datagram_recv(conn, got, 64, skein_deadline_in(SECOND_NS)) < 0);
     skein_quic_conn_close(conn);
 
     CHECK(check, skein_quic_relay_open(&closed_relay, closed.quic, NULL) == 0);

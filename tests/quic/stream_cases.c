@@ -76,7 +76,7 @@ streams_are_recycled(struct check *check)
         if (i % 3 == 0)
             skein_quic_stream_reset(ends[i / 4 % 2]);
         if (i % 5 == 0)
-            skein_sleep(skein_deadline_in(MS));
+            skein_sleep(skein_deadline_in(MS_NS));
         close_ends(ends);
     }
     quic_pair_close(&pair);
@@ -162,7 +162,7 @@ unread_bulk_cannot_block_urgent(struct check *check)
     quic_pair_open(&pair, (struct skein_quic_options){.connection_window_bytes = 64 * KIB});
     CHECK(check, quic_pair_streams(&pair, bulk) == 0 && quic_pair_streams(&pair, urgent) == 0);
     skein_quic_stream_set_priority(urgent[0], SKEIN_QUIC_URGENT);
-    CHECK(check, skein_stream_write(bulk[0], data, sizeof(data), skein_deadline_in(SECOND)) ==
+    CHECK(check, skein_stream_write(bulk[0], data, sizeof(data), skein_deadline_in(SECOND_NS)) ==
                      -SKEIN_ETIMEDOUT);
     for (int i = 0; i < 300; i++)
         if (!CHECK(check, quic_test_transfer(urgent[0], urgent[1], 500)))
@@ -179,7 +179,7 @@ acknowledgements_ride_on_replies(struct check *check)
     struct skein_stream *ends[2];
     quic_pair_open(&pair, DEFAULTS);
     CHECK(check, quic_pair_streams(&pair, ends) == 0);
-    skein_sleep(skein_deadline_in(SECOND));
+    skein_sleep(skein_deadline_in(SECOND_NS));
     uint64_t before = quic_node_stats(&pair.nodes[1]).sent_packet_count;
     for (int i = 0; i < 200; i++)
         CHECK(check, quic_test_transfer(ends[i % 2], ends[1 - i % 2], 64));
@@ -200,7 +200,8 @@ datagrams(struct check *check)
     CHECK(check, bytes_max >= 1100);
     CHECK(check, skein_quic_datagram_send(from, data, 0) == -SKEIN_EINVALID);
     CHECK(check, skein_quic_datagram_send(from, data, bytes_max + 1) == -SKEIN_ETOOBIG);
-    CHECK(check, skein_quic_datagram_recv(to, got, 1, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check,
+          skein_quic_datagram_recv(to, got, 1, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     CHECK(check, skein_quic_datagram_send(from, data, 9) == 0);
     CHECK(check, skein_quic_datagram_send(from, data, bytes_max) == 0);
     CHECK(check, skein_quic_datagram_recv(to, got, 8, PATIENT) == -SKEIN_ETOOBIG);

@@ -2,6 +2,7 @@
 #ifndef CLOCK_CASES_H
 #define CLOCK_CASES_H
 
+#include "base/units.h"
 #include "skein/log.h"
 #include "skein/timer.h"
 #include "tests/support/check.h"
@@ -13,7 +14,6 @@
  * on a checked heap that it must leave empty. It may log no warning that it does not take.
  */
 
-#define MS_NS UINT64_C(1000000)
 #define EXPECT(condition) CHECK(&clock_cases.check, condition)
 #define CLOCK_CASES_RUN(cases, around) clock_cases_run(cases, BASE_COUNT_OF(cases), around)
 

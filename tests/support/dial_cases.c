@@ -5,12 +5,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "tests/support/dns_fake.h"
 #include "skein/dial.h"
 #include "skein/file.h"
 #include "skein/sync.h"
-
-#define MS UINT64_C(1000000)
 
 static const struct skein_addr four = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
 static const struct skein_addr six = {.ip = {[15] = 1}};
@@ -33,7 +32,7 @@ resolver(struct check *check, const struct skein_dns_entry *entries, uint32_t en
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(5000 * MS);
+    return skein_deadline_in(5000 * MS_NS);
 }
 
 static int
@@ -77,7 +76,7 @@ families(struct check *check)
     CHECK(check, skein_close(listener) == 0);
     CHECK(check, skein_dial_with(dns, "localhost", port, NULL, &info, soon()) == -ECONNREFUSED);
     CHECK(check, info.attempt_count == 2 && info.addr.port == 0);
-    CHECK(check, info.connected_ns < 200 * MS);
+    CHECK(check, info.connected_ns < 200 * MS_NS);
     skein_dns_close(dns);
     /* 2001:db8::1 is nobody's: unreachable at once, or dead. */
     struct skein_dns_entry entries[] = {{"x", {.ip = {0x20, 0x01, 0x0d, 0xb8, [15] = 1}}},
@@ -104,14 +103,15 @@ half_an_answer(struct check *check)
         return;
     struct skein_dns *dns = resolver(check, NULL, 0, &fake.addr);
     uint64_t begin_ns = skein_now_ns();
-    uint64_t deadline_ns = skein_deadline_in(150 * MS);
+    uint64_t deadline_ns = skein_deadline_in(150 * MS_NS);
     int rc = skein_dial_with(dns, "late6.test", 9, NULL, &info, deadline_ns);
     CHECK(check, rc < 0); /* 192.0.2.1 is nobody's */
     CHECK(check, info.attempt_count == 1);
-    CHECK(check, info.resolved_ns >= 50 * MS && info.resolved_ns < 120 * MS);
-    CHECK(check, skein_now_ns() >= begin_ns + 50 * MS);
+    CHECK(check, info.resolved_ns >= 50 * MS_NS && info.resolved_ns < 120 * MS_NS);
+    CHECK(check, skein_now_ns() >= begin_ns + 50 * MS_NS);
     CHECK(check, skein_dial(dns, "missing.test", 9, soon()) == -SKEIN_ENOTFOUND);
-    CHECK(check, skein_dial(dns, "silent.test", 9, skein_deadline_in(20 * MS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check,
+          skein_dial(dns, "silent.test", 9, skein_deadline_in(20 * MS_NS)) == -SKEIN_ETIMEDOUT);
     skein_dns_close(dns);
     dns_fake_close(&fake);
 }
@@ -138,7 +138,7 @@ ends_when_cancelled(struct check *check)
     struct dialler dialler = {.dns = resolver(check, NULL, 0, &fake.addr)};
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "dialler", dial_dead, &dialler, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(5 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     CHECK(check, dialler.result == -SKEIN_ECANCELED);
@@ -157,14 +157,14 @@ ends_with_the_fibers_deadline(struct check *check)
         return;
     struct skein_dns *dns = resolver(check, NULL, 0, &fake.addr);
     uint64_t begin_ns = skein_now_ns();
-    skein_deadline_push(&near, skein_deadline_in(20 * MS));
+    skein_deadline_push(&near, skein_deadline_in(20 * MS_NS));
     CHECK(check, skein_dial(dns, "silent.test", 9, SKEIN_NEVER) == -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&near);
-    skein_deadline_push(&near, skein_deadline_in(20 * MS));
+    skein_deadline_push(&near, skein_deadline_in(20 * MS_NS));
     CHECK(check, skein_dns_lookup(dns, "silent.test", SKEIN_DNS_ANY, &found, SKEIN_NEVER) ==
                      -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&near);
-    CHECK(check, skein_now_ns() - begin_ns < 2000 * MS); /* a round of the resolver takes 5 s */
+    CHECK(check, skein_now_ns() - begin_ns < 2000 * MS_NS); /* a round of the resolver takes 5 s */
     skein_dns_close(dns);
     dns_fake_close(&fake);
 }
@@ -212,7 +212,7 @@ dial_crowd(struct check *check, const struct skein_addr *dead, uint32_t count)
 {
     struct skein_scope scope;
     struct crowd crowd = {
-        .check = check, .dead.addr = *dead, .deadline_ns = skein_deadline_in(300 * MS)};
+        .check = check, .dead.addr = *dead, .deadline_ns = skein_deadline_in(300 * MS_NS)};
     skein_scope_init(&scope);
     skein_waitgroup_init(&crowd.timed);
     skein_waitgroup_add(&crowd.timed, count / 2);
@@ -241,19 +241,19 @@ dial_stagger(struct check *check, const struct skein_addr *dead)
     CHECK(check, port == dead->port);
     int handle = skein_dial_with(dns, "two", port, NULL, &info, soon());
     CHECK(check, handle >= 0 && info.attempt_count == 2);
-    CHECK(check, info.connected_ns >= 250 * MS && info.connected_ns < 500 * MS);
+    CHECK(check, info.connected_ns >= 250 * MS_NS && info.connected_ns < 500 * MS_NS);
     CHECK(check, memcmp(info.addr.ip, four.ip, 16) == 0);
     CHECK(check, skein_close(handle) == 0);
-    options.stagger_ns = 20 * MS;
+    options.stagger_ns = 20 * MS_NS;
     handle = skein_dial_with(dns, "two", port, &options, &info, soon());
-    CHECK(check, info.connected_ns >= 20 * MS && info.connected_ns < 200 * MS);
+    CHECK(check, info.connected_ns >= 20 * MS_NS && info.connected_ns < 200 * MS_NS);
     CHECK(check, handle >= 0 && skein_close(handle) == 0);
     /* The same for addresses without a name. */
     struct skein_addr list[] = {*dead, four};
     list[1].port = port;
     handle = skein_dial_any(list, 2, &options, &info, soon());
     CHECK(check, handle >= 0 && skein_close(handle) == 0);
-    CHECK(check, info.attempt_count == 2 && info.connected_ns >= 20 * MS);
+    CHECK(check, info.attempt_count == 2 && info.connected_ns >= 20 * MS_NS);
     CHECK(check, skein_dial_any(list, 0, NULL, NULL, soon()) == -SKEIN_EINVALID);
     CHECK(check, skein_close(listener) == 0);
     list[0] = list[1];
@@ -262,13 +262,13 @@ dial_stagger(struct check *check, const struct skein_addr *dead)
     /* All dead: the deadline. */
     skein_dns_close(dns);
     dns = resolver(check, entries, 1, NULL);
-    CHECK(check, skein_dial_with(dns, "two", port, NULL, &info, skein_deadline_in(30 * MS)) ==
+    CHECK(check, skein_dial_with(dns, "two", port, NULL, &info, skein_deadline_in(30 * MS_NS)) ==
                      -SKEIN_ETIMEDOUT);
-    CHECK(check, info.attempt_count == 1 && info.connected_ns < 100 * MS);
+    CHECK(check, info.attempt_count == 1 && info.connected_ns < 100 * MS_NS);
     struct skein_deadline near;
-    skein_deadline_push(&near, skein_deadline_in(30 * MS));
+    skein_deadline_push(&near, skein_deadline_in(30 * MS_NS));
     CHECK(check, skein_dial_with(dns, "two", port, NULL, &info, soon()) == -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&near);
-    CHECK(check, info.attempt_count == 1 && info.connected_ns < 1000 * MS);
+    CHECK(check, info.attempt_count == 1 && info.connected_ns < 1000 * MS_NS);
     skein_dns_close(dns);
 }

@@ -3,10 +3,9 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "tests/support/dns_fake.h"
 #include "skein/dns.h"
-
-#define MS UINT64_C(1000000)
 
 struct fixture {
     struct check *check;
@@ -33,7 +32,7 @@ set_up(struct fixture *fixture, struct check *check, struct skein_dns_options *o
     options->entries = &fixture->entry;
     options->entry_count = 1;
     if (options->timeout_ns == 0)
-        options->timeout_ns = 1000 * MS;
+        options->timeout_ns = 1000 * MS_NS;
     return CHECK(check, skein_dns_open(&fixture->dns, options) == 0);
 }
 
@@ -49,7 +48,7 @@ look(struct fixture *fixture, const char *name, enum skein_dns_family family)
 {
     fixture->out.count = 77;
     return skein_dns_lookup(fixture->dns, name, family, &fixture->out,
-                            skein_deadline_in(20000 * MS));
+                            skein_deadline_in(20000 * MS_NS));
 }
 
 static struct skein_dns_stats
@@ -105,7 +104,7 @@ answers_are_found_and_kept(struct fixture *fixture)
     struct check *check = fixture->check;
     CHECK(check, look(fixture, "Www.Test", SKEIN_DNS_ANY) == 0 && fixture->out.count == 2);
     CHECK(check, fixture->out.list[0].ip[0] == 0x20 && fixture->out.list[1].ip[12] == 192);
-    CHECK(check, fixture->out.ttl_ns > 55000 * MS && fixture->out.ttl_ns <= 60000 * MS);
+    CHECK(check, fixture->out.ttl_ns > 55000 * MS_NS && fixture->out.ttl_ns <= 60000 * MS_NS);
     unsigned asked_count = fixture->fake.query_count;
     CHECK(check, asked_count == 2);
     CHECK(check, look(fixture, "www.test.", SKEIN_DNS_ANY) == 0 && fixture->out.count == 2);
@@ -184,7 +183,7 @@ services_and_reverse(struct fixture *fixture)
     struct check *check = fixture->check;
     struct skein_dns_services services;
     char name[SKEIN_DNS_NAME_BYTES];
-    uint64_t deadline_ns = skein_deadline_in(20000 * MS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     unsigned first_counts[4] = {0};
     for (int i = 0; i < 50; i++) {
         CHECK(check,
@@ -232,7 +231,7 @@ services_and_reverse_fail(struct fixture *fixture)
     struct check *check = fixture->check;
     struct skein_dns_services services;
     char name[SKEIN_DNS_NAME_BYTES] = "untouched";
-    uint64_t deadline_ns = skein_deadline_in(20000 * MS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         services.count = 77;
         CHECK(check,
@@ -245,7 +244,7 @@ services_and_reverse_fail(struct fixture *fixture)
     addr.ip[15] = 99; /* the root is nobody's name */
     CHECK(check, skein_dns_reverse(fixture->dns, &addr, name, deadline_ns) == -SKEIN_ENOTFOUND);
     CHECK(check, strcmp(name, "untouched") == 0);
-    deadline_ns = skein_deadline_in(20 * MS);
+    deadline_ns = skein_deadline_in(20 * MS_NS);
     services.count = 77;
     CHECK(check, skein_dns_service(fixture->dns, "silent._tcp.test", &services, deadline_ns) ==
                      -SKEIN_ETIMEDOUT);
@@ -258,7 +257,7 @@ services_and_reverse_are_kept(struct fixture *fixture)
     struct check *check = fixture->check;
     struct skein_dns_services services;
     char name[SKEIN_DNS_NAME_BYTES];
-    uint64_t deadline_ns = skein_deadline_in(20000 * MS);
+    uint64_t deadline_ns = skein_deadline_in(20000 * MS_NS);
     struct skein_addr addr = {.ip = {[10] = 0xff, [11] = 0xff, 192, 0, 2, 77}};
     for (int i = 0; i < 3; i++) {
         CHECK(check,
@@ -266,7 +265,7 @@ services_and_reverse_are_kept(struct fixture *fixture)
         CHECK(check, services.count == SKEIN_DNS_SERVICES_MAX && fixture->fake.tcp_count == 1);
         for (uint32_t k = 0; k < services.count; k++) /* of 30 the first to be tried */
             CHECK(check, services.list[k].port == k + 1 && services.list[k].priority == k + 1);
-        CHECK(check, services.ttl_ns > 55000 * MS && services.ttl_ns <= 60000 * MS);
+        CHECK(check, services.ttl_ns > 55000 * MS_NS && services.ttl_ns <= 60000 * MS_NS);
         CHECK(check, skein_dns_reverse(fixture->dns, &addr, name, deadline_ns) == 0);
         CHECK(check, strcmp(name, "alias.test") == 0);
         CHECK(check,
@@ -304,7 +303,7 @@ askers_share(struct fixture *fixture)
     skein_scope_init(&scope);
     skein_scope_init(&cancelled);
     for (int i = 0; i < 20; i++) {
-        askers[i] = (struct asker){fixture, "zero.shared.test", 20000 * MS, 1};
+        askers[i] = (struct asker){fixture, "zero.shared.test", 20000 * MS_NS, 1};
         CHECK(check, skein_spawn(i == 0 ? &cancelled : &scope, "asker", ask_beside, &askers[i],
                                  SKEIN_STACK_SMALL) == 0);
     }
@@ -327,7 +326,7 @@ askers_share_a_failure(struct fixture *fixture)
     struct asker askers[20];
     skein_scope_init(&scope);
     for (int i = 0; i < 20; i++) {
-        askers[i] = (struct asker){fixture, "refused.test", 20000 * MS, 1};
+        askers[i] = (struct asker){fixture, "refused.test", 20000 * MS_NS, 1};
         CHECK(check, skein_spawn(&scope, "asker", ask_beside, &askers[i], SKEIN_STACK_SMALL) == 0);
     }
     skein_scope_join(&scope);
@@ -343,7 +342,7 @@ static void
 silence_ends_at_the_deadline(struct fixture *fixture)
 {
     struct skein_dns_addresses out;
-    uint64_t deadline_ns = skein_deadline_in(20 * MS);
+    uint64_t deadline_ns = skein_deadline_in(20 * MS_NS);
     CHECK(fixture->check, skein_dns_lookup(fixture->dns, "silent.test", SKEIN_DNS_ANY, &out,
                                            deadline_ns) == -SKEIN_ETIMEDOUT);
     CHECK(fixture->check, skein_now_ns() >= deadline_ns);
@@ -368,7 +367,7 @@ bounds_hold(struct check *check)
         CHECK(check, look(&fixture, name, SKEIN_DNS_V4) == 0);
     }
     CHECK(check, stats_of(&fixture).cached_count <= 5 && stats_of(&fixture).evicted_count >= 30);
-    struct asker asker = {&fixture, "silent.test", 30 * MS, 1};
+    struct asker asker = {&fixture, "silent.test", 30 * MS_NS, 1};
     struct skein_scope scope;
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "asker", ask_beside, &asker, SKEIN_STACK_SMALL) == 0);
@@ -428,10 +427,10 @@ answers_expire(struct fixture *fixture)
         uint64_t begin_ns = skein_now_ns();
         CHECK(check, look(fixture, rows[i].name, SKEIN_DNS_V4) == rows[i].rc);
         asked_count++;
-        CHECK(check, skein_sleep(begin_ns + rows[i].fresh_ms * MS) == 0);
+        CHECK(check, skein_sleep(begin_ns + rows[i].fresh_ms * MS_NS) == 0);
         CHECK(check, look(fixture, rows[i].name, SKEIN_DNS_V4) == rows[i].rc);
         CHECK(check, fixture->fake.query_count == asked_count);
-        CHECK(check, skein_sleep(begin_ns + rows[i].stale_ms * MS) == 0);
+        CHECK(check, skein_sleep(begin_ns + rows[i].stale_ms * MS_NS) == 0);
         CHECK(check, look(fixture, rows[i].name, SKEIN_DNS_V4) == rows[i].rc);
         asked_count++;
         CHECK(check, fixture->fake.query_count == asked_count);
@@ -443,7 +442,7 @@ silence_lasts_all_rounds(struct fixture *fixture)
 {
     uint64_t begin_ns = skein_now_ns();
     CHECK(fixture->check, look(fixture, "silent.test", SKEIN_DNS_V4) == -SKEIN_ETIMEDOUT);
-    uint64_t took_ms = (skein_now_ns() - begin_ns) / MS;
+    uint64_t took_ms = (skein_now_ns() - begin_ns) / MS_NS;
     CHECK(fixture->check, took_ms >= 3000 && took_ms < 3100); /* 1 s, then 2 s */
     CHECK(fixture->check, fixture->fake.query_count == 2 && stats_of(fixture).timeout_count == 2);
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "tests/support/gossip_net.h"
 
-#define MS_NS UINT64_C(1000000)
+#include "base/units.h"
+
 #define PACKET_OVERHEAD_BYTES (41u + 28u)
 #define HANDSHAKE_BYTES 1500u /* TCP and TLS, before an exchange */
 
@@ -133,7 +134,7 @@ gossip_net_start(struct gossip_net *net, uint32_t index, uint32_t through, const
         .id = node->id,
         .seed = prng_next(&net->prng),
         .probe_ns = GOSSIP_NET_PROBE_NS,
-        .forget_ns = 3600 * GOSSIP_NET_SECOND_NS,
+        .forget_ns = 3600 * SECOND_NS,
         .member_count_max = 4096,
         .handler = {node, send_packet, on_event, on_diverged, on_broadcast}};
     node->gossip = gossip_open(&options, net->now_ns);

@@ -3,12 +3,12 @@
 #define TESTS_SUPPORT_GOSSIP_NET_H
 
 #include "base/prng.h"
+#include "base/units.h"
 #include "cluster/gossip/gossip.h"
 
 /* Many gossip machines on a simulated network with loss, delay and partitions. */
 
-#define GOSSIP_NET_SECOND_NS UINT64_C(1000000000)
-#define GOSSIP_NET_PROBE_NS (GOSSIP_NET_SECOND_NS / 2)
+#define GOSSIP_NET_PROBE_NS (SECOND_NS / 2)
 
 struct gossip_net_node {
     struct gossip_net *net;

@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "core/backend.h"
 #include "db/redis/client.h"
 #include "kv/admin/admin.h"
@@ -25,7 +26,6 @@
 #include "tests/support/check.h"
 #include "tests/support/kernel_backend.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define LOOPBACK                                               \
     {                                                          \
         .ip = { [10] = 255, [11] = 255, [12] = 127, [15] = 1 } \

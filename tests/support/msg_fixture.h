@@ -7,13 +7,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/msg.h"
 
 /* Helpers for tests of messaging sockets, which run in fibers. A failed step ends the process,
  * because the steps after it would only wait for their deadlines. */
-
-#define MSG_TEST_MS UINT64_C(1000000)
 
 #define MUST_BE(expression, expected) \
     msg_test_expect((int64_t)(expression), (int64_t)(expected), #expression, __FILE__, __LINE__)
@@ -23,7 +22,7 @@
     for (uint64_t until_ns = msg_test_soon(); !(condition);) { \
         if (skein_now_ns() > until_ns)                         \
             MUST(condition);                                   \
-        skein_sleep(skein_deadline_in(MSG_TEST_MS));           \
+        skein_sleep(skein_deadline_in(MS_NS));                 \
     }
 
 static inline void
@@ -39,7 +38,7 @@ msg_test_expect(int64_t value, int64_t expected, const char *text, const char *f
 static inline uint64_t
 msg_test_soon(void)
 {
-    return skein_deadline_in(60000 * MSG_TEST_MS);
+    return skein_deadline_in(60000 * MS_NS);
 }
 
 /* msg_test_open - open a socket that does not time out or dawdle on a busy machine. */
@@ -49,10 +48,9 @@ msg_test_open(enum skein_msg_pattern pattern, const struct skein_msg_options *op
     struct skein_msg_options patient = options ? *options : (struct skein_msg_options){0};
     uint64_t *limits[] = {&patient.timeout_ns, &patient.handshake_ns, &patient.linger_ns};
     for (size_t i = 0; i < 3; i++)
-        *limits[i] = *limits[i] ? *limits[i] : 60000 * MSG_TEST_MS;
-    patient.reconnect_ns_min = patient.reconnect_ns_min ? patient.reconnect_ns_min : MSG_TEST_MS;
-    patient.reconnect_ns_max =
-        patient.reconnect_ns_max ? patient.reconnect_ns_max : 20 * MSG_TEST_MS;
+        *limits[i] = *limits[i] ? *limits[i] : 60000 * MS_NS;
+    patient.reconnect_ns_min = patient.reconnect_ns_min ? patient.reconnect_ns_min : MS_NS;
+    patient.reconnect_ns_max = patient.reconnect_ns_max ? patient.reconnect_ns_max : 20 * MS_NS;
     struct skein_msg_socket *socket = NULL;
     MUST_BE(skein_msg_open(&socket, pattern, &patient, NULL), 0);
     return socket;

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "tests/support/check.h"
 #include "skein/backend.h"
 #include "skein/fiber.h"
@@ -22,8 +23,6 @@
 
 /* What the tests of net share: a shard on the kernel, and addresses on loopback. */
 
-#define NET_TEST_MS UINT64_C(1000000)
-
 static const struct skein_endpoint net_test_loopback = {
     .addr = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}},
 };
@@ -31,7 +30,7 @@ static const struct skein_endpoint net_test_loopback = {
 static inline uint64_t
 net_test_soon(void)
 {
-    return skein_deadline_in(5000 * NET_TEST_MS);
+    return skein_deadline_in(5000 * MS_NS);
 }
 
 /* net_test_descriptor_count - how many are open, and a few that are always there. */

@@ -5,12 +5,12 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "tests/support/check.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/pool.h"
 
-#define MS UINT64_C(1000000)
 #define SERVERS 3
 
 static const struct skein_endpoint loopback = {
@@ -125,7 +125,7 @@ usual(void)
     options.conn_count_max = 8;
     options.check = check_session;
     options.balancer = SKEIN_BALANCER_ROUND_ROBIN;
-    options.retry.delay_ns = 1 * MS;
+    options.retry.delay_ns = 1 * MS_NS;
     return options;
 }
 
@@ -152,7 +152,7 @@ tear_down(struct fixture *fixture)
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(10000 * MS);
+    return skein_deadline_in(10000 * MS_NS);
 }
 
 static struct skein_pool_stats
@@ -251,10 +251,10 @@ waiters_are_served_in_order(struct check *check)
         clients[i] = (struct client){
             .fixture = &fixture, .order = &order, .deadline_ns = soon(), .result = 1};
         if (i == 9)
-            clients[i].deadline_ns = skein_deadline_in(20 * MS);
+            clients[i].deadline_ns = skein_deadline_in(20 * MS_NS);
         CHECK(check, skein_spawn(&scope, "client", hold_one, &clients[i], SKEIN_STACK_SMALL) == 0);
     }
-    CHECK(check, skein_sleep(skein_deadline_in(40 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(40 * MS_NS)) == 0);
     for (int i = 0; i < 8; i++)
         CHECK(check, clients[i].result == 0);
     CHECK(check, clients[9].result == -SKEIN_ETIMEDOUT);
@@ -283,7 +283,7 @@ dead_servers_are_failed_over(struct check *check)
     struct skein_pool_options options = usual();
     struct fixture fixture;
     options.breaker.call_count_min = 3;
-    options.breaker.open_ns = options.breaker.open_ns_max = 50 * MS;
+    options.breaker.open_ns = options.breaker.open_ns_max = 50 * MS_NS;
     set_up(&fixture, check, &options);
     stop(&fixture.servers[1]);
     for (int i = 0; i < 40; i++) {
@@ -293,14 +293,14 @@ dead_servers_are_failed_over(struct check *check)
     struct skein_pool_stats stats = stats_of(&fixture);
     CHECK(check, stats.connect_failed_count >= 3 && stats.connect_failed_count <= 8);
     start(&fixture.servers[1], check, 1);
-    CHECK(check, skein_sleep(skein_deadline_in(60 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(60 * MS_NS)) == 0);
     for (int i = 0; i < 9; i++)
         CHECK(check, request(&fixture, soon()) >= 0);
     CHECK(check, fixture.servers[1].served_count >= 2);
     /* All gone: the error says so, after the rounds that the budget gives. */
     for (int i = 0; i < SERVERS; i++)
         stop(&fixture.servers[i]);
-    CHECK(check, skein_sleep(skein_deadline_in(150 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(150 * MS_NS)) == 0);
     int rc = request(&fixture, soon());
     CHECK(check, rc == -ECONNREFUSED || rc == -SKEIN_EBUSY);
     CHECK(check, stats_of(&fixture).retry_count >= 1);
@@ -352,7 +352,7 @@ closed_ones_are_not_handed_out(struct check *check)
         stop(&fixture.servers[i]);
         start(&fixture.servers[i], check, (unsigned)i);
     }
-    CHECK(check, skein_sleep(skein_deadline_in(5 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
     for (int i = 0; i < SERVERS; i++)
         CHECK(check, request(&fixture, soon()) == i);
     CHECK(check, stats_of(&fixture).dead_count == SERVERS);
@@ -405,7 +405,7 @@ drained_pools_give_nothing(struct check *check)
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "client", hold_one, &waiting, SKEIN_STACK_SMALL) == 0);
     skein_yield();
-    CHECK(check, skein_pool_drain(fixture.pool, skein_deadline_in(5 * MS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check, skein_pool_drain(fixture.pool, skein_deadline_in(5 * MS_NS)) == -SKEIN_ETIMEDOUT);
     skein_scope_join(&scope);
     CHECK(check, waiting.result == -SKEIN_ECLOSED);
     CHECK(check, skein_pool_acquire(fixture.pool, NULL, &other, soon()) == -SKEIN_ECLOSED);
@@ -436,7 +436,7 @@ hurried_callers_blame_nobody(struct check *check)
     options.arg = &silent;
     options.breaker.call_count_min = 1;
     set_up(&fixture, check, &options);
-    skein_deadline_push(&near, skein_deadline_in(20 * MS));
+    skein_deadline_push(&near, skein_deadline_in(20 * MS_NS));
     CHECK(check, request(&fixture, SKEIN_NEVER) == -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&near);
     CHECK(check, stats_of(&fixture).connect_count == 1);
@@ -469,10 +469,10 @@ the_least_is_kept(struct check *check)
     struct skein_pool_options options = usual();
     struct fixture fixture;
     options.conn_count_min = 4;
-    options.idle_ns_max = 3000 * MS;
-    options.lifetime_ns_max = 60000 * MS;
+    options.idle_ns_max = 3000 * MS_NS;
+    options.lifetime_ns_max = 60000 * MS_NS;
     set_up(&fixture, check, &options);
-    CHECK(check, skein_sleep(skein_deadline_in(2000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(2000 * MS_NS)) == 0);
     CHECK(check, stats_of(&fixture).idle_count == 4);
     struct skein_pool_conn conns[7];
     for (int i = 0; i < 7; i++)
@@ -480,9 +480,9 @@ the_least_is_kept(struct check *check)
     CHECK(check, stats_of(&fixture).open_count >= 7);
     for (int i = 0; i < 7; i++)
         skein_pool_release(fixture.pool, &conns[i], SKEIN_OUTCOME_OK);
-    CHECK(check, skein_sleep(skein_deadline_in(5000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(5000 * MS_NS)) == 0);
     CHECK(check, stats_of(&fixture).open_count == 4 && stats_of(&fixture).idle_closed_count >= 3);
-    CHECK(check, skein_sleep(skein_deadline_in(120000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(120000 * MS_NS)) == 0);
     CHECK(check, stats_of(&fixture).aged_count >= 4 && stats_of(&fixture).open_count == 4);
     tear_down(&fixture);
 }
@@ -493,18 +493,18 @@ sick_servers_are_left_alone(struct check *check)
     struct skein_pool_options options = usual();
     struct fixture fixture;
     options.conn_count_min = 3;
-    options.check_ns = 1000 * MS;
+    options.check_ns = 1000 * MS_NS;
     set_up(&fixture, check, &options);
-    CHECK(check, skein_sleep(skein_deadline_in(3000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(3000 * MS_NS)) == 0);
     fixture.servers[2].sick = true;
-    CHECK(check, skein_sleep(skein_deadline_in(4000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(4000 * MS_NS)) == 0);
     for (int i = 0; i < 10; i++) {
         int rc = request(&fixture, soon());
         CHECK(check, rc == 0 || rc == 1);
     }
     CHECK(check, stats_of(&fixture).dead_count >= 1);
     fixture.servers[2].sick = false;
-    CHECK(check, skein_sleep(skein_deadline_in(4000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(4000 * MS_NS)) == 0);
     bool used = false;
     for (int i = 0; i < 10; i++)
         used |= request(&fixture, soon()) == 2;
@@ -525,7 +525,7 @@ use_for_ever(void *arg)
     struct skein_pool_conn conn;
     while (skein_pool_acquire(user->fixture->pool, NULL, &conn, SKEIN_NEVER) == 0) {
         user->used[conn.target.value] = true;
-        int rc = skein_sleep(skein_deadline_in(700 * MS));
+        int rc = skein_sleep(skein_deadline_in(700 * MS_NS));
         skein_pool_release(user->fixture->pool, &conn, SKEIN_OUTCOME_OK);
         if (rc < 0)
             return;
@@ -540,18 +540,18 @@ the_cured_find_room(struct check *check, int user_count)
     struct skein_scope scope;
     struct fixture fixture;
     options.conn_count_min = options.conn_count_max = 3;
-    options.check_ns = 1000 * MS;
+    options.check_ns = 1000 * MS_NS;
     set_up(&fixture, check, &options);
-    CHECK(check, skein_sleep(skein_deadline_in(3000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(3000 * MS_NS)) == 0);
     fixture.servers[2].sick = true;
-    CHECK(check, skein_sleep(skein_deadline_in(4000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(4000 * MS_NS)) == 0);
     CHECK(check, stats_of(&fixture).open_count == 3);
     fixture.servers[2].sick = false;
     struct user user = {.fixture = &fixture};
     skein_scope_init(&scope);
     for (int i = 0; i < user_count; i++)
         CHECK(check, skein_spawn(&scope, "user", use_for_ever, &user, SKEIN_STACK_SMALL) == 0);
-    CHECK(check, skein_sleep(skein_deadline_in(10000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(10000 * MS_NS)) == 0);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     for (int i = 0; i < 10; i++) {
@@ -571,16 +571,16 @@ mute_servers_keep_nobody_waiting(struct check *check)
     struct skein_pool_options options = usual();
     struct fixture fixture;
     options.conn_count_min = 3;
-    options.check_ns = 1000 * MS;
-    options.connect_ns_max = 600 * MS;
+    options.check_ns = 1000 * MS_NS;
+    options.connect_ns_max = 600 * MS_NS;
     set_up(&fixture, check, &options);
-    CHECK(check, skein_sleep(skein_deadline_in(3000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(3000 * MS_NS)) == 0);
     for (int i = 0; i < SERVERS; i++)
         fixture.servers[i].mute = true;
-    CHECK(check, skein_sleep(skein_deadline_in(10000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(10000 * MS_NS)) == 0);
     CHECK(check, request(&fixture, soon()) == -SKEIN_ENOTFOUND);
     fixture.servers[SERVERS - 1].mute = false;
-    CHECK(check, skein_sleep(skein_deadline_in(10000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(10000 * MS_NS)) == 0);
     CHECK(check, request(&fixture, soon()) == SERVERS - 1);
     tear_down(&fixture);
 }
@@ -598,13 +598,13 @@ dead_servers_are_found_out(struct check *check, uint32_t conn_count_max)
     set_up(&fixture, check, &options);
     fixture.servers[1].mute = true;
     for (int i = 0; i < 60; i++) {
-        int rc = request(&fixture, skein_deadline_in(1000 * MS));
+        int rc = request(&fixture, skein_deadline_in(1000 * MS_NS));
         failed_count += i >= 30 && rc < 0;
-        CHECK(check, skein_sleep(skein_deadline_in(1000 * MS)) == 0);
+        CHECK(check, skein_sleep(skein_deadline_in(1000 * MS_NS)) == 0);
     }
     CHECK(check, failed_count == 0);
     fixture.servers[1].mute = false;
-    CHECK(check, skein_sleep(skein_deadline_in(20000 * MS)) == 0);
+    CHECK(check, skein_sleep(skein_deadline_in(20000 * MS_NS)) == 0);
     bool used = false;
     for (int i = 0; i < 10; i++)
         used |= request(&fixture, soon()) == 1;

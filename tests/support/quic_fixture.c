@@ -16,7 +16,7 @@ const struct skein_addr quic_test_loopback = {
 uint64_t
 quic_test_patient(void)
 {
-    return skein_deadline_in(100 * QUIC_TEST_SECOND);
+    return skein_deadline_in(100 * SECOND_NS);
 }
 
 void
@@ -170,7 +170,7 @@ static void
 pass_later(void *arg)
 {
     struct delayed *packet = arg;
-    if (skein_sleep(skein_deadline_in(skein_random() % (5 * QUIC_TEST_MS))) == 0)
+    if (skein_sleep(skein_deadline_in(skein_random() % (5 * MS_NS))) == 0)
         pass(packet->wire, &packet->to, packet->data, packet->bytes);
     mem_free(packet);
 }

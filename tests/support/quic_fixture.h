@@ -2,12 +2,11 @@
 #ifndef TESTS_QUIC_FIXTURE_H
 #define TESTS_QUIC_FIXTURE_H
 
+#include "base/units.h"
 #include "skein/quic.h"
 
 /* Endpoints on loopback, on the kernel or in the simulator. A failure to set up aborts. */
 
-#define QUIC_TEST_MS UINT64_C(1000000)
-#define QUIC_TEST_SECOND (1000 * QUIC_TEST_MS)
 #define QUIC_TEST_PROTOCOL "test/1"
 
 extern const struct skein_addr quic_test_loopback;
@@ -18,7 +17,7 @@ uint64_t quic_test_patient(void);
 /* Polls until @condition holds or the patient deadline passes. */
 #define QUIC_TEST_UNTIL(condition)                                                        \
     for (uint64_t end_ns = quic_test_patient(); !(condition) && skein_now_ns() < end_ns;) \
-    skein_sleep(skein_deadline_in(2 * QUIC_TEST_MS))
+    skein_sleep(skein_deadline_in(2 * MS_NS))
 
 struct quic_node {
     struct skein_key key;

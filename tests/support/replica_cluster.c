@@ -6,13 +6,12 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* What is in a snapshot comes first. */
 struct machine {

@@ -8,9 +8,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define SCENARIO_COUNT_MAX 128
 #define REPORTED_LOG_BYTES 1024
 

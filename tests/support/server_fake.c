@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/units.h"
 #include "core/backend.h"
 #include "kv/server/wait.h"
 #include "kv/server/functions.h"
@@ -26,8 +27,6 @@
 #include "tests/support/checked_heap.h"
 #include "tests/support/fence.h"
 #include "tests/support/kernel_backend.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* The one fake of the test program: replica.h has no place for it. */
 static struct fake *the_fake;

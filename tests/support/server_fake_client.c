@@ -3,11 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "kv/server/conn.h"
 #include "skein/error.h"
 #include "tests/support/server_fake.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 uint64_t
 fake_soon(void)

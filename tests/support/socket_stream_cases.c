@@ -5,13 +5,13 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "tests/support/check.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"
 #include "skein/socket_stream.h"
 
-#define MS UINT64_C(1000000)
 #define STREAM_BYTES 200000u
 
 static const struct skein_addr loopback = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
@@ -23,7 +23,7 @@ struct pair {
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(5000 * MS);
+    return skein_deadline_in(5000 * MS_NS);
 }
 
 static struct pair
@@ -91,7 +91,7 @@ lines(struct check *check)
     expect_line(check, &reader, "ab\n");
     expect_line(check, &reader, "\n");
     expect_line(check, &reader, "1234567\n"); /* as long as the buffer */
-    CHECK(check, skein_socket_reader_until(&reader, '\n', &text, skein_deadline_in(5 * MS)) ==
+    CHECK(check, skein_socket_reader_until(&reader, '\n', &text, skein_deadline_in(5 * MS_NS)) ==
                      -SKEIN_ETIMEDOUT);
     CHECK(check, skein_socket_send(pair.near, "d\n12345678\n", 11, soon()) == 0);
     expect_line(check, &reader, "cd\n");
@@ -129,7 +129,7 @@ records(struct check *check)
     CHECK(check, memcmp(data, "7890abcdefghij", 14) == 0);
     CHECK(check, skein_socket_send(pair.near, "short", 5, soon()) == 0);
     CHECK(check, skein_socket_reader_read_all(&reader, data, 32, &taken,
-                                              skein_deadline_in(20 * MS)) == -SKEIN_ETIMEDOUT);
+                                              skein_deadline_in(20 * MS_NS)) == -SKEIN_ETIMEDOUT);
     CHECK(check, taken == 5 && memcmp(data, "short", 5) == 0);
     CHECK(check, skein_socket_shutdown(pair.near) == 0);
     CHECK(check, skein_socket_reader_read_all(&reader, data, 32, &taken, soon()) == -ENODATA);
@@ -150,7 +150,7 @@ text_is_gathered(struct check *check)
     skein_socket_reader_init(&reader, pair.far, in, sizeof(in));
     CHECK(check, skein_socket_writer_printf(&writer, soon(), "%d", 12345678) == -SKEIN_ETOOBIG);
     CHECK(check, skein_socket_writer_printf(&writer, soon(), "%d", 1234567) == 0);
-    CHECK(check, skein_socket_reader_read(&reader, data, 1, skein_deadline_in(5 * MS)) ==
+    CHECK(check, skein_socket_reader_read(&reader, data, 1, skein_deadline_in(5 * MS_NS)) ==
                      -SKEIN_ETIMEDOUT);
     CHECK(check, skein_socket_writer_printf(&writer, soon(), "%s", "ab") == 0);
     CHECK(check, skein_socket_reader_read_all(&reader, data, 7, NULL, soon()) == 0);

@@ -10,8 +10,8 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 
-#define DAY_S ((time_t)86400)
 #define MUST(call) skein_assert((call) >= 0)
 
 static char *

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: spans are sampled and bounded as configured, reach a custom exporter, and keep their trace
  * across HTTP, RPC and messaging. All in memory, in virtual time. */
+#include "base/units.h"
 #include "skein/http_client.h"
 #include "skein/rpc.h"
 #include "skein/telemetry.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/msg_fixture.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define PARENT "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 #define KEPT_MAX 16
 

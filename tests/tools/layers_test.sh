@@ -61,6 +61,13 @@ refuses src/high/b.c low/door.h 'low/door.h is not in src/low/INTERFACE'
 refuses tests/b.c low/door.h 'low/door.h is not in src/low/INTERFACE'
 refuses app/b.c src/low/inner.h 'by its path from src/'
 
+printf '#define %s\n' 'WAIT_MS 1000' 'BYTES_PER_SECOND 1000' 'WAIT_NS SECOND_NS' >app/a.c
+"$check" "$tree"
+for unit in 'MS 1000000u' 'OWN_MS UINT64_C(1000000)' 'OWN_SECOND (1000 * MS_NS)' 'DAY_S 86400'; do
+    echo "#define $unit" >app/b.c
+    faulty app/b.c 'is a unit of time'
+done
+
 # A declaration in a lower header does not make a call point down.
 echo 'calls: ordered' >>src/high/FOLDERS
 printf '%s\n' void 'last_run(void)' '{' '}' >src/high/last/run.c

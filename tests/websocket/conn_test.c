@@ -8,13 +8,12 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "http/ws/conn.h"
 #include "http/ws/deflate.h"
 #include "http/ws/stream.h"
 #include "tests/conformance/stream_suite.h"
 #include "tests/support/clock_world.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static struct check check;
 

@@ -11,7 +11,7 @@
 #include "skein/metrics.h"
 
 /* How long a node that stops waits for requests in flight, and then for their audit records. */
-#define DRAIN_NS (250 * ADMIN_MS_NS)
+#define DRAIN_NS (250 * MS_NS)
 
 static const struct skein_metric metrics[] = {
     {"skein_admin_denied_total",

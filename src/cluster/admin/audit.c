@@ -10,7 +10,7 @@
 #include "replica/edition.h"
 
 #define QUEUE_COUNT_MAX 1024
-#define RETRY_NS (2 * ADMIN_SECOND_NS)
+#define RETRY_NS (2 * SECOND_NS)
 /* The text of arguments in a record; the rest of a note must fit beside it. */
 #define ARGUMENTS_BYTES_MAX 6000
 

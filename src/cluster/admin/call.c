@@ -13,7 +13,7 @@
 
 #define PIECE_BYTES ((size_t)256 << 10)
 /* How long an unknown token or key waits for this node to learn of it. */
-#define LEARN_NS (500 * ADMIN_MS_NS)
+#define LEARN_NS (500 * MS_NS)
 
 struct admin_subject
 admin_subject_of(const struct skein_admin *admin)

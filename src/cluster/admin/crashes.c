@@ -61,7 +61,7 @@ admin_report_crashes(struct skein_admin *admin, json_t *report)
     if (!log)
         return;
     const struct crash_report *last = crash_log_last(log, &is_new);
-    if (last && (is_new || skein_wall_ns() / ADMIN_MS_NS < last->record.wall_ms + LISTED_MS))
+    if (last && (is_new || skein_wall_ns() / MS_NS < last->record.wall_ms + LISTED_MS))
         json_object_set_new(report, "crash", describe_crash(last, is_new));
     halted_of_node(admin->partitions, &halted);
     if (halted.count > 0)

@@ -3,12 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/units.h"
 #include "cluster/admin/internal.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
 #include "skein/http.h"
 
-#define DAY_S UINT64_C(86400)
 #define NOTICE_S (7 * DAY_S)
 
 void
@@ -33,7 +33,7 @@ admin_reload_main(void *arg)
 {
     struct skein_admin *admin = arg;
     struct admin_credentials *credentials = &admin->credentials;
-    while (skein_sleep(housekeeping_deadline(ADMIN_SECOND_NS)) == 0) {
+    while (skein_sleep(housekeeping_deadline(SECOND_NS)) == 0) {
         if (!tls_watch_turn(&credentials->tls))
             continue;
         credentials->reload_failure_count++;
@@ -85,7 +85,7 @@ admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
 {
     struct admin_credentials *credentials = &admin->credentials;
     struct store_table *registry = root_access_view(admin->root).registry;
-    struct survey survey = {credentials, skein_wall_ns() / ADMIN_SECOND_NS, credentials->looked_s};
+    struct survey survey = {credentials, skein_wall_ns() / SECOND_NS, credentials->looked_s};
     const struct admin_service *service = &admin->insight.service;
     add_trouble(troubles, credentials->tls.failure);
     add_trouble(troubles, credentials->tls.warning);

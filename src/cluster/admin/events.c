@@ -38,8 +38,7 @@ admin_emit(struct skein_admin *admin, json_t *event)
 {
     struct admin_events *events = &admin->events;
     json_t **slot = &events->local[++events->last % ADMIN_LOCAL_EVENT_COUNT];
-    json_object_set_new(event, "time_ms",
-                        json_integer((json_int_t)(skein_wall_ns() / ADMIN_MS_NS)));
+    json_object_set_new(event, "time_ms", json_integer((json_int_t)(skein_wall_ns() / MS_NS)));
     json_decref(*slot);
     *slot = event;
     skein_wake_all(&events->changed);
@@ -189,7 +188,7 @@ next(struct reader *reader)
         if (loss) {
             event = admin_event("events.lost", admin->node, json_string(loss), NULL);
             json_object_set_new(event, "time_ms",
-                                json_integer((json_int_t)(skein_wall_ns() / ADMIN_MS_NS)));
+                                json_integer((json_int_t)(skein_wall_ns() / MS_NS)));
             break;
         }
         event = step(reader, registry);
@@ -228,7 +227,7 @@ begin(struct reader *reader, struct admin_call *call, const char *types, int64_t
     if (registry)
         reader->note = registry_positions(registry).last;
     reader->local = admin->events.last;
-    reader->time_ms = skein_wall_ns() / ADMIN_MS_NS;
+    reader->time_ms = skein_wall_ns() / MS_NS;
     reader->reports_loss = true;
     return events;
 }

@@ -14,7 +14,7 @@
 #include "cluster/compat/peers.h"
 #include "cluster/partition/operator.h"
 
-#define FOLLOW_NS (250 * ADMIN_MS_NS)
+#define FOLLOW_NS (250 * MS_NS)
 
 /* ---- the data node ---- */
 
@@ -76,7 +76,7 @@ admin_send_news(struct skein_admin *admin)
     admin->peers.news = json_array();
     /* As between members, what cannot be delivered now is dropped. */
     (void)ask(admin->partitions, REPLICA_WRITE, json_pack("{s:o}", "news", news),
-              skein_deadline_in(ADMIN_SECOND_NS), &reply);
+              skein_deadline_in(SECOND_NS), &reply);
     json_decref(reply);
 }
 
@@ -90,7 +90,7 @@ admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg)
     if (!json_object_get(call->args, "last"))
         json_object_set_new(call->args, "last", json_integer(0));
     while (rc == 0 && admin_goes_on(call)) {
-        call->deadline_ns = skein_deadline_in(ADMIN_SECOND_NS);
+        call->deadline_ns = skein_deadline_in(SECOND_NS);
         forward(call);
         json_t *events = json_object_get(call->json, "events");
         if (events)

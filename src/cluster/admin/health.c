@@ -6,11 +6,11 @@
 #include "skein/metrics.h"
 #include "skein/version.h"
 
-#define GAUGES_AGE_NS_MIN (2 * ADMIN_SECOND_NS)
-#define GAUGES_AGE_NS_MAX (60 * ADMIN_SECOND_NS)
+#define GAUGES_AGE_NS_MIN (2 * SECOND_NS)
+#define GAUGES_AGE_NS_MAX (60 * SECOND_NS)
 /* Longer than any usual interval between scrapes. */
-#define GAUGES_WANTED_NS (330 * ADMIN_SECOND_NS)
-#define SCRAPE_WAIT_NS (250 * ADMIN_MS_NS)
+#define GAUGES_WANTED_NS (330 * SECOND_NS)
+#define SCRAPE_WAIT_NS (250 * MS_NS)
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_figures, member)
 
 static const struct skein_metric metrics[] = {
@@ -240,7 +240,7 @@ health_copy_lag_seconds(const void *gauges)
         return 0;
     if (copies->proven_ns == 0)
         return -1;
-    return (int64_t)((skein_now_ns() - copies->proven_ns) / ADMIN_SECOND_NS) + 1;
+    return (int64_t)((skein_now_ns() - copies->proven_ns) / SECOND_NS) + 1;
 }
 
 void

@@ -22,7 +22,7 @@ static const struct skein_metric metrics[] = {
 static int64_t
 now_ms(void)
 {
-    return (int64_t)(skein_wall_ns() / ADMIN_MS_NS);
+    return (int64_t)(skein_wall_ns() / MS_NS);
 }
 
 void

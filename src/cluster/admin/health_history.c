@@ -39,7 +39,7 @@ admin_report_history(struct skein_admin *admin, json_t *report)
     const struct history_standing standing = history_keeper_standing(admin->root->history);
     const char *trouble = trouble_of(&standing, admin->gauges.shipping.lag_s_max > 0);
     struct health_history *figures = &admin->gauges.history;
-    uint64_t now_ms = skein_wall_ns() / ADMIN_MS_NS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     if (!figures->is_exported && admin->root->history)
         (void)!skein_metrics_add(skein_shard_metrics(), figures, metrics, BASE_COUNT_OF(metrics),
                                  NULL, 0);

@@ -72,7 +72,7 @@ judge_presence(struct health *health, const struct health_node *node)
         health_add(health,
                    problem_of(node, PROBLEM_NODE_DOWN, fix_for_silent_member(health, number)),
                    "node %u has not answered for %" PRIu64 " s", number,
-                   control_silence_ns(health->admin->replica, number) / ADMIN_SECOND_NS);
+                   control_silence_ns(health->admin->replica, number) / SECOND_NS);
     } else if (partition_map_status_node(&health->map, number)->replica_count) {
         health_add(
             health,

@@ -38,7 +38,7 @@ says(const json_t *record, const char *field, const char *text)
 static int64_t
 age_ms(const json_t *record, const char *field)
 {
-    return (int64_t)(skein_wall_ns() / ADMIN_MS_NS) - admin_integer(record, field);
+    return (int64_t)(skein_wall_ns() / MS_NS) - admin_integer(record, field);
 }
 
 static struct health_shipping

@@ -82,7 +82,7 @@ follow_websocket(struct stream *stream)
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     (void)!skein_ws_shutdown(stream->ws, SKEIN_WS_GOING_AWAY, NULL);
-    skein_ws_close(stream->ws, skein_deadline_in(ADMIN_SECOND_NS));
+    skein_ws_close(stream->ws, skein_deadline_in(SECOND_NS));
     return 0;
 }
 

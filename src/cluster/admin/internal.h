@@ -3,6 +3,7 @@
 #define ADMIN_INTERNAL_H
 
 #include "base/list.h"
+#include "base/units.h"
 #include "cluster/admin/admin.h"
 #include "cluster/admin/command.h"
 #include "cluster/admin/health.h"
@@ -25,11 +26,9 @@
  * A data node reaches the members through forward.c, and the registry through root.h.
  */
 
-#define ADMIN_MS_NS UINT64_C(1000000)
-#define ADMIN_SECOND_NS UINT64_C(1000000000)
-#define ADMIN_KEEP_ALIVE_NS (5 * ADMIN_SECOND_NS)
+#define ADMIN_KEEP_ALIVE_NS (5 * SECOND_NS)
 #define ADMIN_NODE_COUNT_MAX (SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX)
-#define ADMIN_WRITE_NS (30 * ADMIN_SECOND_NS)
+#define ADMIN_WRITE_NS (30 * SECOND_NS)
 #define ADMIN_URL_BYTES 160
 #define ADMIN_LOCAL_EVENT_COUNT 1024u
 #define ADMIN_HISTORY_COUNT 300u

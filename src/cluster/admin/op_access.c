@@ -27,7 +27,7 @@ static void
 add_token(void *list, struct bytes value)
 {
     struct access_record token;
-    if (access_record_decode(value, &token) && token.expiry_s > skein_wall_ns() / ADMIN_SECOND_NS)
+    if (access_record_decode(value, &token) && token.expiry_s > skein_wall_ns() / SECOND_NS)
         json_array_append_new(list, describe_token(&token));
 }
 
@@ -64,7 +64,7 @@ record_of(const struct admin_call *call)
 {
     struct access_record record = {
         .role = (enum skein_role)access_role_find(admin_text(call->args, "role")),
-        .created_s = skein_wall_ns() / ADMIN_SECOND_NS};
+        .created_s = skein_wall_ns() / SECOND_NS};
     snprintf(record.name, sizeof(record.name), "%s", admin_text(call->args, "name"));
     return record;
 }

@@ -10,9 +10,9 @@
 #include "replica/reconfig/roles.h"
 #include "replica/membership/member_change.h"
 
-#define VIEW_NS (500 * ADMIN_MS_NS)
-#define SETTLE_NS ADMIN_SECOND_NS
-#define POLL_NS (25 * ADMIN_MS_NS)
+#define VIEW_NS (500 * MS_NS)
+#define SETTLE_NS SECOND_NS
+#define POLL_NS (25 * MS_NS)
 
 static json_t *
 describe_change(const struct replica *replica)

@@ -11,7 +11,7 @@
 #include "skein/memory.h"
 #include "skein/metrics.h"
 
-#define WALK_GAP_NS_PER_PARTITION (4 * ADMIN_MS_NS)
+#define WALK_GAP_NS_PER_PARTITION (4 * MS_NS)
 
 /* ---- health ---- */
 

@@ -188,7 +188,7 @@ await_checkpoint(void *arg, struct replica *group)
     if (!job->has_begun)
         job->before = control_figures(group);
     job->has_begun = true;
-    job->rc = replica_backup(group, skein_deadline_in(ADMIN_SECOND_NS), &file);
+    job->rc = replica_backup(group, skein_deadline_in(SECOND_NS), &file);
     if (job->rc == 0)
         replica_backup_close(group, &file);
     struct control_figures now = control_figures(group);
@@ -245,12 +245,12 @@ describe_checkpoint(void *arg, struct replica *replica)
     mem_free(dir);
     /* A state machine that keeps its state on disk usually has no file. */
     bool has_file = group.checkpoint_index && skein_file_stat(path, &stat) == 0;
-    job->result = json_pack(
-        "{s:i,s:I,s:o,s:o,s:s?}", "group", (int)job->group, "index",
-        (json_int_t)group.checkpoint_index, "bytes",
-        admin_json_count(has_file ? (int64_t)stat.size_bytes : -1), "time_ms",
-        admin_json_count(has_file ? (int64_t)(stat.modified_ns / ADMIN_MS_NS) : -1), "error",
-        group.checkpoint_failure ? skein_error_text(group.checkpoint_failure) : NULL);
+    job->result =
+        json_pack("{s:i,s:I,s:o,s:o,s:s?}", "group", (int)job->group, "index",
+                  (json_int_t)group.checkpoint_index, "bytes",
+                  admin_json_count(has_file ? (int64_t)stat.size_bytes : -1), "time_ms",
+                  admin_json_count(has_file ? (int64_t)(stat.modified_ns / MS_NS) : -1), "error",
+                  group.checkpoint_failure ? skein_error_text(group.checkpoint_failure) : NULL);
 }
 
 void
@@ -289,7 +289,7 @@ describe_backup(const struct admin_call *call, const char *name)
     if (skein_file_stat(backup_path(call, name, path), &stat) < 0)
         return NULL;
     return json_pack("{s:s,s:I,s:I}", "name", name, "bytes", (json_int_t)stat.size_bytes, "time_ms",
-                     (json_int_t)(stat.modified_ns / ADMIN_MS_NS));
+                     (json_int_t)(stat.modified_ns / MS_NS));
 }
 
 static void
@@ -369,7 +369,7 @@ write_backup(struct admin_call *call, const char *name)
 void
 admin_create_backup(struct admin_call *call)
 {
-    uint64_t now_ms = skein_wall_ns() / ADMIN_MS_NS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     char name[ADMIN_NAME_MAX + 1];
     struct tm utc;
     size_t count = strftime(name, sizeof(name), "%Y%m%dT%H%M%S",

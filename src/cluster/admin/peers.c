@@ -14,7 +14,7 @@
 #include "replica/membership/member_change.h"
 
 #define INBOX_COUNT_MAX 1024
-#define PAUSE_NS (50 * ADMIN_MS_NS)
+#define PAUSE_NS (50 * MS_NS)
 
 struct message {
     struct skein_list link;
@@ -82,7 +82,7 @@ admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
     json_object_del(report, "clock_ahead_ms");
     if (wall_ms > 0 && wall_ms <= ADMIN_INTEGER_MAX)
         json_object_set_new(report, "clock_ahead_ms",
-                            json_integer(wall_ms - (int64_t)(skein_wall_ns() / ADMIN_MS_NS)));
+                            json_integer(wall_ms - (int64_t)(skein_wall_ns() / MS_NS)));
     json_decref(slot->value);
     *slot = (struct admin_report){node, skein_now_ns(), json_incref(report)};
 }

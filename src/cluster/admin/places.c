@@ -21,7 +21,7 @@ struct record_name {
 static json_int_t
 now_ms(void)
 {
-    return (json_int_t)(skein_wall_ns() / ADMIN_MS_NS);
+    return (json_int_t)(skein_wall_ns() / MS_NS);
 }
 
 static bool

@@ -16,8 +16,8 @@
 /* The members share the endpoint's 256 connections, and must always find room. */
 #define CONNECTION_COUNT_MAX 96
 #define STRANGER_COUNT_MAX 32
-#define STRANGER_NS (10 * ADMIN_SECOND_NS)
-#define REQUEST_NS (10 * ADMIN_SECOND_NS)
+#define STRANGER_NS (10 * SECOND_NS)
+#define REQUEST_NS (10 * SECOND_NS)
 #define CLOSE_BUSY 1
 
 struct conn {

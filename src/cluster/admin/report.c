@@ -24,8 +24,8 @@
 
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105
-#define RESOURCES_NS (2 * ADMIN_SECOND_NS)
-#define MEASURE_NS (200 * ADMIN_MS_NS)
+#define RESOURCES_NS (2 * SECOND_NS)
+#define MEASURE_NS (200 * MS_NS)
 
 const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
 
@@ -275,7 +275,7 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
 {
     json_t *checks = json_array(), *texts = json_array();
     admin_health_cheaply(admin, &meter->next_walk_ns, checks);
-    json_int_t stall_seconds = (json_int_t)(admin_disk_stall_ns(admin) / ADMIN_SECOND_NS);
+    json_int_t stall_seconds = (json_int_t)(admin_disk_stall_ns(admin) / SECOND_NS);
     for (size_t i = 0; i < json_array_size(checks); i++) {
         const json_t *check = admin_json_at(checks, i);
         const char *name = admin_text(check, "name");
@@ -349,7 +349,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     json_t *report = json_pack(
         "{s:s,s:s,s:I,s:I,s:o,s:o,s:o,s:o,s:o,s:o}", "url", admin->public_url, "phase",
         replica_phase_name(status.phase), "applied_index", (json_int_t)status.raft.applied,
-        "uptime_seconds", (json_int_t)((skein_now_ns() - meter->opened_ns) / ADMIN_SECOND_NS),
+        "uptime_seconds", (json_int_t)((skein_now_ns() - meter->opened_ns) / SECOND_NS),
         "memory_bytes", admin_json_count(resources->memory_bytes), "memory_total_bytes",
         admin_json_count(resources->memory_total_bytes), "disk_free_bytes",
         admin_json_count(resources->disk_free_bytes), "disk_total_bytes",
@@ -386,7 +386,6 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     admin_report_crashes(admin, report);
     if (admin->partitions)
         add_connections(report, admin);
-    json_object_set_new(report, "wall_ms",
-                        json_integer((json_int_t)(skein_wall_ns() / ADMIN_MS_NS)));
+    json_object_set_new(report, "wall_ms", json_integer((json_int_t)(skein_wall_ns() / MS_NS)));
     return report;
 }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/units.h"
 #include "cluster/compat/peers.h"
 #include "cluster/member_list.h"
 #include "cluster/partition/node.h"
@@ -10,7 +11,6 @@
 #include "skein/shard.h"
 #include "store/view.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* A member looks at its registry this often, for a data node as for its own clients. */
 #define LOOK_NS (SECOND_NS / 4)
 #define HOLD_LOOK_COUNT 4

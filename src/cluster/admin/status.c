@@ -135,8 +135,7 @@ describe_groups(const struct skein_admin *admin)
 static struct admin_sample
 sample_now(struct skein_admin *admin)
 {
-    struct admin_sample sample = {.time_ms = skein_wall_ns() / ADMIN_MS_NS,
-                                  .latency_us = {-1, -1, -1}};
+    struct admin_sample sample = {.time_ms = skein_wall_ns() / MS_NS, .latency_us = {-1, -1, -1}};
     for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
         if (!admin->peers.reports[i].value)
             continue;

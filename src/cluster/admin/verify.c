@@ -10,6 +10,7 @@
  */
 #include <inttypes.h>
 
+#include "base/units.h"
 #include "cluster/admin/internal.h"
 #include "cluster/compat/peers.h"
 #include "core/backoff.h"
@@ -19,15 +20,14 @@
 #include "replica/inspect.h"
 #include "skein/version.h"
 
-#define HOUR_NS (3600 * ADMIN_SECOND_NS)
-#define LOOK_NS (500 * ADMIN_MS_NS)
-#define WRITE_NS (5 * ADMIN_SECOND_NS)
+#define LOOK_NS (500 * MS_NS)
+#define WRITE_NS (5 * SECOND_NS)
 /* The progress of a pass is saved this often. */
-#define SAVE_NS (5 * ADMIN_SECOND_NS)
-#define MARK_NS (5 * ADMIN_SECOND_NS)
+#define SAVE_NS (5 * SECOND_NS)
+#define MARK_NS (5 * SECOND_NS)
 /* The pause after a replacement was not allowed. Asking can-stop wakes every Raft group. */
-#define REFUSED_NS (10 * ADMIN_SECOND_NS)
-#define RETRY_NS_MIN (5 * ADMIN_SECOND_NS)
+#define REFUSED_NS (10 * SECOND_NS)
+#define RETRY_NS_MIN (5 * SECOND_NS)
 #define RETRY_NS_MAX (24 * HOUR_NS)
 
 _Static_assert(4 * MARK_NS < DIGEST_ODD_NS, "a mark outlasts some lost renewals");
@@ -49,7 +49,7 @@ struct verifier {
 static uint64_t
 now_ms(void)
 {
-    return skein_wall_ns() / ADMIN_MS_NS;
+    return skein_wall_ns() / MS_NS;
 }
 
 static bool
@@ -360,7 +360,7 @@ is_pass_due(const struct verifier *verifier)
                (interval_ns < HOUR_NS ? interval_ns : HOUR_NS);
     /* A record from a clock that was far ahead must not put off the next pass until that time. */
     uint64_t age_ms = (uint64_t)imaxabs((int64_t)(now_ms() - record->ended_ms));
-    return age_ms >= (record->skipped_count ? interval_ns / 4 : interval_ns) / ADMIN_MS_NS;
+    return age_ms >= (record->skipped_count ? interval_ns / 4 : interval_ns) / MS_NS;
 }
 
 static void

@@ -6,11 +6,11 @@
 #include "replica/membership/witness.h"
 #include "replica/reconfig/steer.h"
 
-#define POLL_NS_MIN (2 * ADMIN_MS_NS)
-#define POLL_NS_MAX (500 * ADMIN_MS_NS)
+#define POLL_NS_MIN (2 * MS_NS)
+#define POLL_NS_MAX (500 * MS_NS)
 /* A replica that has not shown for so long that it is taking the digest is skipped. */
-#define PATIENCE_NS (10 * ADMIN_SECOND_NS)
-#define BLOCKED_NS (30 * ADMIN_SECOND_NS)
+#define PATIENCE_NS (10 * SECOND_NS)
+#define BLOCKED_NS (30 * SECOND_NS)
 
 /* ---- the replicas ---- */
 

@@ -25,7 +25,7 @@ static const struct skein_metric metrics[] = {
 static int64_t
 age_ms(uint64_t time_ms)
 {
-    return imaxabs((int64_t)(skein_wall_ns() / ADMIN_MS_NS - time_ms));
+    return imaxabs((int64_t)(skein_wall_ns() / MS_NS - time_ms));
 }
 
 static const char *

@@ -11,7 +11,7 @@
 #include "replica/reconfig/steer.h"
 #include "skein/config.h"
 
-#define LOOK_NS (100 * ADMIN_MS_NS)
+#define LOOK_NS (100 * MS_NS)
 /* In one look. More would crowd reports and calls out of the inboxes of the other members. */
 #define NEWS_COUNT_MAX 16u
 
@@ -225,7 +225,7 @@ admin_watch_main(void *arg)
             watch_partitions(admin);
         if (skein_now_ns() < report_ns)
             continue;
-        report_ns = skein_deadline_in(ADMIN_SECOND_NS - LOOK_NS / 2);
+        report_ns = skein_deadline_in(SECOND_NS - LOOK_NS / 2);
         admin_watch_config(admin);
         if (admin->replica)
             (void)roles_keep(admin->replica, false, skein_deadline_in(LOOK_NS));

@@ -5,7 +5,7 @@
 
 #define TASK_COUNT_MAX 16
 /* A shorter task would be over before anybody could read of it. */
-#define SHOWN_AFTER_NS (500 * ADMIN_MS_NS)
+#define SHOWN_AFTER_NS (500 * MS_NS)
 
 struct progress_board *
 admin_progress(const struct skein_admin *admin)
@@ -23,8 +23,8 @@ describe_task(uint32_t node, const struct progress_figures *task)
                      admin_json_count(task->peer ? (int64_t)task->peer : -1), "phase", task->phase,
                      "done_bytes", (json_int_t)task->done_bytes, "total_bytes",
                      admin_json_count(task->total_bytes ? (int64_t)task->total_bytes : -1),
-                     "elapsed_seconds", (json_int_t)(task->elapsed_ns / ADMIN_SECOND_NS),
-                     "seconds_left", admin_json_count(task->left_s));
+                     "elapsed_seconds", (json_int_t)(task->elapsed_ns / SECOND_NS), "seconds_left",
+                     admin_json_count(task->left_s));
 }
 
 void

@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/units.h"
 #include "base/usage.h"
 #include "cluster/discovery/discovery.h"
 #include "cluster/message/post.h"
@@ -14,7 +15,6 @@
 #include "skein/metrics.h"
 #include "skein/tls.h"
 
-#define MS_NS UINT64_C(1000000)
 #define CLUSTER_KEY_FILE "cluster.key"
 #define HANDSHAKES_MAX 1024u
 
@@ -209,7 +209,7 @@ redeem_ticket(struct skein_cluster *cluster, const char *text,
     if (has_key || (rc < 0 && rc != -ENOENT))
         return rc;
     rc = cluster_dial(cluster, &invitation.addr, &invitation.issuer, CLUSTER_ALPN_DISCOVERY,
-                      invitation.token, &stream, skein_deadline_in(10 * CLUSTER_SECOND_NS));
+                      invitation.token, &stream, skein_deadline_in(10 * SECOND_NS));
     if (rc < 0)
         return cluster_explain(
             out_why, rc, "the ticket's issuer at %s: %s", net_addr_format(&invitation.addr, addr),
@@ -264,7 +264,7 @@ open_gossip(struct skein_cluster *cluster, const struct skein_cluster_options *o
         .incarnation = skein_wall_ns() / 1000,
         .seed = skein_random(),
         .probe_ns = options->probe_ns ? options->probe_ns : 500 * MS_NS,
-        .forget_ns = options->forget_ns ? options->forget_ns : 3600 * CLUSTER_SECOND_NS,
+        .forget_ns = options->forget_ns ? options->forget_ns : 3600 * SECOND_NS,
         .member_count_max = options->member_count_max ? options->member_count_max : 4096,
         .handler = {cluster, cluster_queue_packet, cluster_on_event, on_diverged,
                     cluster_on_broadcast, on_direct}};

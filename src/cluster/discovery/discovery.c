@@ -8,9 +8,9 @@
 #include "net/addr.h"
 #include "obs/log.h"
 
-#define EAGER_NS CLUSTER_SECOND_NS
-#define CALM_NS (10 * CLUSTER_SECOND_NS)
-#define EXCHANGE_NS (3 * CLUSTER_SECOND_NS)
+#define EAGER_NS SECOND_NS
+#define CALM_NS (10 * SECOND_NS)
+#define EXCHANGE_NS (3 * SECOND_NS)
 #define HINTS_MAX 16u
 #define CONTACTS_MAX (3 * SKEIN_CLUSTER_FOUND_MAX + HINTS_MAX)
 #define PEERS_FILE "peers"

@@ -17,8 +17,8 @@
 #define INTERFACES_MAX 20u
 #define ADDRESSES_MAX 256u
 #define PACKET_BYTES 9000u
-#define MOMENT_NS (CLUSTER_SECOND_NS / 4)
-#define REMEMBER_NS (30 * CLUSTER_SECOND_NS)
+#define MOMENT_NS (SECOND_NS / 4)
+#define REMEMBER_NS (30 * SECOND_NS)
 #define LEGACY_TTL_S 10u
 
 static const struct skein_addr group = {.ip = {[10] = 0xff, 0xff, 224, 0, 0, 251},
@@ -185,7 +185,7 @@ multicast_records(struct mdns *mdns, struct interface *interface, unsigned which
     struct wire_writer out = {0};
     interface->asked = 0;
     /* At most once a second (RFC 6762, section 6). */
-    interface->answer_ns = skein_deadline_in(CLUSTER_SECOND_NS);
+    interface->answer_ns = skein_deadline_in(SECOND_NS);
     mdns_encode_response(&out, &self, which, ttl_s, (struct bytes){0});
     send_packet(mdns, interface, &group, &out);
 }
@@ -210,7 +210,7 @@ remember(struct mdns *mdns, const struct skein_addr *addr)
 static void
 forget(struct mdns *mdns, const struct skein_addr *addr)
 {
-    uint64_t until_ns = skein_deadline_in(CLUSTER_SECOND_NS);
+    uint64_t until_ns = skein_deadline_in(SECOND_NS);
     for (size_t i = 0; i < BASE_COUNT_OF(mdns->heard); i++)
         if (cluster_same_addr(&mdns->heard[i].addr, addr) && mdns->heard[i].until_ns > until_ns)
             mdns->heard[i].until_ns = until_ns;
@@ -246,7 +246,7 @@ take_packet(struct mdns *mdns, const struct skein_datagram *datagram, struct byt
         return;
     }
     /* Many nodes answer one query, so each waits for 20 to 120 ms. */
-    uint64_t due_ns = skein_deadline_in((20 + skein_random() % 100) * (CLUSTER_SECOND_NS / 1000));
+    uint64_t due_ns = skein_deadline_in((20 + skein_random() % 100) * (SECOND_NS / 1000));
     if (packet.asked && !interface->asked && interface->answer_ns < due_ns)
         interface->answer_ns = due_ns;
     interface->asked |= packet.asked;
@@ -310,7 +310,7 @@ mdns_find(struct mdns *mdns, struct skein_cluster_found *out_found)
     if (mdns->interface_count && skein_now_ns() >= mdns->next_query_ns) {
         mdns->query_pause_ns = mdns->query_pause_ns
                                    ? backoff_doubled(mdns->query_pause_ns, 1, REMEMBER_NS / 2)
-                                   : CLUSTER_SECOND_NS;
+                                   : SECOND_NS;
         mdns->next_query_ns = skein_deadline_in(mdns->query_pause_ns);
         for (uint32_t i = 0; i < mdns->interface_count; i++) {
             struct wire_writer out = {0};

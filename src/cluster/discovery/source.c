@@ -8,7 +8,7 @@
 #include "cluster/node/node.h"
 #include "net/dns/dns_wire.h"
 
-#define LOOKUP_NS (3 * CLUSTER_SECOND_NS)
+#define LOOKUP_NS (3 * SECOND_NS)
 #define SPACE " \t\r\n"
 #define FORMS "write seeds:HOST:PORT,HOST:PORT or dns:NAME[:PORT] or srv:NAME or mdns"
 

@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "cluster/formation/placement.h"
 
-#define MS_NS UINT64_C(1000000)
 #define RESEND_NS (200 * MS_NS)
 #define ATTEMPT_NS (1000 * MS_NS)
 /* A ballot is a round number above this many bits of the proposer's id. */

@@ -12,8 +12,8 @@
 #include "obs/log.h"
 
 #define FILE_NAME "founders"
-#define TICK_NS (CLUSTER_SECOND_NS / 10)
-#define REMIND_NS (10 * CLUSTER_SECOND_NS)
+#define TICK_NS (SECOND_NS / 10)
+#define REMIND_NS (10 * SECOND_NS)
 #define INBOX_MAX 32u
 
 struct received {
@@ -171,7 +171,7 @@ persist(struct skein_cluster *cluster)
     if (rc != -SKEIN_ECANCELED)
         obs_log(OBS_ERROR, "cluster", "cannot store the vote on the founders", "dir=%s error=%s",
                 cluster->data_dir, skein_error_name(rc));
-    (void)!skein_sleep(skein_deadline_in(CLUSTER_SECOND_NS));
+    (void)!skein_sleep(skein_deadline_in(SECOND_NS));
     return rc;
 }
 

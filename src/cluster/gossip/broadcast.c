@@ -3,6 +3,7 @@
  * Broadcasts of the program. Each carries its remaining lifetime, and a node remembers it for
  * longer than that, so that it is delivered at most once and cannot circulate for ever.
  */
+#include "base/units.h"
 #include "cluster/gossip/internal.h"
 #include "skein/error.h"
 
@@ -10,7 +11,6 @@
 #define SEEN_MAX 2048u
 #define LIFETIME_INTERVALS 20u
 #define HEAD_BYTES 47u
-#define MS_NS UINT64_C(1000000)
 
 struct broadcast {
     struct skein_list link;

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#define SECOND_NS GOSSIP_NET_SECOND_NS
+#include "base/units.h"
 
 static void
 start(struct gossip_net *net, uint32_t count, uint32_t loss_per_mille, uint64_t seed)

@@ -15,10 +15,10 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/units.h"
 #include "skein/file.h"
 
 #define VERSION 1
-#define MS_NS UINT64_C(1000000)
 
 static void
 add_file(struct history_files *files, const struct history_file *file)

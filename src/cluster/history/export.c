@@ -13,12 +13,12 @@
 #include <stdio.h>
 
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "cluster/history/fetcher.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define PAUSE_NS (250 * MS_NS)
 /* For a partition that a split has just founded, lacks a leader, or has a very new base. */
 #define SETTLE_NS (2000 * MS_NS)

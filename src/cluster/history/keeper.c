@@ -20,16 +20,16 @@
 
 #define KIB UINT64_C(1024)
 #define MIB (1024 * KIB)
-#define TURN_NS (200 * HISTORY_MS_NS)
+#define TURN_NS (200 * MS_NS)
 #define LOOK_MS_MAX 10000u
-#define AWAIT_NS (3000 * HISTORY_MS_NS)
+#define AWAIT_NS (3000 * MS_NS)
 /* Until then the node may not know its map, and so which partitions it has. */
-#define SETTLE_NS (5000 * HISTORY_MS_NS)
+#define SETTLE_NS (5000 * MS_NS)
 /* After a start, an operator has one window to hold the history, within these bounds. */
 #define GRACE_MS_MIN 30000u
 #define GRACE_MS_MAX 900000u
 /* A history that is missing for a shorter time counts as starting. */
-#define LASTING_NS (3000 * HISTORY_MS_NS)
+#define LASTING_NS (3000 * MS_NS)
 /* A whole window has three bases, and the entries between them. */
 #define BUDGET_PER_STATE 4u
 #define FILE_BYTES_MIN (4 * KIB)
@@ -267,13 +267,13 @@ plan(struct history_keeper *keeper, const struct history_files *files)
         has_base |= shelf.newest_base != NULL;
         keeper->base_bytes += shelf.newest_base ? shelf.newest_base->bytes : 0;
     }
-    uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / HISTORY_MS_NS;
+    uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / MS_NS;
     uint64_t room_bytes = amount_less(all_bytes, disk.floor_bytes + disk.floor_bytes / 8);
     follow_state(keeper, bytes, now_ms);
     uint64_t budget = budget_of(keeper, all_bytes, room_bytes, has_base);
     uint64_t last_held_ms =
         keeper->held_since_ms || keeper->is_in_grace ? now_ms : keeper->retention.last_held_ms;
-    keeper->is_in_grace &= (skein_now_ns() - keeper->started_ns) / HISTORY_MS_NS <
+    keeper->is_in_grace &= (skein_now_ns() - keeper->started_ns) / MS_NS <
                            clamp(keeper->options.window_ms, GRACE_MS_MIN, GRACE_MS_MAX);
     if (now_ms >= keeper->held_until_ms)
         keeper->held_since_ms = keeper->held_until_ms = 0;
@@ -417,7 +417,7 @@ static bool
 is_due(const struct history_keeper *keeper)
 {
     uint64_t written_bytes = keeper->folder.written_bytes - keeper->looked_written_bytes;
-    uint64_t passed_ms = (skein_now_ns() - keeper->looked_ns) / HISTORY_MS_NS;
+    uint64_t passed_ms = (skein_now_ns() - keeper->looked_ns) / MS_NS;
     uint64_t period_ms = clamp(keeper->options.window_ms / 16, 200, 6 * LOOK_MS_MAX);
     if (keeper->wants_look || keeper->folder.has_new_run ||
         (keeper->borrowed_count > 0 && !keeper->is_storing))
@@ -486,7 +486,7 @@ read_hold(struct history_keeper *keeper)
 int
 keeper_hold(struct history_keeper *keeper, uint64_t duration_ms)
 {
-    uint64_t now_ms = skein_wall_ns() / HISTORY_MS_NS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     uint8_t data[16];
     if (keeper->held_since_ms == 0 || duration_ms == 0)
         keeper->held_since_ms = duration_ms ? now_ms : 0;

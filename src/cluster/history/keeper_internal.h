@@ -2,14 +2,13 @@
 #ifndef HISTORY_KEEPER_INTERNAL_H
 #define HISTORY_KEEPER_INTERNAL_H
 
+#include "base/units.h"
 #include "cluster/history/keeper.h"
 #include "cluster/history/retention.h"
 #include "cluster/partition/node.h"
 #include "disk/account.h"
 
 /* What keeper.c, serve.c and streams.c share. */
-
-#define HISTORY_MS_NS UINT64_C(1000000)
 
 #define HISTORY_STREAM_COUNT_MAX 4u
 

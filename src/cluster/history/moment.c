@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 
-#define DAY_S INT64_C(86400)
 #define WORD_BYTES 64
 #define DIGITS "0123456789"
 #define EXAMPLES                                                                                \

@@ -14,15 +14,15 @@
 #include "replica/inspect.h"
 #include "skein/file.h"
 
-#define BARRIER_NS (1500 * HISTORY_MS_NS)
-#define FLUSH_NS (1500 * HISTORY_MS_NS)
-#define BASES_NS (500 * HISTORY_MS_NS)
-#define CALL_NS (5000 * HISTORY_MS_NS)
-#define LIST_NS (1500 * HISTORY_MS_NS)
-#define ERASE_NS (30000 * HISTORY_MS_NS)
+#define BARRIER_NS (1500 * MS_NS)
+#define FLUSH_NS (1500 * MS_NS)
+#define BASES_NS (500 * MS_NS)
+#define CALL_NS (5000 * MS_NS)
+#define LIST_NS (1500 * MS_NS)
+#define ERASE_NS (30000 * MS_NS)
 /* For a node that seems to be down, which must not slow every round of a shipper. */
-#define SILENT_CALL_NS (300 * HISTORY_MS_NS)
-#define LEND_NS (60000 * HISTORY_MS_NS)
+#define SILENT_CALL_NS (300 * MS_NS)
+#define LEND_NS (60000 * MS_NS)
 #define VISITOR_COUNT 64u
 
 /* ---- each replica of the node ---- */
@@ -123,7 +123,7 @@ static int
 list(struct history_keeper *keeper, enum history_action action, struct wire_writer *reply)
 {
     struct history_survey survey = {0};
-    struct history_node node = {keeper->replica->node, .now_ms = skein_wall_ns() / HISTORY_MS_NS,
+    struct history_node node = {keeper->replica->node, .now_ms = skein_wall_ns() / MS_NS,
                                 .window_ms = keeper->options.window_ms};
     visit_all(keeper, action, &survey);
     if (action == HISTORY_LIST_MARKED)
@@ -148,7 +148,7 @@ static void
 note_lending(struct history_keeper *keeper)
 {
     if (skein_now_ns() >= keeper->lent_until_ns)
-        keeper->lent_since_ms = skein_wall_ns() / HISTORY_MS_NS;
+        keeper->lent_since_ms = skein_wall_ns() / MS_NS;
     keeper->lent_until_ns = skein_deadline_in(LEND_NS);
 }
 

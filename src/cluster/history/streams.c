@@ -13,7 +13,7 @@
 #include "skein/call.h"
 #include "skein/shard.h"
 
-#define IDLE_NS (30000 * HISTORY_MS_NS)
+#define IDLE_NS (30000 * MS_NS)
 
 /* ---- on the replica's shard ---- */
 

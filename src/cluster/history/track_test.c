@@ -6,9 +6,9 @@
 #include <stddef.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "cluster/history/track.h"
 
-#define HOUR_MS UINT64_C(3600000)
 #define RECOVERED_MS (10 * HOUR_MS)
 
 static bool

@@ -4,9 +4,9 @@
 
 #include "cluster/message/post.h"
 
-#define LOOK_NS (CLUSTER_SECOND_NS / 4) /* how late an expiry may be noticed */
-#define RETRY_NS (CLUSTER_SECOND_NS / 10)
-#define IDLE_NS (60 * CLUSTER_SECOND_NS)
+#define LOOK_NS (SECOND_NS / 4) /* how late an expiry may be noticed */
+#define RETRY_NS (SECOND_NS / 10)
+#define IDLE_NS (60 * SECOND_NS)
 
 struct mailbox_msg *
 channel_add(struct channel *channel, const struct mailbox_msg *model)
@@ -130,9 +130,9 @@ open_socket(struct channel *channel)
     struct skein_msg_options options = {.name = "cluster-send",
                                         .message_bytes_max = POST_FRAME_BYTES_MAX,
                                         .timeout_ns = SKEIN_NEVER,
-                                        .handshake_ns = 3 * CLUSTER_SECOND_NS,
-                                        .reconnect_ns_max = CLUSTER_SECOND_NS,
-                                        .heartbeat_ns = 2 * CLUSTER_SECOND_NS};
+                                        .handshake_ns = 3 * SECOND_NS,
+                                        .reconnect_ns_max = SECOND_NS,
+                                        .heartbeat_ns = 2 * SECOND_NS};
     struct skein_msg_endpoint_options endpoint = {.transport = &post_transport,
                                                   .transport_options = channel};
     int rc = skein_msg_open(&channel->socket, SKEIN_MSG_REQ, &options, NULL);

@@ -5,7 +5,7 @@
 #include "base/usage.h"
 #include "skein/metrics.h"
 
-#define TIMEOUT_NS (60 * CLUSTER_SECOND_NS)
+#define TIMEOUT_NS (60 * SECOND_NS)
 
 #define ROW(name, help, kind, field)                                     \
     {                                                                    \
@@ -61,7 +61,7 @@ post_close(struct post *post)
         return;
     skein_scope_cancel(&post->scope);
     skein_scope_join(&post->scope);
-    skein_msg_close(post->receiver, skein_deadline_in(CLUSTER_SECOND_NS / 4), NULL);
+    skein_msg_close(post->receiver, skein_deadline_in(SECOND_NS / 4), NULL);
     skein_assert(post->bytes == 0 && list_is_empty(&post->channels) && post->arrival_count == 0);
     skein_metrics_remove(skein_shard_metrics(), post);
     mem_free(post->marks);

@@ -175,7 +175,7 @@ post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
     struct skein_msg_options options = {.name = "cluster-receive",
                                         .message_bytes_max = POST_FRAME_BYTES_MAX,
                                         .peer_recv_bytes_max = (size_t)2 * POST_FRAME_BYTES_MAX,
-                                        .heartbeat_ns = 2 * CLUSTER_SECOND_NS};
+                                        .heartbeat_ns = 2 * SECOND_NS};
     struct skein_msg_endpoint_options endpoint = {.transport = &post_transport,
                                                   .transport_options = post,
                                                   .dialect_mask = 1u << SKEIN_MSG_DIALECT_MSG};

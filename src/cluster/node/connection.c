@@ -16,7 +16,7 @@
 
 #define SHOWS_SECRET 1
 #define SHOWS_TICKET 2
-#define SERVE_NS (10 * CLUSTER_SECOND_NS)
+#define SERVE_NS (10 * SECOND_NS)
 #define STATE_BYTES_MAX (16384u * GOSSIP_RECORD_BYTES_MAX)
 
 struct visitor {

@@ -12,7 +12,7 @@
 #define HEAD_BYTES (1 + NONCE_BYTES)
 #define OVERHEAD_BYTES (HEAD_BYTES + crypto_aead_xchacha20poly1305_ietf_ABYTES)
 #define OUTGOING_MAX 1024u
-#define PAUSE_NS (CLUSTER_SECOND_NS / 100)
+#define PAUSE_NS (SECOND_NS / 100)
 
 struct outgoing {
     struct skein_list link;

@@ -3,6 +3,7 @@
 #define CLUSTER_NODE_H
 
 #include "base/list.h"
+#include "base/units.h"
 #include "cluster/gossip/gossip.h"
 #include "core/owner.h"
 #include "net/identity/digest.h"
@@ -13,7 +14,6 @@
 
 /* The inside of skein/cluster.h: what connects the pure machines to sockets, clock and disk. */
 
-#define CLUSTER_SECOND_NS UINT64_C(1000000000)
 #define CLUSTER_PATH_BYTES 4200
 #define CLUSTER_TICKETS_MAX 64u
 #define CLUSTER_TOKEN_BYTES 16u

@@ -25,9 +25,9 @@
 #define FILE_NAME "removed"
 #define FILE_VERSION 1
 /* Partitions serve without the root, so a node cannot wait for it indefinitely. */
-#define CONFIRM_NS (3 * PARTITION_SECOND)
-#define ASK_NS PARTITION_SECOND
-#define PAUSE_NS (20 * PARTITION_MS)
+#define CONFIRM_NS (3 * SECOND_NS)
+#define ASK_NS SECOND_NS
+#define PAUSE_NS (20 * MS_NS)
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'O', 'U', 'T'};
 

@@ -13,8 +13,8 @@
 #include "obs/log.h"
 #include "skein/file.h"
 
-#define BARRIER_NS (2 * PARTITION_SECOND)
-#define RETRY_NS (100 * PARTITION_MS)
+#define BARRIER_NS (2 * SECOND_NS)
+#define RETRY_NS (100 * MS_NS)
 
 static bool
 passes_barrier(struct partition_shard *shard, uint32_t id)

@@ -18,7 +18,7 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define ASK_NS (2 * PARTITION_SECOND)
+#define ASK_NS (2 * SECOND_NS)
 /* Of one replica's list. An entry may hold a hundred thousand writes. */
 #define WRITES_BYTES_MAX ((size_t)16 << 10)
 #define WRITES_CUT "... and more, which the node logs when it recovers the partition\n"

@@ -13,7 +13,7 @@
 #include "skein/file.h"
 
 /* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
-#define MAP_WAIT_NS (20 * PARTITION_MS)
+#define MAP_WAIT_NS (20 * MS_NS)
 /* Metrics of a replica and its machine. They must not crowd out those of the application. */
 #define SERIES_PER_REPLICA_MAX 16u
 
@@ -26,7 +26,7 @@ partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
     } else {
         /* The functions return 0, so anything else means that there was no room for a fiber. */
         while (skein_call(shard, fn, arg, SKEIN_NEVER) < 0)
-            (void)!skein_sleep(skein_deadline_in(PARTITION_MS));
+            (void)!skein_sleep(skein_deadline_in(MS_NS));
     }
     skein_shield(false);
 }

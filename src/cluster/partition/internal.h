@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "cluster/partition/replica_reports.h"
 #include "cluster/partition/transport/mesh.h"
 #include "cluster/partition/news.h"
@@ -21,8 +22,6 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define PARTITION_MS UINT64_C(1000000)
-#define PARTITION_SECOND (1000 * PARTITION_MS)
 /* The pseudo-partition of a node's own services (transport/ask.h). Version 0.2.0 lacks it. */
 #define PARTITION_ASK (UINT32_MAX - 1)
 #define PARTITION_REPLICA_BUCKETS 256u

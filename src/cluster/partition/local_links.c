@@ -19,7 +19,7 @@
 #include "replica/reconfig/steer.h"
 
 /* As long as a report waits for its read barriers, which run meanwhile. */
-#define TRY_NS (500 * PARTITION_MS)
+#define TRY_NS (500 * MS_NS)
 
 /* ---- presence ---- */
 

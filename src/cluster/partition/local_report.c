@@ -20,16 +20,16 @@
 #include "replica/peer/slow_disk.h"
 #include "replica/reconfig/steer.h"
 
-#define BARRIER_NS (500 * PARTITION_MS)
+#define BARRIER_NS (500 * MS_NS)
 /* A probe does not wait for a slow barrier. The next probe sees its result. */
-#define READY_WAIT_NS (100 * PARTITION_MS)
+#define READY_WAIT_NS (100 * MS_NS)
 /* A replica knows no leader for a moment while leadership is transferred. */
-#define TRANSFER_NS (200 * PARTITION_MS)
+#define TRANSFER_NS (200 * MS_NS)
 /* A distant copy may need long for a barrier. Barriers wake idle partitions, so a node with many
  * copies runs them less often. */
-#define COPY_BARRIER_NS (30000 * PARTITION_MS)
-#define COPY_GAP_NS_PER_PARTITION (20 * PARTITION_MS)
-#define LOOK_NS (2 * PARTITION_MS)
+#define COPY_BARRIER_NS (30000 * MS_NS)
+#define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
+#define LOOK_NS (2 * MS_NS)
 
 /* Each includes those before it. Release 0.5.0 knows only the links. */
 enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK };

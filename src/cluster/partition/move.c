@@ -27,7 +27,7 @@
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
 
-#define STEP_NS (2 * PARTITION_SECOND)
+#define STEP_NS (2 * SECOND_NS)
 
 /* Whether a node that the map wants as a voter already votes, and so could lead. */
 static bool

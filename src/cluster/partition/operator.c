@@ -12,11 +12,11 @@
 #include "replica/reconfig/steer.h"
 
 /* A recovery first waits this long for the partition to answer, and for its nodes' reports. */
-#define RECOVER_NS (5 * PARTITION_SECOND)
+#define RECOVER_NS (5 * SECOND_NS)
 /* An operator should hear soon that a member is down or too old, whatever the nodes' timeout. */
-#define ORDER_NS (5 * PARTITION_SECOND)
-#define MEMBERS_NS (3 * PARTITION_SECOND)
-#define MEMBERS_POLL_NS (PARTITION_SECOND / 50)
+#define ORDER_NS (5 * SECOND_NS)
+#define MEMBERS_NS (3 * SECOND_NS)
+#define MEMBERS_POLL_NS (SECOND_NS / 50)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
 
 static int
@@ -123,7 +123,7 @@ partition_cannot_dial(struct partition_shard *shard, uint32_t node)
     const struct mesh_queue *queue = &mesh_peer(shard, node)->queues[0];
     /* A node that has stopped counts as down by then, and so is never called undialable. */
     if (!queue->has_failed ||
-        skein_now_ns() - queue->failing_since_ns < DETECTOR_SILENT_NS + PARTITION_SECOND)
+        skein_now_ns() - queue->failing_since_ns < DETECTOR_SILENT_NS + SECOND_NS)
         return false;
     /* Only further attempts can show that the trouble is over. */
     const struct replica *root = shard->host->options.root;

@@ -25,13 +25,13 @@
 #include "replica/options.h"
 #include "skein/file.h"
 
-#define TURN_NS_MIN (2 * PARTITION_MS)
-#define TURN_NS (20 * PARTITION_MS)
-#define IDLE_TURN_NS (250 * PARTITION_MS)
-#define CLOSE_NS PARTITION_SECOND
-#define REOPEN_AFTER_NS (2 * PARTITION_SECOND)
-#define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
-#define ROOM_RETRY_NS (500 * PARTITION_MS)
+#define TURN_NS_MIN (2 * MS_NS)
+#define TURN_NS (20 * MS_NS)
+#define IDLE_TURN_NS (250 * MS_NS)
+#define CLOSE_NS SECOND_NS
+#define REOPEN_AFTER_NS (2 * SECOND_NS)
+#define RECOVER_RETRY_NS (2 * SECOND_NS)
+#define ROOM_RETRY_NS (500 * MS_NS)
 #define QUIESCE_TIMEOUTS 2u
 /* Segments are kept small, because every shard of a node preallocates its own. */
 #define SEGMENT_BYTES_MAX (UINT64_C(32) << 20)
@@ -253,7 +253,7 @@ stop_replica(struct part_replica *part_replica)
     if (part_replica->shard->stopping)
         deadline_ns = at_most(deadline_ns, part_replica->shard->stop_deadline_ns);
     while (part_replica->user_count > 0 && skein_now_ns() < deadline_ns)
-        (void)!skein_sleep(skein_deadline_in(5 * PARTITION_MS));
+        (void)!skein_sleep(skein_deadline_in(5 * MS_NS));
     replica_end_started(replica);
     skein_scope_cancel(&part_replica->users);
     skein_scope_join(&part_replica->users);
@@ -350,7 +350,7 @@ follow_rate(struct part_replica *part_replica)
         pace.shared_clock_ns = &part_replica->shard->host->snapshot_clock_ns;
     if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
         rate = REPLAY_BYTES_PER_SECOND_MAX;
-    uint64_t tick_bytes = at_most(rate * (options->tick_ns / PARTITION_MS) / 1000 + 1, UINT32_MAX);
+    uint64_t tick_bytes = at_most(rate * (options->tick_ns / MS_NS) / 1000 + 1, UINT32_MAX);
     pace.learner_bytes_per_tick = partition && partition->moving ? (uint32_t)tick_bytes : 0;
     replica_pace(part_replica->replica, pace);
 }

@@ -9,8 +9,8 @@
 #include "replica/peer/slow_disk.h"
 #include "replica/reconfig/steer.h"
 
-#define STEP_NS (2 * PARTITION_SECOND)
-#define TRANSFER_PAUSE_NS (3 * PARTITION_SECOND)
+#define STEP_NS (2 * SECOND_NS)
+#define TRANSFER_PAUSE_NS (3 * SECOND_NS)
 /* A follower within so many entries of the leader can take over without a noticeable pause. */
 #define CAUGHT_UP_ENTRIES 64u
 
@@ -92,7 +92,7 @@ part_replica_lead(struct part_replica *part_replica)
     struct replica *replica = part_replica->replica;
     if (!replica_leads(replica)) {
         /* Delay transfers after an election: the preferred leader has probably just failed. */
-        part_replica->transfer_after_ns = skein_deadline_in(PARTITION_SECOND);
+        part_replica->transfer_after_ns = skein_deadline_in(SECOND_NS);
         return false;
     }
     struct partition_map *map = partition_map_ref(part_replica->shard->map);

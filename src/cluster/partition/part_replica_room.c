@@ -8,9 +8,9 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 
-#define BARRIER_NS (250 * PARTITION_MS)
+#define BARRIER_NS (250 * MS_NS)
 /* A rebalancing that splits a partition again begins to do so within this time. */
-#define NEXT_SPLIT_NS (2 * PARTITION_SECOND)
+#define NEXT_SPLIT_NS (2 * SECOND_NS)
 
 enum partition_contents
 partition_contents(struct partition_shard *shard, uint32_t id)

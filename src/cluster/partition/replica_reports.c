@@ -9,11 +9,11 @@
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
-#define ASK_NS (900 * PARTITION_MS)
+#define ASK_NS (900 * MS_NS)
 /* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
-#define ASK_ONE_NS (2500 * PARTITION_MS)
+#define ASK_ONE_NS (2500 * MS_NS)
 /* Longer than the pause between two attempts to connect. */
-#define DIAL_NS (600 * PARTITION_MS)
+#define DIAL_NS (600 * MS_NS)
 
 void
 replica_reports_deinit(struct replica_reports *replica_reports)
@@ -89,7 +89,7 @@ await_connections(const struct inquiry *inquiry)
                             (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
                           !mesh_connected(inquiry->shard, map->nodes[i].peer.node);
     } while (is_missing && skein_now_ns() < until_ns &&
-             skein_sleep(skein_deadline_in(10 * PARTITION_MS)) == 0);
+             skein_sleep(skein_deadline_in(10 * MS_NS)) == 0);
 }
 
 static struct node_list

@@ -26,11 +26,11 @@
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
-#define STEP_NS (2 * PARTITION_SECOND)
+#define STEP_NS (2 * SECOND_NS)
 #define ATTEMPT_COUNT_MAX 3
-#define LOOK_NS (400 * PARTITION_MS)
+#define LOOK_NS (400 * MS_NS)
 /* A member notices a reservation up to this long after it was made. */
-#define NOTICE_NS (2 * PARTITION_SECOND)
+#define NOTICE_NS (2 * SECOND_NS)
 
 static int
 refuse(char out_why[512], const char *why)
@@ -290,7 +290,7 @@ reserve_turn(struct partition_host *host)
     const struct reservation *one = &reservations.list[place];
     uint64_t age_ns = skein_now_ns() - host->stops.seen[place].since_ns;
     const char *why = NULL;
-    if (age_ns >= one->valid_s * PARTITION_SECOND)
+    if (age_ns >= one->valid_s * SECOND_NS)
         why = "expired";
     else if (has_left(shard, one->node))
         why = "removed";

@@ -15,8 +15,8 @@
 #include "core/backoff.h"
 #include "obs/log.h"
 
-#define RETRY_NS_MIN (100 * PARTITION_MS)
-#define RETRY_NS_MAX (5 * PARTITION_SECOND)
+#define RETRY_NS_MIN (100 * MS_NS)
+#define RETRY_NS_MAX (5 * SECOND_NS)
 
 enum verdict { VERDICT_RETRY, VERDICT_KEEP, VERDICT_DELETE, VERDICT_QUARANTINE };
 

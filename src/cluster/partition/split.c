@@ -24,9 +24,9 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 
-#define PAUSE_NS (10 * PARTITION_MS)
+#define PAUSE_NS (10 * MS_NS)
 /* Before the fence nobody waits for a batch of rows, and an abort would waste the seeds. */
-#define PATIENT_NS (10 * PARTITION_SECOND)
+#define PATIENT_NS (10 * SECOND_NS)
 /* The parent is fenced only when so little remains to be fed that the pause is short. */
 #define CAUGHT_UP_BYTES ((size_t)1 << 20)
 
@@ -88,8 +88,8 @@ split_serve_replay(struct replica *replica, struct bytes request, struct wire_wr
         bytes_unref(&entry);
     }
     while (rc == 0 && control_figures(replica).applied_index < index)
-        rc = skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(PARTITION_MS))
-                                          : -SKEIN_ETIMEDOUT;
+        rc =
+            skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(MS_NS)) : -SKEIN_ETIMEDOUT;
     if (rc < 0 || replica_leading_term(replica) != term) {
         sometimes("split.child_deposed_during_feed");
         return -SKEIN_EUNKNOWN;
@@ -196,7 +196,7 @@ feed_until(struct split *split, bool (*is_done)(const struct split *split))
     int rc = 0;
     split->is_idle = false;
     for (uint64_t begun_ns = skein_now_ns(); rc == 0 && !is_done(split);) {
-        uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, PARTITION_MS, PAUSE_NS));
+        uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, MS_NS, PAUSE_NS));
         /* A source that is cut off from the parent's leader would keep the keys unavailable. */
         if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns &&
             fence_generation(split->replica) != split->fence_generation) {

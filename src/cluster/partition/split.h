@@ -6,7 +6,7 @@
 
 /* What split.c and split_copy.c share: a split, on its source. */
 
-#define SPLIT_STEP_NS (3 * PARTITION_SECOND)
+#define SPLIT_STEP_NS (3 * SECOND_NS)
 
 enum split_state {
     SPLIT_CLAIMING,    /* the map records that this process does the work */

@@ -31,11 +31,11 @@
 #include "replica/membership/identity.h"
 #include "skein/group.h"
 
-#define STEP_NS (3 * PARTITION_SECOND)
-#define POLL_NS (200 * PARTITION_MS)
-#define PAUSE_NS (2 * PARTITION_MS)
+#define STEP_NS (3 * SECOND_NS)
+#define POLL_NS (200 * MS_NS)
+#define PAUSE_NS (2 * MS_NS)
 /* A holder that has not answered for so long gets snapshots instead. */
-#define SILENCE_NS (10 * PARTITION_SECOND)
+#define SILENCE_NS (10 * SECOND_NS)
 #define PATH_BYTES 4096u
 
 _Static_assert(PARTITION_SPLIT_CHILDREN_MAX <= DIVIDE_PARTS_MAX, "each child has a part");
@@ -370,7 +370,7 @@ ask(struct seeding *seeding, uint32_t node, bool is_marked)
         node,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    int rc = call_one(seeding->parent->shard, &call, skein_deadline_in(PARTITION_SECOND));
+    int rc = call_one(seeding->parent->shard, &call, skein_deadline_in(SECOND_NS));
     if (rc == 0)
         rc = reply->count > 0 ? reply->data[0] : -SKEIN_EPROTO;
     if (rc == SEEDING_FAILED)

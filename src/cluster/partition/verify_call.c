@@ -11,8 +11,8 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/transport/ask.h"
 
-#define BEGIN_NS (2 * PARTITION_SECOND)
-#define CALL_NS (BEGIN_NS + PARTITION_SECOND)
+#define BEGIN_NS (2 * SECOND_NS)
+#define CALL_NS (BEGIN_NS + SECOND_NS)
 
 /* ---- asking ---- */
 

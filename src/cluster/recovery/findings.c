@@ -10,11 +10,11 @@
 #include "net/addr.h"
 
 /* Longer than the pause between two rounds of discovery, so a refused node comes again in time. */
-#define REFUSAL_NS (20 * CLUSTER_SECOND_NS)
+#define REFUSAL_NS (20 * SECOND_NS)
 /* A spare starts its replica within a second or two, and a leader's refusal passes as quickly. */
-#define PATIENCE_NS (10 * CLUSTER_SECOND_NS)
+#define PATIENCE_NS (10 * SECOND_NS)
 /* Gossip remembers a failed node for an hour, but machines come and go. */
-#define LOST_STANDBY_NS (600 * CLUSTER_SECOND_NS)
+#define LOST_STANDBY_NS (600 * SECOND_NS)
 #define STANDBY_FINDINGS_MAX 4
 
 struct sink {
@@ -170,7 +170,7 @@ find_as_leader(const struct reconciler *reconciler, const struct sink *sink)
     find_stuck_spares(reconciler, &members, sink);
     find_idle_standbys(reconciler, has_witness && !has_lost_data_voter, sink);
     replica_change_status(reconciler->replica, &status);
-    if (is_recent(reconciler->refused_ns, CLUSTER_SECOND_NS) &&
+    if (is_recent(reconciler->refused_ns, SECOND_NS) &&
         !is_recent(reconciler->refused_since_ns, PATIENCE_NS))
         say(sink, (struct admin_finding){"recovery_waits", true, "", "remove that cause"},
             "automatic recovery waits: %s", reconciler->refusal);

@@ -12,7 +12,7 @@
 #include "replica/membership/witness.h"
 
 #define SPARES_MAX 48u
-#define STUCK_NS (120 * CLUSTER_SECOND_NS)
+#define STUCK_NS (120 * SECOND_NS)
 
 /* The members come first. */
 struct survey {
@@ -186,7 +186,7 @@ begin(struct reconciler *reconciler, struct replica *replica, const char *what,
     own.replaces_absent = true;
     int rc = replica_change_begin(replica, &own, &reconciler->change_id, why);
     if (rc < 0 && rc != -SKEIN_EBUSY) {
-        if (skein_now_ns() - reconciler->refused_ns > CLUSTER_SECOND_NS)
+        if (skein_now_ns() - reconciler->refused_ns > SECOND_NS)
             reconciler->refused_since_ns = skein_now_ns();
         reconciler->refused_ns = skein_now_ns();
     }

@@ -12,8 +12,8 @@
 #include "obs/log.h"
 #include "replica/peer/claim.h"
 
-#define CLAIM_NS (CLUSTER_SECOND_NS / 2)
-#define REMIND_NS (10 * CLUSTER_SECOND_NS)
+#define CLAIM_NS (SECOND_NS / 2)
+#define REMIND_NS (10 * SECOND_NS)
 
 static bool
 is_foreign(const struct reconciler *reconciler, const struct profile *profile)

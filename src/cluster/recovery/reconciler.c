@@ -15,7 +15,7 @@
 
 #define ASSIGNMENT_FILE "seat"
 #define CLUSTER_TAG ",cluster="
-#define TURN_NS (CLUSTER_SECOND_NS / 4)
+#define TURN_NS (SECOND_NS / 4)
 
 static const char *const stage_tags[] = {[STAGE_STANDBY] = "raft=standby",
                                          [STAGE_ASSIGNED] = "raft=seated",

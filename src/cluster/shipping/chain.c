@@ -125,7 +125,7 @@ append(struct shipper *shipper, struct history_export *export, enum ship_kind ki
     chain->is_complete = export->is_complete;
     chain->is_idle = kind == SHIP_LOG && !export->has_data && !export->has_more &&
                      export->bytes < IDLE_BYTES_MAX + PARTITION_BYTES * head.cursor.count &&
-                     piece.until_ms - piece.from_ms < SHIP_HOUR_MS;
+                     piece.until_ms - piece.from_ms < HOUR_MS;
     return 0;
 }
 
@@ -167,7 +167,7 @@ await_absent_node(struct shipper *shipper)
         patience_ms = ABSENT_NODE_MS_MAX;
     if (chain->lacking_since_ns == 0)
         chain->lacking_since_ns = skein_now_ns();
-    if (skein_now_ns() - chain->lacking_since_ns < patience_ms * SHIP_MS_NS)
+    if (skein_now_ns() - chain->lacking_since_ns < patience_ms * MS_NS)
         return -SKEIN_EAGAIN;
     return -SKEIN_ESTALE;
 }
@@ -310,7 +310,7 @@ check_stored_head(struct shipper *shipper)
     if (skein_now_ns() >= chain->warned_until_ns) {
         place_say(place, PLACE_WARNING,
                   "another skein-backup ship has stored this history in BACKUP_TO; run only one");
-        chain->warned_until_ns = skein_deadline_in(SHIP_HOUR_MS * SHIP_MS_NS);
+        chain->warned_until_ns = skein_deadline_in(HOUR_MS * MS_NS);
     }
     end_idleness(chain);
     if (order > 0)

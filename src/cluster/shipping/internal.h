@@ -2,14 +2,12 @@
 #ifndef SHIPPING_INTERNAL_H
 #define SHIPPING_INTERNAL_H
 
+#include "base/units.h"
 #include "cluster/shipping/shipper.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
 /* What shipper.c, chain.c and maintenance.c share. */
-
-#define SHIP_MS_NS UINT64_C(1000000)
-#define SHIP_HOUR_MS UINT64_C(3600000)
 
 struct ship_chain {
     char timeline[SHIP_TIMELINE_BYTES]; /* empty until this shipper has stored a piece of it */

@@ -9,7 +9,7 @@
 #define LOG_BYTES_MIN (INT64_C(1) << 30)
 #define LOG_BYTES_PER_BASE_BYTE 4
 #define REMOVALS_PER_BASE 24u
-#define GAP_TOLD_MS (24 * SHIP_HOUR_MS)
+#define GAP_TOLD_MS (24 * HOUR_MS)
 
 struct look {
     char id[SHIP_TIMELINE_BYTES];
@@ -73,7 +73,7 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
     if (rc < 0)
         return rc;
     /* Neither this machine's clock nor the cluster's can remove anything alone. */
-    uint64_t now_ms = skein_wall_ns() / SHIP_MS_NS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     if (last.until_ms < now_ms)
         now_ms = last.until_ms;
     const struct ship_retention retention = {
@@ -204,7 +204,7 @@ ship_maintain(struct shipper *shipper)
         outcome = SHIP_FAILED;
     } else if (removes) {
         shipper->maintenance.removal_ns =
-            skein_deadline_in(shipper->options->base_every_ms * SHIP_MS_NS / REMOVALS_PER_BASE);
+            skein_deadline_in(shipper->options->base_every_ms * MS_NS / REMOVALS_PER_BASE);
         outcome = remove_expired(shipper, &look);
     }
     look_deinit(&look);

@@ -4,9 +4,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/units.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define BYTES_PER_SECOND_MIN 1024u
 #define LONG_CALL_FACTOR 30u
 

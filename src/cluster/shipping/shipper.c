@@ -10,7 +10,7 @@
 static uint64_t
 period_ns(const struct shipper *shipper)
 {
-    return shipper->options->loss_ms * SHIP_MS_NS / 2;
+    return shipper->options->loss_ms * MS_NS / 2;
 }
 
 static bool
@@ -131,7 +131,7 @@ ship_run(const struct ship_options *options)
     enum ship_outcome outcome = SHIP_DONE;
     uint64_t retry_ms = options->loss_ms * 2 / 5;
     skein_assert(retry_ms > 0 && strlen(options->key) < SHIP_KEY_BYTES);
-    shipper.retry_ns = (retry_ms < RETRY_MS_MAX ? retry_ms : RETRY_MS_MAX) * SHIP_MS_NS;
+    shipper.retry_ns = (retry_ms < RETRY_MS_MAX ? retry_ms : RETRY_MS_MAX) * MS_NS;
     skein_scope_init(&shipper.maintenance.scope);
     /* The lag counts from now, even if nothing is ever stored. */
     tell_progress(&shipper);

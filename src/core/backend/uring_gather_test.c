@@ -8,12 +8,12 @@
 #include <setjmp.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "core/backend/uring.h"
 #include "core/backend/uring_internal.h"
 #include "skein/backend.h"
 #include "skein/shard.h"
 
-#define MS UINT64_C(1000000)
 #define STREAM_COUNT 200
 
 static uint64_t windows[STREAM_COUNT];
@@ -33,50 +33,50 @@ static void
 test_few_busy_streams_are_not_waited_for(void **state)
 {
     struct uring_gather gather;
-    uint64_t now_ns = 5 * MS;
+    uint64_t now_ns = 5 * MS_NS;
     gather_open(&gather);
     gather_wanted(&gather, now_ns);
-    assert_int_equal(wanted_after(&gather, &now_ns, 0, MS), 0);
-    assert_int_equal(wanted_after(&gather, &now_ns, 1, MS), 0);
-    assert_int_equal(wanted_after(&gather, &now_ns, 7, MS), 1);
+    assert_int_equal(wanted_after(&gather, &now_ns, 0, MS_NS), 0);
+    assert_int_equal(wanted_after(&gather, &now_ns, 1, MS_NS), 0);
+    assert_int_equal(wanted_after(&gather, &now_ns, 7, MS_NS), 1);
 }
 
 static void
 test_many_are_in_proportion_and_bounded(void **state)
 {
     struct uring_gather gather;
-    uint64_t now_ns = 5 * MS;
+    uint64_t now_ns = 5 * MS_NS;
     gather_open(&gather);
     gather_wanted(&gather, now_ns);
-    assert_int_equal(wanted_after(&gather, &now_ns, 8, MS), 2);
-    assert_int_equal(wanted_after(&gather, &now_ns, 47, MS), 11);
-    assert_int_equal(wanted_after(&gather, &now_ns, 52, MS), 26);
-    assert_int_equal(wanted_after(&gather, &now_ns, STREAM_COUNT, MS), 32);
+    assert_int_equal(wanted_after(&gather, &now_ns, 8, MS_NS), 2);
+    assert_int_equal(wanted_after(&gather, &now_ns, 47, MS_NS), 11);
+    assert_int_equal(wanted_after(&gather, &now_ns, 52, MS_NS), 26);
+    assert_int_equal(wanted_after(&gather, &now_ns, STREAM_COUNT, MS_NS), 32);
     /* Within a window the last one's figure stands. */
-    assert_int_equal(wanted_after(&gather, &now_ns, 8, MS / 2), 32);
+    assert_int_equal(wanted_after(&gather, &now_ns, 8, MS_NS / 2), 32);
 }
 
 static void
 test_what_was_busy_long_ago_does_not_count(void **state)
 {
     struct uring_gather gather;
-    uint64_t now_ns = 5 * MS;
+    uint64_t now_ns = 5 * MS_NS;
     gather_open(&gather);
     gather_wanted(&gather, now_ns);
-    assert_int_equal(wanted_after(&gather, &now_ns, 100, 2 * MS), 0);
-    assert_int_equal(wanted_after(&gather, &now_ns, 100, MS), 32);
-    assert_int_equal(wanted_after(&gather, &now_ns, 0, 10 * MS), 0);
+    assert_int_equal(wanted_after(&gather, &now_ns, 100, 2 * MS_NS), 0);
+    assert_int_equal(wanted_after(&gather, &now_ns, 100, MS_NS), 32);
+    assert_int_equal(wanted_after(&gather, &now_ns, 0, 10 * MS_NS), 0);
 }
 
 static void
 test_never_is_never(void **state)
 {
     struct uring_gather gather;
-    uint64_t now_ns = 5 * MS;
+    uint64_t now_ns = 5 * MS_NS;
     gather_open(&gather);
     gather.gather_ns = SKEIN_GATHER_NEVER;
     gather_wanted(&gather, now_ns);
-    assert_int_equal(wanted_after(&gather, &now_ns, 100, MS), 0);
+    assert_int_equal(wanted_after(&gather, &now_ns, 100, MS_NS), 0);
 }
 
 /* A sleep that gathers in vain has used up a part of the time that there was. */
@@ -88,13 +88,13 @@ test_timers_are_not_late(void **state)
         skip();
     struct uring_gather *gather = &((struct uring *)(void *)backend)->gather;
     uint64_t now_ns = backend->ops->now_ns(backend);
-    gather->gather_ns = 300 * MS;
+    gather->gather_ns = 300 * MS_NS;
     gather->wanted = 32;
     gather->begun_ns = now_ns;
-    uint64_t deadline_ns = now_ns + 310 * MS;
+    uint64_t deadline_ns = now_ns + 310 * MS_NS;
     backend->ops->wait(backend, deadline_ns);
     now_ns = backend->ops->now_ns(backend);
-    assert_in_range(now_ns, deadline_ns, deadline_ns + 250 * MS);
+    assert_in_range(now_ns, deadline_ns, deadline_ns + 250 * MS_NS);
     uring_close(backend);
 }
 
@@ -106,7 +106,7 @@ test_a_hurry_ends_with_the_first_completion(void **state)
         skip();
     struct uring_gather *gather = &((struct uring *)(void *)backend)->gather;
     uint64_t now_ns = backend->ops->now_ns(backend);
-    gather->gather_ns = 10000 * MS;
+    gather->gather_ns = 10000 * MS_NS;
     gather->wanted = 32;
     gather->begun_ns = now_ns;
     backend->hurry_count = 1;

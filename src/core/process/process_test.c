@@ -20,6 +20,7 @@
 #include <cmocka.h>
 
 #include "base/have.h"
+#include "base/units.h"
 #include "tests/support/check.h"
 #include "core/sched/internal.h"
 #include "tests/support/clock_world.h"
@@ -28,7 +29,6 @@
 #include "skein/process.h"
 #include "skein/socket.h"
 
-#define SECOND UINT64_C(1000000000)
 #define SH "/bin/sh"
 
 struct fixture {
@@ -40,7 +40,7 @@ struct fixture {
 static uint64_t
 soon(void)
 {
-    return skein_deadline_in(20 * SECOND);
+    return skein_deadline_in(20 * SECOND_NS);
 }
 
 static int
@@ -107,7 +107,7 @@ static void
 receive_signals(struct fixture *f)
 {
     struct skein_signal signal;
-    CHECK(&f->check, skein_signals_next(f->signals, &signal, skein_deadline_in(SECOND / 100)) ==
+    CHECK(&f->check, skein_signals_next(f->signals, &signal, skein_deadline_in(SECOND_NS / 100)) ==
                          -SKEIN_ETIMEDOUT);
     kill(getpid(), SIGUSR1);
     kill(getpid(), SIGUSR2);
@@ -190,7 +190,7 @@ talk(struct fixture *f)
     CHECK(&f->check, skein_child_open(&child, &options) == 0);
     CHECK(&f->check, skein_child_pid(child) > 0);
     CHECK(&f->check,
-          skein_child_wait(child, &status, skein_deadline_in(SECOND / 100)) == -SKEIN_ETIMEDOUT);
+          skein_child_wait(child, &status, skein_deadline_in(SECOND_NS / 100)) == -SKEIN_ETIMEDOUT);
     CHECK(&f->check, skein_child_write(child, "hello\n", 6, soon()) == 0);
     skein_child_end_input(child);
     read_all(f, child, SKEIN_CHILD_STDOUT, text);
@@ -312,7 +312,7 @@ take_over_a_socket(struct fixture *f)
     options.streams[SKEIN_CHILD_STDIN] = SKEIN_CHILD_HANDLE;
     options.handles[SKEIN_CHILD_STDIN] = server;
     options.streams[SKEIN_CHILD_STDOUT] = SKEIN_CHILD_PIPE;
-    CHECK(&f->check, skein_sleep(skein_deadline_in(SECOND / 100)) == 0);
+    CHECK(&f->check, skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     CHECK(&f->check, skein_child_open(&child, &options) == 0);
     read_all(f, child, SKEIN_CHILD_STDOUT, text);
     CHECK(&f->check, strcmp(text, "meow") == 0);
@@ -344,7 +344,7 @@ end_input_under_a_writer(struct fixture *f)
     CHECK(&f->check, skein_child_open(&pump.child, &options) == 0);
     skein_scope_init(&scope);
     CHECK(&f->check, skein_spawn(&scope, "writer", write_in_vain, &pump, SKEIN_STACK_SMALL) == 0);
-    CHECK(&f->check, skein_sleep(skein_deadline_in(SECOND / 100)) == 0);
+    CHECK(&f->check, skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     skein_child_end_input(pump.child);
     int listener = skein_socket_listen(&at, 4);
     CHECK(&f->check, skein_socket_local_addr(listener, &at) == 0);
@@ -460,7 +460,7 @@ lose_the_status(struct fixture *f)
     options.streams[SKEIN_CHILD_STDIN] = SKEIN_CHILD_PIPE;
     CHECK(&f->check, skein_child_open(&child, &options) == 0);
     CHECK(&f->check,
-          skein_child_wait(child, &status, skein_deadline_in(SECOND / 100)) == -SKEIN_ETIMEDOUT);
+          skein_child_wait(child, &status, skein_deadline_in(SECOND_NS / 100)) == -SKEIN_ETIMEDOUT);
     skein_child_close(child);
 }
 

@@ -12,10 +12,9 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "tests/support/clock_world.h"
 #include "skein/process.h"
-
-#define MS UINT64_C(1000000)
 
 struct fixture;
 
@@ -49,7 +48,7 @@ stop(void *arg, uint64_t deadline_ns)
 static void
 add(struct skein_shutdown *shutdown, struct resource *resource, enum skein_shutdown_phase phase)
 {
-    assert_int_equal(skein_shutdown_add(shutdown, phase, "r", 100 * MS, stop, resource), 0);
+    assert_int_equal(skein_shutdown_add(shutdown, phase, "r", 100 * MS_NS, stop, resource), 0);
 }
 
 static struct skein_shutdown_entry
@@ -88,8 +87,8 @@ run(int (*body)(struct fixture *f))
 static int
 order(struct fixture *f)
 {
-    struct resource resources[] = {{f, 'e', 1 * MS},  {f, 'c', 20 * MS}, {f, 'b', 10 * MS},
-                                   {f, 'a', 90 * MS}, {f, 'd', 5 * MS},  {f, 'f', 0}};
+    struct resource resources[] = {{f, 'e', 1 * MS_NS},  {f, 'c', 20 * MS_NS}, {f, 'b', 10 * MS_NS},
+                                   {f, 'a', 90 * MS_NS}, {f, 'd', 5 * MS_NS},  {f, 'f', 0}};
     struct skein_shutdown *shutdown = skein_shutdown_open();
     struct skein_shutdown_entry entry;
     /* Added in any order. */
@@ -104,10 +103,10 @@ order(struct fixture *f)
     assert_int_equal(skein_shutdown_run(shutdown), 0);
     assert_string_equal(f->order, "abcdef");
     /* Those of one phase at once. */
-    assert_int_equal(skein_now_ns() - begun_ns, (90 + 20 + 5 + 1) * MS);
+    assert_int_equal(skein_now_ns() - begun_ns, (90 + 20 + 5 + 1) * MS_NS);
     for (size_t i = 0; skein_shutdown_entry(shutdown, i, &entry); i++)
         assert_int_equal(entry.outcome, SKEIN_SHUTDOWN_DONE);
-    assert_int_equal(entry_of(shutdown, 3).took_ns, 20 * MS);
+    assert_int_equal(entry_of(shutdown, 3).took_ns, 20 * MS_NS);
     skein_shutdown_close(shutdown);
     return 42;
 }
@@ -115,7 +114,7 @@ order(struct fixture *f)
 static int
 late_ones(struct fixture *f)
 {
-    struct resource slow = {f, 's', 5000 * MS}, fine = {f, 'f', 1 * MS};
+    struct resource slow = {f, 's', 5000 * MS_NS}, fine = {f, 'f', 1 * MS_NS};
     struct resource bad = {f, 'b', 0, .result = -SKEIN_ECORRUPT}, next = {f, 'n', 0};
     struct skein_shutdown *shutdown = skein_shutdown_open();
     add(shutdown, &slow, SKEIN_SHUTDOWN_DRAIN);
@@ -124,7 +123,7 @@ late_ones(struct fixture *f)
     add(shutdown, &next, SKEIN_SHUTDOWN_CLEAN_UP);
     uint64_t begun_ns = skein_now_ns();
     assert_int_equal(skein_shutdown_run(shutdown), -SKEIN_ETIMEDOUT);
-    assert_int_equal(skein_now_ns() - begun_ns, 100 * MS);
+    assert_int_equal(skein_now_ns() - begun_ns, 100 * MS_NS);
     assert_string_equal(f->order, "fsbn");
     /* Its own deadline ended the sleep; whether it was cancelled as well is a matter of order. */
     enum skein_shutdown_outcome outcome = entry_of(shutdown, 0).outcome;
@@ -140,20 +139,20 @@ late_ones(struct fixture *f)
 static int
 deaf_ones(struct fixture *f)
 {
-    struct resource deaf = {f, 'd', 3000 * MS, .shielded = true};
-    struct resource slow = {f, 's', 600 * MS, .shielded = true}, next = {f, 'n', 0};
+    struct resource deaf = {f, 'd', 3000 * MS_NS, .shielded = true};
+    struct resource slow = {f, 's', 600 * MS_NS, .shielded = true}, next = {f, 'n', 0};
     struct skein_shutdown *shutdown = skein_shutdown_open();
     add(shutdown, &deaf, SKEIN_SHUTDOWN_SHARDS);
     add(shutdown, &slow, SKEIN_SHUTDOWN_SHARDS);
     add(shutdown, &next, SKEIN_SHUTDOWN_CLEAN_UP);
     uint64_t begun_ns = skein_now_ns();
     assert_int_equal(skein_shutdown_run(shutdown), -SKEIN_EBUSY);
-    assert_int_equal(skein_now_ns() - begun_ns, 1100 * MS);
+    assert_int_equal(skein_now_ns() - begun_ns, 1100 * MS_NS);
     assert_string_equal(f->order, "sn");
     assert_int_equal(entry_of(shutdown, 0).outcome, SKEIN_SHUTDOWN_STUCK);
     assert_int_equal(entry_of(shutdown, 1).outcome, SKEIN_SHUTDOWN_CUT_SHORT);
     /* A program would end here; the test waits, to leave nothing behind. */
-    assert_int_equal(skein_sleep(skein_deadline_in(3000 * MS)), 0);
+    assert_int_equal(skein_sleep(skein_deadline_in(3000 * MS_NS)), 0);
     assert_string_equal(f->order, "snd");
     assert_int_equal(entry_of(shutdown, 0).outcome, SKEIN_SHUTDOWN_CUT_SHORT);
     skein_shutdown_close(shutdown);
@@ -164,16 +163,16 @@ static int
 stop_across_a_pause(void *arg, uint64_t deadline_ns)
 {
     struct resource *resource = arg;
-    resource->f->world->now_ns += 5000 * MS;
+    resource->f->world->now_ns += 5000 * MS_NS;
     return stop(resource, deadline_ns);
 }
 
 static int
 paused(struct fixture *f)
 {
-    struct resource slow = {f, 's', 50 * MS, .shielded = true};
+    struct resource slow = {f, 's', 50 * MS_NS, .shielded = true};
     struct skein_shutdown *shutdown = skein_shutdown_open();
-    assert_int_equal(skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_DRAIN, "r", 100 * MS,
+    assert_int_equal(skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_DRAIN, "r", 100 * MS_NS,
                                         stop_across_a_pause, &slow),
                      0);
     assert_int_equal(skein_shutdown_run(shutdown), -SKEIN_ETIMEDOUT);
@@ -190,8 +189,9 @@ too_many(struct fixture *f)
     struct skein_shutdown_entry entry;
     for (int i = 0; i < SKEIN_SHUTDOWN_RESOURCES_MAX; i++)
         add(shutdown, &resource, (enum skein_shutdown_phase)(i % SKEIN_SHUTDOWN_PHASES));
-    assert_int_equal(skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_DRAIN, "r", MS, stop, &resource),
-                     -SKEIN_EAGAIN);
+    assert_int_equal(
+        skein_shutdown_add(shutdown, SKEIN_SHUTDOWN_DRAIN, "r", MS_NS, stop, &resource),
+        -SKEIN_EAGAIN);
     assert_false(skein_shutdown_entry(shutdown, SKEIN_SHUTDOWN_RESOURCES_MAX, &entry));
     skein_shutdown_close(shutdown);
     /* Without any: nothing to do. */
@@ -206,7 +206,7 @@ too_many(struct fixture *f)
 static int
 patient(struct fixture *f)
 {
-    struct resource slow = {f, 's', 5000 * MS}, next = {f, 'n', 0};
+    struct resource slow = {f, 's', 5000 * MS_NS}, next = {f, 'n', 0};
     struct skein_shutdown *shutdown = skein_shutdown_open();
     add(shutdown, &next, SKEIN_SHUTDOWN_CLEAN_UP);
     assert_int_equal(
@@ -214,7 +214,7 @@ patient(struct fixture *f)
     assert_int_equal(skein_shutdown_run(shutdown), 0);
     assert_string_equal(f->order, "sn");
     assert_int_equal(entry_of(shutdown, 1).outcome, SKEIN_SHUTDOWN_DONE);
-    assert_int_equal(entry_of(shutdown, 1).took_ns, 5000 * MS);
+    assert_int_equal(entry_of(shutdown, 1).took_ns, 5000 * MS_NS);
     skein_shutdown_close(shutdown);
     return 42;
 }
@@ -223,14 +223,15 @@ patient(struct fixture *f)
 static int
 without_fibers(struct fixture *f)
 {
-    struct resource fine = {f, 'a', 90 * MS}, late = {f, 'b', 5000 * MS}, more = {f, 'c', 20 * MS};
+    struct resource fine = {f, 'a', 90 * MS_NS}, late = {f, 'b', 5000 * MS_NS},
+                    more = {f, 'c', 20 * MS_NS};
     struct skein_shutdown *shutdown = skein_shutdown_open();
     add(shutdown, &fine, SKEIN_SHUTDOWN_DRAIN);
     add(shutdown, &more, SKEIN_SHUTDOWN_DRAIN);
     add(shutdown, &late, SKEIN_SHUTDOWN_DRAIN);
     uint64_t begun_ns = skein_now_ns();
     assert_int_equal(skein_shutdown_run(shutdown), -SKEIN_ETIMEDOUT);
-    assert_int_equal(skein_now_ns() - begun_ns, (20 + 100) * MS);
+    assert_int_equal(skein_now_ns() - begun_ns, (20 + 100) * MS_NS);
     assert_string_equal(f->order, "cab");
     assert_int_equal(entry_of(shutdown, 0).outcome, SKEIN_SHUTDOWN_DONE);
     assert_int_equal(entry_of(shutdown, 1).outcome, SKEIN_SHUTDOWN_DONE);

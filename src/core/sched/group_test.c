@@ -14,14 +14,11 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "tests/support/clock_world.h"
 #include "skein/group.h"
 #include "skein/metrics.h"
 #include "skein/timer.h"
-
-#define US UINT64_C(1000)
-#define MS (1000 * US)
-#define SECOND (1000 * MS)
 
 struct fixture {
     struct clock_world world;
@@ -47,7 +44,7 @@ fixture_main(void *arg)
 static void
 run_with(void (*body)(struct fixture *f), struct skein_shard_options options)
 {
-    struct fixture f = {.body = body, .run_ns = 50 * US, .options = options};
+    struct fixture f = {.body = body, .run_ns = 50 * US_NS, .options = options};
     clock_world_open(&f.world);
     assert_int_equal(clock_world_run(&f.world, options, fixture_main, &f), 42);
     clock_world_close(&f.world);
@@ -162,7 +159,7 @@ static void
 share(struct fixture *f)
 {
     struct skein_group *a = group_of("a", 100, NULL), *b = group_of("b", 300, NULL);
-    f->end_ns = skein_now_ns() + 20 * SECOND;
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
     /* How many fibers there are and how they run does not count. */
     spawn_hogs(f, a, 7);
     spawn_hogs(f, b, 1);
@@ -172,8 +169,8 @@ share(struct fixture *f)
     skein_group_stats(a, &stats);
     assert_int_equal(stats.fibers, 0);
     /* What it did not run it starved: the two make up the whole time. */
-    assert_ratio(stats.run_ns + stats.starve_ns + stats.wait_ns, 20 * SECOND, 1);
-    assert_true(stats.starve_ns > 14 * SECOND);
+    assert_ratio(stats.run_ns + stats.starve_ns + stats.wait_ns, 20 * SECOND_NS, 1);
+    assert_true(stats.starve_ns > 14 * SECOND_NS);
 }
 
 static void
@@ -182,7 +179,7 @@ nest(struct fixture *f)
     struct skein_group *parent = group_of("parent", 1000, NULL);
     struct skein_group *a = group_of("a", 300, parent), *b = group_of("b", 100, parent);
     struct skein_group *other = group_of("other", 2000, NULL);
-    f->end_ns = skein_now_ns() + 20 * SECOND;
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
     spawn_hogs(f, a, 2);
     spawn_hogs(f, b, 2);
     spawn_hogs(f, other, 2);
@@ -191,7 +188,7 @@ nest(struct fixture *f)
     assert_ratio(run_ns(other), run_ns(a) + run_ns(b), 2);
     /* Alone below its parent a group has all of the parent's part. */
     uint64_t b_before = run_ns(b), other_before = run_ns(other);
-    f->end_ns = skein_now_ns() + 20 * SECOND;
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
     spawn_hogs(f, b, 2);
     spawn_hogs(f, other, 2);
     skein_scope_join(&f->scope);
@@ -203,7 +200,7 @@ change_shares(struct fixture *f)
 {
     struct skein_group *a = group_of("a", 100, NULL), *b = group_of("b", 100, NULL);
     skein_group_set_shares(b, 500);
-    f->end_ns = skein_now_ns() + 10 * SECOND;
+    f->end_ns = skein_now_ns() + 10 * SECOND_NS;
     spawn_hogs(f, a, 1);
     spawn_hogs(f, b, 1);
     skein_scope_join(&f->scope);
@@ -215,11 +212,11 @@ static void
 wake_after_a_pause(struct fixture *f)
 {
     struct skein_group *a = group_of("a", 100, NULL), *b = group_of("b", 100, NULL);
-    f->end_ns = skein_now_ns() + 10 * SECOND;
+    f->end_ns = skein_now_ns() + 10 * SECOND_NS;
     spawn_hogs(f, a, 2);
     skein_scope_join(&f->scope);
     uint64_t a_before = run_ns(a);
-    f->end_ns = skein_now_ns() + 4 * SECOND;
+    f->end_ns = skein_now_ns() + 4 * SECOND_NS;
     spawn_hogs(f, a, 2);
     spawn_hogs(f, b, 2);
     skein_scope_join(&f->scope);
@@ -257,13 +254,13 @@ sleeper(void *arg)
 {
     struct fixture *f = arg;
     while (skein_now_ns() < f->end_ns) {
-        uint64_t due_ns = skein_deadline_in(3 * MS + 7 * US);
+        uint64_t due_ns = skein_deadline_in(3 * MS_NS + 7 * US_NS);
         if (skein_sleep(due_ns) < 0)
             return;
         uint64_t late_ns = skein_now_ns() - due_ns;
         if (late_ns > f->worst_ns)
             f->worst_ns = late_ns;
-        f->world.now_ns += 10 * US;
+        f->world.now_ns += 10 * US_NS;
     }
 }
 
@@ -271,7 +268,7 @@ static void
 be_critical(struct fixture *f)
 {
     struct skein_group *critical = skein_group_preset(SKEIN_PRIORITY_CRITICAL);
-    f->end_ns = skein_now_ns() + 5 * SECOND;
+    f->end_ns = skein_now_ns() + 5 * SECOND_NS;
     spawn_hogs(f, skein_group_preset(SKEIN_PRIORITY_LOW), 4);
     spawn_hogs(f, skein_group_self(), 3);
     assert_int_equal(skein_spawn_in(critical, &f->scope, "sleeper", sleeper, f, SKEIN_STACK_SMALL),

@@ -2,9 +2,8 @@
 #include "core/sched/io_class.h"
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/sched/internal.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 void
 io_class_init(struct io_class *io)

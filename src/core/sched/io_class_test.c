@@ -12,6 +12,7 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "tests/support/clock_world.h"
 #include "core/sched/internal.h"
 #include "skein/file.h"
@@ -19,7 +20,6 @@
 #include "skein/group.h"
 #include "skein/io.h"
 
-#define SECOND UINT64_C(1000000000)
 #define BLOCK 4096
 
 struct fixture {
@@ -128,7 +128,7 @@ share(struct fixture *f)
     struct skein_group *a = group_of("a", 100), *b = group_of("b", 300);
     struct reader readers[] = {{f, 0}, {f, 1}};
     assert_int_equal(skein_io_limit(&disk), 0);
-    f->end_ns = skein_now_ns() + 20 * SECOND;
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
     spawn(f, a, &readers[0], 8);
     spawn(f, b, &readers[1], 2);
     skein_scope_join(&f->scope);
@@ -140,12 +140,12 @@ share(struct fixture *f)
     assert_int_equal(b->io.bytes, f->done[1] * BLOCK);
     /* Alone, a has the whole disk; the pause of b gives b no more afterwards. */
     uint64_t before = f->done[0];
-    f->end_ns = skein_now_ns() + 10 * SECOND;
+    f->end_ns = skein_now_ns() + 10 * SECOND_NS;
     spawn(f, a, &readers[0], 2);
     skein_scope_join(&f->scope);
     assert_near(f->done[0] - before, (uint64_t)(10 * 1000 / 1.004096), 0.01);
     uint64_t a_before = f->done[0], b_before = f->done[1];
-    f->end_ns = skein_now_ns() + 10 * SECOND;
+    f->end_ns = skein_now_ns() + 10 * SECOND_NS;
     spawn(f, a, &readers[0], 4);
     spawn(f, b, &readers[1], 4);
     skein_scope_join(&f->scope);
@@ -159,13 +159,13 @@ share_again(struct fixture *f)
     struct skein_group *a = group_of("a", 100), *b = group_of("b", 300);
     struct reader readers[] = {{f, 0}, {f, 1}};
     assert_int_equal(skein_io_limit(&disk), 0);
-    f->end_ns = skein_now_ns() + 20 * SECOND;
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
     spawn(f, a, &readers[0], 4);
     skein_scope_join(&f->scope);
     assert_int_equal(skein_io_limit(NULL), 0);
     assert_int_equal(skein_io_limit(&disk), 0);
     uint64_t before = f->done[0];
-    f->end_ns = skein_now_ns() + 10 * SECOND;
+    f->end_ns = skein_now_ns() + 10 * SECOND_NS;
     spawn(f, b, &readers[1], 4);
     spawn(f, a, &readers[0], 4);
     skein_scope_join(&f->scope);
@@ -179,7 +179,7 @@ write_much(struct fixture *f)
     f->write = true;
     f->block_bytes = 1 << 20;
     assert_int_equal(skein_io_limit(&disk), 0);
-    f->end_ns = skein_now_ns() + 10 * SECOND;
+    f->end_ns = skein_now_ns() + 10 * SECOND_NS;
     spawn(f, skein_group_self(), &reader, 3);
     skein_scope_join(&f->scope);
     /* 10.49 ms for the bytes and 2 ms for being a write. */
@@ -197,14 +197,14 @@ burst(struct fixture *f)
         assert_int_equal(skein_file_pread(3, data, BLOCK, 0), BLOCK);
     assert_int_equal(skein_now_ns(), begun_ns);
     assert_int_equal(skein_file_pread(3, data, BLOCK, 0), BLOCK);
-    assert_in_range(skein_now_ns() - begun_ns, 1, SECOND / 1000);
+    assert_in_range(skein_now_ns() - begun_ns, 1, SECOND_NS / 1000);
 }
 
 static void
 lift(void *arg)
 {
     struct fixture *f = arg;
-    assert_int_equal(skein_sleep(skein_deadline_in(SECOND / 10)), 0);
+    assert_int_equal(skein_sleep(skein_deadline_in(SECOND_NS / 10)), 0);
     assert_int_equal(skein_io_limit(NULL), 0);
     f->end_ns = 0;
 }
@@ -220,11 +220,11 @@ lift_the_limit(struct fixture *f)
     assert_int_equal(skein_io_limit(&bad), -SKEIN_EINVALID);
     assert_int_equal(skein_io_limit(&slow), 0);
     uint64_t begun_ns = skein_now_ns();
-    f->end_ns = begun_ns + 3600 * SECOND;
+    f->end_ns = begun_ns + 3600 * SECOND_NS;
     spawn(f, skein_group_self(), &reader, 5);
     assert_int_equal(skein_spawn(&f->scope, "lift", lift, f, SKEIN_STACK_SMALL), 0);
     skein_scope_join(&f->scope);
-    assert_in_range(skein_now_ns() - begun_ns, SECOND / 10, SECOND / 5);
+    assert_in_range(skein_now_ns() - begun_ns, SECOND_NS / 10, SECOND_NS / 5);
     assert_in_range(f->done[0], 5, 12);
 }
 
@@ -251,7 +251,7 @@ stream(struct fixture *f)
     struct skein_group *a = group_of("a", 100), *b = group_of("b", 300);
     struct reader readers[] = {{f, 0}, {f, 1}};
     assert_int_equal(skein_io_limit(&disk), 0);
-    f->end_ns = skein_now_ns() + 20 * SECOND;
+    f->end_ns = skein_now_ns() + 20 * SECOND_NS;
     for (int i = 0; i < 2; i++)
         assert_int_equal(skein_spawn_in(i ? b : a, &f->scope, "stream", stream_on, &readers[i],
                                         SKEIN_STACK_SMALL),

@@ -7,11 +7,11 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/sched/internal.h"
 #include "core/stack/symbol.h"
 #include "obs/log.h"
 
-#define MS_NS 1000000u
 #define TEXT_BYTES 700 /* of a log line, which has 1 KiB */
 
 /* ---- in the signal handler: no lock, no allocation, nothing of the C library but write ---- */

@@ -16,6 +16,7 @@
 #include <cmocka.h>
 
 #include "base/have.h"
+#include "base/units.h"
 #include "tests/support/check.h"
 #include "core/sched/internal.h"
 #include "core/stack/symbol.h"
@@ -28,8 +29,6 @@
 #ifdef __APPLE__
 #define RUSAGE_THREAD RUSAGE_SELF
 #endif
-
-#define MS UINT64_C(1000000)
 
 struct fixture {
     struct check check;
@@ -111,11 +110,11 @@ until_told(struct fixture *f)
     for (int i = 0; i < 4; i++) {
         uint64_t begun_ns = skein_now_ns();
         skein_yield();
-        while (!skein_should_yield() && skein_now_ns() - begun_ns < 5000 * MS)
+        while (!skein_should_yield() && skein_now_ns() - begun_ns < 5000 * MS_NS)
             continue;
         uint64_t took_ns = skein_now_ns() - begun_ns;
         CHECK(&f->check, i == 0 || took_ns >= SKEIN_GROUP_QUOTA_NS); /* the first began earlier */
-        CHECK(&f->check, took_ns < 5000 * MS);
+        CHECK(&f->check, took_ns < 5000 * MS_NS);
         CHECK(&f->check, skein_should_yield()); /* and so it stays */
     }
 }
@@ -140,7 +139,7 @@ two_groups(struct fixture *f)
     struct skein_group_stats stats_a, stats_b;
     CHECK(&f->check, skein_group_open(&a, &options_a) == 0);
     CHECK(&f->check, skein_group_open(&b, &options_b) == 0);
-    uint64_t end_ns = skein_now_ns() + 20000 * MS;
+    uint64_t end_ns = skein_now_ns() + 20000 * MS_NS;
     for (int i = 0; i < 2; i++) {
         CHECK(&f->check,
               skein_spawn_in(a, &f->scope, "hog a", hog, &end_ns, SKEIN_STACK_SMALL) == 0);
@@ -148,7 +147,7 @@ two_groups(struct fixture *f)
               skein_spawn_in(b, &f->scope, "hog b", hog, &end_ns, SKEIN_STACK_SMALL) == 0);
     }
     do {
-        CHECK(&f->check, skein_sleep(skein_deadline_in(10 * MS)) == 0);
+        CHECK(&f->check, skein_sleep(skein_deadline_in(10 * MS_NS)) == 0);
         skein_group_stats(a, &stats_a);
         skein_group_stats(b, &stats_b);
     } while ((stats_a.slices <= 3 || stats_b.slices <= 3) && skein_now_ns() < end_ns);
@@ -175,9 +174,9 @@ hogs_share_a_real_processor(void **state)
 static void
 stall_once(struct fixture *f)
 {
-    compute_for_long(120 * MS);
+    compute_for_long(120 * MS_NS);
     for (int i = 0; i < 1000 && f->reports == 0; i++)
-        CHECK(&f->check, skein_sleep(skein_deadline_in(5 * MS)) == 0);
+        CHECK(&f->check, skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
     CHECK(&f->check, f->reports >= 1);
     CHECK(&f->check, strstr(f->log, "warn stall \"a turn took long\" at_least_ms=") != NULL);
     CHECK(&f->check, strstr(f->log, "fiber=\"main\"") != NULL);
@@ -190,12 +189,12 @@ static void
 stall_often(struct fixture *f)
 {
     for (int i = 0; i < 12; i++) {
-        compute_for_long(20 * MS);
+        compute_for_long(20 * MS_NS);
         skein_yield();
     }
     for (int i = 0; i < 1000 && f->reports < 5; i++)
-        CHECK(&f->check, skein_sleep(skein_deadline_in(5 * MS)) == 0);
-    CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS)) == 0);
+        CHECK(&f->check, skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
+    CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
     CHECK(&f->check, f->reports == 5);
 }
 
@@ -203,9 +202,9 @@ static void
 sleep_long(struct fixture *f)
 {
     struct rusage before, after;
-    CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS)) == 0);
+    CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
     getrusage(RUSAGE_THREAD, &before);
-    CHECK(&f->check, skein_sleep(skein_deadline_in(1200 * MS)) == 0);
+    CHECK(&f->check, skein_sleep(skein_deadline_in(1200 * MS_NS)) == 0);
     getrusage(RUSAGE_THREAD, &after);
     /* A timer that went on would wake the thread at each of its periods. */
     CHECK(&f->check, after.ru_nvcsw - before.ru_nvcsw < 20);
@@ -219,10 +218,10 @@ static void
 sleep_often(struct fixture *f)
 {
     const uint64_t *turns = &shard_current->stats.turns;
-    CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS)) == 0);
+    CHECK(&f->check, skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
     uint64_t before = *turns;
     for (int i = 0; i < 12; i++)
-        CHECK(&f->check, skein_sleep(skein_deadline_in(30 * MS)) == 0);
+        CHECK(&f->check, skein_sleep(skein_deadline_in(30 * MS_NS)) == 0);
     /* One for each sleep; the timer's would be as many again. */
     CHECK(&f->check, *turns - before >= 12);
     CHECK(&f->check, *turns - before < 18);
@@ -243,7 +242,7 @@ a_stall_is_reported(void **state)
 static void
 reports_are_few(void **state)
 {
-    run(stall_often, (struct skein_shard_options){.stall_ns = 4 * MS});
+    run(stall_often, (struct skein_shard_options){.stall_ns = 4 * MS_NS});
 }
 
 static void

@@ -21,9 +21,8 @@
 
 #include "base/assert.h"
 #include "base/have.h"
+#include "base/units.h"
 #include "skein/core.h"
-
-#define MS UINT64_C(1000000)
 
 static bool sleeper_named;
 
@@ -32,7 +31,7 @@ monotonic_ns(void *unused)
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 * MS + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * 1000 * MS_NS + (uint64_t)now.tv_nsec;
 }
 
 static void
@@ -143,7 +142,7 @@ dial_later(void *arg)
 {
     struct hosted *h = arg;
     skein_assert(skein_work(work_slowly, NULL) == 0);
-    skein_assert(skein_sleep(skein_deadline_in(10 * MS)) == 0);
+    skein_assert(skein_sleep(skein_deadline_in(10 * MS_NS)) == 0);
     int socket = skein_socket_connect(&h->addr, SKEIN_NEVER);
     skein_assert(socket >= 0);
     skein_assert(skein_close(socket) == 0);
@@ -208,7 +207,7 @@ host_a_shard(enum skein_backend_kind kind)
         if (next_ns == SKEIN_NEVER)
             assert_int_equal(poll(&entry, 1, 20000), 1);
         else if (next_ns > now_ns)
-            poll(&entry, 1, (int)((next_ns - now_ns) / MS) + 1);
+            poll(&entry, 1, (int)((next_ns - now_ns) / MS_NS) + 1);
     }
     assert_int_equal(result, 0);
     assert_in_range(turns, 3, 100); /* the descriptor does not stay readable */

@@ -7,12 +7,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/units.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 
 #define KEY_BYTES 48
 #define ARG_COUNT_MAX 4
-#define MS_NS UINT64_C(1000000)
 
 struct wait {
     struct skein_redis *redis;

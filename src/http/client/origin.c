@@ -17,7 +17,7 @@
 #include "skein/tls.h"
 
 /* The least time that one of several addresses gets to accept a connection. */
-#define ADDRESS_NS_MIN HTTP_SECOND_NS
+#define ADDRESS_NS_MIN SECOND_NS
 
 /* ---- failures ---- */
 
@@ -270,8 +270,8 @@ expiry_of(struct skein_http_exchange *x)
     long seconds = keep_alive_seconds(skein_http_header(x, "keep-alive"));
     if (seconds < 0)
         return SKEIN_NEVER;
-    uint64_t timeout_ns = (uint64_t)seconds * HTTP_SECOND_NS;
-    return x->call->begun_ns + (seconds > 1 ? timeout_ns - HTTP_SECOND_NS : timeout_ns / 2);
+    uint64_t timeout_ns = (uint64_t)seconds * SECOND_NS;
+    return x->call->begun_ns + (seconds > 1 ? timeout_ns - SECOND_NS : timeout_ns / 2);
 }
 
 void

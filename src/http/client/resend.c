@@ -5,7 +5,7 @@
 #define DISPLACED_COUNT_MAX 1000
 /* A server that refuses without serving others gets pauses, up to a second and a half in all. */
 #define REFUSED_COUNT_MAX 8
-#define PAUSE_NS (HTTP_SECOND_NS / 160)
+#define PAUSE_NS (SECOND_NS / 160)
 
 bool
 http_resend_take(struct http_resend *resend, const struct skein_http_exchange *x,

@@ -8,9 +8,9 @@
 #include "skein/timer.h"
 
 /* The least time between two lookups, also after a failure. */
-#define REFRESH_NS_MIN HTTP_SECOND_NS
+#define REFRESH_NS_MIN SECOND_NS
 /* The longest that a request waits for new addresses while there are old ones. */
-#define REFRESH_WAIT_NS (HTTP_SECOND_NS / 4)
+#define REFRESH_WAIT_NS (SECOND_NS / 4)
 
 static void
 set_host(struct http_backend *backend, const char *host, uint16_t port)

@@ -16,10 +16,10 @@
 /* The limit of skein_pool_acquire. */
 #define AVOID_COUNT_MAX 32
 /* The wait for one address's greeting until the next address is tried too (RFC 8305, section 5). */
-#define STAGGER_NS (HTTP_SECOND_NS / 4)
-#define PING_NS (60 * HTTP_SECOND_NS)
+#define STAGGER_NS (SECOND_NS / 4)
+#define PING_NS (60 * SECOND_NS)
 /* After this much silence, the end of a connection may be waiting to be read. */
-#define FRESH_NS (HTTP_SECOND_NS / 1000)
+#define FRESH_NS (SECOND_NS / 1000)
 
 struct shared {
     struct skein_list link;
@@ -210,7 +210,7 @@ spread_main(void *arg)
             break;
     }
     origin->sessions.spreading = false;
-    origin->sessions.spread_after_ns = skein_deadline_in(HTTP_SECOND_NS);
+    origin->sessions.spread_after_ns = skein_deadline_in(SECOND_NS);
 }
 
 static void

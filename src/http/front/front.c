@@ -20,7 +20,7 @@ http_front_date(struct http_front *front)
     if (now_ns >= front->date_until_ns) {
         uint64_t wall_ns = skein_wall_ns();
         http_format_date(front->date, wall_ns);
-        front->date_until_ns = now_ns + HTTP_SECOND_NS - wall_ns % HTTP_SECOND_NS;
+        front->date_until_ns = now_ns + SECOND_NS - wall_ns % SECOND_NS;
     }
     return front->date;
 }

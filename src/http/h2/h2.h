@@ -21,7 +21,7 @@ struct h2_limits {
     uint64_t age_grace_ns;             /* from then until the connection is cut; 0: no limit */
 };
 
-#define H2_PING_TIMEOUT_NS (20 * HTTP_SECOND_NS)
+#define H2_PING_TIMEOUT_NS (20 * SECOND_NS)
 
 enum h2_client_state {
     H2_CLIENT_GREETING, /* the server's SETTINGS have not come */

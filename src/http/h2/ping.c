@@ -9,7 +9,7 @@
  */
 #include "http/h2/session.h"
 
-#define HOLD_NS (HTTP_SECOND_NS / 10)
+#define HOLD_NS (SECOND_NS / 10)
 /* Half of the initial window. */
 #define HOLD_BYTES 32768
 

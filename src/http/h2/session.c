@@ -216,7 +216,7 @@ drain(void *arg)
     session->drain = H2_DRAIN_NOTICED;
     nghttp2_submit_shutdown_notice(session->ng);
     h2_wake(session);
-    session->check_ns = skein_deadline_in(HTTP_SECOND_NS);
+    session->check_ns = skein_deadline_in(SECOND_NS);
     http_io_interrupt(&session->reading);
 }
 

@@ -103,7 +103,7 @@ skein_http_rate_limit(struct skein_http_exchange *x, void *limiter)
         if (atomic_compare_exchange_weak(bucket, &paid_ns, now_ns + debt_ns))
             return skein_http_next(x);
     char seconds[HTTP_NUMBER_BYTES_MAX + 1];
-    uint64_t wait_s = (debt_ns - limit->burst_ns + HTTP_SECOND_NS - 1) / HTTP_SECOND_NS;
+    uint64_t wait_s = (debt_ns - limit->burst_ns + SECOND_NS - 1) / SECOND_NS;
     seconds[http_format_number(seconds, wait_s)] = '\0';
     skein_http_set_header(x, "Retry-After", seconds);
     return skein_http_reply_error(x, 429);

@@ -63,7 +63,7 @@ place(struct accepted *accepted, unsigned *turn)
             if ((local ? take(accepted) : skein_call(shard, take, accepted, SKEIN_NEVER)) == 0)
                 return;
         }
-    } while (skein_sleep(skein_deadline_in(HTTP_SECOND_NS / 100)) == 0);
+    } while (skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     skein_close(accepted->handle);
 }
 

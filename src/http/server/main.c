@@ -7,8 +7,8 @@
 #include "skein/log.h"
 #include "skein/process.h"
 
-#define DRAIN_NS (10 * HTTP_SECOND_NS)
-#define RELOAD_NS HTTP_SECOND_NS
+#define DRAIN_NS (10 * SECOND_NS)
+#define RELOAD_NS SECOND_NS
 
 struct program {
     const struct skein_http_server_options *options;

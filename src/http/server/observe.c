@@ -12,7 +12,7 @@
 #include "skein/metrics.h"
 
 #define CLASS_COUNT 5
-#define GATHER_NS (10 * HTTP_SECOND_NS)
+#define GATHER_NS (10 * SECOND_NS)
 
 static const char *const classes[CLASS_COUNT] = {"1xx", "2xx", "3xx", "4xx", "5xx"};
 
@@ -101,7 +101,7 @@ stats_of(struct http_front *front, const char *pattern)
         stats = stats->next;
     if (stats)
         return stats;
-    const struct skein_histogram_options range = {10000, 100 * HTTP_SECOND_NS, 1};
+    const struct skein_histogram_options range = {10000, 100 * SECOND_NS, 1};
     struct skein_label labels[3] = {{"server", front->options->name},
                                     {"route", pattern ? pattern : "none"}};
     stats = mem_zalloc(sizeof(*stats));

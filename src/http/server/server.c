@@ -147,7 +147,7 @@ on_every_shard(struct skein_http_server *server, int64_t (*fn)(void *arg))
     for (unsigned shard = 0; !server->local && shard < skein_shard_count(); shard++) {
         int64_t rc;
         while ((rc = skein_call(shard, fn, &visit, SKEIN_NEVER)) < 0 && rc != -SKEIN_ECLOSED)
-            (void)skein_sleep(skein_deadline_in(HTTP_SECOND_NS / 100));
+            (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
     }
     if (server->local)
         fn(&visit);

@@ -6,7 +6,7 @@
 #include "http/ws/conn.h"
 
 /* For the user to answer the message in hand, and again for the peer to answer our close frame. */
-#define GRACE_NS (3 * HTTP_SECOND_NS)
+#define GRACE_NS (3 * SECOND_NS)
 
 void
 ws_leave_if_due(struct skein_ws *ws)

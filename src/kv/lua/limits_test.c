@@ -17,6 +17,7 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "kv/command/edition.h"
 #include "kv/lua/vm_internal.h"
 #include "kv/machine/scripting.h"
@@ -25,7 +26,6 @@
 #include "skein/runtime.h"
 #include "tests/support/kv_machine_fixture.h"
 
-#define MS_NS UINT64_C(1000000)
 #define MIB ((size_t)1 << 20)
 #define NO_MEMORY "-" KV_LUA_STOPPED KV_LUA_OUT_OF_MEMORY "\r\n"
 

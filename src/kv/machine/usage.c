@@ -4,6 +4,7 @@
  * key's hash, so a read writes nothing to the table. Keys that share a slot look as useful as the
  * best of them.
  */
+#include "base/units.h"
 #include "kv/machine/evict.h"
 
 #define SLOTS_MIN 4096u
@@ -12,7 +13,6 @@
  * The minute of its last use is above it. */
 #define COUNTER_NEW 5u
 #define COUNTER_FACTOR 10u
-#define MINUTE_MS 60000u
 
 struct keyspace_usage {
     bool by_frequency;

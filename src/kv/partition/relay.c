@@ -3,12 +3,12 @@
  *
  *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 room, or 0 (from release 0.5.0 on)
  */
+#include "base/units.h"
 #include "cluster/partition/node_list.h"
 #include "kv/partition/shards.h"
 #include "kv/server/fanout.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define SHORTAGE_REPEAT_NS (500 * MS_NS)
 /* A node that has gone silent holds up no write for longer than this. */
 #define SHORTAGE_VALID_NS (2000 * MS_NS)

@@ -3,12 +3,12 @@
 
 #include <stdio.h>
 
+#include "base/units.h"
 #include "core/housekeeping.h"
 #include "kv/server/functions.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define SPARE_NS (5 * SECOND_NS)
 /* Of all feeds of a node, and at most a 32nd of its memory. */
 #define FEED_BYTES_MAX (UINT64_C(32) << 20)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/units.h"
 #include "cluster/partition/node.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
@@ -17,7 +18,6 @@
 #define FILE_MAGIC "SKEINUSR"
 #define FILE_VERSION 1
 #define FILE_BYTES_MAX (2 * (size_t)REGISTRY_RECORD_COUNT_MAX * REGISTRY_SWAP_BYTES_MAX)
-#define SECOND_NS UINT64_C(1000000000)
 #define LOOK_NS UINT64_C(250000000)
 #define RETRY_NS UINT64_C(20000000)
 

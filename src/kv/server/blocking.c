@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/blocking.h"
 
+#include "base/units.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
 
 #define BUCKET_COUNT 1024u
 /* A dispatch looks at so many released entries. Clients that claim also try again by themselves. */
 #define RELEASED_LOOKS_MAX 256u
-#define MS_NS UINT64_C(1000000)
 /* Places kept for waiters that are not adopted. Beyond that, the oldest are forgotten. */
 #define OTHER_PLACES_MAX 100000u
 

@@ -10,10 +10,9 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "tests/support/server_fake.h"
 #include "skein/error.h"
-
-#define MS_NS UINT64_C(1000000)
 
 /* A server for one client: takes a request, sends these pieces, then ends or keeps silent. */
 struct server {

@@ -10,6 +10,7 @@
  */
 #include "base/link_window.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "cluster/partition/node.h"
 #include "kv/command/service.h"
 #include "kv/server/server.h"
@@ -17,7 +18,6 @@
 #include "replica/fence.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define ROUND_NS (1000 * MS_NS)
 #define POLL_NS (KV_FEED_WAIT_NS + 700 * MS_NS)
 #define RETRY_NS (10 * MS_NS)

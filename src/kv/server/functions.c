@@ -4,13 +4,13 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "kv/compat/features.h"
 #include "kv/server/command_stats.h"
 #include "obs/log.h"
 #include "replica/fence.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* The partitions that are asked at once. Several may have been lost together. */
 #define SOURCE_COUNT_MAX 8u
 /* A payload without libraries is a version and a checksum. */

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "core/fiber/trim.h"
 #include "kv/compat/features.h"
 #include "skein/fiber.h"
@@ -24,8 +25,6 @@
 #include "skein/error.h"
 
 #define BACKLOG 1024
-#define MS_NS UINT64_C(1000000)
-#define SECOND_NS UINT64_C(1000000000)
 /* Client ids are unique in the cluster, and small enough for the doubles of JavaScript and Lua. */
 #define CLIENT_IDS_PER_NODE UINT64_C(100000000000)
 #define REFUSE_NS (100 * MS_NS)

@@ -10,12 +10,11 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"
 #include "tests/support/server_fake.h"
 #include "skein/error.h"
-
-#define MS_NS UINT64_C(1000000)
 
 static void
 broken_streams_body(struct fake *fake)

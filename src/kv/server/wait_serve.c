@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The replica's side of kv/server/wait.h. */
+#include "base/units.h"
 #include "kv/machine/exec.h"
 #include "kv/server/wait.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "skein/shard.h"
-
-#define MS_NS UINT64_C(1000000)
 
 static struct kv_arg
 take_text(struct wire_reader *in)

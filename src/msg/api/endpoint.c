@@ -8,7 +8,7 @@
 #include "core/backoff.h"
 #include "msg/dialect.h"
 
-#define ACCEPT_PAUSE_NS (100 * MSG_MS)
+#define ACCEPT_PAUSE_NS (100 * MS_NS)
 #define ALL_DIALECTS ((1u << SKEIN_MSG_DIALECT_COUNT) - 1)
 
 static void

@@ -65,7 +65,7 @@ refuses_what_cannot_work(void)
         struct skein_msg_socket *a = msg_test_open(pairs[i][0], NULL);
         struct skein_msg_socket *b = msg_test_open(pairs[i][1], NULL);
         MUST_BE(skein_msg_proxy(a, b, a, SKEIN_NEVER), -SKEIN_EINVALID);
-        MUST_BE(skein_msg_proxy(a, b, NULL, skein_deadline_in(MSG_TEST_MS)),
+        MUST_BE(skein_msg_proxy(a, b, NULL, skein_deadline_in(MS_NS)),
                 i == 3 ? -SKEIN_ETIMEDOUT : -SKEIN_EINVALID);
         msg_test_close(a);
         msg_test_close(b);
@@ -116,7 +116,7 @@ static void
 unanswered_envelopes_are_given_up(void)
 {
     struct skein_msg_options options = {
-        .raw = true, .request_count_max = 1, .timeout_ns = 20 * MSG_TEST_MS};
+        .raw = true, .request_count_max = 1, .timeout_ns = 20 * MS_NS};
     struct skein_msg_socket *rep = msg_test_open(SKEIN_MSG_REP, NULL);
     struct skein_msg_socket *dealer =
         msg_test_dial(SKEIN_MSG_DEALER, &options, msg_test_listen(rep, TCP, NULL), 0);

@@ -15,7 +15,7 @@
 #define KIB ((size_t)1 << 10)
 #define MIB ((size_t)1 << 20)
 #define MESSAGE_BYTES_MAX (1024 * MIB)
-#define LINGER_CHECK_NS (100 * MSG_MS)
+#define LINGER_CHECK_NS (100 * MS_NS)
 #define REQUEST_COUNT_MAX (UINT32_C(1) << 28)
 
 static const struct {
@@ -124,17 +124,17 @@ fill_defaults(struct skein_msg_options *options, enum skein_msg_pattern pattern)
     OR_DEFAULT(options->recv_bytes_max, 256 * MIB);
     OR_DEFAULT(options->peer_count_max, 16384);
     OR_DEFAULT(options->request_count_max, 65536);
-    OR_DEFAULT(options->timeout_ns, (pattern == SKEIN_MSG_SURVEYOR ? 1 : 5) * MSG_SECOND);
-    OR_DEFAULT(options->handshake_ns, 10 * MSG_SECOND);
-    OR_DEFAULT(options->reconnect_ns_max, options->reconnect_ns_min > 5 * MSG_SECOND
+    OR_DEFAULT(options->timeout_ns, (pattern == SKEIN_MSG_SURVEYOR ? 1 : 5) * SECOND_NS);
+    OR_DEFAULT(options->handshake_ns, 10 * SECOND_NS);
+    OR_DEFAULT(options->reconnect_ns_max, options->reconnect_ns_min > 5 * SECOND_NS
                                               ? options->reconnect_ns_min
-                                              : 5 * MSG_SECOND);
-    OR_DEFAULT(options->reconnect_ns_min, msg_min(50 * MSG_MS, options->reconnect_ns_max));
+                                              : 5 * SECOND_NS);
+    OR_DEFAULT(options->reconnect_ns_min, msg_min(50 * MS_NS, options->reconnect_ns_max));
     bool derived = options->heartbeat_timeout_ns > 0 && options->heartbeat_ns == 0;
     OR_DEFAULT(options->heartbeat_ns,
-               msg_min(5 * MSG_SECOND, derived ? options->heartbeat_timeout_ns / 3 : SKEIN_NEVER));
+               msg_min(5 * SECOND_NS, derived ? options->heartbeat_timeout_ns / 3 : SKEIN_NEVER));
     OR_DEFAULT(options->heartbeat_timeout_ns, 3 * msg_min(options->heartbeat_ns, SKEIN_NEVER / 3));
-    OR_DEFAULT(options->linger_ns, 5 * MSG_SECOND);
+    OR_DEFAULT(options->linger_ns, 5 * SECOND_NS);
     OR_DEFAULT(options->compress_bytes_min, 8 * KIB);
     OR_DEFAULT(options->dedup_bytes_max, 4 * MIB);
     OR_DEFAULT(options->peer_metrics_count_max, 32);
@@ -172,7 +172,7 @@ fault_of(const struct skein_msg_options *options, enum skein_msg_pattern pattern
         return "request_count_max is at most 268,435,456";
     if (options->reconnect_ns_min > options->reconnect_ns_max)
         return "reconnect_ns_min exceeds reconnect_ns_max";
-    if (options->heartbeat_ns < MSG_MS)
+    if (options->heartbeat_ns < MS_NS)
         return "heartbeat_ns is at least one millisecond";
     if (options->heartbeat_ns != SKEIN_NEVER &&
         options->heartbeat_timeout_ns <= options->heartbeat_ns)

@@ -36,7 +36,7 @@ bad_options(void *arg)
         {.message_bytes_max = (size_t)2 << 30},
         {.reconnect_ns_min = 2, .reconnect_ns_max = 1},
         {.heartbeat_ns = 1},
-        {.heartbeat_ns = 2 * MSG_TEST_MS, .heartbeat_timeout_ns = MSG_TEST_MS},
+        {.heartbeat_ns = 2 * MS_NS, .heartbeat_timeout_ns = MS_NS},
         {.request_count_max = UINT32_MAX}};
     struct skein_msg_socket *socket = NULL;
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
@@ -57,8 +57,8 @@ bad_options(void *arg)
 static int
 requests_end_without_a_server(void *arg)
 {
-    struct skein_msg_socket *req = msg_test_dial(
-        SKEIN_MSG_REQ, OPTIONS(.timeout_ns = 5 * MSG_TEST_MS), "inproc://late", NATIVE);
+    struct skein_msg_socket *req =
+        msg_test_dial(SKEIN_MSG_REQ, OPTIONS(.timeout_ns = 5 * MS_NS), "inproc://late", NATIVE);
     struct skein_msg request = msg_test_text("anybody?"), reply;
     MUST_BE(skein_msg_request(req, &request, &reply, SKEIN_NEVER), -SKEIN_ETIMEDOUT);
     request.tag = 7;
@@ -120,7 +120,7 @@ fill(struct skein_msg_socket *push)
     static const char data[1000];
     uint64_t count = 0;
     MUST_BE(skein_msg_wait_peers(push, 1, msg_test_soon()), 0);
-    while (skein_msg_send(push, data, sizeof(data), skein_deadline_in(20 * MSG_TEST_MS)) == 0)
+    while (skein_msg_send(push, data, sizeof(data), skein_deadline_in(20 * MS_NS)) == 0)
         count++;
     return count;
 }
@@ -186,11 +186,10 @@ close_returns_and_reports(void *arg)
     struct skein_msg_socket *stuck = msg_test_open(
         SKEIN_MSG_PAIR, OPTIONS(.peer_recv_bytes_max = 1, .heartbeat_ns = SKEIN_NEVER));
     const char *url = msg_test_listen(stuck, "inproc://stuck", NULL);
-    struct skein_msg_socket *pair =
-        msg_test_dial(SKEIN_MSG_PAIR,
-                      OPTIONS(.peer_send_bytes_max = 65536, .linger_ns = MSG_TEST_MS,
-                              .heartbeat_ns = SKEIN_NEVER),
-                      url, NATIVE);
+    struct skein_msg_socket *pair = msg_test_dial(
+        SKEIN_MSG_PAIR,
+        OPTIONS(.peer_send_bytes_max = 65536, .linger_ns = MS_NS, .heartbeat_ns = SKEIN_NEVER), url,
+        NATIVE);
     fill(pair);
     struct skein_msg_socket *third = msg_test_dial(SKEIN_MSG_PAIR, NULL, url, NATIVE);
     EVENTUALLY(msg_test_stats(stuck).refused_count > 0);

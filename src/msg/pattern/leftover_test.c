@@ -140,7 +140,7 @@ closing_an_endpoint_sends_its_queue(void)
 static void
 only_the_default_linger_starts_over(bool chosen)
 {
-    struct skein_msg_options options = {.linger_ns = chosen ? 5 * MSG_SECOND : 0};
+    struct skein_msg_options options = {.linger_ns = chosen ? 5 * SECOND_NS : 0};
     struct skein_msg_socket *push = NULL;
     MUST_BE(skein_msg_open(&push, SKEIN_MSG_PUSH, &options, NULL), 0);
     struct skein_msg_socket *pull = msg_test_dial(

@@ -135,7 +135,7 @@ policies(void *arg)
 
     overflow(&fixture, SKEIN_MSG_OVERFLOW_BLOCK);
     uint32_t count = 0;
-    while (publish(fixture.pub, count, skein_deadline_in(5 * MSG_TEST_MS)) == 0)
+    while (publish(fixture.pub, count, skein_deadline_in(5 * MS_NS)) == 0)
         MUST(++count < MESSAGE_COUNT);
     MUST_BE(publish(fixture.pub, count, SKEIN_MSG_NOW), -SKEIN_EAGAIN);
     MUST_BE(skein_spawn(&fixture.scope, "slow", read_all, fixture.slow, SKEIN_STACK_SMALL), 0);

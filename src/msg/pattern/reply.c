@@ -11,7 +11,7 @@
  * that asked last. */
 #define STATUS_PENDING 1
 /* A ROUTER has other peers to serve, and waits only this long for one that takes nothing. */
-#define ROUTER_PATIENCE_NS MSG_SECOND
+#define ROUTER_PATIENCE_NS SECOND_NS
 
 /* ---- repeated requests ---- */
 

@@ -116,7 +116,7 @@ pending_until_ns(const struct msg_peer *peer, uint64_t now_ns)
     if (peer->extended)
         return control->filter_ack_count == control->filter_count ? 0 : SKEIN_NEVER;
     if (peer->traffic.send_queue_bytes > 0)
-        return now_ns + MSG_MS;
+        return now_ns + MS_NS;
     uint64_t until_ns =
         msg_after(peer->ready_ns, peer->socket->options.handshake_ns / OFFER_WAIT_DIVISOR);
     return control->offered && control->read_count == 0 && until_ns > now_ns ? until_ns : 0;

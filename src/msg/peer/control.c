@@ -20,12 +20,12 @@
 
 #define LEDGER_COUNT 256
 /* A peer cannot ask for more heartbeats than this. */
-#define HEARTBEAT_NS_MIN (10 * MSG_MS)
+#define HEARTBEAT_NS_MIN (10 * MS_NS)
 /* Closing a socket with unread input resets the connection and destroys what the kernel has not
  * sent. A peer that need not confirm anything gets this long to close its side first. */
-#define FAREWELL_NS (250 * MSG_MS)
+#define FAREWELL_NS (250 * MS_NS)
 /* A shorter round trip is a local one, where a reset comes back before the write returns. */
-#define REMOTE_RTT_NS (2 * MSG_MS)
+#define REMOTE_RTT_NS (2 * MS_NS)
 
 static uint8_t *
 put_control(struct msg_peer *peer, enum control_type type, uint32_t flags, size_t body_bytes)
@@ -219,7 +219,7 @@ msg_control_put_hello(struct msg_peer *peer)
                          (options->resend ? HELLO_RESENDS : 0) |
                          (options->prefix_topics ? HELLO_PREFIXES : 0),
                      2);
-    at = frame_store(at, msg_min(options->heartbeat_ns / MSG_MS, UINT32_MAX), 4);
+    at = frame_store(at, msg_min(options->heartbeat_ns / MS_NS, UINT32_MAX), 4);
     at = frame_store(at, socket->id, 8);
     at = frame_store(at, peer->control.connection_id, 8);
     at = frame_store(at, previous ? previous->connection_id : 0, 8);
@@ -257,7 +257,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     struct skein_bytes name = skein_bytes_static(peer->identity.name, strlen(peer->identity.name));
     control->remote_id = frame_load(body + 8, 8) ^ msg_store_hash(&peer->socket->cache, name);
     if (heartbeat_ms != UINT32_MAX) {
-        uint64_t asked_ns = heartbeat_ms * MSG_MS;
+        uint64_t asked_ns = heartbeat_ms * MS_NS;
         control->heartbeat_ns = msg_min(control->heartbeat_ns,
                                         asked_ns > HEARTBEAT_NS_MIN ? asked_ns : HEARTBEAT_NS_MIN);
     }

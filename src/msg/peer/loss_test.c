@@ -67,8 +67,8 @@ static void
 a_backlog_is_not_probed(void)
 {
     enum { COUNT = 50 };
-    struct skein_msg_options options = {.heartbeat_ns = 50 * MSG_TEST_MS,
-                                        .heartbeat_timeout_ns = 60000 * MSG_TEST_MS,
+    struct skein_msg_options options = {.heartbeat_ns = 50 * MS_NS,
+                                        .heartbeat_timeout_ns = 60000 * MS_NS,
                                         .peer_recv_bytes_max = 1};
     struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
     char jobs[COUNT][5], byte;
@@ -76,8 +76,7 @@ a_backlog_is_not_probed(void)
         memcpy(jobs[i], "\0\3job", sizeof(jobs[i]));
     struct skein_stream *push =
         connect_zmtp_push(msg_test_listen(pull, TCP, NULL), jobs, sizeof(jobs));
-    MUST_BE(skein_stream_read(push, &byte, 1, skein_deadline_in(300 * MSG_TEST_MS)),
-            -SKEIN_ETIMEDOUT);
+    MUST_BE(skein_stream_read(push, &byte, 1, skein_deadline_in(300 * MS_NS)), -SKEIN_ETIMEDOUT);
     for (size_t i = 0; i < COUNT; i++)
         msg_test_expect_text(pull, "job");
     skip_bytes(push, 9); /* now that it is quiet, a PING comes */
@@ -94,8 +93,8 @@ a_slow_receiver_gets_the_rest(void)
     enum { COUNT = 1000 };
     static const char job[1000];
     static const struct skein_socket_option small = {SKEIN_SOCKET_RECV_BUFFER_BYTES, 16384};
-    struct skein_msg_options options = {.heartbeat_ns = 20 * MSG_TEST_MS,
-                                        .heartbeat_timeout_ns = 60000 * MSG_TEST_MS,
+    struct skein_msg_options options = {.heartbeat_ns = 20 * MS_NS,
+                                        .heartbeat_timeout_ns = 60000 * MS_NS,
                                         .peer_recv_bytes_max = 1};
     struct skein_msg_endpoint_options endpoint = {
         .transport_options = &(struct skein_net_options){.options = &small, .option_count = 1}};
@@ -105,7 +104,7 @@ a_slow_receiver_gets_the_rest(void)
     uint64_t written_count = 0;
     for (size_t i = 0; i < COUNT && written_count == i; i++) {
         MUST_BE(skein_msg_send(push, job, sizeof(job), msg_test_soon()), 0);
-        written_count += skein_msg_flush(push, skein_deadline_in(200 * MSG_TEST_MS)) == 0;
+        written_count += skein_msg_flush(push, skein_deadline_in(200 * MS_NS)) == 0;
     }
     EVENTUALLY(push->peers.ready[0]->control.peer_is_busy);
     MUST_BE(skein_msg_close(push, SKEIN_MSG_NOW, NULL), -SKEIN_ETIMEDOUT);
@@ -146,7 +145,7 @@ every_ending_is_counted(enum ending ending)
         EVENTUALLY(msg_test_stats(push).peer_count == 0);
     }
     struct skein_msg_close_report report;
-    MUST_BE(skein_msg_close(push, skein_deadline_in(400 * MSG_TEST_MS), &report),
+    MUST_BE(skein_msg_close(push, skein_deadline_in(400 * MS_NS), &report),
             ending == NEVER_READS ? -SKEIN_ETIMEDOUT : 0);
     MUST_BE(report.stats.unconfirmed_count, ending == READS_ALL ? 0 : 2);
     skein_stream_close(pull);
@@ -172,7 +171,7 @@ half_messages_stay_within_the_budget(void)
 {
     enum { PEER_COUNT = 10 };
     struct skein_msg_options options = {.recv_bytes_max = 4 * LARGE_BYTES,
-                                        .heartbeat_timeout_ns = 300 * MSG_TEST_MS};
+                                        .heartbeat_timeout_ns = 300 * MS_NS};
     struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &options);
     const char *url = msg_test_listen(pull, TCP, NULL);
     struct skein_stream *stalled[PEER_COUNT];
@@ -184,7 +183,7 @@ half_messages_stay_within_the_budget(void)
     send_large(push);
     struct skein_msg message;
     for (uint64_t until_ns = msg_test_soon();
-         skein_msg_recv(pull, &message, skein_deadline_in(MSG_TEST_MS)) < 0;)
+         skein_msg_recv(pull, &message, skein_deadline_in(MS_NS)) < 0;)
         MUST(pull->partials.bytes <= options.recv_bytes_max && skein_now_ns() < until_ns);
     MUST_BE(message.body.count, LARGE_BYTES);
     skein_msg_release(&message, 1);

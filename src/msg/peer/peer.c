@@ -14,9 +14,9 @@
 #include "msg/stats.h"
 
 /* A connection that lasted this long resets its dialer's backoff. */
-#define USEFUL_NS MSG_SECOND
+#define USEFUL_NS SECOND_NS
 /* How long a connection beyond peer_count_max has to show that it can be told so. */
-#define SURPLUS_NS MSG_SECOND
+#define SURPLUS_NS SECOND_NS
 /* What an unread subscription takes in the inbox of an XPUB, with a filter of the usual size. */
 #define UNREAD_SUBSCRIPTION_BYTES ((uint64_t)256)
 

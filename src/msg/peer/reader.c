@@ -14,7 +14,7 @@
 #include "msg/dialect.h"
 
 #define BUFFER_BYTES_MIN ((size_t)1024)
-#define IDLE_NS (100 * MSG_MS)
+#define IDLE_NS (100 * MS_NS)
 /* From this size, reads end where a message is expected to, so no part of one has to be moved. */
 #define LARGE_BYTES ((size_t)8 << 10)
 #define LARGE_BUFFER_BYTES ((size_t)256 << 10)
@@ -22,8 +22,8 @@
 #define STEADY_COUNT 16
 /* A message above this size needs a reservation in the socket's budget before it is read. */
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
-#define BEHIND_NS (100 * MSG_MS)
-#define RESERVE_RETRY_NS (250 * MSG_MS)
+#define BEHIND_NS (100 * MS_NS)
+#define RESERVE_RETRY_NS (250 * MS_NS)
 
 static size_t
 unread_bytes(const struct msg_input *input)

@@ -15,7 +15,7 @@
 #define WHY_BYTES_MAX 200
 #define FILTER_BYTES_MAX 2048
 #define QUOTED_FILTER_BYTES 48
-#define LAST_WRITE_NS (100 * MSG_MS)
+#define LAST_WRITE_NS (100 * MS_NS)
 /* Repeated refusals take only this fraction of a send queue, so that they displace no messages. */
 #define QUEUE_DIVISOR 16
 
@@ -42,7 +42,7 @@ is_news(struct msg_recent_refusals *recent, enum msg_refusal reason)
 {
     uint64_t now_ns = skein_coarse_now_ns();
     if (now_ns >= recent->until_ns)
-        *recent = (struct msg_recent_refusals){.until_ns = now_ns + MSG_SECOND};
+        *recent = (struct msg_recent_refusals){.until_ns = now_ns + SECOND_NS};
     bool news = !(recent->reason_mask & 1u << reason);
     recent->reason_mask |= 1u << reason;
     return news;

@@ -4,11 +4,11 @@
 #include "msg/inbox.h"
 
 /* How long a reader waits for the application's next buffer. */
-#define EXPECT_NS (50 * MSG_MS)
+#define EXPECT_NS (50 * MS_NS)
 /* How long other messages wait for a body that has the target. */
-#define PRIORITY_NS (100 * MSG_MS)
+#define PRIORITY_NS (100 * MS_NS)
 /* A read cannot be interrupted from outside, so it ends this often to look for a withdrawal. */
-#define SLICE_NS (10 * MSG_MS)
+#define SLICE_NS (10 * MS_NS)
 
 static bool
 has_other_message(const struct skein_msg_socket *socket)

@@ -7,6 +7,8 @@
 #include <stdbool.h>
 #include <time.h>
 
+#include "base/units.h"
+
 #ifdef __linux__
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -14,8 +16,6 @@
 
 #include "skein/error.h"
 #include "skein/shard.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 uint64_t
 condition_deadline(int timeout_ms)

@@ -9,7 +9,7 @@
 
 #define BATCH_COUNT 128
 #define WINDOW_COUNT_MIN 16
-#define WINDOW_NS (2 * MSG_MS)
+#define WINDOW_NS (2 * MS_NS)
 
 struct skein_msg *
 msgt_copy_out(const struct skein_msg *message)
@@ -234,7 +234,7 @@ skein_msgt_recv_into(struct skein_msgt *socket, void *data, size_t capacity,
         if (timeout_ms > 0)
             timeout_ms =
                 (int)((offer.deadline_ns - msg_min(condition_deadline(0), offer.deadline_ns)) /
-                      MSG_MS);
+                      MS_NS);
     }
     int rc = skein_msgt_recv(socket, out_message, timeout_ms);
     struct skein_msg *message = *out_message;

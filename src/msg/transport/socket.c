@@ -62,7 +62,7 @@ keep_alive(const struct skein_msg_socket *socket, int handle)
     if (socket->options.heartbeat_ns == SKEIN_NEVER ||
         skein_net_get(handle, SKEIN_SOCKET_KEEPALIVE, &on) < 0 || on)
         return;
-    uint64_t period_s = socket->options.heartbeat_ns / MSG_SECOND;
+    uint64_t period_s = socket->options.heartbeat_ns / SECOND_NS;
     period_s = period_s < KEEPALIVE_S_MIN ? KEEPALIVE_S_MIN : msg_min(period_s, KEEPALIVE_S_MAX);
     const struct skein_socket_option options[] = {
         {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 3 * (int64_t)period_s},

@@ -81,12 +81,12 @@ expect_end(struct skein_stream *stream, struct skein_msg_socket *socket)
 static int
 serves_msg_rs(void *arg)
 {
-    const struct skein_msg_options eager = {.heartbeat_ns = MSG_TEST_MS};
+    const struct skein_msg_options eager = {.heartbeat_ns = MS_NS};
     struct skein_msg_socket *rep = msg_test_open(SKEIN_MSG_REP, &eager);
     struct skein_stream *stream = connect_raw(msg_test_listen(rep, TCP, NULL));
     put(stream, "02 00 00000009 00000004 50494e47  02 00 00000001 00000005 68656c6c6f");
     expect(stream, "02 00 00000000 00000004 504f4e47");
-    skein_sleep(skein_deadline_in(10 * MSG_TEST_MS)); /* no heartbeat may be sent or awaited */
+    skein_sleep(skein_deadline_in(10 * MS_NS)); /* no heartbeat may be sent or awaited */
     msg_test_echo(rep);
     expect(stream, "02 00 00000001 00000005 68656c6c6f");
     expect_end(stream, rep);
@@ -169,7 +169,7 @@ static int
 notices_a_silent_peer(void *arg)
 {
     struct skein_msg_socket *pull =
-        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.heartbeat_ns = 9 * MSG_TEST_MS});
+        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.heartbeat_ns = 9 * MS_NS});
     struct skein_stream *stream = connect_raw(msg_test_listen(pull, TCP, NULL));
     put(stream, HELLO "04" HELLO_REST);
     expect(stream, HELLO "05" ANY_HELLO_REST);

@@ -5,12 +5,11 @@
 
 #include "base/mem.h"
 #include "base/options.h"
+#include "base/units.h"
 #include "base/usage.h"
 #include "core/why.h"
 #include "net/dns/dns_internal.h"
 #include "net/metrics.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* ---- opening ---- */
 

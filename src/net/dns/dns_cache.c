@@ -2,9 +2,9 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/dns/dns_internal.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define ALIASES_MAX 8
 
 struct dns_cached {

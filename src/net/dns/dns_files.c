@@ -5,11 +5,11 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/dns/dns_internal.h"
 #include "skein/file.h"
 
 #define FILE_BYTES_MAX ((uint64_t)1 << 20)
-#define SECOND_NS UINT64_C(1000000000)
 /* Between two looks whether the files have changed. */
 #define FOLLOW_NS (5 * SECOND_NS)
 

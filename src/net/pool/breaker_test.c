@@ -9,16 +9,15 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
+#include "base/units.h"
 #include "skein/breaker.h"
 
-#define MS 1000000ull
-
 static const struct skein_breaker_options breaker_options = {
-    .window_ns = 1000 * MS,
+    .window_ns = 1000 * MS_NS,
     .call_count_min = 10,
     .failure_per_mille = 500,
-    .open_ns = 100 * MS,
-    .open_ns_max = 350 * MS,
+    .open_ns = 100 * MS_NS,
+    .open_ns_max = 350 * MS_NS,
     .probe_count = 2,
 };
 
@@ -75,10 +74,10 @@ failures_in_a_row_open_it(void **state)
     for (int i = 0; i < 5000; i++)
         call(&breaker, SKEIN_OUTCOME_OK, 0);
     for (int i = 0; i < 39; i++)
-        call(&breaker, i == 19 ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_FAILED, MS);
-    assert_int_equal(skein_breaker_now(&breaker, MS), SKEIN_BREAKER_CLOSED);
-    call(&breaker, SKEIN_OUTCOME_FAILED, MS);
-    assert_int_equal(skein_breaker_now(&breaker, MS), SKEIN_BREAKER_OPEN);
+        call(&breaker, i == 19 ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_FAILED, MS_NS);
+    assert_int_equal(skein_breaker_now(&breaker, MS_NS), SKEIN_BREAKER_CLOSED);
+    call(&breaker, SKEIN_OUTCOME_FAILED, MS_NS);
+    assert_int_equal(skein_breaker_now(&breaker, MS_NS), SKEIN_BREAKER_OPEN);
 }
 
 static void
@@ -86,14 +85,14 @@ few_calls_never_open_it(void **state)
 {
     struct skein_breaker breaker = breaker_new(0);
     for (int i = 0; i < 9; i++)
-        call(&breaker, SKEIN_OUTCOME_FAILED, 5 * MS);
-    assert_int_equal(skein_breaker_now(&breaker, 5 * MS), SKEIN_BREAKER_CLOSED);
+        call(&breaker, SKEIN_OUTCOME_FAILED, 5 * MS_NS);
+    assert_int_equal(skein_breaker_now(&breaker, 5 * MS_NS), SKEIN_BREAKER_CLOSED);
     /* They leave the window: 9 new ones are again too few. */
     for (int i = 0; i < 9; i++)
-        call(&breaker, SKEIN_OUTCOME_FAILED, 1100 * MS);
-    assert_int_equal(skein_breaker_now(&breaker, 1100 * MS), SKEIN_BREAKER_CLOSED);
-    call(&breaker, SKEIN_OUTCOME_FAILED, 1100 * MS);
-    assert_int_equal(skein_breaker_now(&breaker, 1100 * MS), SKEIN_BREAKER_OPEN);
+        call(&breaker, SKEIN_OUTCOME_FAILED, 1100 * MS_NS);
+    assert_int_equal(skein_breaker_now(&breaker, 1100 * MS_NS), SKEIN_BREAKER_CLOSED);
+    call(&breaker, SKEIN_OUTCOME_FAILED, 1100 * MS_NS);
+    assert_int_equal(skein_breaker_now(&breaker, 1100 * MS_NS), SKEIN_BREAKER_OPEN);
 }
 
 static void
@@ -101,9 +100,9 @@ fewer_failures_than_the_share_do_not_open_it(void **state)
 {
     struct skein_breaker breaker = breaker_new(0);
     for (uint64_t i = 0; i < 10000; i++)
-        call(&breaker, i % 5 > 2 ? SKEIN_OUTCOME_FAILED : SKEIN_OUTCOME_OK, i * MS);
+        call(&breaker, i % 5 > 2 ? SKEIN_OUTCOME_FAILED : SKEIN_OUTCOME_OK, i * MS_NS);
     for (uint64_t i = 0; i < 10000; i++)
-        call(&breaker, SKEIN_OUTCOME_NONE, (10000 + i) * MS);
+        call(&breaker, SKEIN_OUTCOME_NONE, (10000 + i) * MS_NS);
     assert_int_equal(breaker.state, SKEIN_BREAKER_CLOSED);
 }
 
@@ -119,22 +118,22 @@ half_open_has_a_budget(void **state)
 {
     struct skein_breaker breaker = breaker_new(0);
     struct skein_breaker_pass late, one, two, three;
-    assert_int_equal(skein_breaker_allow(&breaker, &late, MS), 0);
-    open_breaker(&breaker, MS);
-    assert_int_equal(skein_breaker_allow(&breaker, &one, MS), -SKEIN_EBUSY);
-    assert_int_equal(skein_breaker_allow(&breaker, &one, 100 * MS), -SKEIN_EBUSY);
-    assert_int_equal(skein_breaker_now(&breaker, 101 * MS), SKEIN_BREAKER_HALF_OPEN);
-    assert_int_equal(skein_breaker_allow(&breaker, &one, 101 * MS), 0);
-    assert_int_equal(skein_breaker_allow(&breaker, &two, 101 * MS), 0);
-    assert_int_equal(skein_breaker_allow(&breaker, &three, 101 * MS), -SKEIN_EBUSY);
+    assert_int_equal(skein_breaker_allow(&breaker, &late, MS_NS), 0);
+    open_breaker(&breaker, MS_NS);
+    assert_int_equal(skein_breaker_allow(&breaker, &one, MS_NS), -SKEIN_EBUSY);
+    assert_int_equal(skein_breaker_allow(&breaker, &one, 100 * MS_NS), -SKEIN_EBUSY);
+    assert_int_equal(skein_breaker_now(&breaker, 101 * MS_NS), SKEIN_BREAKER_HALF_OPEN);
+    assert_int_equal(skein_breaker_allow(&breaker, &one, 101 * MS_NS), 0);
+    assert_int_equal(skein_breaker_allow(&breaker, &two, 101 * MS_NS), 0);
+    assert_int_equal(skein_breaker_allow(&breaker, &three, 101 * MS_NS), -SKEIN_EBUSY);
     /* A call from before it opened says nothing about now. */
-    skein_breaker_report(&breaker, &late, SKEIN_OUTCOME_FAILED, 102 * MS);
+    skein_breaker_report(&breaker, &late, SKEIN_OUTCOME_FAILED, 102 * MS_NS);
     assert_int_equal(breaker.state, SKEIN_BREAKER_HALF_OPEN);
-    skein_breaker_report(&breaker, &one, SKEIN_OUTCOME_NONE, 102 * MS);
-    assert_int_equal(skein_breaker_allow(&breaker, &three, 102 * MS), 0);
-    skein_breaker_report(&breaker, &two, SKEIN_OUTCOME_OK, 102 * MS);
+    skein_breaker_report(&breaker, &one, SKEIN_OUTCOME_NONE, 102 * MS_NS);
+    assert_int_equal(skein_breaker_allow(&breaker, &three, 102 * MS_NS), 0);
+    skein_breaker_report(&breaker, &two, SKEIN_OUTCOME_OK, 102 * MS_NS);
     assert_int_equal(breaker.state, SKEIN_BREAKER_HALF_OPEN);
-    skein_breaker_report(&breaker, &three, SKEIN_OUTCOME_OK, 103 * MS);
+    skein_breaker_report(&breaker, &three, SKEIN_OUTCOME_OK, 103 * MS_NS);
     assert_int_equal(breaker.state, SKEIN_BREAKER_CLOSED);
 }
 
@@ -143,21 +142,21 @@ reopening_lasts_longer_up_to_a_limit(void **state)
 {
     static const uint64_t open_ms[] = {100, 200, 350, 350};
     struct skein_breaker breaker = breaker_new(0);
-    uint64_t now_ns = MS;
+    uint64_t now_ns = MS_NS;
     open_breaker(&breaker, now_ns);
     for (size_t i = 0; i < BASE_COUNT_OF(open_ms); i++) {
         struct skein_breaker_pass pass;
-        assert_int_equal(skein_breaker_allow(&breaker, &pass, now_ns + open_ms[i] * MS - 1),
+        assert_int_equal(skein_breaker_allow(&breaker, &pass, now_ns + open_ms[i] * MS_NS - 1),
                          -SKEIN_EBUSY);
-        now_ns += open_ms[i] * MS;
+        now_ns += open_ms[i] * MS_NS;
         call(&breaker, SKEIN_OUTCOME_FAILED, now_ns);
         assert_int_equal(breaker.state, SKEIN_BREAKER_OPEN);
     }
-    now_ns += 350 * MS;
+    now_ns += 350 * MS_NS;
     call(&breaker, SKEIN_OUTCOME_OK, now_ns);
     call(&breaker, SKEIN_OUTCOME_OK, now_ns);
     open_breaker(&breaker, now_ns);
-    assert_int_equal(breaker.until_ns, now_ns + 100 * MS);
+    assert_int_equal(breaker.until_ns, now_ns + 100 * MS_NS);
 }
 
 /* Drawn calls that overlap: never more probes in flight than the budget, and nothing wedges. */
@@ -172,7 +171,7 @@ probes_never_exceed_the_budget(void **state)
         uint32_t pass_count = 0;
         prng_init(&prng, seed);
         for (int step = 0; step < 5000; step++) {
-            now_ns += prng_below(&prng, 5 * MS);
+            now_ns += prng_below(&prng, 5 * MS_NS);
             if (pass_count < BASE_COUNT_OF(passes) && prng_chance(&prng, 1, 2))
                 pass_count += skein_breaker_allow(&breaker, &passes[pass_count], now_ns) == 0;
             else if (pass_count > 0) {
@@ -197,33 +196,33 @@ timeouts_follow_latencies(void **state)
     struct skein_adaptive adaptive;
     struct skein_adaptive_options options = {.quantile_per_mille = 990,
                                              .factor_percent = 200,
-                                             .timeout_ns_min = MS,
-                                             .timeout_ns_max = 1000 * MS,
+                                             .timeout_ns_min = MS_NS,
+                                             .timeout_ns_max = 1000 * MS_NS,
                                              .sample_count = 1000};
     assert_int_equal(skein_adaptive_init(&adaptive, &options), 0);
-    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), 1000 * MS);
+    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), 1000 * MS_NS);
     for (int i = 0; i < 15; i++)
         skein_adaptive_observe(&adaptive, 10);
-    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), 1000 * MS);
+    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), 1000 * MS_NS);
     skein_adaptive_observe(&adaptive, 10);
-    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), MS);
+    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), MS_NS);
     struct prng prng;
     prng_init(&prng, 1);
     for (int i = 0; i < 5000; i++) /* 10 to 20 ms: the 99th is 19.9 */
-        skein_adaptive_observe(&adaptive, prng_range(&prng, 10 * MS, 20 * MS));
+        skein_adaptive_observe(&adaptive, prng_range(&prng, 10 * MS_NS, 20 * MS_NS));
     uint64_t timeout_ns = skein_adaptive_timeout_ns(&adaptive);
-    assert_true(timeout_ns >= 2 * 198 * MS / 10 && timeout_ns <= 2 * 226 * MS / 10);
+    assert_true(timeout_ns >= 2 * 198 * MS_NS / 10 && timeout_ns <= 2 * 226 * MS_NS / 10);
     /* The service now takes 150 ms: the timeout grows until answers come within it. */
     int count = 0;
-    while (skein_adaptive_timeout_ns(&adaptive) < 150 * MS && count++ < 10000)
+    while (skein_adaptive_timeout_ns(&adaptive) < 150 * MS_NS && count++ < 10000)
         skein_adaptive_observe(&adaptive, skein_adaptive_timeout_ns(&adaptive));
     assert_true(count < 100);
     for (int i = 0; i < 20000; i++)
-        skein_adaptive_observe(&adaptive, 2 * MS);
-    assert_true(skein_adaptive_timeout_ns(&adaptive) < 5 * MS);
+        skein_adaptive_observe(&adaptive, 2 * MS_NS);
+    assert_true(skein_adaptive_timeout_ns(&adaptive) < 5 * MS_NS);
     for (int i = 0; i < 3000; i++)
         skein_adaptive_observe(&adaptive, UINT64_MAX);
-    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), 1000 * MS);
+    assert_int_equal(skein_adaptive_timeout_ns(&adaptive), 1000 * MS_NS);
 }
 
 /* Few samples, and no two of them alike: what is known fades, and does not vanish at once. */
@@ -234,16 +233,16 @@ scattered_latencies_are_remembered(void **state)
     struct skein_adaptive_options options = {500, 100, 1, UINT64_MAX, 32};
     assert_int_equal(skein_adaptive_init(&adaptive, &options), 0);
     for (int i = 0; i < 320; i++) {
-        skein_adaptive_observe(&adaptive, MS << (i % 32));
+        skein_adaptive_observe(&adaptive, MS_NS << (i % 32));
         if (i >= 16)
-            assert_true(skein_adaptive_timeout_ns(&adaptive) < MS << 32);
+            assert_true(skein_adaptive_timeout_ns(&adaptive) < MS_NS << 32);
     }
     /* One that stands out does not stay for ever. */
     skein_adaptive_observe(&adaptive, UINT64_MAX);
     adaptive.options.quantile_per_mille = 999;
     for (int i = 0; i < 64; i++)
-        skein_adaptive_observe(&adaptive, MS);
-    assert_true(skein_adaptive_timeout_ns(&adaptive) < MS << 32);
+        skein_adaptive_observe(&adaptive, MS_NS);
+    assert_true(skein_adaptive_timeout_ns(&adaptive) < MS_NS << 32);
 }
 
 static void

@@ -5,8 +5,8 @@
 #include "net/quic/internal.h"
 #include "skein/log.h"
 
-#define LINGER_NS (10 * QUIC_SECOND)
-#define FAREWELL_NS_MAX (2 * QUIC_SECOND)
+#define LINGER_NS (10 * SECOND_NS)
+#define FAREWELL_NS_MAX (2 * SECOND_NS)
 #define FAREWELL_COUNT_MAX 256
 
 static void

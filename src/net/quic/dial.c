@@ -5,7 +5,7 @@
 #include "base/usage.h"
 #include "net/quic/internal.h"
 
-#define STAGGER_NS (250 * QUIC_MS)
+#define STAGGER_NS (250 * MS_NS)
 #define ROUTE_COUNT_MAX (SKEIN_QUIC_ADDR_COUNT_MAX + 1)
 
 struct race {

@@ -10,15 +10,15 @@
 
 #define SOCKET_BUFFER_BYTES (4 << 20)
 #define WINDOW_BYTES_MAX ((size_t)1 << 30)
-#define TIMEOUT_NS_MAX (UINT64_C(365) * 86400 * QUIC_SECOND)
+#define TIMEOUT_NS_MAX (UINT64_C(365) * 86400 * SECOND_NS)
 
 #define DEFAULT(option, value) ((option) = (option) ? (option) : (value))
 
 static bool
 complete_options(struct skein_quic_options *options)
 {
-    DEFAULT(options->handshake_timeout_ns, 10 * QUIC_SECOND);
-    DEFAULT(options->idle_timeout_ns, 30 * QUIC_SECOND);
+    DEFAULT(options->handshake_timeout_ns, 10 * SECOND_NS);
+    DEFAULT(options->idle_timeout_ns, 30 * SECOND_NS);
     DEFAULT(options->stream_window_bytes, (size_t)2 << 20);
     DEFAULT(options->connection_window_bytes, (size_t)8 << 20);
     DEFAULT(options->budget_bytes, (size_t)512 << 20);
@@ -26,7 +26,7 @@ complete_options(struct skein_quic_options *options)
     DEFAULT(options->connection_count_max, 4096);
     DEFAULT(options->handshake_count_max, 256);
     /* The peer is told whole milliseconds, and ngtcp2 adds these times to its clock. */
-    options->idle_timeout_ns = MAX(MIN(options->idle_timeout_ns, TIMEOUT_NS_MAX), QUIC_MS);
+    options->idle_timeout_ns = MAX(MIN(options->idle_timeout_ns, TIMEOUT_NS_MAX), MS_NS);
     if (options->keep_alive_ns > TIMEOUT_NS_MAX)
         options->keep_alive_ns = SKEIN_NEVER;
     return options->tls && options->stream_window_bytes >= 1024 &&

@@ -5,7 +5,7 @@
 #include "net/addr.h"
 #include "net/quic/internal.h"
 
-#define INITIAL_RTT_NS (100 * QUIC_MS)
+#define INITIAL_RTT_NS (100 * MS_NS)
 #define DATAGRAM_FRAME_BYTES_MAX 1452
 
 void
@@ -52,7 +52,7 @@ establish(struct skein_quic_conn *conn)
     if (keep_alive_ns != SKEIN_NEVER && conn->punch)
         keep_alive_ns = quic_relay_watch(conn, keep_alive_ns);
     if (keep_alive_ns != SKEIN_NEVER)
-        ngtcp2_conn_set_keep_alive_timeout(conn->ng, MAX(keep_alive_ns, 10 * QUIC_MS));
+        ngtcp2_conn_set_keep_alive_timeout(conn->ng, MAX(keep_alive_ns, 10 * MS_NS));
     conn->established = true;
     conn->deadline_ns = SKEIN_NEVER;
     conn->quic->stats.established_count++;

@@ -9,6 +9,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/owner.h"
 #include "net/identity/digest.h"
 #include "net/quic/buffer.h"
@@ -27,9 +28,6 @@
  *
  * Nothing suspends while it is inside ngtcp2. See docs/design/0033-quic.md.
  */
-
-#define QUIC_MS UINT64_C(1000000)
-#define QUIC_SECOND (1000 * QUIC_MS)
 
 #define QUIC_ID_BYTES 12
 #define QUIC_PACKET_BYTES_MIN 1200
@@ -286,7 +284,7 @@ bool quic_stateless_allowed(struct skein_quic *quic);
 
 /* ---- send.c ---- */
 /* How long an acknowledgement waits for a reply to travel with. */
-#define QUIC_ACK_HOLD_NS (5 * QUIC_MS)
+#define QUIC_ACK_HOLD_NS (5 * MS_NS)
 int quic_sender_main(void *quic);
 /* Has the sender visit the connection after the fibers that are ready now. */
 void quic_conn_schedule(struct skein_quic_conn *conn);

@@ -7,7 +7,7 @@
 #include "net/quic/internal.h"
 
 #define HEALTH_MISS_COUNT 3
-#define HEALTH_INTERVAL_NS_MAX (3600 * QUIC_SECOND)
+#define HEALTH_INTERVAL_NS_MAX (3600 * SECOND_NS)
 
 /* Compared as bytes. */
 struct pool_key {
@@ -74,7 +74,7 @@ sweep(void *arg)
             retire(pool, entry);
     }
     if (pool->entry_count > 0)
-        skein_timer_arm(&pool->sweeper, skein_deadline_in(MIN(pool->options.idle_ns / 4 + QUIC_MS,
+        skein_timer_arm(&pool->sweeper, skein_deadline_in(MIN(pool->options.idle_ns / 4 + MS_NS,
                                                               pool->options.health_interval_ns)));
 }
 
@@ -89,11 +89,11 @@ skein_quic_pool_open(struct skein_quic *quic, const struct skein_quic_pool_optio
     if (given)
         *options = *given;
     if (!options->idle_ns)
-        options->idle_ns = 60 * QUIC_SECOND;
+        options->idle_ns = 60 * SECOND_NS;
     if (!options->health_interval_ns)
-        options->health_interval_ns = 5 * QUIC_SECOND;
+        options->health_interval_ns = 5 * SECOND_NS;
     options->health_interval_ns =
-        MAX(MIN(options->health_interval_ns, HEALTH_INTERVAL_NS_MAX), QUIC_MS);
+        MAX(MIN(options->health_interval_ns, HEALTH_INTERVAL_NS_MAX), MS_NS);
     if (!options->connection_count_max)
         options->connection_count_max = 1024;
     pool->quic = quic;

@@ -12,7 +12,7 @@
 #define HOLD_COUNT_MAX 16
 /* A sender that filled two packets may be waiting for its congestion window to open. */
 #define SHORT_HOLD_BYTES 2000
-#define SHORT_HOLD_NS QUIC_MS
+#define SHORT_HOLD_NS MS_NS
 #define FAREWELL_REPEAT_COUNT_MAX 4
 
 /*
@@ -164,7 +164,7 @@ quic_receiver_main(void *arg)
             count = net_datagram_try_recv(quic->socket, messages, BATCH_COUNT);
         if (count < 0) {
             if (!quic_take_refusal(quic) && count != -EAGAIN)
-                skein_sleep(skein_deadline_in(QUIC_MS)); /* the kernel is short of memory */
+                skein_sleep(skein_deadline_in(MS_NS)); /* the kernel is short of memory */
             count = 0;
             continue;
         }

@@ -14,18 +14,18 @@
 #include "net/quic/internal.h"
 #include "net/quic/relay_wire.h"
 
-#define RECONNECT_NS_MIN (100 * QUIC_MS)
-#define RECONNECT_NS_MAX (5 * QUIC_SECOND)
-#define KEEP_ALIVE_NS (5 * QUIC_SECOND) /* well within the lifetime of a NAT's mapping */
-#define FLUSH_NS (100 * QUIC_MS)
+#define RECONNECT_NS_MIN (100 * MS_NS)
+#define RECONNECT_NS_MAX (5 * SECOND_NS)
+#define KEEP_ALIVE_NS (5 * SECOND_NS) /* well within the lifetime of a NAT's mapping */
+#define FLUSH_NS (100 * MS_NS)
 /* Longer than ngtcp2 takes to give up on a path. */
-#define PUNCH_INTERVAL_NS (1500 * QUIC_MS)
-#define PUNCH_SLOW_INTERVAL_NS (30 * QUIC_SECOND)
-#define CALL_INTERVAL_NS (500 * QUIC_MS)
+#define PUNCH_INTERVAL_NS (1500 * MS_NS)
+#define PUNCH_SLOW_INTERVAL_NS (30 * SECOND_NS)
+#define CALL_INTERVAL_NS (500 * MS_NS)
 #define PUNCH_FAST_ROUND_COUNT 4
 /* A direct path has failed when this many sends over this long a time got no answer. */
 #define SILENT_SEND_COUNT 3
-#define SILENT_NS (2 * QUIC_SECOND)
+#define SILENT_NS (2 * SECOND_NS)
 
 struct quic_relay_client {
     struct skein_public_key key;

@@ -11,7 +11,7 @@
 /* What one connection may send before the others have a turn and pacing is applied. */
 #define VISIT_BYTES_MAX 64000
 #define LOOSE_BYTES_MAX ((size_t)1 << 20)
-#define SOCKET_FULL_WAIT_NS (100 * QUIC_MS)
+#define SOCKET_FULL_WAIT_NS (100 * MS_NS)
 
 struct batch {
     struct skein_quic *quic;

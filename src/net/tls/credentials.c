@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/identity/key_der.h"
 #include "core/sched/sanitizer.h"
 #include "net/tls/context.h"
@@ -13,7 +14,6 @@
 #include "skein/shard.h"
 
 #define FILE_BYTES_MAX ((size_t)16 << 20)
-#define NS_PER_S UINT64_C(1000000000)
 
 static bool
 contains(const struct tls_input *input, const char *text)
@@ -114,7 +114,7 @@ add_chain(struct tls_credentials *c, const struct tls_input *certificates,
     if (rc < 0)
         return rc;
     uint64_t expiry_s = (uint64_t)gnutls_x509_crt_get_expiration_time(chain->leaf);
-    uint64_t expiry_ns = expiry_s < UINT64_MAX / NS_PER_S ? expiry_s * NS_PER_S : UINT64_MAX;
+    uint64_t expiry_ns = expiry_s < UINT64_MAX / SECOND_NS ? expiry_s * SECOND_NS : UINT64_MAX;
     if (c->chain_count == 1 || expiry_ns < c->expiry_wall_ns)
         c->expiry_wall_ns = expiry_ns;
     return 0;
@@ -232,7 +232,7 @@ build(const struct skein_tls *tls, const struct tls_credentials *current,
     }
     int rc = parse_inputs(c, tls, current && trust == current->inputs, error);
     if (rc == 0 && current)
-        rc = tls_check_successor(c, current, skein_wall_ns() / NS_PER_S, error);
+        rc = tls_check_successor(c, current, skein_wall_ns() / SECOND_NS, error);
     if (rc < 0)
         tls_credentials_release(c);
     else

@@ -3,11 +3,10 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/units.h"
 #include "net/tls/context.h"
 #include "net/tls/steady.h"
 #include "skein/shard.h"
-
-#define DAY_S ((time_t)24 * 60 * 60)
 
 static int
 describe(gnutls_x509_crt_t crt, gnutls_x509_privkey_t key, const char *name)

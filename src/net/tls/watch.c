@@ -5,13 +5,12 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/units.h"
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
-#define HOUR_S UINT64_C(3600)
-#define DAY_S (24 * HOUR_S)
 #define NOTICE_S (14 * DAY_S)
 
 static const struct {

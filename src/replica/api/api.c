@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "base/usage.h"
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
@@ -18,8 +19,6 @@
 #include "replica/state/replica.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
-
-#define MS_NS UINT64_C(1000000)
 
 /* A node frames its commands and stops its replica itself. */
 #define REQUIRE_NOT_LENT(replica)  \

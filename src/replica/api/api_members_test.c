@@ -6,12 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "replica/api/api.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/members.h"
 #include "skein/shard.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static int
 count_open(void **out_machine, void *config)

@@ -6,13 +6,13 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/replica.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define WRITERS 4u
 #define WRITES 150u
 

@@ -4,11 +4,10 @@
  * nothing else: its node goes on leading or following, and all is applied in the end, once.
  */
 
+#include "base/units.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
-
-#define MS_NS UINT64_C(1000000)
 
 static bool
 full(void *machine)

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/backoff.h"
 #include "disk/crash_log.h"
 #include "disk/smallfile.h"
@@ -32,7 +33,6 @@
 /* One crash may be chance, such as bad memory. Kills come from outside too, and need one more. */
 #define CRASH_COUNT_FATAL 2u
 #define DEATH_COUNT_FATAL 3u
-#define SECOND_NS UINT64_C(1000000000)
 #define RETRY_NS_MIN (15 * SECOND_NS)
 #define RETRY_NS_MAX (3600 * SECOND_NS)
 

@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "base/units.h"
 #include "replica/apply/apply.h"
 #include "replica/control.h"
 #include "replica/compat/edition_raise.h"
@@ -146,8 +147,6 @@ SCENARIO(test_pack)
 }
 
 /* ---- decisions, on a replica that does not run ---- */
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* Node 1 of two, whose machine has edition 3. Node 2 has said that it reads @heard. */
 static struct replica *

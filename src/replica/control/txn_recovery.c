@@ -23,6 +23,7 @@
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "replica/fence.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
@@ -30,7 +31,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define LOOK_NS (100 * MS_NS)
 #define STEP_NS (1000 * MS_NS)
 #define RUNNING_MAX 64u

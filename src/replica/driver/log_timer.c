@@ -2,6 +2,7 @@
 #include "replica/log_timer.h"
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
 #include "replica/fence.h"
@@ -9,8 +10,6 @@
 #include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-
-#define MS_NS UINT64_C(1000000)
 
 /* Commands in one round, of all Raft groups together. */
 #define ROUND_COMMANDS_MAX 256u

@@ -44,7 +44,8 @@
 
 #include <inttypes.h>
 
-#define MS_NS UINT64_C(1000000)
+#include "base/units.h"
+
 #define CLOCK_LOOK_NS (10000 * MS_NS)
 #define CLOCK_AHEAD_MS 10000u
 

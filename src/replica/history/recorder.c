@@ -14,6 +14,7 @@
 #include <errno.h>
 
 #include "base/crc32c.h"
+#include "base/units.h"
 #include "obs/log.h"
 #include "replica/history/folder.h"
 #include "replica/history/packing.h"
@@ -22,7 +23,6 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define DELAY_NS (1000 * MS_NS)
 #define URGENT_BYTES ((uint64_t)256 << 10)
 /* So a queue is mostly one block. A short rest would not end on a page. */

@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/quic/refusal.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -13,7 +14,6 @@
 #include "skein/quic.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* Congestion control follows the link, so this only has to exceed what a long one holds. Windows
  * and the budget are promises: memory is taken by data that waits. */
 #define LINK_QUIC_WINDOW_BYTES ((size_t)16 << 20)

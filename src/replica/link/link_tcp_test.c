@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "base/wire.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -24,7 +25,6 @@
 #include "tests/support/ports.h"
 #include "tests/support/kernel_backend.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define QUEUE_BYTES ((uint64_t)1 << 20)
 
 struct end {

@@ -3,13 +3,13 @@
 
 #include <inttypes.h>
 
+#include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
-#define MS_NS UINT64_C(1000000)
 /* Of what was seen before, an eighth is forgotten each second. */
 #define FADE 8u
 /* Three measures, faded: a group that is led for less has no load yet, and its node neither gives

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/peer/loading.h"
 
+#include "base/units.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* The port stays closed for this long, so that a refused connection still starts an election. */
 #define NOTICE_NS (SECOND_NS / 2)
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "obs/log.h"
 #include "replica/fence.h"
 #include "replica/keys/endorsement.h"
@@ -17,7 +18,6 @@
 #define CREDENTIAL_ENDORSEMENT 1
 #define CREDENTIAL_TICKET 2
 #define CREDENTIAL_USED_TICKET 3
-#define SECOND_NS UINT64_C(1000000000)
 
 _Static_assert(2 + LINK_HELLO_BYTES_MAX + 2 + REPLICA_PLACE_BYTES + TICKET_BYTES_MAX <=
                    LINK_KEYED_HELLO_BYTES_MAX,

@@ -5,13 +5,13 @@
  */
 #include <string.h>
 
+#include "base/units.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define GROUPS 4u
-#define MS_NS UINT64_C(1000000)
 
 static void
 start(struct test_cluster *cluster, uint32_t node)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "obs/log.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/members.h"
@@ -17,8 +18,6 @@
 #include "replica/reconfig/pending_change.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-
-#define MS_NS UINT64_C(1000000)
 
 static struct replica *
 replica_of(struct test_cluster *cluster, uint32_t node)

@@ -7,11 +7,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static bool
 file_found(struct test_cluster *cluster, uint64_t before)

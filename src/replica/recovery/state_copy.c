@@ -8,6 +8,7 @@
 
 #include <string.h>
 
+#include "base/units.h"
 #include "raft/inspect.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/load.h"
@@ -19,7 +20,6 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define ANNOUNCE_NS SECOND_NS
 #define VIEW_NS (5 * SECOND_NS)
 /* A source that has not begun to send by then may be unable to, and the next one is asked. It

@@ -9,10 +9,9 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "replica/request/group_commit.h"
 #include "replica/state/replica.h"
-
-#define US_NS UINT64_C(1000)
 
 struct load {
     struct returning returning;

@@ -5,6 +5,7 @@
  * configured.
  */
 
+#include "base/units.h"
 #include "base/wire.h"
 #include "core/backend.h"
 #include "replica/request/reads.h"
@@ -12,8 +13,6 @@
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* How often @id was applied, by way of @node. */
 static int

@@ -6,11 +6,10 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "core/trace/trace.h"
 #include "replica/request/request.h"
 #include "replica/state/replica.h"
-
-#define US_NS 1000
 
 /* Each request begins at 100 us and ends at 200 us. */
 static void

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/busy.h"
 
+#include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 /* For the link's fibers to write the notice. */
 #define SEND_NS (2 * MS_NS)
 /* An estimate knows nothing of a slow or overloaded machine. */

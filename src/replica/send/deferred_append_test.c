@@ -9,10 +9,10 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "replica/send/outbox.h"
 #include "replica/send/deferred_append.h"
 
-#define MS_NS UINT64_C(1000000)
 #define ALL (1u << 2 | 1u << 3 | 1u << 4 | 1u << 5)
 
 static struct driver driver;

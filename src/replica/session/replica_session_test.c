@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "replica/replica.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -14,7 +15,6 @@
 #include "tests/support/replica_cluster.h"
 #include "skein/error.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define TTL_MS 600000u
 
 static uint64_t

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/amount.h"
+#include "base/units.h"
 #include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
@@ -13,7 +14,6 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 /* The pause after each piece of an urgent checkpoint, and of an ordinary one (32 MiB/s). */
 #define PAUSE_NS_MIN (1 * MS_NS)
 #define PAUSE_NS_MAX (8 * MS_NS)

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "replica/recovery/scrub.h"
 #include "replica/snapshot/backup.h"
@@ -18,8 +19,6 @@
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static bool
 has_raised_edition(struct test_cluster *cluster, uint64_t arg)

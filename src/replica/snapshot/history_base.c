@@ -4,6 +4,7 @@
  * name only once it is durable. */
 #include <errno.h>
 
+#include "base/units.h"
 #include "core/io/space.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "replica/history/folder.h"
@@ -13,7 +14,6 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 #define FLUSH_NS (2000 * MS_NS)
 #define LOOK_NS (200 * MS_NS)
 #define PIECE_BYTES ((size_t)256 << 10)

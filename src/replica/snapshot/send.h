@@ -3,15 +3,15 @@
 #define REPLICA_SNAPSHOT_SEND_H
 
 #include "base/link_window.h"
+#include "base/units.h"
 #include "replica/snapshot/state_stream.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
 
 /* The inside of a transfer to one peer. Each part belongs to the file named above it. */
 
-#define SEND_MS_NS UINT64_C(1000000)
 /* A transfer fails if the follower is silent for this long. */
-#define SEND_SILENCE_NS (20000 * SEND_MS_NS)
+#define SEND_SILENCE_NS (20000 * MS_NS)
 
 struct snapshot_send;
 

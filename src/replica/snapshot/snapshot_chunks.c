@@ -18,10 +18,10 @@
 #include "replica/snapshot/send.h"
 #include "skein/shard.h"
 
-#define RATE_LOOK_NS (1000 * SEND_MS_NS)
+#define RATE_LOOK_NS (1000 * MS_NS)
 /* The timeout for an acknowledgement. It doubles after each expiry, up to the maximum. */
-#define ACK_NS_MIN (500 * SEND_MS_NS)
-#define ACK_NS_MAX (4000 * SEND_MS_NS)
+#define ACK_NS_MIN (500 * MS_NS)
+#define ACK_NS_MAX (4000 * MS_NS)
 /* The chunks that may be unacknowledged at a time. */
 #define WINDOW_CHUNKS_MIN 4u
 #define WINDOW_CHUNKS_MAX (REPLICA_CHUNKS_PENDING / 2)

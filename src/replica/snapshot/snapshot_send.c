@@ -29,11 +29,11 @@
 
 #define SENDS_MAX 2u
 /* The backoff after a snapshot that either side had no room for, or that the follower refused. */
-#define REFUSED_NS_MIN (100 * SEND_MS_NS)
-#define REFUSED_NS_MAX (30000 * SEND_MS_NS)
+#define REFUSED_NS_MIN (100 * MS_NS)
+#define REFUSED_NS_MAX (30000 * MS_NS)
 /* The entries after a snapshot stay in memory for this long after the transfer. */
-#define CATCHUP_NS (30000 * SEND_MS_NS)
-#define COPY_GAP_NS (1000 * SEND_MS_NS)
+#define CATCHUP_NS (30000 * MS_NS)
+#define COPY_GAP_NS (1000 * MS_NS)
 /* Sizes that differ by less than this part count as equal. */
 #define MARGIN_DIVISOR 8u
 
@@ -247,7 +247,7 @@ send_snapshot(struct snapshot_send *send)
                 send->node, send->snapshot.index, rc < 0 ? skein_error_name(rc) : "whole",
                 chunks->resumed,
                 chunks->acked > chunks->resumed ? chunks->acked - chunks->resumed : 0,
-                (skein_now_ns() - begun_ns) / SEND_MS_NS, origin == SNAPSHOT_OF_STREAM);
+                (skein_now_ns() - begun_ns) / MS_NS, origin == SNAPSHOT_OF_STREAM);
     if (rc == -SKEIN_ENOTFOUND)
         replica_log(
             replica, OBS_WARN,

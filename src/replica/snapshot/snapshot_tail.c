@@ -22,11 +22,11 @@
 #define WINDOW_BYTES_MIN ((uint64_t)4 << 20)
 #define WINDOW_BYTES_MAX ((uint64_t)16 << 20)
 /* How often the follower's answers are polled. */
-#define LOOK_NS (2 * SEND_MS_NS)
+#define LOOK_NS (2 * MS_NS)
 /* Without progress, entries are resent after this long. */
-#define AGAIN_NS (1000 * SEND_MS_NS)
+#define AGAIN_NS (1000 * MS_NS)
 /* The first question is small, so it is repeated at each tick, for this long. */
-#define ASK_NS (2000 * SEND_MS_NS)
+#define ASK_NS (2000 * MS_NS)
 
 struct tail {
     struct snapshot_send *send;
@@ -326,6 +326,6 @@ snapshot_tail_send(struct snapshot_send *send)
         replica_log(replica, rc == 0 ? OBS_INFO : OBS_WARN, text,
                     "to=%u result=%s entries=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64, send->node,
                     rc < 0 ? skein_error_name(rc) : "whole", tail.count, tail.bytes,
-                    (skein_now_ns() - begun_ns) / SEND_MS_NS);
+                    (skein_now_ns() - begun_ns) / MS_NS);
     return rc;
 }

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/units.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "replica/apply/snapshot_receive.h"
@@ -23,7 +24,6 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* A checkpoint of the test machine: header, nine blocks, footer. */
 #define FILE_BYTES_MIN sizeof(struct test_machine)
 

@@ -2,8 +2,7 @@
 #include "replica/state/log_clock.h"
 
 #include "base/sometimes.h"
-
-#define MS_NS UINT64_C(1000000)
+#include "base/units.h"
 
 void
 log_clock_see(struct log_clock *clock, uint64_t time_ms, uint64_t now_ns)

@@ -7,10 +7,9 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "replica/state/log_clock.h"
 
-#define MS UINT64_C(1000000)
-#define HOUR_MS UINT64_C(3600000)
 #define NOW_MS (UINT64_C(500000) * HOUR_MS) /* a wall clock */
 
 static void
@@ -18,10 +17,10 @@ test_follows_the_wall_clock(void **state)
 {
     (void)state;
     struct log_clock clock = {0};
-    assert_int_equal(log_clock_stamp(&clock, NOW_MS, 5 * MS), NOW_MS);
-    assert_int_equal(log_clock_stamp(&clock, NOW_MS + 7, 6 * MS), NOW_MS + 7);
-    log_clock_see(&clock, NOW_MS + 3, 7 * MS); /* an older stamp says nothing */
-    assert_int_equal(log_clock_stamp(&clock, NOW_MS + 8, 7 * MS), NOW_MS + 8);
+    assert_int_equal(log_clock_stamp(&clock, NOW_MS, 5 * MS_NS), NOW_MS);
+    assert_int_equal(log_clock_stamp(&clock, NOW_MS + 7, 6 * MS_NS), NOW_MS + 7);
+    log_clock_see(&clock, NOW_MS + 3, 7 * MS_NS); /* an older stamp says nothing */
+    assert_int_equal(log_clock_stamp(&clock, NOW_MS + 8, 7 * MS_NS), NOW_MS + 8);
 }
 
 /* A leader whose clock is a year ahead writes one entry; then another one leads for an hour. */
@@ -33,7 +32,7 @@ goes_on(uint64_t step_ms)
     log_clock_see(&clock, ahead_ms, 0);
     uint64_t last = ahead_ms;
     for (uint64_t at = step_ms; at <= HOUR_MS; at += step_ms) {
-        uint64_t time_ms = log_clock_stamp(&clock, NOW_MS + at, at * MS);
+        uint64_t time_ms = log_clock_stamp(&clock, NOW_MS + at, at * MS_NS);
         assert_true(time_ms >= last);
         last = time_ms;
     }
@@ -56,7 +55,7 @@ test_is_caught_up_with(void **state)
     struct log_clock clock = {0};
     log_clock_see(&clock, NOW_MS + 1000, 0); /* one second ahead */
     uint64_t at = 0;
-    while (log_clock_stamp(&clock, NOW_MS + at, at * MS) != NOW_MS + at)
+    while (log_clock_stamp(&clock, NOW_MS + at, at * MS_NS) != NOW_MS + at)
         at += 100;
     assert_in_range(at, 60000, 70000);
 }

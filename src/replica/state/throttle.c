@@ -5,8 +5,8 @@
 #include <stddef.h>
 
 #include "base/assert.h"
+#include "base/units.h"
 
-#define SECOND_US UINT64_C(1000000)
 #define COUNT_MAX (UINT64_C(1) << 30)
 
 static int64_t

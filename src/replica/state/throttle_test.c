@@ -11,9 +11,8 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
+#include "base/units.h"
 #include "replica/state/throttle.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 static void
 test_none(void **state)

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/state/trusted_time.h"
 
+#include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
-
-#define MS_NS UINT64_C(1000000)
 
 uint64_t
 steady_clock_read(struct steady_clock *clock, uint64_t wall_ms, uint64_t boot_ms)

@@ -7,10 +7,10 @@
 
 #include <cmocka.h>
 
+#include "base/units.h"
 #include "replica/state/trusted_time.h"
 
 #define WALL_MS UINT64_C(1700000000000)
-#define DAY_MS UINT64_C(86400000)
 
 static void
 small_steps_and_steps_back_are_followed(void **state)

@@ -20,13 +20,13 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
+#include "base/units.h"
 #include "replica/session/sessions.h"
 #include "replica/locks/locks.h"
 #include "replica/txn/parts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 /* How long a round may take while locks are held. Participants wait twice as long. */
 #define ROUND_MS 750u
 #define BYTES_PER_MS 4096u /* a round gets 1 ms more for so many bytes of commands */

@@ -4,9 +4,9 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "skein/error.h"
 
-#define MS_NS UINT64_C(1000000)
 #define CAPTURE_MS 400u
 #define DOUBLINGS_MAX 4u
 

@@ -4,7 +4,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/replica_reports.h"
 
-#define PROBE_NS (500 * PARTITION_MS)
+#define PROBE_NS (500 * MS_NS)
 
 /* Version 0.2.0 sends no report, but two of its calls begin with a read barrier. */
 void

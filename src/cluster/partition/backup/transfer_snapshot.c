@@ -16,12 +16,12 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "cluster/partition/transport/router.h"
 #include "cluster/partition/backup/transfer_part.h"
 #include "replica/txn/txn_snapshot.h"
 #include "skein/shard.h"
 
-#define MS_NS UINT64_C(1000000)
 /* The timeout of a call whose failure does not fail the backup. */
 #define BRIEF_NS (500 * MS_NS)
 #define STALL_NS_MAX UINT64_C(3000000000) /* of the fault point in capture_all */

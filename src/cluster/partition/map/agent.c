@@ -28,10 +28,10 @@
 
 #define FILE_NAME "map"
 #define FILE_VERSION 1
-#define HOLD_NS PARTITION_SECOND
-#define POLL_NS (3 * PARTITION_SECOND)
-#define RETRY_NS (50 * PARTITION_MS)
-#define TURN_NS (100 * PARTITION_MS)
+#define HOLD_NS SECOND_NS
+#define POLL_NS (3 * SECOND_NS)
+#define RETRY_NS (50 * MS_NS)
+#define TURN_NS (100 * MS_NS)
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
 

@@ -12,7 +12,7 @@
 #include "replica/membership/roster.h"
 
 /* A partition that answers within this time needs no recovery. */
-#define PROBE_NS (2 * PARTITION_SECOND)
+#define PROBE_NS (2 * SECOND_NS)
 
 struct edit {
     struct partition_host *host;

@@ -3,7 +3,7 @@
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
 
-#define RETRY_NS (10 * PARTITION_MS)
+#define RETRY_NS (10 * MS_NS)
 
 /* Without a map, the reply is the first one that the cluster would get, at epoch 0. */
 static int

@@ -8,10 +8,10 @@
 #include "cluster/partition/operator.h"
 #include "replica/inspect.h"
 
-#define ROOT_NS PARTITION_SECOND
+#define ROOT_NS SECOND_NS
 /* Long enough for a second attempt when the first replica is silent. */
-#define LEADERS_NS (750 * PARTITION_MS)
-#define PAUSE_NS (10 * PARTITION_MS)
+#define LEADERS_NS (750 * MS_NS)
+#define PAUSE_NS (10 * MS_NS)
 
 static void
 split_place(const char *place, char out_host[REPLICA_HOST_BYTES], uint16_t *out_port)

@@ -16,13 +16,13 @@
 #include "replica/reconfig/steer.h"
 
 /* The rates of requests need this long to show the effect of a change of the map. */
-#define CALM_NS (10 * PARTITION_SECOND)
+#define CALM_NS (10 * SECOND_NS)
 /* A node needs this long to free what the last step has left, and to report that. */
-#define FREE_NS (2500 * PARTITION_MS)
-#define TRANSFER_NS (5 * PARTITION_SECOND)
+#define FREE_NS (2500 * MS_NS)
+#define TRANSFER_NS (5 * SECOND_NS)
 /* An operator who moves to another region has this long between promoting and demoting. */
-#define SPARE_COPIES_NS (300 * PARTITION_SECOND)
-#define STORE_NS (2 * PARTITION_SECOND)
+#define SPARE_COPIES_NS (300 * SECOND_NS)
+#define STORE_NS (2 * SECOND_NS)
 
 struct controller {
     struct partition_reports reports;

@@ -15,8 +15,8 @@
 #include "replica/inspect.h"
 
 /* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
-#define DORMANT_REPORT_NS (2500 * PARTITION_MS)
-#define ASK_NS (750 * PARTITION_MS)
+#define DORMANT_REPORT_NS (2500 * MS_NS)
+#define ASK_NS (750 * MS_NS)
 /* A table on disk may have much garbage, or many changes that are not written yet. */
 #define PERCENT_MAX 300u
 #define PERCENT_ON_DISK_MIN 100u

@@ -12,14 +12,14 @@
 #include "skein/timer.h"
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
-#define ATTEMPT_NS (500 * PARTITION_MS)
+#define ATTEMPT_NS (500 * MS_NS)
 #define ATTEMPT_NS_PER_BYTE 250u /* a long command takes longer to send and to commit */
-#define POLL_ATTEMPT_NS (1500 * PARTITION_MS)
-#define PAUSE_NS_MIN (2 * PARTITION_MS)
-#define PAUSE_NS_MAX (50 * PARTITION_MS)
-#define SUSPECT_NS PARTITION_SECOND
+#define POLL_ATTEMPT_NS (1500 * MS_NS)
+#define PAUSE_NS_MIN (2 * MS_NS)
+#define PAUSE_NS_MAX (50 * MS_NS)
+#define SUSPECT_NS SECOND_NS
 /* After a notice that a long read is still running (serve.c). */
-#define WORKING_NS (2 * PARTITION_SECOND)
+#define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
 #define STACK_CALL_COUNT 8u
 

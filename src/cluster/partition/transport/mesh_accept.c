@@ -19,7 +19,7 @@
 #define DELAY_ACKS_READ_COUNT 32u
 /* On one shard, of connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
-#define LINGER_NS (500 * PARTITION_MS)
+#define LINGER_NS (500 * MS_NS)
 
 struct inbound {
     struct partition_shard *shard;

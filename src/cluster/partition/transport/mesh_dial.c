@@ -26,12 +26,12 @@
 #include "skein/tls.h"
 #include "replica/outage.h"
 
-#define BACKOFF_NS_MIN (20 * PARTITION_MS)
-#define BACKOFF_NS_MAX (500 * PARTITION_MS)
-#define CONNECT_NS PARTITION_SECOND
+#define BACKOFF_NS_MIN (20 * MS_NS)
+#define BACKOFF_NS_MAX (500 * MS_NS)
+#define CONNECT_NS SECOND_NS
 /* A node that nothing has asked for in this time is no longer dialled. */
-#define UNWANTED_NS (5 * PARTITION_SECOND)
-#define SILENCE_NS (10 * PARTITION_SECOND)
+#define UNWANTED_NS (5 * SECOND_NS)
+#define SILENCE_NS (10 * SECOND_NS)
 #define PLACE_BYTES 18u
 #define PIECE_BYTES ((size_t)1 << 20)
 

@@ -7,9 +7,9 @@
 #include "replica/inspect.h"
 #include "skein/group.h"
 
-#define WORKING_NS (200 * PARTITION_MS)
+#define WORKING_NS (200 * MS_NS)
 #define PIECE_BYTES ((size_t)4 << 20)
-#define STALLED_NS (5 * PARTITION_SECOND)
+#define STALLED_NS (5 * SECOND_NS)
 
 struct served {
     struct partition_shard *shard;
@@ -45,7 +45,7 @@ send_pieces(const struct served *served, struct mesh_head to, struct bytes body)
             at += count;
             until_ns = skein_deadline_in(STALLED_NS);
         }
-        if (skein_sleep(skein_deadline_in(PARTITION_MS)) < 0)
+        if (skein_sleep(skein_deadline_in(MS_NS)) < 0)
             return;
     }
 }

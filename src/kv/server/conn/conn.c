@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "base/units.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
 #include "skein/file.h"
@@ -27,7 +28,6 @@
 #include "obs/log.h"
 #include "skein/error.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 #define IDLE_NS SECOND_NS
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 

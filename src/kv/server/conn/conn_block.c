@@ -36,6 +36,7 @@
 #include <stdio.h>
 
 #include "base/spare.h"
+#include "base/units.h"
 #include "cluster/partition/node.h"
 #include "core/fiber/admission.h"
 #include "kv/machine/exec.h"
@@ -48,7 +49,6 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
-#define MS_NS UINT64_C(1000000)
 /* A first attempt usually ends sooner, and then no read is started. */
 #define WATCH_AFTER_NS (100 * MS_NS)
 #define RETRY_NS (20 * MS_NS)

@@ -18,13 +18,13 @@
 #include <inttypes.h>
 
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "kv/server/conn.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 
-#define MS_NS UINT64_C(1000000)
 #define PIECE_BYTES ((size_t)256 << 10)
 #define FAR_BEHIND_BYTES ((size_t)4 << 20)
 /* A client that has taken nothing for so long is not reading now. */

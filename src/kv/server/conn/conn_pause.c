@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <string.h>
 
+#include "base/units.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 #include "kv/server/conn/session.h"
 
-#define MS_NS UINT64_C(1000000)
 #define PAUSE_MS_MAX (INT64_MAX / (int64_t)MS_NS)
 
 static bool

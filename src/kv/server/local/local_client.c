@@ -2,11 +2,11 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "skein/shard.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
 
-#define SECOND_NS UINT64_C(1000000000)
 /* More connections than this are not listed. */
 #define LISTED_MAX 10000
 

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "cluster/partition/operator.h"
 #include "replica/txn/participant.h"
 #include "skein/call.h"
@@ -27,8 +28,6 @@
  * In a partitioned cluster, keys, memory and counts are those of this node's replicas, each of
  * which has a line in the section `partitions`. A data node has no group 0, and its role is `data`.
  */
-
-#define SECOND_NS UINT64_C(1000000000)
 
 /* The counters that CONFIG RESETSTAT sets back. */
 enum counter {

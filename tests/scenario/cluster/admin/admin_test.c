@@ -93,7 +93,7 @@ HOST_SCENARIO(a_bare_service)
     SAYS(admin, "check-ready", "'ok'");
     EXPECT_IS(skein_health_add(options.health, "cache", SKEIN_HEALTH_READY, fail_check, NULL), 0);
     SAYS(admin, "get-health", "{'live':true,'ready':false,");
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     SAYS(admin, "get-cluster", "'message':'node 1: cold'");
     stop();
     skein_health_close(options.health);
@@ -103,7 +103,7 @@ static int
 find_key(void *arg, struct skein_admin_key_call *call)
 {
     EXPECT(!call->metadata); /* the request has none */
-    EXPECT(call->deadline_ns > skein_deadline_in(4 * SECOND));
+    EXPECT(call->deadline_ns > skein_deadline_in(4 * SECOND_NS));
     call->found_bytes = 5;
     call->found = memcpy(skein_alloc(call->found_bytes), "value", call->found_bytes);
     return 0;
@@ -121,7 +121,7 @@ HOST_SCENARIO(keys_and_storage)
     options.keys = find_key;
     start(&options);
     SAYS(admin, "get-key key=k", "value");
-    EXPECT_IS(replicas_write(1, SECOND), 1);
+    EXPECT_IS(replicas_write(1, SECOND_NS), 1);
     SAYS(admin, "list-entries limit=1", "'committed':true");
     OMITS(admin, "compact-log", "'first_index':1,");
     SAYS(admin, "get-snapshot", "'error':null");
@@ -129,7 +129,7 @@ HOST_SCENARIO(keys_and_storage)
          "'checks':[{'name':'replica','probe':'live','ok':true,'detail':''},{'name':'member'");
     SAYS(admin, "check-live", "'ok'");
     sim_disk_faults(fixture_host()->disk)->intercept = fail_all;
-    EXPECT(replicas_write(1, SECOND) < 0);
+    EXPECT(replicas_write(1, SECOND_NS) < 0);
     sim_disk_faults(fixture_host()->disk)->intercept = NULL;
     SAYS(admin, "check-live", "503 unhealthy: the check 'replica' fails");
     stop();
@@ -138,7 +138,7 @@ HOST_SCENARIO(keys_and_storage)
 static int
 publish(const char *type, const char *message, const char *data)
 {
-    return skein_admin_publish(admin, type, message, data, skein_deadline_in(SECOND));
+    return skein_admin_publish(admin, type, message, data, skein_deadline_in(SECOND_NS));
 }
 
 HOST_SCENARIO(publishing)
@@ -184,7 +184,8 @@ HOST_SCENARIO(full_registry)
     start(NULL);
     for (uint32_t i = 0; i < REGISTRY_RECORD_COUNT_MAX; i++) {
         const struct registry_update update = {REGISTRY_PUT, bytes_borrow(&i, sizeof i)};
-        AWAIT(root_access_update(admin->root, &update, skein_deadline_in(SECOND)) == 0, SECOND);
+        AWAIT(root_access_update(admin->root, &update, skein_deadline_in(SECOND_NS)) == 0,
+              SECOND_NS);
     }
     snprintf(line, sizeof line, "grant-role role=admin key=%064d", 1);
     SAYS(admin, line, "409 refused: the cluster has 1024 tokens, grants and users");
@@ -199,7 +200,7 @@ static uint32_t finished_count;
 static int
 act_slowly(void *arg, struct skein_admin_key_call *call)
 {
-    return skein_sleep(skein_deadline_in(SECOND));
+    return skein_sleep(skein_deadline_in(SECOND_NS));
 }
 
 static void
@@ -225,7 +226,7 @@ HOST_SCENARIO(closing)
         sleep_ns(SOON);
         skein_admin_close(admin);
         EXPECT_IS(finished_count, turn);
-        EXPECT_IN(skein_now_ns() - begun_ns, SECOND, SECOND + SOON);
+        EXPECT_IN(skein_now_ns() - begun_ns, SECOND_NS, SECOND_NS + SOON);
         skein_scope_join(&scope);
         admin = admins_open(1, &options);
     }
@@ -238,7 +239,7 @@ hold_shard(void *arg)
 {
     const uint32_t plenty = shard_self()->fiber_count_max;
     shard_self()->fiber_count_max = 0;
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     shard_self()->fiber_count_max = plenty;
     return 0;
 }
@@ -270,7 +271,7 @@ dial(uint32_t key_number)
             0);
     }
     EXPECT_IS(skein_quic_connect(client.quic, &peer, ADMIN_PROTOCOL, &client.conns[client.count],
-                                 NULL, skein_deadline_in(SECOND)),
+                                 NULL, skein_deadline_in(SECOND_NS)),
               0);
     sleep_ns(SOON);
     return client.conns[client.count++];
@@ -281,7 +282,7 @@ hang_up(void)
 {
     while (client.count > 0)
         skein_quic_conn_close(client.conns[--client.count]);
-    skein_quic_close(client.quic, skein_deadline_in(SECOND));
+    skein_quic_close(client.quic, skein_deadline_in(SECOND_NS));
     skein_tls_close(client.tls);
 }
 
@@ -290,7 +291,7 @@ hang_up(void)
 static ssize_t
 exchange(const char *request, uint64_t pause_ns, char out_text[256])
 {
-    const uint64_t deadline_ns = skein_deadline_in(12 * SECOND);
+    const uint64_t deadline_ns = skein_deadline_in(12 * SECOND_NS);
     struct skein_stream *stream;
     ssize_t count, at = 0;
     EXPECT_IS(skein_quic_stream_open(client.conns[0], &stream, deadline_ns), 0);
@@ -314,7 +315,7 @@ HOST_SCENARIO(without_fibers)
     (void)dial(1);
     shard_self()->fiber_count_max = 0;
     SAYS(admin, "check-live", "BUSY 503 busy");
-    EXPECT(skein_quic_conn_wait(dial(1), skein_deadline_in(SECOND)) != -SKEIN_ETIMEDOUT);
+    EXPECT(skein_quic_conn_wait(dial(1), skein_deadline_in(SECOND_NS)) != -SKEIN_ETIMEDOUT);
     EXPECT(exchange("{}\n", 0, text) <= 0 && !text[0]);
     shard_self()->fiber_count_max = plenty;
     hang_up();
@@ -344,7 +345,7 @@ HOST_SCENARIO(failing_downloads)
     SAYS(admin, "download-backup name=b", "whole");
     for (int at = 1; at <= 3; at++) {
         int left = at;
-        sleep_ns(SECOND); /* for the audit record */
+        sleep_ns(SECOND_NS); /* for the audit record */
         faults->owner = &left;
         faults->intercept = fail_once;
         SAYS(admin, "download-backup name=b", "Input/output error");
@@ -372,7 +373,7 @@ HOST_SCENARIO(unfinished_transfers)
     EXPECT_IS(skein_file_mkdir("/1/backups", 0700), 0);
     EXPECT_IS(skein_file_store("/1/backups/b.backup", "whole", 5, 0600), 0);
     /* The time that a request takes to arrive does not count against it. */
-    EXPECT(exchange(download, 6 * SECOND, text) == 0 && strstr(text, "\nwhole"));
+    EXPECT(exchange(download, 6 * SECOND_NS, text) == 0 && strstr(text, "\nwhole"));
     sim_disk_faults(fixture_host()->disk)->intercept = fail_reads;
     EXPECT(exchange(download, 0, text) < 0);
     sim_disk_faults(fixture_host()->disk)->intercept = NULL;
@@ -423,8 +424,8 @@ HOST_SCENARIO(refused_keys)
     struct skein_quic_conn *conn = dial(2);
     EXPECT(exchange("{\"operation\":\"get-log\"}\n", 0, text) == 0 &&
            strstr(text, "\"status\":40"));
-    EXPECT_IS(skein_quic_conn_wait(conn, skein_deadline_in(9 * SECOND)), -SKEIN_ETIMEDOUT);
-    EXPECT(skein_quic_conn_wait(conn, skein_deadline_in(2 * SECOND)) != -SKEIN_ETIMEDOUT);
+    EXPECT_IS(skein_quic_conn_wait(conn, skein_deadline_in(9 * SECOND_NS)), -SKEIN_ETIMEDOUT);
+    EXPECT(skein_quic_conn_wait(conn, skein_deadline_in(2 * SECOND_NS)) != -SKEIN_ETIMEDOUT);
     hang_up();
     stop();
 }
@@ -481,7 +482,7 @@ fail_checkpoints(void *owner, const struct backend_op *op)
 static uint64_t
 delay_checkpoints(void *owner, const struct backend_op *op)
 {
-    return fail_checkpoints(owner, op) ? 2 * SECOND : 0;
+    return fail_checkpoints(owner, op) ? 2 * SECOND_NS : 0;
 }
 
 /* The failure of an earlier checkpoint is not blamed on one that takes long. */
@@ -489,7 +490,7 @@ HOST_SCENARIO(slow_checkpoints)
 {
     struct sim_disk_faults *faults = sim_disk_faults(fixture_host()->disk);
     start(NULL);
-    EXPECT_IS(replicas_write(1, SECOND), 1);
+    EXPECT_IS(replicas_write(1, SECOND_NS), 1);
     faults->intercept = fail_checkpoints;
     SAYS(admin, "take-snapshot", "no checkpoint was written: No space");
     faults->intercept = NULL;
@@ -512,8 +513,8 @@ HOST_SCENARIO(slow_requests)
     replicas_lead(2);
     admin = admins_open(1, &options);
     (void)dial(1);
-    EXPECT_IS(exchange("{\"operation\":\"get-key\",\"args\":{\"key\":\"k\"}}\n", 6 * SECOND, text),
-              0);
+    EXPECT_IS(
+        exchange("{\"operation\":\"get-key\",\"args\":{\"key\":\"k\"}}\n", 6 * SECOND_NS, text), 0);
     EXPECT(strstr(text, "\nvalue"));
     hang_up();
     stop();

@@ -54,7 +54,7 @@ open_node(uint32_t number)
 static bool
 says(uint32_t node, const char *line, const char *part)
 {
-    sleep_ns(100 * MS);
+    sleep_ns(100 * MS_NS);
     return strstr(admins_call(admins[node], line), part);
 }
 
@@ -71,9 +71,10 @@ start(void)
     admin_run(&call);
     EXPECT(admin_failed_as(&call, "busy"));
     admin_call_deinit(&call);
-    AWAIT(says(1, "attach-node node=3 address=10.0.0.1:7103", "'epoch'"), 20 * SECOND);
-    AWAIT(says(DATA_NODE, "get-cluster", "'data_nodes':[{'node':3,'reachable':true"), 20 * SECOND);
-    sleep_ns(2 * SECOND);
+    AWAIT(says(1, "attach-node node=3 address=10.0.0.1:7103", "'epoch'"), 20 * SECOND_NS);
+    AWAIT(says(DATA_NODE, "get-cluster", "'data_nodes':[{'node':3,'reachable':true"),
+          20 * SECOND_NS);
+    sleep_ns(2 * SECOND_NS);
 }
 
 static void
@@ -102,7 +103,7 @@ serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
         return -SKEIN_EPROTO;
     if (!played.reply || request.data[0] != played.service)
         return root_access_serve(arg, from, request, reply, deadline_ns);
-    sleep_ns(10 * MS);
+    sleep_ns(10 * MS_NS);
     wire_put_raw(reply, played.reply, played.count);
     return 0;
 }
@@ -129,12 +130,12 @@ older_members(void)
     SAYS(admins[DATA_NODE], "get-cluster",
          "503 not_leader: " ADMIN_ASK_A_MEMBER "10.0.0.1:7001,10.0.0.1:7002");
     OMITS(admins[DATA_NODE], "get-cluster", ":7002,");
-    AWAIT(admins[DATA_NODE]->root->is_older, 3 * SECOND);
+    AWAIT(admins[DATA_NODE]->root->is_older, 3 * SECOND_NS);
     poll_count = 0;
-    sleep_ns(5 * SECOND);
+    sleep_ns(5 * SECOND_NS);
     EXPECT_IN(poll_count, 4, 18); /* it asks each member about once a second */
     play(0, 0, NULL, 0);
-    AWAIT(!admins[DATA_NODE]->root->is_older, 3 * SECOND);
+    AWAIT(!admins[DATA_NODE]->root->is_older, 3 * SECOND_NS);
 }
 
 /* The copy of the records is replaced within half a second of a change, and only then. */
@@ -143,14 +144,14 @@ polls(void)
 {
     struct root_access *root = admins[DATA_NODE]->root;
     play(0, 0, NULL, 0);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     const uint64_t version = root_access_version(root);
     poll_count = 0;
-    sleep_ns(10 * SECOND);
+    sleep_ns(10 * SECOND_NS);
     EXPECT(poll_count >= 9 && poll_count <= 10 && root_access_version(root) == version);
     OMITS(admins[1], "set-anonymous role=monitor", "ERR");
     if (root_access_version(root) == version)
-        EXPECT_IS(skein_wait(&root->changed, skein_deadline_in(500 * MS)), 0);
+        EXPECT_IS(skein_wait(&root->changed, skein_deadline_in(500 * MS_NS)), 0);
     EXPECT(root_access_version(root) != version);
     EXPECT_IS(admin_anonymous_role(admins[DATA_NODE]), SKEIN_ROLE_MONITOR);
 }
@@ -167,12 +168,12 @@ malformed_answers(void)
     SAYS(admins[DATA_NODE], "get-cluster", "504 outcome_unknown");
 
     /* The copy of the records stays as it is. */
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     const uint64_t version = root_access_version(root);
     REPLY(ROOT_RECORDS, "");
-    EXPECT_IS(root_access_sync(root, skein_deadline_in(SECOND)), -SKEIN_EPROTO);
+    EXPECT_IS(root_access_sync(root, skein_deadline_in(SECOND_NS)), -SKEIN_EPROTO);
     REPLY(ROOT_RECORDS, "version.the timex");
-    EXPECT_IS(root_access_sync(root, skein_deadline_in(SECOND)), -SKEIN_EPROTO);
+    EXPECT_IS(root_access_sync(root, skein_deadline_in(SECOND_NS)), -SKEIN_EPROTO);
     EXPECT_IS(root_access_version(root), version);
     play(0, 0, NULL, 0);
 }
@@ -185,15 +186,16 @@ snapshots(void)
     struct replica_status status;
     struct store_table *registry;
     uint8_t id[CLUSTER_ID_BYTES] = {0};
-    EXPECT_IS(skein_admin_publish(admins[DATA_NODE], "a", "", NULL, skein_deadline_in(SECOND)), 0);
-    EXPECT_IS(root_access_snapshot(root, skein_deadline_in(SECOND), &registry, id), 0);
+    EXPECT_IS(skein_admin_publish(admins[DATA_NODE], "a", "", NULL, skein_deadline_in(SECOND_NS)),
+              0);
+    EXPECT_IS(root_access_snapshot(root, skein_deadline_in(SECOND_NS), &registry, id), 0);
     replica_status(admins[1]->replica, &status);
     EXPECT(memcmp(id, status.cluster_id, sizeof id) == 0);
     EXPECT_IS(registry_positions(registry).journals[ADMIN_JOURNAL_APP].count, 1);
     registry->ops->close(registry);
     for (size_t count = sizeof id - 1; count <= sizeof id + 1; count += 2) {
         play(0, ROOT_SNAPSHOT, fixture_text(count), count);
-        EXPECT_IS(root_access_snapshot(root, skein_deadline_in(SECOND), &registry, id),
+        EXPECT_IS(root_access_snapshot(root, skein_deadline_in(SECOND_NS), &registry, id),
                   -SKEIN_EPROTO);
     }
     play(0, 0, NULL, 0);
@@ -205,7 +207,7 @@ forward(const char *request)
 {
     struct wire_writer reply = {0};
     int rc = admin_serve_data_node(admins[1], DATA_NODE, bytes_borrow(request, strlen(request)),
-                                   &reply, skein_deadline_in(SECOND));
+                                   &reply, skein_deadline_in(SECOND_NS));
     json_t *value = rc == 0 ? admin_json_parse(reply.data, reply.count, NULL) : NULL;
     int64_t status = rc < 0 ? rc : admin_integer(value, "status");
     json_decref(value);
@@ -241,7 +243,7 @@ swaps(void)
     for (uint16_t ahead = 0; ahead <= 1; ahead++) {
         for (uint32_t i = 1; i < DATA_NODE; i++)
             admins[i]->root->swap_edition = replica_edition(admins[i]->replica).machine + ahead;
-        int rc = root_access_update(admins[DATA_NODE]->root, &swap, skein_deadline_in(SECOND));
+        int rc = root_access_update(admins[DATA_NODE]->root, &swap, skein_deadline_in(SECOND_NS));
         EXPECT_IS(rc == -SKEIN_EFORMAT, ahead);
     }
 }

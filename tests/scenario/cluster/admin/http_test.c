@@ -36,7 +36,7 @@ receives(int handle, const char *part)
 static int
 take_value(void *arg, struct skein_admin_key_call *call)
 {
-    EXPECT(call->value_bytes == 1 && call->deadline_ns > skein_deadline_in(4 * SECOND));
+    EXPECT(call->value_bytes == 1 && call->deadline_ns > skein_deadline_in(4 * SECOND_NS));
     return 0;
 }
 
@@ -54,7 +54,7 @@ HOST_SCENARIO(server)
     /* The time that a body takes to arrive does not count against the operation. */
     handles[0] =
         SEND("PUT /api/v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n");
-    sleep_ns(6 * SECOND);
+    sleep_ns(6 * SECOND_NS);
     EXPECT(skein_socket_send(handles[0], "v", 1, SKEIN_NEVER) == 0 &&
            receives(handles[0], " 204 "));
     skein_close(handles[0]);
@@ -115,7 +115,7 @@ HOST_SCENARIO(addresses)
         sleep_ns(SOON); /* for its first report */
         SAYS(admin, "get-cluster", skein_admin_url(admin));
         /* It has asked for the edition that its audit log needs, before the first change. */
-        AWAIT(replica_edition(admin->replica).log >= REPLICA_EDITION_CONTROL, 2 * SECOND);
+        AWAIT(replica_edition(admin->replica).log >= REPLICA_EDITION_CONTROL, 2 * SECOND_NS);
         skein_admin_close(admin);
     }
     replicas_stop_all();
@@ -172,7 +172,8 @@ HOST_SCENARIO(failed_logins)
 static void
 publish(struct skein_admin *admin, const char *type)
 {
-    AWAIT(skein_admin_publish(admin, type, "", NULL, skein_deadline_in(SECOND)) == 0, 3 * SECOND);
+    AWAIT(skein_admin_publish(admin, type, "", NULL, skein_deadline_in(SECOND_NS)) == 0,
+          3 * SECOND_NS);
 }
 
 /* This node's events come at once, and another node's with the next look at the journal. */
@@ -190,9 +191,9 @@ HOST_SCENARIO(event_streams)
         EXPECT(receives(handles[0], "t.local"));
         publish(admin, "own");
         EXPECT(receives(handles[0], "app.own"));
-        sleep_ns(200 * MS);
+        sleep_ns(200 * MS_NS);
         publish(other, "far");
-        sleep_ns(200 * MS);
+        sleep_ns(200 * MS_NS);
         EXPECT(receives(handles[0], "app.far"));
     }
 
@@ -244,7 +245,7 @@ HOST_SCENARIO(websockets)
     publish(admin, "up");
     handle = open_websocket();
     OMITS(admin, "set-anonymous role=none", "ERR");
-    sleep_ns(200 * MS);
+    sleep_ns(200 * MS_NS);
     EXPECT(receives(handle, "\x88\x02\x03\xe9"));
     skein_close(handle);
     skein_admin_close(admin);
@@ -290,7 +291,7 @@ ask(struct admin_request request, const char *answer)
     played.response = answer;
     played.request_count = 0;
     int rc = admin_client_send(client, &target, &request, &response, replicas_why,
-                               skein_deadline_in(SECOND));
+                               skein_deadline_in(SECOND_NS));
     json_decref(request.args);
     EXPECT_IS(played.request_count, 1);
     return rc;
@@ -348,7 +349,7 @@ HOST_SCENARIO(the_client)
     skein_close(played.listener);
     const struct admin_request request = {admin_operation_find("get-log")};
     int rc = admin_client_send(client, &(struct admin_target){addr, "db-1"}, &request, &response,
-                               replicas_why, skein_deadline_in(SECOND));
+                               replicas_why, skein_deadline_in(SECOND_NS));
     EXPECT(rc < 0 && strstr(replicas_why, skein_error_text(rc)));
     admin_response_close(response);
     admin_client_close(client);

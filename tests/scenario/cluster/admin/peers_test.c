@@ -48,7 +48,7 @@ start(void)
     admin = admins_open(1, NULL);
     memset(&peer, 0, sizeof peer);
     EXPECT(control_side_listen(api_replica(replicas[2]), on_message, NULL));
-    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND)) == 0, SECOND);
+    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND_NS)) == 0, SECOND_NS);
 }
 
 static void
@@ -92,7 +92,7 @@ HOST_SCENARIO(asking)
         EXPECT(skein_now_ns() - begun_ns < SOON);
         SAYS(admin, "remove-member node=2", rows[i].reply);
         EXPECT(peer.heard_count == 2 && logged_count(rows[i].logged) == 2);
-        sleep_ns(SECOND);
+        sleep_ns(SECOND_NS);
         SAYS(admin, "list-audit last=1", is_error ? "'events':[]" : "remove-member");
         /* Without the leader's view, it shows its own. */
         SAYS(admin, "list-members", rows[i].reply[0] == '\'' ? "'groups':7" : "{'node':1,");
@@ -127,7 +127,7 @@ HOST_SCENARIO(answering)
         uint64_t before = admin->events.last;
         for (int i = 0; i < 1025; i++)
             tell(admins_json("{'event':{'type':'t','data':{}}}"));
-        sleep_ns(MS);
+        sleep_ns(MS_NS);
         EXPECT_IS(admin->events.last - before, 1024);
     }
     skein_scope_cancel(&admin->scope);
@@ -160,7 +160,7 @@ HOST_SCENARIO(thresholds)
     start();
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         tell(admins_json("{'report':{%s}}", rows[i][0]));
-        sleep_ns(MS);
+        sleep_ns(MS_NS);
         SAYS(admin, "get-cluster", rows[i][1]);
     }
     sleep_ns(DETECTOR_SILENT_NS);
@@ -173,18 +173,18 @@ HOST_SCENARIO(reports)
     start();
     /* Version 0.2.0 reports fewer fields. Commands of one millisecond keep their order. */
     tell(admins_json("{'report':{'slow_commands':[{'time_ms':5,'n':1},{'time_ms':5,'n':2}]}}"));
-    sleep_ns(MS);
+    sleep_ns(MS_NS);
     SAYS(admin, "list-slow-commands",
          "'n':1,'node':2,'partitions':0,'conflicts':0},{'time_ms':5,'n':2");
     tell(admins_json("{'report':{'slow_commands':[{'n':3}]}}")); /* without a time */
-    sleep_ns(MS);
+    sleep_ns(MS_NS);
     SAYS(admin, "list-slow-commands", "'n':3");
 
     /* When every place is taken, the oldest report gives way. */
     skein_scope_cancel(&admin->scope);
     skein_scope_join(&admin->scope);
     json_t *report = json_object();
-    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++, sleep_ns(MS)) {
+    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++, sleep_ns(MS_NS)) {
         admin_keep_report(admin, 100 + i, report);
         admin_keep_report(admin, 100, report);
     }
@@ -211,14 +211,14 @@ HOST_SCENARIO(without_a_leader)
     struct admin_call call;
     start();
     stop_peer();
-    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND);
+    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND_NS);
     for (int i = 0; i < 2; i++) {
         uint64_t begun_ns = skein_now_ns();
         admins_begin(admin, &call, i ? "invite" : "step-down");
         admin_run(&call);
         EXPECT(admin_failed_as(&call, "no_leader"));
         /* What any leader can do waits for the next one. */
-        EXPECT_IN(skein_now_ns() - begun_ns, i ? 4800 * MS : 0, i ? 5 * SECOND : MS);
+        EXPECT_IN(skein_now_ns() - begun_ns, i ? 4800 * MS_NS : 0, i ? 5 * SECOND_NS : MS_NS);
         admin_call_deinit(&call);
     }
     stop();
@@ -228,12 +228,12 @@ HOST_SCENARIO(without_a_leader)
 HOST_SCENARIO(a_lost_peer)
 {
     start();
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     SAYS(admin, "list-events types=leader", "'node 2 leads in term ");
     OMITS(admin, "list-events types=member", "member.");
     const uint64_t before = admin->events.last;
     stop_peer();
-    sleep_ns(DETECTOR_SILENT_NS + 5 * SECOND);
+    sleep_ns(DETECTOR_SILENT_NS + 5 * SECOND_NS);
     SAYS(admin, "list-events types=member", "{'events':[{'type':'member.unhealthy','node':2");
     SAYS(admin, "list-events types=leader", " no longer leads in term ");
     EXPECT_IN(admin->events.last - before, 2, 4);
@@ -255,7 +255,7 @@ serve(json_t *request)
     struct wire_writer text = {0}, reply = {0};
     admin_json_put(&text, request);
     int rc = admin_serve_data_node(admin, 9, bytes_borrow(text.data, text.count), &reply,
-                                   skein_deadline_in(SECOND));
+                                   skein_deadline_in(SECOND_NS));
     wire_put_u8(&reply, '\0');
     snprintf(served, sizeof served, "%s", (const char *)reply.data);
     wire_writer_deinit(&text);
@@ -271,7 +271,7 @@ HOST_SCENARIO(data_nodes)
     EXPECT_IS(serve(admins_json("{'news':[{'event':{'type':'t.a','data':{}}}]}")), 0);
     AWAIT(admin_integer(json_object_get(peer.heard, "relayed"), "node") == 9, SOON);
     tell(admins_json("{'relayed':{'node':8,'message':{'event':{'type':'t.b','data':{}}}}}"));
-    sleep_ns(MS);
+    sleep_ns(MS_NS);
     SAYS(admin, "list-events types=t", "{'type':'t.a','node':9");
     SAYS(admin, "list-events types=t", "{'type':'t.b','node':8");
 
@@ -282,7 +282,7 @@ HOST_SCENARIO(data_nodes)
     const uint64_t begun_ns = skein_now_ns();
     EXPECT_IS(serve(admins_json("{'operation':'step-down','role':%d}", SKEIN_ROLE_ADMIN)), 0);
     EXPECT(strstr(served, "outcome_unknown"));
-    EXPECT_IN(skein_now_ns() - begun_ns, SECOND, SECOND + SOON);
+    EXPECT_IN(skein_now_ns() - begun_ns, SECOND_NS, SECOND_NS + SOON);
     stop();
 }
 
@@ -298,7 +298,7 @@ HOST_SCENARIO(exact_roles)
     struct admin_call call;
     start();
     stop_peer();
-    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND);
+    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND_NS);
     admins_begin(admin, &call, "set-anonymous");
     EXPECT(call.operation->role == SKEIN_ROLE_ADMIN && admin_still_authorized(&call));
     EXPECT(!admin_authorize(&call) && call.status >= 500);

@@ -2,13 +2,12 @@
 /* Goal: the management API reports rates, latencies, tokens and events exactly. */
 #include <inttypes.h>
 
+#include "base/units.h"
 #include "raft/internal.h"
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/admin.h"
 #include "sim/world/disk.h"
 #include "skein/metrics.h"
-
-#define DAY_S 86400
 
 static struct skein_admin *admin;
 
@@ -17,7 +16,7 @@ start(const struct skein_admin_options *options)
 {
     replicas_found(1, OPTIONS(0));
     admin = admins_open(1, options);
-    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND)) == 0, SECOND);
+    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND_NS)) == 0, SECOND_NS);
 }
 
 static void
@@ -31,7 +30,7 @@ static const json_t *
 next_report(void)
 {
     const uint64_t count = admin->history.count;
-    AWAIT(admin->history.count > count, 1100 * MS);
+    AWAIT(admin->history.count > count, 1100 * MS_NS);
     return admin_report_of(admin, 1, true);
 }
 
@@ -57,15 +56,15 @@ HOST_SCENARIO(usage)
             skein_histogram_open(&histograms[i],
                                  &(struct skein_histogram_options)SKEIN_HISTOGRAM_OPTIONS_INIT),
             0);
-    sleep_ns(5 * SECOND);
+    sleep_ns(5 * SECOND_NS);
     start(&options);
     const json_t *report = next_report();
     EXPECT_IN(admin_integer(report, "uptime_seconds"), 0, 1);
     for (int i = 0; i < 20; i++)
-        EXPECT(replicas_write(1, SECOND) > 0);
+        EXPECT(replicas_write(1, SECOND_NS) > 0);
     skein_histogram_record_n(histograms[0], 100000, 980);
-    skein_histogram_record_n(histograms[1], 10 * MS, 15);
-    skein_histogram_record_n(histograms[1], SECOND, 5);
+    skein_histogram_record_n(histograms[1], 10 * MS_NS, 15);
+    skein_histogram_record_n(histograms[1], SECOND_NS, 5);
     report = next_report();
     EXPECT_IN(admin_integer(report, "requests_per_second"), 19, 22);
     EXPECT_IN(admin_integer(report, "p50_us"), 98, 110); /* interpolated */
@@ -74,7 +73,7 @@ HOST_SCENARIO(usage)
     report = next_report();
     EXPECT(admin_integer(report, "requests_per_second") == 0 && !json_object_get(report, "p50_us"));
     skein_histogram_record_n(histograms[0], 100, 1);
-    skein_histogram_record_n(histograms[0], 1000 * SECOND, 1); /* beyond the highest limit */
+    skein_histogram_record_n(histograms[0], 1000 * SECOND_NS, 1); /* beyond the highest limit */
     warning = "tired";
     report = next_report();
     warning = NULL;
@@ -92,7 +91,7 @@ HOST_SCENARIO(usage)
 static void
 set_clock(int64_t second)
 {
-    fixture_host()->wall_offset_ns += second * (int64_t)SECOND - (int64_t)skein_wall_ns();
+    fixture_host()->wall_offset_ns += second * (int64_t)SECOND_NS - (int64_t)skein_wall_ns();
     forget_log();
 }
 
@@ -172,7 +171,7 @@ HOST_SCENARIO(cursors)
     emit("t.old");
     json_t *first = admins_json("%s", admins_call(admin, "list-events types=t"));
     const json_t *old = json_array_get(json_object_get(first, "events"), 0);
-    sleep_ns(2 * MS);
+    sleep_ns(2 * MS_NS);
     emit("t.new");
     SAYS(admin, after(admin_text(old, "cursor"), "t"), "{'events':[{'type':'t.new'");
     admin->events.process++;
@@ -194,7 +193,7 @@ HOST_SCENARIO(cursors)
     SAYS(admin, after(admin_text(first, "cursor"), "flood"), "{'events':[]");
     json_decref(first);
 
-    EXPECT_IS(root_access_update(admin->root, &junk, skein_deadline_in(SECOND)), 0);
+    EXPECT_IS(root_access_update(admin->root, &junk, skein_deadline_in(SECOND_NS)), 0);
     SAYS(admin, "list-events last=1", "'type':'unreadable'");
     stop();
 }
@@ -205,7 +204,7 @@ HOST_SCENARIO(full_journal)
     char cursor[64];
     start(NULL);
     for (uint32_t i = 0; i < REGISTRY_NOTE_COUNT_MAX; i++)
-        EXPECT_IS(skein_admin_publish(admin, "a", "", NULL, skein_deadline_in(SECOND)), 0);
+        EXPECT_IS(skein_admin_publish(admin, "a", "", NULL, skein_deadline_in(SECOND_NS)), 0);
     for (int note = 0; note <= 1; note++) {
         snprintf(cursor, sizeof cursor, "%" PRIx64 "-0-%d-0", admin->events.process, note);
         SAYS(admin, after(cursor, "app.b"), note ? "'events':[]" : "no longer kept");
@@ -307,7 +306,7 @@ HOST_SCENARIO(passing_troubles)
     json_t *checks = json_array();
     replicas_found(1, OPTIONS(.group_count = 2));
     admin = admins_open(1, NULL);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     struct replica *second = replica_group(admin->replica, 1);
     const struct admin_subject one_port = {second, .group_count = 1};
     EXPECT(admin_subject_group(&one_port, 0) == second);
@@ -336,7 +335,7 @@ HOST_SCENARIO(unknown_lag)
     replicas_stop(3);
     replicas_lead(1);
     admin = admins_open(1, NULL);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     const json_t *lag = json_object_get(next_report(), "lag");
     EXPECT(json_object_get(lag, "2") && !json_object_get(lag, "3"));
     stop();
@@ -384,10 +383,11 @@ HOST_SCENARIO(remembered_role)
     replicas_found(2, OPTIONS(0));
     struct skein_admin *other = admins_open(2, NULL);
     admin = admins_open(1, NULL);
-    AWAIT(skein_admin_publish(other, "up", "", NULL, skein_deadline_in(SECOND)) == 0, 3 * SECOND);
+    AWAIT(skein_admin_publish(other, "up", "", NULL, skein_deadline_in(SECOND_NS)) == 0,
+          3 * SECOND_NS);
     for (int i = 0; i < 4; i++) {
         OMITS(other, i % 2 ? "set-anonymous role=admin" : "set-anonymous role=none", "ERR");
-        AWAIT(admin->anonymous_role == (i % 2 ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE), 150 * MS);
+        AWAIT(admin->anonymous_role == (i % 2 ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE), 150 * MS_NS);
     }
     skein_admin_close(other);
     stop();

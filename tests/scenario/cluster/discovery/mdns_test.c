@@ -103,7 +103,7 @@ static void
 stop(uint32_t goodbye_count)
 {
     close_node();
-    sleep_ns(10 * MS);
+    sleep_ns(10 * MS_NS);
     EXPECT_IS(lan.goodbye_count, goodbye_count);
     skein_scope_cancel(&lan.scope);
     skein_scope_join(&lan.scope);
@@ -141,7 +141,7 @@ announce(uint32_t number, uint32_t ttl_s)
     mdns_encode_response(&out, &self, MDNS_ALL, ttl_s, (struct bytes){0});
     send_to(lan.handle, sim_mdns_group, out.data, out.count);
     wire_writer_deinit(&out);
-    sleep_ns(2 * MS);
+    sleep_ns(2 * MS_NS);
 }
 
 static void
@@ -160,12 +160,12 @@ HOST_SCENARIO(interfaces)
         eth0.addrs[0] = flaw == 5 ? 0x0a000007 : 0x0a000001; /* the node does not listen there */
         EXPECT_IS(find(), 0);
         EXPECT(fcntl(eth0.probe, F_GETFD) < 0 && errno == EBADF);
-        sleep_ns(SECOND);
+        sleep_ns(SECOND_NS);
         EXPECT(logged_count(WAITS) == 1 && lan.query_count + lan.answer_count == 0);
     }
     eth0.addrs[0] = 0x0a000001;
     (void)find();
-    AWAIT(lan.query_count == 1 && lan.answer_count > 0, SECOND);
+    AWAIT(lan.query_count == 1 && lan.answer_count > 0, SECOND_NS);
     stop(1);
 
     /* A node on a wildcard announces the primary address, also when that changes. */
@@ -175,7 +175,7 @@ HOST_SCENARIO(interfaces)
     for (int turn = 0; turn < 2; turn++) {
         eth0.addrs[0] = turn ? 0x7f000001 : 0x0a000001;
         (void)find();
-        sleep_ns(3 * SECOND);
+        sleep_ns(3 * SECOND_NS);
         EXPECT_IS(ntohl((uint32_t)wire_load(lan.announced.ip + 12, 4)), eth0.addrs[0]);
     }
     EXPECT_IS(logged_count(WAITS), 0);
@@ -195,7 +195,7 @@ HOST_SCENARIO(subnets)
         eth0.mask = turn == 1 ? 0xffff0000 : 0xffffff00;
         (void)find();
         send_to(handle, skein_sim_addr(1, MDNS_PORT), query, sizeof query - 1);
-        EXPECT_IS(skein_datagram_recv(handle, &datagram, 1, skein_deadline_in(10 * MS)) > 0,
+        EXPECT_IS(skein_datagram_recv(handle, &datagram, 1, skein_deadline_in(10 * MS_NS)) > 0,
                   turn == 1);
     }
     skein_close(handle);
@@ -209,26 +209,26 @@ HOST_SCENARIO(pace)
     static const uint64_t pauses_s[] = {0, 1, 2, 4, 8, 15, 15};
     uint64_t asked_ns = skein_now_ns();
     for (uint32_t i = 0; i < BASE_COUNT_OF(pauses_s); i++) {
-        for (; (void)find(), lan.query_count == i; sleep_ns(100 * MS))
-            EXPECT(skein_now_ns() - asked_ns < 20 * SECOND);
-        EXPECT_IN(skein_now_ns() - asked_ns + MS, pauses_s[i] * SECOND,
-                  pauses_s[i] * SECOND + 400 * MS);
+        for (; (void)find(), lan.query_count == i; sleep_ns(100 * MS_NS))
+            EXPECT(skein_now_ns() - asked_ns < 20 * SECOND_NS);
+        EXPECT_IN(skein_now_ns() - asked_ns + MS_NS, pauses_s[i] * SECOND_NS,
+                  pauses_s[i] * SECOND_NS + 400 * MS_NS);
         asked_ns = skein_now_ns();
     }
 
     /* An answer waits for 20 to 120 ms, and for a second after the last one. */
     for (int i = 0; i < 20; i++) {
-        sleep_ns(2 * SECOND);
+        sleep_ns(2 * SECOND_NS);
         uint32_t count = lan.answer_count;
         asked_ns = skein_now_ns();
         ask();
-        AWAIT(lan.answer_count == count + 1, SECOND);
-        EXPECT_IN(lan.answered_ns - asked_ns, 19 * MS, 125 * MS);
+        AWAIT(lan.answer_count == count + 1, SECOND_NS);
+        EXPECT_IN(lan.answered_ns - asked_ns, 19 * MS_NS, 125 * MS_NS);
         asked_ns = lan.answered_ns;
         ask();
         ask();
-        AWAIT(lan.answer_count == count + 2, 2 * SECOND);
-        EXPECT_IN(lan.answered_ns - asked_ns, 995 * MS, 1005 * MS);
+        AWAIT(lan.answer_count == count + 2, 2 * SECOND_NS);
+        EXPECT_IN(lan.answered_ns - asked_ns, 995 * MS_NS, 1005 * MS_NS);
     }
     stop(1);
 }
@@ -236,7 +236,7 @@ HOST_SCENARIO(pace)
 static void
 answer_late(void *arg)
 {
-    sleep_ns(120 * MS);
+    sleep_ns(120 * MS_NS);
     announce(1, MDNS_TTL_S);
 }
 
@@ -252,17 +252,17 @@ HOST_SCENARIO(memory)
 
     /* A goodbye takes a second, and a second goodbye does not prolong that. */
     announce(2, 0);
-    sleep_ns(500 * MS);
+    sleep_ns(500 * MS_NS);
     announce(2, 0);
     EXPECT_IS(find(), 3);
-    sleep_ns(550 * MS);
+    sleep_ns(550 * MS_NS);
     EXPECT(find() == 2 && !has_found(2));
 
     /* Silence takes 30 s. At the limit, the node that was heard longest ago gives way. */
-    sleep_ns(26 * SECOND);
+    sleep_ns(26 * SECOND_NS);
     announce(3, MDNS_TTL_S);
     EXPECT_IS(find(), 2);
-    sleep_ns(3 * SECOND);
+    sleep_ns(3 * SECOND_NS);
     EXPECT(find() == 1 && has_found(3));
     for (uint32_t i = 1; i <= SKEIN_CLUSTER_FOUND_MAX; i++)
         announce(10 + i, MDNS_TTL_S);

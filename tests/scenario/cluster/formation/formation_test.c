@@ -45,7 +45,7 @@ start(uint32_t expect_count, uint32_t count, uint32_t listed_count)
     /* What follows the view is left from a longer one, and must not count. */
     node.candidates[count] = (struct formation_candidate){id_of(0), 0, NODES_MAX};
     node.view = (struct formation_view){node.candidates, count, listed_count};
-    node.now_ns = 10 * SECOND;
+    node.now_ns = 10 * SECOND_NS;
     formation_init(&node.machine, &node.candidates[0].id, expect_count, NULL, skein_random());
     node.disk = node.machine.state;
 }
@@ -112,19 +112,19 @@ HOST_SCENARIO(acceptor)
     EXPECT_IS(HEAR(2, FORMATION_PREPARE, 6), FORMATION_PROMISE);
     EXPECT(answer->ballot == 6 && answer->accepted_ballot == 5 && answer->founders.id == 2);
     EXPECT_IS(HEAR(2, FORMATION_ASK), 0);
-    EXPECT_IS(tick(900 * MS), 0); /* the other proposer gets its time */
+    EXPECT_IS(tick(900 * MS_NS), 0); /* the other proposer gets its time */
     EXPECT(HEAR(2, FORMATION_DECIDED, 0, 0, value(2)) == 0 && formation_is_decided(&node.machine));
     for (int kind = FORMATION_PREPARE; kind <= FORMATION_DECIDED; kind++) {
         bool asks = kind == FORMATION_PREPARE || kind == FORMATION_ACCEPT || kind == FORMATION_ASK;
         EXPECT_IS(HEAR(1, kind, 9, 0, value(3)), asks ? FORMATION_DECIDED : 0);
         EXPECT(node.disk.founders.id == 2 && (!asks || answer->founders.id == 2));
     }
-    EXPECT_IS(tick(10 * SECOND), 0);
+    EXPECT_IS(tick(10 * SECOND_NS), 0);
 
     /* After the highest ballot it cannot propose, and must not use a lower one. */
     start(3, 3, 0);
     EXPECT_IS(HEAR(1, FORMATION_PREPARE, UINT64_MAX), FORMATION_PROMISE);
-    EXPECT(tick(10 * SECOND) == 0 && tick(500 * MS) == 0);
+    EXPECT(tick(10 * SECOND_NS) == 0 && tick(500 * MS_NS) == 0);
 
     /* A node that expects nothing only learns. */
     start(0, 3, 0);
@@ -138,15 +138,15 @@ HOST_SCENARIO(proposer)
     const struct formation_message *sent = &node.out.message;
     start(3, 5, 0);
     node.view.changed_ns = node.now_ns;
-    EXPECT(tick(1400 * MS) == 0 && tick(100 * MS) == FORMATION_PREPARE);
+    EXPECT(tick(1400 * MS_NS) == 0 && tick(100 * MS_NS) == FORMATION_PREPARE);
     uint64_t first = sent->ballot;
     EXPECT(node.disk.ballot == first && node.out.to == FORMATION_TO_ALL);
-    EXPECT_IS(tick(100 * MS), 0);
-    EXPECT(tick(100 * MS) == FORMATION_PREPARE && sent->ballot == first);
-    EXPECT(tick(100 * MS) == 0 && HEAR(3, FORMATION_PROMISE, first) == 0);
-    EXPECT(tick(3 * SECOND) == FORMATION_PREPARE && sent->ballot > first);
+    EXPECT_IS(tick(100 * MS_NS), 0);
+    EXPECT(tick(100 * MS_NS) == FORMATION_PREPARE && sent->ballot == first);
+    EXPECT(tick(100 * MS_NS) == 0 && HEAR(3, FORMATION_PROMISE, first) == 0);
+    EXPECT(tick(3 * SECOND_NS) == FORMATION_PREPARE && sent->ballot > first);
     EXPECT_IS(HEAR(1, FORMATION_REJECT, BALLOT(7) + 255), 0);
-    EXPECT(tick(3 * SECOND) == FORMATION_PREPARE && sent->ballot >> 40 == 8);
+    EXPECT(tick(3 * SECOND_NS) == FORMATION_PREPARE && sent->ballot >> 40 == 8);
 
     /* Only answers to this request count, each once. The newest accepted value goes on. */
     uint64_t ballot = sent->ballot;
@@ -156,24 +156,24 @@ HOST_SCENARIO(proposer)
     EXPECT_IS(HEAR(2, FORMATION_PROMISE, ballot, 5, value(5)), FORMATION_ACCEPT);
     EXPECT(sent->founders.id == 6 && node.disk.accepted_ballot == ballot);
     EXPECT(HEAR(3, FORMATION_PROMISE, ballot) == 0 && HEAR(1, FORMATION_ACCEPTED, ballot) == 0);
-    EXPECT(tick(200 * MS) == FORMATION_ACCEPT && sent->founders.id == 6);
+    EXPECT(tick(200 * MS_NS) == FORMATION_ACCEPT && sent->founders.id == 6);
 
     /* Its own accepted value counts too, and a higher ballot ends its attempt. */
-    EXPECT_IS(tick(3 * SECOND), FORMATION_PREPARE);
+    EXPECT_IS(tick(3 * SECOND_NS), FORMATION_PREPARE);
     ballot = sent->ballot;
     EXPECT_IS(HEAR(1, FORMATION_PROMISE, ballot, 7, value(7)), 0);
     EXPECT(HEAR(2, FORMATION_PROMISE, ballot) == FORMATION_ACCEPT && sent->founders.id == 6);
     EXPECT_IS(HEAR(4, FORMATION_PREPARE, ballot + 1), FORMATION_PROMISE);
     EXPECT(HEAR(1, FORMATION_ACCEPTED, ballot) == 0 && HEAR(2, FORMATION_ACCEPTED, ballot) == 0);
-    EXPECT_IS(tick(500 * MS), 0);
+    EXPECT_IS(tick(500 * MS_NS), 0);
 
     /* So does the end of its time, and it never uses a ballot twice, even after a restart. */
     formation_deinit(&node.machine);
     formation_init(&node.machine, &node.candidates[0].id, 3, &node.disk, 1);
     EXPECT(tick(0) == FORMATION_PREPARE && sent->ballot > ballot + 1);
     ballot = sent->ballot;
-    node.view.changed_ns = node.now_ns + 3 * SECOND;
-    EXPECT(tick(3 * SECOND) == 0 && HEAR(1, FORMATION_PROMISE, ballot) == 0);
+    node.view.changed_ns = node.now_ns + 3 * SECOND_NS;
+    EXPECT(tick(3 * SECOND_NS) == 0 && HEAR(1, FORMATION_PROMISE, ballot) == 0);
     EXPECT_IS(HEAR(2, FORMATION_PROMISE, ballot), 0);
     formation_deinit(&node.machine);
 }
@@ -384,13 +384,14 @@ judge(struct detector *detector, uint64_t term, uint32_t number, uint64_t link_s
 HOST_SCENARIO(silence)
 {
     static struct detector detector;
-    detector = (struct detector){.policy_ns = 20 * SECOND, .replace_after_ns = 10 * SECOND};
+    detector = (struct detector){.policy_ns = 20 * SECOND_NS, .replace_after_ns = 10 * SECOND_NS};
     for (uint64_t term = 1; term <= 2; term++) {
-        for (uint64_t s = 0; s <= 12; s++, sleep_ns(SECOND)) {
+        for (uint64_t s = 0; s <= 12; s++, sleep_ns(SECOND_NS)) {
             enum detector_verdict silent = s < 10 ? DETECTOR_SILENT : DETECTOR_GONE;
             EXPECT_IS(judge(&detector, term, 1, UINT64_MAX, false),
                       s < 3 ? DETECTOR_UNKNOWN : silent);
-            EXPECT_IS(judge(&detector, term, 2, s * SECOND, false), s < 3 ? DETECTOR_UP : silent);
+            EXPECT_IS(judge(&detector, term, 2, s * SECOND_NS, false),
+                      s < 3 ? DETECTOR_UP : silent);
             EXPECT_IS(judge(&detector, term, 3, 0, true),
                       s < 3 ? DETECTOR_UNKNOWN : DETECTOR_SILENT);
             detector_sighting(&detector, term, 4)->polled_ns = skein_now_ns();

@@ -8,7 +8,7 @@
 #include "tests/scenario/fixture/host.h"
 
 #define SELF 1u
-#define INTERVAL (600 * MS)
+#define INTERVAL (600 * MS_NS)
 #define FORGET_NS (1000 * INTERVAL)
 #define MEMBERS_MAX 64u
 #define HEAD_BYTES 53u
@@ -283,7 +283,7 @@ start(uint32_t count, uint32_t count_max)
         {NULL, on_send, on_event, on_diverged, on_broadcast, on_direct}};
     const struct skein_addr addr = addr_of(SELF);
     memset(&net, 0, sizeof net);
-    net.now_ns = SECOND;
+    net.now_ns = SECOND_NS;
     net.acking = EVERYBODY;
     net.gossip = gossip_open(&options, net.now_ns);
     gossip_set_self(net.gossip, &addr, (struct bytes){0});
@@ -533,11 +533,11 @@ HOST_SCENARIO(helping)
     net.relaying = EVERYBODY;
     ask_for(2, 77, 3);
     uint32_t first = net.seen.sequence[PING];
-    run(MS);
+    run(MS_NS);
     ask_for(4, 88, 9); /* an unknown member */
-    EXPECT_IN(await(&net.seen.to[NACK][2]), INTERVAL / 6, INTERVAL / 3 - MS);
+    EXPECT_IN(await(&net.seen.to[NACK][2]), INTERVAL / 6, INTERVAL / 3 - MS_NS);
     EXPECT(net.seen.sequence[NACK] == 77 && net.seen.packets[NACK] == 1);
-    EXPECT_IS(await(&net.seen.to[NACK][4]), MS);
+    EXPECT_IS(await(&net.seen.to[NACK][4]), MS_NS);
     EXPECT_IS(net.seen.packets[ACK], 0);
     say(ACK, 3, first); /* it is passed on although it is late, but only once */
     say(ACK, 3, first);
@@ -599,14 +599,14 @@ HOST_SCENARIO(broadcasts)
     forget();
     EXPECT(broadcast(1, UINT32_MAX, 512) && broadcast(1, 1000, 512) && !broadcast(2, 1000, 513));
     say(PING, 2, 0);
-    EXPECT(net.seen.delivered == 1 && net.seen.broadcast_left_ms == 20 * INTERVAL / MS);
+    EXPECT(net.seen.delivered == 1 && net.seen.broadcast_left_ms == 20 * INTERVAL / MS_NS);
     run(10 * INTERVAL);
     EXPECT_IS(net.seen.broadcasts, 7);
     EXPECT(broadcast(3, 100, 0));
-    net.now_ns += 40 * MS;
+    net.now_ns += 40 * MS_NS;
     say(PING, 2, 0);
     EXPECT_IS(net.seen.broadcast_left_ms, 60);
-    net.now_ns += 60 * MS;
+    net.now_ns += 60 * MS_NS;
     run(INTERVAL);
     EXPECT_IS(net.seen.broadcasts, 8);
 

@@ -11,7 +11,7 @@ static int
 ask(struct history_source *source, const struct history_request *request, struct wire_writer *reply,
     char out_why[512])
 {
-    uint64_t now_ms = skein_wall_ns() / MS;
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
     struct history_node nodes[] = {{1, .now_ms = now_ms}, {2, .now_ms = now_ms + ahead_ms}};
     struct history_mark mark = {.time_ms = now_ms + ahead_ms, .node = 2};
     struct history_file base = {{.kind = HISTORY_FILE_FIRST_BASE, .kept_ms = kept_ms}, .node = 2};
@@ -33,7 +33,7 @@ HOST_SCENARIO(a_piece_ends_after_its_base)
     for (ahead_ms = 1; ahead_ms <= 1000; ahead_ms *= 10) {
         struct history_export export = {&(struct history_source){ask}, "/piece"};
         char why[512];
-        kept_ms = skein_wall_ns() / MS + ahead_ms;
+        kept_ms = skein_wall_ns() / MS_NS + ahead_ms;
         EXPECT_THAT(history_export(&export, why) == 0, "%s", why);
         EXPECT_IS(export.from_ms, kept_ms);
         EXPECT_IN(export.cursor.until_ms, kept_ms, kept_ms + 500);

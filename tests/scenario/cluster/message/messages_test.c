@@ -7,7 +7,7 @@
 #include "tests/scenario/fixture/cluster.h"
 #include "sim/world/disk.h"
 
-#define SOON (20 * MS)
+#define SOON (20 * MS_NS)
 
 static struct peer a, b;
 static char large[SKEIN_CLUSTER_MESSAGE_BYTES_MAX + 1];
@@ -89,7 +89,7 @@ HOST_SCENARIO(delivery)
     FLUSH(SOON);
     EXPECT(a.last_id == id && a.outcome_id == id && a.outcome == 0);
     close_sender();
-    sleep_ns(MS);
+    sleep_ns(MS_NS);
     open_sender(NULL, 0);
     EXPECT_IS(TRY_SEND("x", 0), -SKEIN_ENOTFOUND);
     open_receiver();
@@ -109,19 +109,19 @@ HOST_SCENARIO(delivery)
     for (int i = 0; i < 3; i++)
         EXPECT_IS(skein_cluster_send_tag(a.cluster, "b", large, sizeof large - 1, NULL, NULL, 0),
                   1);
-    FLUSH(SECOND);
+    FLUSH(SECOND_NS);
     for (int i = 0; i < 3000; i++)
         SEND("x", SKEIN_CLUSTER_ORDERED);
-    FLUSH(100 * MS);
+    FLUSH(100 * MS_NS);
     EXPECT(a.outcome_count == 3043 && a.failure_count == 0);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     SEND("x", 0);
-    FLUSH(5 * MS);
+    FLUSH(5 * MS_NS);
 
     /* An idle queue ends after a minute, and a new one begins. */
-    sleep_ns(59 * SECOND);
+    sleep_ns(59 * SECOND_NS);
     EXPECT(channel_find(a.cluster->post, &b.self.id));
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     EXPECT(!channel_find(a.cluster->post, &b.self.id));
     SEND("x", 0);
     FLUSH(SOON);
@@ -142,25 +142,25 @@ HOST_SCENARIO(refusals)
     SEND("1", SKEIN_CLUSTER_AT_LEAST_ONCE);
     SEND("!", SKEIN_CLUSTER_ORDERED);
     SEND("2", SKEIN_CLUSTER_ORDERED);
-    sleep_ns(200 * MS); /* it is offered again, but not in a loop */
+    sleep_ns(200 * MS_NS); /* it is offered again, but not in a loop */
     EXPECT(strcmp(b.received, "1") == 0 && a.outcome_count == 1 && b.refusals_left < 3);
-    FLUSH(SECOND);
+    FLUSH(SECOND_NS);
     EXPECT(strcmp(b.received, "1!2") == 0 && a.failure_count == 0);
     b.refusals_left = UINT32_MAX;
     SEND("!", SKEIN_CLUSTER_AT_MOST_ONCE);
     FLUSH(SOON);
     EXPECT(a.outcome == -SKEIN_EUNKNOWN && b.refusals_left == UINT32_MAX - 1);
-    SEND("!", SKEIN_CLUSTER_AT_LEAST_ONCE, .timeout_ns = SECOND);
-    FLUSH(1300 * MS);
+    SEND("!", SKEIN_CLUSTER_AT_LEAST_ONCE, .timeout_ns = SECOND_NS);
+    FLUSH(1300 * MS_NS);
     EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
 
     /* A slow handler gets a message once, even if its sender stops waiting. */
-    b.handling_ns = 10 * SECOND;
-    SEND("3", SKEIN_CLUSTER_AT_LEAST_ONCE, .timeout_ns = SECOND);
-    FLUSH(1500 * MS);
+    b.handling_ns = 10 * SECOND_NS;
+    SEND("3", SKEIN_CLUSTER_AT_LEAST_ONCE, .timeout_ns = SECOND_NS);
+    FLUSH(1500 * MS_NS);
     EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
     SEND("4", SKEIN_CLUSTER_AT_LEAST_ONCE);
-    FLUSH(20 * SECOND);
+    FLUSH(20 * SECOND_NS);
     EXPECT(strcmp(b.received, "1!234") == 0 && a.outcome == 0);
     close_receiver();
 
@@ -168,14 +168,14 @@ HOST_SCENARIO(refusals)
     OPEN(&b, 2, .key = &key); /* without a handler */
     for (int durable = 0; durable < 2; durable++) {
         SEND("x", SKEIN_CLUSTER_ORDERED, .durable = durable);
-        FLUSH(3 * SECOND);
+        FLUSH(3 * SECOND_NS);
         EXPECT_IS(a.outcome, durable ? -SKEIN_EUNKNOWN : -SKEIN_EREFUSED);
     }
     close_receiver();
     open_receiver();
-    b.handling_ns = 10 * SECOND;
+    b.handling_ns = 10 * SECOND_NS;
     SEND("x", SKEIN_CLUSTER_ORDERED);
-    sleep_ns(3 * SECOND);
+    sleep_ns(3 * SECOND_NS);
     close_sender();
     EXPECT_IS(a.outcome, -SKEIN_EUNKNOWN);
     close_receiver();
@@ -188,25 +188,25 @@ HOST_SCENARIO(limits)
     open_receiver();
     close_receiver();
     EXPECT_IS(TRY_SEND(fixture_text(4 * quarter - mailbox_msg_cost(0) + 1), 0), -SKEIN_ETOOBIG);
-    SEND(fixture_text(4 * quarter - mailbox_msg_cost(0)), .timeout_ns = SECOND);
+    SEND(fixture_text(4 * quarter - mailbox_msg_cost(0)), .timeout_ns = SECOND_NS);
     EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "s", 1, NULL, NULL, 0), -SKEIN_ETIMEDOUT);
-    FLUSH(1300 * MS);
+    FLUSH(1300 * MS_NS);
 
     /* A dead node takes a quarter. Each message waits for its own time, a minute by default. */
     uint64_t begun_ns = skein_now_ns();
     SEND("x", 0);
-    SEND("y", .timeout_ns = 2 * SECOND);
+    SEND("y", .timeout_ns = 2 * SECOND_NS);
     EXPECT_IS(TRY_SEND("z", 0), -SKEIN_ETIMEDOUT);
     EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "s", 1, NULL, NULL, 0), 0);
     EXPECT_IS(skein_cluster_send(a.cluster, &b.self.id, "z", 1,
                                  &(struct skein_cluster_send_options){.timeout_ns = SKEIN_NEVER},
                                  NULL, SKEIN_NEVER),
               0);
-    EXPECT_IN(skein_now_ns() - begun_ns, 2 * SECOND, 2300 * MS);
+    EXPECT_IN(skein_now_ns() - begun_ns, 2 * SECOND_NS, 2300 * MS_NS);
     EXPECT(a.outcome == -SKEIN_ETIMEDOUT && a.failure_count == 2 && a.received_count == 1);
-    AWAIT(a.failure_count == 3, 60 * SECOND);
-    EXPECT_IN(skein_now_ns() - begun_ns, 60 * SECOND, 60300 * MS);
-    EXPECT_IS(skein_cluster_flush(a.cluster, skein_deadline_in(10 * SECOND)), -SKEIN_ETIMEDOUT);
+    AWAIT(a.failure_count == 3, 60 * SECOND_NS);
+    EXPECT_IN(skein_now_ns() - begun_ns, 60 * SECOND_NS, 60300 * MS_NS);
+    EXPECT_IS(skein_cluster_flush(a.cluster, skein_deadline_in(10 * SECOND_NS)), -SKEIN_ETIMEDOUT);
     close_sender();
     EXPECT_IS(a.outcome, -SKEIN_ECLOSED);
 }
@@ -237,18 +237,18 @@ HOST_SCENARIO(outbox)
     open_receiver();
     SEND("0", SKEIN_CLUSTER_ORDERED, true);
     FLUSH(SOON);
-    AWAIT(list_outbox(path) == 0, 100 * MS);
+    AWAIT(list_outbox(path) == 0, 100 * MS_NS);
     faults->intercept = fail_all;
     EXPECT_IS(TRY_SEND("x", SKEIN_CLUSTER_ORDERED, true), -EIO);
     faults->intercept = NULL;
     FLUSH(0);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     EXPECT(b.received_count == 1 && a.outcome_count == 1);
     close_receiver();
     for (char text[] = "1"; text[0] <= '6'; text[0]++)
         SEND(text, SKEIN_CLUSTER_ORDERED, true,
-             .timeout_ns = text[0] == '2'   ? 5 * SECOND
-                           : text[0] == '4' ? 15 * SECOND
+             .timeout_ns = text[0] == '2'   ? 5 * SECOND_NS
+                           : text[0] == '4' ? 15 * SECOND_NS
                            : text[0] == '5' ? 0
                                             : SKEIN_NEVER);
     close_sender();
@@ -258,28 +258,28 @@ HOST_SCENARIO(outbox)
     snprintf(other, sizeof other, "%s.new", path);
     EXPECT_IS(skein_file_store(other, "x", 1, 0600), 0);
     EXPECT_IS(skein_file_store("/a/outbox/notes", "x", 1, 0600), 0);
-    sleep_ns(10 * SECOND);
+    sleep_ns(10 * SECOND_NS);
     open_sender("/a", 0);
     AWAIT(a.outcome_count == 1, SOON);
-    sleep_ns(4 * SECOND);
+    sleep_ns(4 * SECOND_NS);
     EXPECT(a.outcome_count == 1 && a.outcome == -SKEIN_EUNKNOWN);
-    AWAIT(a.outcome_count == 2, 2 * SECOND);
+    AWAIT(a.outcome_count == 2, 2 * SECOND_NS);
     close_sender();
-    fixture_host()->wall_offset_ns -= (int64_t)(100 * SECOND);
+    fixture_host()->wall_offset_ns -= (int64_t)(100 * SECOND_NS);
     open_sender("/a", 0);
     open_receiver();
     SEND("7", SKEIN_CLUSTER_ORDERED);
-    FLUSH(2 * SECOND);
+    FLUSH(2 * SECOND_NS);
     EXPECT(strcmp(b.received, "13567") == 0);
 
     /* What a restart sends again is recognized. */
-    b.handling_ns = SECOND;
+    b.handling_ns = SECOND_NS;
     SEND("8", SKEIN_CLUSTER_ORDERED, true);
-    sleep_ns(500 * MS);
+    sleep_ns(500 * MS_NS);
     close_sender();
     open_sender("/a", 0);
     peer_join(&a, &b);
-    FLUSH(3 * SECOND);
+    FLUSH(3 * SECOND_NS);
     EXPECT(strcmp(b.received, "135678") == 0 && a.outcome == 0 &&
            b.cluster->post->repeated_count == 1);
     close_receiver();
@@ -318,12 +318,12 @@ HOST_SCENARIO(spent_messages)
         has_unlinked = false;
         faults->intercept = turn ? fail_syncs_after_unlink : fail_unlinks;
         SEND("1", SKEIN_CLUSTER_ORDERED, true);
-        FLUSH(SECOND);
+        FLUSH(SECOND_NS);
         SEND("2", SKEIN_CLUSTER_ORDERED);
-        sleep_ns(2 * SECOND);
+        sleep_ns(2 * SECOND_NS);
         EXPECT_IS(b.received_count, 2 * turn + 1);
         faults->intercept = NULL;
-        FLUSH(SECOND);
+        FLUSH(SECOND_NS);
         EXPECT(list_outbox(path) == 0 &&
                list_is_empty(&channel_find(a.cluster->post, &b.self.id)->spent));
     }
@@ -331,7 +331,7 @@ HOST_SCENARIO(spent_messages)
     /* A node that closes tries once more. */
     faults->intercept = fail_unlinks;
     SEND("3", SKEIN_CLUSTER_ORDERED, true);
-    FLUSH(SECOND);
+    FLUSH(SECOND_NS);
     sleep_ns(SOON);
     faults->intercept = NULL;
     close_sender();

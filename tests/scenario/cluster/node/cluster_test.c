@@ -54,8 +54,8 @@ HOST_SCENARIO(bad_options)
     REFUSED(-SKEIN_EINVALID, "data_dir", .expect_count = 1);
     REFUSED(-SKEIN_EINVALID, "4000", .data_dir = "");
     REFUSED(-SKEIN_EINVALID, "4000", .data_dir = fixture_text(4001));
-    REFUSED(-SKEIN_EINVALID, "probe", .probe_ns = 10 * MS - 1);
-    REFUSED(-SKEIN_EINVALID, "probe", .probe_ns = 60 * SECOND + 1);
+    REFUSED(-SKEIN_EINVALID, "probe", .probe_ns = 10 * MS_NS - 1);
+    REFUSED(-SKEIN_EINVALID, "probe", .probe_ns = 60 * SECOND_NS + 1);
     REFUSED(-SKEIN_EINVALID, "16384", .member_count_max = 16385);
     REFUSED(-SKEIN_EINVALID, "cluster's name: at most 63 ", .cluster_name = fixture_text(64));
     REFUSED(-SKEIN_EINVALID, "node's name", .name = "a\x1f");
@@ -70,10 +70,10 @@ HOST_SCENARIO(bad_options)
     REFUSED(-SKEIN_EINVALID, "incomplete", .ticket = "skein-cluster-");
     REFUSED(-SKEIN_EINVALID, "incomplete", .ticket = "skein");
     REFUSED(-SKEIN_EINVALID, "incomplete", .ticket = fixture_text(200));
-    OPEN(&a, 1, .probe_ns = 60 * SECOND, .name = fixture_text(63), .advertise = "10.0.0.7:9");
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS, .name = fixture_text(63), .advertise = "10.0.0.7:9");
     EXPECT(strlen(a.self.name) == 63 && a.self.addr.ip[15] == 7 && a.self.addr.port == 9);
     skein_cluster_close(a.cluster);
-    OPEN(&a, 9, .probe_ns = 10 * MS, .member_count_max = 16384, .expect_count = 15,
+    OPEN(&a, 9, .probe_ns = 10 * MS_NS, .member_count_max = 16384, .expect_count = 15,
          .data_dir = "/a/b", .tags = fixture_text(255));
     REFUSED(-EADDRINUSE, "10.0.0.1:7309 (TCP and UDP)", .name = "b");
     REFUSED(-SKEIN_EBUSY, "/a/b is in use", .data_dir = "/a/b");
@@ -183,7 +183,7 @@ HOST_SCENARIO(admission)
         EXPECT_IS(skein_datagram_send(udp, &datagram, 1, SKEIN_NEVER), 1);
     }
     skein_close(udp);
-    sleep_ns(10 * MS);
+    sleep_ns(10 * MS_NS);
     EXPECT_IS(logged_count("\"refused a node\" from=10.0.0.1:"), 2);
     expect_metrics((const char *[]){
         "\nskein_cluster_members{state=\"alive\"} 1\n",
@@ -250,13 +250,13 @@ HOST_SCENARIO(formats)
                                              nonce[24] = {0};
     uint8_t plain[sizeof sealed];
     struct peer a;
-    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS);
     digest_hmac_sha256(PEER_SECRET, 16, "skein cluster skein", 19, cluster_key);
     digest_hmac_sha256(cluster_key, 32, "gossip", 6, packet_key);
-    EXPECT(claim_list(&a, cluster_key, 0) < 20 * MS);
-    EXPECT(claim_list(&a, cluster_key, 16384 * GOSSIP_RECORD_BYTES_MAX + 1) < 20 * MS);
-    EXPECT_IN(claim_list(&a, cluster_key, 16384 * GOSSIP_RECORD_BYTES_MAX), 10 * SECOND,
-              11 * SECOND);
+    EXPECT(claim_list(&a, cluster_key, 0) < 20 * MS_NS);
+    EXPECT(claim_list(&a, cluster_key, 16384 * GOSSIP_RECORD_BYTES_MAX + 1) < 20 * MS_NS);
+    EXPECT_IN(claim_list(&a, cluster_key, 16384 * GOSSIP_RECORD_BYTES_MAX), 10 * SECOND_NS,
+              11 * SECOND_NS);
     EXPECT(logged_count("refused") == 0 && a.cluster->counts.exchanges == 0);
 
     /* Each of many pings is answered at once, under a nonce of its own. */
@@ -273,7 +273,7 @@ HOST_SCENARIO(formats)
                                                    NULL, nonce, packet_key);
         EXPECT_IS(skein_datagram_send(udp, &datagram, 1, SKEIN_NEVER), 1);
         iov.iov_len = sizeof sealed;
-        EXPECT_IS(skein_datagram_recv(udp, &datagram, 1, skein_deadline_in(2 * MS)), 1);
+        EXPECT_IS(skein_datagram_recv(udp, &datagram, 1, skein_deadline_in(2 * MS_NS)), 1);
         EXPECT(sealed[0] == 1 && memcmp(nonce, sealed + 1, sizeof nonce) != 0);
         memcpy(nonce, sealed + 1, sizeof nonce);
         EXPECT_IS(crypto_aead_xchacha20poly1305_ietf_decrypt(plain, NULL, NULL, sealed + 25,
@@ -287,7 +287,7 @@ HOST_SCENARIO(formats)
     /* Connections that have ended take no place among the 1,024. */
     for (int i = 0; i < 1100; i++)
         skein_close(skein_socket_connect(&a.self.addr, SKEIN_NEVER));
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     peer_join(&a, &a);
     EXPECT(a.cluster->outgoing_count == 0 && a.cluster->counts.unsent == 0);
     skein_cluster_close(a.cluster);
@@ -299,7 +299,7 @@ HOST_SCENARIO(tickets)
     const struct skein_key key = fixture_key(2);
     struct peer a, b, c;
     OPEN(&a, 1, .listen = "0.0.0.0:7301");
-    EXPECT_IS(skein_cluster_invite(a.cluster, SECOND, ticket), -SKEIN_EINVALID);
+    EXPECT_IS(skein_cluster_invite(a.cluster, SECOND_NS, ticket), -SKEIN_EINVALID);
     /* A wildcard learns its address from its first connection. */
     OPEN(&c, 3, .listen = "0.0.0.0:7303");
     a.self.addr = skein_sim_addr(1, 7301);
@@ -312,24 +312,24 @@ HOST_SCENARIO(tickets)
     skein_cluster_close(c.cluster);
 
     EXPECT_IS(skein_cluster_invite(a.cluster, 0, ticket), -SKEIN_EINVALID);
-    EXPECT_IS(skein_cluster_invite(a.cluster, 10 * SECOND, ticket), 0);
+    EXPECT_IS(skein_cluster_invite(a.cluster, 10 * SECOND_NS, ticket), 0);
     for (int i = 2; i <= 65; i++)
-        EXPECT_IS(skein_cluster_invite(a.cluster, SECOND, next), i <= 64 ? 0 : -SKEIN_EAGAIN);
-    sleep_ns(SECOND);
+        EXPECT_IS(skein_cluster_invite(a.cluster, SECOND_NS, next), i <= 64 ? 0 : -SKEIN_EAGAIN);
+    sleep_ns(SECOND_NS);
     REFUSED(-SKEIN_EIDENTITY, "10.0.0.1:7301: the ticket is used, expired", .ticket = next);
     snprintf(wrapped, sizeof wrapped, "\xef\xbb\xbf%.40s\r\n %s\n", ticket, ticket + 40);
     OPEN(&b, 2, .ticket = wrapped, .key = &key);
-    AWAIT(sees(&a, &b, SKEIN_CLUSTER_ALIVE), 20 * MS);
+    AWAIT(sees(&a, &b, SKEIN_CLUSTER_ALIVE), 20 * MS_NS);
     skein_cluster_close(b.cluster);
 
     /* Only its holder can show it again, and it is the last to give way to new ones. */
     REFUSED(-SKEIN_EIDENTITY, "used", .ticket = ticket);
     for (int i = 2; i <= 64; i++)
-        EXPECT_IS(skein_cluster_invite(a.cluster, SECOND, next), 0);
+        EXPECT_IS(skein_cluster_invite(a.cluster, SECOND_NS, next), 0);
     EXPECT(strcmp(ticket + 80, next + 80) != 0);
     OPEN(&b, 2, .ticket = ticket, .key = &key, .data_dir = "/b");
     skein_cluster_close(b.cluster);
-    EXPECT_IS(skein_cluster_invite(a.cluster, SECOND, next), 0);
+    EXPECT_IS(skein_cluster_invite(a.cluster, SECOND_NS, next), 0);
     REFUSED(-SKEIN_EIDENTITY, "used", .ticket = ticket, .key = &key);
     next[14] = 'B'; /* its version */
     REFUSED(-SKEIN_EINVALID, "incomplete", .ticket = next);
@@ -354,29 +354,30 @@ HOST_SCENARIO(news)
     struct peer a, b;
     for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
         EXPECT(strcmp(skein_cluster_event_name((enum skein_cluster_event_kind)i), names[i]) == 0);
-    OPEN(&a, 1, .probe_ns = 60 * SECOND, .member_count_max = 2);
-    OPEN(&b, 2, .probe_ns = 60 * SECOND, .name = "b é", .zone = "z", .tags = "t", .witness = true);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS, .member_count_max = 2);
+    OPEN(&b, 2, .probe_ns = 60 * SECOND_NS, .name = "b é", .zone = "z", .tags = "t",
+         .witness = true);
     peer_join(&a, &b);
     event = await_event(&a, SKEIN_CLUSTER_ON_JOINED, 0);
     EXPECT(strcmp(event.member.name, "b é") == 0 && strcmp(event.member.zone, "z") == 0);
     EXPECT(event.member.witness && !a.self.witness && strcmp(event.member.tags, "t") == 0);
     EXPECT(skein_cluster_members(a.cluster, members, 1) == 2 && members[1].name[0] == 'u');
     EXPECT(skein_cluster_members(a.cluster, members, 3) == 2 && members[2].name[0] == 'u');
-    sleep_ns(300 * SECOND);
+    sleep_ns(300 * SECOND_NS);
     uint64_t incarnation = gossip_at(b.cluster->gossip, 0)->incarnation;
     EXPECT_IS(skein_cluster_set_tags(b.cluster, fixture_text(256)), -SKEIN_EINVALID);
     EXPECT_IS(skein_cluster_set_tags(b.cluster, "t"), 0);
     EXPECT_IS(gossip_at(b.cluster->gossip, 0)->incarnation, incarnation);
     EXPECT_IS(skein_cluster_set_tags(b.cluster, " gpu , role=worker,,x"), 0);
-    event = await_event(&a, SKEIN_CLUSTER_ON_UPDATED, 2 * MS);
+    event = await_event(&a, SKEIN_CLUSTER_ON_UPDATED, 2 * MS_NS);
     static const char *const tags[] = {"gpu", "role",      "role=worker", "x", "",
                                        "gp",  "role=work", "worker",      "xx"};
     for (size_t i = 0; i < BASE_COUNT_OF(tags); i++)
         EXPECT_IS(skein_cluster_has_tag(&event.member, tags[i]), i < 4);
-    sleep_ns(300 * SECOND);
+    sleep_ns(300 * SECOND_NS);
     EXPECT_IS(skein_cluster_broadcast(b.cluster, fixture_text(513), 513), -SKEIN_ETOOBIG);
     EXPECT_IS(skein_cluster_broadcast(b.cluster, fixture_text(512), 512), 0);
-    event = await_event(&a, SKEIN_CLUSTER_ON_BROADCAST, 2 * MS);
+    event = await_event(&a, SKEIN_CLUSTER_ON_BROADCAST, 2 * MS_NS);
     EXPECT(event.count == 512 && event.data[511] == 'x' && event.member.zone[0] == 'z');
     /* Of a sender that this node does not know, there is only the id. */
     const struct skein_public_key stranger = fixture_key(9).public_key;
@@ -384,7 +385,7 @@ HOST_SCENARIO(news)
     event = await_event(&a, SKEIN_CLUSTER_ON_BROADCAST, 0);
     EXPECT(skein_public_key_equal(&event.member.id, &stranger) && !event.member.zone[0]);
     skein_cluster_close(b.cluster);
-    (void)await_event(&a, SKEIN_CLUSTER_ON_LEFT, 2 * MS);
+    (void)await_event(&a, SKEIN_CLUSTER_ON_LEFT, 2 * MS_NS);
     EXPECT_IS(skein_cluster_event_next(a.cluster, &event, 0), -SKEIN_ETIMEDOUT);
     skein_cluster_close(a.cluster);
 }
@@ -399,16 +400,17 @@ HOST_SCENARIO(divergence)
     OPEN(&peers[1], 2, 0);
     const struct skein_addr addr = skein_sim_addr(1, 7303);
     int listener = skein_socket_listen(&addr, 8);
-    sleep_ns(skein_random() % SECOND);
+    sleep_ns(skein_random() % SECOND_NS);
     discovery_exchange_soon(peers[0].cluster->discovery, &addr);
-    int handle = skein_socket_accept(listener, NULL, skein_deadline_in(5 * MS));
+    int handle = skein_socket_accept(listener, NULL, skein_deadline_in(5 * MS_NS));
     EXPECT(handle >= 0);
     skein_close(handle);
-    EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(5 * SECOND)), -SKEIN_ETIMEDOUT);
+    EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(5 * SECOND_NS)),
+              -SKEIN_ETIMEDOUT);
     skein_close(listener);
     peers[0].cluster->gossip->options.handler.on_diverged(peers[0].cluster,
                                                           gossip_at(peers[1].cluster->gossip, 0));
-    AWAIT(sees(&peers[0], &peers[1], SKEIN_CLUSTER_ALIVE), 20 * MS);
+    AWAIT(sees(&peers[0], &peers[1], SKEIN_CLUSTER_ALIVE), 20 * MS_NS);
     close_all(peers, 2);
 }
 
@@ -437,18 +439,18 @@ HOST_SCENARIO(discovery)
     OPEN(&peers[1], 2, .name = "b");
     OPEN(&peers[2], 3, .cluster_name = "other");
     OPEN(a, 1, .find = find, .arg = &source, .data_dir = "/a");
-    sleep_ns(10 * SECOND);
+    sleep_ns(10 * SECOND_NS);
     EXPECT_IN(source.call_count, 7, 21); /* about once a second while it is alone */
     EXPECT_IS(logged_count("\"discovery has no answer\" name=\"the program's source\""), 1);
     EXPECT(skein_cluster_members(a->cluster, NULL, 0) == 1 &&
            !discovery_has_looked(a->cluster->discovery));
     source.rc = 0;
-    AWAIT(sees(a, &peers[1], SKEIN_CLUSTER_ALIVE), 2 * SECOND);
-    sleep_ns(40 * SECOND);
+    AWAIT(sees(a, &peers[1], SKEIN_CLUSTER_ALIVE), 2 * SECOND_NS);
+    sleep_ns(40 * SECOND_NS);
     EXPECT_IS(logged_count("\"discovery has no answer\" name=\"the program's source\""), 1);
     source.call_count = 0;
     uint64_t writes = sim_disk_stats(fixture_host()->disk)->writes;
-    sleep_ns(60 * SECOND);
+    sleep_ns(60 * SECOND_NS);
     EXPECT_IN(source.call_count, 4, 13);
     EXPECT(a->cluster->counts.exchanges == 1 && discovery_has_looked(a->cluster->discovery));
     EXPECT_IS(sim_disk_stats(fixture_host()->disk)->writes, writes);
@@ -458,14 +460,14 @@ HOST_SCENARIO(discovery)
         1);
     EXPECT_IS(logged_count("info cluster \"cannot join a node\" addr=10.0.0.1:7304"), 1);
     OPEN(&peers[3], 4, .name = "d");
-    AWAIT(sees(&peers[1], &peers[3], SKEIN_CLUSTER_ALIVE), 16 * SECOND);
-    sleep_ns(SECOND);
+    AWAIT(sees(&peers[1], &peers[3], SKEIN_CLUSTER_ALIVE), 16 * SECOND_NS);
+    sleep_ns(SECOND_NS);
 
     /* A restarted node needs no source while any of its peers is there. */
     skein_cluster_close(a->cluster);
     skein_cluster_close(peers[1].cluster);
     OPEN(a, 5, .data_dir = "/a");
-    AWAIT(sees(a, &peers[3], SKEIN_CLUSTER_ALIVE), 20 * MS);
+    AWAIT(sees(a, &peers[3], SKEIN_CLUSTER_ALIVE), 20 * MS_NS);
     peers[1].cluster = NULL;
     close_all(peers, 4);
 }
@@ -476,12 +478,12 @@ expect_list(const char *discover, struct source *source, uint32_t wanted, uint32
     struct peer a;
     uint32_t count;
     OPEN(&a, 1, .discover = discover, .find = source ? find : NULL, .arg = source);
-    AWAIT(discovery_has_looked(a.cluster->discovery), 20 * SECOND);
+    AWAIT(discovery_has_looked(a.cluster->discovery), 20 * SECOND_NS);
     for (int round = 0; round < 2; round++) {
         EXPECT(discovery_listed_count(a.cluster->discovery, &count));
         EXPECT_IS(count, wanted);
         EXPECT_IS(discovery_count_for(a.cluster->discovery, &a.self.id), own_count);
-        sleep_ns(2 * SECOND);
+        sleep_ns(2 * SECOND_NS);
     }
     skein_cluster_close(a.cluster);
 }
@@ -501,7 +503,7 @@ HOST_SCENARIO(lists)
     EXPECT_IS(logged_count("name=\"absent\" why=\"the name servers"), 1); /* as a seed */
     forget_log();
     OPEN(&a, 1, .discover = "seeds:one;dns:absent;dns:one", .expect_count = 1, .data_dir = "/a");
-    sleep_ns(30 * SECOND);
+    sleep_ns(30 * SECOND_NS);
     EXPECT(logged_count("no answer\" name=\"absent\"") == 1 && !a.cluster->self.formed);
     skein_cluster_close(a.cluster);
 }
@@ -544,16 +546,16 @@ open_founder(struct peer *peers, uint32_t i, uint32_t expect_count, struct sourc
 {
     const char dir[] = {'/', (char)('a' + i), '\0'};
     OPEN(&peers[i], i + 1, .expect_count = expect_count, .data_dir = dir, .find = find,
-         .arg = source, .forget_ns = 1000 * SECOND);
+         .arg = source, .forget_ns = 1000 * SECOND_NS);
 }
 
 static void
 expect_waiting(const struct peer *peer, const char *why)
 {
     struct skein_cluster_founders founders;
-    sleep_ns(3 * SECOND);
+    sleep_ns(3 * SECOND_NS);
     forget_log();
-    EXPECT_IS(skein_cluster_founders(peer->cluster, &founders, skein_deadline_in(11 * SECOND)),
+    EXPECT_IS(skein_cluster_founders(peer->cluster, &founders, skein_deadline_in(11 * SECOND_NS)),
               -SKEIN_ETIMEDOUT);
     EXPECT_IN(logged_count(why), 1, 8); /* each node says it every 10 s */
 }
@@ -570,7 +572,7 @@ HOST_SCENARIO(founders)
     open_founder(peers, 2, 2, &source);
     expect_waiting(peers, "different numbers");
     source.listed_count = 6;
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     skein_cluster_close(peers[2].cluster);
     open_founder(peers, 2, 3, &source);
     expect_waiting(peers, "so many listed addresses are silent");
@@ -578,10 +580,11 @@ HOST_SCENARIO(founders)
     expect_waiting(peers, "discovery has not answered");
     source = (struct source){.first = 1, .count = 3, .listed_count = 3};
     forget_log();
-    EXPECT_IS(skein_cluster_founders(peers[0].cluster, &first, skein_deadline_in(10 * SECOND)), 0);
+    EXPECT_IS(skein_cluster_founders(peers[0].cluster, &first, skein_deadline_in(10 * SECOND_NS)),
+              0);
     for (uint32_t i = 1; i < 4; i++) {
         EXPECT_IS(skein_cluster_founders(peers[i].cluster, &other,
-                                         skein_deadline_in(i < 3 ? 50 * MS : 3 * SECOND)),
+                                         skein_deadline_in(i < 3 ? 50 * MS_NS : 3 * SECOND_NS)),
                   0);
         EXPECT(other.id == first.id && other.count == 3);
     }
@@ -595,10 +598,10 @@ HOST_SCENARIO(founders)
     /* A node that has only seen a member of that cluster founds none. */
     source = (struct source){0};
     open_founder(peers, 4, 1, &source);
-    sleep_ns(300 * MS);
+    sleep_ns(300 * MS_NS);
     peer_join(&peers[4], &peers[3]);
     skein_cluster_close(peers[3].cluster);
-    if (skein_cluster_founders(peers[4].cluster, &other, skein_deadline_in(SECOND)) == 0)
+    if (skein_cluster_founders(peers[4].cluster, &other, skein_deadline_in(SECOND_NS)) == 0)
         EXPECT(other.id == first.id);
     else
         expect_waiting(&peers[4], "a cluster exists already");
@@ -610,7 +613,7 @@ HOST_SCENARIO(founders)
     EXPECT_IS(skein_file_remove_tree("/a"), 0);
     open_founder(peers, 0, 1, &source);
     EXPECT_IS(skein_cluster_founders(peers[0].cluster, &other, SKEIN_NEVER), 0);
-    EXPECT_IN(skein_now_ns() - begun_ns, 1500 * MS, 2500 * MS); /* the view must settle */
+    EXPECT_IN(skein_now_ns() - begun_ns, 1500 * MS_NS, 2500 * MS_NS); /* the view must settle */
     skein_cluster_close(peers[0].cluster);
 
     /* In a list of twice the expected length, all must answer, even those that do not vote. */
@@ -621,7 +624,8 @@ HOST_SCENARIO(founders)
     open_founder(peers, 1, 1, &source);
     expect_waiting(peers, "so many listed addresses are silent");
     open_founder(peers, 2, 0, &source);
-    EXPECT_IS(skein_cluster_founders(peers[0].cluster, &other, skein_deadline_in(10 * SECOND)), 0);
+    EXPECT_IS(skein_cluster_founders(peers[0].cluster, &other, skein_deadline_in(10 * SECOND_NS)),
+              0);
     close_all(peers, 3);
 }
 
@@ -638,10 +642,10 @@ HOST_SCENARIO(unstored_votes)
     struct peer a;
     OPEN(&a, 1, .expect_count = 1, .data_dir = "/a");
     sim_disk_faults(fixture_host()->disk)->intercept = fail_renames;
-    EXPECT_IS(skein_cluster_founders(a.cluster, &chosen, skein_deadline_in(10 * SECOND)),
+    EXPECT_IS(skein_cluster_founders(a.cluster, &chosen, skein_deadline_in(10 * SECOND_NS)),
               -SKEIN_ETIMEDOUT);
     EXPECT_IN(logged_count("cannot store the vote"), 2, 10);
     sim_disk_faults(fixture_host()->disk)->intercept = NULL;
-    EXPECT_IS(skein_cluster_founders(a.cluster, &chosen, skein_deadline_in(5 * SECOND)), 0);
+    EXPECT_IS(skein_cluster_founders(a.cluster, &chosen, skein_deadline_in(5 * SECOND_NS)), 0);
     skein_cluster_close(a.cluster);
 }

@@ -39,7 +39,7 @@ HOST_SCENARIO(long_lists)
     EXPECT(sources_find(&sources, dns, 7, &found, &failure) == 0 && found.listed_count == 65);
     uint32_t listed_count;
     OPEN(&a, 1, .discover = "srv:_svc._tcp.test", .dns = dns); /* the program's own resolver */
-    AWAIT(discovery_listed_count(a.cluster->discovery, &listed_count), SECOND);
+    AWAIT(discovery_listed_count(a.cluster->discovery, &listed_count), SECOND_NS);
     EXPECT_IS(listed_count, 3);
     skein_cluster_close(a.cluster);
     skein_dns_close(dns);
@@ -60,13 +60,13 @@ HOST_SCENARIO(long_paths)
 HOST_SCENARIO(queues)
 {
     struct skein_cluster_event event;
-    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS);
     /* An empty packet has the right key, and is only malformed. */
     for (int i = 0; i <= 1024; i++)
         cluster_queue_packet(a.cluster, &a.self.addr, bytes_borrow("", 0));
     EXPECT_IS(a.cluster->counts.unsent, 1);
     cluster_wake(a.cluster);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     EXPECT(gossip_stats(a.cluster->gossip)->malformed_count > 0 &&
            !a.cluster->counts.undecryptable);
 
@@ -95,11 +95,11 @@ HOST_SCENARIO(listed_addresses)
     static const uint32_t listed_counts[] = {3, 3, 1, 3, 0};
     struct peer b;
     uint32_t listed_count = 3, count;
-    OPEN(&b, 2, .advertise = "10.0.0.1:7399", .probe_ns = 60 * SECOND);
-    OPEN(&a, 1, .find = find_node_2, .arg = &listed_count, .probe_ns = 60 * SECOND);
+    OPEN(&b, 2, .advertise = "10.0.0.1:7399", .probe_ns = 60 * SECOND_NS);
+    OPEN(&a, 1, .find = find_node_2, .arg = &listed_count, .probe_ns = 60 * SECOND_NS);
     for (size_t i = 0; i < BASE_COUNT_OF(listed_counts); i++) {
         listed_count = listed_counts[i];
-        sleep_ns(i ? 100 * SECOND : 100 * MS);
+        sleep_ns(i ? 100 * SECOND_NS : 100 * MS_NS);
         EXPECT(discovery_listed_count(a.cluster->discovery, &count) && count == listed_count);
         EXPECT_IS(discovery_count_for(a.cluster->discovery, &b.self.id), listed_count > 1);
     }
@@ -115,7 +115,7 @@ HOST_SCENARIO(own_addresses)
     for (int turn = 0; turn < 4; turn++) {
         const bool is_given = turn % 2, dials = turn < 2;
         OPEN(&a, 1, .listen = "0.0.0.0:7301", .advertise = is_given ? "10.0.0.9:7301" : NULL);
-        OPEN(&b, 2, .probe_ns = 60 * SECOND);
+        OPEN(&b, 2, .probe_ns = 60 * SECOND_NS);
         a.self.addr = addr;
         peer_join(dials ? &a : &b, dials ? &b : &a);
         EXPECT(cluster_same_addr(&a.cluster->self.member.addr, is_given ? &given : &addr));
@@ -130,13 +130,13 @@ HOST_SCENARIO(nonces)
     const struct skein_addr addr = skein_sim_addr(1, 9);
     uint8_t packets[2][64] = {{0}};
     int handle = skein_datagram_open(&(struct skein_endpoint){.addr = addr}, NULL, NULL);
-    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS);
     for (int i = 0; i < 2; i++) {
         struct iovec iov = {packets[i], sizeof packets[i]};
         struct skein_datagram datagram = {.iov = &iov, .iov_count = 1};
         cluster_queue_packet(a.cluster, &addr, bytes_borrow("same", 4));
         cluster_flush_packets(a.cluster);
-        EXPECT_IS(skein_datagram_recv(handle, &datagram, 1, skein_deadline_in(SECOND)), 1);
+        EXPECT_IS(skein_datagram_recv(handle, &datagram, 1, skein_deadline_in(SECOND_NS)), 1);
     }
     EXPECT(memcmp(packets[0], packets[1], sizeof packets[0]) != 0);
     skein_cluster_close(a.cluster);
@@ -198,7 +198,7 @@ has_metric(const char *line)
 
 HOST_SCENARIO(metrics)
 {
-    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS);
     EXPECT(has_metric("\nskein_cluster_members{state=\"alive\"} 1\n"));
     EXPECT(has_metric("\nskein_cluster_refuted_total 0\n"));
     EXPECT(has_metric("\nskein_cluster_queue_bytes 0\n"));
@@ -211,13 +211,13 @@ HOST_SCENARIO(prompt_rumors)
 {
     struct skein_cluster_member found;
     struct peer b, c;
-    OPEN(&a, 1, .probe_ns = 60 * SECOND);
-    OPEN(&b, 2, .probe_ns = 60 * SECOND);
-    OPEN(&c, 3, .probe_ns = 60 * SECOND);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND_NS);
+    OPEN(&b, 2, .probe_ns = 60 * SECOND_NS);
+    OPEN(&c, 3, .probe_ns = 60 * SECOND_NS);
     peer_join(&b, &a);
-    sleep_ns(300 * SECOND);
+    sleep_ns(300 * SECOND_NS);
     peer_join(&c, &a);
-    AWAIT(skein_cluster_find(b.cluster, &c.self.id, &found) == 0, 10 * MS);
+    AWAIT(skein_cluster_find(b.cluster, &c.self.id, &found) == 0, 10 * MS_NS);
     skein_cluster_close(a.cluster);
     skein_cluster_close(b.cluster);
     skein_cluster_close(c.cluster);
@@ -236,7 +236,7 @@ find_too_many(void *arg, struct skein_cluster_found *out_found, uint64_t deadlin
 HOST_SCENARIO(overstated_counts)
 {
     OPEN(&a, 1, .find = find_too_many);
-    sleep_ns(30 * SECOND);
+    sleep_ns(30 * SECOND_NS);
     EXPECT_IS(logged_count("\"cannot join a node\""), SKEIN_CLUSTER_FOUND_MAX);
     skein_cluster_close(a.cluster);
 }

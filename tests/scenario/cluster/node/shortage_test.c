@@ -72,7 +72,7 @@ HOST_SCENARIO(opening_replicas)
                 replicas_stop(1);
             }
         }
-        AWAIT(replicas_write(1, SECOND) > 0, 20 * SECOND);
+        AWAIT(replicas_write(1, SECOND_NS) > 0, 20 * SECOND_NS);
         remove_replicas();
     }
 }
@@ -88,9 +88,9 @@ HOST_SCENARIO(returning_peers)
         refuse_fibers();
         for (int i = 0; i < 200; i++)
             expect_turned_away(7101);
-        sleep_ns(2 * SECOND);
+        sleep_ns(2 * SECOND_NS);
         leave_fibers(PLENTY);
-        AWAIT(replicas_write(2, SECOND) > 0, 20 * SECOND);
+        AWAIT(replicas_write(2, SECOND_NS) > 0, 20 * SECOND_NS);
         remove_replicas();
     }
 }
@@ -99,7 +99,7 @@ static int64_t
 refuse_for_a_second(void *arg)
 {
     refuse_fibers();
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     leave_fibers(PLENTY);
     return 0;
 }
@@ -114,14 +114,14 @@ block_shard_1(void *arg)
 HOST_SCENARIO(remote_calls)
 {
     EXPECT_IS(replicas_open(1, 1, 1, OPTIONS(0)), 0);
-    AWAIT(replicas_write(1, SECOND) == 1, 5 * SECOND);
+    AWAIT(replicas_write(1, SECOND_NS) == 1, 5 * SECOND_NS);
     for (int stops = 0; stops < 2; stops++) {
         struct skein_scope scope;
         uint64_t begun_ns = skein_now_ns();
         skein_scope_init(&scope);
         EXPECT_IS(skein_spawn(&scope, "block", block_shard_1, NULL, SKEIN_STACK_LARGE), 0);
         sleep_ns(SOON);
-        EXPECT_IS(replicas_write(1, SECOND), -SKEIN_EBUSY);
+        EXPECT_IS(replicas_write(1, SECOND_NS), -SKEIN_EBUSY);
         EXPECT(skein_members_transfer(replicas[1], 0, replicas_why) == -SKEIN_EBUSY &&
                strstr(replicas_why, "took no call"));
         EXPECT(skein_now_ns() - begun_ns < 2 * SOON);
@@ -129,7 +129,7 @@ HOST_SCENARIO(remote_calls)
             replicas_stop(1);
         else
             EXPECT(replicas_status(1).leads && replicas_write(1, SOON) == 2);
-        EXPECT_IN(skein_now_ns() - begun_ns, SECOND, 1500 * MS);
+        EXPECT_IN(skein_now_ns() - begun_ns, SECOND_NS, 1500 * MS_NS);
         skein_scope_join(&scope);
     }
 }
@@ -176,9 +176,9 @@ HOST_SCENARIO(clusters)
     for (uint32_t count = 1; count <= 8; count++) {
         leave_fibers(count);
         EXPECT_IS(send_durably(), 0);
-        sleep_ns(SECOND);
+        sleep_ns(SECOND_NS);
         leave_fibers(PLENTY);
-        EXPECT_IS(skein_cluster_flush(a.cluster, skein_deadline_in(10 * SECOND)), 0);
+        EXPECT_IS(skein_cluster_flush(a.cluster, skein_deadline_in(10 * SECOND_NS)), 0);
         EXPECT_IS(b.received_count, count);
         skein_cluster_close(a.cluster);
         EXPECT_IS(open_sender(), 0);
@@ -198,7 +198,7 @@ HOST_SCENARIO(clusters)
     }
     OPEN(&b, 2, .key = &key, .on_message = count_message);
     peer_join(&b, &a);
-    AWAIT(b.received_count == 1, 10 * SECOND);
+    AWAIT(b.received_count == 1, 10 * SECOND_NS);
     skein_cluster_close(a.cluster);
     skein_cluster_close(b.cluster);
 }

@@ -13,7 +13,7 @@ static void
 read_stale(struct skein_partitions *node)
 {
     struct skein_partition_request request = {
-        "\1", "\1", 1, 1, .level = SKEIN_READ_STALE, .stale_ns = 60 * SIM_SECOND};
+        "\1", "\1", 1, 1, .level = SKEIN_READ_STALE, .stale_ns = 60 * SECOND_NS};
     t.result = (int)skein_partitions_request(node, &request, NULL, 0, in_ms(300));
 }
 

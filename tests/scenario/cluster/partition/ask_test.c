@@ -64,7 +64,7 @@ PARTITION_SCENARIO(all_nodes_without_a_leader, {3, .manual = true}, SKEIN_PARTIT
     sleep_ms(3000);
     node_list_add_cluster(&nodes, partitions_of(1)->options.root, own_shard()->map, 0);
     struct ask_replies replies = ask_all(own_shard(), &nodes, ASK_PRESENCE, bytes_borrow("", 1),
-                                         skein_deadline_in(SIM_SECOND));
+                                         skein_deadline_in(SECOND_NS));
     EXPECT(replies.count == 4 && !ask_replies_find(&replies, 5));
     for (uint32_t number = 1; number <= 4; number++) {
         const struct ask_reply *reply = &replies.list[number - 1];
@@ -86,7 +86,7 @@ static int
 hang(void *owner, struct bytes request, struct wire_writer *reply)
 {
     hung_count++;
-    return skein_sleep(skein_deadline_in(20 * SIM_SECOND));
+    return skein_sleep(skein_deadline_in(20 * SECOND_NS));
 }
 
 static void
@@ -113,7 +113,7 @@ ask_hung_and_late(uint32_t hung, uint32_t late)
     node_list_add(&nodes, 2);
     node_list_add(&nodes, 3);
     struct ask_replies replies = ask_all(own_shard(), &nodes, ASK_HISTORY, (struct bytes){0},
-                                         skein_deadline_in(10 * SIM_SECOND));
+                                         skein_deadline_in(10 * SECOND_NS));
     skein_scope_join(&scope);
     EXPECT_IS(ask_replies_find(&replies, hung)->status, -SKEIN_ENOLEADER);
     EXPECT(hung_count == 1);

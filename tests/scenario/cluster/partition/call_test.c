@@ -44,7 +44,7 @@ who_answers(enum skein_read_level level)
     uint32_t sender = 1;
     for (uint32_t number = 2; number <= NODE_COUNT; number++)
         before[number] = sent_by(number);
-    call_padded((struct skein_partition_request){.level = level, .stale_ns = 60 * SIM_SECOND},
+    call_padded((struct skein_partition_request){.level = level, .stale_ns = 60 * SECOND_NS},
                 50000);
     for (uint32_t number = 2; number <= NODE_COUNT; number++) {
         if (sent_by(number) - before[number] < 50000)
@@ -113,7 +113,7 @@ PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANG
     EXPECT(n == -SKEIN_ENOLEADER && ms == 700);
     EXPECT(who_answers(SKEIN_READ_STALE) > ROOT_COUNT);
     struct skein_partition_request stale = {
-        "\1", "\1", 1, 1, .level = SKEIN_READ_STALE, .stale_ns = SIM_MS};
+        "\1", "\1", 1, 1, .level = SKEIN_READ_STALE, .stale_ns = MS_NS};
     EXPECT(skein_partitions_request(t.node, &stale, NULL, 0, in_ms(300)) < 0);
     EXPECT_REFUSED(skein_partitions_move(t.node, t.all[0].id, 4, leader, soon(), t.why), "is down");
     EXPECT(logged_count("cannot connect to a node") > 0);
@@ -135,7 +135,7 @@ expect_no_overtaking(uint32_t origin, uint32_t leader)
 {
     EXPECT_IS(run_on(origin, increment_briefly), 8);
     struct mem_arena *arena = mem_arena_set_current(NULL);
-    sim_host_pause(host_of(leader), 8 * SIM_SECOND);
+    sim_host_pause(host_of(leader), 8 * SECOND_NS);
     mem_arena_set_current(arena);
     EXPECT_IS(run_on(origin, increment_briefly), -SKEIN_EUNKNOWN);
     for (int turn = 0; run_on(origin, increment_briefly) != 8; turn++)
@@ -198,13 +198,13 @@ expect_hops(struct skein_partition_request request, uint64_t hop_count)
     call_padded(request, 0);
     trace_watch_stages(NULL);
     snprintf(t.why, sizeof t.why, "%u ms, of which %u are accounted for, %u on the way",
-             (unsigned)ms_since(begun_ns), (unsigned)(stages.total_ns / SIM_MS),
-             (unsigned)(stages.ns[TRACE_FORWARD] / SIM_MS));
+             (unsigned)ms_since(begun_ns), (unsigned)(stages.total_ns / MS_NS),
+             (unsigned)(stages.ns[TRACE_FORWARD] / MS_NS));
     EXPECT(ms_since(begun_ns) / HOP_MS == hop_count);
     /* The slow log shows where the time went. Two hops are between this node and the replica. */
-    EXPECT(stages.total_ns / SIM_MS / HOP_MS == hop_count);
+    EXPECT(stages.total_ns / MS_NS / HOP_MS == hop_count);
     EXPECT(hop_count == 0 || request.level == SKEIN_READ_FOLLOWER ||
-           stages.ns[TRACE_FORWARD] / SIM_MS / HOP_MS == 2);
+           stages.ns[TRACE_FORWARD] / MS_NS / HOP_MS == 2);
 }
 
 PARTITION_SCENARIO(take_the_shortest_way, {2, 1, .manual = true}, SKEIN_PARTITION_RANGES)
@@ -216,11 +216,11 @@ PARTITION_SCENARIO(take_the_shortest_way, {2, 1, .manual = true}, SKEIN_PARTITIO
     (void)who_answers(SKEIN_READ_FOLLOWER); /* it connects */
     sleep_ms(100);
     EXPECT(who_answers(SKEIN_READ_FOLLOWER) == reader && who_answers(SKEIN_READ_STALE) == reader);
-    net->latency_ns_min = net->latency_ns_max = HOP_MS * SIM_MS;
+    net->latency_ns_min = net->latency_ns_max = HOP_MS * MS_NS;
     expect_hops((struct skein_partition_request){.write = true}, 4);
     expect_hops((struct skein_partition_request){0}, 4);
     expect_hops((struct skein_partition_request){.level = SKEIN_READ_FOLLOWER}, 6);
-    struct skein_partition_request stale = {.level = SKEIN_READ_STALE, .stale_ns = 9 * SIM_SECOND};
+    struct skein_partition_request stale = {.level = SKEIN_READ_STALE, .stale_ns = 9 * SECOND_NS};
     expect_hops(stale, 2);
     EXPECT(who_answers(SKEIN_READ_LINEARIZABLE) == leader);
 
@@ -379,7 +379,7 @@ PARTITION_SCENARIO(time_long_reads, {2, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     struct sim_net_options *net = sim_net_options(t.sim->world.net);
     slow_down(move_away(ROOT_COUNT + 2), 1);
-    net->latency_ns_min = net->latency_ns_max = HOP_MS * SIM_MS;
+    net->latency_ns_min = net->latency_ns_max = HOP_MS * MS_NS;
     expect_hops((struct skein_partition_request){0}, 4);
 }
 
@@ -488,7 +488,7 @@ static int
 note_deadline(void *owner, uint32_t id, struct replica *replica, struct bytes request,
               struct wire_writer *reply, uint64_t deadline_ns)
 {
-    served_ms = (deadline_ns - skein_now_ns()) / SIM_MS;
+    served_ms = (deadline_ns - skein_now_ns()) / MS_NS;
     return 0;
 }
 

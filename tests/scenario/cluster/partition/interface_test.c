@@ -129,7 +129,7 @@ PARTITION_SCENARIO(open_with_mistakes, {0})
     EXPECT(ms_since(begun_ns) >= 500 && ms_since(begun_ns) < 520);
     char why[256];
     EXPECT(!partition_is_ready(partition_api_shard(guest), why) && strstr(why, "waits for the"));
-    struct transfer_fetch fetch = {partition_api_shard(guest), .timeout_ns = SIM_MS, .why = t.why};
+    struct transfer_fetch fetch = {partition_api_shard(guest), .timeout_ns = MS_NS, .why = t.why};
     uint32_t slot;
     EXPECT_ERROR(transfer_fetch_snapshot(&fetch, 1, 0), -SKEIN_ENOLEADER, "no partition map yet");
     EXPECT_ERROR(transfer_fetch_one(&fetch, 1, 0, &slot), -SKEIN_ENOLEADER, "no partition map yet");
@@ -218,7 +218,7 @@ PARTITION_SCENARIO(use_commands, {.partition_count = 2}, SKEIN_PARTITION_RING)
     (void)settle(ROOT_COUNT);
     await_leaders();
     for (unsigned level = 0; level <= SKEIN_READ_STALE + 1; level++) {
-        struct skein_partition_request read = {.level = level, .stale_ns = SIM_SECOND};
+        struct skein_partition_request read = {.level = level, .stale_ns = SECOND_NS};
         ssize_t n = request(read, &value);
         EXPECT(level > SKEIN_READ_STALE    ? n == -SKEIN_EINVALID
                : level == SKEIN_READ_LEASE ? n == -SKEIN_EREFUSED

@@ -135,7 +135,7 @@ PARTITION_SCENARIO(find_a_way, {3, .manual = true}, SKEIN_PARTITION_RANGES)
     /* Attempts get longer until a slow network fits. */
     struct sim_net_options *net = sim_net_options(t.sim->world.net);
     struct partition_call probe = {PARTITION_GENERATION, id, leader, {.kind = REPLICA_READ}};
-    net->latency_ns_min = net->latency_ns_max = 140 * SIM_MS;
+    net->latency_ns_min = net->latency_ns_max = 140 * MS_NS;
     EXPECT(call_one(shard, &probe, soon()) == 0);
     bytes_unref(&probe.call.reply);
 }

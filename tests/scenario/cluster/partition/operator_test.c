@@ -25,9 +25,9 @@ grow_and_shrink(void)
         drain(number);
     uint64_t shrink_ns = settle(NODE_COUNT);
     EXPECT(holds(1) + holds(2) + holds(3) == t.status.partition_count * t.policy.replica_count);
-    EXPECT(grow_ns < 10 * SIM_SECOND && shrink_ns < 10 * SIM_SECOND);
-    snprintf(t.why, sizeof t.why, "a write took %u ms", (unsigned)(t.write_ns_max / SIM_MS));
-    EXPECT(t.write_ns_max < 250 * SIM_MS);
+    EXPECT(grow_ns < 10 * SECOND_NS && shrink_ns < 10 * SECOND_NS);
+    snprintf(t.why, sizeof t.why, "a write took %u ms", (unsigned)(t.write_ns_max / MS_NS));
+    EXPECT(t.write_ns_max < 250 * MS_NS);
     await_verdicts();
     EXPECT(count_replicas(REPLICA_REPORT_QUARANTINED) == 0);
     EXPECT(count_replicas(REPLICA_REPORT_CURRENT) ==
@@ -208,13 +208,13 @@ lose_three_nodes(void)
     EXPECT(count_replicas(REPLICA_REPORT_QUARANTINED) >= recovered);
 }
 
-PARTITION_SCENARIO(replace_a_dead_node, {.replica_count = 3, .down_ns = 6 * SIM_SECOND})
+PARTITION_SCENARIO(replace_a_dead_node, {.replica_count = 3, .down_ns = 6 * SECOND_NS})
 {
     (void)settle(ROOT_COUNT);
     set_running(4, true);
     (void)settle(4);
     set_running(4, false);
-    sleep_ms(t.policy.down_ns / SIM_MS - 1500);
+    sleep_ms(t.policy.down_ns / MS_NS - 1500);
     EXPECT(holds(4) > 0);
     for (uint64_t begun_ns = skein_now_ns(); holds(4) > 0; sleep_ms(100))
         EXPECT(ms_since(begun_ns) < 8000);
@@ -254,7 +254,7 @@ PARTITION_SCENARIO(repeat_orders, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     struct sim_net_options *net = sim_net_options(t.sim->world.net);
     struct skein_scope scope;
     uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0];
-    net->latency_ns_min = net->latency_ns_max = 3 * SIM_MS;
+    net->latency_ns_min = net->latency_ns_max = 3 * MS_NS;
     for (int turn = 0; turn < 3; turn++) {
         uint32_t generation = owner_of(0)->generation;
         sleep_ms(500);

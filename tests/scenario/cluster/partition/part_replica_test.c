@@ -52,7 +52,7 @@ PARTITION_SCENARIO(follow_limits, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     EXPECT(skein_partitions_move(t.node, id, holder, 9 - holder, soon(), t.why) == 0);
     for (uint64_t rate = 5 * MIB; rate <= 20 * MIB; rate *= 4) {
         set_move_rate(rate);
-        uint64_t replayed = replica->raft->pace_tick_bytes * (SIM_SECOND / host->options.tick_ns);
+        uint64_t replayed = replica->raft->pace_tick_bytes * (SECOND_NS / host->options.tick_ns);
         EXPECT(host->snapshot_throttle.bytes_per_second == rate);
         EXPECT(replayed / MIB == (rate < 10 * MIB ? rate : 10 * MIB) / MIB);
     }

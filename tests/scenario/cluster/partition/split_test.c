@@ -80,8 +80,7 @@ PARTITION_SCENARIO(crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING)
     for (uint64_t delay_ms = 2; delay_ms < 130; delay_ms += 12) {
         struct partition_split split = begin_split();
         uint32_t victim = split.child.holders[split.child.holders[0].node == 1].node;
-        uint64_t delay_ns =
-            prng_range(&scenario.random, delay_ms * SIM_MS, (delay_ms + 12) * SIM_MS);
+        uint64_t delay_ns = prng_range(&scenario.random, delay_ms * MS_NS, (delay_ms + 12) * MS_NS);
         crash_in(victim, delay_ns, prng_chance(&scenario.random, 1, 2));
         await_rest();
         increment_in_session(session, &sequence);
@@ -148,7 +147,7 @@ PARTITION_SCENARIO(back_off, {0})
     EXPECT(logged_count("state=copying why=\"cannot copy the parent (EIO)") == 5);
     increment_all();
     break_disks(NULL);
-    EXPECT(settle(ROOT_COUNT) < 2 * SIM_SECOND && t.status.partition_count == 2);
+    EXPECT(settle(ROOT_COUNT) < 2 * SECOND_NS && t.status.partition_count == 2);
     for (uint32_t number = 1; number <= ROOT_COUNT; number++)
         EXPECT(expect_tidy(number) == 0);
 }
@@ -499,7 +498,7 @@ PARTITION_SCENARIO(wait_for_a_lock, {0})
     EXPECT(t.all[0].splitting && read_counter(2) == t.counts[2]);
     expect_no_writes_to_the_child();
     EXPECT(send_request(TXN_ABORT, 2, 0) == TXN_HELD);
-    EXPECT(settle(ROOT_COUNT) < SIM_SECOND && t.status.partition_count == 2);
+    EXPECT(settle(ROOT_COUNT) < SECOND_NS && t.status.partition_count == 2);
     EXPECT(send_request(TXN_LOCK, 3, generation) == TXN_MOVED);
 }
 

@@ -131,7 +131,7 @@ begin(struct trial trial, bool has_spares)
 {
     now = trial;
     source_ops.prepare = has_spares ? NULL : prepare_source;
-    fetch = (struct transfer_fetch){partition_api_shard(t.node), SERVICE,      TIMEOUT_MS * SIM_MS,
+    fetch = (struct transfer_fetch){partition_api_shard(t.node), SERVICE,      TIMEOUT_MS * MS_NS,
                                     .has_spares = has_spares,    .tick = tick, .why = t.why};
     snprintf(t.why, sizeof t.why, "an earlier reason");
     EXPECT(transfer_fetch_open(&fetch) == 0 && t.why[0] == '\0');
@@ -282,7 +282,7 @@ PARTITION_SCENARIO(fail_sources, {.partition_count = 2})
 
     /* A capture that keeps failing is tried for three timeouts. */
     begin((struct trial){10, .capture_status = -ENOMEM}, true);
-    fetch.timeout_ns = 300 * SIM_MS;
+    fetch.timeout_ns = 300 * MS_NS;
     begun_ns = skein_now_ns();
     EXPECT_ERROR(fetch_snapshot(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (ENOMEM)");
     EXPECT(ms_since(begun_ns) / 300 == 3 && now.tick_count > 2);
@@ -294,7 +294,7 @@ PARTITION_SCENARIO(fail_sources, {.partition_count = 2})
     EXPECT(now.capture_count > 2 * 32);
     end();
     begin((struct trial){10, .capture_status = -ENOMEM, .spares_first_half = true}, true);
-    fetch.timeout_ns = 100 * SIM_MS;
+    fetch.timeout_ns = 100 * MS_NS;
     EXPECT_ERROR(fetch_snapshot(), -SKEIN_ENOLEADER, "(slots 8192-16383) is unavailable");
 
     /* So is a partition whose replicas have another generation than the map shows. */
@@ -338,7 +338,7 @@ PARTITION_SCENARIO(fail_the_fetch, {.partition_count = 2})
         struct partition *last = &fetch.shard->map->partitions[fetch.shard->map->count - 1];
         begin((struct trial){10}, true);
         last->pruning = fetch.awaits_pruning = true;
-        fetch.timeout_ns = 100 * SIM_MS;
+        fetch.timeout_ns = 100 * MS_NS;
         EXPECT_ERROR(has_snapshot ? fetch_snapshot() : fetch_half(HALF), -SKEIN_EMOVED,
                      "is still dropping the keys of a split");
         EXPECT(now.capture_count == 0);

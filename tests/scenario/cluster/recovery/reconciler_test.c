@@ -35,7 +35,7 @@ open_reconciler(uint32_t voter_count)
         .cluster = {.secret = PEER_SECRET,
                     .key = &key,
                     .listen = "10.0.0.1:7301",
-                    .probe_ns = 60 * SECOND,
+                    .probe_ns = 60 * SECOND_NS,
                     .expect_count = extra.cluster.expect_count,
                     .discover = extra.cluster.discover},
         .kept_node = extra.kept_node,
@@ -62,7 +62,7 @@ meet(uint32_t number, const char *tags)
     const struct skein_addr addr = skein_sim_addr(1, 7301);
     struct peer *peer = &peers[number];
     if (!peer->cluster)
-        OPEN(peer, number, .key = &key, .probe_ns = 60 * SECOND);
+        OPEN(peer, number, .key = &key, .probe_ns = 60 * SECOND_NS);
     peer->cluster->on_topic = on_topic;
     peer->cluster->topic_arg = peer;
     EXPECT_IS(skein_cluster_set_tags(peer->cluster, tags), 0);
@@ -215,7 +215,8 @@ HOST_SCENARIO(late_founders)
     extra.cluster.discover = "seeds:10.0.0.1:7301";
     EXPECT_IS(open_reconciler(0), 0);
     EXPECT_IS(
-        skein_cluster_founders(reconciler->cluster, &founders, skein_deadline_in(10 * SECOND)), 0);
+        skein_cluster_founders(reconciler->cluster, &founders, skein_deadline_in(10 * SECOND_NS)),
+        0);
     meet(2, "raft=member,port=7102");
     EXPECT_IS(reconciler_take_assignment(reconciler, &assignment, why), -SKEIN_EAGAIN);
     meet(2, "raft=standby,port=7102");
@@ -277,13 +278,13 @@ HOST_SCENARIO(first_nodes)
     reconciler->first = (struct first_node){.node = 5, .opened_ns = skein_now_ns()};
     founding_assume(reconciler->cluster);
     meet(2, tags_of("seated", younger));
-    sleep_ns(FORMATION_SETTLE_NS - 100 * MS);
+    sleep_ns(FORMATION_SETTLE_NS - 100 * MS_NS);
     EXPECT(!meeting_first_assignment(reconciler, &assignment));
-    sleep_ns(100 * MS);
+    sleep_ns(100 * MS_NS);
     EXPECT(meeting_first_assignment(reconciler, &assignment) &&
            assignment.kind == ASSIGNMENT_FOUNDER && assignment.node == 5);
     meet(2, tags_of("member", younger));
-    for (int second = 0; second < 15; second++, sleep_ns(SECOND))
+    for (int second = 0; second < 15; second++, sleep_ns(SECOND_NS))
         EXPECT(!meeting_first_assignment(reconciler, &assignment));
     EXPECT_IS(logged_count(GIVES_WAY "\" addr=10.0.0.1:7302"), 2);
     meet(2, tags_of("seated", older));
@@ -312,7 +313,7 @@ lead_members(uint32_t member_count, uint32_t voter_count)
     detector = (struct detector){0};
     reconciler->detector = &detector;
     reconciler->replica = api_replica(replicas[1]);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
 }
 
 static void
@@ -324,7 +325,7 @@ lead(uint32_t voter_count)
 static void
 take_turns(uint64_t ns)
 {
-    for (uint64_t end_ns = skein_deadline_in(ns); skein_now_ns() < end_ns; sleep_ns(250 * MS))
+    for (uint64_t end_ns = skein_deadline_in(ns); skein_now_ns() < end_ns; sleep_ns(250 * MS_NS))
         lead_turn(reconciler, reconciler->replica);
 }
 
@@ -338,7 +339,7 @@ HOST_SCENARIO(claims)
     meet(2, tags_of("member", other));
     meet(3, tags_of("member", reconciler->cluster_id));
     meet(4, "raft=standby");
-    for (int i = 0; i < 20; i++, sleep_ns(110 * MS))
+    for (int i = 0; i < 20; i++, sleep_ns(110 * MS_NS))
         meeting_turn(reconciler);
     EXPECT(claim_counts[2] == 4 && claim_counts[3] + claim_counts[4] == 0);
     stop();
@@ -357,7 +358,7 @@ HOST_SCENARIO(numbers)
         lead(2);
         meet(2, rows[i].spare);
         meet(3, rows[i].other);
-        take_turns(SECOND);
+        take_turns(SECOND_NS);
         EXPECT(offers[2].kind == ASSIGNMENT_INVITED && offers[2].roster.count == 2 &&
                !offers[3].kind);
         EXPECT_IS(offers[2].node, rows[i].node);
@@ -371,10 +372,10 @@ HOST_SCENARIO(stuck_spares)
 {
     lead(2);
     meet(2, "raft=standby,port=7101"); /* the leader's own address */
-    take_turns(2 * SECOND);
+    take_turns(2 * SECOND_NS);
     EXPECT_IS(logged_count("\"recovery waits\" for=\"adding a voter\" why="), 1);
     meet(2, "raft=joining,port=7102,node=7");
-    take_turns(SECOND);
+    take_turns(SECOND_NS);
     /* It has a node assignment, which may be older than this leader. */
     EXPECT(logged_count("\"adding a voter\" node=7") == 1 && offers[2].node == 7);
 
@@ -383,9 +384,9 @@ HOST_SCENARIO(stuck_spares)
     suspect(2);
     lead_turn(reconciler, reconciler->replica);
     leave(3);
-    take_turns(170 * SECOND);
+    take_turns(170 * SECOND_NS);
     EXPECT_IS(logged_count("\"adding a voter\" node="), 1);
-    take_turns(20 * SECOND);
+    take_turns(20 * SECOND_NS);
     EXPECT_IS(offers[2].node, 8);
     stop();
 }
@@ -395,7 +396,7 @@ HOST_SCENARIO(lost_assignments)
 {
     lead_members(2, 3);
     meet(2, "raft=standby,port=7102");
-    take_turns(SECOND);
+    take_turns(SECOND_NS);
     EXPECT(offers[2].kind == ASSIGNMENT_INVITED && offers[2].node == 2);
     EXPECT_IS(logged_count("adding a voter"), 0);
     stop();
@@ -407,10 +408,10 @@ HOST_SCENARIO(inherited_addresses)
     lead_members(3, 3);
     replicas_stop(3);
     meet(4, "raft=standby,port=7104");
-    take_turns(DETECTOR_SILENT_NS + 2 * SECOND);
+    take_turns(DETECTOR_SILENT_NS + 2 * SECOND_NS);
     EXPECT_IS(logged_count("replacing"), 0);
     meet(4, "raft=standby,port=7103");
-    take_turns(SECOND);
+    take_turns(SECOND_NS);
     EXPECT_IS(logged_count("\"replacing a dead voter\" node=3 by=4"), 1);
     stop();
 }
@@ -432,17 +433,17 @@ HOST_SCENARIO(running)
     EXPECT_IS(
         skein_spawn(&scope, "reconciler", run_reconciler, reconciler->replica, SKEIN_STACK_LARGE),
         0);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     replica_status(api_replica(replicas[2]), &status);
     EXPECT(names_cluster(status.cluster_id) && status.leader_client.port == 6379);
     EXPECT_IS(logged_count("recording new addresses"), 0);
     /* Each advertisement costs status messages, so an unchanged address is not set again. */
     replica_advertise(reconciler->replica, &(struct skein_addr){.ip = {[15] = 1}, .port = 1});
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     replica_status(api_replica(replicas[2]), &status);
     EXPECT_IS(status.leader_client.port, 1);
     meet(3, "raft=member,port=7109,node=3");
-    AWAIT(logged_count("\"recording new addresses\" node=3") > 0, SECOND);
+    AWAIT(logged_count("\"recording new addresses\" node=3") > 0, SECOND_NS);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     stop();
@@ -454,7 +455,7 @@ change_member(enum replica_change_kind kind, uint32_t node)
     const struct replica_change change = {.kind = kind, .peers = {{.node = node}}, .peer_count = 1};
     uint64_t id;
     EXPECT_IS(replica_change_begin(reconciler->replica, &change, &id, why), 0);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
 }
 
 /* A new number is above those of the members that do not gossip, too. */
@@ -463,7 +464,7 @@ HOST_SCENARIO(unused_numbers)
     lead_members(3, 3);
     change_member(REPLICA_REMOVE, 2);
     meet(5, "raft=standby,port=7105");
-    take_turns(SECOND);
+    take_turns(SECOND_NS);
     EXPECT_IS(offers[5].node, 4);
     stop();
 }
@@ -472,12 +473,12 @@ HOST_SCENARIO(unused_numbers)
 HOST_SCENARIO(two_dead_voters)
 {
     lead_members(5, 5);
-    detector.replace_after_ns = DETECTOR_SILENT_NS + SECOND;
+    detector.replace_after_ns = DETECTOR_SILENT_NS + SECOND_NS;
     replicas_stop(4);
     replicas_stop(5);
-    take_turns(detector.replace_after_ns + 2 * SECOND);
+    take_turns(detector.replace_after_ns + 2 * SECOND_NS);
     meet(6, "raft=standby,port=7105");
-    take_turns(SECOND);
+    take_turns(SECOND_NS);
     EXPECT_IS(logged_count("\"replacing a dead voter\" node=5 by=6"), 1);
     stop();
 }
@@ -488,12 +489,12 @@ HOST_SCENARIO(moving_learners)
     lead_members(4, 3);
     change_member(REPLICA_DEMOTE, 4);
     replicas_stop(3);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     meet(4, "raft=member,port=7103,node=4");
-    take_turns(500 * MS);
+    take_turns(500 * MS_NS);
     EXPECT_IS(logged_count("recording new addresses"), 0);
     meet(4, "raft=member,port=7109,node=4");
-    take_turns(250 * MS);
+    take_turns(250 * MS_NS);
     EXPECT_IS(logged_count("\"recording new addresses\" node=4"), 1);
     stop();
 }
@@ -510,7 +511,7 @@ HOST_SCENARIO(later_leaders)
              skein_public_key_format(&leader.public_key, key));
     EXPECT_IS(replicas_open(3, 1, 0, OPTIONS(.key = &leader, .peers = peer)), 0);
     EXPECT_IS(replicas_open(1, 2, 0, OPTIONS(.key = &own, .join = true)), 0);
-    AWAIT(replicas_write(3, SECOND) > 0, 10 * SECOND);
+    AWAIT(replicas_write(3, SECOND_NS) > 0, 10 * SECOND_NS);
     snprintf(peer, sizeof peer, "1=%s@10.0.0.1:7101",
              skein_public_key_format(&own.public_key, key));
     EXPECT_IS(skein_members_change(replicas[3], SKEIN_MEMBERS_ADD, peer, false, &id, why), 0);
@@ -520,11 +521,11 @@ HOST_SCENARIO(later_leaders)
     EXPECT_IS(skein_spawn(&scope, "reconciler", run_reconciler, api_replica(replicas[1]),
                           SKEIN_STACK_LARGE),
               0);
-    sleep_ns(3 * SECOND);
+    sleep_ns(3 * SECOND_NS);
     EXPECT(strcmp(replicas_status(1).phase, "forming") == 0);
     reconciler->offer =
         (struct assignment){ASSIGNMENT_INVITED, 1, *replica_known_nodes(api_replica(replicas[3]))};
-    AWAIT(strcmp(replicas_status(1).phase, "running") == 0, 5 * SECOND);
+    AWAIT(strcmp(replicas_status(1).phase, "running") == 0, 5 * SECOND_NS);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     stop();

@@ -182,7 +182,7 @@ REPLICA_SCENARIO(failure_during_a_move, 1)
 REPLICA_SCENARIO(growth_during_a_pass, 1)
 {
     log_begin(LOG_SEGMENT_BYTES);
-    log_fixture.options.scrub_period_ns = 10 * SIM_SECOND;
+    log_fixture.options.scrub_period_ns = 10 * SECOND_NS;
     log_open();
     log_append(0, 20);
     sleep_ms(20000);

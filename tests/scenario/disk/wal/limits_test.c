@@ -369,7 +369,7 @@ REPLICA_SCENARIO(scrubbing_after_a_restart, 1)
     log_open();
     log_append(0, 50);
     log_close();
-    log_fixture.options.scrub_period_ns = SIM_SECOND;
+    log_fixture.options.scrub_period_ns = SECOND_NS;
     log_open();
     test_flip(log_path(1), 31 * WAL_BLOCK_BYTES + 100);
     test_flip(log_path(2), 21 * WAL_BLOCK_BYTES + 100);

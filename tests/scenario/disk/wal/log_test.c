@@ -127,7 +127,7 @@ REPLICA_SCENARIO(random_writes, 1)
 {
     log_begin(0);
     for (uint32_t life = 0; life < 8; life++) {
-        log_fixture.options.scrub_period_ns = life % 2 * 20 * SIM_MS;
+        log_fixture.options.scrub_period_ns = life % 2 * 20 * MS_NS;
         log_open();
         if (log_known_count() > 0 && log_stats().segment_count < 4)
             expect_mark(LOG_GROUP_COUNT);
@@ -155,7 +155,7 @@ REPLICA_SCENARIO(scrubbing, 1)
     static const uint8_t zeros[WAL_BLOCK_BYTES];
     for (size_t kind = 0; kind < BASE_COUNT_OF(reasons); kind++) {
         log_begin(100);
-        log_fixture.options.scrub_period_ns = SIM_SECOND;
+        log_fixture.options.scrub_period_ns = SECOND_NS;
         log_open();
         log_append(0, 20);
         log_append(1, 20);
@@ -405,7 +405,7 @@ REPLICA_SCENARIO(wrong_directories, 1)
 REPLICA_SCENARIO(shared_scrubbing, 1)
 {
     const struct wal_shared_options options = {"/test", 0, 2, LOG_SEGMENT_BYTES,
-                                               .scrub_period_ns = SIM_SECOND};
+                                               .scrub_period_ns = SECOND_NS};
     struct wal_recovery recovery;
     struct wal_shared *shared;
     uint32_t group;

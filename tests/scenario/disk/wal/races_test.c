@@ -15,7 +15,7 @@ REPLICA_SCENARIO(few_fibers, 1)
 {
     log_begin(100);
     log_fixture.options.dir = "/log.0"; /* a shared log has one more fiber */
-    log_fixture.options.scrub_period_ns = SIM_SECOND;
+    log_fixture.options.scrub_period_ns = SECOND_NS;
     for (uint32_t count = 0; count < 5; count++) {
         fixture_limit_fibers(count);
         int rc = log_try_open();

@@ -6,7 +6,7 @@
 #include "skein/socket.h"
 #include "tests/scenario/fixture/host.h"
 
-#define ROUND_TRIP_NS (100 * MS)
+#define ROUND_TRIP_NS (100 * MS_NS)
 #define BODY_BYTES ((size_t)12 << 20)
 #define PIECE_BYTES ((size_t)64 << 10)
 
@@ -70,7 +70,7 @@ read_body(struct skein_http_exchange *x, size_t pause_at)
     ssize_t n;
     while ((n = skein_http_read(x, piece, PIECE_BYTES, SKEIN_NEVER)) > 0) {
         if (count < pause_at && count + (size_t)n >= pause_at)
-            sleep_ns(2 * SECOND);
+            sleep_ns(2 * SECOND_NS);
         count += (size_t)n;
     }
     EXPECT(n == 0 && count == BODY_BYTES);

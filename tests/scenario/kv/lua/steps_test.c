@@ -8,12 +8,12 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "kv/lua/vm_internal.h"
 #include "tests/scenario/fixture/store.h"
 #include "skein/log.h"
 
 #define LOOP_COUNT 20
-#define SECOND_NS UINT64_C(1000000000)
 #define TOO_DEEP "-ERR reached lua stack limit\r\n"
 #define STOPPED "-ERR the script was stopped and has written nothing: "
 

@@ -6,11 +6,11 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "kv/lua/vm.h"
 #include "kv/machine/long_work.h"
 #include "tests/scenario/fixture/store.h"
 
-#define MS_NS UINT64_C(1000000)
 #define LATE "-ERR the script was stopped and has written nothing: it ran for too long\r\n"
 
 static uint64_t clock_ns, step_ns, timeout_ns;

@@ -102,7 +102,7 @@ open_shards(void)
 {
     const struct kv_node_options options = {.replica.node = 1,
                                             .server.limits = limits,
-                                            .command_timeout_ns = SIM_SECOND,
+                                            .command_timeout_ns = SECOND_NS,
                                             .resources.process_bytes_max = 512 * MIB};
     (void)settle(ROOT_COUNT);
     s.driver = replica_driver_open();

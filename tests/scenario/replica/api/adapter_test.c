@@ -185,7 +185,7 @@ REPLICA_SCENARIO(spans_of_a_write, 1)
         EXPECT(part->start_wall_ns == at_ns);
         at_ns = part->end_wall_ns;
     }
-    EXPECT(at_ns == write->end_wall_ns && at_ns - write->start_wall_ns >= 10 * SIM_MS);
+    EXPECT(at_ns == write->end_wall_ns && at_ns - write->start_wall_ns >= 10 * MS_NS);
     drop_spans();
 
     /* An attempt that the leader has refused ends as failed. */

@@ -82,9 +82,9 @@ HOST_SCENARIO(bad_options)
            strstr(why, "six callbacks"));
 
     /* The last value within each limit. */
-    OPEN(2, 15, .cluster_name = fixture_text(64), .tick_ns = 60 * SECOND, .election_ticks = 1000,
+    OPEN(2, 15, .cluster_name = fixture_text(64), .tick_ns = 60 * SECOND_NS, .election_ticks = 1000,
          .command_bytes_max = 63 << 20);
-    OPEN(3, 3, .tick_ns = MS, .election_ticks = 2, .peer_listen = "10.0.0.1:7200",
+    OPEN(3, 3, .tick_ns = MS_NS, .election_ticks = 2, .peer_listen = "10.0.0.1:7200",
          .group_count = 3);
     OPEN(4, 4, .peers = "1=127.0.0.1:1,4=127.0.0.1:7104", .key = &key);
     EXPECT(strcmp(replicas_status(2).phase, "forming") == 0 && skein_replica_group(replicas[3], 2));
@@ -92,7 +92,7 @@ HOST_SCENARIO(bad_options)
            skein_replica_group(replicas[3], 1) != skein_replica_group(replicas[3], 2));
     EXPECT_IS(skein_socket_listen(&(struct skein_addr[]){skein_sim_addr(1, 7200)}[0], 1),
               -EADDRINUSE);
-    EXPECT_IS(replicas_write(2, SECOND), -SKEIN_ENOLEADER);
+    EXPECT_IS(replicas_write(2, SECOND_NS), -SKEIN_ENOLEADER);
     EXPECT(skein_members_transfer(replicas[2], 1, why) == -SKEIN_ENOTLEADER &&
            strstr(why, "no leader is known"));
     replicas_stop_all();
@@ -101,7 +101,7 @@ HOST_SCENARIO(bad_options)
 static void
 write_in_vain(void *result)
 {
-    *(int64_t *)result = replicas_write(1, 20 * SECOND);
+    *(int64_t *)result = replicas_write(1, 20 * SECOND_NS);
 }
 
 /* A call from another shard ends when it is cancelled, or when its replica stops. */
@@ -123,7 +123,7 @@ HOST_SCENARIO(remote_calls)
             skein_scope_cancel(&scope);
         skein_scope_join(&scope);
         EXPECT_IS(result, stops ? -SKEIN_ECLOSED : -SKEIN_ECANCELED);
-        EXPECT(skein_now_ns() - begun_ns < 2 * SECOND);
+        EXPECT(skein_now_ns() - begun_ns < 2 * SECOND_NS);
     }
 }
 
@@ -145,7 +145,7 @@ HOST_SCENARIO(calls_during_stop)
     EXPECT_IS(replicas_open(1, 3, 1, OPTIONS(0)), 0);
     uint64_t begun_ns = skein_now_ns();
     skein_deadline_push(&deadline, begun_ns + SOON);
-    EXPECT_IS(replicas_write(1, 20 * SECOND), -SKEIN_EUNKNOWN);
+    EXPECT_IS(replicas_write(1, 20 * SECOND_NS), -SKEIN_EUNKNOWN);
     skein_deadline_pop(&deadline);
     EXPECT_IN(skein_now_ns() - begun_ns, SOON, 2 * SOON);
     skein_scope_init(&scope);
@@ -200,8 +200,8 @@ ask(uint32_t node, enum skein_members_kind kind, const char *nodes, bool force)
 #define DENIED(kind, nodes, code, words) \
     EXPECT(ask(1, SKEIN_MEMBERS_##kind, nodes, false) == (code) && strstr(why, words))
 #define BEGIN(kind, nodes) EXPECT_IS(ask(1, SKEIN_MEMBERS_##kind, nodes, false), 0)
-#define CHANGE(kind, nodes, members)                                                      \
-    (BEGIN(kind, nodes), await_change(1, SKEIN_MEMBERS_DONE, 0, "as wanted", 2 * SECOND), \
+#define CHANGE(kind, nodes, members)                                                         \
+    (BEGIN(kind, nodes), await_change(1, SKEIN_MEMBERS_DONE, 0, "as wanted", 2 * SECOND_NS), \
      EXPECT(has_members(1, members)))
 
 static bool
@@ -284,7 +284,7 @@ HOST_SCENARIO(refusals)
     /* A change that would leave no majority needs force. */
     replicas_stop(3);
     EXPECT_IS(replicas_write(2, SOON), 1);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     for (uint32_t node = 1; node <= 2; node++) {
         members[3].node = 99;
         EXPECT(skein_members_list(replicas[node], members) == 3 && members[3].node == 99);
@@ -297,12 +297,12 @@ HOST_SCENARIO(refusals)
            strstr(why, "does not answer"));
     DENIED(REMOVE, "2", -SKEIN_EREFUSED, "of its 2 voters only 1 would answer (silent: node 3)");
     EXPECT_IS(ask(1, SKEIN_MEMBERS_DEMOTE, "2", true), 0);
-    AWAIT(has_members(2, "1 L2 3"), SECOND);
-    EXPECT(replicas_write(1, 2 * SECOND) < 0);
+    AWAIT(has_members(2, "1 L2 3"), SECOND_NS);
+    EXPECT(replicas_write(1, 2 * SECOND_NS) < 0);
     OPEN(3, 3, 0);
     replicas_lead(1);
     CHANGE(REMOVE, "3", "1 L2");
-    await_removal(3, "node 3 was removed from the cluster;", 3 * SECOND);
+    await_removal(3, "node 3 was removed from the cluster;", 3 * SECOND_NS);
     EXPECT(skein_members_transfer(replicas[1], 0, why) == -SKEIN_EINVALID &&
            strstr(why, "no other voter"));
     CHANGE(PROMOTE, "2", "1 2");
@@ -317,35 +317,35 @@ HOST_SCENARIO(patience)
     found_three(1);
     BEGIN(ADD, replicas_list(4, 15, false));
     await_change(2, SKEIN_MEMBERS_RUNNING, 0, "waits for node 4 to be started, with node 1 in",
-                 SECOND);
-    sleep_ns(3 * SECOND);
+                 SECOND_NS);
+    sleep_ns(3 * SECOND_NS);
     DENIED(REMOVE, "4", -SKEIN_EBUSY, "in progress (waits for node 4");
     replicas_stop(3);
     OPEN(3, 3, 0);
-    await_change(3, SKEIN_MEMBERS_RUNNING, 0, "waits for node 4", 2 * SECOND);
-    sleep_ns(2 * SECOND);
+    await_change(3, SKEIN_MEMBERS_RUNNING, 0, "waits for node 4", 2 * SECOND_NS);
+    sleep_ns(2 * SECOND_NS);
     CHANGE(REMOVE, "4", "1 2 3"); /* after 5 s another takes its place */
-    await_change(3, SKEIN_MEMBERS_DONE, 0, "as wanted", 200 * MS);
-    AWAIT(logged_count("\"no peer any more\" node=1 ") == 12, 3 * SECOND);
+    await_change(3, SKEIN_MEMBERS_DONE, 0, "as wanted", 200 * MS_NS);
+    AWAIT(logged_count("\"no peer any more\" node=1 ") == 12, 3 * SECOND_NS);
 
     BEGIN(ADD_LEARNER, replicas_list(20, 31, false)); /* they get the places of those before */
     uint64_t begun_ns = skein_now_ns();
-    await_change(1, SKEIN_MEMBERS_FAILED, -SKEIN_ETIMEDOUT, "waits for node 20", 61 * SECOND);
-    EXPECT(skein_now_ns() - begun_ns > 59 * SECOND && logged_count("result=ETIMEDOUT") == 1);
-    await_change(2, SKEIN_MEMBERS_FAILED, -SKEIN_ETIMEDOUT, "waits for node 20", 200 * MS);
-    sleep_ns(3 * SECOND);
+    await_change(1, SKEIN_MEMBERS_FAILED, -SKEIN_ETIMEDOUT, "waits for node 20", 61 * SECOND_NS);
+    EXPECT(skein_now_ns() - begun_ns > 59 * SECOND_NS && logged_count("result=ETIMEDOUT") == 1);
+    await_change(2, SKEIN_MEMBERS_FAILED, -SKEIN_ETIMEDOUT, "waits for node 20", 200 * MS_NS);
+    sleep_ns(3 * SECOND_NS);
     OPEN(4, 4, .join = true);
     CHANGE(ADD_LEARNER, replicas_list(4, 4, false), "1 2 3 L4");
 
     BEGIN(ADD, replicas_list(5, 5, false));
-    await_change(2, SKEIN_MEMBERS_RUNNING, 0, "waits for node 5", SECOND);
+    await_change(2, SKEIN_MEMBERS_RUNNING, 0, "waits for node 5", SECOND_NS);
     replicas_lead(2);
     EXPECT(reports(1, SKEIN_MEMBERS_FAILED, -SKEIN_ENOTLEADER, "leadership was lost"));
     EXPECT(reports(3, SKEIN_MEMBERS_FAILED, -SKEIN_ENOTLEADER, "leadership"));
     EXPECT_IS(ask(2, SKEIN_MEMBERS_ADD, replicas_list(5, 5, false), false), 0);
-    await_change(1, SKEIN_MEMBERS_RUNNING, 0, "waits for node 5", SECOND);
+    await_change(1, SKEIN_MEMBERS_RUNNING, 0, "waits for node 5", SECOND_NS);
     replicas_stop(2);
-    await_change(1, SKEIN_MEMBERS_FAILED, -SKEIN_ENOTLEADER, "leadership", 3 * SECOND);
+    await_change(1, SKEIN_MEMBERS_FAILED, -SKEIN_ENOTLEADER, "leadership", 3 * SECOND_NS);
     replicas_stop_all();
 }
 
@@ -360,28 +360,29 @@ change_with_groups(uint32_t group_count)
     CHANGE(REPLACE, "4,5=10.0.0.1:7105", "1 2 3 L5");
     CHANGE(ADD_LEARNER, "5=10.0.0.1:7105", "1 2 3 L5");
     CHANGE(REPLACE, "2,5=10.0.0.1:7105", "1 3 5");
-    await_removal(4, "node 4 was removed", 3 * SECOND);
-    await_removal(2, "node 2 was removed", 3 * SECOND);
+    await_removal(4, "node 4 was removed", 3 * SECOND_NS);
+    await_removal(2, "node 2 was removed", 3 * SECOND_NS);
     replicas_stop(3);
     CHANGE(SET, "1,5,7=10.0.0.1:7107,6=10.0.0.1:7106", "1 5 6 7");
-    AWAIT(has_members(7, "1 5 6 7") && strcmp(replicas_status(7).phase, "running") == 0, 200 * MS);
+    AWAIT(has_members(7, "1 5 6 7") && strcmp(replicas_status(7).phase, "running") == 0,
+          200 * MS_NS);
     EXPECT(replicas_write(7, SOON) == 2 && logged_count("\"was admitted\" node=7") == group_count);
 
     /* A leader that is to go hands over to one that stays. */
     BEGIN(REMOVE, "1,5,7");
-    await_change(1, SKEIN_MEMBERS_FAILED, -SKEIN_ENOTLEADER, "handed over to node 6", 200 * MS);
+    await_change(1, SKEIN_MEMBERS_FAILED, -SKEIN_ENOTLEADER, "handed over to node 6", 200 * MS_NS);
     AWAIT(replicas_status(6).leads, SOON);
-    sleep_ns(200 * MS); /* a follower that lags would learn of its removal only much later */
+    sleep_ns(200 * MS_NS); /* a follower that lags would learn of its removal only much later */
     EXPECT_IS(ask(6, SKEIN_MEMBERS_REMOVE, "1,5,7", false), 0);
-    await_change(6, SKEIN_MEMBERS_DONE, 0, "as wanted", 2 * SECOND);
+    await_change(6, SKEIN_MEMBERS_DONE, 0, "as wanted", 2 * SECOND_NS);
     EXPECT(has_members(6, "6") && replicas_write(6, SOON) == 3);
     for (uint32_t group = 1; group < group_count; group++)
         EXPECT_IS(skein_replica_write(skein_replica_group(replicas[6], group), "", 0, NULL, 0,
                                       skein_deadline_in(SOON)),
                   8);
-    await_removal(1, "node 1 was removed from the cluster;", 3 * SECOND);
-    await_removal(5, "node 5 was removed", SECOND);
-    await_removal(7, "node 7 was removed", SECOND);
+    await_removal(1, "node 1 was removed from the cluster;", 3 * SECOND_NS);
+    await_removal(5, "node 5 was removed", SECOND_NS);
+    await_removal(7, "node 7 was removed", SECOND_NS);
     EXPECT_IS(logged_count("taken out of the cluster") + logged_count("no way to a peer"), 0);
     replicas_stop_all();
 }
@@ -409,7 +410,7 @@ expect_turned_away(const char *ticket, uint32_t key_number, const char *words)
 {
     const struct skein_key key = fixture_key(key_number);
     OPEN(9, 0, .ticket = ticket, .key = &key);
-    AWAIT(skein_replica_failure(replicas[9], why) == -SKEIN_EREFUSED, 3 * SECOND);
+    AWAIT(skein_replica_failure(replicas[9], why) == -SKEIN_EREFUSED, 3 * SECOND_NS);
     EXPECT(strstr(why, words));
     replicas_stop(9);
     EXPECT_IS(skein_file_remove_tree("/9"), 0);
@@ -438,7 +439,7 @@ HOST_SCENARIO(tickets)
     /* Several can be out at once, even if the clock goes back. A node on the same machine takes the
      * port that lies as far from the member's as its number does. */
     EXPECT_IS(invite(NULL, 30 * 86400, texts[0]), 0);
-    fixture_host()->wall_offset_ns -= (int64_t)SECOND;
+    fixture_host()->wall_offset_ns -= (int64_t)SECOND_NS;
     EXPECT_IS(skein_members_invite(replicas[1], NULL, true, 60, texts[1], why), 0);
     EXPECT(invite("3=10.0.0.1:7109", 60, texts[2]) == 0 &&
            invite("4=10.0.0.1:7109", 60, texts[3]) == 0);
@@ -448,14 +449,14 @@ HOST_SCENARIO(tickets)
     EXPECT_IS(skein_file_store("/ticket", spare, strlen(spare), 0600), 0);
     OPEN(2, 0, .ticket_file = "/ticket", .key = &keys[2]);
     OPEN(3, 0, .ticket = texts[1], .key = &keys[3]);
-    AWAIT(has_members(1, "1 2 L3") && has_members(3, "1 2 L3"), 10 * SECOND);
+    AWAIT(has_members(1, "1 2 L3") && has_members(3, "1 2 L3"), 10 * SECOND_NS);
     EXPECT(skein_members_list(replicas[1], members) == 3 &&
            strcmp(members[2].addr, "10.0.0.1:7103") == 0);
     EXPECT(skein_members_key(replicas[2], 3, &listed) == 0 &&
            skein_public_key_equal(&listed, &keys[3].public_key));
     EXPECT(logged_count("over=quic") == 0 && logged_count("redeeming a ticket") == 2);
     EXPECT(logged_count("promoting an invited node") == 1 && skein_replica_group(replicas[3], 1));
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     expect_turned_away(texts[2], 9, "is taken");
     expect_turned_away(texts[3], 2, "is taken"); /* the key of a member */
 
@@ -463,11 +464,11 @@ HOST_SCENARIO(tickets)
     CHANGE(ADD_LEARNER, "3=10.0.0.1:7103", "1 2 L3");
     EXPECT_IS(skein_members_key(replicas[1], 3, &listed), 0);
     CHANGE(REMOVE, "3", "1 2");
-    await_removal(3, "was removed", 15 * SECOND);
+    await_removal(3, "was removed", 15 * SECOND_NS);
     expect_turned_away(texts[1], 9, "has been used");
     replicas_lead(2);
     EXPECT_IS(ask(2, SKEIN_MEMBERS_REMOVE, "1", false), 0);
-    await_removal(1, "was removed", 15 * SECOND);
+    await_removal(1, "was removed", 15 * SECOND_NS);
     replicas_stop_all();
 
     EXPECT(replicas_open(9, 0, 0, OPTIONS(.ticket = texts[3])) == -SKEIN_EINVALID &&
@@ -501,13 +502,13 @@ HOST_SCENARIO(rotation)
                                      fixture_key(3)};
     found_three(1);
     for (uint32_t node = 3; node >= 1; node--) {
-        EXPECT(replicas_write(1, 3 * SECOND) > 0 &&
+        EXPECT(replicas_write(1, 3 * SECOND_NS) > 0 &&
                logged_count("recording the members' keys") == 0);
         replicas_stop(node);
         OPEN(node, 3, .key = &keys[node], .migrate_to_keys = true);
-        sleep_ns(3 * SECOND);
+        sleep_ns(3 * SECOND_NS);
     }
-    AWAIT(has_key(1, &keys[1]) && has_key(2, &keys[2]) && has_key(3, &keys[3]), 10 * SECOND);
+    AWAIT(has_key(1, &keys[1]) && has_key(2, &keys[2]) && has_key(3, &keys[3]), 10 * SECOND_NS);
     replicas_lead(1);
 
     /* The leader's own key, and then a follower's. */
@@ -515,11 +516,11 @@ HOST_SCENARIO(rotation)
         const struct skein_key next = fixture_key(10 + node);
         replicas_stop(node);
         OPEN(node, 3, .key = &next, .previous_key = &keys[node]);
-        AWAIT(has_key(node, &next), 10 * SECOND);
-        AWAIT(replicas_write(node, SECOND) > 0, 10 * SECOND);
+        AWAIT(has_key(node, &next), 10 * SECOND_NS);
+        AWAIT(replicas_write(node, SECOND_NS) > 0, 10 * SECOND_NS);
     }
     EXPECT(logged_count("recording a rotated key") >= 2);
-    sleep_ns(3 * SECOND);
+    sleep_ns(3 * SECOND_NS);
 
     /* A node whose key the others do not list ends, but not before they could have caught up. */
     for (int endorsed = 0; endorsed < 2; endorsed++) {
@@ -527,8 +528,8 @@ HOST_SCENARIO(rotation)
         OPEN(3, 3, .key = &keys[0], .previous_key = endorsed ? &keys[2] : NULL,
              .peers = replicas_list(1, 3, true));
         uint64_t begun_ns = skein_now_ns();
-        AWAIT(skein_replica_failure(replicas[3], why) == -SKEIN_EIDENTITY, 10 * SECOND);
-        EXPECT(strstr(why, "another key for node 3") && skein_now_ns() - begun_ns > 2 * SECOND);
+        AWAIT(skein_replica_failure(replicas[3], why) == -SKEIN_EIDENTITY, 10 * SECOND_NS);
+        EXPECT(strstr(why, "another key for node 3") && skein_now_ns() - begun_ns > 2 * SECOND_NS);
         EXPECT(has_key(3, &keys[3]));
     }
     replicas_stop_all();

@@ -40,7 +40,7 @@ read_locally(void *replica)
     const uint32_t id = 4;
     struct replica_call call = {replica, REPLICA_READ, REPLICA_FOLLOWER,
                                 .command = bytes_borrow(&id, sizeof id)};
-    replica_submit_all(&call, 1, skein_deadline_in(SIM_SECOND));
+    replica_submit_all(&call, 1, skein_deadline_in(SECOND_NS));
     EXPECT(call.status == 0 && wire_load(call.reply.data, 8) == 1);
     bytes_unref(&call.reply);
 }
@@ -50,7 +50,7 @@ static void
 await_records(void *arg)
 {
     struct replica *replica = arg;
-    EXPECT(skein_wait(&replica->parking.begun, skein_deadline_in(SIM_SECOND)) == 0);
+    EXPECT(skein_wait(&replica->parking.begun, skein_deadline_in(SECOND_NS)) == 0);
 }
 
 REPLICA_SCENARIO(waiters_go_on, 3)

@@ -10,7 +10,7 @@
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
 
-#define SOON_NS skein_deadline_in(10 * SIM_MS)
+#define SOON_NS skein_deadline_in(10 * MS_NS)
 
 static uint8_t zeros[FENCE_MAP_BYTES_MAX + 1];
 
@@ -35,7 +35,7 @@ REPLICA_SCENARIO(edition_is_awaited, 3)
     sleep_ms(FIXTURE_TICK_MS);
     struct replica *leader = fixture_replica(cluster, 1);
     uint64_t begun_ms = clock_ms();
-    EXPECT(fence_raise(leader, 1, skein_deadline_in(SIM_SECOND)) == -SKEIN_EFORMAT);
+    EXPECT(fence_raise(leader, 1, skein_deadline_in(SECOND_NS)) == -SKEIN_EFORMAT);
     EXPECT_IN(clock_ms() - begun_ms, 1000, 1011);
     skein_scope_init(&scope);
     EXPECT(skein_spawn(&scope, "raise", raise_until_stopped, fixture_replica(cluster, 2),
@@ -97,7 +97,7 @@ submit_in(struct replica *replica, enum replica_kind kind, uint32_t generation, 
 {
     struct replica_call call = {replica, kind, .generation = generation,
                                 .command = bytes_borrow(zeros, bytes)};
-    replica_submit_all(&call, 1, skein_deadline_in(SIM_SECOND));
+    replica_submit_all(&call, 1, skein_deadline_in(SECOND_NS));
     bytes_unref(&call.reply);
     return call.status;
 }
@@ -138,7 +138,7 @@ REPLICA_SCENARIO(fences, 2)
 static void
 await_map(void *map_changed)
 {
-    EXPECT(skein_wait(map_changed, skein_deadline_in(SIM_SECOND)) == 0);
+    EXPECT(skein_wait(map_changed, skein_deadline_in(SECOND_NS)) == 0);
 }
 
 static void

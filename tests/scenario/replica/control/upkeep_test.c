@@ -45,7 +45,7 @@ has_checkpoint(struct test_cluster *cluster, uint64_t index)
 /* The first entry after a checkpoint is enough to start the wait for the next. */
 REPLICA_SCENARIO(interval_begins, 1)
 {
-    cluster->checkpoint_interval_ns = 300 * SIM_MS;
+    cluster->checkpoint_interval_ns = 300 * MS_NS;
     struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
     sleep_ms(1000);
     fixture_checkpoint(cluster, 1);
@@ -57,7 +57,7 @@ REPLICA_SCENARIO(interval_begins, 1)
 static void
 claim(void *replica)
 {
-    EXPECT(replica_backup_claim(replica, skein_deadline_in(10 * SIM_MS)) == 0);
+    EXPECT(replica_backup_claim(replica, skein_deadline_in(10 * MS_NS)) == 0);
     replica_backup_unclaim(replica);
 }
 

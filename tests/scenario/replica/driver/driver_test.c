@@ -20,7 +20,7 @@ last_index(struct test_cluster *cluster, uint32_t node)
 static void
 tune_slow_ticks(struct replica_options *options)
 {
-    options->tick_ns = 10 * SIM_SECOND;
+    options->tick_ns = 10 * SECOND_NS;
     options->segment_bytes = 1 << 20;
 }
 
@@ -132,7 +132,7 @@ static uint64_t
 time_stop(struct test_cluster *cluster, uint32_t node, uint64_t deadline_ms)
 {
     uint64_t begun_ms = clock_ms();
-    replica_stop(fixture_replica(cluster, node), skein_deadline_in(deadline_ms * SIM_MS));
+    replica_stop(fixture_replica(cluster, node), skein_deadline_in(deadline_ms * MS_NS));
     cluster->nodes[node - 1].replica = NULL;
     return clock_ms() - begun_ms;
 }
@@ -286,7 +286,7 @@ REPLICA_SCENARIO(shares_of_the_log, 1)
     }
     struct replica_options options = replica->host->options;
     options.keep_log_bytes = 4 * 30000;
-    options.checkpoint_interval_ns = SIM_SECOND;
+    options.checkpoint_interval_ns = SECOND_NS;
     EXPECT(fixture_write(replica, 1, 10000) == 0);
     replica_update(replica, &options);
     EXPECT_IN(fixture_await(cluster, has_taken, 3), 950, 1010);
@@ -378,7 +378,7 @@ has_found(struct test_cluster *cluster, uint64_t count)
 
 REPLICA_SCENARIO(scrubbing, 1)
 {
-    cluster->scrub_period_ns = 2 * SIM_SECOND;
+    cluster->scrub_period_ns = 2 * SECOND_NS;
     test_write_ids(cluster, fixture_start_all(cluster), 0, 3);
     fixture_checkpoint(cluster, 1);
     sleep_ms(15000);
@@ -491,7 +491,7 @@ REPLICA_SCENARIO(clock_set_back, 1)
     uint64_t time_ms = test_status(cluster, 1).log_time_ms;
     fixture_checkpoint(cluster, 1);
     test_stop(cluster, 1);
-    fixture_host()->wall_offset_ns -= (int64_t)(100 * SIM_SECOND);
+    fixture_host()->wall_offset_ns -= (int64_t)(100 * SECOND_NS);
     fixture_start(cluster, 1);
     sleep_ms(25600);
     EXPECT(logged_count("log time is ahead") == 1 && logged_count("ahead_s=99 ") == 1);
@@ -545,7 +545,7 @@ REPLICA_SCENARIO(fails_after_claim, 1)
     host_fail(replica->host, -EIO, "a test");
     int rc = replica_backup_begin(replica);
     if (rc == 0)
-        rc = replica_backup_finish(replica, skein_deadline_in(SIM_SECOND), &file);
+        rc = replica_backup_finish(replica, skein_deadline_in(SECOND_NS), &file);
     replica_backup_unclaim(replica);
     sleep_ms(1);
     EXPECT(rc < 0 && rc != -SKEIN_ETIMEDOUT && !replica->checkpoint.busy);

@@ -53,7 +53,7 @@ REPLICA_SCENARIO(trusted_clocks, 1)
                 {"vvvv", {0, UNKNOWN, UNKNOWN}, UNKNOWN},
                 {"vlv", {-10000}, -8000},
                 {FULL_GROUP, {9000, 9000}, 0}};
-    const uint64_t wall_ms = skein_wall_ns() / SIM_MS;
+    const uint64_t wall_ms = skein_wall_ns() / MS_NS;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct replica *replica = fake_group(rows[i].members);
         const uint64_t stamp_ms = rows[i].stamp_ms == UNKNOWN ? 0 : wall_ms + rows[i].stamp_ms;
@@ -108,7 +108,7 @@ inject_entry(struct test_cluster *cluster, uint32_t leader, struct replica *foll
 REPLICA_SCENARIO(entries_of_a_follower, 3)
 {
     const uint32_t leader = fixture_start_all(cluster), node = leader % 3 + 1;
-    const uint64_t time_ms = skein_wall_ns() / SIM_MS + 5000;
+    const uint64_t time_ms = skein_wall_ns() / MS_NS + 5000;
     struct replica *follower = fixture_replica(cluster, node);
     struct entry_writer writer;
     fixture.passes = nothing_passes;
@@ -136,7 +136,7 @@ REPLICA_SCENARIO(time_after_a_restart, 1)
         if (id == 1)
             fixture_checkpoint(cluster, 1);
         test_stop(cluster, 1);
-        fixture_host()->wall_offset_ns -= (int64_t)(100 * SIM_SECOND);
+        fixture_host()->wall_offset_ns -= (int64_t)(100 * SECOND_NS);
         struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
         EXPECT(replica_log_time_ms(replica) == before.log_time_ms);
         EXPECT(replica->checkpoint.file_index == replica->checkpoint.index);
@@ -231,7 +231,7 @@ REPLICA_SCENARIO(entries_during_a_load, 3)
 /* The interval between checkpoints begins with the process, however long the machine has run. */
 REPLICA_SCENARIO(first_interval, 1)
 {
-    cluster->checkpoint_interval_ns = 5 * SIM_SECOND;
+    cluster->checkpoint_interval_ns = 5 * SECOND_NS;
     sleep_ms(10000);
     test_write_ids(cluster, fixture_start_all(cluster), 0, 1);
     sleep_ms(3000);
@@ -441,7 +441,7 @@ REPLICA_SCENARIO(odd_backups, 1)
     fixture_delay(BACKEND_READ, ".skc", 100);
     skein_scope_init(&writers);
     EXPECT(skein_spawn(&writers, "cut", cut_checkpoint, cluster, SKEIN_STACK_LARGE) == 0);
-    EXPECT(replica_backup_save(replica, "/test/backup", skein_deadline_in(SIM_SECOND),
+    EXPECT(replica_backup_save(replica, "/test/backup", skein_deadline_in(SECOND_NS),
                                fixture_why) == -SKEIN_EEOF);
     skein_scope_join(&writers);
 }

@@ -10,7 +10,7 @@ static struct skein_scope scope;
 static void
 stop_ticking(struct replica *replica)
 {
-    replica->host->options.tick_ns = 60 * SIM_SECOND;
+    replica->host->options.tick_ns = 60 * SECOND_NS;
     sleep_ms(FIXTURE_TICK_MS + 1);
 }
 
@@ -29,7 +29,7 @@ syncs_of_wave(struct replica *origin, uint64_t patience_ms, struct replica_call 
     for (uint32_t i = 0; i < 3; i++)
         calls[i] = (struct replica_call){replica_group(origin, i), REPLICA_WRITE,
                                          .command = bytes_borrow("x", 1)};
-    replica_submit_any(calls, 3, skein_deadline_in(patience_ms * SIM_MS));
+    replica_submit_any(calls, 3, skein_deadline_in(patience_ms * MS_NS));
     sleep_ms(2);
     wal_stats(origin->host->wal, &after);
     for (uint32_t i = 0; i < 3; i++)
@@ -43,7 +43,7 @@ static struct test_cluster *late_cluster;
 static void
 deliver_late(void *unused)
 {
-    EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 2)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(MS_NS / 2)) == 0);
     fixture_inject(late_cluster, 3, 1, &late_append);
     fixture.passes = NULL;
 }
@@ -186,9 +186,9 @@ REPLICA_SCENARIO(dormant_nodes_keep_one_rhythm, 3)
     const uint64_t seen_ns = skein_now_ns();
     for (uint32_t i = 0; i < 2; i++) {
         const uint64_t count = sent->count;
-        sleep_ms(10 * BEAT_DORMANT_NS / SIM_MS);
+        sleep_ms(10 * BEAT_DORMANT_NS / MS_NS);
         EXPECT_IN(sent->count - count, 2 * 9, 2 * 11);
-        fixture_host()->wall_offset_ns -= (int64_t)(3604 * SIM_SECOND);
+        fixture_host()->wall_offset_ns -= (int64_t)(3604 * SECOND_NS);
     }
     EXPECT(replica_driver_was_dormant(leader, seen_ns));
     test_stop_all(cluster);

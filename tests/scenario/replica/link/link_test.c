@@ -12,7 +12,7 @@
 #include "skein/quic.h"
 #include "skein/tls.h"
 
-#define SOON (20 * MS)
+#define SOON (20 * MS_NS)
 #define FRAME_BYTES LINK_FRAME_HEADER_BYTES
 #define CLOSED (-1)
 
@@ -136,7 +136,7 @@ stop(uint32_t node)
     uint32_t lost = ends[node].lost;
     uint64_t begun_ns = skein_now_ns();
     ends[node].link->ops->stop(ends[node].link);
-    EXPECT(ends[node].lost == lost && skein_now_ns() - begun_ns < 200 * MS);
+    EXPECT(ends[node].lost == lost && skein_now_ns() - begun_ns < 200 * MS_NS);
 }
 
 static struct replica_link_stats
@@ -173,7 +173,7 @@ static void
 expect_all_received(uint32_t from, uint64_t count)
 {
     const struct end *to = &ends[3 - from];
-    AWAIT(to->received_count == count && stats(from).sent == count, 5 * SECOND);
+    AWAIT(to->received_count == count && stats(from).sent == count, 5 * SECOND_NS);
     EXPECT(stats(3 - from).received == count && stats(from).sent_bytes == to->received_bytes);
     EXPECT_IS(stats(3 - from).received_bytes, to->received_bytes);
 }
@@ -188,11 +188,11 @@ talk_over(enum transport transport)
     start(options_of(1, transport));
     EXPECT(SEND(send, 1, 0, 1) == -SKEIN_EAGAIN && stats(1).dropped_unconnected == 1);
     EXPECT(!CALL(1, connected, 2) && !CALL(1, peer_key, 2, &key) && !CALL(1, connected, 3));
-    sleep_ns(12 * SECOND);
+    sleep_ns(12 * SECOND_NS);
     EXPECT_IS(logged_count("\"cannot connect\" node=1 to=2"), 1);
     start(options_of(2, transport));
     AWAIT(are_connected(), SOON);
-    AWAIT(logged_count(" connected ") == 2, 6 * SECOND);
+    AWAIT(logged_count(" connected ") == 2, 6 * SECOND_NS);
     sleep_ns(SOON);
     EXPECT(logged_count("peer connected") == 2 && logged_count(names[transport]) == 3);
     EXPECT_IS(logged_count(transport == PLAIN ? "version=5 encrypted=0" : "version=5 encrypted=1"),
@@ -216,7 +216,7 @@ talk_over(enum transport transport)
     EXPECT(ends[2].last_bytes > 2);
     EXPECT(SEND(send, 1, ENVELOPE_RAFT, 1) == 0 && SEND(send, 1, ENVELOPE_RAFT, 3) == 0);
     expect_all_received(1, 606);
-    sleep_ns(30 * SECOND);
+    sleep_ns(30 * SECOND_NS);
     EXPECT(ends[2].last_bytes == 3 && ends[1].lost + ends[2].lost == 0 &&
            logged_count("lost") == 0);
 
@@ -228,7 +228,7 @@ talk_over(enum transport transport)
     AWAIT(ends[1].lost > 0 && !CALL(1, connected, 2), SOON);
     start(options_of(2, transport));
     AWAIT(are_connected(), SOON);
-    sleep_ns(6 * SECOND);
+    sleep_ns(6 * SECOND_NS);
     EXPECT_IS(logged_count("\"connection lost\" node=1 to=2"), 1);
     keys[3] = keys[2];
     ends[1].verdict = LINK_WRONG_NODE;
@@ -237,7 +237,7 @@ talk_over(enum transport transport)
     EXPECT(SEND(send, 1, 0, 1) == -SKEIN_ENOTFOUND &&
            SEND(send_ahead, 1, 0, 1) == -SKEIN_ENOTFOUND);
     EXPECT_IS(SEND(send_aside, 1, 0, 1), -SKEIN_ENOTFOUND);
-    AWAIT(ends[2].refused > 0 && ends[2].lost > 0, SECOND);
+    AWAIT(ends[2].refused > 0 && ends[2].lost > 0, SECOND_NS);
     EXPECT(ends[1].lost == 0 && !CALL(2, connected, 1) && CALL(1, set_peer, &peers[1]) == 0);
     AWAIT(are_connected(), SOON);
     stop(1);
@@ -403,7 +403,7 @@ expect_refusal(int handle, const void *data, size_t count, const char *why)
     uint64_t refused = stats(1).refused;
     forget_log();
     EXPECT_IS(count ? skein_socket_send(handle, data, count, SKEIN_NEVER) : 0, 0);
-    expect_end(handle, count ? SOON : 5 * SECOND + SOON);
+    expect_end(handle, count ? SOON : 5 * SECOND_NS + SOON);
     EXPECT(logged_count(why) == 1 && stats(1).refused == refused + 1);
 }
 
@@ -436,7 +436,7 @@ HOST_SCENARIO(bad_frames)
     int older = dial_as_peer();
     for (size_t i = 0; i < BASE_COUNT_OF(silent); i++) {
         silent[i] = dial();
-        sleep_ns(MS);
+        sleep_ns(MS_NS);
     }
     EXPECT_IS(logged_count("no hello, and others wait"), BASE_COUNT_OF(silent) + 1 - 64);
     EXPECT(SEND(send, 1, 0, 3) == 0 && get_frame(older, payload, SOON) == 3 && ends[1].lost == 0);
@@ -445,13 +445,13 @@ HOST_SCENARIO(bad_frames)
     expect_end(older, SOON);
     EXPECT(SEND(send, 1, 0, 4) == 0 && get_frame(handle, payload, SOON) == 4 && ends[1].lost == 1);
     for (size_t i = 0; i < BASE_COUNT_OF(silent); i++)
-        expect_end(silent[i], i < 8 ? SOON : 5 * SECOND);
+        expect_end(silent[i], i < 8 ? SOON : 5 * SECOND_NS);
 
     /* A peer that takes nothing for 10 s is disconnected. */
     EXPECT_IS(SEND(send, 1, 0, 3 << 20), 0);
-    sleep_ns(9 * SECOND);
+    sleep_ns(9 * SECOND_NS);
     EXPECT(CALL(1, connected, 2));
-    AWAIT(!CALL(1, connected, 2), 2 * SECOND);
+    AWAIT(!CALL(1, connected, 2), 2 * SECOND_NS);
     AWAIT(ends[1].lost == 2, SOON);
     skein_close(handle);
 
@@ -462,7 +462,7 @@ HOST_SCENARIO(bad_frames)
         EXPECT_IS(SEND(send, 1, 0, i ? 1 : 3 << 20), 0);
     EXPECT_IS(skein_socket_send(handle, (const uint8_t[FRAME_BYTES]){0}, FRAME_BYTES, SKEIN_NEVER),
               0);
-    AWAIT(ends[1].lost == 3 && stats(1).dropped_unconnected == 1, 10 * SECOND);
+    AWAIT(ends[1].lost == 3 && stats(1).dropped_unconnected == 1, 10 * SECOND_NS);
     skein_close(handle);
     stop(1);
 }
@@ -494,7 +494,7 @@ HOST_SCENARIO(answers)
         forget_log();
         start(options_of(1, PLAIN));
         for (int i = 0; i < 2; i++) {
-            handle = take_call(listener, &hello, 100 * MS);
+            handle = take_call(listener, &hello, 100 * MS_NS);
             put_frame(handle, (const uint8_t[]){(uint8_t)verdict, 6, 0, 7, 0}, 5);
             expect_end(handle, SOON);
         }
@@ -512,21 +512,21 @@ HOST_SCENARIO(answers)
     start(options_of(1, PLAIN));
     uint64_t begun_ns = skein_now_ns();
     for (size_t i = 0; i < 3 * BASE_COUNT_OF(malformed); i++) {
-        handle = take_call(listener, &hello, SECOND + SOON);
+        handle = take_call(listener, &hello, SECOND_NS + SOON);
         put_frame(handle, malformed[i / 3].data, malformed[i / 3].count);
         expect_end(handle, SOON);
     }
-    EXPECT(skein_now_ns() - begun_ns > 4 * SECOND && logged_count("error=EPROTO") == 1);
+    EXPECT(skein_now_ns() - begun_ns > 4 * SECOND_NS && logged_count("error=EPROTO") == 1);
 
-    handle = take_call(listener, &hello, SECOND + SOON); /* and a wrong checksum */
+    handle = take_call(listener, &hello, SECOND_NS + SOON); /* and a wrong checksum */
     EXPECT_IS(skein_socket_send(handle, "\1\0\0\0sum?\0", FRAME_BYTES + 1, SKEIN_NEVER), 0);
     expect_end(handle, SOON);
 
     /* A build that knows no ranges is asked again at once in its own way, but only once. */
-    handle = take_call(listener, &hello, SECOND + SOON);
+    handle = take_call(listener, &hello, SECOND_NS + SOON);
     put_frame(handle, (const uint8_t[]){LINK_WRONG_VERSION}, 1);
     expect_end(handle, SOON);
-    handle = take_call(listener, &hello, 2 * MS);
+    handle = take_call(listener, &hello, 2 * MS_NS);
     EXPECT_IS(hello.versions.max, 3);
     put_frame(handle, (const uint8_t[]){LINK_WELCOME}, 1);
     put_frame(handle, "", 1);
@@ -541,9 +541,9 @@ HOST_SCENARIO(answers)
     sleep_ns(SOON);
     EXPECT_IS(ends[1].lost, 0);
     skein_close(handle);
-    handle = take_call(listener, &hello, 100 * MS);
+    handle = take_call(listener, &hello, 100 * MS_NS);
     EXPECT(hello.versions.max == 5 && ends[1].lost == 1);
-    expect_end(handle, 5 * SECOND + SOON); /* it gets no answer */
+    expect_end(handle, 5 * SECOND_NS + SOON); /* it gets no answer */
     stop(1);
     skein_close(listener);
 }
@@ -564,9 +564,10 @@ HOST_SCENARIO(places)
     moved.addr.port++;
     EXPECT_IS(CALL(1, set_peer, &moved), 0);
     expect_end(handle, SOON);
-    EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(5 * SECOND)), -SKEIN_ETIMEDOUT);
+    EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(5 * SECOND_NS)),
+              -SKEIN_ETIMEDOUT);
     ends[1].is_leaderless = true;
-    skein_close(take_call(listener, &hello, 2 * SECOND));
+    skein_close(take_call(listener, &hello, 2 * SECOND_NS));
     stop(1);
 
     /* Each of a name's addresses gets its turn, IPv4 first. A name may be none, or too far away. */
@@ -575,17 +576,17 @@ HOST_SCENARIO(places)
     options.listen_host = "one";
     start(options);
     EXPECT_IS(ends[1].link->listen_port, 7109);
-    skein_close(take_call(listener, &hello, 100 * MS));
+    skein_close(take_call(listener, &hello, 100 * MS_NS));
     EXPECT_IS(CALL(1, set_peer, &moved), 0); /* without a leader, it returns to the name */
     ends[1].is_leaderless = true;
-    skein_close(take_call(listener, &hello, 10 * SECOND));
+    skein_close(take_call(listener, &hello, 10 * SECOND_NS));
     stop(1);
     for (int is_far = 0; is_far < 2; is_far++) {
         snprintf(peers[1].host, sizeof peers[1].host, is_far ? "two" : "absent");
         options.loopback_only = is_far;
         forget_log();
         start(options);
-        EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(20 * SECOND)),
+        EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(20 * SECOND_NS)),
                   -SKEIN_ETIMEDOUT);
         EXPECT(logged_count("cannot use a peer's name") == 1 && logged_count(" link ") == 1);
         EXPECT_IS(logged_count("it is not loopback"), is_far);
@@ -615,7 +616,7 @@ check_keys(enum transport transport)
         ends[1].verdict = verdict;
         start(other);
         AWAIT(ends[1].asked > asked, SOON);
-        sleep_ns(5 * MS);
+        sleep_ns(5 * MS_NS);
         EXPECT(!CALL(2, connected, 1) && ends[1].asked == asked + 1 &&
                ends[2].ticket_refused == is_ticket);
         EXPECT(verdict == LINK_NOT_YET || stats(1).refused > refused);
@@ -626,18 +627,18 @@ check_keys(enum transport transport)
     start(other);
     AWAIT(CALL(1, peer_key, 2, &key), SOON);
     EXPECT(skein_public_key_equal(&key, &keys[3].public_key));
-    AWAIT(logged_count("does not have the listed key") > 0, 6 * SECOND);
+    AWAIT(logged_count("does not have the listed key") > 0, 6 * SECOND_NS);
 
     /* Its connections outlast the recording of that key, but not the next one. */
     struct replica_peer listed = peer_of(2, 3);
-    sleep_ns(6 * SECOND);
+    sleep_ns(6 * SECOND_NS);
     EXPECT_IS(CALL(1, set_peer, &listed), 0);
-    sleep_ns(6 * SECOND);
+    sleep_ns(6 * SECOND_NS);
     EXPECT(ends[2].lost == 0 && SEND(send, 2, 0, 1) == 0);
     AWAIT(ends[1].received_count == 1, SOON);
     ends[1].verdict = LINK_WRONG_KEY;
     EXPECT(CALL(1, set_peer, &peers[1]) == 0 && SEND(send, 2, 0, 1) == 0);
-    AWAIT(ends[2].key_refused > 0 && !CALL(2, connected, 1) && !CALL(1, connected, 2), SECOND);
+    AWAIT(ends[2].key_refused > 0 && !CALL(2, connected, 1) && !CALL(1, connected, 2), SECOND_NS);
     EXPECT(ends[1].received_count == 1 && ends[1].lost > 0);
     listed = peer_of(2, 0);
     EXPECT_IS(CALL(1, set_peer, &listed), -SKEIN_EIDENTITY);
@@ -655,7 +656,7 @@ static bool
 is_open(struct skein_quic_conn *conn)
 {
     struct skein_stream *stream;
-    return skein_quic_stream_accept(conn, &stream, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT;
+    return skein_quic_stream_accept(conn, &stream, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT;
 }
 
 /* The newest 32 connections with unknown keys may stay, for five seconds. */
@@ -676,10 +677,10 @@ HOST_SCENARIO(unknown_keys)
         EXPECT_IS(skein_quic_connect(quic, &peer, protocols[0], &conns[i], NULL, SKEIN_NEVER), 0);
         EXPECT_IS(is_open(conns[0]), i < 32);
     }
-    sleep_ns(4 * SECOND);
+    sleep_ns(4 * SECOND_NS);
     for (size_t i = 1; i < BASE_COUNT_OF(conns); i++)
         EXPECT(is_open(conns[i]));
-    AWAIT(!is_open(conns[32]), SECOND + SOON);
+    AWAIT(!is_open(conns[32]), SECOND_NS + SOON);
     for (size_t i = 0; i < BASE_COUNT_OF(conns); i++)
         skein_quic_conn_close(conns[i]);
     skein_quic_close(quic, 0);
@@ -718,14 +719,14 @@ HOST_SCENARIO(comings_and_goings)
 
     /* Peers that are dropped, even in the middle of a send, leave nothing behind. */
     for (uint32_t i = 0; i < 30; i++) {
-        int handle = take_call(listener, &hello, 100 * MS);
+        int handle = take_call(listener, &hello, 100 * MS_NS);
         put_frame(handle, (const uint8_t[]){LINK_WELCOME}, 1);
         AWAIT(CALL(1, connected, 2), SOON);
         EXPECT_IS(SEND(send, 1, 0, 1 << 20), 0);
-        sleep_ns(MS);
+        sleep_ns(MS_NS);
         EXPECT_IS(SEND(send, 1, 0, 1), 0);
         CALL(1, drop_peer, 2);
-        sleep_ns(MS);
+        sleep_ns(MS_NS);
         skein_close(handle);
         sleep_ns(SOON);
         EXPECT_IS(CALL(1, set_peer, &peers[1]), 0);
@@ -737,7 +738,7 @@ HOST_SCENARIO(comings_and_goings)
     /* Each loss of a connection is reported. */
     forget_log();
     for (uint32_t i = 1; i <= 3; i++) {
-        int handle = take_call(listener, &hello, 100 * MS);
+        int handle = take_call(listener, &hello, 100 * MS_NS);
         put_frame(handle, (const uint8_t[]){LINK_WELCOME}, 1);
         AWAIT(CALL(1, connected, 2), SOON);
         skein_close(handle);
@@ -768,7 +769,7 @@ HOST_SCENARIO(migration)
     expect_all_received(1, 1);
     expect_all_received(2, 1);
     EXPECT_IS(CALL(1, set_peer, &peers[1]), 0);
-    AWAIT(ends[2].key_refused > 0 && !CALL(2, connected, 1), SECOND);
+    AWAIT(ends[2].key_refused > 0 && !CALL(2, connected, 1), SECOND_NS);
     stop(1);
     stop(2);
 }

@@ -5,7 +5,7 @@
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/host.h"
 
-#define SOON (20 * MS)
+#define SOON (20 * MS_NS)
 
 static struct link_tcp *links[3];
 static struct replica_peer peers[2];
@@ -89,13 +89,13 @@ HOST_SCENARIO(connections)
                   has_keys ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS);
         const struct link_tcp_outbound *out =
             link_tcp_find(links[1], 2, has_keys ? LINK_CONTROL : LINK_PLAIN);
-        AWAIT(out->dialled && out->accepted, SECOND);
+        AWAIT(out->dialled && out->accepted, SECOND_NS);
         sleep_ns(SOON);
         for (int i = 0; i < 2; i++) {
             const struct link_tcp_conn *conn = i ? out->dialled : out->accepted;
             EXPECT(conn->parser.trusted == has_keys && conn->channel == out->channel);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_KEEPALIVE), 1);
-            EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), LINK_TCP_SEND_NS / MS);
+            EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), LINK_TCP_SEND_NS / MS_NS);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), LINK_TCP_UNSENT_BYTES);
         }
         stop(1);
@@ -145,7 +145,7 @@ HOST_SCENARIO(moved_peers)
     EXPECT_IS(CALL(1, set_peer, &moved), 0);
     start(2, true);
     for (enum link_channel channel = LINK_CONTROL; channel < LINK_CHANNEL_END; channel++)
-        AWAIT(link_tcp_find(links[1], 2, channel)->dialled, 5 * SECOND);
+        AWAIT(link_tcp_find(links[1], 2, channel)->dialled, 5 * SECOND_NS);
     stop(1);
     stop(2);
 }
@@ -161,10 +161,10 @@ HOST_SCENARIO(outdated_names)
         struct replica_peer named = {2, .addr.port = 7102, .key = peers[1].key};
         snprintf(named.host, sizeof named.host, is_absent ? "absent" : "old");
         EXPECT_IS(CALL(1, set_peer, &named), 0);
-        sleep_ns(5 * SECOND);
+        sleep_ns(5 * SECOND_NS);
         EXPECT_IS(logged_count("cannot use a peer's name") > 0, is_absent);
         start(2, true);
-        AWAIT(link_tcp_find(links[1], 2, LINK_CONTROL)->dialled, 20 * SECOND);
+        AWAIT(link_tcp_find(links[1], 2, LINK_CONTROL)->dialled, 20 * SECOND_NS);
         stop(1);
         stop(2);
     }
@@ -176,7 +176,7 @@ HOST_SCENARIO(revoked_in_a_batch)
     for (uint32_t from = 1; from <= 2; from++) {
         start(1, true);
         start(2, true);
-        sleep_ns(3 * SECOND);
+        sleep_ns(3 * SECOND_NS);
         message_count = 0;
         for (int i = 0; i < 5; i++)
             EXPECT_IS(CALL(from, send, 3 - from, bytes_borrow("\1", 1)), 0);
@@ -202,7 +202,7 @@ HOST_SCENARIO(crowds)
     links[1]->inbound_count = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
         handles[i] = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
-        sleep_ns(MS);
+        sleep_ns(MS_NS);
     }
     EXPECT_IS(links[1]->inbound_count, LINK_TCP_INBOUND_MAX);
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)

@@ -59,7 +59,7 @@ tune_balance(struct replica_options *options)
 {
     options->group_count = GROUP_COUNT;
     options->balance_load = 5;
-    options->tick_ns = 50 * SIM_MS;
+    options->tick_ns = 50 * MS_NS;
 }
 
 static uint32_t
@@ -94,10 +94,10 @@ work(struct test_cluster *cluster, uint32_t node, enum replica_kind kind, uint32
             calls[group] =
                 (struct replica_call){replica_group(fixture_replica(cluster, node), group), kind,
                                       .command = bytes_borrow(command, sizeof command)};
-        replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(SIM_SECOND));
+        replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(SECOND_NS));
         for (uint32_t group = 0; group < GROUP_COUNT; group++)
             bytes_unref(&calls[group].reply);
-        EXPECT(skein_sleep(begun_ns + i * 100 * SIM_MS) == 0);
+        EXPECT(skein_sleep(begun_ns + i * 100 * MS_NS) == 0);
     }
 }
 
@@ -183,7 +183,7 @@ REPLICA_SCENARIO(large_round, 3)
         calls[i] =
             (struct replica_call){replica_group(fixture_replica(cluster, 1), i), REPLICA_WRITE,
                                   .command = bytes_borrow(zeros, sizeof zeros)};
-    replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(5 * SIM_SECOND));
+    replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(5 * SECOND_NS));
     for (uint32_t i = 0; i < GROUP_COUNT; i++) {
         EXPECT(calls[i].status == 0);
         bytes_unref(&calls[i].reply);

@@ -222,7 +222,7 @@ REPLICA_SCENARIO(busy_leader, 3)
     replica_expect_work(replica, FIXTURE_TIMEOUT_MS / 4);
     EXPECT(notices->count == 2);
     const struct peer *known = host_peer(fixture_replica(cluster, leader % 3 + 1)->host, leader);
-    EXPECT_IN((known->busy_until_ns - skein_now_ns()) / SIM_MS, 690, 700);
+    EXPECT_IN((known->busy_until_ns - skein_now_ns()) / MS_NS, 690, 700);
     sleep_ms(5 * FIXTURE_TICK_MS);
     EXPECT(notices->count == 4 && known->busy_until_ns <= skein_now_ns());
     sleep_ms(1000);
@@ -245,7 +245,7 @@ REPLICA_SCENARIO(busy_follower, 2)
     fixture_mute(0);
     replica_expect_work(fixture_replica(cluster, follower), UINT64_MAX);
     const struct peer *known = host_peer(fixture_replica(cluster, leader)->host, follower);
-    EXPECT_IN((known->busy_until_ns - skein_now_ns()) / SIM_MS, 29900, 30000);
+    EXPECT_IN((known->busy_until_ns - skein_now_ns()) / MS_NS, 29900, 30000);
     fixture_mute(follower);
     test_cut(cluster, follower);
     sleep_ms(FIXTURE_TICK_MS);
@@ -509,7 +509,7 @@ REPLICA_SCENARIO(busy_shard, 3)
     replica_share_shard(second, fixture_replica(cluster, 3));
     replica_expect_work(first, 100);
     for (uint32_t node = 1; node <= 2; node++)
-        EXPECT_IN((host_peer(third, node)->busy_until_ns - skein_now_ns()) / SIM_MS, 1190, 1200);
+        EXPECT_IN((host_peer(third, node)->busy_until_ns - skein_now_ns()) / MS_NS, 1190, 1200);
     EXPECT(fixture.sent[3][ENVELOPE_BEAT].count == 0);
     /* The notice is renewed once a quarter of it has passed, and ends two ticks after the work. */
     for (uint32_t ms = 0; ms < 480; ms += FIXTURE_TICK_MS, sleep_ms(FIXTURE_TICK_MS))
@@ -520,7 +520,7 @@ REPLICA_SCENARIO(busy_shard, 3)
     wire_put_raw(&out, (const uint8_t[]){ENVELOPE_BEAT, 0xff, 0xff}, 3);
     fixture_inject(cluster, 2, 3, &out);
     sleep_ms(1);
-    EXPECT_IN((host_peer(third, 2)->busy_until_ns - skein_now_ns()) / SIM_MS, 29990, 30000);
+    EXPECT_IN((host_peer(third, 2)->busy_until_ns - skein_now_ns()) / MS_NS, 29990, 30000);
     /* A host that stops leaves the others on its shard. */
     test_cut(cluster, 2);
     EXPECT(list_is_empty(&first->host->busy.ring));
@@ -571,7 +571,7 @@ REPLICA_SCENARIO(learner_is_emptied, 3)
 REPLICA_SCENARIO(removed_but_addressed, 2)
 {
     fixture_start_led_by(cluster, 1);
-    fixture_replica(cluster, 2)->removal.stop_ns = skein_deadline_in(FIXTURE_TIMEOUT_MS * SIM_MS);
+    fixture_replica(cluster, 2)->removal.stop_ns = skein_deadline_in(FIXTURE_TIMEOUT_MS * MS_NS);
     sleep_ms(3 * FIXTURE_TIMEOUT_MS);
     EXPECT(!fixture_has_failed(cluster, 2));
     fixture_mute(1);

@@ -35,7 +35,7 @@ submit_batch(void *arg)
         calls[i] = (struct replica_call){leader, REPLICA_WRITE,
                                          .command = bytes_borrow(command, batch->bytes + 4)};
     }
-    replica_submit_all(calls, batch->count, skein_deadline_in(60 * SIM_SECOND));
+    replica_submit_all(calls, batch->count, skein_deadline_in(60 * SECOND_NS));
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->status = calls[i].status < 0 ? calls[i].status : batch->status;
         bytes_unref(&calls[i].reply);
@@ -49,7 +49,7 @@ begin_batch(uint32_t place, struct batch batch)
 {
     batches[place] = batch;
     EXPECT(skein_spawn(&scope, "batch", submit_batch, &batches[place], SKEIN_STACK_LARGE) == 0);
-    EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 10)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(MS_NS / 10)) == 0);
 }
 
 /* All batches must succeed within @ms_max. */
@@ -67,7 +67,7 @@ end_batches(uint64_t ms_max)
 static void
 tune_slow_ticks(struct replica_options *options)
 {
-    options->tick_ns = 4 * SIM_SECOND;
+    options->tick_ns = 4 * SECOND_NS;
     options->segment_bytes = 1 << 20;
 }
 
@@ -223,7 +223,7 @@ REPLICA_SCENARIO(deferred_appends, 3)
             EXPECT(fixture_write(leader, 1, 4) == 0);
             deferred_count += peers[0].appends.count + peers[1].appends.count > 0;
         }
-        sleep_ms(DEFERRED_APPEND_NS_MAX / SIM_MS + 1);
+        sleep_ms(DEFERRED_APPEND_NS_MAX / MS_NS + 1);
         EXPECT(peers[0].appends.count + peers[1].appends.count == 0);
     }
     EXPECT(deferred_count > 0);

@@ -86,7 +86,7 @@ REPLICA_SCENARIO(issuing, 2)
         EXPECT(invite(0) == 0 && ticket.invited.node == nodes[i] && ticket.id > id);
         EXPECT(ticket.members.count == 2 && ticket.members.ticket_floor == 0);
         EXPECT(!ticket.members.peers[1].ticket && !ticket.members.peers[1].to_promote);
-        id += SIM_SECOND;
+        id += SECOND_NS;
     }
     roster->peers[1].node = 20;
     EXPECT(invite(0) == 0 && ticket.invited.node == 21);
@@ -131,9 +131,9 @@ REPLICA_SCENARIO(redeeming, 2)
         EXPECT(show_ticket(3, place) == LINK_TICKET_INVALID);
         *proofs[i] ^= 2;
     }
-    fixture_host()->wall_offset_ns += (int64_t)(10 * SIM_SECOND);
+    fixture_host()->wall_offset_ns += (int64_t)(10 * SECOND_NS);
     EXPECT(show_ticket(3, place) == LINK_TICKET_EXPIRED);
-    fixture_host()->wall_offset_ns -= (int64_t)SIM_SECOND;
+    fixture_host()->wall_offset_ns -= (int64_t)SECOND_NS;
     EXPECT(show_ticket(3, place) == LINK_WELCOME && host_peer(host, 3));
     const struct replica_peer *peer = roster_find(&leader->change.target, 3);
     EXPECT(peer->ticket == ticket.id && peer->key.bytes[0] == 9 && peer->to_promote);
@@ -260,7 +260,7 @@ REPLICA_SCENARIO(ages_of_clusters, 1)
     ids[2][0] = 1;
     sleep_ms(1);
     cluster_id_draw(ids[3]);
-    fixture_host()->wall_offset_ns -= (int64_t)skein_wall_ns() - (int64_t)SIM_SECOND;
+    fixture_host()->wall_offset_ns -= (int64_t)skein_wall_ns() - (int64_t)SECOND_NS;
     cluster_id_draw(ids[4]);
     for (uint32_t a = 0; a < 5; a++)
         for (uint32_t b = 0; b < 5; b++)

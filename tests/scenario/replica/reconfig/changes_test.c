@@ -143,7 +143,7 @@ REPLICA_SCENARIO(learner_catches_up, 3)
     EXPECT(first_round == leader->applied_index);
     fixture.passes = NULL;
     while (fixture_replica(cluster, 3)->applied_index < first_round)
-        EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 10)) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(MS_NS / 10)) == 0);
     starve(3);
     test_write_ids(cluster, 1, 2, 3);
     sleep_ms(2 * FIXTURE_TICK_MS);
@@ -230,7 +230,7 @@ static void
 await_applied(const struct replica *replica, uint64_t index)
 {
     for (uint32_t i = 0; replica->applied_index < index; i++)
-        EXPECT(i < 1000 && skein_sleep(skein_deadline_in(SIM_MS / 100)) == 0);
+        EXPECT(i < 1000 && skein_sleep(skein_deadline_in(MS_NS / 100)) == 0);
 }
 
 /* Those who leave stay in the member list until the joint configuration ends, and no longer. A
@@ -723,7 +723,7 @@ REPLICA_SCENARIO(former_peers_give_way, 3)
     BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21);
     EXPECT(is_peer(cluster, 2) && is_peer(cluster, 3));
     sleep_ms(5100);
-    EXPECT(fixture_replica(cluster, 1)->host->former.next_warning_ns + FIXTURE_TICK_MS * SIM_MS >
+    EXPECT(fixture_replica(cluster, 1)->host->former.next_warning_ns + FIXTURE_TICK_MS * MS_NS >
            skein_now_ns());
     BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22);
     EXPECT(is_peer(cluster, 2) != is_peer(cluster, 3) && is_peer(cluster, 22));

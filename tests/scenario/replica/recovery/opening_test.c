@@ -294,7 +294,7 @@ REPLICA_SCENARIO(quarantined_once, 3)
 REPLICA_SCENARIO(few_fibers, 1)
 {
     bool was_the_log = false, was_the_host = false;
-    cluster->scrub_period_ns = SIM_SECOND;
+    cluster->scrub_period_ns = SECOND_NS;
     test_write_ids(cluster, fixture_start_all(cluster), 0, 3);
     test_stop(cluster, 1);
     for (uint32_t count = 0; !fixture_replica(cluster, 1); count++) {

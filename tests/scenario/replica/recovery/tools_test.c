@@ -102,7 +102,7 @@ REPLICA_SCENARIO(restore_resets_clock, 1)
                                                .resets_clock = i != 1};
         test_stop(cluster, 1);
         test_empty(cluster, 1);
-        fixture_host()->wall_offset_ns -= i == 1 ? (int64_t)(100 * SIM_SECOND) : 0;
+        fixture_host()->wall_offset_ns -= i == 1 ? (int64_t)(100 * SECOND_NS) : 0;
         EXPECT(backup_restore(&restore, &info, &group_count, fixture_why) == 0);
         EXPECT(!test_exists("/test/1/groups"));
         fixture_start(cluster, 1);
@@ -148,7 +148,7 @@ REPLICA_SCENARIO(save_fails, 1)
         EXPECT(fixture_replica(cluster, 1)->host->checkpoints.backups_open == 0);
     }
     sim_disk_faults(fixture_host()->disk)->slow_factor = 100;
-    EXPECT(save(cluster, skein_deadline_in(20 * SIM_MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(save(cluster, skein_deadline_in(20 * MS_NS)) == -SKEIN_ETIMEDOUT);
     /* A stop waits for the backup in flight, and admits no other. */
     skein_scope_init(&scope);
     EXPECT(skein_spawn(&scope, "save", save_in_fiber, cluster, SKEIN_STACK_LARGE) == 0);
@@ -169,9 +169,9 @@ REPLICA_SCENARIO(claims, 1)
     replica_want_checkpoint(replica);
     sleep_ms(1);
     EXPECT(replica_backup_claim(replica, skein_now_ns()) == -SKEIN_ETIMEDOUT);
-    EXPECT(replica_backup_claim(replica, skein_deadline_in(SIM_SECOND)) == 0);
+    EXPECT(replica_backup_claim(replica, skein_deadline_in(SECOND_NS)) == 0);
     EXPECT(replica->counters.checkpoints_taken == 1);
-    EXPECT(replica_backup_claim(replica, skein_deadline_in(SIM_MS)) == -SKEIN_ETIMEDOUT);
+    EXPECT(replica_backup_claim(replica, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
     replica_want_checkpoint(replica);
     test_write_ids(cluster, 1, 0, 2);
     sleep_ms(100);
@@ -341,7 +341,7 @@ REPLICA_SCENARIO(target_directories, 1)
 static void
 set_total(uint8_t *head, uint64_t time_ms)
 {
-    EXPECT_IN(skein_wall_ns() / SIM_MS - time_ms, 0, 100);
+    EXPECT_IN(skein_wall_ns() / MS_NS - time_ms, 0, 100);
     wire_store(head, 77, 8);
 }
 
@@ -360,12 +360,12 @@ REPLICA_SCENARIO(backup_of_a_follower, 2)
     EXPECT(control_update(fixture_replica(cluster, 2), &update, SKEIN_NEVER) == 0);
     fixture_mute(2);
     test_write_ids(cluster, 2, 0, 3);
-    EXPECT(save(cluster, skein_deadline_in(100 * SIM_MS)) == -SKEIN_ENOLEADER);
+    EXPECT(save(cluster, skein_deadline_in(100 * MS_NS)) == -SKEIN_ENOLEADER);
     fixture_mute(0);
     EXPECT(save(cluster, SKEIN_NEVER) == 0);
     test_stop_all(cluster);
     test_empty(cluster, 1);
-    fixture_host()->wall_offset_ns -= (int64_t)(100 * SIM_SECOND);
+    fixture_host()->wall_offset_ns -= (int64_t)(100 * SECOND_NS);
     EXPECT(backup_restore(&restore, &info, &group_count, fixture_why) == 0);
     cluster->founder_count = 1;
     fixture_start(cluster, 1);
@@ -689,7 +689,7 @@ REPLICA_SCENARIO(backup_of_a_laggard, 3)
     sleep_ms(3000);
     laggard = fixture_replica(cluster, 1);
     fixture.passes = loses_read_indexes;
-    EXPECT(save(cluster, skein_deadline_in(SIM_SECOND)) == -SKEIN_ENOLEADER);
+    EXPECT(save(cluster, skein_deadline_in(SECOND_NS)) == -SKEIN_ENOLEADER);
     fixture.passes = NULL;
     EXPECT(locks_of(cluster, 2, 0)->last_record_number == 0);
 }

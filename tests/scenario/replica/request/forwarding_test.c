@@ -86,7 +86,7 @@ inject(uint32_t from, uint32_t to, const void *data, size_t count)
     struct bytes message = bytes_copy(data, count);
     handler->on_message(handler->owner, from, message);
     bytes_unref(&message);
-    sleep_ns(MS / 10);
+    sleep_ns(MS_NS / 10);
 }
 
 static void
@@ -165,10 +165,10 @@ static void
 run_call(void *arg)
 {
     struct call *call = arg;
-    call->result = call->kind == WRITE ? replicas_write(2, 20 * SECOND)
+    call->result = call->kind == WRITE ? replicas_write(2, 20 * SECOND_NS)
                    : call->kind == READ
-                       ? read_at(2, SKEIN_READ_LINEARIZABLE, 0, 20 * SECOND)
-                       : write_once(2, call->session, call->sequence, 8, 20 * SECOND);
+                       ? read_at(2, SKEIN_READ_LINEARIZABLE, 0, 20 * SECOND_NS)
+                       : write_once(2, call->session, call->sequence, 8, 20 * SECOND_NS);
     call->is_done = true;
 }
 
@@ -234,7 +234,7 @@ HOST_SCENARIO(sessions)
     uint64_t other = open_session(1, 8000);
     for (int i = 0; i < 3; i++) {
         EXPECT_IS(write_once(1, other, 1, 8, SOON), count + 1);
-        sleep_ns(i < 2 ? 7900 * MS : 9100 * MS);
+        sleep_ns(i < 2 ? 7900 * MS_NS : 9100 * MS_NS);
     }
     EXPECT(write_once(1, other, 2, 8, SOON) == -SKEIN_ESESSION &&
            write_once(1, brief, 1, 8, SOON) == -SKEIN_ESESSION);
@@ -252,47 +252,48 @@ HOST_SCENARIO(reads)
     stop();
     start(OPTIONS(.lease_drift_ppm = 1000));
     EXPECT_IS(replicas_write(1, SOON), 1);
-    sleep_ns(100 * MS); /* one follower may get the entry only with the next tick */
+    sleep_ns(100 * MS_NS); /* one follower may get the entry only with the next tick */
     for (int level = SKEIN_READ_LINEARIZABLE; level <= SKEIN_READ_STALE; level++) {
         uint32_t before = paths[2][1].counts[ENVELOPE_FORWARD];
         for (int i = 0; i < 10; i++)
-            EXPECT_IS(read_at(2, level, 0, 5 * MS), 1);
+            EXPECT_IS(read_at(2, level, 0, 5 * MS_NS), 1);
         EXPECT_IS(paths[2][1].counts[ENVELOPE_FORWARD] > before, level < SKEIN_READ_FOLLOWER);
     }
 
     /* A round asks a bare majority, and the other follower if that one falls silent. */
     uint32_t before = paths[1][2].counts[ENVELOPE_RAFT] + paths[1][3].counts[ENVELOPE_RAFT];
     for (int i = 0; i < 100; i++)
-        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, 5 * MS), 1);
+        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, 5 * MS_NS), 1);
     EXPECT_IN(paths[1][2].counts[ENVELOPE_RAFT] + paths[1][3].counts[ENVELOPE_RAFT] - before, 100,
               120);
     for (uint32_t silent = 2; silent <= 3; silent++) {
         cut_off(silent, UINT32_MAX);
-        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, 60 * MS), 1);
-        sleep_ns(110 * MS);
-        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, 5 * MS), 1);
+        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, 60 * MS_NS), 1);
+        sleep_ns(110 * MS_NS);
+        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, 5 * MS_NS), 1);
         cut_off(silent, 0);
-        sleep_ns(200 * MS);
+        sleep_ns(200 * MS_NS);
     }
 
     /* A reader of stale state never waits, because each proof is renewed in time. */
-    EXPECT_IS(read_at(2, SKEIN_READ_STALE, 100 * MS, 5 * MS), 1);
+    EXPECT_IS(read_at(2, SKEIN_READ_STALE, 100 * MS_NS, 5 * MS_NS), 1);
     for (int i = 0; i < 30; i++) {
         uint64_t stale_reads = replicas[2]->replica->counters.stale_reads;
-        sleep_ns(20 * MS);
-        EXPECT(read_at(2, SKEIN_READ_STALE, 100 * MS, 5 * MS) == 1 &&
+        sleep_ns(20 * MS_NS);
+        EXPECT(read_at(2, SKEIN_READ_STALE, 100 * MS_NS, 5 * MS_NS) == 1 &&
                replicas[2]->replica->counters.stale_reads == stale_reads + 1);
     }
 
     /* Without its peers, a node answers only as far as a lease or a proof reaches. */
     cut_off(1, 1u << ENVELOPE_RAFT);
-    EXPECT(read_at(1, SKEIN_READ_LEASE, 0, 5 * MS) == 1 &&
-           read_at(2, SKEIN_READ_LEASE, 0, 5 * MS) == 1);
+    EXPECT(read_at(1, SKEIN_READ_LEASE, 0, 5 * MS_NS) == 1 &&
+           read_at(2, SKEIN_READ_LEASE, 0, 5 * MS_NS) == 1);
     EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, SOON), -SKEIN_ENOLEADER);
-    EXPECT_IS(read_at(2, SKEIN_READ_STALE, 200 * MS, 5 * MS), 1);
-    EXPECT_IS(read_at(2, SKEIN_READ_STALE, 30 * MS, SOON), -SKEIN_ESTALE);
+    EXPECT_IS(read_at(2, SKEIN_READ_STALE, 200 * MS_NS, 5 * MS_NS), 1);
+    EXPECT_IS(read_at(2, SKEIN_READ_STALE, 30 * MS_NS, SOON), -SKEIN_ESTALE);
     cut_off(1, 0);
-    EXPECT_IS(read_at(2, SKEIN_READ_FOLLOWER, 0, 400 * MS), 1); /* a lost question is asked again */
+    EXPECT_IS(read_at(2, SKEIN_READ_FOLLOWER, 0, 400 * MS_NS),
+              1); /* a lost question is asked again */
     stop();
 }
 
@@ -313,10 +314,10 @@ HOST_SCENARIO(lost_messages)
     sleep_ns(SOON);
     EXPECT(!calls[WRITE].is_done); /* only the node that was asked can answer */
     repeat_last(1, 2, ENVELOPE_FORWARD_REPLY);
-    EXPECT_IS(end_call(WRITE, 2 * MS), 4);
+    EXPECT_IS(end_call(WRITE, 2 * MS_NS), 4);
     begin_call(WRITE, 0);
     skein_scope_cancel(&calls[WRITE].scope);
-    EXPECT_IS(end_call(WRITE, 2 * MS), -SKEIN_ECANCELED);
+    EXPECT_IS(end_call(WRITE, 2 * MS_NS), -SKEIN_ECANCELED);
 
     /* What can be repeated goes to the next leader at once. A plain write waits while the former
      * leader is heard, and then gives up. */
@@ -324,10 +325,10 @@ HOST_SCENARIO(lost_messages)
         begin_call(kind, session);
     replicas_lead(3);
     EXPECT(end_call(READ, 0) == 7 && end_call(SESSION_WRITE, 0) == 7 && !calls[WRITE].is_done);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     EXPECT(!calls[WRITE].is_done);
     paths[1][2].dropped_kinds = UINT32_MAX;
-    EXPECT_IS(end_call(WRITE, 1500 * MS), -SKEIN_EUNKNOWN);
+    EXPECT_IS(end_call(WRITE, 1500 * MS_NS), -SKEIN_EUNKNOWN);
 
     paths[1][2].dropped_kinds = 0;
     EXPECT_IS(replicas_write(2, SOON), 8);
@@ -337,7 +338,7 @@ HOST_SCENARIO(lost_messages)
     for (int kind = WRITE; kind < CALL_KIND_COUNT; kind++)
         begin_call(kind, session);
     replicas_stop(2);
-    EXPECT(end_call(WRITE, 2 * MS) == -SKEIN_EUNKNOWN &&
+    EXPECT(end_call(WRITE, 2 * MS_NS) == -SKEIN_EUNKNOWN &&
            end_call(SESSION_WRITE, 0) == -SKEIN_EUNKNOWN);
     EXPECT_IS(end_call(READ, 0), -SKEIN_ECLOSED);
     stop();
@@ -353,7 +354,7 @@ answer(enum envelope_outcome outcome, uint64_t new_token)
     struct wire_writer out = {0};
     EXPECT(envelope_open_items(&items, bytes_borrow(last->data, last->count)) == 0 &&
            envelope_next_forward(&items, &item) == 0);
-    EXPECT_IN(item.left_ns, 19 * SECOND, 20 * SECOND + SOON);
+    EXPECT_IN(item.left_ns, 19 * SECOND_NS, 20 * SECOND_NS + SOON);
     envelope_begin_items(&out, ENVELOPE_FORWARD_REPLY, items.session,
                          new_token ? new_token : items.token);
     envelope_add_reply(&out, &(struct envelope_reply){new_token ? items.token : item.id, outcome});
@@ -378,12 +379,12 @@ HOST_SCENARIO(outcomes)
     uint64_t session = open_session(2, 600000);
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         for (int kind = WRITE; kind < CALL_KIND_COUNT; kind++) {
-            EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, SECOND) >= 0);
+            EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, SECOND_NS) >= 0);
             paths[2][1].dropped_kinds = 1u << ENVELOPE_FORWARD;
             begin_call(kind, session);
             paths[2][1].dropped_kinds = 0;
             answer(rows[i].outcome, rows[i].outcome == ENVELOPE_SESSION ? 2 : 0);
-            int64_t result = end_call(kind, 200 * MS);
+            int64_t result = end_call(kind, 200 * MS_NS);
             EXPECT_IS(result < 0 ? result : 1, rows[i].results[kind]);
         }
     }
@@ -395,7 +396,7 @@ HOST_SCENARIO(outcomes)
         begin_call(SESSION_WRITE, session);
         paths[2][1].is_down = paths[2][3].is_down = true;
         answer(is_unknown ? ENVELOPE_UNKNOWN : ENVELOPE_LOST, 0);
-        EXPECT_IS(end_call(SESSION_WRITE, 21 * SECOND),
+        EXPECT_IS(end_call(SESSION_WRITE, 21 * SECOND_NS),
                   is_unknown ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER);
     }
     stop();
@@ -424,7 +425,7 @@ HOST_SCENARIO(limits)
     /* The leader's limits hold for what is handed to it, too. */
     replicas_stop(2);
     EXPECT_IS(replicas_open(2, 3, 0, OPTIONS(0)), 0);
-    EXPECT_IS(replicas_write(2, 2 * SECOND), 1);
+    EXPECT_IS(replicas_write(2, 2 * SECOND_NS), 1);
     EXPECT_IS(skein_replica_write(replicas[2], command, 1 << 20, NULL, 0, SKEIN_NEVER),
               -SKEIN_EBUSY);
     EXPECT_IS(replicas_write(2, SOON), 2);
@@ -433,7 +434,7 @@ HOST_SCENARIO(limits)
     for (int64_t count = 3; count < 10; count++) {
         replicas_stop(2);
         EXPECT_IS(replicas_open(2, 3, 0, OPTIONS(0)), 0);
-        EXPECT_IS(replicas_write(2, 2 * SECOND), count);
+        EXPECT_IS(replicas_write(2, 2 * SECOND_NS), count);
     }
     const struct skein_proposal_metadata metadata = {.origin = "test"};
     EXPECT_IS(skein_replica_propose(replicas[1], &metadata, "x", 1, NULL, 0, SKEIN_NEVER), 8);
@@ -450,10 +451,10 @@ HOST_SCENARIO(abandoned_replies)
         const struct request request = {
             .origin = 2, .origin_session = 1, .origin_token = 1, .origin_id = id};
         EXPECT(forward_long_begin(host_of(1), &request, bytes_borrow(reply, sizeof reply)));
-        sleep_ns(id == 2 ? 9 * SECOND : SOON);
+        sleep_ns(id == 2 ? 9 * SECOND_NS : SOON);
         EXPECT(!list_is_empty(kept));
         if (id == 2)
-            AWAIT(list_is_empty(kept), 2 * SECOND);
+            AWAIT(list_is_empty(kept), 2 * SECOND_NS);
     }
     stop();
 }
@@ -465,7 +466,7 @@ HOST_SCENARIO(new_leader)
     start(OPTIONS(.election_ticks = 40));
     sim_disk_faults(fixture_host()->disk)->slow_factor = 100;
     EXPECT_IS(skein_members_transfer(replicas[1], 2, replicas_why), 0);
-    AWAIT(replica_is_leader(replicas[2]->replica), 2 * SECOND);
+    AWAIT(replica_is_leader(replicas[2]->replica), 2 * SECOND_NS);
     EXPECT_IS(
         skein_members_change(replicas[2], SKEIN_MEMBERS_REMOVE, "3", false, &id, replicas_why),
         -SKEIN_ENOTLEADER);
@@ -493,18 +494,18 @@ HOST_SCENARIO(broken_links)
     sleep_ns(SOON);
     EXPECT(!calls[READ].is_done && !calls[SESSION_WRITE].is_done);
     break_connection(2, 1);
-    EXPECT(end_call(READ, 100 * MS) >= 0 && end_call(SESSION_WRITE, 100 * MS) == 1);
+    EXPECT(end_call(READ, 100 * MS_NS) >= 0 && end_call(SESSION_WRITE, 100 * MS_NS) == 1);
     EXPECT(!calls[WRITE].is_done);
     skein_scope_cancel(&calls[WRITE].scope);
-    (void)end_call(WRITE, 2 * MS);
+    (void)end_call(WRITE, 2 * MS_NS);
 
     /* A read that the link refuses is asked again, without waiting for a timeout. */
     paths[2][1].refusals_left = 1;
-    EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, 200 * MS) == 1 && !paths[2][1].refusals_left);
+    EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, 200 * MS_NS) == 1 && !paths[2][1].refusals_left);
 
     /* Another process may be behind the next connection, so the old token is not used again. */
     break_connection(2, 1);
-    sleep_ns(100 * MS);
+    sleep_ns(100 * MS_NS);
     paths[2][1].dropped_kinds = 1u << ENVELOPE_FORWARD;
     EXPECT_IS(read_at(2, SKEIN_READ_LINEARIZABLE, 0, SOON), -SKEIN_ENOLEADER);
     EXPECT_IS(wire_load(paths[2][1].last[ENVELOPE_FORWARD].data + 9, 8), 0);
@@ -513,22 +514,22 @@ HOST_SCENARIO(broken_links)
     paths[2][1].dropped_kinds = paths[1][2].dropped_kinds = UINT32_MAX;
     paths[2][1].is_down = paths[1][2].is_down = true;
     break_connection(2, 1);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     for (int64_t count = 2; count < 12; count++) {
-        EXPECT(replicas_write(2, SECOND) == count &&
-               read_at(2, SKEIN_READ_LINEARIZABLE, 0, SECOND) == count);
-        sleep_ns(130 * MS);
+        EXPECT(replicas_write(2, SECOND_NS) == count &&
+               read_at(2, SKEIN_READ_LINEARIZABLE, 0, SECOND_NS) == count);
+        sleep_ns(130 * MS_NS);
     }
     EXPECT(paths[2][3].counts[ENVELOPE_FORWARD] >= 20 && replicas_status(1).leads);
 
     /* If that one has no way either, it is not asked in a loop. */
     paths[3][1].is_down = true;
     paths[2][3].counts[ENVELOPE_FORWARD] = 0;
-    EXPECT_IS(replicas_write(2, 3 * SECOND), -SKEIN_ENOLEADER);
+    EXPECT_IS(replicas_write(2, 3 * SECOND_NS), -SKEIN_ENOLEADER);
     EXPECT_IN(paths[2][3].counts[ENVELOPE_FORWARD], 1, 10);
     paths[2][1].is_down = paths[1][2].is_down = paths[3][1].is_down = false;
     cut_off(2, 0);
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     paths[2][3].counts[ENVELOPE_FORWARD] = 0;
     EXPECT(replicas_write(2, SOON) == 12 && paths[2][3].counts[ENVELOPE_FORWARD] == 0);
     stop();
@@ -547,7 +548,8 @@ static void
 write_five(void *arg)
 {
     for (int i = 0; i < 5; i++)
-        EXPECT(replicas_write(2, 100 * MS) > 0 && read_at(2, SKEIN_READ_LINEARIZABLE, 0, SOON) > 0);
+        EXPECT(replicas_write(2, 100 * MS_NS) > 0 &&
+               read_at(2, SKEIN_READ_LINEARIZABLE, 0, SOON) > 0);
 }
 
 /* They begin while node 2 has no way to anybody, so that their first requests meet in its queue. */
@@ -559,7 +561,7 @@ run_together(void (*run)(void *arg), int count)
     paths[2][1].is_down = paths[2][3].is_down = true;
     for (int i = 0; i < count; i++)
         EXPECT_IS(skein_spawn(&scope, "client", run, NULL, SKEIN_STACK_LARGE), 0);
-    sleep_ns(MS);
+    sleep_ns(MS_NS);
     paths[2][1].is_down = paths[2][3].is_down = false;
     skein_scope_join(&scope);
 }
@@ -577,7 +579,7 @@ HOST_SCENARIO(crowds)
     EXPECT_IN(paths[2][1].counts[ENVELOPE_FORWARD], 4, 5);
     EXPECT_IN(paths[2][1].bytes_max, 900 << 10, ENVELOPE_FORWARD_BYTES_MAX);
     EXPECT_IN(paths[1][2].bytes_max, 300 << 10, ENVELOPE_FORWARD_BYTES_MAX);
-    EXPECT_IS(read_at(3, SKEIN_READ_FOLLOWER, 0, 100 * MS), 501);
+    EXPECT_IS(read_at(3, SKEIN_READ_FOLLOWER, 0, 100 * MS_NS), 501);
 
     /* An id is taken once, and one that lies far back counts as taken. */
     struct envelope_items items;
@@ -598,7 +600,8 @@ HOST_SCENARIO(crowds)
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct wire_writer out = {0};
         envelope_begin_items(&out, ENVELOPE_FORWARD, items.session, items.token);
-        envelope_add_forward(&out, &(struct envelope_forward){.id = rows[i].id, .left_ns = SECOND});
+        envelope_add_forward(&out,
+                             &(struct envelope_forward){.id = rows[i].id, .left_ns = SECOND_NS});
         inject(2, 1, out.data, out.count);
         wire_writer_deinit(&out);
         sleep_ns(SOON);
@@ -613,12 +616,13 @@ time_request(uint32_t node, bool writes)
     struct trace_stages stages = {0};
     uint64_t begun_ns = skein_now_ns(), sum_ns = 0;
     trace_watch_stages(&stages);
-    (void)(writes ? replicas_write(node, 200 * MS)
-                  : read_at(node, SKEIN_READ_LINEARIZABLE, 0, 200 * MS));
+    (void)(writes ? replicas_write(node, 200 * MS_NS)
+                  : read_at(node, SKEIN_READ_LINEARIZABLE, 0, 200 * MS_NS));
     trace_watch_stages(NULL);
     for (int i = 0; i < TRACE_STAGE_COUNT; i++)
         sum_ns += stages.ns[i];
-    EXPECT_IN(stages.total_ns + MS, skein_now_ns() - begun_ns, skein_now_ns() - begun_ns + 2 * MS);
+    EXPECT_IN(stages.total_ns + MS_NS, skein_now_ns() - begun_ns,
+              skein_now_ns() - begun_ns + 2 * MS_NS);
     EXPECT_IS(sum_ns, stages.total_ns);
     return stages;
 }
@@ -634,7 +638,7 @@ HOST_SCENARIO(stages)
 {
     struct sim_disk_faults *disk = sim_disk_faults(fixture_host()->disk);
     start(OPTIONS(.election_ticks = 40));
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     EXPECT_IS(replicas_write(2, SOON), 1);
     disk->slow_factor = 50;
     for (uint32_t node = 1; node <= 2; node++) {
@@ -645,7 +649,7 @@ HOST_SCENARIO(stages)
                time_request(node, false).ns[TRACE_SYNC] == 0);
     }
     disk->slow_factor = 1;
-    sleep_ns(SECOND);
+    sleep_ns(SECOND_NS);
     paths[1][2].dropped_kinds = 1u << ENVELOPE_FORWARD_REPLY;
     EXPECT(is_mostly(time_request(2, true), TRACE_FORWARD));
     cut_off(1, 1u << ENVELOPE_RAFT);
@@ -709,7 +713,7 @@ HOST_SCENARIO(bad_messages)
     EXPECT(replicas_write(2, SOON) == 2 &&
            skein_members_change(replicas[1], SKEIN_MEMBERS_PROMOTE, "2", false, &id,
                                 replicas_why) == 0);
-    sleep_ns(2 * SECOND);
+    sleep_ns(2 * SECOND_NS);
     static const uint8_t kinds[] = {ENVELOPE_RAFT, ENVELOPE_FORWARD, ENVELOPE_FORWARD_REPLY,
                                     ENVELOPE_STATUS_MSG, ENVELOPE_PENDING_CHANGE};
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
@@ -752,6 +756,6 @@ HOST_SCENARIO(bad_messages)
     EXPECT(is_dropped((const uint8_t[]){KIND_END}, 1) &&
            !is_dropped((const uint8_t[]){ENVELOPE_BEAT}, 1));
     wire_writer_deinit(&out);
-    EXPECT_IS(replicas_write(2, SECOND), 3);
+    EXPECT_IS(replicas_write(2, SECOND_NS), 3);
     stop();
 }

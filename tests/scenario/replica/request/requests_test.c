@@ -112,7 +112,7 @@ enqueue(struct replica *replica, enum replica_kind kind, uint32_t id, struct cal
 {
     *out_call = (struct call){id};
     const struct replica_call call = {replica, kind, .command = bytes_borrow(&out_call->id, 4)};
-    EXPECT(replica_start(&call, skein_deadline_in(60 * SIM_SECOND), on_done, out_call) == 0);
+    EXPECT(replica_start(&call, skein_deadline_in(60 * SECOND_NS), on_done, out_call) == 0);
     return LIST_ENTRY(replica->queue.prev, struct request, link);
 }
 
@@ -162,7 +162,7 @@ read_long(void *replica)
     struct bytes reply;
     uint64_t begun_ms = clock_ms();
     EXPECT(replica_submit(replica, REPLICA_READ, bytes_borrow(&id, 4),
-                          skein_deadline_in(LONG_MS / 2 * SIM_MS), &reply) == 0);
+                          skein_deadline_in(LONG_MS / 2 * MS_NS), &reply) == 0);
     EXPECT_IN(clock_ms() - begun_ms, LONG_MS, LONG_MS + 5);
     bytes_unref(&reply);
 }
@@ -331,7 +331,7 @@ ask(struct test_cluster *cluster, uint32_t to, uint64_t session, uint64_t token)
     struct wire_writer out = {0};
     envelope_begin_items(&out, ENVELOPE_FORWARD, session, token);
     envelope_add_forward(&out, &(struct envelope_forward){0, ++last_id, ENVELOPE_READ,
-                                                          .left_ns = SIM_SECOND,
+                                                          .left_ns = SECOND_NS,
                                                           .command = bytes_borrow(&bytes, 4)});
     answered.session = 0;
     fixture_inject(cluster, 3 - to, to, &out);
@@ -375,7 +375,7 @@ REPLICA_SCENARIO(refusals_and_deadlines, 2)
     EXPECT(has_replied(&call, 8, 0));
     fixture_mute(1);
     EXPECT(replica_submit(follower, REPLICA_READ, bytes_borrow(&call.id, 4),
-                          skein_deadline_in(2 * FIXTURE_TICK_MS * SIM_MS),
+                          skein_deadline_in(2 * FIXTURE_TICK_MS * MS_NS),
                           &(struct bytes){0}) == -SKEIN_ENOLEADER);
     sleep_ms(FIXTURE_TICK_MS + 1);
     EXPECT(leader->host->requests.pending_bytes == 0 && replica_leads(leader));
@@ -440,7 +440,7 @@ read_together(struct replica *replica, uint32_t count, uint32_t reply_bytes, int
     for (uint32_t i = 0; i < count; i++)
         calls[i] =
             (struct replica_call){replica, REPLICA_READ, .command = bytes_borrow(&reply_bytes, 4)};
-    replica_submit_all(calls, count, skein_deadline_in(5 * SIM_SECOND));
+    replica_submit_all(calls, count, skein_deadline_in(5 * SECOND_NS));
     for (uint32_t i = 0; i < count; i++) {
         EXPECT(calls[i].status == status);
         bytes_unref(&calls[i].reply);

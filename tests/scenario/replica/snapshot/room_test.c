@@ -29,7 +29,7 @@ measure(void *machine, struct store_size *size)
 static void
 pause_for_ms(uint64_t ms)
 {
-    EXPECT(skein_sleep(skein_deadline_in(ms * SIM_MS)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(ms * MS_NS)) == 0);
 }
 
 static void
@@ -112,7 +112,7 @@ REPLICA_SCENARIO(a_pin_leaves_room_for_the_next_flush, 1)
     cluster->persists = true;
     struct replica *replica = begin(cluster);
     set_free(100 * MEGA, 60 * MEGA);
-    EXPECT(replica_backup(replica, skein_deadline_in(9 * SECOND),
+    EXPECT(replica_backup(replica, skein_deadline_in(9 * SECOND_NS),
                           &(struct replica_backup_file){0}) == -ENOSPC);
     tables.tree_bytes = 100 * MEGA;
     pin_begin(&pin, replica, "backup");
@@ -181,7 +181,7 @@ REPLICA_SCENARIO(a_checkpoint_with_a_second_name_keeps_its_bytes, 1)
     checkpoint_path(replica->dir, index, path, sizeof path);
     for (uint32_t i = 0; i < 3; i++) {
         /* Impatient callers share one checkpoint. */
-        while (replica_backup(replica, skein_deadline_in(SIM_MS), &file) < 0)
+        while (replica_backup(replica, skein_deadline_in(MS_NS), &file) < 0)
             continue;
         EXPECT(i > 0 || file_link(path, "/base") == 0);
         replica_backup_close(replica, &file);

@@ -291,7 +291,7 @@ REPLICA_SCENARIO(backup_beside_a_slow_checkpoint, 3)
     replica_want_checkpoint(follower);
     sleep_ms(FIXTURE_TICK_MS);
     EXPECT(fixture_write(fixture_replica(cluster, t.leader), t.id_count++, ENTRY_BYTES) == 0);
-    EXPECT(replica_backup_save(follower, "/test/backup", skein_deadline_in(SIM_SECOND), why) == 0);
+    EXPECT(replica_backup_save(follower, "/test/backup", skein_deadline_in(SECOND_NS), why) == 0);
     EXPECT(backup_read_state("/test/backup", check_state, NULL, why) == 0);
 }
 

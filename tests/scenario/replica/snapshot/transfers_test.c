@@ -715,7 +715,7 @@ REPLICA_SCENARIO(tail_with_silences, 3)
     sleep_ms(15000);
     t.loses_appends = false;
     for (uint64_t count = t.append_count; t.append_count == count;)
-        EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 2)) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(MS_NS / 2)) == 0);
     t.loses_appends = true;
     sleep_ms(15000);
     t.loses_appends = false;

@@ -61,7 +61,7 @@ call_all(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
     EXPECT(count == 2 && calls[0].partition == 0 && calls[1].partition == 1);
     if (++other.waiting_count > other.waiting_count_max)
         other.waiting_count_max = other.waiting_count;
-    (void)!skein_sleep(skein_deadline_in(other.delay_ms * SIM_MS));
+    (void)!skein_sleep(skein_deadline_in(other.delay_ms * MS_NS));
     other.waiting_count--;
     calls[0].call.replica = replica;
     if (other.is_parent)

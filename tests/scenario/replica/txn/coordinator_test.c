@@ -54,7 +54,7 @@ call_all(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
 static void
 expect_run(int (*body)(struct txn *txn, void *arg), const char *wanted)
 {
-    struct txn txn = {&coordinator, skein_deadline_in(SIM_SECOND)};
+    struct txn txn = {&coordinator, skein_deadline_in(SECOND_NS)};
     coordinator = (struct txn_coordinator){call_all};
     requests[0] = '\0';
     EXPECT(txn_run(&txn, body, NULL) == 0);
@@ -85,7 +85,7 @@ REPLICA_SCENARIO(commit_is_forced, 1)
 /* The patience is how long the keys stay locked after a crash of the coordinator. */
 REPLICA_SCENARIO(quick_failures_keep_the_patience_short, 1)
 {
-    struct txn txn = {&coordinator, skein_deadline_in(5 * SIM_SECOND)};
+    struct txn txn = {&coordinator, skein_deadline_in(5 * SECOND_NS)};
     coordinator = (struct txn_coordinator){call_all};
     requests[0] = '\0';
     refusal_count = 8;

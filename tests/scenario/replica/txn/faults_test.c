@@ -597,7 +597,7 @@ work_long(struct txn *txn, void *arg)
         return rc;
     tap.now.attempt_count++;
     sleep_ms(2000);
-    txn_allow(txn, 2 * SIM_SECOND);
+    txn_allow(txn, 2 * SECOND_NS);
     return txn_release(txn);
 }
 
@@ -637,7 +637,7 @@ PARTITION_SCENARIO(hold_locks, {.partition_count = 4})
 {
     struct capture quick = {300}, slow = {2000}, failing = {.status = -EIO};
     open_tap();
-    EXPECT(hold(0, 0, &quick) == 0 && quick.patience_ns > quick.ms * SIM_MS);
+    EXPECT(hold(0, 0, &quick) == 0 && quick.patience_ns > quick.ms * MS_NS);
     EXPECT(hold(0, 0, &failing) == -EIO && hold(0, 1, &quick) == -SKEIN_ESTALE);
     /* Recovery lets the writers in again, so that capture is not of one instant. */
     EXPECT(hold(0, 0, &slow) == -SKEIN_ESTALE);

@@ -297,7 +297,7 @@ static void
 start_without_ticks(struct test_cluster *cluster)
 {
     start(cluster);
-    replica->host->options.tick_ns = 60 * SIM_SECOND;
+    replica->host->options.tick_ns = 60 * SECOND_NS;
     sleep_ms(2 * FIXTURE_TICK_MS);
 }
 
@@ -428,7 +428,7 @@ REPLICA_SCENARIO(scripts_wait_for_locks, 1)
     sleep_ms(2 * SCRIPT_MS);
     expect_parked("");
     EXPECT(resolved_count == 2 && test_machine(cluster, 1)->total == 3);
-    EXPECT(calls['a'].apply_ns >= SCRIPT_MS * SIM_MS);
+    EXPECT(calls['a'].apply_ns >= SCRIPT_MS * MS_NS);
 }
 
 /* A transaction that starves is not itself held back. */

@@ -57,7 +57,7 @@ call_all(struct txn_coordinator *unused, struct txn_call *calls, uint32_t count,
         now.patience_ms = request.patience_ms;
         now.lock_count = (uint32_t)(request.locks.count / TXN_LOCK_BYTES);
         now.is_exclusive = now.lock_count > 0 && request.locks.data[8];
-        now.left_ms = (deadline_ns - skein_now_ns()) / SIM_MS;
+        now.left_ms = (deadline_ns - skein_now_ns()) / MS_NS;
     }
     sleep_ms(*letter == 'T' ? 2000 : 0);
     for (uint32_t i = 0; i < count; i++)
