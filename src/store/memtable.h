@@ -22,6 +22,8 @@
  * ones included.
  */
 
+/* So many prefetched keys keep the memory busy and stay in the first cache. */
+#define MEMTABLE_TOGETHER_MAX 16u
 #define HINT_DEPTH_MAX 6
 /* In place of a position in the leaf. */
 #define HINT_ABSENT UINT8_MAX
@@ -36,7 +38,6 @@ struct memtable_hint {
 struct memtable_shortcuts {
     struct record **slots; /* each is NULL or a large record that has not been freed */
     size_t slot_count, used_count;
-    size_t last; /* the slot of the latest peek */
     /* Of the latest key that got one. */
     size_t key_bytes;
     uint8_t first_byte;
@@ -123,9 +124,10 @@ uint8_t *memtable_peek(struct store_table *base, const void *key, size_t key_byt
                        size_t *out_value_bytes);
 /* memtable_find_page - as memtable_find, if memtable_is_page. */
 struct record *memtable_find_page(struct memtable *table, const void *key, size_t key_bytes);
-/* memtable_last_peeked - the owned record of @key, if the latest peek was at it; else NULL. */
-struct record *memtable_last_peeked(const struct memtable *table, const void *key,
-                                    size_t key_bytes);
+/* memtable_prefetch_pages - if memtable_is_page. False: too few of the keys have shortcuts. */
+bool memtable_prefetch_pages(const struct memtable *table, const struct bytes *keys, size_t count);
+/* memtable_owned_page - if memtable_is_page, the owned record that a shortcut gives, or NULL. */
+struct record *memtable_owned_page(const struct memtable *table, const void *key, size_t key_bytes);
 /* memtable_remember - give a record of the current version a shortcut, if it is large. */
 void memtable_remember(struct memtable *table, struct record *record);
 /* memtable_forget - the large @record is about to be freed. */

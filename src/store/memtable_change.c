@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "skein/error.h"
 #include "store/memtable.h"
+#include "store/runs.h"
 
 /* Room for a small value to grow, such as a page. A quarter of it would be idle for too long. */
 #define EDIT_SMALL_BYTES 1024u
@@ -246,6 +247,14 @@ find_owned(struct memtable *table, const void *key, size_t key_bytes,
     return record;
 }
 
+/* The same without a place, if the key has a shortcut. */
+static inline struct record *
+owned_page(const struct memtable *table, const void *key, size_t key_bytes)
+{
+    return memtable_is_page(table, key, key_bytes) ? memtable_owned_page(table, key, key_bytes)
+                                                   : NULL;
+}
+
 /* A packed record is a row of a leaf or a separator, and either way on the path to its key. */
 static void
 on_record_moved(void *owner, const struct record *from, struct record *to)
@@ -313,12 +322,15 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
         return memtable_append(base, key, key_bytes, value);
     memtable_reclaim_step(table);
     table->version++;
-    struct record *old = find_owned(table, key, key_bytes, &place);
+    struct record *page = owned_page(table, key, key_bytes);
+    struct record *old = page ? page : find_owned(table, key, key_bytes, &place);
     size_t old_bytes = old ? key_bytes + record_value_bytes(old) : 0;
     if (!old || !record_overwrite(old, value)) {
         struct record *record = record_new(&table->slabs, key, key_bytes, value);
         if (!record)
             return -SKEIN_ENOMEM;
+        if (page)
+            (void)find_owned(table, key, key_bytes, &place);
         install(table, &place, record);
         table->key_count += !place.found;
         compact_step(table);
@@ -327,13 +339,11 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
     return 0;
 }
 
-int
-memtable_append(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+/* The owned place behind the last key. */
+static inline struct memtable_place
+find_end(struct memtable *table)
 {
-    struct memtable *table = memtable_of(base);
     struct memtable_place place = {.leaf = &table->root, .is_owned = true};
-    memtable_reclaim_step(table);
-    table->version++;
     struct node *node = memtable_own(table, place.leaf);
     while (!node->is_leaf) {
         place.leaf = &node_children(node)[node->count - 1];
@@ -346,6 +356,16 @@ memtable_append(struct store_table *base, const void *key, size_t key_bytes, str
         table->memory_bytes += node_memory_bytes(*place.leaf);
         free_empty(table, node);
     }
+    return place;
+}
+
+int
+memtable_append(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+{
+    struct memtable *table = memtable_of(base);
+    memtable_reclaim_step(table);
+    table->version++;
+    struct memtable_place place = find_end(table);
     struct record *record = borrow(table, key, key_bytes, value);
     if (!record)
         record = record_new(&table->slabs, key, key_bytes, value);
@@ -365,8 +385,8 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
     struct memtable_place place;
     skein_assert(value_bytes <= STORE_VALUE_BYTES_MAX);
     table->version++;
-    struct record *peeked = memtable_last_peeked(table, key, key_bytes);
-    struct record *old = peeked ? peeked : find_owned(table, key, key_bytes, &place);
+    struct record *page = owned_page(table, key, key_bytes);
+    struct record *old = page ? page : find_owned(table, key, key_bytes, &place);
     if (!old)
         return -SKEIN_ENOTFOUND;
     size_t old_bytes = record_value_bytes(old);
@@ -468,4 +488,143 @@ memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
         rebalance(table, &way);
     compact_step(table);
     return 0;
+}
+
+/* ---- runs ---- */
+
+bool
+store_has_runs(const struct store_table *table)
+{
+    return table->ops->put == memtable_put && table->ops->remove == memtable_remove;
+}
+
+/* Lists the rows of @run from the key @from on, as far as they lie in one leaf. */
+static size_t
+list_run(const struct memtable *table, struct store_run run, const uint8_t *from, size_t from_bytes,
+         struct record *out_records[NODE_MAX])
+{
+    const struct node *node = table->root, *next = NULL;
+    bool found;
+    while (!node->is_leaf) {
+        size_t child = node_child_index(node, from, from_bytes);
+        if (child + 1 < node->count)
+            next = node_children(node)[child + 1];
+        node = node_children(node)[child];
+    }
+    size_t at = node_search(node, 0, from, from_bytes, &found), count = 0;
+    if (at == node->count && next) {
+        for (node = next; !node->is_leaf;)
+            node = node_children(node)[0];
+        at = 0;
+    }
+    for (size_t i = at; i < node->count; i++)
+        mem_prefetch(record_buf(node_records(node)[i]), MEM_LINE_BYTES);
+    for (; at < node->count; at++) {
+        struct record *record = node_records(node)[at];
+        if (record_key_bytes(record) != run.key_bytes ||
+            memcmp(record_key(record), run.prefix, run.prefix_bytes) != 0)
+            break;
+        out_records[count++] = record;
+    }
+    return count;
+}
+
+/* Removes @count rows of one leaf, from that with the key of @first on. */
+static void
+remove_neighbours(struct memtable *table, const struct record *first, size_t count)
+{
+    struct way way;
+    bool found;
+    descend(table, &way, record_key(first), record_key_bytes(first), false);
+    struct node *leaf = way.nodes[way.depth];
+    struct record **records = node_records(leaf);
+    size_t at = node_search(leaf, 0, record_key(first), record_key_bytes(first), &found);
+    skein_assert(found && at + count <= leaf->count);
+    for (size_t i = at; i < at + count; i++) {
+        table->data_bytes -= record_key_bytes(records[i]) + record_value_bytes(records[i]);
+        table->record_bytes -= record_memory_bytes(records[i]);
+        memtable_record_drop(table, records[i]);
+    }
+    leaf->count = (uint8_t)(leaf->count - count);
+    memmove(leaf->heads + at, leaf->heads + at + count, (leaf->count - at) * sizeof(*leaf->heads));
+    memmove(records + at, records + at + count, (leaf->count - at) * sizeof(struct record *));
+    table->key_count -= count;
+    table->version++;
+    rebalance(table, &way);
+}
+
+uint64_t
+store_remove_run(struct store_table *base, struct store_run run, uint64_t count_max)
+{
+    struct memtable *table = memtable_of(base);
+    struct record *records[NODE_MAX];
+    uint64_t total = 0;
+    skein_assert(store_has_runs(base) && run.prefix_bytes <= run.key_bytes);
+    while (total < count_max) {
+        size_t count = list_run(table, run, run.prefix, run.prefix_bytes, records);
+        if (count == 0)
+            break;
+        count = amount_min(count, count_max - total);
+        remove_neighbours(table, records[0], count);
+        memtable_reclaim(table, count);
+        for (size_t i = 0; i < count; i++)
+            compact_step(table);
+        total += count;
+    }
+    return total;
+}
+
+/* Puts the value of @original under @key. It moves no record. False: no memory. */
+static bool
+add_copy(struct memtable *table, const struct record *original, const uint8_t *key, bool is_last)
+{
+    uint8_t unpacked[RECORD_UNPACKED_BYTES];
+    struct memtable_place place;
+    size_t key_bytes = record_key_bytes(original);
+    struct bytes value = record_is_packed(original)
+                             ? bytes_borrow(unpacked, record_unpack(original, unpacked))
+                             : record_large_value(original);
+    /* A shared value would take more memory after a restart than it was admitted with. */
+    value.buf = NULL;
+    struct record *record = record_new(&table->slabs, key, key_bytes, value);
+    if (!record)
+        return false;
+    if (is_last)
+        place = find_end(table);
+    else
+        (void)find_owned(table, key, key_bytes, &place);
+    if (place.found)
+        table->data_bytes -= key_bytes + record_value_bytes(node_records(*place.leaf)[place.at]);
+    install(table, &place, record);
+    table->key_count += !place.found;
+    table->data_bytes += key_bytes + value.count;
+    return true;
+}
+
+int64_t
+store_copy_run(struct store_table *base, struct store_run run, const uint8_t *new_prefix)
+{
+    struct memtable *table = memtable_of(base);
+    struct record *records[NODE_MAX];
+    uint8_t key[STORE_RUN_KEY_BYTES_MAX + 1] = {0};
+    int64_t total = 0;
+    skein_assert(store_has_runs(base) && run.prefix_bytes <= run.key_bytes);
+    skein_assert(run.key_bytes <= STORE_RUN_KEY_BYTES_MAX);
+    bool is_last = is_above_all(table, new_prefix, run.prefix_bytes);
+    table->version++;
+    for (size_t count = list_run(table, run, run.prefix, run.prefix_bytes, records); count > 0;) {
+        for (size_t i = 0; i < count; i++, total++) {
+            if (i + 2 < count)
+                mem_prefetch(records[i + 2], EDIT_SMALL_BYTES);
+            mem_copy(key, record_key(records[i]), run.key_bytes);
+            mem_copy(key, new_prefix, run.prefix_bytes);
+            if (!add_copy(table, records[i], key, is_last))
+                return -SKEIN_ENOMEM;
+        }
+        memtable_reclaim(table, count);
+        /* The last key with a zero behind it is the lowest that can follow. */
+        mem_copy(key, run.prefix, run.prefix_bytes);
+        count = list_run(table, run, key, run.key_bytes + 1, records);
+    }
+    return total;
 }

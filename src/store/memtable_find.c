@@ -49,8 +49,8 @@ static inline __attribute__((always_inline)) void
 prefetch_page(const struct record *record)
 {
 #pragma GCC unroll 16
-    for (size_t at = MEM_LINE_BYTES; at <= PAGE_BYTES; at += MEM_LINE_BYTES)
-        __builtin_prefetch((const uint8_t *)record + at);
+    for (size_t at = 0; at <= PAGE_BYTES + MEM_LINE_BYTES; at += MEM_LINE_BYTES)
+        __builtin_prefetch((const uint8_t *)record_buf(record) + at);
 }
 
 static inline __attribute__((always_inline)) bool
@@ -210,9 +210,9 @@ memtable_remember(struct memtable *table, struct record *record)
         *shortcuts =
             (struct memtable_shortcuts){mem_zalloc(count * sizeof(struct record *)), count};
     }
-    shortcuts->last = shortcut_of(shortcuts, record_key(record), record_key_bytes(record));
-    shortcuts->used_count += !shortcuts->slots[shortcuts->last];
-    shortcuts->slots[shortcuts->last] = record;
+    size_t at = shortcut_of(shortcuts, record_key(record), record_key_bytes(record));
+    shortcuts->used_count += !shortcuts->slots[at];
+    shortcuts->slots[at] = record;
     record_large(record)->has_shortcut = true;
     shortcuts->key_bytes = record_key_bytes(record);
     if (shortcuts->key_bytes > 0)
@@ -238,6 +238,26 @@ memtable_find_page(struct memtable *table, const void *key, size_t key_bytes)
     return record;
 }
 
+bool
+memtable_prefetch_pages(const struct memtable *table, const struct bytes *keys, size_t count)
+{
+    const struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    const struct record *records[MEMTABLE_TOGETHER_MAX];
+    size_t found_count = 0;
+    skein_assert(count <= MEMTABLE_TOGETHER_MAX);
+    for (size_t i = 0; i < count; i++) {
+        const struct record *record =
+            shortcuts->slots[shortcut_of(shortcuts, keys[i].data, keys[i].count)];
+        if (record)
+            records[found_count++] = record;
+    }
+    /* Line by line, because misses of the TLB overlap only if they come close together. */
+    for (size_t at = 0; at <= PAGE_BYTES; at += MEM_LINE_BYTES)
+        for (size_t i = 0; i < found_count; i++)
+            __builtin_prefetch((const uint8_t *)record_buf(records[i]) + at);
+    return found_count > count / 2;
+}
+
 void
 memtable_forget(struct memtable *table, const struct record *record)
 {
@@ -253,10 +273,10 @@ memtable_forget(struct memtable *table, const struct record *record)
 }
 
 struct record *
-memtable_last_peeked(const struct memtable *table, const void *key, size_t key_bytes)
+memtable_owned_page(const struct memtable *table, const void *key, size_t key_bytes)
 {
     const struct memtable_shortcuts *shortcuts = &table->shortcuts;
-    struct record *record = shortcuts->slots ? shortcuts->slots[shortcuts->last] : NULL;
+    struct record *record = shortcuts->slots[shortcut_of(shortcuts, key, key_bytes)];
     return record && memtable_has_one_version(table) && has_key(record, key, key_bytes) ? record
                                                                                         : NULL;
 }
@@ -280,8 +300,7 @@ memtable_peek(struct store_table *base, const void *key, size_t key_bytes, size_
     struct memtable_shortcuts *shortcuts = &table->shortcuts;
     if (!shortcuts->slots || !memtable_has_one_version(table))
         return peek_by_search(table, key, key_bytes, out_value_bytes);
-    shortcuts->last = shortcut_of(shortcuts, key, key_bytes);
-    struct record *record = shortcuts->slots[shortcuts->last];
+    struct record *record = shortcuts->slots[shortcut_of(shortcuts, key, key_bytes)];
     if (record)
         prefetch_page(record);
     if (!record || !has_key(record, key, key_bytes))

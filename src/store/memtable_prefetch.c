@@ -4,10 +4,9 @@
  * keys the misses of one step do not depend on each other: each step is made for all keys before
  * the next, so that they overlap.
  */
+#include "base/amount.h"
 #include "store/memtable.h"
 
-/* So many keys keep the memory busy and stay in the first cache. */
-#define TOGETHER_MAX 16u
 #define AHEAD_COUNT 3u
 /* Of each value: a page of a collection. */
 #define VALUE_BYTES_MAX 1024u
@@ -15,10 +14,10 @@
 static void
 prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
 {
-    const struct node *nodes[TOGETHER_MAX];
-    struct memtable_hint paths[TOGETHER_MAX] = {0};
-    size_t at[TOGETHER_MAX];
-    bool equal[TOGETHER_MAX];
+    const struct node *nodes[MEMTABLE_TOGETHER_MAX];
+    struct memtable_hint paths[MEMTABLE_TOGETHER_MAX] = {0};
+    size_t at[MEMTABLE_TOGETHER_MAX];
+    bool equal[MEMTABLE_TOGETHER_MAX];
     size_t depth = 0;
     skein_assert(count > 0);
     for (size_t i = 0; i < count; i++)
@@ -69,8 +68,10 @@ memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key
 {
     struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
     /* One alone has nothing to overlap with. */
-    for (size_t i = 0; i + 1 < key_count; i += TOGETHER_MAX) {
-        size_t left = key_count - i;
-        prefetch_some(table, keys + i, left < TOGETHER_MAX ? left : TOGETHER_MAX);
+    for (size_t i = 0; i + 1 < key_count; i += MEMTABLE_TOGETHER_MAX) {
+        size_t count = amount_min(key_count - i, MEMTABLE_TOGETHER_MAX);
+        if (!memtable_is_page(table, keys[i].data, keys[i].count) ||
+            !memtable_has_one_version(table) || !memtable_prefetch_pages(table, keys + i, count))
+            prefetch_some(table, keys + i, count);
     }
 }
