@@ -5,6 +5,7 @@
 #include "kv/machine/changes.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
+#include "store/runs.h"
 
 #define GARBAGE_KEY_BYTES_MAX (2 + ROW_ID_BYTES)
 
@@ -178,6 +179,10 @@ collect_pages(struct keyspace *keys, struct kv_arg prefix, uint64_t count_max)
     uint8_t run[32][ROW_PAGE_KEY_BYTES];
     struct bytes key, value;
     uint64_t total = 0;
+    if (store_has_runs(keys->table))
+        return store_remove_run(keys->table,
+                                (struct store_run){prefix.data, prefix.count, ROW_PAGE_KEY_BYTES},
+                                count_max);
     for (struct kv_arg from = prefix;;
          from = (struct kv_arg){run[BASE_COUNT_OF(run) - 1], ROW_PAGE_KEY_BYTES}) {
         struct store_cursor *cursor =

@@ -12,6 +12,7 @@
 #include "kv/machine/stream_idempotence.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/object.h"
+#include "kv/machine/page.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/takes.h"
 #include "kv/machine/trial.h"
@@ -67,13 +68,9 @@ size_of(struct keyspace *keys, struct kv_arg key)
     if (key.count > KV_KEY_BYTES_MAX || !kv_keyspace_get(keys, key, &entry))
         return 0;
     uint64_t size = entry.value_bytes / STRING_STEP_BYTES;
-    enum kv_type type = entry.type;
-    struct kv_object object;
+    if (entry.type != KV_STRING)
+        size = kv_tree_count(&entry);
     kv_keyspace_entry_deinit(&entry);
-    if (type == KV_STRING || !kv_object_open(&object, keys, key, type))
-        return size;
-    size = object.count;
-    kv_object_close(&object);
     return size;
 }
 
@@ -107,9 +104,9 @@ between_scores(struct keyspace *keys, const struct kv_arg *argv, uint64_t size)
         return size;
     struct tree_cursor cursor;
     kv_tree_prepare(&cursor, &zset);
-    uint64_t first = kv_zset_seek_near(&cursor, fmin(a, b)), end = kv_object_size(&zset);
+    uint64_t first = kv_zset_seek_near(&cursor, fmin(a, b), false), end = kv_object_size(&zset);
     if (fmax(a, b) < INFINITY)
-        end = kv_zset_seek_near(&cursor, nextafter(fmax(a, b), INFINITY));
+        end = kv_zset_seek_near(&cursor, fmax(a, b), true);
     size = end - smaller(first, end);
     kv_tree_close(&cursor);
     kv_object_close(&zset);
@@ -537,7 +534,8 @@ add_work(struct batch_work *work, struct keyspace *keys, const struct kv_command
     work->made += argc + argv[argc - 1].count / STRING_STEP_BYTES;
 }
 
-/* Without @keys it looks nothing up, and finds only the count and what offsets fill. */
+/* Without @keys it looks nothing up, and finds only the count and what offsets fill. It stops once
+ * the batch is known to visit too much. */
 static struct batch_work
 survey_work(struct keyspace *keys, struct kv_batch_reader reader)
 {
@@ -545,7 +543,8 @@ survey_work(struct keyspace *keys, struct kv_batch_reader reader)
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
-    while ((keys ? kv_batch_next : kv_batch_next_costly)(&reader, &argv, &capacity, &argc) == 0) {
+    while (work.visited <= UNTIMED_ELEMENTS_MAX &&
+           (keys ? kv_batch_next : kv_batch_next_costly)(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         if (!command || (!keys && command->reach == KV_REACH_FEW) ||
             !kv_command_arity_ok(command, argc))

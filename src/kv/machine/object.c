@@ -280,6 +280,13 @@ kv_map_put(struct kv_object *map, struct kv_arg name, struct kv_arg value)
     return !found;
 }
 
+void
+kv_set_add_new(struct kv_object *set, struct kv_arg member)
+{
+    if (set->encoding == KV_PAGED || !add_to_small(set, member, (struct kv_arg){0}))
+        (void)kv_map_put(set, member, (struct kv_arg){0});
+}
+
 bool
 kv_map_remove(struct kv_object *map, struct kv_arg name)
 {
@@ -361,9 +368,10 @@ remove_by_score(struct kv_object *zset, double score, struct kv_arg member)
 }
 
 /* Gives @member of a large set its entry by name, and returns whether it had one, with *@out_old.
- */
+ * An old score changes only if @replaces. */
 static bool
-put_by_member(struct kv_object *zset, struct kv_arg member, double score, double *out_old)
+put_by_member(struct kv_object *zset, struct kv_arg member, double score, bool replaces,
+              double *out_old)
 {
     struct tree_cursor cursor;
     struct tree_buffer key;
@@ -374,32 +382,45 @@ put_by_member(struct kv_object *zset, struct kv_arg member, double score, double
     kv_store_big_endian(encoded, encode_score(score), 8);
     if (!found)
         kv_tree_insert(&cursor, by_member, (struct kv_arg){encoded, 8});
-    else if (*out_old != score)
+    else if (replaces && *out_old != score)
         kv_tree_replace(&cursor, (struct kv_arg){encoded, 8});
     kv_tree_close(&cursor);
     tree_buffer_deinit(&key);
     return found;
 }
 
-bool
-kv_zset_put(struct kv_object *zset, struct kv_arg member, double score)
+static inline bool
+put_member(struct kv_object *zset, struct kv_arg member, double score, bool replaces,
+           double *out_old)
 {
     struct tree_buffer key;
-    double old;
     bool paged = zset->encoding == KV_PAGED;
-    bool found =
-        paged ? put_by_member(zset, member, score, &old) : kv_zset_score(zset, member, &old);
-    if (found && old == score)
+    bool found = paged ? put_by_member(zset, member, score, replaces, out_old)
+                       : kv_zset_score(zset, member, out_old);
+    if (found && (!replaces || *out_old == score))
         return false;
     if (!paged && !found && (zset->count >= FLAT_COUNT_MAX || member.count > FLAT_BYTES_MAX)) {
         kv_object_enlarge(zset);
         return kv_zset_put(zset, member, score);
     }
     if (found)
-        remove_by_score(zset, old, member);
+        remove_by_score(zset, *out_old, member);
     (void)kv_tree_put(zset, score_key(&key, encode_score(score), member), (struct kv_arg){0});
     tree_buffer_deinit(&key);
     return !found;
+}
+
+bool
+kv_zset_put(struct kv_object *zset, struct kv_arg member, double score)
+{
+    double old;
+    return put_member(zset, member, score, true, &old);
+}
+
+bool
+kv_zset_add(struct kv_object *zset, struct kv_arg member, double score, double *out_old)
+{
+    return put_member(zset, member, score, false, out_old);
 }
 
 bool
@@ -435,9 +456,14 @@ remove_by_member(struct kv_object *zset, uint64_t tree_rank, uint64_t count)
         page_put_entry(&names, head, element.name);
     }
     kv_tree_close(&cursor);
-    for (size_t at = 0; (at = page_read(tree_buffer_view(&names), at, &entry));)
-        (void)kv_tree_delete(zset,
-                             (struct kv_arg){entry.key.data, entry.key.count + entry.value.count});
+    struct kv_arg keys[TREE_PATHS_MAX];
+    for (size_t at = 0, key_count = 0; (at = page_read(tree_buffer_view(&names), at, &entry));) {
+        keys[key_count++] = (struct kv_arg){entry.key.data, entry.key.count + entry.value.count};
+        if (key_count == TREE_PATHS_MAX || at == names.count) {
+            kv_tree_delete_each(zset, keys, key_count);
+            key_count = 0;
+        }
+    }
     tree_buffer_deinit(&names);
     return taken;
 }
@@ -474,19 +500,11 @@ kv_zset_rank(struct kv_object *zset, double score, struct kv_arg member, bool af
 }
 
 uint64_t
-kv_zset_score_rank(struct kv_object *zset, double score, bool after)
-{
-    struct tree_buffer key;
-    uint64_t rank =
-        kv_tree_rank(zset, score_key(&key, encode_score(score) + after, (struct kv_arg){0}));
-    return rank > first_rank(zset) ? rank - first_rank(zset) : 0;
-}
-
-uint64_t
-kv_zset_seek_near(struct tree_cursor *cursor, double score)
+kv_zset_seek_near(struct tree_cursor *cursor, double score, bool after)
 {
     struct tree_buffer key;
     uint64_t first = first_rank(cursor->object);
-    (void)kv_tree_seek_near(cursor, score_key(&key, encode_score(score), (struct kv_arg){0}), NULL);
+    (void)kv_tree_seek_near(cursor,
+                            score_key(&key, encode_score(score) + after, (struct kv_arg){0}), NULL);
     return cursor->rank > first ? cursor->rank - first : 0;
 }

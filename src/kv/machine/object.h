@@ -57,6 +57,8 @@ bool kv_map_find(struct tree_cursor *cursor, struct kv_object *map, struct kv_ar
 bool kv_map_has(struct kv_object *map, struct kv_arg name);
 bool kv_map_put(struct kv_object *map, struct kv_arg name, struct kv_arg value);
 bool kv_map_remove(struct kv_object *map, struct kv_arg name);
+/* kv_set_add_new - as kv_map_put, for a member that is known to be absent. */
+void kv_set_add_new(struct kv_object *set, struct kv_arg member);
 
 /* kv_member_find_near - look up a member of a set or a sorted set, as kv_tree_seek_near does. It is
  * quickest in the order in which a large set lists its members. */
@@ -66,14 +68,14 @@ bool kv_member_find_near(struct tree_cursor *cursor, struct kv_arg member, doubl
 bool kv_zset_score(struct kv_object *zset, struct kv_arg member, double *out_score);
 /* kv_zset_put - returns whether the member is new. */
 bool kv_zset_put(struct kv_object *zset, struct kv_arg member, double score);
+/* kv_zset_add - the same, but a member that exists keeps its score, which *@out_old gets. */
+bool kv_zset_add(struct kv_object *zset, struct kv_arg member, double score, double *out_old);
 bool kv_zset_remove(struct kv_object *zset, struct kv_arg member);
 void kv_zset_remove_range(struct kv_object *zset, uint64_t rank, uint64_t count);
 /* kv_zset_rank - the number of elements below (@score, @member), including that one if @after. */
 uint64_t kv_zset_rank(struct kv_object *zset, double score, struct kv_arg member, bool after);
-/* kv_zset_score_rank - the number of elements below @score, or up to it if @after. */
-uint64_t kv_zset_score_rank(struct kv_object *zset, double score, bool after);
-/* kv_zset_seek_near - as kv_tree_seek_near, to the first element that is not below @score. Returns
- * its rank. */
-uint64_t kv_zset_seek_near(struct tree_cursor *cursor, double score);
+/* kv_zset_seek_near - as kv_tree_seek_near, to the first element that is not below @score, or that
+ * is above it if @after. Returns its rank. */
+uint64_t kv_zset_seek_near(struct tree_cursor *cursor, double score, bool after);
 
 #endif

@@ -106,6 +106,24 @@ page_view(struct bytes page)
     return (struct kv_arg){page.data, page.count};
 }
 
+#define TREE_PATHS_MAX 16u
+#define TREE_PATH_HEIGHT_MAX 8u
+
+/* The offset of a key's link in each branch. It holds until a page is split, merged or dropped. */
+struct tree_path {
+    size_t at[TREE_PATH_HEIGHT_MAX];
+};
+
+/* kv_tree_find_paths - search for up to TREE_PATHS_MAX keys level by level, so that their cache
+ * misses overlap. false: that would gain nothing, or the tree is damaged. */
+bool kv_tree_find_paths(struct kv_object *object, const struct kv_arg *keys, size_t count,
+                        struct tree_path *out_paths);
+/* kv_tree_follow_to_write - as kv_tree_seek_to_write, given the key's path. */
+bool kv_tree_follow_to_write(struct tree_cursor *cursor, struct kv_object *object,
+                             struct kv_arg key, const struct tree_path *path);
+/* kv_tree_delete_each - kv_tree_delete for up to TREE_PATHS_MAX keys, in their order. */
+void kv_tree_delete_each(struct kv_object *object, const struct kv_arg *keys, size_t count);
+
 /* kv_page_load - false: the keyspace has failed. **Ownership**: bytes_unref. */
 bool kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_page);
 /* kv_tree_at_leaf - open a cursor at the start of the leaf that has the entry @rank. */
@@ -116,6 +134,8 @@ bool kv_tree_hold(struct tree_cursor *cursor);
 /* kv_object_writable_root - the root of a collection with pages, for a change that keeps its
  * length. NULL: the keyspace has failed. */
 uint8_t *kv_object_writable_root(struct kv_object *object);
+/* kv_tree_count - the entries in a collection's value, without opening it; 0 if it is malformed. */
+uint64_t kv_tree_count(const struct keyspace_entry *entry);
 /* kv_page_discard_all - turn all pages of the collection @id into garbage. */
 void kv_page_discard_all(struct keyspace *keys, uint64_t id);
 

@@ -150,7 +150,9 @@ reply_bytes(struct keyspace *keys, const struct kv_command *command, const struc
     uint64_t element_count = argc, bytes = 0;
     if (command->exec == kv_exec_cmd_hget || command->exec == kv_exec_cmd_hmget)
         return field_bytes(keys, argv, argc);
-    if (command->group == KV_GROUP_BITMAP) /* only numbers, however large the string is */
+    /* These return only numbers, however large the value is. */
+    if (command->group == KV_GROUP_BITMAP || command->exec == kv_exec_cmd_lrem ||
+        command->exec == kv_exec_cmd_linsert)
         return (uint64_t)argc * FRAME_BYTES;
     if (command->reach != KV_REACH_FEW && command->group != KV_GROUP_STRING)
         element_count += UNCOUNTED_ELEMENTS + kv_command_expected_us(keys, argv, argc);

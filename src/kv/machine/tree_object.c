@@ -9,6 +9,7 @@
  */
 #include "kv/machine/changes.h"
 #include "kv/machine/page.h"
+#include "store/runs.h"
 
 #define META_BYTES_MAX 255
 #define HEAD_BYTES_MAX (3 + 3 * ROW_ID_BYTES + META_BYTES_MAX)
@@ -250,6 +251,13 @@ kv_tree_id(enum kv_type type, struct kv_arg value)
     return has_pages ? wire_load(value.data + 2 + ROW_ID_BYTES, ROW_ID_BYTES) : 0;
 }
 
+uint64_t
+kv_tree_count(const struct keyspace_entry *entry)
+{
+    struct kv_object object;
+    return decode(&object, entry) ? object.count : 0;
+}
+
 void
 kv_tree_set_id(uint8_t *value, uint64_t id)
 {
@@ -291,6 +299,46 @@ copy_pages(struct kv_object *from, struct kv_arg branch, uint8_t height, uint64_
     }
 }
 
+/* The number of pages below @branch. It reads no leaf. */
+static uint64_t
+count_pages(struct kv_object *object, struct kv_arg branch, uint8_t height)
+{
+    struct tree_entry link;
+    struct bytes page;
+    uint64_t count = 0;
+    for (size_t at = 0; (at = page_read_link(branch, at, &link)); count++) {
+        if (height == 1)
+            continue;
+        if (!kv_page_load(object, page_link_child(&link), &page))
+            break;
+        count += count_pages(object, page_view(page), (uint8_t)(height - 1));
+        bytes_unref(&page);
+    }
+    return count;
+}
+
+/* As copy_pages for the whole tree, but in the table's order. false: nothing is copied, for example
+ * because the rows are not those that the branches list. */
+static bool
+copy_run(struct kv_object *from, uint64_t id)
+{
+    struct store_table *table = from->keys->table;
+    uint8_t old_key[ROW_PAGE_KEY_BYTES], new_key[ROW_PAGE_KEY_BYTES];
+    struct store_run run = {old_key, 1 + ROW_ID_BYTES, ROW_PAGE_KEY_BYTES};
+    if (from->height == 0 || !store_has_runs(table))
+        return false;
+    page_row_key(old_key, from->id, 0);
+    page_row_key(new_key, id, 0);
+    uint64_t count = count_pages(from, from->root, from->height);
+    if (store_copy_run(table, run, new_key) != (int64_t)count) {
+        run.prefix = new_key;
+        (void)store_remove_run(table, run, UINT64_MAX);
+        return false;
+    }
+    from->keys->new_page_count += count;
+    return true;
+}
+
 void
 kv_object_copy(struct kv_object *from, struct kv_arg key)
 {
@@ -308,7 +356,8 @@ kv_object_copy(struct kv_object *from, struct kv_arg key)
     to.changed = true;
     if (to.height > 0)
         to.id = ++from->keys->object_count;
-    copy_pages(from, from->root, from->height, to.id);
+    if (!copy_run(from, to.id))
+        copy_pages(from, from->root, from->height, to.id);
     kv_object_close(&to);
 }
 

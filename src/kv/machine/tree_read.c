@@ -242,12 +242,19 @@ skip_links(struct kv_arg page, size_t second, struct kv_arg key, uint64_t head, 
 {
     const uint8_t *last = page.data, *at = page.data + second, *end = page.data + page.count;
     for (const uint8_t *limit = end - HEAD_END; at <= limit;) {
-        if ((wire_load(at, 2) & 0xff80) != PAGE_LINK_BYTES << 8 || !is_below(at, end, key, head))
+        uint64_t sizes = wire_load(at, 2);
+        size_t step = 2 + PAGE_LINK_BYTES + (sizes & 0xff);
+        if ((sizes & 0xff80) != PAGE_LINK_BYTES << 8)
             break;
-        if (rank)
-            *rank += wire_load(at - 8, 8) >> 16;
-        last = at;
-        at += 2 + PAGE_LINK_BYTES + (size_t)at[0];
+        /* Most links have one size. The next one's place then does not wait for this one's load. */
+        do {
+            if (!is_below(at, end, key, head))
+                return (size_t)(last - page.data);
+            if (rank)
+                *rank += wire_load(at - 8, 8) >> 16;
+            last = at;
+            at += step;
+        } while (at <= limit && wire_load(at, 2) == sizes);
     }
     return (size_t)(last - page.data);
 }
@@ -258,18 +265,17 @@ skip_entries(struct kv_arg page, struct kv_arg key, uint64_t head, uint64_t *ran
 {
     const uint8_t *end = page.data + page.count;
     size_t at = 0;
-    /* Entries often have one size. The next one's place then does not wait for this one's load. */
-    uint64_t sizes = page.count >= HEAD_END ? wire_load(page.data, 2) : 0x8080;
-    size_t step = 2 + (sizes & 0xff) + (sizes >> 8);
-    while (!(sizes & 0x8080) && at + HEAD_END <= page.count &&
-           wire_load(page.data + at, 2) == sizes && is_below(page.data + at, end, key, head)) {
-        at += step;
-        ++*rank;
-    }
-    while (at + HEAD_END <= page.count && !(wire_load(page.data + at, 2) & 0x8080) &&
-           is_below(page.data + at, end, key, head)) {
-        at += 2 + (size_t)page.data[at] + page.data[at + 1];
-        ++*rank;
+    while (at + HEAD_END <= page.count) {
+        uint64_t sizes = wire_load(page.data + at, 2);
+        size_t step = 2 + (sizes & 0xff) + (sizes >> 8);
+        if (sizes & 0x8080)
+            break;
+        do { /* as in skip_links */
+            if (!is_below(page.data + at, end, key, head))
+                return at;
+            at += step;
+            ++*rank;
+        } while (at + HEAD_END <= page.count && wire_load(page.data + at, 2) == sizes);
     }
     return at <= page.count ? at : page.count;
 }
@@ -398,6 +404,50 @@ kv_tree_seek_to_write(struct tree_cursor *cursor, struct kv_object *object, stru
                       struct kv_arg *out_value)
 {
     return seek(cursor, object, key, out_value, true);
+}
+
+bool
+kv_tree_find_paths(struct kv_object *object, const struct kv_arg *keys, size_t count,
+                   struct tree_path *out_paths)
+{
+    struct store_table *table = object->keys->table;
+    uint8_t row_keys[TREE_PATHS_MAX][ROW_PAGE_KEY_BYTES];
+    struct bytes rows[TREE_PATHS_MAX];
+    struct tree_entry link;
+    skein_assert(count <= TREE_PATHS_MAX);
+    if (count < 2 || object->height < 2 || object->height > TREE_PATH_HEIGHT_MAX ||
+        !table->ops->prefetch || !table->ops->peek)
+        return false;
+    for (size_t depth = 0; depth < object->height; depth++) {
+        for (size_t i = 0; i < count; i++) {
+            struct kv_arg page = object->root;
+            if (depth > 0)
+                page.data = table->ops->peek(table, row_keys[i], ROW_PAGE_KEY_BYTES, &page.count);
+            if (!page.data ||
+                !find_link(page, keys[i], head_of(keys[i]), NULL, &out_paths[i].at[depth], &link))
+                return false;
+            page_row_key(row_keys[i], object->id, page_link_child(&link));
+            rows[i] = bytes_borrow(row_keys[i], ROW_PAGE_KEY_BYTES);
+        }
+        if (depth + 2 >= object->height)
+            table->ops->prefetch(table, rows, count);
+    }
+    return true;
+}
+
+bool
+kv_tree_follow_to_write(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
+                        const struct tree_path *path)
+{
+    struct tree_level *level = begin(cursor, object, true);
+    struct tree_entry link;
+    uint64_t rank = 0;
+    while (level && cursor->depth <= object->height) {
+        level->at = path->at[cursor->depth - 1];
+        level = descend(cursor,
+                        page_read_link(page_view(level->page), level->at, &link) ? &link : NULL);
+    }
+    return level && find_entry(page_view(level->page), key, head_of(key), &rank, &level->at, NULL);
 }
 
 bool

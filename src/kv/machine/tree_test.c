@@ -15,7 +15,9 @@
 #include "base/crc32c.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/object.h"
+#include "kv/machine/page.h"
 #include "skein/error.h"
+#include "store/runs.h"
 #include "tests/support/kv_machine_fixture.h"
 
 #define MODEL_MAX 3000u
@@ -185,6 +187,76 @@ test_changes_in_place_store_the_same_bytes(void **state)
     assert_int_equal(in_place->failure | copying->failure, 0);
     kv_keyspace_close_scratch(in_place, in_place);
     kv_keyspace_close_scratch(copying, copying);
+}
+
+static const struct store_ops *memory_ops;
+
+static int
+remove_plainly(struct store_table *table, const void *key, size_t key_bytes)
+{
+    return memory_ops->remove(table, key, key_bytes);
+}
+
+/* Grows a sorted set, removes a range of it, copies it, and collects a part of the garbage. */
+static void
+change_in_bulk(struct keyspace *keys, uint32_t round)
+{
+    struct kv_object zset;
+    uint8_t copy_name = (uint8_t)draw(3), stray[ROW_PAGE_KEY_BYTES];
+    assert_true(kv_object_open(&zset, keys, name, KV_ZSET));
+    for (uint32_t i = 0; i < (round % 20 ? 100u : 9000u); i++) {
+        const uint64_t text[20] = {draw(1000000)};
+        (void)kv_zset_put(&zset, (struct kv_arg){(const uint8_t *)text, i % 99 ? 8 : sizeof(text)},
+                          i);
+    }
+    uint32_t size = (uint32_t)kv_object_size(&zset), first = draw(size / 2);
+    kv_zset_remove_range(&zset, first, draw(size / 2));
+    /* The index of expiries lies behind the pages. */
+    zset.expiry_ms = round < 30 ? 0 : 1000;
+    kv_object_close(&zset);
+    assert_true(kv_object_open(&zset, keys, name, KV_ZSET));
+    page_row_key(stray, zset.id, UINT32_MAX);
+    if (round == 55)
+        kv_row_put(keys, stray, sizeof(stray), (struct bytes){0});
+    kv_object_copy(&zset, (struct kv_arg){&copy_name, 1});
+    kv_object_close(&zset);
+    kv_keyspace_collect(keys, draw(400));
+}
+
+static void
+test_changes_in_bulk_store_the_same_bytes(void **state)
+{
+    struct keyspace *bulk = kv_keyspace_open_scratch(), *plain = kv_keyspace_open_scratch();
+    struct store_table *table = bulk->table;
+    struct store_ops plain_ops = *table->ops;
+    struct store_stats stats, plain_stats;
+    memory_ops = table->ops;
+    plain_ops.peek = NULL;
+    plain_ops.remove = remove_plainly;
+    plain->table->ops = &plain_ops;
+    assert_true(store_has_runs(table) && !store_has_runs(plain->table));
+    for (uint32_t round = 0; round < 60; round++) {
+        struct store_snapshot *snapshot = round % 3 ? NULL : table->ops->snapshot_take(table);
+        uint32_t before = checksum(table, NULL);
+        uint64_t seed = drawn;
+        change_in_bulk(bulk, round);
+        drawn = seed;
+        change_in_bulk(plain, round);
+        assert_int_equal(checksum(table, NULL), checksum(plain->table, NULL));
+        if (snapshot) {
+            assert_int_equal(checksum(table, snapshot), before);
+            table->ops->snapshot_release(snapshot);
+        }
+    }
+    table->ops->stats(table, &stats);
+    plain_ops.stats(plain->table, &plain_stats);
+    assert_int_equal(stats.key_count, plain_stats.key_count);
+    assert_int_equal(stats.data_bytes, plain_stats.data_bytes);
+    assert_int_equal(bulk->new_page_count, plain->new_page_count);
+    assert_int_equal(bulk->worked_bytes, plain->worked_bytes);
+    assert_int_equal(bulk->failure | plain->failure, 0);
+    kv_keyspace_close_scratch(bulk, bulk);
+    kv_keyspace_close_scratch(plain, plain);
 }
 
 /* Scores are stored, so the short way of reading one must give the bits that strtod gives. */
@@ -445,6 +517,7 @@ main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_against_an_array),
         cmocka_unit_test(test_changes_in_place_store_the_same_bytes),
+        cmocka_unit_test(test_changes_in_bulk_store_the_same_bytes),
         cmocka_unit_test(test_scores_are_read_as_strtod_does),
         cmocka_unit_test(test_large_values_go_in_steps),
         cmocka_unit_test(test_bits_change_in_place),

@@ -101,19 +101,21 @@ count_entries(struct kv_arg page, bool is_leaf)
     return count;
 }
 
-/* Stores @page as one or more pages, the first as @number (0: a new one), and appends their links
- * to @parent. Only large entries cause more than one cut, so the recursion is shallow. */
+/* Stores @page, with @count entries in or below it, as one or more pages, the first as @number (0:
+ * a new one), and appends their links to @parent. Only large entries cause more than one cut, so
+ * the recursion is shallow. */
 static void
-save_split(struct kv_object *object, struct kv_arg page, bool is_leaf, enum cut cut,
+save_split(struct kv_object *object, struct kv_arg page, uint64_t count, bool is_leaf, enum cut cut,
            uint64_t number, struct kv_arg key, struct tree_buffer *parent)
 {
     struct kv_arg right_key;
     size_t at = find_cut(page, is_leaf, cut, &right_key);
     if (at) {
-        save_split(object, (struct kv_arg){page.data, at}, is_leaf, CUT_MIDDLE, number, key,
-                   parent);
-        save_split(object, (struct kv_arg){page.data + at, page.count - at}, is_leaf, CUT_MIDDLE, 0,
-                   right_key, parent);
+        struct kv_arg left = {page.data, at}, right = {page.data + at, page.count - at};
+        uint64_t left_count = left.count < right.count ? count_entries(left, is_leaf)
+                                                       : count - count_entries(right, is_leaf);
+        save_split(object, left, left_count, is_leaf, CUT_MIDDLE, number, key, parent);
+        save_split(object, right, count - left_count, is_leaf, CUT_MIDDLE, 0, right_key, parent);
         return;
     }
     if (number == 0) {
@@ -121,7 +123,7 @@ save_split(struct kv_object *object, struct kv_arg page, bool is_leaf, enum cut 
         object->keys->new_page_count++;
     }
     save_page(object, number, page);
-    put_link(parent, key, number, count_entries(page, is_leaf));
+    put_link(parent, key, number, count);
 }
 
 /* A child as its parent lists it. */
@@ -175,13 +177,19 @@ merge_with(struct kv_object *object, const struct child *own, size_t at, bool is
 
 /* A page looks at its siblings each time it shrinks below another power of two. */
 static bool
+seeks_merge(size_t old_bytes, size_t new_bytes)
+{
+    return new_bytes < MERGE_BELOW_BYTES &&
+           __builtin_clzll(new_bytes) > __builtin_clzll(old_bytes | 1);
+}
+
+static bool
 merge(struct kv_object *object, const struct child *own, size_t old_bytes, bool is_leaf,
       struct kv_arg parent, struct tree_buffer *out)
 {
     struct tree_entry entry;
     size_t before = 0;
-    if (own->page.count >= MERGE_BELOW_BYTES ||
-        __builtin_clzll(own->page.count) <= __builtin_clzll(old_bytes | 1))
+    if (!seeks_merge(old_bytes, own->page.count))
         return false;
     if (merge_with(object, own, own->end, is_leaf, parent, out))
         return true;
@@ -221,8 +229,8 @@ save_level(struct tree_cursor *cursor, uint8_t depth, struct kv_arg page, int64_
     if (page.count == 0)
         drop_page(object, level->number);
     else
-        save_split(object, page, is_leaf, is_leaf ? cut : CUT_MIDDLE, level->number, own.link.key,
-                   out);
+        save_split(object, page, own.count, is_leaf, is_leaf ? cut : CUT_MIDDLE, level->number,
+                   own.link.key, out);
     tree_buffer_put(out, parent.data + own.end, parent.count - own.end);
     return true;
 }
@@ -251,7 +259,8 @@ save_root(struct kv_object *object, struct kv_arg page, enum cut cut)
             object->page_count = 0;
         }
         object->buffer.count = 0;
-        save_split(object, page, is_leaf, cut, 0, (struct kv_arg){0}, &object->buffer);
+        save_split(object, page, count_entries(page, is_leaf), is_leaf, cut, 0, (struct kv_arg){0},
+                   &object->buffer);
         object->root = tree_buffer_view(&object->buffer);
         return;
     }
@@ -276,9 +285,7 @@ can_splice_in_place(const struct tree_cursor *cursor, size_t new_bytes)
     if (cursor->depth < 2 || new_bytes > TREE_PAGE_BYTES ||
         cursor->object->root.count > TREE_PAGE_BYTES)
         return false;
-    /* A page that shrinks is stored anew now and then, which also gives its memory back. */
-    if (new_bytes < old_bytes && (new_bytes < MERGE_BELOW_BYTES ||
-                                  new_bytes / MERGE_BELOW_BYTES != old_bytes / MERGE_BELOW_BYTES))
+    if (new_bytes == 0 || seeks_merge(old_bytes, new_bytes))
         return false;
     for (size_t i = 1; i < cursor->depth; i++)
         if (!cursor->levels[i].in_place || cursor->levels[i].page.count > TREE_PAGE_BYTES)
@@ -297,6 +304,21 @@ resize_leaf(struct kv_object *object, uint64_t number, size_t new_bytes)
     skein_assert(rc != -SKEIN_ENOTFOUND);
     kv_row_note(object->keys, rc);
     return rc == 0 ? data : NULL;
+}
+
+/* A page that shrinks is stored anew now and then, which gives its memory back. That ends the loan
+ * of the other pages. */
+static void
+shrink_leaf(struct kv_object *object, const struct tree_level *leaf, size_t new_bytes)
+{
+    uint8_t copy[TREE_PAGE_BYTES];
+    if (new_bytes >= MERGE_BELOW_BYTES &&
+        new_bytes / MERGE_BELOW_BYTES == leaf->page.count / MERGE_BELOW_BYTES) {
+        (void)resize_leaf(object, leaf->number, new_bytes);
+        return;
+    }
+    mem_copy(copy, leaf->in_place, new_bytes);
+    save_page(object, leaf->number, (struct kv_arg){copy, new_bytes});
 }
 
 static void
@@ -344,10 +366,10 @@ splice_in_place(struct tree_cursor *cursor, size_t end, const struct tree_entry 
         data[at + 1] = (uint8_t)entry->value.count;
         mem_copy(data + at + 2 + entry->key.count, entry->value.data, entry->value.count);
     }
-    if (new_bytes < leaf->page.count)
-        (void)resize_leaf(cursor->object, leaf->number, new_bytes);
     if (delta != 0)
         add_to_links(cursor, delta);
+    if (new_bytes < leaf->page.count)
+        shrink_leaf(cursor->object, leaf, new_bytes);
     return true;
 }
 
@@ -423,16 +445,19 @@ splice_copies(struct tree_cursor *cursor, size_t end, const struct tree_entry *e
     tree_buffer_deinit(parent);
 }
 
-/* Replaces the leaf's bytes from the cursor to @end by @entry, if given, and closes the cursor. */
-static void
+/* Replaces the leaf's bytes from the cursor to @end by @entry, if given, and closes the cursor.
+ * Returns whether that was done in place, so that no link has moved. */
+static bool
 splice(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry, int64_t delta)
 {
     struct kv_object *object = cursor->object;
-    if (!cursor->to_write || (!splice_in_place(cursor, end, entry, delta) && kv_tree_hold(cursor)))
+    bool is_in_place = cursor->to_write && splice_in_place(cursor, end, entry, delta);
+    if (!is_in_place && (!cursor->to_write || kv_tree_hold(cursor)))
         splice_copies(cursor, end, entry, delta);
     object->count += (uint64_t)delta;
     object->changed = true;
     kv_tree_close(cursor);
+    return is_in_place;
 }
 
 void
@@ -522,4 +547,23 @@ kv_tree_delete(struct kv_object *object, struct kv_arg key)
         kv_tree_remove(&cursor);
     kv_tree_close(&cursor);
     return found;
+}
+
+void
+kv_tree_delete_each(struct kv_object *object, const struct kv_arg *keys, size_t count)
+{
+    struct tree_path paths[TREE_PATHS_MAX];
+    struct tree_cursor cursor;
+    struct tree_entry old;
+    size_t i = 0;
+    for (bool has_paths = kv_tree_find_paths(object, keys, count, paths); has_paths && i < count;
+         i++) {
+        if (kv_tree_follow_to_write(&cursor, object, keys[i], &paths[i])) {
+            size_t end = entry_end(&cursor, &old);
+            has_paths = end && splice(&cursor, end, NULL, -1);
+        }
+        kv_tree_close(&cursor);
+    }
+    for (; i < count; i++)
+        (void)kv_tree_delete(object, keys[i]);
 }

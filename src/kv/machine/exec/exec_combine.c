@@ -170,12 +170,16 @@ add(struct combination *job, struct kv_arg member, double score)
     job->count++;
     if (!job->result || (job->may_stream && stream(job, member)))
         return;
-    /* The members of the first source are all new. */
-    if (job->type == KV_ZSET && job->operation == UNION && job->count > job->sources[0].size &&
-        kv_zset_score(job->result, member, &old))
-        score = aggregate(job->aggregate, old, score);
-    bool is_new = job->type == KV_SET ? kv_map_put(job->result, member, (struct kv_arg){0})
-                                      : kv_zset_put(job->result, member, score);
+    bool is_new = true;
+    if (job->type == KV_ZSET) {
+        is_new = kv_zset_add(job->result, member, score, &old);
+        if (!is_new)
+            (void)kv_zset_put(job->result, member, aggregate(job->aggregate, old, score));
+    } else if (job->count <= job->sources[0].size) { /* it is from the first source */
+        kv_set_add_new(job->result, member);
+    } else {
+        is_new = kv_map_put(job->result, member, (struct kv_arg){0});
+    }
     /* A sorted set has two entries for each member. */
     uint64_t bytes = (member.count + member.count / 2 + MEMBER_BYTES) << (job->type == KV_ZSET);
     if (is_new && !job->stores)

@@ -157,7 +157,7 @@ static void
 search_range(struct search *search, struct tree_cursor *cursor, struct geo_range range)
 {
     struct kv_element element;
-    struct match match = {.rank = kv_zset_seek_near(cursor, range.first)};
+    struct match match = {.rank = kv_zset_seek_near(cursor, range.first, false)};
     bool needs_distance = is_sorted(search) || search->with_distance || search->store_distance;
     skein_assert(range.first < range.end);
     for (; !(search->any && search->count == (size_t)search->count_max) &&

@@ -113,13 +113,14 @@ rank_of_name(struct kv_object *zset, double lowest_score, struct kv_arg name, bo
 
 /* The number of elements before the bound. */
 static uint64_t
-rank_of(struct kv_object *zset, const struct range *range, bool is_max)
+rank_of(struct tree_cursor *cursor, const struct range *range, bool is_max)
 {
+    struct kv_object *zset = cursor->object;
     const struct bound *bound = is_max ? &range->max : &range->min;
     uint64_t size = kv_object_size(zset);
     bool after = bound->exclusive != is_max;
     if (range->by == KV_BY_SCORE)
-        return kv_zset_score_rank(zset, bound->score, after);
+        return kv_zset_seek_near(cursor, bound->score, after);
     if (bound->infinite)
         return bound->infinite < 0 ? 0 : size;
     return range->name_rank(zset, score_at(zset, 0), bound->name, after);
@@ -136,8 +137,11 @@ resolve(struct kv_object *zset, const struct range *range, uint64_t *out_first)
             *out_first = size - *out_first - count;
         return count;
     }
-    uint64_t first = rank_of(zset, range, false);
-    uint64_t end = rank_of(zset, range, true), offset = (uint64_t)range->offset;
+    struct tree_cursor cursor;
+    kv_tree_prepare(&cursor, zset);
+    uint64_t first = rank_of(&cursor, range, false);
+    uint64_t end = rank_of(&cursor, range, true), offset = (uint64_t)range->offset;
+    kv_tree_close(&cursor);
     *out_first = 0;
     if (end <= first || offset >= end - first)
         return 0;
