@@ -332,13 +332,19 @@ overlay_put(struct store_table *table, const void *key, size_t key_bytes, struct
     struct bytes old = {0};
     if (!has_room(overlay, key_bytes + value.count))
         return -SKEIN_ENOMEM;
-    int rc = overlay_get(table, key, key_bytes, &old);
-    bytes_unref(&old);
-    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
-        return rc;
-    overlay->row_count += rc < 0;
+    if (overlay->failure)
+        return overlay->failure;
+    struct store_stats before, after;
     record(overlay, written, key, key_bytes);
-    return written->ops->put(written, key, key_bytes, value);
+    written->ops->stats(written, &before);
+    int rc = written->ops->put(written, key, key_bytes, value);
+    written->ops->stats(written, &after);
+    if (rc < 0 || after.key_count == before.key_count)
+        return rc;
+    rc = get_from_base(overlay, key, key_bytes, &old);
+    bytes_unref(&old);
+    overlay->row_count += rc == -SKEIN_ENOTFOUND;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
 static int
