@@ -30,6 +30,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 /* How often an idle transfer checks whether the log has made it unnecessary. */
@@ -252,6 +253,8 @@ finish(struct replica *replica)
                                        &receive->snapshot, why);
     if (rc == 0 && receive->early)
         rc = early_load_commit(receive->early);
+    if (rc < 0 && !why[0])
+        snprintf(why, sizeof why, "cannot load or store it: %s", skein_error_text(rc));
     receive->busy = false;
     receive->receiver = NULL;
     if (rc == 0)
