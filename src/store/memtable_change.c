@@ -574,9 +574,21 @@ store_remove_run(struct store_table *base, struct store_run run, uint64_t count_
     return total;
 }
 
-/* Puts the value of @original under @key. It moves no record. False: no memory. */
+/* Whether @key, which is above the row before @place, belongs there. */
 static bool
-add_copy(struct memtable *table, const struct record *original, const uint8_t *key, bool is_last)
+belongs_at(const struct memtable_place *place, const uint8_t *key, size_t key_bytes)
+{
+    if (!place->leaf || place->at == (*place->leaf)->count)
+        return false;
+    const struct record *next = node_records(*place->leaf)[place->at];
+    return memcmp(key, record_key(next), amount_min(key_bytes, record_key_bytes(next))) < 0;
+}
+
+/* Puts the value of @original under @key. It moves no record. @next is the place after the previous
+ * copy, or zeroed. False: no memory. */
+static bool
+add_copy(struct memtable *table, const struct record *original, const uint8_t *key, bool is_last,
+         struct memtable_place *next)
 {
     uint8_t unpacked[RECORD_UNPACKED_BYTES];
     struct memtable_place place;
@@ -591,8 +603,12 @@ add_copy(struct memtable *table, const struct record *original, const uint8_t *k
         return false;
     if (is_last)
         place = find_end(table);
+    else if (belongs_at(next, key, key_bytes))
+        place = *next;
     else
         (void)find_owned(table, key, key_bytes, &place);
+    bool splits = (*place.leaf)->count == NODE_MAX;
+    *next = (struct memtable_place){.leaf = splits ? NULL : place.leaf, .at = place.at + 1};
     if (place.found)
         table->data_bytes -= key_bytes + record_value_bytes(node_records(*place.leaf)[place.at]);
     install(table, &place, record);
@@ -607,6 +623,7 @@ store_copy_run(struct store_table *base, struct store_run run, const uint8_t *ne
     struct memtable *table = memtable_of(base);
     struct record *records[NODE_MAX];
     uint8_t key[STORE_RUN_KEY_BYTES_MAX + 1] = {0};
+    struct memtable_place next = {0};
     int64_t total = 0;
     skein_assert(store_has_runs(base) && run.prefix_bytes <= run.key_bytes);
     skein_assert(run.key_bytes <= STORE_RUN_KEY_BYTES_MAX);
@@ -618,7 +635,7 @@ store_copy_run(struct store_table *base, struct store_run run, const uint8_t *ne
                 mem_prefetch(records[i + 2], EDIT_SMALL_BYTES);
             mem_copy(key, record_key(records[i]), run.key_bytes);
             mem_copy(key, new_prefix, run.prefix_bytes);
-            if (!add_copy(table, records[i], key, is_last))
+            if (!add_copy(table, records[i], key, is_last, &next))
                 return -SKEIN_ENOMEM;
         }
         memtable_reclaim(table, count);
