@@ -325,6 +325,15 @@ check_leader(const struct subject *s)
                  core->lease_left_ns / 1000);
 }
 
+/* It may have appended entries between its previous event and stepping down. */
+static void
+on_stepped_down(const struct subject *s)
+{
+    struct reign *reign = find_reign(s->group, s->member->leading_term);
+    if (s->core->last.term == reign->term && s->core->last.index > reign->last_index)
+        reign->last_index = s->core->last.index;
+}
+
 /* ---- logs ---- */
 
 static void
@@ -419,6 +428,8 @@ check_state(const struct subject *s, const struct audit_raft_event *event)
         on_vote_cast(s, event);
     if (core->leads)
         check_leader(s);
+    else if (member->leading_term)
+        on_stepped_down(s);
     if (core->commit != member->commit)
         check_commit(s);
     check_kept(s);

@@ -236,6 +236,16 @@ a_lease_rests_on_promises(void **state)
     vote(2, 3, 2);
 }
 
+static void
+entries_may_be_written_after_stepping_down(void **state)
+{
+    cores[1].leads = false;
+    set_log(1, "1222");
+    EXPECT("", 1, WRITE, .at.index = 4);
+    set_log(1, "12222");
+    EXPECT("logs differ", 1, WRITE, .at.index = 5);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, start, stop)
 
 int
@@ -248,6 +258,7 @@ main(void)
         TEST(a_leader_has_what_earlier_terms_have_committed),
         TEST(commits_need_a_majority_and_the_own_term),
         TEST(logs_are_the_leaders),
+        TEST(entries_may_be_written_after_stepping_down),
         TEST(acknowledged_entries_stay),
         TEST(a_voter_keeps_its_promise),
         TEST(a_lease_rests_on_promises),
