@@ -7,7 +7,7 @@ from typing import Any
 from .full_size import ROW_BYTES, SECONDS_MAX, Data, timed
 from .on_disk import dirtied_bytes
 from .servers import peers
-from .session import ROOT, Failed, Run, Runs, Session, median, output, ratios, spread, status_bytes
+from .session import ROOT, Failed, Run, Runs, Session, median, output, ratios, status_bytes
 
 RELEASE = "0.5.0"
 # The text, the floor and the goal.
