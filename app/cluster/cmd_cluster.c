@@ -8,7 +8,7 @@
 
 #include "app/cluster/cluster.h"
 #include "app/commands.h"
-#include "cluster/admin/command.h"
+#include "cluster/admin/transport/command.h"
 #include "cluster/partition/operator.h"
 #include "kv/command/route.h"
 #include "node/owner.h"

@@ -6,7 +6,7 @@
 #include "app/follow/follow.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec_stream.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 #include "kv/rdb/rdb.h"
 #include "skein/shard.h"
 

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "app/follow/follow.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "skein/shard.h"
 
 /* Each round takes less time than the one before, and so leaves fewer keys that were written. */

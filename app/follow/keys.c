@@ -5,7 +5,7 @@
 
 #include "app/follow/follow.h"
 #include "kv/command/command.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 
 #define ROW_HEAD_BYTES 2
 #define SCAN_KEYS "1000"

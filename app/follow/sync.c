@@ -9,7 +9,7 @@
 
 #include "app/follow/follow.h"
 #include "app/snapshot/rdb.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

@@ -8,7 +8,7 @@
 #include <xxhash.h>
 
 #include "app/follow/follow.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 #include "skein/shard.h"
 
 #define HYPERLOGLOG_HEAD_BYTES 16

@@ -4,7 +4,7 @@
 
 #include "app/client/tour.h"
 #include "app/manage/manage.h"
-#include "cluster/admin/client.h"
+#include "cluster/admin/transport/client.h"
 
 /* The rows of a command that speaks HTTP by default. SKEIN_CONNECT may name RESP ports, so it
  * counts here only if it holds URLs of the API (flags.c). */

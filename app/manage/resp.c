@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "app/manage/call.h"
-#include "cluster/admin/command.h"
+#include "cluster/admin/transport/command.h"
 
 #define DATA_NODE_ERROR "NOTLEADER " ADMIN_ASK_A_MEMBER
 

@@ -7,7 +7,7 @@
 #include "app/snapshot/rdb.h"
 #include "base/escape.h"
 #include "kv/backup/commands.h"
-#include "kv/machine/tree.h"
+#include "kv/machine/types/tree.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"

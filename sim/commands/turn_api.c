@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/admin/client.h"
-#include "cluster/admin/command.h"
+#include "cluster/admin/transport/client.h"
+#include "cluster/admin/transport/command.h"
 #include "cluster/admin/operation.h"
 #include "sim/commands/client.h"
 #include "sim/transcript/schema.h"

@@ -10,7 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "replica/white_box.h"
 #include "sim/operator/operator.h"
 #include "sim/oracle/oracle.h"

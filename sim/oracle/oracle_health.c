@@ -2,7 +2,7 @@
 /* A cluster that calls itself healthy survives the loss of any one voter. */
 #include <string.h>
 
-#include "cluster/admin/health.h"
+#include "cluster/admin/health/health.h"
 #include "sim/oracle/oracle.h"
 
 #define PAUSE_NS_MAX (6 * SECOND_NS)

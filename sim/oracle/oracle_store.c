@@ -6,7 +6,7 @@
  */
 #include "sim/oracle/oracle.h"
 
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 
 struct check {
     struct keyspace *keys;
@@ -57,7 +57,7 @@ walk(struct check *check, uint64_t id, struct kv_arg page, /* NOLINT(misc-no-rec
     return count;
 }
 
-/* The layout is that of kv/machine/tree_object.c. */
+/* The layout is that of kv/machine/types/tree_object.c. */
 static void
 check_collection(struct check *check, struct bytes stored)
 {

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/admin/client.h"
-#include "cluster/admin/command.h"
+#include "cluster/admin/transport/client.h"
+#include "cluster/admin/transport/command.h"
 #include "db/redis/client.h"
 #include "sim/transcript/transcript.h"
 #include "sim/transcript/schema.h"

@@ -2,22 +2,22 @@
 # The machine's side: what every member executes alike.
 kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'machine/exec/command_data.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
   'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_string_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
-  'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/scratch.c', 'machine/machine_prepare.c', 'machine/summary.c', 'machine/takes.c', 'command/reply.c')
+  'machine/keyspace/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/scratch.c', 'machine/machine_prepare.c', 'machine/summary.c', 'machine/takes.c', 'command/reply.c')
 kv_machine_sources += files('compat/batch.c', 'compat/machine/commands.c', 'compat/machine/plain_layout.c', 'compat/machine/scripts.c', 'compat/script/eval.c',
   'compat/machine/payloads.c', 'compat/machine/revisions.c',
   'compat/script/script_compile.c', 'compat/script/script_lex.c', 'compat/script/script_lib.c', 'compat/script/script_run.c', 'compat/script/script_value.c')
 kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_stream_claim.c', 'machine/exec/exec_stream_delete.c', 'machine/exec/exec_stream_group.c',
-  'machine/exec/exec_stream_info.c', 'machine/exec/exec_stream_read.c', 'machine/exec/exec_stream_shared.c', 'machine/stream.c',
-  'machine/stream_group.c', 'machine/stream_idempotence.c', 'machine/exec/exec_stream_idempotence.c',
+  'machine/exec/exec_stream_info.c', 'machine/exec/exec_stream_read.c', 'machine/exec/exec_stream_shared.c', 'machine/types/stream.c',
+  'machine/types/stream_group.c', 'machine/types/stream_idempotence.c', 'machine/exec/exec_stream_idempotence.c',
   'machine/exec/exec_stream_release.c', 'machine/exec/exec_increx.c', 'machine/script_report.c', 'rdb/module.c')
 kv_machine_sources += files('machine/exec/exec_bitmap.c', 'machine/exec/exec_geo.c', 'machine/exec/exec_geo_search.c',
-  'machine/exec/exec_hyperloglog.c', 'machine/exec/exec_lcs.c', 'machine/exec/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c',
-  'machine/exec/exec_evict.c', 'machine/usage.c', 'machine/bits.c', 'machine/repeats.c')
+  'machine/exec/exec_hyperloglog.c', 'machine/exec/exec_lcs.c', 'machine/exec/exec_sort.c', 'machine/types/geo.c', 'machine/keyspace/keyspace_edit.c',
+  'machine/exec/exec_evict.c', 'machine/keyspace/usage.c', 'machine/types/bits.c', 'machine/repeats.c')
 kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c', 'machine/exec/exec_block.c',
-  'machine/exec/exec_hash.c', 'machine/exec/exec_list.c', 'machine/exec/exec_pop.c', 'machine/collection.c', 'machine/exec/exec_sets.c',
+  'machine/exec/exec_hash.c', 'machine/exec/exec_list.c', 'machine/exec/exec_pop.c', 'machine/types/collection.c', 'machine/exec/exec_sets.c',
   'machine/exec/exec_combine.c', 'machine/exec/exec_random.c', 'machine/exec/exec_zset.c', 'machine/exec/exec_zset_range.c',
-  'machine/keyspace_flush.c', 'machine/keyspace_state.c', 'machine/keyspace_walk.c', 'machine/object.c',
-  'machine/tree_object.c', 'machine/tree_read.c', 'machine/tree_write.c')
+  'machine/keyspace/keyspace_flush.c', 'machine/keyspace/keyspace_state.c', 'machine/keyspace/keyspace_walk.c', 'machine/types/object.c',
+  'machine/types/tree_object.c', 'machine/types/tree_read.c', 'machine/types/tree_write.c')
 # The server's side: what clients see.
 kv_server_sources = files('caller.c', 'server/local/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_input.c', 'server/conn/conn_output.c',
   'server/conn/conn_crash.c', 'server/conn/conn_error.c',
@@ -30,7 +30,7 @@ kv_server_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'ser
 kv_server_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
 kv_server_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/machine_divide.c')
-kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
+kv_machine_sources += files('machine/changes.c', 'machine/types/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'compat/server/relay_old.c', 'partition/serve.c', 'partition/shards.c',
   'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_migrate.c', 'server/conn/conn_migrate_push.c', 'compat/server/multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_scatter_reply.c', 'server/server_workers.c', 'server/submit.c')
@@ -92,13 +92,13 @@ if build_tests
   test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', dependencies: [kv_machine_fixture, kv, cmocka],
     link_args: '-Wl,--wrap=mdb_get,--wrap=mdb_cursor_get'),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 300)
-  test('kv/fields', executable('kv_fields_test', 'machine/fields_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
-    args: files('machine/fields_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
-  test('kv/stream_idempotence', executable('kv_stream_idempotence_test', 'machine/stream_idempotence_test.c',
+  test('kv/fields', executable('kv_fields_test', 'machine/types/fields_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
+    args: files('machine/types/fields_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
+  test('kv/stream_idempotence', executable('kv_stream_idempotence_test', 'machine/types/stream_idempotence_test.c',
     dependencies: [kv_machine_fixture, kv, cmocka]),
-    args: files('machine/stream_idempotence_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
-  test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
-    args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
+    args: files('machine/types/stream_idempotence_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
+  test('kv/tree', executable('kv_tree_test', 'machine/types/tree_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
+    args: files('machine/types/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The server over sockets, with a fake in place of replica and machine.
   foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_migrate', 'server/conn/conn_multi', 'server/server',
     'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/split', 'server/submit']

@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/wire.h"
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "raft/raft.h"
 
 /*

@@ -2,7 +2,7 @@
 /* Goal: whatever members send, in whatever order, and however slow the disk is: no assertion fails,
  * and what is committed stays. Messages are drawn so that they look right. */
 #include "raft/codec.h"
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "tests/support/raft_test_util.h"
 
 #define STEPS 600

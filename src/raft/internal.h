@@ -4,8 +4,8 @@
 
 #include "base/assert.h"
 #include "base/prng.h"
-#include "raft/confchange.h"
-#include "raft/quorum.h"
+#include "raft/membership/confchange.h"
+#include "raft/membership/quorum.h"
 #include "raft/raft.h"
 
 /*

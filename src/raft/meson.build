@@ -1,22 +1,25 @@
 # SPDX-License-Identifier: Apache-2.0
 raft_lib = static_library('skein_raft',
-  'audit.c', 'campaign.c', 'codec.c', 'codec_config.c', 'commit.c', 'confchange.c', 'config.c', 'lease.c', 'inspect.c', 'log.c',
-  'members.c', 'message.c', 'open.c', 'progress.c', 'propose.c', 'public.c',
-  'public_ready.c', 'public_status.c', 'failover.c', 'quiesce.c', 'quorum.c',
-  'read_index.c',
-  'ready.c', 'repair.c', 'recv_append.c', 'recv_append_response.c',
-  'recv_heartbeat.c', 'recv_snapshot.c', 'recv_storage.c', 'recv_vote.c', 'role.c', 'send.c',
-  'status.c', 'step.c', 'tick.c', 'transfer.c',
+  'audit.c', 'codec.c', 'codec_config.c', 'inspect.c', 'log.c', 'message.c', 'open.c', 'public.c',
+  'public_ready.c', 'public_status.c', 'quiesce.c', 'ready.c', 'role.c', 'status.c', 'step.c',
+  'tick.c', 'election/campaign.c', 'election/failover.c', 'election/recv_vote.c',
+  'election/transfer.c', 'membership/confchange.c', 'membership/config.c', 'membership/members.c',
+  'membership/quorum.c', 'reads/lease.c', 'reads/read_index.c', 'replication/commit.c',
+  'replication/progress.c', 'replication/propose.c', 'replication/recv_append.c',
+  'replication/recv_append_response.c', 'replication/recv_heartbeat.c',
+  'replication/recv_snapshot.c', 'replication/recv_storage.c', 'replication/repair.c',
+  'replication/send.c',
   include_directories: inc)
 raft = declare_dependency(link_with: raft_lib, dependencies: [base], include_directories: inc)
 
 if build_tests
-  foreach t : ['campaign', 'codec', 'confchange', 'config', 'failover', 'hostile', 'leader', 'lease', 'limits', 'log', 'memory', 'open', 'progress', 'quiesce',
-    'quorum',
-    'random',
-    'paper', 'propose', 'public', 'read_index', 'recv_append', 'recv_snapshot', 'repair', 'send', 'scenario',
-    'transfer', 'witness']
-    test('raft/' + t, executable('raft_' + t + '_test', t + '_test.c',
+  foreach t : [
+    'codec', 'hostile', 'leader', 'limits', 'log', 'memory', 'open', 'paper', 'public', 'quiesce',
+    'random', 'scenario', 'witness', 'election/campaign', 'election/failover', 'election/transfer',
+    'membership/confchange', 'membership/config', 'membership/quorum', 'reads/lease',
+    'reads/read_index', 'replication/progress', 'replication/propose', 'replication/recv_append',
+    'replication/recv_snapshot', 'replication/repair', 'replication/send']
+    test('raft/' + fs.name(t), executable('raft_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [raft_testnet, raft, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   test('raft/trace', executable('raft_trace_test', 'trace_test.c',

@@ -113,7 +113,7 @@ uint32_t raft_config_count(const struct raft_config *config, unsigned roles);
 bool raft_config_joint(const struct raft_config *config);
 bool raft_config_equal(const struct raft_config *a, const struct raft_config *b);
 
-/* A change of the configuration: raft/confchange.h. */
+/* A change of the configuration: raft/membership/confchange.h. */
 struct raft_conf_change;
 
 /* Where a snapshot stands. Its content is not the core's business: it travels and is installed

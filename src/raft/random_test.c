@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "tests/support/raft_testnet.h"
 
 #define STEPS 30000

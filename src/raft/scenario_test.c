@@ -10,7 +10,7 @@
  *
  * Of disks and transfers: replica/snapshot/snapshot_test.c 23; disk/checkpoint/checkpoint_test.c
  * 35; disk/wal/wal_test.c 41, 43; disk/wal/wal_crash_test.c 42; the mutation gate 30, 32. */
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "tests/support/raft_test_util.h"
 
 static int

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a witness votes and lets entries commit, with nothing of what they hold, and nobody ever
  * gets data from it or is led by it. */
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "tests/support/raft_test_util.h"
 
 static int

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "tests/support/raft_testnet.h"
 
 #include <skein/error.h>

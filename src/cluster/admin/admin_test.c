@@ -8,7 +8,7 @@
 
 #include "base/wire.h"
 #include "cluster/admin/access.h"
-#include "cluster/admin/client.h"
+#include "cluster/admin/transport/client.h"
 #include "net/addr.h"
 #include "skein/file.h"
 #include "skein/health.h"

@@ -2,16 +2,19 @@
 # The program always has the API. Without the `json` feature, only the library lacks it.
 admin_json = libs['jansson']
 admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'settings.c')
-admin_sources = admin_role_sources + files('admin.c', 'arguments.c', 'audit.c', 'call.c',
-  'client.c', 'command.c', 'command_text.c', 'command_words.c', 'crashes.c', 'credentials.c', 'events.c',
-  'forward.c', 'health.c', 'health_backup.c', 'health_history.c', 'health_shipping.c', 'places.c',
-  'health_discovery.c',
-  'health_groups.c', 'health_nodes.c',
-  'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_history.c', 'op_insight.c', 'op_members.c',
-  'op_node.c', 'op_partitions.c', 'op_settings.c', 'op_storage.c',
-  'openapi.c', 'operations.c', 'peers.c',
-  '../compat/admin/forward.c', '../compat/admin/reports.c', 'quic.c', 'report.c', 'rights.c', 'status.c',
-  'storage_risk.c', 'verify.c', 'verify_compare.c', 'verify_record.c', 'verify_report.c', 'watch.c', 'work.c')
+admin_sources = admin_role_sources + files(
+  'admin.c', 'arguments.c', 'audit.c', 'call.c', 'crashes.c', 'credentials.c', 'events.c',
+  'forward.c', 'json.c', 'openapi.c', 'operations.c', 'peers.c', 'places.c', 'report.c', 'rights.c',
+  'status.c', 'watch.c', 'work.c', 'handlers/op_access.c', 'handlers/op_history.c',
+  'handlers/op_insight.c', 'handlers/op_members.c', 'handlers/op_node.c',
+  'handlers/op_partitions.c', 'handlers/op_settings.c', 'handlers/op_storage.c', 'health/health.c',
+  'health/health_backup.c', 'health/health_discovery.c', 'health/health_groups.c',
+  'health/health_history.c', 'health/health_nodes.c', 'health/health_shipping.c',
+  'health/storage_risk.c', 'transport/client.c', 'transport/command.c', 'transport/command_text.c',
+  'transport/command_words.c', 'transport/http.c', 'transport/http_origin.c',
+  'transport/http_stream.c', 'transport/quic.c', 'verify/verify.c', 'verify/verify_compare.c',
+  'verify/verify_record.c', 'verify/verify_report.c', '../compat/admin/forward.c',
+  '../compat/admin/reports.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
   input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
     'dashboard/keys.js', 'dashboard/view.js', 'dashboard/icon.svg'],
@@ -30,8 +33,9 @@ endif
 if build_tests and jansson.found()
   test('cluster/admin', executable('admin_test', 'admin_test.c', dependencies: [admin, cmocka]),
     suite: 'unit', timeout: 180)
-  foreach name : ['access', 'command', 'verify']
-    test('cluster/admin_' + name, executable('admin_' + name + '_test', name + '_test.c',
+  foreach path : ['access', 'transport/command', 'verify/verify']
+    name = fs.name(path)
+    test('cluster/admin_' + name, executable('admin_' + name + '_test', path + '_test.c',
       dependencies: [admin, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
 endif

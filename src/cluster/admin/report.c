@@ -8,7 +8,7 @@
 #include "cluster/admin/crashes.h"
 #include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
-#include "cluster/admin/storage_risk.h"
+#include "cluster/admin/health/storage_risk.h"
 #include "core/io/space.h"
 #include "obs/log.h"
 #include "obs/metric.h"

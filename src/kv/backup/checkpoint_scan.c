@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine.h"
 #include "kv/machine/scratch.h"

@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/machine/fields.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/fields.h"
+#include "kv/machine/types/stream_idempotence.h"
 #include "kv/rdb/rdb.h"
 
 /* A server executes a command in one step, and other clients wait meanwhile. */

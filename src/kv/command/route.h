@@ -16,8 +16,8 @@
  */
 
 #define KV_SLOT_COUNT 16384u
-/* SCAN's cursor names the group in 5 bits above the 48 of a place (kv/machine/keyspace.h): together
- * they are a whole number that a double holds, as clients keep it. */
+/* SCAN's cursor names the group in 5 bits above the 48 of a place (kv/machine/keyspace/keyspace.h):
+ * together they are a whole number that a double holds, as clients keep it. */
 #define KV_GROUPS_MAX 32u
 
 /* kv_slot - of @key. Redis Cluster specification, "Hash tags". */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/group/expire.h"
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 
 _Static_assert(LOG_TIMER_CHECK_NS / 1000000 <= KEYSPACE_SOON_MS, "no expiry is slept through");

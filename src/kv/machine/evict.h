@@ -2,7 +2,7 @@
 #ifndef KV_EVICT_H
 #define KV_EVICT_H
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 
 /*
  * Eviction takes two internal commands. A query asks the leader for victims, because the leader

@@ -7,9 +7,9 @@
 
 #include "kv/command/command.h"
 #include "kv/machine/exec_commands.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
-#include "kv/machine/object.h"
+#include "kv/machine/types/object.h"
 
 /*
  * What a command of the machine works on while it is executed: the keys, the limits, the reply.

@@ -3,7 +3,7 @@
 #define KV_EXEC_STREAM_H
 
 #include "kv/machine/exec.h"
-#include "kv/machine/stream.h"
+#include "kv/machine/types/stream.h"
 
 /* What the stream commands share. A function that returns false has replied the error. */
 

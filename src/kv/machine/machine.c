@@ -7,7 +7,7 @@
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/fields.h"
+#include "kv/machine/types/fields.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/scripting.h"

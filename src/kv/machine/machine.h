@@ -12,7 +12,7 @@
 
 /*
  * The built-in machine: binary-safe keys to values with expiry, in one ordered table
- * (kv/machine/keyspace.h).
+ * (kv/machine/keyspace/keyspace.h).
  *
  * A key is absent from the moment log time reaches its expiry. apply removes what has expired, a
  * bounded number each time, in the order of the 'x' keys: the same on every member.

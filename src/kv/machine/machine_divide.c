@@ -9,8 +9,8 @@
 #include <string.h>
 
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/rows.h"
-#include "kv/machine/tree.h"
+#include "kv/machine/keyspace/rows.h"
+#include "kv/machine/types/tree.h"
 #include "replica/divide.h"
 
 #define PAGE_PREFIX_BYTES (1 + ROW_ID_BYTES)

@@ -2,7 +2,7 @@
 #ifndef KV_MACHINE_INTERNAL_H
 #define KV_MACHINE_INTERNAL_H
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/machine/tap.h"
 

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "kv/command/batch.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/command/edition.h"
 #include "replica/locks/locks.h"
 #include "tests/support/kv_machine_fixture.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/noop.h"
 
-#include "kv/machine/object.h"
+#include "kv/machine/types/object.h"
 
 #define ZERO_REPLY ":0\r\n"
 #define ZERO_BYTES (sizeof ZERO_REPLY - 1)

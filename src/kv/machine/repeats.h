@@ -2,7 +2,7 @@
 #ifndef KV_REPEATS_H
 #define KV_REPEATS_H
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 
 /*
  * A short command can name one large key thousands of times. It reads that key once if the result

@@ -7,7 +7,7 @@
 #include "base/amount.h"
 #include "core/process/headroom.h"
 #include "disk/explain.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 #include "skein/file.h"
 #include "store/lmdb/lmdb_table.h"

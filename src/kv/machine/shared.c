@@ -6,7 +6,7 @@
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
-#include "kv/machine/object.h"
+#include "kv/machine/types/object.h"
 #include "kv/machine/takes.h"
 
 /* A u64 and KV_INTERNAL_SHARED, so that every marked batch ends with that byte. */

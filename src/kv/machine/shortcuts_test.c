@@ -10,9 +10,9 @@
 #include <cmocka.h>
 
 #include "base/prng.h"
-#include "kv/machine/bits.h"
+#include "kv/machine/types/bits.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/geo.h"
+#include "kv/machine/types/geo.h"
 
 static struct prng prng;
 

@@ -3,7 +3,7 @@
 
 #include "base/crc32c.h"
 #include "kv/machine/exec_stream.h"
-#include "kv/machine/object.h"
+#include "kv/machine/types/object.h"
 
 /* What a reply adds to an element, with its score or id, and to a field of a stream's entry. */
 #define ELEMENT_FRAME_BYTES 48u

@@ -2,7 +2,7 @@
 #ifndef KV_MACHINE_TAP_H
 #define KV_MACHINE_TAP_H
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "replica/machine.h"
 
 /*

@@ -4,8 +4,8 @@
 #include "kv/command/budget.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
-#include "kv/machine/object.h"
-#include "kv/machine/rows.h"
+#include "kv/machine/types/object.h"
+#include "kv/machine/keyspace/rows.h"
 #include "kv/machine/shared.h"
 #include "kv/machine/takes.h"
 

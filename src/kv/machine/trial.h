@@ -4,7 +4,7 @@
 
 #include "kv/command/command.h"
 #include "kv/command/room.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "skein/error.h"
 
 /*

@@ -2,7 +2,7 @@
 #ifndef KV_RDB_FORMAT_H
 #define KV_RDB_FORMAT_H
 
-#include "kv/machine/tree.h"
+#include "kv/machine/types/tree.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
 

@@ -3,7 +3,7 @@
 #define KV_RDB_H
 
 #include "base/wire.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/command/route.h"
 
 /*

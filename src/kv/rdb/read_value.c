@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/machine/fields.h"
+#include "kv/machine/types/fields.h"
 #include "kv/rdb/format.h"
 
 #define NODE_PLAIN 1

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 #include "kv/rdb/format.h"
 
 /* Charged for each record of XADD IDMP, which takes far more work than its few bytes suggest. */

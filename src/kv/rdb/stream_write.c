@@ -2,7 +2,7 @@
 /* A stream in RDB (stream_read.c reads it). */
 #include "base/mem.h"
 #include "base/spare.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 #include "kv/rdb/format.h"
 
 /* The number of nodes precedes them, so all have the same number of entries. */

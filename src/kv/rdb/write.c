@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/spare.h"
-#include "kv/machine/fields.h"
-#include "kv/machine/rows.h"
+#include "kv/machine/types/fields.h"
+#include "kv/machine/keyspace/rows.h"
 #include "kv/rdb/format.h"
 #include "kv/command/version.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/units.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/stream.h"
+#include "kv/machine/types/stream.h"
 
 #define BUCKET_COUNT 1024u
 /* A dispatch looks at so many released entries. Clients that claim also try again by themselves. */

@@ -3,7 +3,7 @@
 #define KV_BLOCKING_H
 
 #include "base/list.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "skein/fiber.h"
 
 /*

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/server/server.h"
 

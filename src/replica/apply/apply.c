@@ -20,7 +20,7 @@
 #include "replica/txn/participant.h"
 #include "skein/shard.h"
 #include "raft/codec.h"
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "replica/control.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/wire/entry.h"

@@ -12,7 +12,7 @@
 #include "replica/send/outbox.h"
 #include "replica/state/log.h"
 #include "skein/shard.h"
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "raft/quiesce.h"
 #include "replica/reconfig/hint.h"
 #include "replica/recovery/lost_quorum.h"

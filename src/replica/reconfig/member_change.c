@@ -27,7 +27,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "replica/reconfig/guard.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"

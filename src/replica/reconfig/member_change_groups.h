@@ -2,7 +2,7 @@
 #ifndef REPLICA_MEMBERS_GROUPS_H
 #define REPLICA_MEMBERS_GROUPS_H
 
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "replica/membership/roster.h"
 
 /*

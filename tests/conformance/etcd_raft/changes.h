@@ -2,7 +2,7 @@
 #ifndef TESTS_CONFORMANCE_ETCD_RAFT_CHANGES_H
 #define TESTS_CONFORMANCE_ETCD_RAFT_CHANGES_H
 
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 
 #include "etcd_raft/datadriven.h"
 

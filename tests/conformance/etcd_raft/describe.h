@@ -2,7 +2,7 @@
 #ifndef TESTS_CONFORMANCE_ETCD_RAFT_DESCRIBE_H
 #define TESTS_CONFORMANCE_ETCD_RAFT_DESCRIBE_H
 
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 #include "raft/raft.h"
 
 #include "etcd_raft/datadriven.h"

@@ -8,7 +8,7 @@
 #include <skein/error.h>
 
 #include "base/mem.h"
-#include "raft/confchange.h"
+#include "raft/membership/confchange.h"
 
 #define TICKS_MAX 1000000
 

@@ -14,7 +14,7 @@
 #include <skein/error.h>
 #include <string.h>
 
-#include "raft/quorum.h"
+#include "raft/membership/quorum.h"
 
 struct input {
     struct raft_config config;

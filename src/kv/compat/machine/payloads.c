@@ -2,7 +2,7 @@
 /* Release 0.2.0 refuses what Redis 7.4 adds to the RDB format, and 0.4.0 what Redis 8.6 adds. */
 #include "kv/command/edition.h"
 #include "kv/compat/machine/revisions.h"
-#include "kv/machine/fields.h"
+#include "kv/machine/types/fields.h"
 #include "kv/rdb/format.h"
 #include "kv/rdb/import.h"
 

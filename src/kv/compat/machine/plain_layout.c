@@ -4,7 +4,7 @@
 
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/rows.h"
+#include "kv/machine/keyspace/rows.h"
 
 #define PLAIN_VERSION 1
 #define LANES 2

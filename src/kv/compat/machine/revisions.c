@@ -3,9 +3,9 @@
 #include "kv/compat/machine/revisions.h"
 
 #include "kv/compat/commands.h"
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"
-#include "kv/machine/scan_cursor.h"
+#include "kv/machine/keyspace/scan_cursor.h"
 
 void
 kv_compat_exec_masked(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t at,

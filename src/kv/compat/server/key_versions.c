@@ -2,7 +2,7 @@
 /* WATCH needs key versions, which a keyspace lacks while it has the layout of release 0.1.0. */
 #include "base/mem.h"
 #include "kv/compat/features.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/server/server.h"
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/machine/bits.h"
+#include "kv/machine/types/bits.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/exec/steps.h"
 

@@ -8,7 +8,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 #include "kv/machine/repeats.h"
 #include "kv/machine/trial.h"
 

@@ -3,7 +3,7 @@
 #define KV_EXEC_GEO_H
 
 #include "kv/machine/exec.h"
-#include "kv/machine/geo.h"
+#include "kv/machine/types/geo.h"
 
 /* What the geo commands share. A function that returns false has replied the error. */
 

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"
 
 /* Returns how many fields are new, or -1 after an error. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* HEXPIRE, HTTL, HPERSIST, HSETEX and their relatives (kv/machine/fields.h). */
-#include "kv/machine/collection.h"
+/* HEXPIRE, HTTL, HPERSIST, HSETEX and their relatives (kv/machine/types/fields.h). */
+#include "kv/machine/types/collection.h"
 
 /* Around a string in a reply. */
 #define FRAMING_BYTES_MAX 16u

@@ -9,7 +9,7 @@
  */
 #include <math.h>
 
-#include "kv/machine/bits.h"
+#include "kv/machine/types/bits.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/repeats.h"
 

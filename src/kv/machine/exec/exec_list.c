@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lists, except for popping (exec_pop.c). */
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 
 static void
 push(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, enum kv_side side,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Popping from lists and sorted sets, with and without blocking. A sorted set's left end is its
  * lowest score. */
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 
 static const char *
 pop_event(enum kv_type type, enum kv_side side)

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "base/mutation.h"
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 #include "kv/machine/trial.h"
 
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Walks over the keyspace. Why SCAN's cursor is a hash: kv/machine/keyspace.h. */
+/* Walks over the keyspace. Why SCAN's cursor is a hash: kv/machine/keyspace/keyspace.h. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/scan_cursor.h"
+#include "kv/machine/keyspace/scan_cursor.h"
 #include "kv/command/glob.h"
 
 /* Around a key in a reply, and what the heads of the arrays need. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The members of one set. */
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 
 KV_EXEC_COMMAND(sadd)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A stream's entries: XADD, XTRIM, XLEN, XRANGE and XSETID. */
 #include "kv/machine/exec_stream.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 
 /* Approximate trimming removes entries in the blocks that Redis uses by default. */
 #define TRIM_BLOCK 100

@@ -3,7 +3,7 @@
 #include <inttypes.h>
 
 #include "kv/machine/exec_stream.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 
 static bool
 open_existing(struct kv_exec *exec, struct kv_stream *stream, struct kv_arg key)

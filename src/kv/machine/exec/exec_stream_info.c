@@ -3,7 +3,7 @@
 #include "base/decimal.h"
 #include "kv/command/edition.h"
 #include "kv/machine/exec_stream.h"
-#include "kv/machine/stream_idempotence.h"
+#include "kv/machine/types/stream_idempotence.h"
 
 #define FULL_COUNT 10
 

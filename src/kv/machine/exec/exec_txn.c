@@ -4,10 +4,10 @@
  */
 #include "base/mem.h"
 #include "kv/command/budget.h"
-#include "kv/machine/fields.h"
+#include "kv/machine/types/fields.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/overlay.h"
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"

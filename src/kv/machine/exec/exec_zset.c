@@ -2,7 +2,7 @@
 /* Single members of sorted sets. Ranges are in exec_zset_range.c. */
 #include <math.h>
 
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 
 struct zadd {
     bool nx, xx, gt, lt, ch, incr;

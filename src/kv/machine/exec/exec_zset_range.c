@@ -4,7 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "kv/machine/collection.h"
+#include "kv/machine/types/collection.h"
 #include "kv/machine/exec/steps.h"
 
 #define SCORE_TEXT_BYTES_MAX 1024

@@ -40,7 +40,7 @@
 #include "cluster/partition/node.h"
 #include "core/fiber/admission.h"
 #include "kv/machine/exec.h"
-#include "kv/machine/stream.h"
+#include "kv/machine/types/stream.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/moves.h"

@@ -10,7 +10,7 @@
 #include "skein/shard.h"
 #include "kv/group/group_stats.h"
 #include "kv/server/local.h"
-#include "kv/machine/keyspace.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
 #include "kv/server/shortage.h"
 #include "net/addr.h"

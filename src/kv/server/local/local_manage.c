@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The subcommands of SKEIN that come from the table of operations (cluster/admin/command.h). */
+/* The subcommands of SKEIN that come from the table of operations
+ * (cluster/admin/transport/command.h). */
 #include <pthread.h>
 #include <stdio.h>
 

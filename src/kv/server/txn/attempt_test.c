@@ -8,7 +8,7 @@
 
 #include "kv/command/room.h"
 #include "kv/command/edition.h"
-#include "kv/machine/rows.h"
+#include "kv/machine/keyspace/rows.h"
 #include "kv/server/txn/remote.h"
 #include "tests/support/clock_cases.h"
 #include "tests/support/kv_machine_fixture.h"

@@ -19,7 +19,7 @@
 #include "base/mem.h"
 #include "kv/command/budget.h"
 #include "kv/command/room.h"
-#include "kv/machine/rows.h"
+#include "kv/machine/keyspace/rows.h"
 #include "skein/shard.h"
 
 #define USES_PER_YIELD 2048u

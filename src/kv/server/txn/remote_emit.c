@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What commands have changed in a remote keyspace, as writes for the partitions
  * (kv/server/txn/remote.h). */
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
 #include "replica/locks/locks.h"
 

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
 #include "skein/shard.h"
 

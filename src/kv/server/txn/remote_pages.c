@@ -10,7 +10,7 @@
  *    Once that has ended, a page that is not known does not exist.
  */
 #include "base/sometimes.h"
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "kv/server/txn/remote.h"
 
 /* From so many misses on, each brings further pages along, and one more than the miss before. A

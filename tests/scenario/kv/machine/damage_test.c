@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "kv/command/edition.h"
-#include "kv/machine/fields.h"
-#include "kv/machine/page.h"
+#include "kv/machine/types/fields.h"
+#include "kv/machine/types/page.h"
 #include "tests/scenario/fixture/store.h"
 
 #define ELEMENT_COUNT 120

@@ -8,7 +8,7 @@
 
 #include "kv/command/route.h"
 #include "kv/machine/evict.h"
-#include "kv/machine/fields.h"
+#include "kv/machine/types/fields.h"
 #include "tests/scenario/fixture/store.h"
 
 /* Key N has an expiry if N is even, a later one for a higher N, and is in use if N ends in 0. */

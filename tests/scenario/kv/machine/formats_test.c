@@ -6,7 +6,7 @@
 #include <inttypes.h>
 
 #include "base/crc32c.h"
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "tests/scenario/fixture/store.h"
 
 static struct rig rig;

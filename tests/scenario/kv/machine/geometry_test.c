@@ -3,7 +3,7 @@
  * shape: also at the poles, across the date line, and on the shape's very edge. */
 #include <math.h>
 
-#include "kv/machine/geo.h"
+#include "kv/machine/types/geo.h"
 #include "tests/scenario/fixture/store.h"
 
 #define EARTH_RADIUS_M 6372797.560856

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "tests/scenario/fixture/store.h"
 #include "sim/oracle/oracle.h"
 

@@ -5,7 +5,7 @@
  */
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
-#include "kv/machine/fields.h"
+#include "kv/machine/types/fields.h"
 #include "kv/machine/machine_internal.h"
 #include "sim/commands/reference.h"
 #include "tests/scenario/fixture/store.h"

@@ -13,7 +13,7 @@
 #include "kv/command/glob.h"
 #include "kv/lua/vm_internal.h"
 #include "kv/machine/long_work.h"
-#include "kv/machine/page.h"
+#include "kv/machine/types/page.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/compat/script/script_internal.h"
 #include "tests/scenario/fixture/store.h"
