@@ -4,10 +4,11 @@
 #include <stdio.h>
 
 #include "app/cluster/cluster.h"
+#include "base/units.h"
 #include "skein/error.h"
 
 /* The node itself waits for the root, and for partitions without a leader. */
-#define ASK_NS (5000 * UINT64_C(1000000))
+#define ASK_NS (5000 * MS_NS)
 
 int
 cluster_fetch_map(struct cluster *cluster, json_t **out_map)

@@ -6,10 +6,11 @@
 #include <string.h>
 
 #include "app/cluster/cluster.h"
+#include "base/units.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (100 * UINT64_C(1000000))
+#define PAUSE_NS (100 * MS_NS)
 
 struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count,

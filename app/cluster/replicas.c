@@ -5,12 +5,13 @@
 #include <string.h>
 
 #include "app/cluster/cluster.h"
+#include "base/units.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 /* The node itself waits for the root, for leaders and for other nodes. */
-#define ASK_NS (8000 * UINT64_C(1000000))
-#define PAUSE_NS (200 * UINT64_C(1000000))
+#define ASK_NS (8000 * MS_NS)
+#define PAUSE_NS (200 * MS_NS)
 
 bool
 cluster_replica_is_listed(const json_t *replica)

@@ -5,13 +5,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/units.h"
+
 /*
  * What a command that waits says of how it comes on. "node 4 catches up: 17 of 90 entries" is new
  * with each look for as long as others write: what differs only behind the colon is said once in
  * ten seconds, all else at once.
  */
 
-#define TELL_NS (10 * UINT64_C(1000000000))
+#define TELL_NS (10 * SECOND_NS)
 
 struct tell {
     char said[256]; /* zeroed: nothing yet */

@@ -5,12 +5,13 @@
 #include <string.h>
 
 #include "app/cluster/cluster.h"
+#include "base/units.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define PAUSE_NS (50 * UINT64_C(1000000))
+#define PAUSE_NS (50 * MS_NS)
 /* An heir that was not ready may be by then. */
-#define AGAIN_NS (1000 * UINT64_C(1000000))
+#define AGAIN_NS (1000 * MS_NS)
 
 /* What was asked for: @node is to lead all groups, or none. */
 struct goal {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "net/addr.h"
 #include "net/dns/dns_wire.h"
 
@@ -89,7 +90,7 @@ read_options(struct dns_config *config, struct text *text)
         else if (number_after(word, "ndots:", 15, &value))
             config->dot_count_min = value;
         else if (number_after(word, "timeout:", 30, &value) && value > 0)
-            config->timeout_ns = value * UINT64_C(1000000000);
+            config->timeout_ns = value * SECOND_NS;
         else if (number_after(word, "attempts:", 5, &value) && value > 0)
             config->attempt_count = value;
     }

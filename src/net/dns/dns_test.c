@@ -2,6 +2,7 @@
 /* Goal: names are found as skein/dns.h says, by a resolver on the kernel's sockets, whatever the
  * name server does; resolv.conf and hosts files are read as resolv.conf(5) and hosts(5) say. The
  * same cases in virtual time: tests/net. */
+#include "base/units.h"
 #include "tests/support/net_fixture.h"
 
 #include <stdio.h>
@@ -187,7 +188,7 @@ failures_are_passed_over(void *arg)
     options.resolv_conf_path = resolv;
     options.servers = (const struct skein_addr[]){silent.addr, fake.addr};
     options.server_count = 2;
-    options.timeout_ns = 3600 * UINT64_C(1000000000);
+    options.timeout_ns = 3600 * SECOND_NS;
     if (!CHECK(check, skein_dns_open(&dns, &options) == 0))
         return 0;
     CHECK(check,

@@ -4,6 +4,7 @@
  * the remaining committed entries wait here in order. Raft bounds their number. */
 #include "base/mem.h"
 #include "base/spare.h"
+#include "base/units.h"
 #include "raft/raft.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
@@ -12,7 +13,7 @@
 #include "skein/shard.h"
 
 /* The pause before a full machine is tried again. */
-#define PAUSE_NS (5 * UINT64_C(1000000))
+#define PAUSE_NS (5 * MS_NS)
 /* A machine in memory applies for this long before the replies leave. The clients and the other
  * shards then work on the next commands while it applies the rest. */
 #define TURN_NS UINT64_C(500000)

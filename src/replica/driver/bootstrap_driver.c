@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* bootstrap.h driven: gossip, the durable steps of the bootstrap, and letting new disks in. */
+#include "base/units.h"
 #include "core/backoff.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/driver/round.h"
@@ -24,9 +25,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define GOSSIP_NS_MIN (5 * UINT64_C(1000000))
-#define GOSSIP_UNINITIALIZED_NS (100 * UINT64_C(1000000))
-#define GOSSIP_JOINING_NS (500 * UINT64_C(1000000))
+#define GOSSIP_NS_MIN (5 * MS_NS)
+#define GOSSIP_UNINITIALIZED_NS (100 * MS_NS)
+#define GOSSIP_JOINING_NS (500 * MS_NS)
 /* A smaller state is copied long before a write times out. */
 #define LONG_COPY_BYTES (UINT64_C(4) << 20)
 

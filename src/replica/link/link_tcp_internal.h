@@ -3,6 +3,7 @@
 #define REPLICA_LINK_TCP_INTERNAL_H
 
 #include "base/list.h"
+#include "base/units.h"
 #include "skein/dns.h"
 #include "skein/fiber.h"
 #include "skein/stream.h"
@@ -15,17 +16,17 @@
 /* In addition, on a link with keys. */
 #define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_CHANNEL_END - 1u))
 #define LINK_TCP_RECEIVE_BYTES ((size_t)128 << 10)
-#define LINK_TCP_HELLO_NS (5 * UINT64_C(1000000000))
-#define LINK_TCP_SEND_NS (10 * UINT64_C(1000000000))
+#define LINK_TCP_HELLO_NS (5 * SECOND_NS)
+#define LINK_TCP_SEND_NS (10 * SECOND_NS)
 /* So much may wait in a connection's own buffer, behind what is on its way: what counts as queued
  * here is then all that a message has to wait for. */
 #define LINK_TCP_UNSENT_BYTES (128u << 10)
-#define LINK_TCP_BACKOFF_MIN_NS (50 * UINT64_C(1000000))
-#define LINK_TCP_BACKOFF_MAX_NS (1000 * UINT64_C(1000000))
+#define LINK_TCP_BACKOFF_MIN_NS (50 * MS_NS)
+#define LINK_TCP_BACKOFF_MAX_NS (1000 * MS_NS)
 /* The longest pause between two packets of a peer that dials a node which is down. A QUIC handshake
  * is repeated after 1 s and 3 s, and begins anew after 5 s and a backoff. */
-#define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * UINT64_C(1000000))
-#define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * UINT64_C(1000000))
+#define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * MS_NS)
+#define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * MS_NS)
 
 struct link_tcp_message {
     uint8_t header[LINK_FRAME_HEADER_BYTES];

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/units.h"
 #include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
@@ -11,7 +12,7 @@
 #include "skein/error.h"
 
 /* Several times within the shortest time in which two of them could elect one. */
-#define WARNING_NS (200 * UINT64_C(1000000))
+#define WARNING_NS (200 * MS_NS)
 
 void
 former_leave_behind(struct host *host)

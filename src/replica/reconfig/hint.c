@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/members.h"
 #include "replica/send/outbox.h"
@@ -12,7 +13,7 @@
 
 /* How long a hint lasts. Peers repeat it while it is needed. It must expire, because a hinted node
  * is accepted as a peer even if it has been removed since. */
-#define HINT_NS (10000 * UINT64_C(1000000))
+#define HINT_NS (10000 * MS_NS)
 
 static uint32_t
 leader_of(const struct replica *replica)

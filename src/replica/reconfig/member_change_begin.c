@@ -3,6 +3,7 @@
  * request has no effect. member_change.c then works toward the target. */
 #include "base/assert.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
@@ -20,7 +21,7 @@
 #include "skein/shard.h"
 
 /* A new request may replace a change that has made no progress for this long. */
-#define CHANGE_STUCK_NS (5 * UINT64_C(1000000000))
+#define CHANGE_STUCK_NS (5 * SECOND_NS)
 
 struct wanted {
     const struct replica *replica;

@@ -5,6 +5,7 @@
 
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/reads.h"
@@ -13,7 +14,7 @@
 #include "skein/shard.h"
 
 /* The pause before a failed change is tried again. */
-#define RETRY_NS (1000 * UINT64_C(1000000))
+#define RETRY_NS (1000 * MS_NS)
 
 static struct replica *
 first_of(const struct replica *replica)

@@ -4,13 +4,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/units.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
-#define PENDING_CHANGE_NS (500 * UINT64_C(1000000))
+#define PENDING_CHANGE_NS (500 * MS_NS)
 
 static void
 tell_all(struct replica *replica)

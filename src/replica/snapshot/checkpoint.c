@@ -15,6 +15,7 @@
  */
 #include "base/amount.h"
 #include "base/mutation.h"
+#include "base/units.h"
 #include "core/io/space.h"
 #include "replica/history/folder.h"
 #include "replica/propose/write_limit.h"
@@ -38,11 +39,11 @@
 
 /* A checkpoint pauses after this many bytes, to share the shard and the disk. */
 #define PIECE_BYTES ((uint64_t)256 << 10)
-#define FREEING_NS (20 * UINT64_C(1000000))
+#define FREEING_NS (20 * MS_NS)
 #define FREEING_TURNS_MAX 100u
 /* A spare file may be twice as long as the state, and this much more. */
 #define SPARE_SLACK_BYTES (UINT64_C(1) << 20)
-#define RETRY_NS (1000 * UINT64_C(1000000))
+#define RETRY_NS (1000 * MS_NS)
 
 struct save_sink {
     struct replica_sink base;
@@ -306,7 +307,7 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     recorder_sync(replica);
     replica->checkpoint.wanted = false;
     if (mutation_on(MUTATION_INDEX_WITHOUT_DATA))
-        (void)!skein_sleep(skein_deadline_in(20 * UINT64_C(1000000)));
+        (void)!skein_sleep(skein_deadline_in(20 * MS_NS));
     *out_snapshot = sink.info.snapshot;
     if (mutation_on(MUTATION_LOG_CUT_EARLY))
         wal_compact(replica->host->wal, replica->log_group, out_snapshot->index,

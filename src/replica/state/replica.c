@@ -2,6 +2,7 @@
 /* What every part of a replica asks of one Raft group. */
 #include "replica/state/replica.h"
 
+#include "base/units.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
@@ -199,12 +200,11 @@ replica_peer_loading(const struct replica *replica, uint32_t node,
         return false;
     const struct link_loading *figures = &peer->loading.figures;
     if (out_task)
-        *out_task =
-            (struct progress_figures){.kind = PROGRESS_LOAD,
-                                      .phase = "starting",
-                                      .done_bytes = figures->done_bytes,
-                                      .total_bytes = figures->total_bytes,
-                                      .elapsed_ns = figures->elapsed_s * UINT64_C(1000000000),
-                                      .left_s = figures->left_s};
+        *out_task = (struct progress_figures){.kind = PROGRESS_LOAD,
+                                              .phase = "starting",
+                                              .done_bytes = figures->done_bytes,
+                                              .total_bytes = figures->total_bytes,
+                                              .elapsed_ns = figures->elapsed_s * SECOND_NS,
+                                              .left_s = figures->left_s};
     return true;
 }

@@ -15,6 +15,7 @@
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/units.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
 
@@ -187,7 +188,7 @@ kv_attempt_store_writes(struct kv_attempt *attempt)
             rc = store_pieces(attempt, sub, piece_bytes);
     }
     if (attempt->work.is_large)
-        txn_extend(attempt->txn, timeout_ns_of(attempt) +
-                                     written_bytes / COMMITTED_BYTES_PER_MS * UINT64_C(1000000));
+        txn_extend(attempt->txn,
+                   timeout_ns_of(attempt) + written_bytes / COMMITTED_BYTES_PER_MS * MS_NS);
     return rc;
 }
