@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <sys/types.h>
 
+#include "base/mem.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -40,12 +41,13 @@ unit_read(int handle, uint64_t offset, uint8_t unit[CHECKPOINT_UNIT_BYTES])
 int
 checkpoint_identify(int handle, struct checkpoint_identity *out_identity)
 {
-    uint8_t unit[CHECKPOINT_UNIT_BYTES];
+    uint8_t *unit = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, CHECKPOINT_UNIT_BYTES);
     struct checkpoint_info info;
     struct checkpoint_identity identity = {0};
     uint32_t version = 0;
     int rc = skein_file_size(handle, &identity.file_bytes);
-    if (rc == 0 && identity.file_bytes < 2 * CHECKPOINT_UNIT_BYTES)
+    if (rc == 0 && (identity.file_bytes < 2 * CHECKPOINT_UNIT_BYTES ||
+                    identity.file_bytes % CHECKPOINT_UNIT_BYTES != 0))
         rc = -SKEIN_ECORRUPT;
     if (rc == 0)
         rc = unit_read(handle, 0, unit);
@@ -55,6 +57,7 @@ checkpoint_identify(int handle, struct checkpoint_identity *out_identity)
         rc = unit_read(handle, identity.file_bytes - CHECKPOINT_UNIT_BYTES, unit);
     if (rc == 0)
         rc = checkpoint_footer_decode(unit, identity.header_crc, &identity.chain);
+    mem_free(unit);
     if (rc != 0)
         return rc;
     identity.index = info.snapshot.index;

@@ -25,7 +25,9 @@ struct snapshot_source {
     size_t chunk_bytes;
     /* Of a file. */
     int handle;
+    struct read_ahead *ahead; /* continues at buffer_end */
     uint8_t *buffer;
+    uint64_t buffer_begin, buffer_end; /* offsets in the file */
     /* Of a stream, with the chunks that may have to be sent again. */
     struct state_stream *stream;
     struct skein_list chunks;

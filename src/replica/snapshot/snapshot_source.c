@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "disk/checkpoint/checkpoint_block.h"
+#include "disk/read_ahead.h"
 #include "raft/inspect.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/send.h"
@@ -47,11 +49,12 @@ snapshot_source_open(struct snapshot_source *source, struct replica *replica,
         char path[4096];
         *out_snapshot = *raft_newest_snapshot(replica->raft);
         checkpoint_path(replica->dir, out_snapshot->index, path, sizeof path);
-        source->handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+        /* The page cache would keep a copy of the whole state that nobody reads again. */
+        source->handle = skein_file_open(path, SKEIN_FILE_RDONLY | SKEIN_FILE_DIRECT, 0);
     }
     if (source->handle < 0)
         return source->handle;
-    source->buffer = mem_alloc(source->chunk_bytes);
+    source->buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, ENVELOPE_CHUNK_BYTES);
     int rc = checkpoint_identify(source->handle, &source->identity);
     source->end = source->identity.file_bytes;
     return rc;
@@ -101,6 +104,25 @@ read_again(const struct snapshot_source *source, uint64_t offset, struct bytes *
     return -SKEIN_ESTALE;
 }
 
+/* Reads the part of the file around @offset. A follower may resume at any byte, but direct I/O must
+ * be aligned. */
+static int
+fill_buffer(struct snapshot_source *source, uint64_t offset)
+{
+    uint64_t begin = offset - offset % CHECKPOINT_UNIT_BYTES;
+    if (!source->ahead || begin != source->buffer_end) {
+        read_ahead_close(source->ahead);
+        source->ahead = read_ahead_open(source->handle, begin);
+    }
+    source->buffer_begin = source->buffer_end = begin;
+    size_t count = amount_min(source->end - begin, ENVELOPE_CHUNK_BYTES);
+    ssize_t got = read_ahead_next(source->ahead, source->buffer, count);
+    if (got != (ssize_t)count)
+        return got < 0 ? (int)got : -SKEIN_ECORRUPT;
+    source->buffer_end += count;
+    return 0;
+}
+
 int
 snapshot_source_read(struct snapshot_source *source, uint64_t offset, uint64_t acked,
                      struct bytes *out_chunk)
@@ -113,12 +135,13 @@ snapshot_source_read(struct snapshot_source *source, uint64_t offset, uint64_t a
         return offset == source->read_bytes ? read_next(source, out_chunk)
                                             : read_again(source, offset, out_chunk);
     }
-    uint64_t left = source->end - offset;
-    size_t count = left < source->chunk_bytes ? (size_t)left : source->chunk_bytes;
-    ssize_t got = skein_file_pread(source->handle, source->buffer, count, offset);
-    if (got != (ssize_t)count)
-        return got < 0 ? (int)got : -SKEIN_ECORRUPT;
-    *out_chunk = bytes_borrow(source->buffer, count);
+    if (offset < source->buffer_begin || offset >= source->buffer_end) {
+        int rc = fill_buffer(source, offset);
+        if (rc < 0)
+            return rc;
+    }
+    *out_chunk = bytes_borrow(source->buffer + (offset - source->buffer_begin),
+                              amount_min(source->buffer_end - offset, source->chunk_bytes));
     return 0;
 }
 
@@ -129,6 +152,7 @@ snapshot_source_close(struct snapshot_source *source)
     state_stream_close(source->stream);
     mem_free(source->buffer);
     skein_shield(true);
+    read_ahead_close(source->ahead);
     if (source->handle >= 0)
         skein_close(source->handle);
     skein_shield(false);
