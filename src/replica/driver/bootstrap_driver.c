@@ -132,13 +132,12 @@ membership_turn(struct host *host, uint64_t now_ns)
     uint64_t pause_ns = uninitialized || foreign_cluster_holds_requests(host, now_ns)
                             ? GOSSIP_UNINITIALIZED_NS
                             : GOSSIP_JOINING_NS;
-    /* The replicas of a new partition start together, and its split waits until they have joined.
-     */
-    if (host->options.is_partition)
+    /* A split, or the refill of a lost disk, waits until the new replica has joined. */
+    if (host->options.is_partition || joining)
         pause_ns = backoff_since(host->started_ns, GOSSIP_NS_MIN, pause_ns);
     host->next_gossip_ns = now_ns + pause_ns;
     /* The leader admits only a replica whose edition it has heard. */
-    if (joining && host->options.is_partition) {
+    if (joining) {
         host->status_msg.next_ns = 0;
         status_msg_tick(host, now_ns);
     }
