@@ -175,7 +175,8 @@ void checkpoint_receive_report(struct checkpoint_receiver *receiver, struct prog
 bool checkpoint_receive_is_whole(const struct checkpoint_receiver *receiver);
 /* checkpoint_receive - add @data at @offset of the file. Bytes already received are skipped.
  * **Returns** 0; -SKEIN_EINVALID, without effect, if @data leaves a gap or exceeds the file;
- * -SKEIN_ECORRUPT if it is not part of the announced file, which must then be discarded; -errno. */
+ * -SKEIN_ECORRUPT if it is not part of the announced file, which must then be discarded; -errno,
+ * which may be that of an earlier call's write. */
 int checkpoint_receive(struct checkpoint_receiver *receiver, uint64_t offset, const void *data,
                        size_t count) SKEIN_MUST_CHECK;
 /* checkpoint_receive_commit - sync, read all of it again from the disk, check that it is @expected,

@@ -17,6 +17,8 @@
 
 #define CHECKPOINT_UNIT_BYTES 4096u
 #define CHECKPOINT_BLOCK_BYTES 65536u
+/* What a receiver may have taken and not yet written. */
+#define CHECKPOINT_UNWRITTEN_BYTES_MAX (32u * CHECKPOINT_BLOCK_BYTES)
 #define CHECKPOINT_BLOCK_HEAD_BYTES 16u
 #define CHECKPOINT_CONTENT_BYTES (CHECKPOINT_BLOCK_BYTES - CHECKPOINT_BLOCK_HEAD_BYTES)
 /* A file is written in the oldest format that can express it, so that older releases can read

@@ -1,4 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Received bytes are buffered until their block is complete and can be verified. A fiber writes the
+ * verified blocks from a second buffer, so that the link and the disk work at the same time.
+ *
+ *   in the file | being written | verified | not yet verified
+ *                 writer.buffer   buffer, from buffer_offset on
+ *
+ * Invariant: the writer runs whenever the buffer has verified bytes, unless a write has failed.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,8 +21,7 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 
-/* Received bytes are buffered until their block is complete and can be verified. */
-#define BUFFER_BYTES (4u * CHECKPOINT_BLOCK_BYTES)
+#define BUFFER_BYTES (CHECKPOINT_UNWRITTEN_BYTES_MAX / 2)
 /* Sync after this many bytes, so that a crash loses little and the final sync is short. */
 #define SYNC_BYTES (UINT64_C(32) << 20)
 
@@ -26,10 +34,17 @@ struct checkpoint_receiver {
     bool skips_read_back;
     struct progress_task *task; /* may be NULL */
     struct checkpoint_scan scan;
-    uint64_t verified_bytes; /* verified, and written to the file */
-    uint64_t synced_bytes;
-    uint8_t *buffer; /* the bytes after those, not yet verified */
-    size_t buffer_bytes;
+    uint8_t *buffer;
+    uint64_t buffer_offset; /* in the file */
+    size_t buffer_bytes, verified_bytes;
+    struct {
+        struct skein_scope scope;
+        struct skein_waitq progressed;
+        bool is_running;
+        int failed;
+        uint8_t *buffer;
+        uint64_t synced_bytes;
+    } writer;
 };
 
 static int part_resume(struct checkpoint_receiver *receiver);
@@ -38,6 +53,8 @@ static int part_reserve(struct checkpoint_receiver *receiver);
 static void
 receiver_free(struct checkpoint_receiver *receiver)
 {
+    skein_assert(!receiver->writer.is_running);
+    mem_free(receiver->writer.buffer);
     mem_free(receiver->buffer);
     mem_free(receiver->dir);
     mem_free(receiver);
@@ -63,6 +80,9 @@ checkpoint_receive_begin(struct checkpoint_receiver **out_receiver, const char *
     }
     receiver->dir = mem_strdup(dir);
     receiver->buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, BUFFER_BYTES);
+    receiver->writer.buffer = mem_alloc_aligned(CHECKPOINT_UNIT_BYTES, BUFFER_BYTES);
+    skein_scope_init(&receiver->writer.scope);
+    skein_waitq_init(&receiver->writer.progressed);
     rc = part_resume(receiver);
     if (rc == 0)
         rc = part_reserve(receiver);
@@ -86,7 +106,7 @@ checkpoint_receive_unstored(const struct checkpoint_identity *identity)
 uint64_t
 checkpoint_receive_offset(const struct checkpoint_receiver *receiver)
 {
-    return receiver->verified_bytes + receiver->buffer_bytes;
+    return receiver->buffer_offset + receiver->buffer_bytes;
 }
 
 void
@@ -162,36 +182,35 @@ unit_verify(struct checkpoint_receiver *receiver, uint64_t offset, const uint8_t
                : -SKEIN_ECORRUPT;
 }
 
-/* Sets @out_bytes to the length of the buffer's valid prefix, even if an error follows it. */
+/* Extends the buffer's verified prefix, even if an error follows it. */
 static int
-buffer_verify(struct checkpoint_receiver *receiver, size_t *out_bytes)
+buffer_verify(struct checkpoint_receiver *receiver)
 {
-    size_t at = 0;
-    int rc = 0;
     for (;;) {
-        size_t bytes;
-        rc = unit_verify(receiver, receiver->verified_bytes + at, receiver->buffer + at,
-                         receiver->buffer_bytes - at, &bytes);
+        size_t at = receiver->verified_bytes, bytes;
+        int rc = unit_verify(receiver, receiver->buffer_offset + at, receiver->buffer + at,
+                             receiver->buffer_bytes - at, &bytes);
         if (rc < 0 || bytes == 0)
-            break;
-        at += bytes;
+            return rc;
+        receiver->verified_bytes += bytes;
     }
-    *out_bytes = at;
-    return rc;
 }
 
+/* Moves the bytes after the verified ones to the start of @next, which becomes the buffer. */
 static void
-buffer_take(struct checkpoint_receiver *receiver, size_t bytes)
+buffer_advance(struct checkpoint_receiver *receiver, uint8_t *next)
 {
-    receiver->verified_bytes += bytes;
-    receiver->buffer_bytes -= bytes;
-    memmove(receiver->buffer, receiver->buffer + bytes, receiver->buffer_bytes);
+    receiver->buffer_offset += receiver->verified_bytes;
+    receiver->buffer_bytes -= receiver->verified_bytes;
+    memmove(next, receiver->buffer + receiver->verified_bytes, receiver->buffer_bytes);
+    receiver->verified_bytes = 0;
+    receiver->buffer = next;
 }
 
 static void
 part_forget(struct checkpoint_receiver *receiver)
 {
-    receiver->verified_bytes = 0;
+    receiver->buffer_offset = 0;
     receiver->scan = (struct checkpoint_scan){0};
 }
 
@@ -203,24 +222,24 @@ part_resume(struct checkpoint_receiver *receiver)
     int rc = skein_file_size(receiver->handle, &size_bytes);
     while (rc == 0) {
         size_t have = receiver->buffer_bytes;
-        size_t bytes = 0;
         ssize_t got = skein_file_pread(receiver->handle, receiver->buffer + have,
-                                       BUFFER_BYTES - have, receiver->verified_bytes + have);
+                                       BUFFER_BYTES - have, receiver->buffer_offset + have);
         if (got < 0)
             return (int)got;
         receiver->buffer_bytes += (size_t)got;
-        int damage = buffer_verify(receiver, &bytes);
-        buffer_take(receiver, bytes);
-        if (damage < 0 || bytes == 0 || receiver->verified_bytes >= size_bytes)
+        int damage = buffer_verify(receiver);
+        size_t bytes = receiver->verified_bytes;
+        buffer_advance(receiver, receiver->buffer);
+        if (damage < 0 || bytes == 0 || receiver->buffer_offset >= size_bytes)
             break;
         skein_yield();
     }
     if (receiver->scan.ended && !is_streamed(receiver) &&
-        receiver->verified_bytes < receiver->identity.file_bytes)
+        receiver->buffer_offset < receiver->identity.file_bytes)
         part_forget(receiver); /* the footer does not match the blocks */
     receiver->buffer_bytes = 0;
-    receiver->synced_bytes = receiver->verified_bytes;
-    return rc == 0 ? skein_file_truncate(receiver->handle, receiver->verified_bytes) : rc;
+    receiver->writer.synced_bytes = receiver->buffer_offset;
+    return rc == 0 ? skein_file_truncate(receiver->handle, receiver->buffer_offset) : rc;
 }
 
 /* Reserves the file's space, so that a transfer that cannot fit fails at once and does not fill the
@@ -230,39 +249,55 @@ static int
 part_reserve(struct checkpoint_receiver *receiver)
 {
     uint64_t expected = checkpoint_expected_bytes(&receiver->identity);
-    uint64_t left = expected > receiver->verified_bytes ? expected - receiver->verified_bytes : 0;
-    int rc = left == 0 ? 0 : skein_file_allocate(receiver->handle, receiver->verified_bytes, left);
+    uint64_t left = expected > receiver->buffer_offset ? expected - receiver->buffer_offset : 0;
+    int rc = left == 0 ? 0 : skein_file_allocate(receiver->handle, receiver->buffer_offset, left);
     return rc == -ENOSPC || rc == -EDQUOT || rc == -EFBIG ? rc : 0;
 }
 
 static int
-part_sync(struct checkpoint_receiver *receiver)
+write_verified(struct checkpoint_receiver *receiver)
 {
-    int rc = skein_file_sync(receiver->handle, SKEIN_FILE_DATA_ONLY);
-    if (rc == 0)
-        receiver->synced_bytes = receiver->verified_bytes;
-    return rc;
+    uint8_t *data = receiver->buffer;
+    size_t count = receiver->verified_bytes;
+    uint64_t offset = receiver->buffer_offset;
+    buffer_advance(receiver, receiver->writer.buffer);
+    receiver->writer.buffer = data;
+    skein_wake_all(&receiver->writer.progressed);
+    int rc = skein_file_pwrite(receiver->handle, data, count, offset, 0);
+    if (rc < 0 || offset + count - receiver->writer.synced_bytes < SYNC_BYTES)
+        return rc;
+    receiver->writer.synced_bytes = offset + count;
+    return skein_file_sync(receiver->handle, SKEIN_FILE_DATA_ONLY);
 }
 
+static void
+writer_run(void *arg)
+{
+    struct checkpoint_receiver *receiver = arg;
+    skein_shield(true); /* a node that stops keeps what it has received */
+    while (receiver->verified_bytes > 0 && receiver->writer.failed == 0)
+        receiver->writer.failed = write_verified(receiver);
+    skein_shield(false);
+    receiver->writer.is_running = false;
+    skein_wake_all(&receiver->writer.progressed);
+}
+
+/* Verifies what has arrived, and waits until the buffer has room for more. */
 static int
 buffer_settle(struct checkpoint_receiver *receiver)
 {
-    size_t bytes = 0;
-    int damage = buffer_verify(receiver, &bytes);
-    if (!receiver->dir) {
-        buffer_take(receiver, bytes);
-        return damage;
+    int rc = buffer_verify(receiver);
+    if (!receiver->dir)
+        buffer_advance(receiver, receiver->buffer);
+    if (receiver->verified_bytes > 0 && !receiver->writer.is_running) {
+        receiver->writer.is_running = true;
+        if (skein_spawn(&receiver->writer.scope, "checkpoint-in", writer_run, receiver,
+                        SKEIN_STACK_SMALL) < 0)
+            writer_run(receiver);
     }
-    if (bytes > 0) {
-        int rc = skein_file_pwrite(receiver->handle, receiver->buffer, bytes,
-                                   receiver->verified_bytes, 0);
-        if (rc < 0)
-            return rc;
-        buffer_take(receiver, bytes);
-    }
-    if (damage == 0 && receiver->verified_bytes - receiver->synced_bytes >= SYNC_BYTES)
-        return part_sync(receiver);
-    return damage;
+    while (rc == 0 && receiver->buffer_bytes == BUFFER_BYTES && receiver->writer.is_running)
+        rc = skein_wait(&receiver->writer.progressed, SKEIN_NEVER);
+    return rc < 0 ? rc : receiver->writer.failed;
 }
 
 int
@@ -320,7 +355,7 @@ received_verify(struct checkpoint_receiver *receiver, const uint8_t cluster[16],
         return 0;
     }
     checkpoint_read_ahead(reader);
-    progress_phase(receiver->task, "verifying", receiver->verified_bytes);
+    progress_phase(receiver->task, "verifying", receiver->buffer_offset);
     for (size_t count; checkpoint_read_some(reader, receiver->buffer, BUFFER_BYTES, &count) == 0;)
         progress_add(receiver->task, count);
     rc = checkpoint_finish(reader);
@@ -340,8 +375,12 @@ checkpoint_receive_commit(struct checkpoint_receiver *receiver, const uint8_t cl
         receiver_free(receiver);
         return rc;
     }
+    skein_scope_join(&receiver->writer.scope);
+    if (rc == 0)
+        rc = receiver->writer.failed;
+    skein_assert(rc < 0 || receiver->verified_bytes == 0);
     if (rc == 0 && is_streamed(receiver)) /* frees what was reserved beyond its end */
-        rc = skein_file_truncate(receiver->handle, receiver->verified_bytes);
+        rc = skein_file_truncate(receiver->handle, receiver->buffer_offset);
     if (rc == 0)
         rc = skein_file_sync(receiver->handle, 0);
     if (rc < 0)
@@ -370,8 +409,10 @@ checkpoint_receive_commit(struct checkpoint_receiver *receiver, const uint8_t cl
 void
 checkpoint_receive_close(struct checkpoint_receiver *receiver)
 {
-    if (receiver->dir)
+    if (receiver->dir) {
+        skein_scope_join(&receiver->writer.scope);
         (void)skein_close(receiver->handle);
+    }
     receiver_free(receiver);
 }
 

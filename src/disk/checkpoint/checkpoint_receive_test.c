@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "disk/checkpoint/checkpoint_block.h"
+#include "disk/checkpoint/checkpoint_stream.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
@@ -363,14 +364,66 @@ test_failing_disk(void **state)
     disk_test_run(failing_main, NULL);
 }
 
+static int
+writing_main(void *arg)
+{
+    char why[512];
+    (void)arg;
+    /* Without the read-back, only the commit can report that the last write has failed. */
+    struct source source = source_make(&info, 100000, 0);
+    struct checkpoint_receiver *receiver = begin(&source, 0);
+    give(receiver, &source, source.bytes / 2);
+    checkpoint_receive_close(receiver);
+    receiver = begin(&source, CHECKPOINT_UNIT_BYTES);
+    checkpoint_receive_skip_read_back(receiver);
+    *disk_test_fault() =
+        (struct disk_test_fault){.kind = BACKEND_WRITE, .countdown = 1, .code = -EIO};
+    give(receiver, &source, source.bytes);
+    assert_int_equal(checkpoint_receive_commit(receiver, cluster, &info.snapshot, why), -EIO);
+    assert_int_equal(names_count(), 0);
+    *disk_test_fault() = (struct disk_test_fault){0};
+
+    receiver = begin(&source, 0);
+    checkpoint_receive_skip_read_back(receiver);
+    give(receiver, &source, source.bytes - 1);
+    assert_int_equal(checkpoint_receive_commit(receiver, cluster, &info.snapshot, why),
+                     -SKEIN_ECORRUPT);
+    mem_free(source.data);
+
+    /* Closing keeps every whole block, also those that are still on their way to the disk. */
+    const size_t whole_bytes = CHECKPOINT_UNIT_BYTES + 2 * CHECKPOINT_UNWRITTEN_BYTES_MAX;
+    source = source_make(&info, 2 * whole_bytes, 1);
+    receiver = begin(&source, 0);
+    give(receiver, &source, whole_bytes + 5);
+    checkpoint_receive_close(receiver);
+    receiver = begin(&source, whole_bytes);
+    checkpoint_receive_skip_read_back(receiver);
+    give(receiver, &source, source.bytes);
+    install(receiver, &source);
+    mem_free(source.data);
+    return 0;
+}
+
+static void
+test_ends_while_writing(void **state)
+{
+    (void)state;
+    disk_test_run(writing_main, NULL);
+}
+
 int
 main(void)
 {
 #define TEST(name) \
     cmocka_unit_test_prestate_setup_teardown(name, disk_test_begin, disk_test_end, dir)
     const struct CMUnitTest tests[] = {
-        TEST(test_refused), TEST(test_pieces), TEST(test_resumed),
-        TEST(test_damaged), TEST(test_other),  TEST(test_failing_disk),
+        TEST(test_refused),
+        TEST(test_pieces),
+        TEST(test_resumed),
+        TEST(test_damaged),
+        TEST(test_other),
+        TEST(test_failing_disk),
+        TEST(test_ends_while_writing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -129,9 +129,8 @@ snapshot_source_read(struct snapshot_source *source, uint64_t offset, uint64_t a
 {
     skein_assert(acked <= offset && offset < source->end);
     if (source->stream) {
-        /* A peer that restarts loses its incomplete block. */
-        if (acked > CHECKPOINT_BLOCK_BYTES)
-            drop_chunks(source, acked - CHECKPOINT_BLOCK_BYTES);
+        /* A peer that restarts loses what it has not written. */
+        drop_chunks(source, amount_less(acked, CHECKPOINT_UNWRITTEN_BYTES_MAX));
         return offset == source->read_bytes ? read_next(source, out_chunk)
                                             : read_again(source, offset, out_chunk);
     }
