@@ -175,6 +175,9 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
         now = look_at_map(map, goal);
         json_decref(map);
         if (now.count > 0 && now.open_count == 0) {
+            /* Elections may have led here, and would be undone while the map prefers others. */
+            if (again_ns == 0)
+                (void)steer_partitions(cluster, goal);
             snprintf(cluster->note, sizeof(cluster->note),
                      "node %" PRIu64 " leads %s%u of %u partitions", goal->node,
                      goal->all ? "wherever it votes, with " : "", now.led_count, now.count);
@@ -263,6 +266,13 @@ static int
 finish_root(struct cluster *cluster, const struct goal *goal, const struct view *view,
             bool is_partitioned, bool has_current_map)
 {
+    /* The cluster may have been starting or electing when it was first asked. */
+    json_t *map;
+    if (!has_current_map && !is_partitioned && cluster_fetch_map(cluster, &map) == 0) {
+        is_partitioned = admin_is_true(map, "partitioned");
+        has_current_map = admin_is_true(map, "current");
+        json_decref(map);
+    }
     if (!has_current_map && !is_partitioned && !view->is_witness && hides_partitions(cluster)) {
         snprintf(cluster->note, sizeof(cluster->note), CLUSTER_ONLY_A_WITNESS);
         return cluster_failed(cluster);

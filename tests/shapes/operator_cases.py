@@ -23,7 +23,7 @@ def setting(shape, node, name):
 
 
 def groups(shape):
-    """The leader and the voters of every Raft group."""
+    """The leader and the voters of every Raft group. A partition prefers its first voter as its leader."""
     root = json.loads(shape.ctl("members", "--json").stdout)
     voters = [one["node"] for one in root["members"] if one["role"] == "voter"]
     return [(root["leader"], voters)] + [(one["leader"], one["voters"]) for one in shape.map()["partitions"]]
@@ -66,14 +66,26 @@ def a_checkpoint_covers_every_replica(shape):
 def leadership_and_votes_move_in_every_group(shape):
     for node in sorted({node for _, voters in groups(shape) for node in voters})[-2:]:
         shape.ctl("transfer", node, "--wait")
-        expect({leader for leader, voters in groups(shape) if node in voters}, {node})
+        assert all(voters[0] == node for _, voters in groups(shape)[1:] if node in voters)
+        # The tool has heard it from the new leaders, and the node that is asked may hear it later.
+        until(lambda node=node: {leader for leader, voters in groups(shape) if node in voters} == {node},
+              "the node leads wherever it votes")
         shape.ctl("stepdown", node, "--wait")
-        assert node not in [leader for leader, _ in groups(shape)]
+        until(lambda node=node: node not in [leader for leader, _ in groups(shape)], "the node leads nothing")
     learners = {one["node"] for one in json.loads(shape.ctl("members", "--json").stdout)["members"]} - {1, 2}
     shape.ctl("demote", 3, "--wait")
     assert not any(learners & set(voters) for _, voters in groups(shape))
     shape.refused("is a learner", "transfer", 3, "--wait")
     expect(await_health(shape, "degraded")["failures_tolerated"], 0)
+
+
+@case(nodes_min=3, destructive=True)
+def stepdown_lasts_for_a_node_that_leads_nothing_yet(shape):
+    node = groups(shape)[-1][1][0]
+    shape.kill(node)
+    until(lambda: all(leader and leader != node for leader, _ in groups(shape)), "others lead")
+    shape.ctl("stepdown", node, "--wait")
+    assert node not in [voters[0] for _, voters in groups(shape)[1:]]
 
 
 @case(nodes_min=3, destructive=True)
