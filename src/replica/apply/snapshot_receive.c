@@ -320,7 +320,7 @@ process(struct replica *replica, uint32_t from, struct bytes data)
     if (rc < 0) {
         replica_log(replica, OBS_WARN, "snapshot failed", "from=%u error=%s", from,
                     skein_error_name(rc));
-        end_transfer(replica, false);
+        end_transfer(replica, rc == -SKEIN_ECANCELED); /* a node that stops will resume */
         sometimes("snapshot.receive_failed");
         answer.state = ENVELOPE_ACK_FAILED;
     }
