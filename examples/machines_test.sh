@@ -40,7 +40,7 @@ start() {
 # ask NODE LINE: the reply, asked again while nobody listens or leads.
 ask() {
     local reply
-    for _ in $(seq 100); do
+    for _ in $(seq 600); do
         reply=$({ exec 3<>"/dev/tcp/127.0.0.1/$((base + 2 + $1))" && echo "$2" >&3 && timeout 10 head -n 1 <&3; } 2>/dev/null)
         case $reply in "" | error*) sleep 0.1 ;; *) break ;; esac
     done
@@ -48,6 +48,7 @@ ask() {
 }
 for n in 1 2 3; do start $n; done
 [ "$(ask 1 get)" = 0 ] || fault "the counter does not begin at 0"
+for n in 2 3; do ask $n get >/dev/null; done # an add that times out would be repeated
 [ "$(ask 2 'add 5')" = 5 ] || fault "add 5 by node 2"
 [ "$(ask 3 'add -2')" = 3 ] || fault "add -2 by node 3"
 [ "$(ask 1 get)" = 3 ] || fault "node 1 does not see it"

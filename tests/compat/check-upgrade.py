@@ -83,7 +83,7 @@ with tempfile.TemporaryDirectory() as root, released_cluster(root) as cluster:
     progress("before the upgrade")
     for n in cluster.nodes:
         cluster.procs[n - 1].send_signal(signal.SIGTERM)
-        cluster.procs[n - 1].wait()
+        assert cluster.procs[n - 1].wait() == 0, f"node {n} of the release did not end well"
         cluster.procs[n - 1] = cluster.start(n, SKEIN)
         cluster.client(n)
         progress(f"with {n} of 3 nodes upgraded")

@@ -17,6 +17,7 @@ from .waiting import PATIENCE, until
 # The variables that a test adds where it builds the environment of a node from nothing.
 ROOMY_DISK = use_roomy_disk()
 LOG_LINES_SHOWN = 30
+CRASHES = {-signal.SIGABRT, -signal.SIGBUS, -signal.SIGFPE, -signal.SIGILL, -signal.SIGSEGV}
 
 
 def environment_with(*additions):
@@ -70,6 +71,7 @@ class Sandbox:
         failed = True
         try:
             if not failure:
+                self.check_crashes(*self.processes)
                 self.tear_down()
                 failed = False
         finally:
@@ -80,6 +82,12 @@ class Sandbox:
 
     def tear_down(self):
         """For a subclass: the last checks of a test that has passed so far."""
+
+    def check_crashes(self, *names):
+        """A test that expects a crash has seen it, with poll() or wait()."""
+        for name in names:
+            if (process := self.processes.get(name)) and process.returncode is None:
+                assert process.poll() not in CRASHES, f"process {name} has crashed with {process.returncode}"
 
     def close(self, failed=False):
         for process in self.processes.values():
@@ -100,6 +108,7 @@ class Sandbox:
 
     def spawn(self, name, command, env=None, **options):
         """Starts a process whose outputs are appended to NAME.log. `options` are Popen's."""
+        self.check_crashes(name)
         assert name not in self.processes or self.processes[name].poll() is not None, f"{name} is still running"
         with open(self.dir / f"{name}.log", "ab") as log:
             options = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log} | options
@@ -108,6 +117,7 @@ class Sandbox:
 
     def kill(self, name, how=signal.SIGKILL):
         """Returns the exit status."""
+        self.check_crashes(name)
         self.processes[name].send_signal(how)
         return self.await_exit(name, None)
 

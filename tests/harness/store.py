@@ -158,6 +158,13 @@ class Load:
         return True
 
     def run(self, number):
+        try:
+            self.work(number)
+        except Exception as error:
+            self.faults.append(error)
+            raise
+
+    def work(self, number):
         serials, resp, node = itertools.count(1), None, None
         while self.running and not self.faults:
             serial, begun = next(serials), time.monotonic()
@@ -190,7 +197,7 @@ class Load:
             for key in itertools.chain(*self.keys):
                 until(lambda key=key: self.attempt(resp, key, None), f"{key} is read")
         values = self.store.pipeline(2, [f"GET {key}" for key, _ in self.acknowledged])
-        lost = [key for (key, _), value in zip(self.acknowledged, values) if value == "$-1"]
+        lost = [key for (key, _), value in zip(self.acknowledged, values) if value == "$-1" or value.startswith("-")]
         assert self.acknowledged and not lost, f"acknowledged writes are lost: {lost[:10]}"
         path = self.store.dir / "history"
         path.write_text("; skein history 1\n" + "".join(self.events))

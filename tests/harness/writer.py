@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import threading
+import traceback
 
 from .resp import Error
 from .waiting import until
@@ -15,6 +16,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         self.cluster, self.nodes, self.value_bytes = cluster, nodes, value_bytes
         self.acknowledged, self.stopping = {}, threading.Event()
+        self.fault = None
 
     def __enter__(self):
         self.start()
@@ -23,8 +25,15 @@ class Writer(threading.Thread):
     def __exit__(self, *_):
         self.stopping.set()
         self.join()
+        assert not self.fault, self.fault
 
     def run(self):
+        try:
+            self.write()
+        except Exception:
+            self.fault = traceback.format_exc()
+
+    def write(self):
         for serial, node in enumerate(itertools.cycle(self.nodes)):
             if self.stopping.wait(0.01):
                 return
