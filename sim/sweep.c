@@ -65,6 +65,11 @@ on_end(void *owner, const struct sim_job *job)
     if (job->crash[0]) {
         seed->result = (struct sim_run_result){.verdict = SIM_CRASHED};
         snprintf(seed->result.reason, sizeof(seed->result.reason), "%s", job->crash);
+    } else if (job->status != 0 && seed->result.verdict == SIM_PASSED) {
+        /* Valgrind and the thread sanitizer report through the exit status. */
+        seed->result.verdict = SIM_CRASHED;
+        snprintf(seed->result.reason, sizeof(seed->result.reason), "ended with status %d",
+                 job->status);
     }
     sweep->sum->cpu_ns += job->cpu_ns;
     account(sweep->sum, seed->number, &seed->result);

@@ -356,8 +356,11 @@ on_ack_sent(const struct subject *s, uint64_t term, uint64_t index)
 {
     struct member *member = s->member;
     const struct reign *reign = find_reign(s->group, term);
-    if (member->durable_vote.term < term ||
-        (member->durable_vote.term == term && member->durable.index < index))
+    /* The disk may still hold an earlier leader's entry at that index. */
+    bool is_stored = member->durable.index >= index &&
+                     !terms_differ(entry_of(s->group, member->durable.term, index).term,
+                                   entry_of(s->group, term, index).term);
+    if (member->durable_vote.term < term || (member->durable_vote.term == term && !is_stored))
         complain(s, "it acknowledges index %" PRIu64 " before it is durable", index);
     if (reign && s->core->term == term &&
         (index > reign->last_index || !has_entry(s->core, entry_of(s->group, term, index))))
