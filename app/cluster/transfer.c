@@ -141,7 +141,8 @@ look_at_map(const json_t *map, const struct goal *goal)
 }
 
 /* Only the API's form can name a node that does not lead the root. **Returns** 0; with
- * cluster->note, -SKEIN_EREFUSED, or -SKEIN_EFORMAT for a node of an older version. */
+ * cluster->note, -SKEIN_EREFUSED, -SKEIN_EFORMAT for a node of an older version, or -SKEIN_EAGAIN
+ * if no node has confirmed the order. */
 static int
 steer_partitions(struct cluster *cluster, const struct goal *goal)
 {
@@ -159,7 +160,9 @@ steer_partitions(struct cluster *cluster, const struct goal *goal)
         return -SKEIN_EFORMAT;
     }
     snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
-    return result.status >= 400 && result.status < 500 ? -SKEIN_EREFUSED : 0;
+    if (result.status < 0 || result.status >= 500)
+        return -SKEIN_EAGAIN;
+    return result.status >= 400 ? -SKEIN_EREFUSED : 0;
 }
 
 /* The root's Raft groups are as wanted, or the node is a data node. **Returns** the exit status. */
@@ -176,8 +179,8 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
         json_decref(map);
         if (now.count > 0 && now.open_count == 0) {
             /* Elections may have led here, and would be undone while the map prefers others. */
-            if (again_ns == 0)
-                (void)steer_partitions(cluster, goal);
+            if (again_ns == 0 && steer_partitions(cluster, goal) == -SKEIN_EAGAIN)
+                continue;
             snprintf(cluster->note, sizeof(cluster->note),
                      "node %" PRIu64 " leads %s%u of %u partitions", goal->node,
                      goal->all ? "wherever it votes, with " : "", now.led_count, now.count);
@@ -194,6 +197,8 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
         if (skein_now_ns() < again_ns)
             continue;
         int rc = steer_partitions(cluster, goal);
+        if (rc == -SKEIN_EAGAIN)
+            continue;
         if (rc == -SKEIN_EREFUSED)
             return cluster_failed(cluster);
         if (rc == -SKEIN_EFORMAT) { /* the script of a rolling upgrade must go on */
@@ -207,9 +212,10 @@ finish_partitions(struct cluster *cluster, const struct goal *goal)
         again_ns = skein_deadline_in(5 * AGAIN_NS);
     } while (skein_now_ns() < cluster->deadline_ns &&
              skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0);
-    snprintf(cluster->note, sizeof(cluster->note),
-             "%u partitions have not changed their leader; see skein cluster partitions",
-             now.open_count);
+    if (now.open_count > 0)
+        snprintf(cluster->note, sizeof(cluster->note),
+                 "%u partitions have not changed their leader; see skein cluster partitions",
+                 now.open_count);
     return cluster_failed(cluster);
 }
 
