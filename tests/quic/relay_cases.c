@@ -123,6 +123,32 @@ a_dialer_that_only_receives_returns_to_the_relay(struct check *check)
     relayed_close(&r);
 }
 
+/* The acceptor is still validating the NAT's new port when the dialer leaves that path. */
+static void
+a_return_to_the_relay_overtakes_a_new_port(struct check *check)
+{
+    struct relayed r;
+    struct quic_wire direct, moved;
+    relayed_open(&r, true, NULL);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    quic_wire_open(&moved, &r.pair.nodes[1].addr);
+    quic_pair_connect(&r.pair, &direct.addr);
+    for (int round = 0; round < 12; round++) {
+        CHECK(check, talks(&r, 10) && !is_relayed(&r));
+        direct.server = moved.addr;
+        direct.drops_replies = true;
+        for (int i = 0; i < 100 && !is_relayed(&r); i++)
+            skein_sleep(skein_deadline_in(100 * MS_NS));
+        CHECK(check, talks(&r, 10) && is_relayed(&r));
+        direct.server = r.pair.nodes[1].addr;
+        direct.drops_replies = false;
+        skein_sleep(skein_deadline_in(60 * SECOND_NS));
+    }
+    quic_wire_close(&moved);
+    quic_wire_close(&direct);
+    relayed_close(&r);
+}
+
 static void
 a_path_is_kept_if_the_relay_has_no_other(struct check *check)
 {
@@ -223,6 +249,7 @@ const struct quic_case relay_cases[] = {
     QUIC_CASE(a_relayed_connection_goes_direct, ANYWHERE),
     QUIC_CASE(a_failed_direct_path_returns_to_the_relay, IN_SIMULATOR),
     QUIC_CASE(a_dialer_that_only_receives_returns_to_the_relay, IN_SIMULATOR),
+    QUIC_CASE(a_return_to_the_relay_overtakes_a_new_port, IN_SIMULATOR),
     QUIC_CASE(a_path_is_kept_if_the_relay_has_no_other, IN_SIMULATOR),
     QUIC_CASE(the_relay_limits_each_key, IN_SIMULATOR),
     QUIC_CASE(clients_survive_a_restart_of_the_relay, IN_SIMULATOR),

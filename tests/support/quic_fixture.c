@@ -215,6 +215,8 @@ run_wire(void *arg)
             wire->client = message.addr;
         if (!from_server && message.addr.port != wire->client.port)
             continue;
+        if (from_server && wire->drops_replies)
+            continue;
         wire->largest_bytes = MAX(wire->largest_bytes, message.bytes);
         wire->secret_count +=
             wire->secret && memmem(iov.iov_base, message.bytes, wire->secret, strlen(wire->secret));

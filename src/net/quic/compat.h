@@ -59,4 +59,14 @@ compat_set_retry_token(ngtcp2_settings *settings, const ngtcp2_pkt_hd *header)
 
 #endif
 
+/* When a peer migrates while its NAT's new port is being validated, 0.12.1 goes on counting a
+ * connection ID that it has retired, and closes the connection when the replacement arrives. So
+ * after the handshake it is made to accept more IDs than it has announced. It has room for 8. */
+static inline void
+compat_tolerate_retired_ids(ngtcp2_conn *conn)
+{
+    const ngtcp2_transport_params *announced = ngtcp2_conn_get_local_transport_params(conn);
+    ((ngtcp2_transport_params *)(uintptr_t)announced)->active_connection_id_limit = 6;
+}
+
 #endif

@@ -96,6 +96,7 @@ on_handshake_completed(ngtcp2_conn *ng, void *arg)
         quic_conn_explain(conn, SKEIN_TLS_ALPN, "the peer named no application protocol of ours");
         return refuse(conn, -SKEIN_EPROTO, GNUTLS_A_NO_APPLICATION_PROTOCOL);
     }
+    compat_tolerate_retired_ids(ng);
     conn->identity = conn->tls.identity;
     char *algorithms = gnutls_session_get_desc(conn->tls.gnutls);
     snprintf(conn->algorithms, sizeof(conn->algorithms), "%s", algorithms ? algorithms : "");
