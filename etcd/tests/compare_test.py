@@ -160,6 +160,19 @@ def outcome(client, name, fields):
     return "OK", response
 
 
+def operations(txn):
+    for one in txn.get("success", []) + txn.get("failure", []):
+        yield one
+        yield from operations(one.get("request_txn", {}))
+
+
+def may_crash_etcd(txn):
+    """etcd 3.7.4 panics if a put keeps the lease or value of a key that an open range has just deleted."""
+    return any(put.get("key", b"") >= delete.get("key", b"")
+               for one in operations(txn) if (delete := one.get("request_delete_range", {})).get("range_end") == b"\0"
+               for other in operations(txn) if (put := other.get("request_put", {})).keys() & {"ignore_lease", "ignore_value"})
+
+
 class Compare(Case):
     def pair(self):
         etcd = Etcd(ETCD, 1, "--unsafe-no-fsync", "--bcrypt-cost=4", "--heartbeat-interval=20", "--election-timeout=200")
@@ -199,6 +212,8 @@ class Compare(Case):
             requests.is_restricted = users and requests.random.randrange(2)
             ours, theirs = users if requests.is_restricted else admins
             name, fields = requests.next()
+            if name == "Txn" and may_crash_etcd(fields):
+                continue
             if name == "Compact":
                 watched = self.compare_events(admins, watched)
             expected = outcome(theirs, name, as_meant(name, fields))
