@@ -268,8 +268,8 @@ def release():
 
 def partitions(runs):
     def shown(run):
-        """Up to the list of replicas, which the last release lacks."""
-        return re.split(r'\n](, "replicas"|}$)',
+        """Up to the outlook and the list of replicas, which the old release lacks."""
+        return re.split(r'\n](, "outlook"|}$)',
                         succeed(run, "cluster", "partitions", "--json"))[0]
 
     succeed(runs[1], "cluster", "rebalance", "--partitions", 2, "--replicas", 2)
