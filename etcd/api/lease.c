@@ -47,17 +47,20 @@ attempt_main(void *arg)
     skein_wake_one(&attempt->ended);
 }
 
-static uint64_t
-current_term(const struct etcd_call *call)
+/* The term is that of the applied entries, so it stands still if this node's own disk hangs. */
+static bool
+has_new_leader(const struct etcd_call *call, struct skein_node_status *known)
 {
-    struct skein_node_status status;
-    skein_node_status(call->server->node, &status);
-    return status.term;
+    struct skein_node_status now;
+    skein_node_status(call->server->node, &now);
+    if (known->leader_node == 0)
+        known->leader_node = now.leader_node;
+    return now.term != known->term || (now.leader_node && now.leader_node != known->leader_node);
 }
 
 /*
- * Gives up when the term changes. A former leader whose disk hangs does not answer, and waiting for
- * it would hold up the stream's next renewals while the new leader's lease clock runs.
+ * Gives up after an election. A former leader whose disk hangs does not answer, and waiting for it
+ * would hold up the stream's next renewals while the new leader's lease clock runs.
  */
 static enum etcd_error
 renew_in_this_term(struct etcd_call *call, const Skeinetcd__Renew *batch,
@@ -65,7 +68,8 @@ renew_in_this_term(struct etcd_call *call, const Skeinetcd__Renew *batch,
 {
     struct attempt attempt = {.call = call, .batch = batch, .reply = out_reply};
     struct skein_scope scope;
-    uint64_t term = current_term(call);
+    struct skein_node_status known;
+    skein_node_status(call->server->node, &known);
     enum etcd_error error = ETCD_OK;
     skein_waitq_init(&attempt.ended);
     skein_scope_init(&scope);
@@ -73,7 +77,7 @@ renew_in_this_term(struct etcd_call *call, const Skeinetcd__Renew *batch,
         return ETCD_TOO_MANY_REQUESTS;
     while (!attempt.has_ended && !error) {
         error = etcd_call_wait(call, &attempt.ended, skein_deadline_in(TERM_CHECK_NS));
-        if (!error && current_term(call) != term)
+        if (!error && has_new_leader(call, &known))
             error = ETCD_TIMED_OUT;
     }
     if (attempt.has_ended)

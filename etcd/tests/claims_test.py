@@ -145,11 +145,14 @@ class Claims(Case):
                 while not done.wait(0.1):
                     with contextlib.suppress(grpc.RpcError):
                         stream = node.LeaseKeepAlive()
-                        while stream.send(ID=lease).read() and not done.wait(1):
+                        # The leader is to have a renewal of its own in its log when its disk stalls.
+                        while stream.send(ID=lease).read() and not done.wait(0 if node is client else 1):
                             pass
             for node in cluster.clients:
                 threading.Thread(target=renew, args=(node, node.LeaseGrant(TTL=5).ID)).start()
             self.addCleanup(done.set)
+            begun = client.Status().raftIndex
+            until(lambda: client.Status().raftIndex > begun + 20)
             calls = "fsync,fdatasync,pwritev2"
             strace = self.spawn("strace", "-f", f"-p{cluster.processes[slow].pid}", f"-o{self.folder}/calls", f"-etrace={calls}",
                                 f"-einject={calls}:delay_enter=10s", stderr=subprocess.PIPE)
