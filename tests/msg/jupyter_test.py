@@ -4,6 +4,7 @@ sockets are Skein's. SKEIN_LIBRARY names the library."""
 
 import json
 import os
+import signal
 import sys
 import tempfile
 from pathlib import Path
@@ -51,6 +52,8 @@ def use(manager, client):
 
 
 def main(folder):
+    # In a shell's background job the signal is ignored, and the kernel would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     (folder / "skein").mkdir()
     spec = {
         "argv": [sys.executable, "-B", str(HERE / "jupyter_kernel.py"), "{connection_file}"],
