@@ -23,8 +23,9 @@ class Routine:
         """Every member votes, holds its share and serves all that was written, and one more key."""
         site = self.site
         site.await_voters()
-        if site.partitioned:
-            site.settled()
+        # A new member may complete copies while it is a learner. They stay for minutes, or until a rebalance.
+        if site.partitioned and any(one["readers"] for one in site.settled()["partitions"]):
+            site.ctl("rebalance")
         copies = 3 if site.partitioned else len(site.members)
         site.await_copies(site.members, copies * KEY_COUNT, lambda counts: all(counts.values()))
         self.marks.append(f"after-{step}")
