@@ -31,6 +31,9 @@ enum quarantine_cause replica_quarantine(const struct replica *replica, const ch
 /* replica_is_intact - it runs, is not quarantined, and is neither repairing its log nor taking a
  * snapshot over. */
 bool replica_is_intact(const struct replica *replica);
+/* replica_loading_index - for the machine's snapshot_load: the last entry that the state contains.
+ * Raft may not have accepted that snapshot yet. */
+uint64_t replica_loading_index(const struct replica *replica);
 /* replica_disk_stall_ns - for how long its writes to the log have waited without any completing; 0
  * until that is so long that the disk counts as hung. */
 uint64_t replica_disk_stall_ns(const struct replica *replica);

@@ -260,7 +260,7 @@ on_load(void *owner)
     struct kv_part_replica *part_replica = owner;
     begin_at(part_replica,
              (struct kv_feed_position){fence_offline_generation(part_replica->replica),
-                                       control_figures(part_replica->replica).checkpoint_index});
+                                       replica_loading_index(part_replica->replica)});
 }
 
 static bool

@@ -18,6 +18,7 @@
 #include "replica/apply/snapshot_receive.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/digest/internal.h"
+#include "replica/inspect.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
 #include "replica/snapshot/persist.h"
@@ -370,6 +371,12 @@ load_complete(struct replica *replica)
     mem_free(load->entries);
     mem_free(load);
     checkpoint_signal(replica);
+}
+
+uint64_t
+replica_loading_index(const struct replica *replica)
+{
+    return replica->load ? replica->load->loaded.info.snapshot.index : replica->checkpoint.index;
 }
 
 bool
