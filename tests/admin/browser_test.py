@@ -121,6 +121,8 @@ def standbys_moves_and_slow_commands(browser):
         cluster.api(1, "POST", "partitions/rebalance", {"partitions": 3, "replicas": 2})
         expect(page.locator("#ranges tbody tr").nth(2)).to_be_visible()
         expect(page.locator("#map-state")).to_contain_text("settled")
+        for i in range(16):  # into slot 0, so that the move takes minutes
+            resp("SET", f"{{06S}}{i}", "v" * 500_000)
         cluster.api(1, "POST", "partitions/rebalance", {"bytes_per_second": 65536})
         moved = cluster.api(1, "GET", "partitions")["partitions"][0]
         [target] = {1, 2, 3} - set(moved["voters"])

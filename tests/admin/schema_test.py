@@ -17,8 +17,16 @@ require_module("schemathesis", *ADMIN_PACKAGES)
 # The node may dial a generated address, so it runs in a network namespace of its own.
 enter_namespaces()
 
+# The schema cannot say which files exist, or that one time must precede another.
+CONFIG = """
+[[operations]]
+include-operation-id = ["read-history", "record-shipping"]
+checks.positive_data_acceptance.enabled = false
+"""
+
 # The password makes the checks of authentication meaningful.
 with Cluster(sys.argv[1], 1, "--requirepass", "s3cret") as cluster:
+    (cluster.dir / "schemathesis.toml").write_text(CONFIG)
     done = subprocess.run(
         [sys.executable, "-c", "from schemathesis.cli import schemathesis; schemathesis()", "run",
          f"{cluster.url(1)}/openapi.json", "--checks", "all", "--auth", "default:s3cret",

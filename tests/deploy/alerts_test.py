@@ -334,10 +334,13 @@ def corruption(drill):
             single.api(1, "POST", "snapshot")
             single.restart(1, "--backend=poll", "--scrub-hours=1", "--tick-ms=5000",
                            program=with_clock(drill.skein, "FAKETIME=+0 x100"))
-            with open(max(single.dir.glob("1/checkpoint-*.skc")), "r+b") as file:
-                file.seek(20)
-                file.write(b"rot")
-            fires()
+
+            def rot():
+                """A new checkpoint may replace the damaged one before the scrub comes."""
+                with contextlib.suppress(FileNotFoundError), open(max(single.dir.glob("1/checkpoint-*.skc")), "r+b") as file:
+                    file.seek(20)
+                    file.write(b"rot")
+            fires(rot)
         single.kill(1)  # by its clock, a graceful shutdown would time out
     drill.fired |= single.fired
 
