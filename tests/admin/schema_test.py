@@ -19,8 +19,16 @@ enter_namespaces()
 
 # The schema cannot say which files exist, or that one time must precede another.
 CONFIG = """
+checks.enabled = true
+
 [[operations]]
-include-operation-id = ["read-history", "record-shipping"]
+include-operation-id = "record-shipping"
+checks.positive_data_acceptance.enabled = false
+
+# A node that does not answer gives 503, also if it is unknown, because it may just have joined.
+[[operations]]
+include-operation-id = "read-history"
+checks.not_a_server_error.expected-statuses = ["2xx", "4xx", "503"]
 checks.positive_data_acceptance.enabled = false
 """
 
@@ -29,7 +37,7 @@ with Cluster(sys.argv[1], 1, "--requirepass", "s3cret") as cluster:
     (cluster.dir / "schemathesis.toml").write_text(CONFIG)
     done = subprocess.run(
         [sys.executable, "-c", "from schemathesis.cli import schemathesis; schemathesis()", "run",
-         f"{cluster.url(1)}/openapi.json", "--checks", "all", "--auth", "default:s3cret",
+         f"{cluster.url(1)}/openapi.json", "--auth", "default:s3cret",
          "--exclude-operation-id", "rebalance",  # it would make up to 1,024 partitions
          *sys.argv[2:]], cwd=cluster.dir, check=False)
 sys.exit(done.returncode)
