@@ -2,6 +2,7 @@
 /* The operator's tasks that take a node or a disk away, of which only one may run at a time. */
 #include <string.h>
 
+#include "replica/reconfig/steer.h"
 #include "sim/operator/operator.h"
 
 #define POLL_NS (100 * MS_NS)
@@ -35,6 +36,15 @@ wipe(void *arg)
     sim_node_lose_disk(arg);
 }
 
+/* An order that its sender has given up may arrive during a later task. */
+static bool
+was_removed(struct sim_node *node)
+{
+    const struct sim_node *leader = sim_leader_of(node->cluster, 0);
+    return leader && !sim_node_is_data_node(node) && node->cluster->members &&
+           !roster_find(replica_roster(sim_node_group(leader, 0)), node->host->number);
+}
+
 /* Only the cluster's own answer protects the data here. A witness counts for that answer, but has
  * no copy. */
 static bool
@@ -49,7 +59,7 @@ empty(struct sim_operator *admin, struct sim_node *node, void (*act)(void *node)
     if (strncmp(reply, "OK", 2) != 0)
         return false;
     operator_act(admin, act, node);
-    while (node->replaced && !node->spare)
+    while (node->replaced && !node->spare && !was_removed(node))
         operator_nap(POLL_NS);
     return true;
 }
