@@ -23,6 +23,8 @@ def passes(case, shape):
     try:
         case.run(shape)
     except Exception:
+        for node in shape.nodes:
+            print(f"---- {node}.log", shape.log_end(node), sep="\n")
         traceback.print_exc(file=sys.stdout)
         print(f"FAILED; repeat it with: {sys.argv[0]} {shape.skein} {shape.name} {case.name}", flush=True)
         return False
