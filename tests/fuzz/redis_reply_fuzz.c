@@ -25,7 +25,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     int again = redis_scan(&pieces, wire, count / 2, BYTES_MAX);
     if (again == 0)
         again = redis_scan(&pieces, wire, count, BYTES_MAX);
-    skein_assert(rc == again && whole.position == pieces.position);
+    /* The limits are checked after each piece, so a refusal may come earlier. */
+    skein_assert((rc < 0 && again < 0) || (rc == again && whole.position == pieces.position));
     struct skein_redis_reply reply;
     if (rc == 1 && redis_build(&whole, wire, &reply) == 0) {
         visit(&reply);
