@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: with an eviction policy, a cluster takes several times --maxmemory without refusing a write,
+"""Goal: with an eviction policy, a cluster takes several times --maxmemory,
 keeps the keys that the policy protects, and removes the same keys on every node.
 
     tests/kv/redis_eviction.py SKEIN [POLICY...]
 
-On a busy machine eviction can fall behind for a moment. So the short form, which names its policies,
-repeats writes that get OOM; the long form accepts none.
+On a busy machine eviction can fall behind for a moment. So a write that gets OOM waits for room here,
+and tests/scenario/kv/server/eviction.txt checks in virtual time that none is refused.
 """
 import pathlib
 import sys
@@ -25,7 +25,7 @@ def pipeline(client, commands):
 
 def is_accepted(client, writes, policy):
     refused = [reply for reply in pipeline(client, writes) if isinstance(reply, Error)]
-    assert not refused or (sys.argv[2:] and all(one.startswith("OOM") for one in refused)), (policy, refused[0])
+    assert all(one.startswith("OOM") for one in refused), (policy, refused[0])
     return not refused
 
 
