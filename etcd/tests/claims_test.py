@@ -139,7 +139,7 @@ class Claims(Case):
     def test_a_lease_outlasts_a_stalled_disk(self):
         def observe(cluster):
             slow, done = leader(cluster), threading.Event()
-            client = cluster.clients[slow]
+            client, renewing = cluster.clients[slow], set()
 
             def renew(node, lease):  # as clientv3 does: on one stream, for as long as that lasts
                 while not done.wait(0.1):
@@ -147,12 +147,11 @@ class Claims(Case):
                         stream = node.LeaseKeepAlive()
                         # The leader is to have a renewal of its own in its log when its disk stalls.
                         while stream.send(ID=lease).read() and not done.wait(0 if node is client else 1):
-                            pass
+                            renewing.add(node)
             for node in cluster.clients:
                 threading.Thread(target=renew, args=(node, node.LeaseGrant(TTL=5).ID)).start()
             self.addCleanup(done.set)
-            begun = client.Status().raftIndex
-            until(lambda: client.Status().raftIndex > begun + 20)
+            until(lambda: client in renewing)
             calls = "fsync,fdatasync,pwritev2"
             strace = self.spawn("strace", "-f", f"-p{cluster.processes[slow].pid}", f"-o{self.folder}/calls", f"-etrace={calls}",
                                 f"-einject={calls}:delay_enter=10s", stderr=subprocess.PIPE)
