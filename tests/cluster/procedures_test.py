@@ -85,9 +85,8 @@ def renumber(commands, machines):
     return re.sub(rf"(?<![\d-])(?<!-n )({pattern})(?!\d)", lambda found: words[found[1]], commands)
 
 
-def guide(heading, place=0, machines=None):
-    commands = block("secure-cluster.md", heading, place)
-    return shell(renumber(commands, machines) if machines else commands)
+def guide(heading, place=0):
+    return shell(block("secure-cluster.md", heading, place))
 
 
 class App(Client):
@@ -202,6 +201,7 @@ class Cluster:
     def __init__(self, seed, full):
         self.chance, self.full = random.Random(seed), full
         self.voters, self.learners, self.unused, self.is_partitioned = [1, 2, 3], [], list(MACHINES[3:]), False
+        self.chooses_numbers = False
         guide("Start")
         guide("Start", 1)
         until(lambda: "tolerated: 1" in shell("skein status", check=False), "all have joined")
@@ -247,6 +247,15 @@ class Cluster:
         for n in nodes:
             shell(f"ssh root@db{n} 'systemctl stop skein@{n} && rm -rf /var/lib/skein/{n} /etc/skein/{n}.*'")
 
+    def admit(self, commands, new):
+        """Runs commands that bring in the machines `new`, whose nodes must get the machines' numbers."""
+        if self.chooses_numbers:
+            setup, rest = commands.split("\n", 1)
+            for n in new:
+                setup = setup.replace(f"db{n}", f"{n}=db{n}")
+            commands = f"{setup}\n{rest}"
+        shell(commands)
+
     def restart_partitions(self):
         if self.is_partitioned:
             shell(PARTITION)
@@ -271,7 +280,7 @@ class Cluster:
 
     def add(self):
         new = self.unused.pop(0)
-        guide("Add", 0, {4: new})
+        self.admit(renumber(block("secure-cluster.md", "Add"), {4: new}), [new])
         self.voters.append(new)
 
     def replace(self):
@@ -279,7 +288,7 @@ class Cluster:
         if self.chance.random() < 0.5:
             shell(f"skein cluster can-stop {old} --wait")
             self.lose([old])
-        guide("Add", 1, {2: old, 5: new})
+        self.admit(renumber(block("secure-cluster.md", "Add", 1), {2: old, 5: new}), [new])
         role = self.voters if old in self.voters else self.learners
         role[role.index(old)] = new
 
@@ -297,7 +306,7 @@ class Cluster:
 
     def region(self):
         new = [self.unused.pop(0) for _ in range(3)]
-        shell(renumber(block("regions.md", "Add the copy"), {(4, 5, 6): new}))
+        self.admit(renumber(block("regions.md", "Add the copy"), {(4, 5, 6): new}), new)
         self.learners += new
 
     def move(self):
@@ -324,6 +333,8 @@ class Cluster:
                 shell(renumber(block("regions.md", "Take over", place), machines))
             self.set_up_backups()
             self.restart_partitions()
+        # The new folder counts on from its own highest node, and does not know the lost ones.
+        self.chooses_numbers = max(self.voters) + 1 not in self.unused[:1]
 
     def restore(self):
         kept = self.load.acknowledged()
