@@ -67,19 +67,20 @@ fail() { echo "FAULT: $*" && exit 1; }
 """
 
 
-def install(**scripts):
+def install(flags=SMALL, **scripts):
     folder = pathlib.Path("bin").absolute()
     folder.mkdir()
     (folder / "skein").symlink_to(skein)
     (folder / "skein-backup").symlink_to(TOP / "packaging/skein-backup")
     for name, text in scripts.items():
         (folder / name).write_text(f"#!/bin/sh -e\nTOP='{TOP}' SCRATCH='{os.getcwd()}' "
-                                   f"SMALL='{' '.join(SMALL)}'\n{text}")
+                                   f"SMALL='{' '.join(flags)}'\n{text}")
         (folder / name).chmod(0o755)
     os.environ["PATH"] = f"{folder}:{os.environ['PATH']}"
 
 
-def furnish():
+def furnish(flags=SMALL):
+    """Every node of the store gets `flags`."""
     if not all(map(shutil.which, ("openssl", "curl", "flock", "redis-cli", "tar", "age", "rclone",
                                   "rsync"))):
         sys.exit(SKIP)
@@ -89,7 +90,7 @@ def furnish():
     pathlib.Path("etc/resolv.conf").unlink(missing_ok=True)
     shutil.copy("resolv.conf", "etc")
     sh("mount --bind etc /etc")
-    install(ssh=SSH, systemctl=SYSTEMCTL)
+    install(flags, ssh=SSH, systemctl=SYSTEMCTL)
     sh("mount -t tmpfs none /var/lib")
 
 

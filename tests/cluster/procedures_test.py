@@ -34,7 +34,7 @@ import harness
 from harness import Client, Disk, Error
 import guide_test
 import serve_test
-from serve_test import TOP, Node, name_server
+from serve_test import SMALL, TOP, Node, name_server
 
 MACHINES = range(1, 10)
 NAMES = dict(zip(MACHINES, "oak elm yew ash fir pine larch beech alder".split()))
@@ -378,6 +378,9 @@ class Full:
     """Makes 32 MB stand for a full node."""
 
     size = BALLAST_COUNT * BALLAST_BYTES
+    # The reserve shrinks with the data. The history leaves two reserves free, and with a reserve of 0
+    # it takes the default for that, which is half of this data.
+    FLAGS = ["--segment-bytes", "1M", "--disk-reserve-bytes", "2M"]
 
     def __init__(self, store):
         # The manual asks a store in memory for the room of a second checkpoint. History must give way.
@@ -437,7 +440,7 @@ def live(seed, names, store=None, left_out=None):
     name_server(*(f"--host-record={NAMES[i]}.test,10.9.0.{10 + i}" for i in MACHINES))
     for i in MACHINES:
         Node(i, [], program=["true"])
-    guide_test.furnish()
+    guide_test.furnish(Full.FLAGS if store else SMALL)
     cluster = Cluster(seed, store and Full(store))
     for name in sorted(shuffled(names, chance), key=lambda name: bool(store) and name in DISASTERS):
         if store and name in DISASTERS:
@@ -449,7 +452,7 @@ def live(seed, names, store=None, left_out=None):
             cluster.change_shift(name in ("certificates", "keys", "passwords"))
             cluster.check()
         except BaseException:
-            print("FAILED; replay:", *sys.argv, "\n", shell("skein status 2>&1; skein cluster partitions 2>&1", False))
+            print("FAILED; replay:", *sys.argv, "\n", shell("skein status 2>&1 || true; skein cluster partitions 2>&1", False))
             raise
         print(f"{time.monotonic() - begun:.0f} s, writes paused for {cluster.load.longest_pause:.1f} s; "
               f"voters {cluster.voters}, learners {cluster.learners}", flush=True)
