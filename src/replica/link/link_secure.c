@@ -148,6 +148,19 @@ accept_connections(void *arg)
     }
 }
 
+/* The endpoint's fibers inherit the scheduling group. They carry the heartbeats, which must not
+ * wait for a turn of every busy client. */
+static int
+open_endpoint(struct link_secure *secure, const struct skein_addr *local,
+              const struct skein_quic_options *options)
+{
+    struct skein_group *critical = skein_group_preset(SKEIN_PRIORITY_CRITICAL);
+    struct skein_group *own = skein_group_switch(critical ? critical : skein_group_self());
+    int rc = skein_quic_open(&secure->quic, local, options);
+    skein_group_switch(own);
+    return rc;
+}
+
 int
 link_secure_start(struct link_secure *secure, const struct skein_addr *local,
                   const struct link_secure_handler *handler)
@@ -168,7 +181,7 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
                                             .budget_bytes = 256 * LINK_QUIC_WINDOW_BYTES,
                                             .stream_count_max = 4 * LINK_CHANNEL_END,
                                             .connection_count_max = 256};
-    rc = skein_quic_open(&secure->quic, local, &quic);
+    rc = open_endpoint(secure, local, &quic);
     if (rc == -EOPNOTSUPP) {
         if (!secure->keys.over_tcp)
             obs_log(OBS_WARN, "link", "this build has no QUIC and dials with TLS over TCP", NULL);

@@ -3,6 +3,7 @@
  * needs. Node n listens on the port 7100 + n. */
 #include "core/sched/internal.h"
 #include "replica/white_box.h"
+#include "skein/group.h"
 #include "tests/scenario/fixture/host.h"
 
 #define SOON (20 * MS_NS)
@@ -98,6 +99,23 @@ HOST_SCENARIO(connections)
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), LINK_TCP_SEND_NS / MS_NS);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), LINK_TCP_UNSENT_BYTES);
         }
+        stop(1);
+        stop(2);
+    }
+}
+
+/* Busy clients must not delay heartbeats, so no fiber of a link shares their scheduling group. That
+ * includes those of the QUIC endpoint, which a node with a key opens whichever way it dials. */
+HOST_SCENARIO(scheduling_group)
+{
+    for (int has_keys = 0; has_keys < 2; has_keys++) {
+        struct skein_group_stats before, after;
+        skein_group_stats(skein_group_self(), &before);
+        start(1, has_keys);
+        start(2, has_keys);
+        sleep_ns(SECOND_NS);
+        skein_group_stats(skein_group_self(), &after);
+        EXPECT_IS(after.fibers, before.fibers);
         stop(1);
         stop(2);
     }
