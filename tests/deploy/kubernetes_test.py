@@ -16,7 +16,6 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import socket
 import ssl
 import subprocess
@@ -29,6 +28,7 @@ import control_plane
 import yaml
 from chart import CHART, EVERYTHING, HELM_3, HELM_4, TOP, commands, conda, run
 from control_plane import GUEST, HOST, NODE_PORT, PATIENCE, apply, get, patiently
+from harness import need, skip
 
 # One slow machine runs all pods.
 SLOW = {"tick-ms": 500, "shards": 1, "log-level": "info,stall=off", "segment-bytes": "1M", "command-timeout-ms": "60s",
@@ -364,8 +364,10 @@ def outside(scenario, image=None):
     """Does all that needs the network, and then enters the namespaces."""
     unshare = ["unshare", *["--map-root-user"] * (os.getuid() != 0), "--net", "--pid", "--fork", "--kill-child",
                "--mount-proc"]
-    if not (STORE or shutil.which("etcd")) or subprocess.run([*unshare, "true"], check=False).returncode:
-        return 77
+    if not STORE:
+        need("etcd")
+    if subprocess.run([*unshare, "true"], check=False).returncode:
+        skip("this user may not create namespaces")
     for packages in [[HELM_3]] * (not STORE) + [[HELM_4], control_plane.KUBERNETES]:
         conda(*packages)
     if scenario == "pods" and (status := subprocess.run([TOP / "tests/deploy/machine.sh"], check=False).returncode):

@@ -5,15 +5,15 @@ tests/msg/build-msgpeer has built the peer. Usage: msgrs_test.py SKEIN [FUNCTION
 
 import itertools
 import os
-import sys
 from pathlib import Path
 
 import programs
+from harness import skip
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 PEER = Path(os.environ.get("SKEIN_MSGPEER") or CACHE / "skein/msgpeer/release/msgpeer")
 if not PEER.exists():
-    sys.exit(programs.SKIP)
+    skip(f"{PEER} is missing; tests/msg/build-msgpeer builds it")
 
 BODY = "compressible " * 1000
 

@@ -10,7 +10,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import free_port, need, until
+from harness import free_port, need, skip, until
 from fixture import background, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
@@ -59,7 +59,8 @@ def nng():
 
 
 def msg_rs():
-    need(MSGPEER)
+    if not os.path.exists(MSGPEER):
+        skip(f"{MSGPEER} is missing; tests/msg/build-msgpeer builds it")
     with listen("rep", *SERVER) as (_, url, _):
         expect(run(MSGPEER, "req", url, "--data", BODY, "--count", 3), 0, f"({BODY}\n){{3}}")
     with listen("pub", *SERVER, "--topic=test", "--data=news", "--interval-ms=10") as (_, url, _):
