@@ -85,7 +85,7 @@ def await_copies(*nodes):
 
 
 def life(partitioned):
-    add, status, move, save, take_over = blocks("regions.md")
+    add, status, move, save, take_over, take_back = blocks("regions.md")
     start_hosts()
     for block in blocks("secure-cluster.md")[:2]:
         shell(block)
@@ -128,6 +128,11 @@ def life(partitioned):
     expect(1, "lost", password="../before-*/app.password")
     write(4, "new")
     expect(5, "new")
+
+    # It becomes the copy, under its former numbers.
+    shell(take_back)
+    await_copies(1, 2, 3)
+    expect(1, "new")
 
 
 sys.exit(serve_test.main({"test_plain": lambda: life(False), "test_partitions": lambda: life(True)}))
