@@ -266,29 +266,57 @@ hides_partitions(struct cluster *cluster)
     return is_partial;
 }
 
+/* What the partition map says. All is false until a node has answered. */
+struct layout {
+    bool is_known; /* also if the nodes are too old to have a map */
+    bool is_current, is_partitioned;
+    bool is_data_node; /* the node of the goal */
+};
+
+static struct layout
+fetch_layout(struct cluster *cluster, const struct goal *goal)
+{
+    json_t *map;
+    int rc = cluster_fetch_map(cluster, &map);
+    struct layout layout = {.is_known = rc == 0 || rc == -SKEIN_EREFUSED,
+                            .is_current = admin_is_true(map, "current"),
+                            .is_partitioned = admin_is_true(map, "partitioned")};
+    cluster_for_each (host, map, "nodes")
+        layout.is_data_node |=
+            (uint64_t)admin_integer(host, "node") == goal->node && !admin_is_true(host, "member");
+    json_decref(map);
+    return layout;
+}
+
 /* The root's Raft groups are as wanted. That is also so for a node that does not exist, and says
  * nothing of partitions that the node asked cannot see. */
 static int
 finish_root(struct cluster *cluster, const struct goal *goal, const struct view *view,
-            bool is_partitioned, bool has_current_map)
+            struct layout layout)
 {
     /* The cluster may have been starting or electing when it was first asked. */
-    json_t *map;
-    if (!has_current_map && !is_partitioned && cluster_fetch_map(cluster, &map) == 0) {
-        is_partitioned = admin_is_true(map, "partitioned");
-        has_current_map = admin_is_true(map, "current");
-        json_decref(map);
+    if (!layout.is_current && !layout.is_partitioned)
+        layout = fetch_layout(cluster, goal);
+    while (!layout.is_known && skein_now_ns() < cluster->deadline_ns &&
+           skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0)
+        layout = fetch_layout(cluster, goal);
+    if (!layout.is_known) {
+        snprintf(cluster->note, sizeof(cluster->note),
+                 "no node at --connect gives the partition map, so only the root's leader is known "
+                 "to be as wanted; repeat the command");
+        return cluster_failed(cluster);
     }
-    if (!has_current_map && !is_partitioned && !view->is_witness && hides_partitions(cluster)) {
+    if (!layout.is_current && !layout.is_partitioned && !view->is_witness &&
+        hides_partitions(cluster)) {
         snprintf(cluster->note, sizeof(cluster->note), CLUSTER_ONLY_A_WITNESS);
         return cluster_failed(cluster);
     }
-    if (!view->is_member) {
+    if (!view->is_member && !layout.is_data_node) {
         struct manage_result result = {.status = 404};
         snprintf(result.why, sizeof(result.why), "node %" PRIu64 " is no member", goal->node);
         return cluster_refused(cluster, &result);
     }
-    return is_partitioned ? finish_partitions(cluster, goal) : done(cluster, goal, view);
+    return layout.is_partitioned ? finish_partitions(cluster, goal) : done(cluster, goal, view);
 }
 
 int
@@ -298,15 +326,8 @@ cluster_transfer(struct cluster *cluster)
     struct view view;
     uint64_t again_ns = 0;
     goal.node = (uint64_t)admin_integer(cluster->args, "node");
-    json_t *map;
-    bool is_partitioned =
-        cluster_fetch_map(cluster, &map) == 0 && admin_is_true(map, "partitioned");
-    bool is_data_node = false, has_current_map = admin_is_true(map, "current");
-    cluster_for_each (host, map, "nodes")
-        is_data_node |=
-            (uint64_t)admin_integer(host, "node") == goal.node && !admin_is_true(host, "member");
-    json_decref(map);
-    if (is_data_node)
+    const struct layout layout = fetch_layout(cluster, &goal);
+    if (layout.is_data_node)
         return finish_partitions(cluster, &goal);
     do {
         view = look(cluster, &goal);
@@ -315,7 +336,7 @@ cluster_transfer(struct cluster *cluster)
             continue;
         }
         if (view.fulfilled)
-            return finish_root(cluster, &goal, &view, is_partitioned, has_current_map);
+            return finish_root(cluster, &goal, &view, layout);
         if (skein_now_ns() < again_ns)
             continue;
         int begun = begin(cluster, &goal, &view);

@@ -18,9 +18,9 @@ foreach case : ['denials', 'permissions']
   test('admin/rights_' + case, find_program('rights_test.py'), args: [skein_exe, case],
     suite: ['program', case == 'permissions' ? 'long' : 'full'], timeout: 600)
 endforeach
-foreach case : ['defaults', 'tools']
+foreach case : ['defaults', 'tools', 'lost_requests']
   test('admin/messages_' + case, find_program('messages_test.py'), args: [skein_exe, case],
-    suite: case == 'tools' ? ['program', 'full'] : 'program', timeout: 600)
+    suite: case == 'defaults' ? 'program' : ['program', 'full'], timeout: 600)
 endforeach
 test('admin/cluster', admin_api_test, args: [skein_exe, 'cluster', 'witness'],
   suite: ['program', 'long'], timeout: 600)

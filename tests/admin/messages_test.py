@@ -5,10 +5,14 @@ kinds of node --connect lists. A node that joins logs no error, and --help has t
 
     messages_test.py SKEIN CASE...
 """
+import collections
+import contextlib
+import http.server
 import json
 import pathlib
 import re
 import sys
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import Cluster, until
@@ -65,6 +69,51 @@ def closed(store):
             status = store.run("status", "--connect", at, *login, "--timeout-ms", 30000)
             assert "a witness" in status.stdout and not status.stderr, status
             assert store.run("set", "--connect", at, *login, "--timeout-ms", 60000, "k", "v").stdout == "OK\n"
+
+
+class Gateway(http.server.BaseHTTPRequestHandler):
+    """Passes requests to node 1, but fails the next `server.failures[NAME]` for a path that ends in NAME."""
+
+    def forward(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        name = self.path.partition("?")[0].rpartition("/")[2]
+        status, reply = 502, b"{}"
+        if self.server.failures[name] > 0:
+            self.server.failures[name] -= 1
+        else:
+            status, reply, _ = self.server.store.http(1, self.command, self.path, body or None,
+                                                      {"Content-Type": "application/json"})
+        self.send_response(status)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(reply)))
+        with contextlib.suppress(ConnectionError):  # the tool's time may be over
+            self.end_headers()
+            self.wfile.write(reply)
+
+    do_GET = do_POST = forward
+
+    def log_message(self, *_):
+        pass
+
+
+def lost_requests():
+    """The node does not lead the root, so only the map can show that its stepdown has work to do."""
+    with (Store(SKEIN, 3, "--shards", "1", "--election-ticks", "100", "--partitions", "6") as store,
+          http.server.ThreadingHTTPServer((store.host, 0), Gateway) as gateway):
+        def preferred():
+            return {one["voters"][0] for one in store.settled()["partitions"][1:]}
+        node = min(preferred() - {store.leader()})
+        gateway.store, at = store, f"http://{store.host}:{gateway.server_port}"
+        threading.Thread(target=gateway.serve_forever, daemon=True).start()
+        for lost in ("partitions", "step-down"):
+            gateway.failures = collections.Counter({lost: 10**9})
+            done = store.run("cluster", "stepdown", node, "--wait", "--connect", at, "--timeout-ms", 1000, check=False)
+            assert done.returncode != 0 and "done" not in done.stdout, (lost, done)
+        gateway.failures = collections.Counter({"partitions": 5, "step-down": 3})
+        store.ctl("stepdown", node, "--wait", at=at)
+        assert gateway.failures.total() == 0, gateway.failures
+        until(lambda: node not in preferred(), "the map prefers other leaders")
+        gateway.shutdown()
 
 
 def tools():
