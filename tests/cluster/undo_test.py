@@ -152,6 +152,8 @@ def case_limits():
         save(store, f"@{int(time.time()) + 3600}", status=1, says="complete only up to")
         save(store, "2 hours ago", status=1, says="does not reach back")
         save(store, "03/04/2027", status=64)
+        absent = store.http(1, "GET", "/api/v1/history/files?node=99&partition=0")
+        assert absent.status == 503 and b"node 99 does not answer" in absent.body, absent
 
         store.pipeline(1, ["DEL secret"])
         # The history also has the published messages.

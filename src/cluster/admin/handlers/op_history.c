@@ -20,6 +20,10 @@ ask(struct admin_call *call, const struct history_request *request, struct wire_
         admin_fail(call, 404, "not_found", "that file of the history is gone");
     else if (rc == -SKEIN_EINVALID)
         admin_fail(call, 400, "invalid", "that is not the name of a file of the history");
+    else if (rc == -SKEIN_ENOLEADER) /* not 404, because the node may just have joined */
+        admin_fail(call, 503, "failed",
+                   "node %u does not answer: it is down, or not in this cluster; see skein status",
+                   request->node);
     else if (rc < 0)
         admin_fail(call, 503, "failed", "node %u cannot give its history: %s", request->node,
                    skein_error_text(rc));
