@@ -18,6 +18,15 @@ struct store_size {
 };
 
 #define STORE_SIZE_BYTES_PER_KEY 16u
+#define STORE_STANDING_BYTES_MIN (UINT64_C(16) << 20)
+
+/* store_standing_bytes - the disk space that a table on disk keeps free for the pages of future
+ * changes. Many small tables need much more of it than one large table does. */
+static inline uint64_t
+store_standing_bytes(uint64_t tree_bytes)
+{
+    return amount_min(2 * tree_bytes, amount_max(tree_bytes / 8, STORE_STANDING_BYTES_MIN));
+}
 
 static inline void
 store_size_add(struct store_size *size, struct store_table *table)

@@ -10,8 +10,6 @@
 #define STEP_BYTES UINT64_C(4096)
 /* A small change in the log may cost a table on disk a whole page. */
 #define PAGE_BYTES_PER_LOGGED 64u
-/* The least that is kept for the pages of changes to come, unless the table is tiny. */
-#define STANDING_BYTES_MIN (UINT64_C(16) << 20)
 
 bool
 room_measure(const struct replica *replica, struct store_size *out_size)
@@ -32,8 +30,7 @@ needed_for_flushes(struct replica *replica, const struct store_size *size)
     if (!replica->room.is_measured)
         return 2 * (replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes);
     uint64_t most_bytes = 2 * amount_min(size->tree_bytes, PAGE_BYTES_PER_LOGGED * log_bytes);
-    uint64_t standing_bytes =
-        amount_min(most_bytes, amount_max(size->tree_bytes / 8, STANDING_BYTES_MIN));
+    uint64_t standing_bytes = amount_min(most_bytes, store_standing_bytes(size->tree_bytes));
     replica->room.page_bytes =
         amount_less(amount_min(most_bytes, size->page_bytes), standing_bytes);
     return standing_bytes + replica->room.page_bytes + 2 * size->changed_bytes;

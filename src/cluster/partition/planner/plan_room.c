@@ -129,14 +129,15 @@ tolerated_bytes(const struct planner *p, struct partition *partition, uint64_t l
 }
 
 struct partition_lack
-planner_lack(const struct planner *p, uint32_t place, struct partition *partition, uint64_t bytes)
+planner_lack(const struct planner *p, uint32_t place, struct partition *partition, uint64_t bytes,
+             uint32_t count)
 {
     const struct partition_room *room = room_of(p, place);
     if (!planner_has_data(p))
         return (struct partition_lack){0};
     uint64_t coming_bytes = amount_less(p->room.listed_bytes[place], room->held_bytes);
     struct partition_lack lack =
-        partition_room_lack(room, stored_bytes(p, place, coming_bytes + bytes));
+        partition_room_lack(room, stored_bytes(p, place, coming_bytes + bytes), count);
     uint64_t over_bytes = excess_bytes(p, place, bytes);
     lack.is_for_split = planner_node_has(p, place, partition);
     if (!lack.is_for_split && over_bytes > lack.bytes &&
@@ -150,7 +151,7 @@ planner_lack(const struct planner *p, uint32_t place, struct partition *partitio
 bool
 planner_fits(const struct planner *p, uint32_t place, struct partition *partition, uint64_t bytes)
 {
-    const struct partition_lack lack = planner_lack(p, place, partition, bytes);
+    const struct partition_lack lack = planner_lack(p, place, partition, bytes, 1);
     if (lack.bytes)
         p->lacks->last = lack;
     return lack.bytes == 0;
@@ -163,7 +164,7 @@ partition_plan_move_lack(struct partition_map *map, const struct partition_load 
     struct partition_lack lack = {0};
     struct planner *p = planner_open(map, NULL, load);
     if (partition_map_node(map, to) && !planner_node_has(p, place_of(p, to), partition))
-        lack = planner_lack(p, place_of(p, to), partition, planner_bytes_of(p, partition));
+        lack = planner_lack(p, place_of(p, to), partition, planner_bytes_of(p, partition), 1);
     planner_close(p);
     return lack;
 }

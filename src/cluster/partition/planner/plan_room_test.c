@@ -153,6 +153,17 @@ tables_on_disk_split_at_once(void **state)
     assert_true(model.split_count == 1 && model.sent_bytes == 0);
 }
 
+/* Beside its 25 MiB, each child keeps 16 MiB free, or the node would refuse writes. */
+static void
+small_tables_on_disk_leave_room_for_their_flushes(void **state)
+{
+    add_nodes(3, PARTITION_NODE_ROOT, true);
+    model.rooms[1].disk_bytes = 600 * MIB;
+    rebalance(64);
+    expect_equal_parts(64, DATA_BYTES);
+    assert_in_range(model.child_count_max, 2, 600 / (25 + 16));
+}
+
 static void
 a_fifth_of_the_memory_is_copied_at_a_time(void **state)
 {
@@ -232,6 +243,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_split_waits_for_what_is_missing, tear_down),
         cmocka_unit_test_teardown(tables_on_disk_split_at_once, tear_down),
+        cmocka_unit_test_teardown(small_tables_on_disk_leave_room_for_their_flushes, tear_down),
         cmocka_unit_test_teardown(a_fifth_of_the_memory_is_copied_at_a_time, tear_down),
         cmocka_unit_test_teardown(members_keep_their_half, tear_down),
         cmocka_unit_test_teardown(data_nodes_are_sent_their_half, tear_down),

@@ -182,7 +182,7 @@ can_take(const struct planner *p, const struct division *division, const struct 
             bytes > amount_max(room->held_bytes / PASS_DIVISOR, PASS_BYTES_MIN))
             return false;
         /* The sizes are estimates, and clients write meanwhile. */
-        if (planner_lack(p, place, parent, bytes + bytes / 4).bytes)
+        if (planner_lack(p, place, parent, bytes + bytes / 4, count).bytes)
             return false;
     }
     return true;

@@ -134,9 +134,10 @@ bool planner_node_has(const struct planner *p, uint32_t place, struct partition 
 bool planner_is_measured(const struct planner *p, const struct partition *partition);
 /* planner_bytes_of - its data, or without a measure the most that it can have. */
 uint64_t planner_bytes_of(const struct planner *p, struct partition *partition);
-/* planner_lack - of the node at @place, for a copy of @bytes of @partition. */
+/* planner_lack - of the node at @place, for @count copies of parts of @partition, which together
+ * have @bytes. */
 struct partition_lack planner_lack(const struct planner *p, uint32_t place,
-                                   struct partition *partition, uint64_t bytes);
+                                   struct partition *partition, uint64_t bytes, uint32_t count);
 /* planner_fits - whether there is no such lack. It notes one in p->lacks->last. */
 bool planner_fits(const struct planner *p, uint32_t place, struct partition *partition,
                   uint64_t bytes);

@@ -5,6 +5,8 @@
 #include <stdio.h>
 
 #include "base/amount.h"
+#include "base/assert.h"
+#include "store/size.h"
 
 enum { FLAG_ON_DISK = 1, FLAG_DIVIDES = 2 };
 
@@ -33,18 +35,21 @@ partition_room_decode(struct wire_reader *in)
     return in->failed ? (struct partition_room){0} : room;
 }
 
-/* A table on disk keeps room for its flushes. One in memory has the allocator's gaps, and on the
+/* Each table on disk keeps room for its flushes. One in memory has the allocator's gaps, and on the
  * disk a checkpoint and room for the next. */
 struct partition_lack
-partition_room_lack(const struct partition_room *room, uint64_t stored_bytes)
+partition_room_lack(const struct partition_room *room, uint64_t stored_bytes, uint32_t count)
 {
+    skein_assert(count > 0);
     if (!room->is_known || stored_bytes < PARTITION_SMALL_BYTES)
         return (struct partition_lack){0};
     uint64_t padded_bytes = stored_bytes + stored_bytes / 8;
     if (!room->is_on_disk && padded_bytes > room->memory_bytes)
         return (struct partition_lack){padded_bytes - room->memory_bytes,
                                        .resource = PARTITION_LACKS_MEMORY};
-    uint64_t disk_bytes = room->is_on_disk ? padded_bytes : 2 * stored_bytes;
+    uint64_t disk_bytes = 2 * stored_bytes;
+    if (room->is_on_disk)
+        disk_bytes = stored_bytes + count * store_standing_bytes(stored_bytes / count);
     return (struct partition_lack){amount_less(disk_bytes, room->disk_bytes),
                                    .resource = PARTITION_LACKS_DISK};
 }

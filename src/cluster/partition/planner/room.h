@@ -35,8 +35,10 @@ struct partition_lack {
 void partition_room_encode(struct wire_writer *out, const struct partition_room *room);
 /* partition_room_decode - the room is unknown if @in ends too early. */
 struct partition_room partition_room_decode(struct wire_reader *in);
-/* partition_room_lack - for a copy that takes @stored_bytes in the node's store. */
-struct partition_lack partition_room_lack(const struct partition_room *room, uint64_t stored_bytes);
+/* partition_room_lack - for @count equal copies that together take @stored_bytes in the node's
+ * store. */
+struct partition_lack partition_room_lack(const struct partition_room *room, uint64_t stored_bytes,
+                                          uint32_t count);
 /* partition_lack_format - a sentence with the amount and the remedy. **Returns** @out. */
 const char *partition_lack_format(const struct partition_lack *lack,
                                   char out[PARTITION_REASON_BYTES]);
