@@ -49,9 +49,9 @@ lint: deps-check configure-tests  ## clang-tidy, shellcheck, ruff and mypy on ev
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein
 	@tools/lint $(BUILD) --all
 
-pins: build deps-test deps-fuzz  ## run 2,000 seeds, and pin one for each mark and each known bug
+pins: build deps-test  ## run 2,000 seeds, and pin one for each mark and each known bug
 	@tools/sim-seeds --build $(BUILD) --pin 2000
-	@tools/mutation-gate --pin
+	@tools/mutation-gate --pin $(BUILD)
 
 instructions: configure-tests  ## record the instructions per operation that the gate allows
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein examples/http_server tests/refuse_io_uring
