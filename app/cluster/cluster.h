@@ -56,6 +56,7 @@ struct cluster {
     uint32_t leader_at;  /* who answered, in options.nodes */
     bool reached;        /* somebody answered */
     bool may_have_begun; /* an earlier attempt may have started the change */
+    bool is_map_denied;  /* to this login, by the last cluster_fetch_map */
     char note[384];
     struct tell tell;
     struct progress_wait wait;     /* moves deadline_ns, unless --timeout-ms is given */

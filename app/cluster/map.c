@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein cluster partitions: fetching the map, and printing it. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -15,6 +16,7 @@ cluster_fetch_map(struct cluster *cluster, json_t **out_map)
 {
     int rc = -SKEIN_ENOTFOUND;
     *out_map = NULL;
+    cluster->is_map_denied = false;
     struct tour tour = tour_begin(&cluster->options.nodes, cluster->leader_at, SKEIN_NEVER);
     do {
         struct manage_result result;
@@ -24,12 +26,15 @@ cluster_fetch_map(struct cluster *cluster, json_t **out_map)
             *out_map = map;
             cluster->leader_at = tour.at;
         } else if (result.status > 0 && result.status < 500 && !*out_map) {
+            cluster->is_map_denied = !manage_lacks_operation(&result);
             snprintf(cluster->note, sizeof(cluster->note), "%.383s",
                      manage_lacks_operation(&result)
                          ? "a node runs a version without partitions; upgrade all nodes first"
                          : result.why);
             return -SKEIN_EREFUSED;
         } else {
+            /* Without a code, the answer is not a node's, but perhaps a proxy's. */
+            cluster->is_map_denied |= result.status == -EACCES && result.code[0];
             rc = result.status < 0 ? result.status : -SKEIN_ENOLEADER;
         }
     } while (!admin_is_true(*out_map, "current") && !tour_ends_round(&tour) && tour_next(&tour));

@@ -268,7 +268,8 @@ hides_partitions(struct cluster *cluster)
 
 /* What the partition map says. All is false until a node has answered. */
 struct layout {
-    bool is_known; /* also if the nodes are too old to have a map */
+    bool is_answered; /* with a map or a refusal */
+    bool is_withheld; /* refused, as to a user who may not see it, by a node that can have one */
     bool is_current, is_partitioned;
     bool is_data_node; /* the node of the goal */
 };
@@ -278,7 +279,9 @@ fetch_layout(struct cluster *cluster, const struct goal *goal)
 {
     json_t *map;
     int rc = cluster_fetch_map(cluster, &map);
-    struct layout layout = {.is_known = rc == 0 || rc == -SKEIN_EREFUSED,
+    bool is_withheld = rc < 0 && cluster->is_map_denied;
+    struct layout layout = {.is_answered = rc == 0 || rc == -SKEIN_EREFUSED || is_withheld,
+                            .is_withheld = is_withheld,
                             .is_current = admin_is_true(map, "current"),
                             .is_partitioned = admin_is_true(map, "partitioned")};
     cluster_for_each (host, map, "nodes")
@@ -297,15 +300,19 @@ finish_root(struct cluster *cluster, const struct goal *goal, const struct view 
     /* The cluster may have been starting or electing when it was first asked. */
     if (!layout.is_current && !layout.is_partitioned)
         layout = fetch_layout(cluster, goal);
-    while (!layout.is_known && skein_now_ns() < cluster->deadline_ns &&
+    while (!layout.is_answered && skein_now_ns() < cluster->deadline_ns &&
            skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0)
         layout = fetch_layout(cluster, goal);
-    if (!layout.is_known) {
+    if (!layout.is_answered) {
         snprintf(cluster->note, sizeof(cluster->note),
-                 "no node at --connect gives the partition map, so only the root's leader is known "
-                 "to be as wanted; repeat the command");
+                 "no node at --connect gave the partition map within --timeout-ms, so only the "
+                 "root's leader is known to be as wanted");
         return cluster_failed(cluster);
     }
+    /* It is no failure, because a cluster without partitions needs no right to see the map. */
+    if (layout.is_withheld)
+        fprintf(stderr, "skein cluster: any partitions keep their leaders, because the map is "
+                        "refused; use a login that may run skein cluster partitions\n");
     if (!layout.is_current && !layout.is_partitioned && !view->is_witness &&
         hides_partitions(cluster)) {
         snprintf(cluster->note, sizeof(cluster->note), CLUSTER_ONLY_A_WITNESS);

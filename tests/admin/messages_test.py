@@ -77,7 +77,7 @@ class Gateway(http.server.BaseHTTPRequestHandler):
     def forward(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         name = self.path.partition("?")[0].rpartition("/")[2]
-        status, reply = 502, b"{}"
+        status, reply = self.server.failure
         if self.server.failures[name] > 0:
             self.server.failures[name] -= 1
         else:
@@ -103,7 +103,7 @@ def lost_requests():
         def preferred():
             return {one["voters"][0] for one in store.settled()["partitions"][1:]}
         node = min(preferred() - {store.leader()})
-        gateway.store, at = store, f"http://{store.host}:{gateway.server_port}"
+        gateway.store, gateway.failure, at = store, (502, b"Bad Gateway"), f"http://{store.host}:{gateway.server_port}"
         threading.Thread(target=gateway.serve_forever, daemon=True).start()
         for lost in ("partitions", "step-down"):
             gateway.failures = collections.Counter({lost: 10**9})
@@ -113,6 +113,9 @@ def lost_requests():
         store.ctl("stepdown", node, "--wait", at=at)
         assert gateway.failures.total() == 0, gateway.failures
         until(lambda: node not in preferred(), "the map prefers other leaders")
+        gateway.failures = collections.Counter({"partitions": 10**9})
+        gateway.failure = 403, b'{"error": "forbidden", "message": "not for you"}'
+        assert "any partitions keep their leaders" in store.ctl("stepdown", node, "--wait", at=at).stderr
         gateway.shutdown()
 
 
