@@ -35,7 +35,8 @@ partition_room_decode(struct wire_reader *in)
     return in->failed ? (struct partition_room){0} : room;
 }
 
-/* Each table on disk keeps room for its flushes. One in memory has the allocator's gaps, and on the
+/* Each table on disk keeps room for its flushes. A node that checkpoints often keeps less than is
+ * counted here, but does not report that. A table in memory has the allocator's gaps, and on the
  * disk a checkpoint and room for the next. */
 struct partition_lack
 partition_room_lack(const struct partition_room *room, uint64_t stored_bytes, uint32_t count)
