@@ -57,7 +57,7 @@ if build_tests
   # Every option has a reader, and the check would notice one that has none.
   foreach name, flags : {'options': [], 'options_self_test': ['--self-test']}
     test(name, find_program('../tools/check-options'), args: flags + meson.project_build_root(),
-      suite: [name == 'options' ? 'long' : 'full', 'unsanitized'], timeout: 900)
+      suite: ['full', 'unsanitized'], timeout: 900)
   endforeach
 
   refuse_io_uring = executable('refuse_io_uring', 'cli/refuse_io_uring.c')
