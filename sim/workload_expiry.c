@@ -92,7 +92,7 @@ could_come_back(const struct watcher *self)
     uint32_t group = workload_group_of(self->cluster, self->key);
     const struct partition_map *map = sim_newest_map(self->cluster);
     const struct sim_node *leader = sim_leader_of(self->cluster, group);
-    if (!leader || (map && !partition_map_is_settled(map)))
+    if (!leader || sim_node_is_witness(leader) || (map && !partition_map_is_settled(map)))
         return false;
     const struct replica *leading = sim_node_group(leader, group), *newest = leading;
     for (uint32_t i = 0; i < self->cluster->plan.node_count; i++) {
@@ -103,8 +103,9 @@ could_come_back(const struct watcher *self)
             return false;
         if (replica && replica->raft && raft_term(replica->raft) > raft_term(leading->raft))
             return false;
-        if (replica && replica->applied_index > newest->applied_index &&
-            is_awaited_by(leading, replica))
+        /* A witness applies no commands, so its log time stays behind its index. */
+        if (replica && !sim_node_is_witness(node) &&
+            replica->applied_index > newest->applied_index && is_awaited_by(leading, replica))
             newest = replica;
     }
     uint64_t hash = txn_key_hash(self->key, strlen(self->key));
