@@ -366,6 +366,33 @@ stop(void **state)
     assert_int_equal(fake_run(stop_cuts_off_body, NULL), 0);
 }
 
+/* The commands come in one read and have no replies, so nothing but a yield interrupts them. */
+static void
+local_pipeline_body(struct fake *fake)
+{
+    const uint64_t count = 500;
+    struct wire_writer request = {0};
+    int handle = fake_connect(fake);
+    const struct kv_conn *conn = fake_newest_conn(fake, handle);
+    uint64_t first = conn->info.command_count + 1, deadline_ns = fake_soon();
+    wire_put_raw(&request, "client reply off\r\n", 18);
+    for (uint64_t i = 0; i < count; i++)
+        wire_put_raw(&request, "info\r\n", 6);
+    CHECK(&fake->check, skein_socket_send(handle, request.data, request.count, deadline_ns) == 0);
+    while (conn->info.command_count <= first && skein_now_ns() < deadline_ns)
+        skein_yield();
+    CHECK(&fake->check, conn->info.command_count > first);
+    CHECK(&fake->check, conn->info.command_count < first + count);
+    skein_close(handle);
+    wire_writer_deinit(&request);
+}
+
+static void
+local_pipeline_yields(void **state)
+{
+    assert_int_equal(fake_run(local_pipeline_body, NULL), 0);
+}
+
 static void
 port_in_use_body(struct fake *fake)
 {
@@ -418,6 +445,7 @@ main(void)
         cmocka_unit_test(batches),
         cmocka_unit_test(long_pipeline),
         cmocka_unit_test(whole_pipeline),
+        cmocka_unit_test(local_pipeline_yields),
         cmocka_unit_test(big_values),
         cmocka_unit_test(stop),
         cmocka_unit_test(migrating_needs_a_free_core),

@@ -8,6 +8,7 @@
 
 #include "base/units.h"
 #include "skein/fiber.h"
+#include "skein/group.h"
 #include "skein/timer.h"
 #include "skein/file.h"
 #include "skein/socket.h"
@@ -256,6 +257,9 @@ handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
     if (!permitted || !may_pass_turn(conn, turn, command, arity_ok)) {
         if ((rc = kv_turn_end(conn, turn)) < 0)
             return rc;
+        /* Most local commands do not suspend, so a pipeline of them would keep Raft waiting. */
+        if (skein_should_yield())
+            skein_yield();
         if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
             kv_follower_catch_up(conn->server);
         if (arity_ok && command->local == kv_local_unsubscribe && !conn->multi.open)
