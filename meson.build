@@ -50,6 +50,13 @@ build_tests = get_option('tests') and not meson.is_subproject()
 cmocka = dependency('cmocka', required: build_tests and not libraries_only,
   not_found_message: 'only the tests need cmocka; `tools/install-deps test` has it')
 build_tests = build_tests and cmocka.found()
+# Each of 400 test programs would copy the libraries' debug information, which is most of its size and
+# of the time to link it. For a debugger, there is "make test PROFILE=dev".
+without_debug_info = declare_dependency()
+if get_option('debug') and get_option('optimization') != '0'
+  without_debug_info = declare_dependency(compile_args: '-g0', link_args: '-Wl,-S')
+endif
+cmocka = declare_dependency(dependencies: [cmocka, without_debug_info])
 
 fs = import('fs')
 # A timeout only ends a test that hangs, so it leaves room for a busy machine.

@@ -31,6 +31,7 @@ foreach name, sources : fixtures
   set_variable(name, declare_dependency(link_whole: static_library(name, sources,
     include_directories: inc, dependencies: fixture_headers, build_by_default: false)))
 endforeach
+scenario_runner = declare_dependency(dependencies: [scenario_runner, without_debug_info])
 net_cases = [net_cases, dns_fake]
 msg_transport_suite = [msg_transport_suite, stream_suite]
 replica_cluster = [replica_cluster_common, replica_cluster_kernel, scenario_runner]
