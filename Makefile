@@ -53,7 +53,7 @@ pins: build deps-test  ## run 2,000 seeds, and pin one for each mark and each kn
 	@tools/sim-seeds --build $(BUILD) --pin 2000
 	@tools/mutation-gate --pin $(BUILD)
 
-instructions: configure-tests  ## record the instructions per operation that the gate allows
+instructions: configure-tests  ## record the instructions per operation that a test allows
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein examples/http_server tests/refuse_io_uring
 	@tests/instructions/instructions_test.py $(BUILD) --record
 

@@ -64,7 +64,7 @@ if build_tests
   if have_http2 and have_msg
     test('instructions', find_program('instructions/instructions_test.py'), args: meson.project_build_root(),
       depends: [skein_exe, refuse_io_uring, http_examples['http_server']],
-      suite: ['program', 'long', 'unsanitized'], timeout: 900)
+      suite: ['program', 'full', 'unsanitized'], timeout: 900)
   endif
 
   # The program. Each row is a name, a script, its arguments after the program, and suites.
@@ -94,7 +94,8 @@ if build_tests
       ['redis_types_partitions', 'kv/redis_types.py', ['5', '2500', '--partitions', '8', '--shards', '2'], ['long', 'sanitized']],
       ['redis_long_work', 'kv/redis_long_work.py', [], ['full', 'unsanitized']],
       ['redis_long_work_partitions', 'kv/redis_long_work.py', ['--partitions', '4'], ['soak']],
-      ['redis_current', 'kv/redis_current.py', ['1', '8000'], ['long', 'sanitized']],
+      ['redis_current', 'kv/redis_current.py', ['3', '2500'], ['long', 'sanitized']],
+      ['redis_current_more', 'kv/redis_current.py', ['1', '8000'], ['full']],
       ['redis_current_partitions', 'kv/redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['full']],
       ['redis_current_soak', 'kv/redis_current.py', ['4', '25000'], ['soak']],
       ['redis_states', 'kv/redis_states.py', [], ['full']],

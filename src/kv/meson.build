@@ -91,7 +91,7 @@ if build_tests
     suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)
   test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', dependencies: [kv_machine_fixture, kv, cmocka],
     link_args: '-Wl,--wrap=mdb_get,--wrap=mdb_cursor_get'),
-    suite: ['unit', 'long'], protocol: 'exitcode', timeout: 300)
+    suite: ['unit', 'full'], protocol: 'exitcode', timeout: 300)
   test('kv/fields', executable('kv_fields_test', 'machine/types/fields_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
     args: files('machine/types/fields_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
   test('kv/stream_idempotence', executable('kv_stream_idempotence_test', 'machine/types/stream_idempotence_test.c',

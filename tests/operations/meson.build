@@ -75,10 +75,10 @@ foreach suite, cases : host_cases
 endforeach
 
 relief_test = find_program('relief_test.py')
-foreach store_kind, run : {'memory': ['long', '100M'], 'lmdb': ['full', '150M']}
+foreach store_kind, size : {'memory': '100M', 'lmdb': '150M'}
   test('operations/relief_' + store_kind, relief_test,
-    args: [skein_exe, '--store', store_kind, '--size', run[1], '--rate', '300', '--patient'],
-    suite: ['program', run[0], 'unsanitized'], timeout: 900)
+    args: [skein_exe, '--store', store_kind, '--size', size, '--rate', '300', '--patient'],
+    suite: ['program', 'full', 'unsanitized'], timeout: 900)
   test('operations/relief_' + store_kind + '_soak', relief_test, args: [skein_exe, '--store', store_kind],
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach

@@ -8,7 +8,7 @@ test('quic/epoll', quic_test, args: 'kernel', env: {'SKEIN_TEST_BACKEND': 'epoll
   suite: 'long', timeout: 300)
 test('quic/seeds', quic_test, args: ['sim', 'loss_and_reordering', '2', '20'], suite: 'long',
   timeout: 300)
-test('quic/stalled', quic_test, args: ['sim', 'ten_thousand_stalled_handshakes'], suite: 'long',
+test('quic/stalled', quic_test, args: ['sim', 'ten_thousand_stalled_handshakes'], suite: 'full',
   timeout: 600)
 test('quic/soak', quic_test, args: ['sim', 'all', '2', '200'], suite: 'soak', timeout: 3600)
 test('quic/shards', executable('quic_shards_test', 'shards_test.c',

@@ -43,11 +43,13 @@ foreach line : fs.read('TESTS').split('\n')
   else
     program = executable(name.underscorify() + '_test', path in replica_cluster_tests ? [] : path,
       link_whole: replica_cluster_tests.get(path, []), link_with: scenario_fixtures,
-      c_args: scenario_args, dependencies: [scenario_runner, scenario_layers.get(name.split('/')[0], sim)])
+      c_args: scenario_args, dependencies: [scenario_runner, scenario_layers.get(name.split('/')[0], sim)],
+      override_options: 'optimization=0') # the time goes into the libraries
     args = []
   endif
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
-  suites = ['unit'] + ('long' in words ? ['long'] : []) + ('sanitized' in words ? [] : ['unsanitized'])
+  suites = ['unit'] + ('long' in words ? ['long'] : []) + ('full' in words ? ['full'] : [])
+  suites += 'sanitized' in words ? [] : ['unsanitized']
   test('scenario' / name, program, args: [args, '1', counts['seeds'].to_string()], suite: suites,
     timeout: 300)
   if counts['soak'] > 0
