@@ -70,17 +70,16 @@ part_replica_transfer(struct part_replica *part_replica, uint32_t node)
 }
 
 /* Clients are refused until the generation is the map's, so none sees a partition that a recovery
- * has left incomplete. A recovery never waits for locks, because the other participants of their
- * transaction may be lost too, and be recovered only after this one. */
+ * has left incomplete. A split has stored its own fence, so this one follows an abort or a
+ * recovery, and keeps the range. It never waits for locks: the other participants of their
+ * transaction may be down, or lost and in need of this partition to be recovered. */
 static bool
 raise_generation(struct part_replica *part_replica, const struct partition *partition)
 {
     const struct partition_options *options = &part_replica->shard->host->options;
     struct replica *replica = part_replica->replica;
-    if (!partition->recovering)
-        return fence_raise(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
-    sometimes("partition.generation_raised_by_recovery");
-    if (options->hooks->replenish &&
+    sometimes_if(partition->recovering, "partition.generation_raised_by_recovery");
+    if (partition->recovering && options->hooks->replenish &&
         options->hooks->replenish(options->owner, replica, skein_deadline_in(STEP_NS)) < 0)
         return false;
     return fence_raise_past_locks(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
