@@ -91,7 +91,7 @@ blocks(const char *line, const char *script, const char *reply)
     skein_scope_join(&conn->scope);
     const struct wire_writer *out = conn_buffer_out(conn);
     bool is_so = reply ? status == 0 && out->count >= strlen(reply) &&
-                             memcmp(out->data, reply, strlen(reply)) == 0
+                             (*reply == '\0' || memcmp(out->data, reply, strlen(reply)) == 0)
                        : status < 0;
     conn->output.joined.count = 0;
     return is_so && *fake.script == '\0';
