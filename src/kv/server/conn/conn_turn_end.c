@@ -50,15 +50,29 @@ is_long_run(const struct kv_turn_end *ending)
            turn->has_script || turn->edition < KV_EDITION_DIVIDED;
 }
 
+/* A script can turn its batch into a transaction. Only a mixed one checks that each message was
+ * sent before it acknowledges it (kv_attempt_note_message). */
+static bool
+has_message_beside_script(const struct kv_turn_end *ending)
+{
+    const struct kv_turn *turn = ending->turn;
+    if (!turn->has_script || ending->conn->server->layout->count == 1)
+        return false;
+    for (uint32_t i = 0; i < turn->count; i++)
+        if (turn->entries[i].multi_count == 0 && kv_turn_command_of(&turn->entries[i])->publishes)
+            return true;
+    return false;
+}
+
 static void
 take_local_replies(struct kv_turn_end *ending)
 {
     const struct kv_turn *turn = ending->turn;
     size_t first_at = turn->entries[0].reply_at;
     bool has_between = turn->entries[turn->count - 1].reply_at > first_at;
-    ending->is_mixed =
-        turn->edition >= KV_EDITION_SHARED && turn->count > 1 &&
-        (has_between || turn->has_multi || is_long_run(ending) || turn->kind == KV_TURN_BULK);
+    ending->is_mixed = turn->edition >= KV_EDITION_SHARED && turn->count > 1 &&
+                       (has_between || turn->has_multi || is_long_run(ending) ||
+                        turn->kind == KV_TURN_BULK || has_message_beside_script(ending));
     if (conn_buffer_pending(ending->conn) == first_at)
         return;
     struct wire_writer *out = conn_buffer_out(ending->conn);

@@ -621,7 +621,7 @@ void
 kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub)
 {
     const struct noted_message message = {sub->txn};
-    if (attempt->message_part && attempt->request_count == 1)
+    if ((attempt->message_part || attempt->is_shared) && attempt->request_count == 1)
         wire_put_raw(&attempt->messages, &message, sizeof(message));
 }
 

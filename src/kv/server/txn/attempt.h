@@ -102,7 +102,7 @@ int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST
 int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* kv_attempt_note_message - the running command or script sends a message through @sub. In a bulk
- * turn, its reply then counts as lost unless @sub confirms the commit. */
+ * or mixed turn, its reply then counts as lost unless @sub confirms the commit. */
 void kv_attempt_note_message(struct kv_attempt *attempt, const struct kv_sub_batch *sub);
 /* kv_attempt_note_reply - that command has ended, and its reply begins at byte @reply_at. */
 void kv_attempt_note_reply(struct kv_attempt *attempt, size_t reply_at);
