@@ -265,6 +265,17 @@ connect_all(struct check *check, struct crowd *crowd)
     CHECK(check, crowd->count == FIBER_COUNT * CONNECTS_EACH);
 }
 
+/* While the backend runs, the count can be off for a moment. A leak lasts. */
+static bool
+descriptors_fall_to(unsigned count)
+{
+    uint64_t deadline_ns = skein_deadline_in(30000 * MS_NS);
+    while (net_test_descriptor_count() > count)
+        if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(MS_NS)) < 0)
+            return false;
+    return true;
+}
+
 /* A listener whose backlog is full answers nothing at all, as a host that is gone. */
 static int
 connects_to_the_dead(void *arg)
@@ -289,7 +300,7 @@ connects_to_the_dead(void *arg)
     struct crowd crowd = {
         .check = arg, .at = &at, .timeout_ns = 10 * MS_NS, .expected = -SKEIN_ETIMEDOUT};
     connect_all(arg, &crowd);
-    CHECK(arg, net_test_descriptor_count() == before_count);
+    CHECK(arg, descriptors_fall_to(before_count));
     for (int i = 0; i < filler_count; i++)
         CHECK(arg, skein_close(fillers[i]) == 0);
     CHECK(arg, skein_close(listener) == 0);
@@ -303,7 +314,7 @@ connects_to_the_dead(void *arg)
         .check = arg, .at = &at, .timeout_ns = 5000 * MS_NS, .expected = -ECONNREFUSED};
     before_count = net_test_descriptor_count();
     connect_all(arg, &crowd);
-    CHECK(arg, net_test_descriptor_count() == before_count);
+    CHECK(arg, descriptors_fall_to(before_count));
     CHECK(arg, skein_close(bound) == 0);
     return 0;
 }
