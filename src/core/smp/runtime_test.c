@@ -33,6 +33,8 @@ static void
 count_line(void *owner, const char *line, uint64_t line_bytes)
 {
     struct lines *lines = owner;
+    if (memmem(line, line_bytes, " stall ", 7)) /* on a busy machine, any turn can take long */
+        return;
     unsigned shard = (unsigned)(line[line_bytes - 2] - '0');
     __atomic_add_fetch(shard < SHARDS ? &lines->counts[shard] : &lines->others, 1,
                        __ATOMIC_RELAXED);
