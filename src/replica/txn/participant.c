@@ -109,8 +109,8 @@ txn_blocks_query(struct replica *replica, struct bytes query)
 }
 
 /* The fence of a split waits for all locks, so that the split divides no transaction. The fence
- * that recovers a lost partition has a longer body and does not wait, because the other
- * participants may be lost too. */
+ * that follows an aborted split or recovers a lost partition has a longer body and does not wait,
+ * because the other participants may be down or lost. */
 static uint64_t
 control_blocker(struct replica *replica, struct bytes command)
 {
