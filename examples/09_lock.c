@@ -82,10 +82,11 @@ lock_main(void *arg)
 {
     if (three_nodes_open(&nodes, &lock_ops, arg) < 0)
         return 1;
-    uint64_t a = ask(0, (struct request){ACQUIRE, 300, 'A', 0});
+    uint64_t a = ask(0, (struct request){ACQUIRE, 60000, 'A', 0});
     bool ok = expect(a > 0, "A gets the lock by node 1", a);
     uint64_t b = ask(1, (struct request){ACQUIRE, 300, 'B', 0});
     ok &= expect(b == 0, "B does not, by node 2", b);
+    ok &= expect(ask(0, (struct request){ACQUIRE, 300, 'A', 0}) == a, "A shortens its lease", a);
     skein_sleep(skein_deadline_in(SECOND_NS / 2)); /* A sleeps, and its lease ends */
     b = ask(2, (struct request){ACQUIRE, 60000, 'B', 0});
     ok &= expect(b > a, "B gets it when the lease is over, with a higher token", b);
