@@ -16,7 +16,7 @@ import time
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import PATIENCE, Cluster, basic, bearer, until
+from harness import PATIENCE, Cluster, basic, bearer, replace_file, until
 
 from harness.store import Store
 
@@ -48,12 +48,6 @@ def stamp(seconds):
     return time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + seconds))
 
 
-def write(name, text):
-    """At once, so that the node never sees half a file."""
-    pathlib.Path("next").write_text(text)
-    os.rename("next", name)
-
-
 def issue(name, begin, end, authority=False):
     """The certificate and its key as PEM, valid between these seconds from now."""
     extension = "basicConstraints=critical,CA:TRUE" if authority else "subjectAltName=IP:127.0.0.1"
@@ -63,7 +57,7 @@ def issue(name, begin, end, authority=False):
             "-startdate", stamp(begin), "-enddate", stamp(end),
             *["-selfsign", "-keyfile", "new.key"] * authority)
     text = pathlib.Path("new.crt").read_text() + pathlib.Path("new.key").read_text()
-    write(f"{name}.pem", text)
+    replace_file(f"{name}.pem", text)
     return text
 
 
@@ -139,11 +133,11 @@ def speaks_tls12(port):
 
 def http_servers():
     """The HTTP port takes --allow-tls12, and skein_http_main follows the rules of the store's ports."""
-    write("ca.cnf", CA_CONFIG)
-    write("index", "")
-    write("trusted.pem", issue("ca", -DAY, 90 * DAY, authority=True))
+    replace_file("ca.cnf", CA_CONFIG)
+    replace_file("index", "")
+    replace_file("trusted.pem", issue("ca", -DAY, 90 * DAY, authority=True))
     issue("client", -DAY, 90 * DAY)
-    write("live.pem", issue("good", -DAY, 90 * DAY))
+    replace_file("live.pem", issue("good", -DAY, 90 * DAY))
     for flags in [], ["--allow-tls12"]:
         node = Secure()
         node.flags = ["--http-tls-cert=live.pem", "--http-tls-key=live.pem", *flags]
@@ -153,7 +147,7 @@ def http_servers():
             [HTTP_SERVER, "0", "live.pem", "live.pem"], stdout=subprocess.PIPE, stderr=log, text=True) as server:
         try:
             port = int(server.stdout.readline().split(":")[-1])
-            write("live.pem", issue("expired", -2 * DAY, -DAY))
+            replace_file("live.pem", issue("expired", -2 * DAY, -DAY))
             until(lambda: "live.pem has expired" in pathlib.Path("server.log").read_text(), "it is refused")
             assert presented(port) == "good"
         finally:
@@ -161,14 +155,14 @@ def http_servers():
 
 
 def certificates():
-    write("ca.cnf", CA_CONFIG)
-    write("index", "")
-    write("trusted.pem", issue("ca", -DAY, 90 * DAY, authority=True))
+    replace_file("ca.cnf", CA_CONFIG)
+    replace_file("index", "")
+    replace_file("trusted.pem", issue("ca", -DAY, 90 * DAY, authority=True))
     issue("client", -DAY, 90 * DAY)
     good, expired = issue("good", -DAY, 90 * DAY), issue("expired", -2 * DAY, -DAY)
     old_authority = issue("old", -2 * DAY, -DAY, authority=True)
-    write("live.pem", good)
-    write("crl.pem", revocation_list(60 * DAY))
+    replace_file("live.pem", good)
+    replace_file("crl.pem", revocation_list(60 * DAY))
     with Secure() as node:
         assert "expire" not in node.log(1)
         assert abs(metric(node.metrics_port, "skein_kv_tls_crl_expiry_seconds") - time.time() - 60 * DAY) < 3600
@@ -176,7 +170,7 @@ def certificates():
         rows = [(expired, "live.pem has expired"), (issue("early", DAY, 9 * DAY), "is not valid yet"),
                 (good + old_authority.split("-----BEGIN PRIVATE")[0], "an intermediate certificate")]
         for count, (text, why) in enumerate(rows, 1):
-            write("live.pem", text)
+            replace_file("live.pem", text)
             for port in ("client", "HTTP"):
                 node.logged(1, f"cannot reload.* port={port} .*{why}")
             node.await_presented("good")
@@ -185,27 +179,27 @@ def certificates():
               "the cluster's status has both ports")
 
         # Neither half of the files holds up the other.
-        write("crl.pem", revocation_list(-60))
-        write("live.pem", issue("renewed", -80 * DAY, 3 * DAY))
+        replace_file("crl.pem", revocation_list(-60))
+        replace_file("live.pem", issue("renewed", -80 * DAY, 3 * DAY))
         node.await_presented("renewed")
         node.logged(1, "cannot reload.*revocation list")
         for port in ("client", "HTTP"):
             node.logged(1, f'credentials expire soon.* port={port} what="certificate"')
             until(lambda port=port: f"certificate of the {port} port expires" in node.problems(), "a warning")
         assert node.client_is_admitted()
-        write("live.pem", expired)
+        replace_file("live.pem", expired)
         openssl("ca", "-config", "ca.cnf", "-revoke", "client.pem")
-        write("crl.pem", revocation_list(DAY))
+        replace_file("crl.pem", revocation_list(DAY))
         until(lambda: not node.client_is_admitted(), "the revocation applies")
         node.logged(1, 'credentials expire soon.* what="revocation list"')
         node.await_presented("renewed")
 
     issue("client", -DAY, 90 * DAY)
-    write("live.pem", good)
+    replace_file("live.pem", good)
     node = Secure()
     node.flags.remove("--tls-crl=crl.pem")
     with node:
-        write("trusted.pem", old_authority)
+        replace_file("trusted.pem", old_authority)
         node.logged(1, "cannot reload.*every authority")
         assert node.client_is_admitted()
         if shutil.which("curl"):  # HTTP/2 has no Connection header with which to end the guessing
@@ -222,36 +216,36 @@ def log_in(cluster, *words):
 
 
 def users():
-    write("users", "guest read-write pass\n")
-    write("password", "first\n")
+    replace_file("users", "guest read-write pass\n")
+    replace_file("password", "first\n")
     with Cluster(SKEIN, 1, "--users-file=users", "--requirepass-file=password") as cluster:
-        write("users", "guest pass\n")
-        write("password", "second\n")
+        replace_file("users", "guest pass\n")
+        replace_file("password", "second\n")
         until(lambda: log_in(cluster, "second"), "a bad file does not hold up the other")
         assert log_in(cluster, "guest", "pass") and not log_in(cluster, "first")
         until(lambda: "--users-file is unusable" in str(
             cluster.api(1, "GET", "cluster", headers=basic("default", "second"))), "the status says so")
         os.unlink("password")
-        write("users", "# guest read-write pass\n")
+        replace_file("users", "# guest read-write pass\n")
         until(lambda: not log_in(cluster, "guest", "pass"), "the last user is removed")
         assert log_in(cluster, "second")
 
-    write("users", "token:ci admin pass\nkey:ops admin pass\ncert:web admin pass\n")
+    replace_file("users", "token:ci admin pass\nkey:ops admin pass\ncert:web admin pass\n")
     with Cluster(SKEIN, 1, "--users-file=users") as cluster:
         for name in ("token:ci", "key:ops", "cert:web"):
             assert not log_in(cluster, name, "pass") and re.search(f"ignoring a user.*{name}", cluster.log(1))
         assert not log_in(cluster, "default", "anything")
 
-    write("users", "root admin pass\n")
+    replace_file("users", "root admin pass\n")
     with Cluster(SKEIN, 1, "--users-file=users") as cluster, cluster.resp(1) as session:
         assert session("AUTH", "root", "pass") == "+OK"
-        write("users", "")
+        replace_file("users", "")
         assert session.is_closed()
         with cluster.resp(1) as resp:  # a node without users must not become an open one
             assert resp("GET", "k").startswith("-NOAUTH") and resp("AUTH", "default", "x").startswith("-WRONGPASS")
         for headers in ({}, basic("root", "pass")):
             assert cluster.http(1, "GET", "/api/v1/cluster", headers=headers).status == 401
-        write("users", "root admin again\n")
+        replace_file("users", "root admin again\n")
         until(lambda: log_in(cluster, "root", "again"), "a user is added again")
 
 

@@ -50,9 +50,8 @@ def wrong_starts(store, knows_name):
         refused(store, folder, why, "serve", *flags)
         refused(store, folder, why, "config", "check", store.dir / "empty.toml", *flags)
     store.run("config", "check", store.dir / "empty.toml", *serve_flags(store, data, 2, *DATA_NODE))
-    (store.dir / "secret").write_text("0123456789abcdef0123")
     refused(store, data, "of a data node", "serve", "--data", data, "--discover", "seeds:127.0.0.1:1",
-            "--gossip", f"127.0.0.1:{store.base + 150}", "--join", "--secret-file", store.dir / "secret")
+            "--gossip", f"127.0.0.1:{store.base + 150}", "--join", "--secret-file", store.secret_file())
     refused(store, data, "is not empty", "snapshot", "restore", store.dir / "backup", "--data", data)
     refused(store, data, "a data node", "cluster", "recover", "--data", data, "--accept-loss")
     refused(store, data, "replica of one partition", "cluster", "recover", "--accept-loss",
@@ -77,7 +76,7 @@ def a_discovered_node_needs_its_flags(store):
     gossip, client = (f"127.0.0.1:{store.base + offset}" for offset in (240, 9))
     flags = ["serve", "--data", folder, "--listen", client, "--shards", "1", "--segment-bytes", "1M",
              "--discover", f"seeds:{gossip}", "--gossip", gossip, "--expect", "1",
-             "--secret-file", store.dir / "secret"]
+             "--secret-file", store.secret_file()]
     store.spawn(9, [store.skein, *flags])
     until(lambda: store.run("set", "k", "v", "--connect", client, check=False).returncode == 0, "it serves")
     store.stop(9)
@@ -127,7 +126,7 @@ def main():
         store.ctl("rebalance")
         store.start(2, *DATA_NODE)
         store.ctl("attach", f"2={store.peer(2)}")
-        store.settled("node 2 has replicas", lambda _: len(replicas(store.dir / "2")) > 0)
+        store.settled("node 2 has replicas", lambda now: now["nodes"][-1]["replicas"] > 0)
         store.run("snapshot", "save", store.dir / "backup", "--connect", store.address())
         for node in (2, 1):
             store.stop(node)

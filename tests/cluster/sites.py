@@ -151,10 +151,8 @@ class Discovery(Site):
         return f"127.0.0.1:{self.base + 150 + self.places[node]}"
 
     def start(self, node, *flags, seeds=(1, 2, 3)):
-        if not (self.dir / "secret").exists():
-            (self.dir / "secret").write_text("0123456789abcdef" * 2)
         self.serve(node, "--discover", "seeds:" + ",".join(map(self.gossip, seeds)), "--expect", 3,
-                   "--secret-file", self.dir / "secret", "--gossip", self.gossip(node),
+                   "--secret-file", self.secret_file(), "--gossip", self.gossip(node),
                    "--peer-listen", self.place(node), *flags)
 
     def grow(self, node):

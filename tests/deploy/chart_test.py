@@ -19,7 +19,7 @@ import time
 
 import yaml
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import ROOMY_DISK, until
+from harness import ROOMY_DISK, replace_file, until
 from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, etcd_beside, run
 
 sys.path.insert(0, str(TOP / "tests/cluster"))
@@ -100,7 +100,7 @@ class Release:
         self.apply("install")
 
     def publish(self):
-        pathlib.Path("hosts").write_text("10.9.0.1 kubernetes.default.test\n" + "".join(
+        replace_file("hosts", "10.9.0.1 kubernetes.default.test\n" + "".join(
             f"{pod.ip} skein-{i}.skein-peers.test skein-peers.test {'skein.test skein-management.test' * (i not in self.terminating)}\n"
             for i, pod in self.pods.items()))
         self.dns.send_signal(signal.SIGHUP)

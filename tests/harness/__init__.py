@@ -15,7 +15,7 @@ from .cluster import Cluster, Discovered
 from .disk import Disk
 from .ports import free_port, reserve_ports
 from .resp import OK, Client, Error, encode, exact, flat, plain
-from .sandbox import ENVIRONMENT, ROOMY_DISK, Sandbox, run
+from .sandbox import ENVIRONMENT, ROOMY_DISK, Sandbox, replace_file, run
 from .servers import Measured, Servers
 from .waiting import PATIENCE, until
 from .web import Answer, basic, bearer
@@ -23,4 +23,5 @@ from .writer import Writer
 
 __all__ = ["ENVIRONMENT", "OK", "PATIENCE", "ROOMY_DISK", "Answer", "Client", "Cluster", "Discovered", "Disk", "Error",
            "Measured", "Sandbox", "Servers", "Writer", "basic", "bearer", "encode", "enter_namespaces", "exact",
-           "flat", "free_port", "need", "plain", "reserve_ports", "run", "run_cases", "skip", "until"]
+           "flat", "free_port", "need", "plain", "replace_file", "reserve_ports", "run", "run_cases", "skip",
+           "until"]

@@ -211,12 +211,7 @@ class Discovered(Cluster):
     def gossip(self, node):
         return f"{self.host}:{self.base + 150 + node}"
 
-    def set_up(self):
-        (self.dir / "secret").touch(0o600)
-        (self.dir / "secret").write_text(os.urandom(32).hex())
-        super().set_up()
-
     def defaults(self, node):
         return super().defaults(node) | {
             "--node": None, "--peers": None, "--discover": f"seeds:{self.gossip(1)}", "--gossip": self.gossip(node),
-            "--expect": self.count, "--secret-file": self.dir / "secret", "--peer-listen": self.peer(node)}
+            "--expect": self.count, "--secret-file": self.secret_file(), "--peer-listen": self.peer(node)}

@@ -45,6 +45,14 @@ def run(*command, status=0, stdin="", env=None, cwd=None, seconds=2 * PATIENCE):
     return done
 
 
+def replace_file(path, text, mode=0o644):
+    """Writes a file in one step, so that a running process never finds it empty or half written."""
+    with tempfile.NamedTemporaryFile("wb", dir=pathlib.Path(path).parent, delete=False) as draft:
+        draft.write(text.encode())
+    os.chmod(draft.name, mode)
+    os.replace(draft.name, path)
+
+
 class Sandbox:
     """The folder `dir`, 250 ports from `base`, and `processes` by name, for the length of a `with`.
 
@@ -102,6 +110,13 @@ class Sandbox:
             print(f"kept {self.dir}", file=sys.stderr)
         else:
             shutil.rmtree(self.dir, ignore_errors=failed)
+
+    def secret_file(self):
+        """The file for --secret-file. Nodes that are starting may be reading it, so it is written once."""
+        path = self.dir / "secret"
+        if not path.exists():
+            replace_file(path, os.urandom(32).hex(), 0o600)
+        return path
 
     def environment(self, more):
         return environment_with(more)

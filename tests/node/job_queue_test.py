@@ -29,13 +29,10 @@ class Queue(Cluster):
         super().__init__(SKEIN, count, "--shards", "2", *flags, keyed=True)
 
     def start(self, node, *flags):
-        secret = self.dir / "secret"
-        if not secret.exists():
-            secret.write_text(os.urandom(32).hex())
         flags = list(flags)
         if "--peers" not in flags and "--ticket" not in flags:
             seeds = ",".join(f"127.0.0.1:{self.base + 150 + n}" for n in (1, 2, 3))
-            flags += ["--discover", f"seeds:{seeds}", "--expect", "3", "--secret-file", secret,
+            flags += ["--discover", f"seeds:{seeds}", "--expect", "3", "--secret-file", self.secret_file(),
                       "--gossip", f"127.0.0.1:{self.base + 150 + node}",
                       "--peer-listen", f"127.0.0.1:{self.base + 100 + node}"]
         super().start(node, *flags, program=[JOBS])

@@ -23,12 +23,6 @@ def status(nodes, address=None):
     return run(SKEIN, "status", "--connect", address or nodes.address(1), status=None).stdout
 
 
-def secret():
-    pathlib.Path("secret").touch(0o600)
-    pathlib.Path("secret").write_text("the secret of this test")
-    return "--secret-file", "secret"
-
-
 def data_on_tmpfs_is_a_notice(nodes):
     os.mkdir("memory")
     for kind in ("tmpfs", "ramfs"):
@@ -97,7 +91,7 @@ def a_dead_name_server_is_named(nodes):
     pathlib.Path("resolv.conf").write_text("nameserver 127.0.0.1\n")
     dead = after("mount --bind resolv.conf /etc/resolv.conf")
     for node, source in enumerate(("dns:db.test", "srv:_skein._udp.db.test", "seeds:db.test"), 1):
-        nodes.start(node, "--discover", source, "--expect", 3, *secret(), wrap=dead)
+        nodes.start(node, "--discover", source, "--expect", 3, "--secret-file", nodes.secret_file(), wrap=dead)
         nodes.logged(node, "discovery has no answer.*db.test.*name servers")
         nodes.stop(node)
     nodes.start(1, "--data", "alone", wrap=dead, env={
@@ -131,8 +125,9 @@ class Lan:
 
     def form(self, listen, sign):
         for node in (1, 2, 3):
-            self.nodes.start(node, "--discover", "mdns", "--expect", 3, *secret(), "--shards", 1,
-                             "--listen", listen.format(node), "--allow-unauthenticated", wrap=self.on(node))
+            self.nodes.start(node, "--discover", "mdns", "--expect", 3, "--secret-file", self.nodes.secret_file(),
+                             "--shards", 1, "--listen", listen.format(node), "--allow-unauthenticated",
+                             wrap=self.on(node))
         for node in (1, 2, 3):
             self.nodes.logged(node, sign)
             self.ip(node, f"address add 10.9.0.{node}/24 dev eth0")

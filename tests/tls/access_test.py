@@ -8,11 +8,10 @@ programs' clients and with Skein's own commands.
 import hashlib
 import os
 import pathlib
-import shutil
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import Client, need, until
+from harness import Client, need, replace_file, until
 from fixture import Node, client_context, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
@@ -139,13 +138,13 @@ def own_commands_connect(node):
 
 def files_are_reloaded(node):
     old, kept = log_in(node, "app", "a@p,p"), log_in(node, "app", "next")
-    pathlib.Path("users").write_text("app read-write next\nnew admin fresh\n")
+    replace_file("users", "app read-write next\nnew admin fresh\n")
     for name in ("server.pem", "server.key"):
-        shutil.copy(f"other/{name}", name)
+        replace_file(name, pathlib.Path("other", name).read_text(), 0o600)
     assert old.is_closed() and kept("PING") == "PONG"
     until(lambda: "certificates reloaded" in node.log(1), "the new certificate")
     assert Client(node.tls_port, tls=client_context("other/ca.pem"))("AUTH", "new", "fresh") == "OK"
-    pathlib.Path("users").write_text("app next\n")
+    replace_file("users", "app next\n")
     until(lambda: "line 1: expected NAME" in node.log(1), "the complaint")
     assert kept("PING") == "PONG" and Client(node.port)("PING").startswith("NOAUTH")
     assert not any(secret in node.log(1) for secret in ("secret", "fresh", "guess"))

@@ -14,7 +14,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import Client, until
+from harness import Client, replace_file, until
 from fixture import Node, client_context, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
@@ -84,7 +84,7 @@ with workspace(MAKE_CERTIFICATES):
         assert entries and all(words[-1].startswith("(cause=") for words in entries), entries
 
         def revoke(jobs):
-            users.write_text(USERS.replace("one", "two"))
+            replace_file(users, USERS.replace("one", "two"))
             until_all_closed(jobs)
 
         assert admin("FLUSHALL") == "OK"
