@@ -23,7 +23,7 @@ ACCOUNTS = [f"account:{i}" for i in range(24)]
 # Each teller counts its transfers in a key of its own, within the transfer.
 COUNTERS = [f"transfers:{i}" for i in range(TELLERS)]
 KEYS = ACCOUNTS + COUNTERS
-NOT_APPLIED = ("NOLEADER", "BUSY", "STOPPING")
+NOT_APPLIED = ("NOLEADER", "BUSY", "STOPPING", "LOADING")
 TRANSFER = ("redis.call('DECRBY', ARGV[1], ARGV[4]) redis.call('INCRBY', ARGV[2], ARGV[4]) "
             "return redis.call('INCR', ARGV[3])")
 

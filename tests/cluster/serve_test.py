@@ -280,6 +280,7 @@ def survive_each_failure(nodes, witness):
         if victim is not witness:
             until(lambda victim=victim: victim.call("SET", "back", "1") == "OK", "its return")
         time.sleep(2)  # the leader relies on a node again once that has kept up for a round
+        until(lambda: all(node.call("WAIT", 0, 0) == 1 for node in data), "both copies count")
         print(f"writes went on without the {role}")
     writer.check(data[0])
     assert "snapshot installed" in witness.log()

@@ -313,7 +313,9 @@ def failures():
     assert "exited with 3" in output and len(order) == 1, output
     output, order = restart(f"echo $UNIT $HOST $FILES; {RESTART}")
     assert order[0] == int(read("down")) and sorted(order) == [1, 2, 3], output
-    assert "the leader (3 of 3)" in output and "skein@2 127.0.0.2 2.env 2.secrets" in output, output
+    # After an election, the leader may be a node that has restarted already.
+    assert "(3 of 3)" in output and "the leader (2 of 3)" not in output, output
+    assert "skein@2 127.0.0.2 2.env 2.secrets" in output, output
 
     # Another operator's reservation is neither used nor ended.
     skein("cluster", "reserve-stop", 2, "--wait", cwd="admin")

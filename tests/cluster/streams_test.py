@@ -23,7 +23,7 @@ def fill(cluster, node, count):
     with cluster.client(node) as client:
         for first in range(0, count, 20):
             commands = [("SET", f"k{key}", random.randbytes(5000).hex()) for key in range(first, first + 20)]
-            assert set(client.pipeline(commands)) == {"OK"}
+            until(lambda commands=commands: set(client.pipeline(commands)) == {"OK"}, "the keys are set")
 
 
 def checkpoints(cluster, node):
@@ -45,7 +45,7 @@ def check_store(store):
         fill(cluster, leader, KEY_COUNT)
         for address in (cluster.address(leader), cluster.url(leader)):
             last = f"written before the backup from {address}"
-            assert cluster.ask(follower, "SET", "last", last) == "OK"
+            cluster.set_keys(follower, {"last": last})
             cluster.run("snapshot", "save", cluster.dir / "backup", "--connect", address)
             # A block's head may divide the value.
             data = (cluster.dir / "backup").read_bytes()

@@ -6,8 +6,10 @@ node's memory or table file, and the node is repaired without a restart.
     verify_test.py SKEIN memory|table
 """
 import json
+import os
 import pathlib
 import re
+import signal
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
@@ -20,6 +22,9 @@ VALUE, CHANGED = "a value to be changed", "A value to be changed"
 
 def change_in_memory(process):
     """As bad memory would, in a process that this test has started."""
+    # A running node could reuse a freed copy of the value between the read and the write.
+    process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, process.pid, os.WSTOPPED)
     try:
         with open(f"/proc/{process.pid}/maps") as maps, open(f"/proc/{process.pid}/mem", "r+b", 0) as memory, \
                 open(f"/proc/{process.pid}/pagemap", "rb") as pagemap:
@@ -37,6 +42,7 @@ def change_in_memory(process):
     except PermissionError:
         print("SKIP: this system does not let a process write to its child's memory")
         sys.exit(77)
+    process.send_signal(signal.SIGCONT)
 
 
 def change_in_tables(folder):
@@ -76,8 +82,9 @@ def memory():
                node_flags={3: ["--store=lmdb"]}) as store:
         store.settled()
         prepare(store)
+        change_in_memory(store.processes[2])
+        store.settled()
         with Load(store, [1, 2, 3]) as load:
-            change_in_memory(store.processes[2])
             finds_and_repairs(store, "on node 2 differs")
         load.check()
         assert read_on(store, 2) == [VALUE] * 4

@@ -238,7 +238,8 @@ def packets_of_dev(c, *flags):
                 continue
             if stop.is_set() and not select.select([sniffer], [], [], 0)[0]:
                 return
-            if {int.from_bytes(ip[at : at + 2], "big") for at in (20, 22)} & {7101, 7102, 7103, 7104}:
+            ports = {int.from_bytes(ip[at : at + 2], "big") for at in (20, 22)}
+            if ip[9] in (socket.IPPROTO_TCP, socket.IPPROTO_UDP) and ports & {7101, 7102, 7103, 7104}:
                 seen.append(ip)
 
     thread = threading.Thread(target=sniff, daemon=True)

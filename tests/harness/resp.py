@@ -126,7 +126,10 @@ class Client:
     def info(self, *sections):
         """The fields of INFO, as texts."""
         self.send(["INFO", *sections])
-        return dict(line.split(":", 1) for line in self.read(plain).split("\r\n") if ":" in line and line[0] != "#")
+        reply = self.read(plain)
+        if reply.startswith("LOADING"):  # until() then waits, as for a port that is not open yet
+            raise ConnectionRefusedError(reply)
+        return dict(line.split(":", 1) for line in reply.split("\r\n") if ":" in line and line[0] != "#")
 
     def field(self, name):
         return self.info("everything")[name]

@@ -13,7 +13,7 @@ from .cluster import Cluster
 from .waiting import until
 
 SLOTS = 16384
-NOT_APPLIED = ("-NOLEADER", "-BUSY", "-STOPPING", "-TRYAGAIN")
+NOT_APPLIED = ("-NOLEADER", "-BUSY", "-STOPPING", "-TRYAGAIN", "-LOADING")
 
 
 def slot(key):

@@ -62,7 +62,7 @@ guide_new_secrets() {
     must 'cp app.password former-app; cp admin.password former-admin; cp peers former-peers'
     step Renew && step Renew 2 && step Change
     ! session 'skein setup passwords --finish' || fail "passwords end before the nodes have new ones"
-    step Restart && printed 'the leader \(3 of 3\)'
+    step Restart && printed '\(3 of 3\)'
     serves_certificates 7001 ''
     must 'test -z "$(grep -Ff former-peers peers)" -a -z "$(find . -name previous.key)"'
     app former-app 3 PING && printed PONG
@@ -115,7 +115,7 @@ guide_etcd() {
     cp rclone.conf skein-admin
     step Back && step Monitor && printed _expiry_seconds
     must 'cp admin.password former-admin'
-    step Renew && step Change && step Restart && printed 'the leader \(3 of 3\)'
+    step Renew && step Change && step Restart && printed '\(3 of 3\)'
     serves_certificates 2381 etcd-
     must 'skein status --password-file former-admin' && step Change 2
     must "curl --fail --cert client-root.pem --key client-root.key $range" && printed aGVsbG8=

@@ -26,9 +26,7 @@ class Filled(Cluster):
         for node in self.founders():
             self.start(node, disk=self.disks[node])
         self.await_ready(*self.founders())
-        with self.client() as client:
-            for i in range(160):
-                assert client("SET", f"key{i}", os.urandom(DATA_BYTES // 160)) == "OK"
+        self.set_keys(1, {f"key{i}": os.urandom(DATA_BYTES // 160) for i in range(160)})
 
 
 def a_loading_node_is_shown_and_passed_over(cluster):

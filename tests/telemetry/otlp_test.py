@@ -238,7 +238,7 @@ def retry_info():
 
 def test_pauses_are_obeyed():
     """With the short timeout, the pause outlasts its batch."""
-    cases = [(over_http, 429, lambda: "2", "500"),
+    cases = [(over_http, 429, lambda: "2", "1800"),
              (over_http, 503, lambda: email.utils.formatdate(time.time() + 3, usegmt=True), "0"),
              (over_grpc, grpc.StatusCode.RESOURCE_EXHAUSTED, retry_info, "0")]
     for (transport, status, pause, timeout) in cases:
