@@ -90,6 +90,7 @@ def with_partitions():
 def without_partitions():
     flags = ("--checkpoint-log-bytes", "64K", "--keep-log-bytes", "4K", "--catchup-log-bytes", "64K")
     with Store(SKEIN, 3, *flags) as store, contextlib.ExitStack() as stack:
+        store.await_edition(3)
         listener = subscribe(stack, store, 3)
         with standing_still(store, 3):
             # More than the sockets and the leader's queue to the node hold.

@@ -168,6 +168,7 @@ def case_stall():
 
         def problems():
             return [one["code"] for one in store.api(1, "GET", "cluster")["problems"]]
+        store.await_edition(1)
         store.kill(3, signal.SIGTERM)
         with place.shipping():
             shipped = mark(store, "value-one")

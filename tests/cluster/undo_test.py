@@ -287,6 +287,7 @@ def case_routine():
 def case_minority():
     """One node of three hangs, and then a second one goes."""
     with Store(SKEIN, 3, "--shards", "1", "--groups", "2") as store:
+        store.await_edition(3)
         until(lambda: reach(store)["from_ms"], "the history begins")
         store.pipeline(3, ["SET a old", "SET b old"])
         early = now()

@@ -130,6 +130,12 @@ class Cluster(Sandbox):
         for node in nodes:
             self.while_running(node, lambda: self.serves(node), f"node {node} serves")
 
+    def await_edition(self, node):
+        """A new cluster serves before it raises its edition, and cannot raise it while a founder is away."""
+        log_edition = 4 if self.has_http else 2  # only management asks for control commands at once
+        self.while_running(node, lambda: int(self.info(node)["edition"].split(".")[0]) >= log_edition,
+                           "the edition has risen")
+
     # ---- asking ----
 
     def client(self, node=1, resp3=False, **options):

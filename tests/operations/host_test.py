@@ -64,6 +64,7 @@ def clients_leave_stacks_for_peers(nodes):
     for node in (2, 3):
         nodes.start(node, *flags)
     nodes.await_serving(1, 2, 3)
+    nodes.await_edition(1)
     nodes.kill(3)
     with contextlib.ExitStack() as crowd:
         early = crowd.enter_context(nodes.client())

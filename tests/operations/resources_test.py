@@ -59,7 +59,7 @@ def the_smallest_voter_bounds_a_write(nodes):
     bits = [f"SETBIT seen:{i} 100000000 1" for i in range(100)]
     # The cluster may still be at its first edition, which refuses a whole batch.
     assert nodes.pipeline(1, ["SETRANGE big 400000000 x", "SETRANGE big 300000000 x"])[0].startswith("-OOM")
-    until(lambda: nodes.info(1)["edition"] != "1.1", "the edition has risen")
+    nodes.await_edition(1)
     reply = nodes.pipeline(1, ["MULTI", "SET small 1", *bits, "EXEC"])[-1]
     assert reply.startswith("-EXECABORT"), reply
     assert nodes.ask(2, "setrange", "big", 400_000_000, "x").startswith("OOM")
