@@ -18,17 +18,21 @@ cell(const struct lcs *lcs, size_t i, size_t j)
     return &lcs->table[i * (lcs->b.count + 1) + j];
 }
 
+/* In a batch that writes it cannot pause, so the inner loop reads nothing through @lcs. */
 static void
 fill(const struct lcs *lcs, struct keyspace *keys)
 {
+    const uint8_t *b = lcs->b.data;
+    size_t count = lcs->b.count;
     for (size_t i = 1; i <= lcs->a.count; i++) {
-        kv_keyspace_pause(keys, lcs->b.count * CELL_NS);
-        for (size_t j = 1; j <= lcs->b.count; j++) {
-            uint16_t up = *cell(lcs, i - 1, j), left = *cell(lcs, i, j - 1);
-            *cell(lcs, i, j) = lcs->a.data[i - 1] == lcs->b.data[j - 1]
-                                   ? (uint16_t)(*cell(lcs, i - 1, j - 1) + 1)
-                               : up > left ? up
-                                           : left;
+        kv_keyspace_pause(keys, count * CELL_NS);
+        const uint16_t *above = cell(lcs, i - 1, 0);
+        uint16_t *row = cell(lcs, i, 0), left = row[0], diagonal = above[0];
+        uint8_t byte = lcs->a.data[i - 1];
+        for (size_t j = 1; j <= count; j++) {
+            uint16_t up = above[j];
+            row[j] = left = byte == b[j - 1] ? (uint16_t)(diagonal + 1) : up > left ? up : left;
+            diagonal = up;
         }
     }
 }
