@@ -5,6 +5,7 @@ and one port that serves nng, libzmq and Skein at once.
 Usage: nng_test.py SKEIN [FUNCTION...]"""
 
 import itertools
+import pathlib
 import shutil
 import sys
 
@@ -17,6 +18,7 @@ if not shutil.which("nngcat"):
 REPEAT = ["--interval", "1"]
 OFTEN = ["--interval-ms", "50"]
 WAIT = ["--timeout-ms", "30000"]
+PEER = [sys.executable, pathlib.Path(__file__).with_name("nng_peer.py")]
 
 
 def link(case, transport, skein_listens, skein_words, nng_words):
@@ -24,10 +26,11 @@ def link(case, transport, skein_listens, skein_words, nng_words):
     url = case.url(transport) + ("/feed" if transport == "ws" else "")
     if nng_words[0] not in ("--pub0", "--push0"):
         nng_words = [*nng_words, "--quoted"]
+    program = PEER if nng_words[0] in ("--surveyor0", "--bus0") else ["nngcat"]
     if skein_listens:
         skein, url = case.listen(*skein_words, url=url)
-        return skein, case.start("nngcat", *nng_words, "--dial", url)
-    nng = case.start("nngcat", *nng_words, "--listen", url)
+        return skein, case.start(*program, *nng_words, "--dial", url)
+    nng = case.start(*program, *nng_words, "--listen", url)
     return case.skein(*skein_words, "--connect", url, "--dialect", "sp"), nng
 
 
@@ -42,8 +45,7 @@ def skein_asks(case, transport, listens, mode, flag):
 
 
 def skein_answers(case, transport, listens, mode, flag):
-    words = [flag, "--data", "ping", *(REPEAT if mode == "respond" else [])]
-    skein, nng = link(case, transport, listens, [mode, "--data", "pong"], words)
+    skein, nng = link(case, transport, listens, [mode, "--data", "pong"], [flag, "--data", "ping"])
     assert (skein.line(), nng.line()) == ("ping", '"pong"')
     skein.stop()
 
@@ -75,16 +77,8 @@ def skein_pulls(case, transport, listens):
 
 
 def both_send(case, transport, listens, mode, flag):
-    nng_words = [flag, "--data", "from nng", *(REPEAT if mode == "bus" else [])]
-    skein, nng = link(case, transport, listens, [mode, "--data", "from skein", *WAIT], nng_words)
-    got = skein.finish()
-    if mode == "bus" and not got:
-        # nngcat 1.5 exits if a message arrives just as its interval ends.
-        nng.finish(1)
-        assert "Cannot set recv timeout" in nng.errors, nng.errors
-        both_send(case, transport, listens, mode, flag)
-        return
-    assert set(got) == {"from nng"} and (mode == "bus" or len(got) == 1), got
+    skein, nng = link(case, transport, listens, [mode, "--data", "from skein", *WAIT], [flag, "--data", "from nng"])
+    assert skein.finish() == ["from nng"]
     assert nng.line() == '"from skein"'
 
 
@@ -94,9 +88,9 @@ def one_port(case, transport):
     server, url = case.listen("rep", url=case.url(transport))
     zmq = libzmq.Socket(case, "req")
     zmq.connect(url)
-    nng = case.start("nngcat", "--req0", "--dial", url, "--data", "nng", "--quoted", *REPEAT)
     skein = case.skein("req", "--connect", url, "--data", "skein", *OFTEN, *WAIT)
     for _ in range(2):
+        nng = case.start("nngcat", "--req0", "--dial", url, "--data", "nng", "--quoted")
         zmq.send(b"zmq")
         assert (zmq.recv(), nng.line(), skein.line()) == ([b"zmq"], '"nng"', "skein")
     assert set(server.stop()) == {"zmq", "nng", "skein"}

@@ -57,16 +57,18 @@ class Program:
         self.child.send_signal(signal.SIGTERM)
         return self.finish()
 
-    def close(self):
+    def close(self, failure, *_):
         self.watchdog.cancel()
         with self.child:
             self.child.kill()
+            if failure and not self.child.stderr.closed:  # the cause may be a peer that has ended
+                print(f"{self.words} ended with {self.child.wait()}: {self.errors or self.child.stderr.read()}")
 
 
 class Case(contextlib.ExitStack):
     def start(self, *words, stdin=None):
         program = Program(words, stdin)
-        self.callback(program.close)
+        self.push(program.close)
         return program
 
     def skein(self, *words, stdin=None):
