@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/loading.h"
 
-#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -73,10 +72,12 @@ answer_http(struct skein_http_exchange *x, void *arg)
     const struct node_loading *loading = arg;
     skein_http_set_header(x, "Connection", "close");
     skein_http_set_header(x, "Cache-Control", "no-store");
-    if (strcmp(skein_http_path(x), "/healthz") == 0 && !loading->has_stalled)
-        return skein_http_reply_json(x, 200, json_pack("{s:s}", "status", "ok"));
-    return skein_http_reply_json(
-        x, 503, json_pack("{s:s,s:s}", "error", "loading", "message", loading->text));
+    /* A build may lack the JSON library, and our own text needs no escapes. */
+    char body[sizeof loading->text + 64] = "{\"status\":\"ok\"}";
+    bool is_alive = strcmp(skein_http_path(x), "/healthz") == 0 && !loading->has_stalled;
+    if (!is_alive)
+        snprintf(body, sizeof body, "{\"error\":\"loading\",\"message\":\"%s\"}", loading->text);
+    return skein_http_reply(x, is_alive ? 200 : 503, "application/json", body, strlen(body));
 }
 
 static void
