@@ -18,6 +18,15 @@ add_project_arguments(cc.get_supported_arguments([
   '-fno-semantic-interposition', '-ftls-model=initial-exec',
   '-fstack-clash-protection', # a large frame touches the guard below its stack, never what is under it
 ]), language: 'c')
+if host_machine.system() != 'linux'
+  add_project_arguments('-include', meson.current_source_dir() / 'src/base/compat.h',
+    cc.get_supported_arguments('-Wno-implicit-fallthrough'), '-I' + meson.current_build_dir() / 'src',
+    language: 'c')
+endif
+if host_machine.system() == 'darwin'
+  add_project_arguments('-I' + meson.current_source_dir() / 'src/base/compat', '-D__APPLE_USE_RFC_3542',
+    language: 'c')
+endif
 # With a profile: what the load never reached has none.
 if get_option('b_pgo') == 'use'
   add_project_arguments('-Wno-missing-profile', language: 'c')

@@ -10,9 +10,11 @@
 #ifndef __ASSEMBLER__
 #include <errno.h>
 #include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "base/have.h"
 
@@ -31,6 +33,8 @@
 #define MAP_NORESERVE 0
 #endif
 
+extern char **environ;
+
 #ifdef __APPLE__
 static inline void *
 compat_mempcpy(void *to, const void *from, size_t bytes)
@@ -46,6 +50,13 @@ compat_strchrnul(const char *text, int byte)
     return (char *)(at ? at : text + strlen(text));
 }
 #define strchrnul compat_strchrnul
+
+static inline char *
+compat_secure_getenv(const char *name)
+{
+    return issetugid() ? NULL : getenv(name);
+}
+#define secure_getenv compat_secure_getenv
 #endif
 
 #if !HAVE_EXPLICIT_BZERO

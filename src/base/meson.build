@@ -6,6 +6,7 @@ features = configuration_data()
 foreach name, check : {
     'ACCEPT4': ['sys/socket.h', 'accept4', true],
     'EPOLL_PWAIT2': ['sys/syscall.h', 'SYS_epoll_pwait2', true],
+    'ERROR_QUEUE': ['linux/errqueue.h', 'SO_EE_ORIGIN_ICMP', false],
     'EXPLICIT_BZERO': ['strings.h', 'explicit_bzero', false],
     'GETATTR_NP': ['pthread.h', 'pthread_getattr_np', true],
     'KQUEUE': ['sys/event.h', 'kqueue', false],
@@ -38,15 +39,6 @@ foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
     test_backends += kind
   endif
 endforeach
-if not on_linux
-  add_project_arguments('-include', meson.current_source_dir() / 'compat.h',
-    cc.get_supported_arguments('-Wno-gnu-variable-sized-type-not-at-end',
-      '-Wno-implicit-fallthrough'), '-I' + meson.current_build_dir() / '..', language: 'c')
-  if host_machine.system() == 'darwin'
-    add_project_arguments('-I' + meson.current_source_dir() / 'compat', '-D__APPLE_USE_RFC_3542',
-      language: 'c')
-  endif
-endif
 
 base_lib = static_library('skein_base',
   'arena.c', 'audit.c', 'base64.c', 'sha1.c', 'utf8.c', 'bytes.c', 'crc32c.c', 'die.c', 'error.c', 'url.c', 'escape.c', 'hash_slot.c', 'link_window.c', 'mem.c', 'mem_cache.c', 'mutation.c', 'prng.c', 'sometimes.c', 'spare.c', 'usage.c', 'version.c', 'wire.c',

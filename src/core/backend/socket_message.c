@@ -3,13 +3,14 @@
 #include <netinet/in.h>
 #include <netinet/udp.h>
 #include <string.h>
-#ifdef __linux__
-#include <linux/errqueue.h>
-#endif
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
+
+#if HAVE_ERROR_QUEUE
+#include <linux/errqueue.h>
+#endif
 
 /* Messages of one system call; larger batches take several. Their records are on the stack. */
 #define BATCH_COUNT 16
@@ -272,7 +273,7 @@ socket_messages_recv(int fd, struct skein_datagram *messages, int count)
     return got;
 }
 
-#ifdef __linux__
+#if HAVE_ERROR_QUEUE
 
 int
 socket_refusals_keep(int fd)

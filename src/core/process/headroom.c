@@ -34,9 +34,11 @@ static uint64_t page_bytes, touched_bytes_max, data_bytes_max, mapped_bytes_max;
 static uint64_t bound_bytes;
 static bool is_limited;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
-static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns, slow_until_ns;
+static _Atomic uint64_t free_heap_bytes, counted_data_bytes;
 
 #ifdef __GLIBC__
+static _Atomic uint64_t next_count_ns, slow_until_ns;
+
 /* A thread asks for its first stack before it is a shard. */
 static uint64_t
 clock_ns(clockid_t clock)
@@ -116,7 +118,7 @@ static uint64_t
 resource_limit(int resource)
 {
     struct rlimit limit;
-    if (getrlimit(resource, &limit) != 0 || limit.rlim_cur >= HEADROOM_UNLIMITED)
+    if (getrlimit(resource, &limit) != 0 || (uint64_t)limit.rlim_cur >= HEADROOM_UNLIMITED)
         return 2 * HEADROOM_UNLIMITED;
     return limit.rlim_cur;
 }

@@ -33,10 +33,6 @@
 /* Without a pidfd, a child's end is noticed by asking this often. */
 #define REAP_NS UINT64_C(5000000)
 
-#if !HAVE_PIDFD
-extern char **environ;
-#endif
-
 struct skein_child {
     uint64_t magic; /* base/usage.h */
     pid_t pid;

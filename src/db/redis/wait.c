@@ -14,7 +14,7 @@
 #define KEY_BYTES 48
 #define ARG_COUNT_MAX 4
 
-struct wait {
+struct waiter {
     struct skein_redis *redis;
     const struct skein_redis_step *step;
     uint64_t begun_ns, deadline_ns;
@@ -38,8 +38,8 @@ make_key(struct skein_redis *redis, const struct redis_node *node, char out_key[
 
 /* A user who may not write that key has to wait on the shared connection. */
 static int
-link_after_writes(const struct wait *wait, const char *key, int slot, struct redis_link **out_link,
-                  struct skein_redis_reply *reply)
+link_after_writes(const struct waiter *wait, const char *key, int slot,
+                  struct redis_link **out_link, struct skein_redis_reply *reply)
 {
     const struct skein_redis_arg set[] = {{"SET", 3}, skein_redis_text(key), {"", 0}};
     const struct skein_redis_arg del[] = {{"DEL", 3}, skein_redis_text(key)};
@@ -60,7 +60,7 @@ link_after_writes(const struct wait *wait, const char *key, int slot, struct red
 
 /* The last argument is the timeout, which all nodes of a cluster share. 0 means none. */
 static int
-wait_on_link(const struct wait *wait, struct redis_link *link, struct skein_redis_reply *reply)
+wait_on_link(const struct waiter *wait, struct redis_link *link, struct skein_redis_reply *reply)
 {
     struct skein_redis_arg argv[ARG_COUNT_MAX];
     struct skein_redis_step step = *wait->step;
@@ -84,7 +84,7 @@ wait_on_link(const struct wait *wait, struct redis_link *link, struct skein_redi
 
 /* **Returns** 0 with the server's reply; 1 if @node has no part in the result; an error. */
 static int
-wait_on_node(const struct wait *wait, const struct redis_node *node,
+wait_on_node(const struct waiter *wait, const struct redis_node *node,
              struct skein_redis_reply *reply)
 {
     struct redis_link *link = NULL;
@@ -115,7 +115,7 @@ keep_least(struct skein_redis_reply *least, const struct skein_redis_reply *othe
 
 /* In a cluster, every primary counts that the client has written to. */
 static int
-wait_on_cluster(const struct wait *wait, struct skein_redis_reply *reply)
+wait_on_cluster(const struct waiter *wait, struct skein_redis_reply *reply)
 {
     struct skein_redis *redis = wait->redis;
     int result = 1;
@@ -139,7 +139,7 @@ int
 redis_wait(struct skein_redis *redis, const struct skein_redis_step *step,
            struct skein_redis_reply *reply, uint64_t deadline_ns)
 {
-    const struct wait wait = {redis, step, skein_now_ns(), skein_deadline_nearest(deadline_ns)};
+    const struct waiter wait = {redis, step, skein_now_ns(), skein_deadline_nearest(deadline_ns)};
     redis->user_count++;
     int rc = redis->owners ? 1 : wait_on_node(&wait, NULL, reply);
     if (rc > 0)

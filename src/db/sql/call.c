@@ -129,7 +129,11 @@ db_resume(struct skein_db *db, uint64_t deadline_ns)
 static bool
 is_closed_by_server(const struct skein_db *db)
 {
+#ifdef POLLRDHUP
     struct pollfd entry = {.fd = db->socket, .events = POLLRDHUP};
+#else
+    struct pollfd entry = {.fd = db->socket, .events = POLLHUP};
+#endif
     return db->socket >= 0 && poll(&entry, 1, 0) > 0;
 }
 

@@ -2,6 +2,7 @@
 /* The client's address behind trusted proxies. */
 #include <arpa/inet.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "base/usage.h"
 #include "http/text.h"
