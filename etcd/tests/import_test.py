@@ -5,6 +5,7 @@ lacks a write. The source is etcd 3.7, or another skein-etcd.   import_test.py S
 import re
 import subprocess
 import sys
+import time
 import unittest
 
 from nodes import Client, Cluster, free_port, grpc, until
@@ -56,12 +57,13 @@ class Import(Case):
             old.Put(key=b"large%d" % n, value=bytes([n]) * 1500000)
         revision = old.DeleteRange(key=b"k007").header.revision
         old.Compact(revision=revision)
+        began, left = time.monotonic(), {lease: old.LeaseTimeToLive(ID=lease).TTL for lease in leases}
         self.imports(0, f"406 keys and 70 leases at revision {revision}")
         self.assertTrue(new.Range(**ALL).kvs == old.Range(**ALL).kvs)
         for lease in leases:
             ours, theirs = (client.LeaseTimeToLive(ID=lease, keys=True) for client in (new, old))
             self.assertEqual((ours.grantedTTL, sorted(ours.keys)), (theirs.grantedTTL, sorted(theirs.keys)))
-            self.assertGreaterEqual(ours.TTL, theirs.TTL - 1)
+            self.assertGreaterEqual(ours.TTL, left[lease] - (time.monotonic() - began) - 2)  # each side rounds
         stream = new.watch(**ALL, start_revision=revision + 1)
         new.Put(key=b"k000")
         pair = stream.events(1)[0].kv

@@ -146,10 +146,11 @@ class Api(Case):
         stream = c.watch(**under(b"l"), filters=["NOPUT"])
         a.LeaseRevoke(ID=lease)
         self.assertEqual(keys(event.kv for event in stream.read().events), b"l/a l/c")
+        self.assertEqual(a.LeaseGrant(TTL=1).TTL, 2)
         began = time.monotonic()
-        a.Put(key=b"l/short", lease=a.LeaseGrant(TTL=1).ID)
+        a.Put(key=b"l/short", lease=a.LeaseGrant(TTL=6).ID)  # time for the put, after a stall too
         self.assertEqual(stream.events(1)[0].kv.key, b"l/short")
-        self.assertGreaterEqual(time.monotonic() - began, 2)
+        self.assertGreaterEqual(time.monotonic() - began, 6)
 
     def test_locks(self):
         a, b, c = self.nodes

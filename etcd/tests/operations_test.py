@@ -52,7 +52,7 @@ class Operations(Case):
         cluster.start()
         expected = {1: [f"http://127.0.0.1:{a.port}"], 2: [], 3: [f"http://localhost:{c.port}"], 4: [f"http://127.0.0.1:{d.port}"]}
         until(lambda: urls(a) == expected)
-        self.assertEqual({member.ID: [*member.clientURLs] for member in b.MemberList().members}[2], [])
+        self.assertEqual({member.ID: [*member.clientURLs] for member in b.MemberList(wait=True).members}[2], [])
         # A node that is removed has left the list and closed its port by then, so none of its calls fails.
         self.assertEqual(self.skein("cluster", "remove", "4", "--wait").returncode, 0)
         self.assertRaisesRegex(grpc.RpcError, "onnect", d.Put, key=b"k")

@@ -59,7 +59,9 @@ def check_all(nodes, expected):
         assert not lost, f"{address} lacks {len(lost)} acknowledged writes"
 
 
-with tempfile.TemporaryDirectory() as root, etcd.Nodes(root, sys.argv[2:], sys.argv[1] + "-etcd") as nodes:
+# The first writes cannot be repeated, so a node that stalls for a moment must not cause an election.
+flags = ["--election-ticks", "100", "--command-timeout-ms", "15000", *sys.argv[2:]]
+with tempfile.TemporaryDirectory() as root, etcd.Nodes(root, flags, sys.argv[1] + "-etcd") as nodes:
     etcd.write(nodes.addresses[0], "old")
     etcd.write(nodes.addresses[1], "tail")
     expected = retry(lambda: etcd.listing(nodes.addresses[0]))
