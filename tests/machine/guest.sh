@@ -93,7 +93,9 @@ make_machines() {
     printf '%s\n' '#!/bin/sh' '[ "$1" != -l ] || shift 2' 'host=${1#root@} && shift && cd / && umask 022' \
         'exec env -i PATH="$PATH" nsenter --net="/run/netns/$host" sh -c "$*"' >/usr/local/bin/ssh
     chmod +x /usr/local/bin/ssh
-    unit offsite.service '[Service]' 'ExecStart=rclone serve webdav /srv --addr 127.0.0.1:8080' \
+    # Files are also removed behind the server's back, so it must not cache its listings.
+    unit offsite.service '[Service]' \
+        'ExecStart=rclone serve webdav /srv --addr 127.0.0.1:8080 --dir-cache-time 0s' \
         '[Install]' WantedBy=multi-user.target
     printf '[offsite]\ntype = webdav\nurl = http://127.0.0.1:8080\n' >rclone.conf
     unit skein-snapshot.timer.d/punctual.conf '[Timer]' RandomizedDelaySec=0 AccuracySec=1
