@@ -14,7 +14,7 @@ test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_e
 test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,
-  suite: ['program', 'full'], timeout: 300)
+  suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: etcd),
   args: files('commands-1.txt', 'commands-2.txt'), suite: 'unit')
 foreach scenario : ['api', 'pods']

@@ -45,7 +45,6 @@ def start_hosts():
         process = serve_test.sandbox.spawn(words[1], [skein, "netem", *words], stdout=subprocess.PIPE, text=True)
         return process.stdout.readline().strip()
 
-    serve_test.sh("mount -t proc none /proc")  # hosts are found by process id
     if not start("run", "--hosts", ",".join(HOSTS), "--link", "west:east delay=40ms", *CONTROL):
         sys.exit(SKIP)  # without /dev/net/tun
     os.makedirs("/run/netns", exist_ok=True)

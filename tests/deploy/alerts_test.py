@@ -488,7 +488,7 @@ WHOLE = [*SHORT, old_backup, bad_clients, full_disk, failing_checkpoint, pausing
 def main(skein, *names):
     need("prometheus")
     enter_namespaces(processes=True)
-    if subprocess.run(["mount", "-t", "proc", "none", "/proc"], check=False).returncode:
+    if os.readlink("/proc/self") != str(os.getpid()):
         skip("this user may not mount /proc")
     manual = (TOP / "docs/store/monitoring.md").read_text()
     assert re.findall(r"^\| `(Skein\w+)`", manual, re.M) == [rule["alert"] for rule in RULES]

@@ -36,6 +36,9 @@ def enter_namespaces(processes=False):
             skip("this user may not create namespaces")
         os.execvpe(unshare[0], [*unshare, sys.executable, *sys.argv], os.environ | {"IN_NAMESPACES": "1"})
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    if processes:
+        # Tests and LeakSanitizer look up process ids there. Some containers forbid this mount.
+        subprocess.run(["mount", "-t", "proc", "proc", "/proc"], check=False)
 
 
 def run_cases(cases, names=(), fixture=None):

@@ -31,7 +31,8 @@ if jansson.found()
   fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources, dependencies: node)
   foreach scenario : ['service', 'partitions', 'killed', 'store']
     test('node/fatal_' + scenario, find_program('fatal_test.py'),
-      args: [skein_exe, fatal_jobs, scenario], suite: ['program', scenario == 'service' ? 'long' : 'full'], timeout: 300)
+      args: [skein_exe, fatal_jobs, scenario],
+      suite: ['program', 'unsanitized', scenario == 'service' ? 'long' : 'full'], timeout: 300)
   endforeach
 endif
 test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
