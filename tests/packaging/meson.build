@@ -28,7 +28,7 @@ test('wrap', bash, args: files('wrap_test.sh'),
 # What was written against the releases, what they stored, and their running clusters.
 foreach name, arguments : {
     'api': ['api'], 'data': ['data'], 'abi': ['abi'],
-    'abi_0.5.0': ['abi', '0.5.0'],
+    'abi_0.6.0': ['abi', '0.6.0'],
     'upgrade_0.1.0': ['upgrade', '0.1.0'],
     'upgrade_0.1.0_groups': ['upgrade', '0.1.0', '--groups', '4'],
     'upgrade_0.2.0': ['upgrade', '0.2.0'],
@@ -48,6 +48,10 @@ foreach name, arguments : {
     'upgrade_0.5.0_lmdb': ['upgrade', '0.5.0', '--store', 'lmdb'],
     'upgrade_0.5.0_keys_partitions': ['upgrade', '0.5.0', '--keys', '--partitions', '4'],
     'upgrade_0.5.0_etcd': ['upgrade-etcd', '0.5.0'],
+    'upgrade_0.6.0': ['upgrade', '0.6.0'],
+    'upgrade_0.6.0_lmdb': ['upgrade', '0.6.0', '--store', 'lmdb'],
+    'upgrade_0.6.0_keys_partitions': ['upgrade', '0.6.0', '--keys', '--partitions', '4'],
+    'upgrade_0.6.0_etcd': ['upgrade-etcd', '0.6.0'],
     'upgrade_0.2.0_can_stop': ['with', '0.2.0', files('../cluster/mishaps_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.2.0_data_node': ['with', '0.2.0', files('../cluster/data_node_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.2.0_and_back': ['with', '0.2.0', files('../cluster/shard_log_test.py'), skein_exe, 'downgrade'],
@@ -56,7 +60,7 @@ foreach name, arguments : {
     'upgrade_0.1.0_then_partition': ['with', '0.1.0', files('../cluster/operator_test.py'), skein_exe, 'release'],
     'upgrade_0.1.0_scripts': ['with', '0.1.0', files('../kv/redis_nodes.py'), skein_exe]}
   # The gate builds only the last release.
-  tier = name in ['api', 'data'] or '0.5.0' in arguments ? 'long' : 'full'
+  tier = name in ['api', 'data'] or '0.6.0' in arguments ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
     priority: name == 'data' ? 2 : 0)
