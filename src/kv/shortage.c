@@ -27,6 +27,11 @@
 /* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
 #define SHRUNK_BYTES_MIN (32 * MIB)
 #define TRIM_BYTES_PER_MS (2 * MIB)
+/* Near the limit the heap is trimmed this often, but for at most this part of the time. */
+#define RELEASE_GAP_NS (200 * MS_NS)
+#define RELEASE_TIME_SHARE 20u
+/* The data may take this part of the process's limit, however much else the process needs. */
+#define DATA_DIVISOR_MAX 8u
 /* A peer's report is taken to lack what this node has applied in the last one or two of these. */
 #define LAG_NS (500 * MS_NS)
 
@@ -68,7 +73,7 @@ default_maxmemory(uint64_t process_bytes_max, const struct replica_options *opti
 {
     uint64_t fixed = 32 * MIB + 2 * options->checkpoint_log_bytes + options->keep_log_bytes;
     uint64_t bytes = amount_less(process_bytes_max, fixed) / 2;
-    return bytes > process_bytes_max / 8 ? bytes : process_bytes_max / 8;
+    return amount_max(bytes, process_bytes_max / DATA_DIVISOR_MAX);
 }
 
 void
@@ -246,6 +251,29 @@ counted_bytes(const struct kv_shortage *shortage, const struct store_stats *tabl
     return amount_max(bytes, amount_min(last_bytes, table->memory_bytes));
 }
 
+/* A cache keeps a quarter of a reserve free beside the reserve, for large writes. */
+static int64_t
+available_to_cache(struct kv_room *room)
+{
+    return (int64_t)kv_room_for_small_writes(room) - (int64_t)room->reserve_bytes;
+}
+
+static uint64_t
+measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    struct kv_room *room = shortage->memory.room;
+    if (!room || !shortage->resources.process_bytes_max || stats->on_disk)
+        return 0;
+    const struct kv_capacity_sample sample = {.data_bytes = shortage->memory_bytes,
+                                              .available_bytes = available_to_cache(room),
+                                              .reserve_bytes = room->reserve_bytes,
+                                              .is_pinned = stats->table.snapshot_count > 0 ||
+                                                           stats->table.memory_bytes >
+                                                               shortage->memory_bytes};
+    kv_capacity_step(&shortage->memory.capacity, &sample, skein_now_ns());
+    return amount_max(shortage->memory.capacity.bytes, room->process_bytes_max / DATA_DIVISOR_MAX);
+}
+
 /* Judges the present data against the last measurement of the disk. Returns the room left. */
 static uint64_t
 judge(struct kv_shortage *shortage)
@@ -255,9 +283,10 @@ judge(struct kv_shortage *shortage)
     bool limited = shortage->maxmemory_bytes && !stats.on_disk;
     if (stats.table.memory_bytes > shortage->highest_memory_bytes)
         shortage->highest_memory_bytes = stats.table.memory_bytes;
-    shortage->evicts = limited && shortage->policy != KV_EVICT_NONE;
     shortage->memory_bytes =
-        limited ? counted_bytes(shortage, &stats.table) : stats.table.memory_bytes;
+        stats.on_disk ? stats.table.memory_bytes : counted_bytes(shortage, &stats.table);
+    shortage->capacity_bytes = measure_capacity(shortage, &stats);
+    shortage->evicts = (limited || shortage->capacity_bytes) && shortage->policy != KV_EVICT_NONE;
     uint64_t memory_room =
         limited ? amount_less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
     memory_room = amount_min(memory_room, process_room(shortage, &stats));
@@ -413,6 +442,19 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
     shortage->resources.trim_heap();
 }
 
+/* A cgroup counts the pages of free blocks until they are given back. */
+static void
+release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
+{
+    struct kv_room_watch *memory = &shortage->memory;
+    if (!memory->room || !memory->room->process_bytes_max || !shortage->resources.trim_heap ||
+        now_ns < memory->next_release_ns || available_to_cache(memory->room) > 0)
+        return;
+    shortage->resources.trim_heap();
+    memory->next_release_ns =
+        now_ns + amount_max(RELEASE_GAP_NS, RELEASE_TIME_SHARE * (skein_now_ns() - now_ns));
+}
+
 static void
 watch(void *arg)
 {
@@ -428,6 +470,7 @@ watch(void *arg)
         trim(shortage, &stats, now_ns);
         if (now_ns - shortage->folders_ns > (busy ? LOOK_NS : LOOK_IDLE_DISK_NS) - LOOK_NEAR_NS)
             check_folders(shortage);
+        release_near_limit(shortage, skein_now_ns());
         /* A shortage begins only when the history and held logs have given way. */
         if (shortage->disk_room_bytes && disk_of(shortage).room_bytes == 0)
             account_measure(shortage->resources.account);

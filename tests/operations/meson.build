@@ -10,6 +10,7 @@ operations_cases = {
              'history_gives_way', 'a_service_gives_way', 'full_disk_in_memory', 'full_disk_with_lmdb',
              'clients_leave_descriptors_for_files', 'lmdb_shares_the_address_space',
              'expired_keys_leave_an_idle_node'],
+    'full': ['growing_values_do_not_end_a_node'],
     'soak': ['the_limit_follows_the_rlimit', 'full_disk_with_small_values_in_lmdb',
              'deleted_data_is_given_back', 'a_vanished_client_is_closed']},
   'clients': {'long': ['an_http_body_is_not_executed', 'a_long_read_leaves_room'],
@@ -32,7 +33,7 @@ foreach name, suites : operations_cases
   preload = name in operations_preloads ? [operations_preloads[name]] : []
   service = name == 'resources' ? [example_job_queue] : []
   foreach suite, cases : suites
-    test('operations/' + name + (suite == 'soak' ? '_soak' : ''), script, args: [skein_exe, cases],
+    test('operations/' + name + (suite == 'long' ? '' : '_' + suite), script, args: [skein_exe, cases],
       depends: preload + service,
       env: {'PRELOAD': preload.length() > 0 ? preload[0].full_path() : '',
             'SERVICE': service.length() > 0 ? service[0].full_path() : ''},

@@ -81,6 +81,18 @@ def the_limit_follows_the_rlimit(nodes):
     assert nodes.pipeline(1, ["FLUSHALL", "SET more 1"]) == ["+OK", "+OK"]
 
 
+def growing_values_do_not_end_a_node(nodes):
+    """The values that stay leave gaps in the heap, into which none of the next size fits."""
+    node = nodes.start(1, *SMALL_LOG, "--maxmemory", 0, "--history-ms", 0, memory_bytes=128 << 20)
+    nodes.await_serving(1)
+    stored = fill(nodes, 1, "-OOM", 4000)
+    for start in range(0, len(stored), 1000):
+        nodes.pipeline(1, [f"DEL {key}" for i, key in enumerate(stored[start : start + 1000]) if i % 10])
+    for i in range(400):
+        reply = nodes.ask(1, "set", f"large:{i}", "v" * 400_000)
+    assert reply.startswith("OOM") and node.poll() is None
+
+
 def full_disk(nodes, store, value_bytes):
     os.mkdir("data-1")
     system("mount -t tmpfs -o size=48m volume data-1")
@@ -232,6 +244,7 @@ main(
     one_short_voter_stops_growth,
     the_smallest_voter_bounds_a_write,
     the_limit_follows_the_rlimit,
+    growing_values_do_not_end_a_node,
     history_gives_way,
     a_service_gives_way,
     full_disk_in_memory,

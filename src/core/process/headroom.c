@@ -10,15 +10,15 @@
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
-#ifdef __GLIBC__
-#include <malloc.h>
-#endif
 
 #include "base/amount.h"
 #include "core/backend.h"
+#include "core/process/free_blocks.h"
 #include "core/process/limits.h"
 #include "skein/shard.h"
 
+/* Requests up to this size are admitted without a check of their own. */
+#define REQUEST_BYTES (UINT64_C(512) << 10)
 /* Counting the free blocks walks over all of them, and gets at most this part of the time. */
 #define COUNT_TIME_SHARE 50u
 /* A longer walk holds clients up, as after a split has freed every other row. While much memory is
@@ -49,9 +49,10 @@ clock_ns(clockid_t clock)
 }
 #endif
 
-/* The kernel counts malloc's free blocks as used. Only half of them count as free here, because
- * they may be too scattered for a large value. A count that is out of date promises memory that is
- * gone, so only processor time delays the next, and what was given back since is taken off. */
+/* The kernel counts malloc's free blocks as used. Those that can take any ordinary request count as
+ * free here, but only by half, because they may lie in another thread's heap or be too small for a
+ * large value. A count that is out of date promises memory that is gone, so only processor time
+ * delays the next, and what was given back since is taken off. */
 static uint64_t
 reusable_bytes(uint64_t data_bytes)
 {
@@ -59,7 +60,7 @@ reusable_bytes(uint64_t data_bytes)
     uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
     if (now_ns >= atomic_load(&next_count_ns)) {
         uint64_t begun_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
-        atomic_store(&free_heap_bytes, mallinfo2().fordblks);
+        atomic_store(&free_heap_bytes, free_blocks_usable_bytes(REQUEST_BYTES));
         atomic_store(&counted_data_bytes, data_bytes);
         uint64_t took_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns;
         atomic_store(&next_count_ns, now_ns + COUNT_TIME_SHARE * took_ns);

@@ -5,6 +5,7 @@
 #include "kv/command/room.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/machine.h"
+#include "kv/server/capacity.h"
 #include "replica/replica.h"
 #include "skein/fiber.h"
 
@@ -63,6 +64,8 @@ struct kv_room_watch {
     /* This node's most room in the present period and in the one before it. */
     uint64_t peak_bytes, earlier_peak_bytes, period_end_ns;
     bool is_exhausted; /* even small writes are refused */
+    struct kv_capacity capacity;
+    uint64_t next_release_ns;
 };
 
 /* What splits hold of the tables' memory. It does not count against --maxmemory. */
@@ -85,6 +88,7 @@ struct kv_shortage {
     void (*measure)(struct kv_shortage *shortage);
     /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
     uint64_t maxmemory_bytes, disk_reserve_bytes;
+    uint64_t capacity_bytes; /* the data that the process can hold; 0: no limit applies */
     enum kv_evict_policy policy;
     bool evicts; /* there is a policy, and a limit that applies to this store */
 
@@ -111,7 +115,11 @@ struct kv_shortage {
 static inline uint64_t
 kv_shortage_level(const struct kv_shortage *shortage)
 {
-    return shortage->maxmemory_bytes - (shortage->evicts ? shortage->maxmemory_bytes / 16 : 0);
+    uint64_t bytes = shortage->maxmemory_bytes, capacity_bytes = shortage->capacity_bytes;
+    if (!shortage->evicts)
+        return bytes;
+    bytes -= bytes / 16;
+    return capacity_bytes && (bytes == 0 || capacity_bytes < bytes) ? capacity_bytes : bytes;
 }
 
 #endif
