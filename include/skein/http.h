@@ -8,6 +8,7 @@
 #include <sys/types.h>
 
 #include "skein/error.h"
+#include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
 #include "skein/stream.h"
@@ -255,6 +256,9 @@ int skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns) SK
  * exchange ends when the handler returns; join any fibers that use it first. The fiber is cancelled
  * when the server stops and, on HTTP/2, when the stream is reset or the connection is lost.
  *
+ * Nothing of a request outlives it. Its fiber-local values are destroyed, and the fiber gets back
+ * its scheduling group, its name and its deadline.
+ *
  * After a result of 0 or more the response is ended, unless the handler did that. An error aborts a
  * response that has begun, and otherwise becomes a status:
  *
@@ -272,6 +276,17 @@ typedef int skein_http_handler(struct skein_http_exchange *x, void *arg);
 /* skein_http_finish - complete the response now, as if the handler had returned @result. Middleware
  * calls it to see the final status. It may suspend. A second call does nothing. */
 void skein_http_finish(struct skein_http_exchange *x, int result);
+
+/*
+ * skein_http_set_value - attach a value to a request that is being served, such as the user whom
+ * middleware has authenticated. @key is identified by its address. A NULL @value removes the value.
+ * **Ownership**: takes @value. The key's `destroy` runs when the value is replaced or removed, or
+ * else after the response, newest value first. It runs shielded, and may suspend.
+ */
+void skein_http_set_value(struct skein_http_exchange *x, const struct skein_local *key,
+                          void *value);
+/* skein_http_value - get the request's value for @key, or NULL, in any fiber of its shard. */
+void *skein_http_value(const struct skein_http_exchange *x, const struct skein_local *key);
 
 /* ---- the router ---- */
 
@@ -370,6 +385,7 @@ struct skein_tls *skein_http_server_tls(const struct skein_http_server *server);
 /*
  * skein_http_server_serve - serve one connection, of any kind, in the calling fiber until it ends.
  * The version is taken from the stream's protocol or its first bytes; `tls` is not applied.
+ * Handlers see the fiber-local values of the caller, who keeps owning them.
  * **Ownership**: closes @stream. **Runs on** a shard of the server, before skein_http_server_stop
  * is called. If that call's deadline passes, it cancels this fiber.
  */

@@ -53,7 +53,8 @@ struct skein_http_auth_options {
     const char *realm;           /* NULL: "restricted" */
     const char *token;           /* bearer: the token that is accepted */
     const char *user, *password; /* basic: the account that is accepted */
-    /* Decides instead of those. @user is NULL for a bearer token. It may suspend. */
+    /* Decides instead of those. @user is NULL for a bearer token. It may suspend, and may
+     * pass what it has found on to the handler with skein_http_set_value. */
     bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
     void *arg;
 };
@@ -64,6 +65,8 @@ struct skein_http_auth_options {
  * header has accepted credentials. The comparison takes constant time. */
 int skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options);
 int skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options);
+/* skein_http_user - the user whom skein_http_basic_auth has accepted for this request, or NULL. */
+const char *skein_http_user(const struct skein_http_exchange *x);
 
 struct skein_http_limiter;
 

@@ -252,6 +252,11 @@ void skein_rpc_server_intercept(struct skein_rpc_server *server,
 /* skein_rpc_next - run the remaining interceptors and the handler. **Returns** the status code. */
 int skein_rpc_next(struct skein_rpc_call *call);
 
+/* skein_rpc_set_value, skein_rpc_value - skein_http_set_value and skein_http_value for a call that
+ * is being served. Interceptors, HTTP middleware and the handler all see the same values. */
+void skein_rpc_set_value(struct skein_rpc_call *call, const struct skein_local *key, void *value);
+void *skein_rpc_value(const struct skein_rpc_call *call, const struct skein_local *key);
+
 /* skein_rpc_server_set_serving - set what the health service says of @service, or with "" of the
  * whole server. Any thread may call it at any time. **Returns** 0; -SKEIN_ENOTFOUND. */
 int skein_rpc_server_set_serving(struct skein_rpc_server *server, const char *service,

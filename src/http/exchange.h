@@ -106,6 +106,7 @@ struct skein_http_exchange {
     struct http_incoming in;
     struct http_outgoing out;
     struct http_routing routing;
+    struct http_value *values;   /* of skein_http_set_value, newest first */
     char *free_begin, *free_end; /* for skein_http_alloc */
     struct http_block *blocks;
 };

@@ -79,6 +79,22 @@ skein_rpc_next(struct skein_rpc_call *call)
                       : skein_rpc_fail(call, code_of_error(rc), "%s", skein_error_text(rc));
 }
 
+void
+skein_rpc_set_value(struct skein_rpc_call *call, const struct skein_local *key, void *value)
+{
+    OBJECT_CHECK(call);
+    USAGE_REQUIRE(call->server != NULL,
+                  "the call is a client's; attach values in a server's interceptor or handler");
+    skein_http_set_value(call->x, key, value);
+}
+
+void *
+skein_rpc_value(const struct skein_rpc_call *call, const struct skein_local *key)
+{
+    OBJECT_CHECK(call);
+    return call->server ? skein_http_value(call->x, key) : NULL;
+}
+
 static int
 run(struct skein_rpc_call *call)
 {

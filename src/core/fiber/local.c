@@ -1,21 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
+#include "core/fiber/request.h"
 #include "core/fiber/running.h"
 #include "core/sched/internal.h"
 
 struct fiber_local {
     struct fiber_local *next;
     const struct skein_local *key;
-    void *value;
+    void *value; /* NULL only if it hides an outer value */
 };
 
-static struct fiber_local **
-find(struct skein_fiber *fiber, const struct skein_local *key)
+static void *
+value_in(const struct fiber_local *local, const struct skein_local *key)
 {
-    struct fiber_local **at = &fiber->locals;
-    while (*at && (*at)->key != key)
-        at = &(*at)->next;
-    return at;
+    while (local && local->key != key)
+        local = local->next;
+    return local ? local->value : NULL;
 }
 
 void
@@ -23,14 +23,18 @@ skein_local_set(const struct skein_local *key, void *value)
 {
     struct skein_fiber *fiber = fiber_self();
     USAGE_REQUIRE(key != NULL, "`key` is NULL; it is required, so set it");
-    struct fiber_local **at = find(fiber, key);
-    struct fiber_local *local = *at;
-    if (local && value) {
+    struct fiber_local **at = &fiber->locals;
+    while (*at != fiber->outer_locals && (*at)->key != key)
+        at = &(*at)->next;
+    struct fiber_local *local = *at != fiber->outer_locals ? *at : NULL;
+    /* A request that puts an outer value back must not come to own it. */
+    bool is_own = value != value_in(fiber->outer_locals, key);
+    if (local && is_own) {
         local->value = value;
     } else if (local) {
         *at = local->next;
         mem_free(local);
-    } else if (value) {
+    } else if (is_own) {
         local = mem_alloc(sizeof(*local));
         *local = (struct fiber_local){fiber->locals, key, value};
         fiber->locals = local;
@@ -40,22 +44,56 @@ skein_local_set(const struct skein_local *key, void *value)
 void *
 skein_local_get(const struct skein_local *key)
 {
-    const struct fiber_local *local = *find(fiber_self(), key);
-    return local ? local->value : NULL;
+    return value_in(fiber_self()->locals, key);
 }
 
 void
 fiber_locals_destroy(struct skein_fiber *fiber)
 {
     fiber->shield_depth++;
-    while (fiber->locals) {
+    while (fiber->locals != fiber->outer_locals) {
         struct fiber_local local = *fiber->locals;
         mem_free(fiber->locals);
         fiber->locals = local.next;
-        if (local.key->destroy)
+        if (local.value && local.key->destroy)
             local.key->destroy(local.value);
     }
     fiber->shield_depth--;
+}
+
+void
+fiber_locals_borrow(const struct skein_fiber *owner)
+{
+    struct skein_fiber *fiber = fiber_self();
+    skein_assert(fiber->locals == NULL);
+    fiber->locals = fiber->outer_locals = owner->locals;
+}
+
+/* While the fiber was elsewhere, its scheduling group may have been closed or become a parent. */
+static void
+return_to_group(struct skein_shard *shard, struct skein_group *group)
+{
+    list_for_each (link, &shard->sched.groups) {
+        if (LIST_ENTRY(link, struct skein_group, link) == group && group->child_count == 0) {
+            skein_group_switch(group);
+            return;
+        }
+    }
+    skein_group_switch(shard->sched.normal);
+}
+
+void
+fiber_request_undo(const struct fiber_request *request)
+{
+    struct skein_fiber *fiber = request->fiber;
+    skein_assert(fiber == fiber_self());
+    fiber_locals_destroy(fiber);
+    if (fiber->deadlines != request->deadlines) {
+        fiber->deadlines = request->deadlines;
+        fiber->deadline_ns = request->deadline_ns;
+    }
+    if (fiber->group != request->group)
+        return_to_group(fiber->shard, request->group);
 }
 
 bool

@@ -59,6 +59,7 @@ struct skein_fiber {
     struct skein_span *span;          /* the current one (core/trace/trace.h) */
     struct trace_stages *stages;      /* trace_watch_stages */
     struct fiber_local *locals;       /* the last set first */
+    struct fiber_local *outer_locals; /* the tail of those that it only reads (fiber/request.h) */
     struct skein_fiber *host;         /* whose stack holds its scope; NULL: unknown, or nobody's */
     uint32_t hosted_count;            /* fibers whose host this one is */
     uint32_t mutex_count;             /* of struct skein_mutex that it holds */

@@ -61,6 +61,7 @@ struct h2_client {
 
 /* The requests of a server's session whose handlers have not begun (stream.c). */
 struct h2_runners {
+    const struct skein_fiber *connection; /* whose fiber-local values they see */
     struct skein_list waiting;
     uint32_t waiting_count;
     uint32_t spawned_count; /* fibers that have not begun either; at least 1 while any waits */

@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "core/fiber/admission.h"
+#include "core/fiber/request.h"
 #include "core/fiber/reuse.h"
 #include "http/h2/session.h"
 #include "http/front/front.h"
@@ -457,6 +458,7 @@ runner_main(void *arg)
     struct h2_session *session = arg;
     struct h2_runners *runners = &session->runners;
     const struct skein_group *group = skein_group_self();
+    fiber_locals_borrow(runners->connection);
     runners->spawned_count--;
     while (runners->waiting_count > 0) {
         struct h2_stream *stream = take_waiting(runners);

@@ -5,6 +5,8 @@
 #include "http/server/server.h"
 #include "skein/http_middleware.h"
 
+static const struct skein_local user_key;
+
 /* The time taken depends only on the length of @given. */
 static bool
 is_secret(const char *given, const char *secret)
@@ -93,10 +95,19 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
         bool user_known = is_secret(user, options->user);
         bool password_known = is_secret(colon + 1, options->password);
         if (options->check ? options->check(x, user, colon + 1, options->arg)
-                           : user_known && password_known)
+                           : user_known && password_known) {
+            skein_http_set_value(x, &user_key, user);
             return skein_http_next(x);
+        }
     }
     return challenge(x, options, "Basic", ", charset=\"UTF-8\"");
+}
+
+const char *
+skein_http_user(const struct skein_http_exchange *x)
+{
+    OBJECT_CHECK(x);
+    return skein_http_value(x, &user_key);
 }
 
 void

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "core/fiber/request.h"
 #include "core/owner.h"
 #include "http/server/server.h"
 #include "http/status.h"
@@ -140,6 +141,8 @@ void
 http_handle(struct skein_http_exchange *x, int refusal)
 {
     struct http_front *front = x->front;
+    struct fiber_request request;
+    fiber_request_begin(&request);
     front->stats.request_count++;
     if (refusal == 0)
         refusal = set_path(x);
@@ -154,6 +157,9 @@ http_handle(struct skein_http_exchange *x, int refusal)
         front->stats.aborted_count++;
     else
         front->stats.response_counts[x->status / 100 - 1]++;
+    if (x->values)
+        http_values_destroy(x);
+    fiber_request_end(&request);
 }
 
 bool

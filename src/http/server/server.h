@@ -65,6 +65,11 @@ void http_handle(struct skein_http_exchange *x, int refusal);
 /* http_route_pattern - the pattern that matched, which lives as long as its router; or NULL. */
 const char *http_route_pattern(const struct skein_http_exchange *x);
 
+/* ---- value.c ---- */
+
+/* http_values_destroy - run the destructors of the request's values, which may suspend. */
+void http_values_destroy(struct skein_http_exchange *x);
+
 /* ---- observe.c ---- */
 
 void http_metrics_open(struct http_front *front);
