@@ -270,6 +270,11 @@ int skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns) SK
  *     503  -SKEIN_EBUSY, _EAGAIN, _ENOMEM, _ENOLEADER, _ENOTLEADER, _ESTALE, _EMOVED, _ECLOSED,
  *          _ELATCHED, _EREMOVED: the call had no effect, and may succeed later or on another node
  *     500  -SKEIN_EUNKNOWN, all others, and a refused header
+ *
+ * That table is for the handler's own codes, and for errors in the request. The error of a call to
+ * a database or another service becomes a 5xx instead, and its cause is logged: 504 for a timeout,
+ * 503 only if the call had no effect, 502 for another service, and else 500. A violated constraint
+ * stays 409. See "Errors" in docs/library/http.md.
  */
 typedef int skein_http_handler(struct skein_http_exchange *x, void *arg);
 

@@ -54,7 +54,8 @@ struct skein_http_auth_options {
     const char *token;           /* bearer: the token that is accepted */
     const char *user, *password; /* basic: the account that is accepted */
     /* Decides instead of those. @user is NULL for a bearer token. It may suspend, and may
-     * pass what it has found on to the handler with skein_http_set_value. */
+     * pass what it has found on to the handler with skein_http_set_value. If it returns false
+     * after a database or a back end has failed it, the answer is a 5xx instead of 401. */
     bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
     void *arg;
 };

@@ -207,6 +207,10 @@ struct skein_http_exchange *skein_rpc_exchange(const struct skein_rpc_call *call
  *     RESOURCE_EXHAUSTED   -SKEIN_ETOOBIG, _ENOMEM       DATA_LOSS          -SKEIN_ECORRUPT
  *     UNAVAILABLE          -SKEIN_ENOLEADER and the other errors that are 502 or 503 in HTTP
  *     UNKNOWN              -SKEIN_EUNKNOWN and all others
+ *
+ * The error of a call to a database or another service is never blamed on the client, and its cause
+ * is logged. It becomes UNAVAILABLE only if that call had no effect, and otherwise INTERNAL, unless
+ * the table gives DEADLINE_EXCEEDED or DATA_LOSS, or the error is -SKEIN_EUNKNOWN.
  */
 typedef int skein_rpc_handler(struct skein_rpc_call *call, void *request, void *arg);
 

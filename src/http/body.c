@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "core/owner.h"
+#include "http/blame.h"
 #include "http/exchange.h"
 #include "skein/http_client.h"
 #include "skein/timer.h"
@@ -47,6 +48,8 @@ http_read_raw(struct skein_http_exchange *x, void *data, size_t count, uint64_t 
     if (x->aborted)
         return -ECONNABORTED;
     in->timed_out = n == -SKEIN_ETIMEDOUT;
+    if (n < 0)
+        in->failure = (int)n;
     if (n > 0)
         in->bytes += (uint64_t)n;
     return in->bytes > in->bytes_max ? -SKEIN_ETOOBIG : n;
@@ -66,7 +69,7 @@ await_head(struct skein_http_exchange *x, uint64_t deadline_ns)
         rc = http_gzip_decode(x);
     if (rc == 0)
         x->decompress = false;
-    return rc;
+    return rc < 0 ? http_blame_peer(x, rc, NULL) : rc;
 }
 
 int
@@ -89,8 +92,9 @@ skein_http_read(struct skein_http_exchange *x, void *data, size_t count, uint64_
         return rc;
     if (x->upgraded)
         return 0;
-    return x->in.coding ? x->in.coding->read(x, data, count, deadline_ns)
-                        : http_read_raw(x, data, count, deadline_ns);
+    ssize_t n = x->in.coding ? x->in.coding->read(x, data, count, deadline_ns)
+                             : http_read_raw(x, data, count, deadline_ns);
+    return n < 0 ? http_blame_peer(x, (int)n, NULL) : n;
 }
 
 int
@@ -115,7 +119,7 @@ skein_http_body(struct skein_http_exchange *x, const char **out_data, size_t *ou
         x->in.body_complete = n == 0;
     }
     if (rc < 0)
-        return rc;
+        return http_blame_peer(x, rc, NULL);
     body->data[body->end] = '\0';
     *out_data = body->data;
     if (out_bytes)
@@ -146,7 +150,7 @@ http_send_raw(struct skein_http_exchange *x, const void *data, size_t count, boo
     int rc = check_length(x, count, last);
     if (rc < 0) {
         out->refused = true;
-        return rc;
+        return failure_record(rc, 0, "a body contradicts its Content-Length");
     }
     if (!http_sends_body(x)) {
         count = 0;
@@ -160,8 +164,11 @@ http_send_raw(struct skein_http_exchange *x, const void *data, size_t count, boo
         rc = x->ops->send(x, data, piece, last && piece == count, until_ns);
         if (x->aborted)
             rc = -ECONNABORTED;
-        if (rc < 0)
-            return out->head_sent ? out->failure = rc : rc;
+        if (rc < 0) {
+            if (out->head_sent)
+                out->failure = rc;
+            return http_blame_peer(x, rc, NULL);
+        }
         out->bytes += piece;
         if (piece == count)
             break;
@@ -185,7 +192,7 @@ send_part(struct skein_http_exchange *x, const void *data, size_t count, bool la
     if (x->out.user_agent)
         (void)skein_http_add_header(x, "User-Agent", x->out.user_agent);
     if (x->out.refused)
-        return -SKEIN_EINVALID;
+        return failure_record(-SKEIN_EINVALID, 0, "an outgoing message has an invalid header");
     return x->out.coding ? x->out.coding->send(x, data, count, last, deadline_ns)
                          : http_send_raw(x, data, count, last, deadline_ns);
 }

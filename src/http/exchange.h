@@ -53,6 +53,7 @@ struct http_incoming {
     uint64_t credit_ns, credit_ns_max; /* how much longer the body may keep us waiting */
     struct http_buffer body;           /* of skein_http_body */
     struct http_coding *coding;
+    int failure; /* the last error of a read */
     bool body_complete, timed_out, wants_continue;
 };
 
@@ -77,6 +78,9 @@ enum http_loss {
     /* With a lost connection: it was reused, so the server may have closed it while it was idle. */
     HTTP_LOSS_STALE,
 };
+
+/* Whose fault it is that a request has failed, where its status cannot tell. */
+enum http_blame { HTTP_BLAME_NOBODY, HTTP_BLAME_CLIENT, HTTP_BLAME_SERVER };
 
 /* Where a request stands in a router. */
 struct http_routing {
@@ -103,6 +107,7 @@ struct skein_http_exchange {
     bool decompress; /* a client decodes gzip */
     bool is_head, aborted, finished, upgraded;
     bool failing; /* on_error was called */
+    enum http_blame blame;
     struct http_incoming in;
     struct http_outgoing out;
     struct http_routing routing;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Headers and trailers. */
+#include "core/failure.h"
 #include "core/owner.h"
 #include "http/exchange.h"
 
@@ -85,7 +86,7 @@ static int
 refuse(struct skein_http_exchange *x, int rc)
 {
     x->out.refused = true;
-    return rc;
+    return x->front ? rc : failure_of(rc, 0, "a header of an outgoing request");
 }
 
 #define IS(name, name_bytes, literal) \

@@ -6,6 +6,7 @@
 
 #include "base/usage.h"
 #include "base/utf8.h"
+#include "http/blame.h"
 #include "http/exchange.h"
 #include "http/url.h"
 
@@ -59,17 +60,17 @@ skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64
     if (rc < 0)
         return rc;
     if (!is_json(skein_http_header(x, "content-type")))
-        return -SKEIN_EFORMAT;
+        return http_blame_peer(x, -SKEIN_EFORMAT, "the content type is not JSON");
     if (strncmp(text, "\xef\xbb\xbf", 3) == 0) {
         text += 3;
         bytes -= 3;
     }
     if (tree_bytes(text, bytes) > x->budget->bytes_max - x->budget->used_bytes)
-        return -SKEIN_ETOOBIG;
+        return http_blame_peer(x, -SKEIN_ETOOBIG, "the JSON is too large");
     if (!http_json_is_shallow(text, bytes))
-        return -SKEIN_EINVALID;
+        return http_blame_peer(x, -SKEIN_EINVALID, "the JSON is nested too deeply");
     *out_value = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
-    return *out_value ? 0 : -SKEIN_EINVALID;
+    return *out_value ? 0 : http_blame_peer(x, -SKEIN_EINVALID, "the JSON is malformed");
 }
 
 struct dump {

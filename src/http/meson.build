@@ -16,7 +16,7 @@ http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension
   'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/read_ahead.c', 'ws/send.c', 'ws/stream.c')
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
-http_sources += files('server/value.c')
+http_sources += files('blame.c', 'server/value.c')
 http_args = []
 if have_http2
   http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/ping.c', 'h2/session.c', 'h2/stream.c',

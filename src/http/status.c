@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "core/failure.h"
 #include "skein/http.h"
 
 static const struct {
@@ -111,4 +112,15 @@ http_status_of_error(int rc)
     default:
         return 500;
     }
+}
+
+int
+http_status_of_failure(const struct failure *failure)
+{
+    int status = http_status_of_error(failure->code);
+    if (status == 504 || failure->code == -SKEIN_EUNKNOWN)
+        return status;
+    if ((status == 502 || status == 503) && !(failure->flags & FAILURE_MAY_HAVE_ACTED))
+        return status;
+    return failure->flags & FAILURE_UPSTREAM ? 502 : 500;
 }

@@ -69,7 +69,9 @@ http_trace_serve(struct skein_http_exchange *x, const char *(*serve)(struct skei
         /* Neither the path nor the query is recorded, because they may name keys or hold secrets.
          */
         skein_span_set_text(&span, "http.route", route);
-        if (x->aborted)
+        if (x->aborted && x->blame == HTTP_BLAME_CLIENT)
+            skein_span_set_text(&span, "skein.aborted_by", "client");
+        else if (x->aborted)
             trace_fail(&span, "aborted");
         describe(x, 500);
     }

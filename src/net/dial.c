@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/options.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "net/dns/dns_internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -224,7 +225,10 @@ skein_dial_with(struct skein_dns *dns, const char *name, uint16_t port,
     struct dial dial = {.dns = dns, .name = name, .port = port};
     dial.sides[0] = (struct side){.dial = &dial, .family = SKEIN_DNS_V6};
     dial.sides[1] = (struct side){.dial = &dial, .family = SKEIN_DNS_V4};
-    return run_race(&dial, options, out_info, deadline_ns);
+    struct failures *paused = failure_pause();
+    int rc = run_race(&dial, options, out_info, deadline_ns);
+    failure_resume(paused);
+    return failure_of(rc, FAILURE_UPSTREAM, "dialing a host");
 }
 
 int

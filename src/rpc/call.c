@@ -8,6 +8,7 @@
 #include "base/base64.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "core/fiber/expire.h"
 #include "http/trace.h"
 #include "rpc/gzip.h"
@@ -195,15 +196,16 @@ skein_rpc_send(struct skein_rpc_call *call, const void *message)
     OWNER_CHECK(call->shard);
     bool streams = call->channel ? call->method->client_streams : call->method->server_streams;
     if ((!streams && call->sent_count > 0) || call->owed_bytes > 0)
-        return -SKEIN_EINVALID;
+        return failure_record(-SKEIN_EINVALID, 0,
+                              "skein_rpc_send: the call takes no further message");
     if (call->code != RPC_UNDECIDED || call->sending_ended)
-        return -SKEIN_ECLOSED;
+        return call->channel ? rpc_blame_back_end(call, -SKEIN_ECLOSED) : -SKEIN_ECLOSED;
     if (call->channel)
         return rpc_client_send(call, message);
     int rc = rpc_encode(call, message);
     call->sent_count += rc == 0;
     if (rc < 0 || !streams)
-        return rc;
+        return failure_of(rc, FAILURE_MAY_HAVE_ACTED, "encoding a gRPC response");
     rc = rpc_write(call, false);
     call->out.bytes.end = 0;
     return rc < 0 ? rpc_end_on(call, rc) : 0;
@@ -440,7 +442,7 @@ add_field(struct skein_rpc_call *call, bool trailer, const char *key, const void
     if (rc == 0)
         rc = add(call->x, key, (const char *)entry.data + strlen(key) + 1);
     wire_writer_deinit(&entry);
-    return rc;
+    return failure_of(rc, 0, "adding gRPC metadata");
 }
 
 int
@@ -547,6 +549,6 @@ rpc_describe_span(struct skein_rpc_call *call, int code)
         trace_rename(span, call->method->path + 1);
     skein_span_set_text(span, "rpc.system", "grpc");
     skein_span_set_number(span, "rpc.grpc.status_code", code);
-    if (code != SKEIN_RPC_OK)
+    if (code != SKEIN_RPC_OK && (call->channel || call->x->blame == HTTP_BLAME_SERVER))
         trace_fail(span, skein_rpc_code_name(code));
 }

@@ -71,7 +71,8 @@ struct skein_rpc_call {
     bool wait_for_ready;
     size_t intercepted_count;
     bool head_received;
-    bool maybe_executed; /* a server may have seen the request */
+    bool maybe_executed;        /* a server may have seen the request */
+    bool maybe_executed_before; /* in an earlier attempt */
 };
 
 /* rpc_end - end the call with this status, unless it has one. Returns -SKEIN_ECLOSED. */
@@ -100,6 +101,10 @@ void rpc_release_message(struct skein_rpc_call *call);
 /* rpc_describe_span - name the span of the call's exchange, if it has one, and note @code. */
 void rpc_describe_span(struct skein_rpc_call *call, int code);
 void rpc_call_deinit(struct skein_rpc_call *call);
+
+/* rpc_blame_back_end - record that the result @rc of a client's call, if it is an error, comes from
+ * a back end (core/failure.h). Returns @rc. */
+int rpc_blame_back_end(const struct skein_rpc_call *call, int rc);
 
 /* The client's halves of skein_rpc_send and skein_rpc_recv. */
 int rpc_client_send(struct skein_rpc_call *call, const void *message);

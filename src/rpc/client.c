@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "core/why.h"
 #include "rpc/client.h"
 #include "rpc/gzip.h"
@@ -140,6 +141,24 @@ skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait)
     call->wait_for_ready = wait;
 }
 
+int
+rpc_blame_back_end(const struct skein_rpc_call *call, int rc)
+{
+    if (rc >= 0)
+        return rc;
+    /* Like a duplicate key, these are the answers of a working service about the data. */
+    if ((call->code == SKEIN_RPC_NOT_FOUND || call->code == SKEIN_RPC_ALREADY_EXISTS) &&
+        rc == skein_rpc_code_error(call->code))
+        return failure_forget(rc);
+    unsigned flags = FAILURE_UPSTREAM;
+    if (call->maybe_executed || call->maybe_executed_before)
+        flags |= FAILURE_MAY_HAVE_ACTED;
+    if (call->code == RPC_UNDECIDED)
+        return failure_of(rc, flags, call->method->path);
+    return failure_record(rc, flags, "%s: %s: %s", call->method->path,
+                          skein_rpc_code_name(call->code), skein_rpc_status_message(call));
+}
+
 /* ---- the request ---- */
 
 int
@@ -147,9 +166,9 @@ rpc_client_send(struct skein_rpc_call *call, const void *message)
 {
     int rc = rpc_encode(call, message);
     if (rc < 0)
-        return rc;
+        return failure_of(rc, 0, "encoding a gRPC request");
     call->sent_count++;
-    return rpc_transmit(call, !call->method->client_streams);
+    return rpc_blame_back_end(call, rpc_transmit(call, !call->method->client_streams));
 }
 
 int
@@ -163,7 +182,7 @@ skein_rpc_end_sending(struct skein_rpc_call *call)
     if (call->sending_ended)
         return 0;
     call->out.bytes.end = 0;
-    return rpc_transmit(call, true);
+    return rpc_blame_back_end(call, rpc_transmit(call, true));
 }
 
 /* ---- the response ---- */
@@ -214,7 +233,7 @@ skein_rpc_await_head(struct skein_rpc_call *call)
 {
     OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
-    return call->channel ? await_head(call) : -SKEIN_EINVALID;
+    return call->channel ? rpc_blame_back_end(call, await_head(call)) : -SKEIN_EINVALID;
 }
 
 static void
@@ -240,7 +259,9 @@ rpc_client_recv(struct skein_rpc_call *call)
     int rc = call->code == RPC_UNDECIDED ? await_head(call) : 0;
     if (rc == 0 && call->code == RPC_UNDECIDED && (rc = rpc_read(call)) == 0)
         take_status(call);
-    return rc != 0 ? rc : call->code == SKEIN_RPC_OK ? 0 : -SKEIN_ECLOSED;
+    if (rc == 0 && call->code != SKEIN_RPC_OK)
+        rc = -SKEIN_ECLOSED;
+    return rpc_blame_back_end(call, rc);
 }
 
 int
@@ -252,6 +273,7 @@ skein_rpc_finish(struct skein_rpc_call *call)
     if (call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read_end(call, has_single) == 0)
         take_status(call);
     skein_assert(call->code != RPC_UNDECIDED);
+    rpc_blame_back_end(call, skein_rpc_code_error(call->code));
     return call->code;
 }
 
@@ -285,6 +307,7 @@ back_off(struct skein_rpc_call *call, uint32_t attempt_index)
     call->x = NULL;
     call->code = RPC_UNDECIDED;
     call->replay.last = false;
+    call->maybe_executed_before |= call->maybe_executed;
     call->sending_ended = call->receiving_ended = call->head_received = call->maybe_executed =
         false;
     skein_http_close(x);
@@ -312,12 +335,15 @@ skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_res
                 skein_error_text(rc));
     call->sent_count++;
     skein_retry_call(&call->channel->retry);
+    struct failures *paused = failure_pause();
     for (uint32_t i = 0; call->code == RPC_UNDECIDED; i++) {
         attempt(call);
         if (!back_off(call, i))
             break;
     }
+    failure_resume(paused);
     *out_response = call->code == SKEIN_RPC_OK ? call->message : NULL;
+    rpc_blame_back_end(call, skein_rpc_code_error(call->code));
     return call->code;
 }
 

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One call on a server, from its headers to its status. */
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/usage.h"
+#include "http/blame.h"
 #include "http/exchange.h"
+#include "http/front/front.h"
 #include "http/status.h"
 #include "rpc/call.h"
 #include "rpc/gzip.h"
@@ -42,6 +45,45 @@ code_of_error(int rc)
     return status == 502 || status == 503 ? SKEIN_RPC_UNAVAILABLE : SKEIN_RPC_UNKNOWN;
 }
 
+/* The status for the error of a call that the handler made. */
+static int
+code_of_failure(const struct failure *failure)
+{
+    int code = code_of_error(failure->code), status = http_status_of_failure(failure);
+    if (code == SKEIN_RPC_DEADLINE_EXCEEDED || code == SKEIN_RPC_DATA_LOSS ||
+        failure->code == -SKEIN_EUNKNOWN || (code == SKEIN_RPC_CANCELLED && skein_cancelled()))
+        return code;
+    if (failure->flags & FAILURE_MAY_HAVE_ACTED)
+        return SKEIN_RPC_INTERNAL;
+    return status == 502 || status == 503 ? SKEIN_RPC_UNAVAILABLE : SKEIN_RPC_INTERNAL;
+}
+
+/* The division is that of OpenTelemetry's conventions for gRPC. */
+static bool
+is_server_error(int code)
+{
+    return code == SKEIN_RPC_UNKNOWN || code == SKEIN_RPC_DEADLINE_EXCEEDED ||
+           code == SKEIN_RPC_UNIMPLEMENTED || code == SKEIN_RPC_INTERNAL ||
+           code == SKEIN_RPC_UNAVAILABLE || code == SKEIN_RPC_DATA_LOSS;
+}
+
+/* The status for the negative result of a handler or an interceptor. */
+static int
+fail_with(struct skein_rpc_call *call, int rc)
+{
+    const struct failure *failure = failure_find(rc);
+    int code = failure ? code_of_failure(failure) : code_of_error(rc);
+    if (is_server_error(code) && !http_front_client_left(call->x))
+        http_blame_server(call->x, rc);
+    if (call->text)
+        return code;
+    /* The cause may name tables and hosts, so only the log has it. */
+    if (failure && (code == SKEIN_RPC_INTERNAL || code == SKEIN_RPC_UNAVAILABLE))
+        return skein_rpc_fail(call, code,
+                              "a call that the server made has failed; its log has the cause");
+    return skein_rpc_fail(call, code, "%s", skein_error_text(rc));
+}
+
 static int
 run_handler(struct skein_rpc_call *call)
 {
@@ -73,10 +115,12 @@ skein_rpc_next(struct skein_rpc_call *call)
     /* A failure of the call itself counts, whatever the handler made of it. */
     if (call->code != RPC_UNDECIDED)
         return call->code;
+    /* The old forms return a back end's status as it is, but the back end may have acted. */
+    if (rc == SKEIN_RPC_UNAVAILABLE && !call->text && failure_find(-ENOTCONN))
+        rc = -ENOTCONN;
     if (rc >= 0)
         return rc <= SKEIN_RPC_UNAUTHENTICATED ? rc : SKEIN_RPC_UNKNOWN;
-    return call->text ? code_of_error(rc)
-                      : skein_rpc_fail(call, code_of_error(rc), "%s", skein_error_text(rc));
+    return fail_with(call, rc);
 }
 
 void
@@ -140,6 +184,27 @@ send_status(struct skein_rpc_call *call, int code)
     return rc < 0 ? rc : rpc_write(call, true);
 }
 
+/* Decides whose fault it is that the call ends with @code. Returns the status to report, which
+ * differs from @code where the client will never receive that. */
+static int
+assign_blame(struct skein_rpc_call *call, int code)
+{
+    struct skein_http_exchange *x = call->x;
+    if (x->blame == HTTP_BLAME_SERVER)
+        return code;
+    if (code != SKEIN_RPC_DEADLINE_EXCEEDED && http_front_client_left(x))
+        code = SKEIN_RPC_CANCELLED;
+    else if (call->owed_bytes > 0 && code == SKEIN_RPC_OK)
+        code = SKEIN_RPC_INTERNAL;
+    /* gRPC prescribes UNIMPLEMENTED and INTERNAL also for unknown methods and malformed requests.
+     */
+    bool bad_request = call->next_interceptor == 0 || call->code == SKEIN_RPC_INTERNAL ||
+                       call->code == SKEIN_RPC_UNIMPLEMENTED;
+    if (code != SKEIN_RPC_OK)
+        x->blame = is_server_error(code) && !bad_request ? HTTP_BLAME_SERVER : HTTP_BLAME_CLIENT;
+    return code;
+}
+
 int
 skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
 {
@@ -176,7 +241,7 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
                                    http_has_gzip ? "gzip,deflate,identity" : "identity");
     if (rc == 0) {
         int code = run(&call);
-        rpc_describe_span(&call, code);
+        rpc_describe_span(&call, assign_blame(&call, code));
         /* An error resets the stream. A status cannot follow a part of a message. */
         rc = call.owed_bytes > 0 ? -SKEIN_EEOF : send_status(&call, code);
     }

@@ -3,6 +3,7 @@
 #include "cluster/message/post.h"
 
 #include "base/usage.h"
+#include "core/failure.h"
 #include "skein/metrics.h"
 
 #define TIMEOUT_NS (60 * SECOND_NS)
@@ -145,9 +146,10 @@ skein_cluster_send(struct skein_cluster *cluster, const struct skein_public_key 
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
-    return send_to(cluster->post, &(struct addressee){*to},
-                   gossip_find(cluster->gossip, to) != NULL, bytes_borrow(data, count),
-                   options ? options : &defaults, out_id, deadline_ns);
+    int rc =
+        send_to(cluster->post, &(struct addressee){*to}, gossip_find(cluster->gossip, to) != NULL,
+                bytes_borrow(data, count), options ? options : &defaults, out_id, deadline_ns);
+    return failure_of(rc, FAILURE_UPSTREAM, "sending to a node");
 }
 
 int
@@ -173,7 +175,7 @@ skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const voi
     int rc = send_to(cluster->post, to, found, bytes_borrow(data, count),
                      options ? options : &defaults, out_id, deadline_ns);
     mem_free(to);
-    return rc < 0 ? rc : (int)found;
+    return rc < 0 ? failure_of(rc, FAILURE_UPSTREAM, "sending to tagged nodes") : (int)found;
 }
 
 int

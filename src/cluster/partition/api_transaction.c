@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "cluster/partition/internal.h"
+#include "core/failure.h"
 #include "replica/locks/locks.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
@@ -207,6 +208,8 @@ transact(struct skein_partitions *node, struct skein_transaction *transaction, u
     int rc = txn_run(&txn, attempt, transaction);
     mem_free(transaction->checks);
     wire_writer_deinit(&transaction->writes);
+    if (rc == -SKEIN_EFORMAT && transaction->result != rc)
+        failure_record(rc, 0, "transaction_edition is not in force yet");
     return rc < 0 ? rc : transaction->result;
 }
 

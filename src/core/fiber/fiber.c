@@ -4,6 +4,7 @@
 
 #include <errno.h>
 
+#include "core/failure.h"
 #include "core/fiber/admission.h"
 #include "core/fiber/expire.h"
 #include "core/fiber/reuse.h"
@@ -26,6 +27,8 @@ fiber_main(void *arg)
             fiber->name);
     if (fiber->locals)
         fiber_locals_destroy(fiber);
+    if (fiber->failures)
+        failures_release(fiber->failures);
     if (fiber->mutex_count > 0)
         usage_warn("skein_mutex_lock",
                    "fiber \"%s\" returned with a mutex locked, which nobody can unlock now; call "
@@ -71,6 +74,8 @@ fiber_spawn(struct skein_shard *shard, struct skein_scope *scope, const char *na
         .deadline_ns = scope->deadline_ns,
         .cancelled = scope->cancelled,
     };
+    if (shard->running && shard->running->failures)
+        fiber->failures = failures_share(&shard->running->failures);
     context_init(&fiber->context, stack->low, stack->usable_bytes, fiber_main, fiber);
     shard->fiber_count++;
     shard->stats.spawns++;

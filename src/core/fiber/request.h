@@ -2,6 +2,7 @@
 #ifndef CORE_FIBER_REQUEST_H
 #define CORE_FIBER_REQUEST_H
 
+#include "core/failure.h"
 #include "core/sched/internal.h"
 
 /*
@@ -15,6 +16,7 @@
 struct fiber_request {
     struct skein_fiber *fiber;
     struct fiber_local *outer_locals;
+    struct failures *failures;
     struct skein_group *group;
     const char *name;
     struct skein_deadline *deadlines;
@@ -40,6 +42,8 @@ fiber_request_begin(struct fiber_request *request)
     request->deadlines = fiber->deadlines;
     request->deadline_ns = fiber->deadline_ns;
     request->shield_depth = fiber->shield_depth;
+    request->failures = fiber->failures;
+    fiber->failures = &failures_empty;
     fiber->outer_locals = fiber->locals;
 }
 
@@ -52,6 +56,9 @@ fiber_request_end(const struct fiber_request *request)
         fiber->deadlines != request->deadlines)
         fiber_request_undo(request);
     fiber->outer_locals = request->outer_locals;
+    if (fiber->failures != &failures_empty)
+        failures_release(fiber->failures);
+    fiber->failures = request->failures;
     fiber->name = request->name;
     fiber->shield_depth = request->shield_depth;
 }

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "core/sched/internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -61,10 +62,10 @@ skein_file_load(const char *path, size_t bytes_max, void **out_data, size_t *out
                   "`bytes_max` is too large; pass the largest size that you accept");
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
-        return handle;
+        return failure_of(handle, 0, path);
     int rc = read_whole(handle, bytes_max, out_data, out_bytes);
     skein_close(handle);
-    return rc;
+    return failure_of(rc, 0, path);
 }
 
 static int

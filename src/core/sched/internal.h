@@ -63,6 +63,7 @@ struct skein_fiber {
     struct skein_fiber *host;         /* whose stack holds its scope; NULL: unknown, or nobody's */
     uint32_t hosted_count;            /* fibers whose host this one is */
     uint32_t mutex_count;             /* of struct skein_mutex that it holds */
+    struct failures *failures;        /* NULL outside a request (core/failure.h) */
     char *why;                        /* core/why.h */
     struct crash_activity *activity;  /* core/fiber/crash.h */
     struct fiber_sanitizer sanitizer;

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "core/failure.h"
 #include "core/sched/internal.h"
 
 /* Some objects can be opened outside a fiber, where nothing suspends. */
@@ -25,13 +26,17 @@ why_begin(char out_why[SKEIN_WHY_BYTES])
 int
 why_fail(int rc, const char *format, ...)
 {
-    char *why = *lent_buffer();
-    if (!why || why[0])
+    char unwanted[SKEIN_WHY_BYTES] = "";
+    char *why = *lent_buffer() ? *lent_buffer() : unwanted;
+    if (why[0])
         return rc;
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(why, SKEIN_WHY_BYTES, format, arguments);
     va_end(arguments);
+    /* What a handler cannot open is the server's failure, unless it merely exists already. */
+    if (rc != -SKEIN_EEXIST)
+        failure_record(rc, 0, "%s", why);
     return rc;
 }
 

@@ -2,6 +2,7 @@
 #include "core/smp/call.h"
 
 #include "base/mem.h"
+#include "core/failure.h"
 #include "core/sched/internal.h"
 
 static void
@@ -133,6 +134,48 @@ wait_for(struct shard_port *port, struct call *calls, unsigned count, uint64_t d
             calls[i].result = wait.reason;
 }
 
+/* A call on behalf of a request, which brings back where its error arose. */
+struct tracked_call {
+    int64_t (*fn)(void *arg);
+    void *arg;
+    struct failure failure;
+};
+
+static int64_t
+run_tracked(void *arg)
+{
+    struct tracked_call *tracked = arg;
+    if (!failure_is_tracked())
+        failure_resume(&failures_empty);
+    int64_t result = tracked->fn(tracked->arg);
+    const struct failure *failure = result < 0 ? failure_find((int)result) : NULL;
+    if (failure)
+        tracked->failure = *failure;
+    return result;
+}
+
+static void
+run_calls(struct shard_port *port, struct call *calls, unsigned count, uint64_t deadline_ns)
+{
+    if (!fiber_self()->failures) {
+        wait_for(port, calls, count, deadline_ns);
+        return;
+    }
+    struct tracked_call *tracked = mem_alloc(count * sizeof(*tracked));
+    for (unsigned i = 0; i < count; i++) {
+        tracked[i] = (struct tracked_call){.fn = calls[i].fn, .arg = calls[i].arg};
+        calls[i].fn = run_tracked;
+        calls[i].arg = &tracked[i];
+    }
+    wait_for(port, calls, count, deadline_ns);
+    for (unsigned i = 0; i < count; i++) {
+        const struct failure *failure = &tracked[i].failure;
+        if (failure->code < 0)
+            failure_record((int)calls[i].result, failure->flags, "%s", failure->cause);
+    }
+    mem_free(tracked);
+}
+
 int64_t
 skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadline_ns)
 {
@@ -142,7 +185,7 @@ skein_call(unsigned shard, int64_t (*fn)(void *arg), void *arg, uint64_t deadlin
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     struct call call = {.fn = fn, .arg = arg, .shard = shard};
-    wait_for(port, &call, 1, deadline_ns);
+    run_calls(port, &call, 1, deadline_ns);
     return call.result;
 }
 
@@ -161,7 +204,7 @@ skein_call_all(int64_t (*fn)(void *arg), void *arg, int64_t *out_results, uint64
         calls[i].arg = arg;
         calls[i].shard = i;
     }
-    wait_for(port, calls, count, deadline_ns);
+    run_calls(port, calls, count, deadline_ns);
     int64_t rc = 0;
     for (unsigned i = count; i-- > 0;) {
         if (out_results)

@@ -5,6 +5,7 @@
 
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "core/failure.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/timer.h"
@@ -43,6 +44,8 @@ redis_unknown(struct skein_redis_reply *reply)
 int
 redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply *out_reply)
 {
+    if (rc < 0)
+        failure_record(rc, 0, "Redis: %s", reply->data ? reply->data : skein_error_text(rc));
     if (out_reply)
         *out_reply = *reply;
     else
@@ -251,7 +254,9 @@ redis_call_run(struct skein_redis *redis, struct redis_call *call, uint64_t dead
 {
     redis->user_count++;
     call->request.patient = call->traits & REDIS_BLOCKS;
+    struct failures *paused = failure_pause();
     int rc = keep_attempting(redis, call, skein_deadline_nearest(deadline_ns));
+    failure_resume(paused);
     if (call->sequence)
         redis_session_resolve(&redis->session, call->sequence);
     redis->user_count--;

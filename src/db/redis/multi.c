@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Several commands at once: pipelines and transactions. */
 #include "base/usage.h"
+#include "core/failure.h"
 #include "db/redis/internal.h"
 
 struct skein_redis_watch {
@@ -108,6 +109,15 @@ run_segment(struct skein_redis *redis, struct item *items, size_t count, const s
     return end;
 }
 
+static bool
+has_sent_write(const struct item *items, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (items[i].call.request.sent && !(items[i].call.traits & REDIS_READS))
+            return true;
+    return false;
+}
+
 int
 skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *steps, size_t count,
                      struct skein_redis_reply *out_replies, uint64_t deadline_ns)
@@ -122,7 +132,7 @@ skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *s
         out_replies[i] = (struct skein_redis_reply){0};
         redis_fail(&out_replies[i], rc, "%s", refusal.data);
     }
-    skein_redis_reply_deinit(&refusal);
+    redis_deliver(rc, &refusal, NULL);
     if (rc < 0 || !items) {
         mem_free(items);
         return rc;
@@ -130,8 +140,12 @@ skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *s
     const struct item *failed = NULL;
     deadline_ns = skein_deadline_nearest(deadline_ns);
     redis->user_count++;
+    struct failures *paused = failure_pause();
     for (size_t i = 0; i < count;)
         i += run_segment(redis, items + i, count - i, &failed, deadline_ns);
+    failure_resume(paused);
+    if (failed && has_sent_write(items, count))
+        failure_of(failed->rc, FAILURE_MAY_HAVE_ACTED, "Redis");
     for (size_t i = 0; i < count; i++) {
         int result = redis_deliver(items[i].rc, &items[i].call.request.reply,
                                    out_replies ? &out_replies[i] : NULL);

@@ -4,6 +4,7 @@
 
 #include "base/options.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/dns.h"
@@ -137,12 +138,14 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
 {
     struct skein_redis_reply reply = {0};
     struct skein_redis *redis = redis_new(options);
+    struct failures *paused = failure_pause();
     int rc = redis_configure(redis, url ? url : "", &reply);
     if (rc == 0)
         rc = redis_connect_first(redis, &reply, skein_deadline_nearest(deadline_ns));
     if (out_why)
         snprintf(out_why, 256, "%s", rc < 0 ? reply.data : "");
-    skein_redis_reply_deinit(&reply);
+    failure_resume(paused);
+    redis_deliver(rc, &reply, NULL);
     if (rc < 0)
         skein_redis_close(redis);
     else

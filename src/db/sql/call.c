@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <sys/socket.h>
 
+#include "core/failure.h"
 #include "core/owner.h"
 #include "db/sql/driver.h"
 #include "skein/shard.h"
@@ -40,6 +41,40 @@ db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     return code;
 }
 
+/* Whether the database works, and has rejected values, which usually come from the client. */
+static bool
+rejects_values(const struct skein_db *db, const struct skein_db_error *error)
+{
+    enum { SQLITE_CONSTRAINT = 19, MYSQL_AMBIGUOUS_COLUMN = 1052, MYSQL_CHECK_VIOLATED = 3819 };
+    /* Prefixes of SQLSTATE: a constraint; a value that is too long, out of range or malformed; and
+     * the refusal of a trigger or a procedure. */
+    static const char *const states[] = {"23",    "22001", "22003", "22007", "22008",
+                                         "22021", "22P02", "P0001", "45000"};
+    if (db->driver->kind == SKEIN_DB_SQLITE)
+        return (error->server_code & 0xff) == SQLITE_CONSTRAINT;
+    for (size_t i = 0; i < BASE_COUNT_OF(states); i++)
+        if (strncmp(error->state, states[i], strlen(states[i])) == 0)
+            return error->server_code != MYSQL_AMBIGUOUS_COLUMN;
+    return error->server_code == MYSQL_CHECK_VIOLATED;
+}
+
+/* Tells the request on whose behalf the call ran whose fault db->error is. */
+static void
+record_failure(const struct skein_db *db)
+{
+    int rc = db->error.code;
+    bool is_refusal = rc == -SKEIN_EEXIST || rc == -SKEIN_EREFUSED;
+    /* The source or the sink of a COPY has failed, and has answered for that itself. */
+    if (rc == db->interruption && rc != -SKEIN_ETIMEDOUT)
+        return;
+    if (is_refusal && rejects_values(db, db->failed ? &db->failure : &db->error)) {
+        failure_forget(rc);
+        return;
+    }
+    bool may_have_acted = db->partial || (db->busy && db->exposed);
+    failure_record(rc, may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0, "database: %s", db->error.text);
+}
+
 int
 db_fail(struct skein_db *db, int code, const char *format, ...)
 {
@@ -47,6 +82,8 @@ db_fail(struct skein_db *db, int code, const char *format, ...)
     va_start(args, format);
     set_error(&db->error, code, format, args);
     va_end(args);
+    if (!db->busy) /* otherwise db_leave has the last word */
+        record_failure(db);
     return code;
 }
 
@@ -233,6 +270,7 @@ db_leave(struct skein_db *db, int rc)
 {
     if (rc < 0) {
         rc = classify(db, rc);
+        record_failure(db);
         db->running = NULL;
         db->counts->error_count++;
         if (db->depth > 0) {

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/options.h"
+#include "core/failure.h"
 #include "core/owner.h"
 #include "core/backend.h"
 #include "core/process/plugin.h"
@@ -115,7 +116,9 @@ int
 db_connect(struct skein_db *db, struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     db_resume(db, deadline_ns);
+    struct failures *paused = failure_pause();
     int rc = db->driver->connect(db);
+    failure_resume(paused);
     if (rc < 0)
         db_break(db);
     rc = db_leave(db, rc);
@@ -150,7 +153,7 @@ skein_db_open(struct skein_db **out_db, const char *url, const struct skein_db_o
     int rc = db_check_target(trimmed, &driver, out_error);
     if (!driver) {
         mem_free(trimmed);
-        return rc;
+        return failure_of(rc, 0, "the URL of a database");
     }
     struct skein_db *db = db_create(driver, trimmed, options);
     rc = db_connect(db, out_error, deadline_ns);

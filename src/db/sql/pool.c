@@ -5,6 +5,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "core/failure.h"
 #include "core/why.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
@@ -163,7 +164,7 @@ skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
     int rc = start(pool, options, out_error);
     if (rc < 0) {
         skein_db_pool_close(pool);
-        return rc;
+        return failure_of(rc, 0, "opening a pool of database connections");
     }
     struct skein_label label = {"pool", pool->name};
     (void)!skein_metrics_add(skein_shard_metrics(), pool, metric_rows, BASE_COUNT_OF(metric_rows),
@@ -210,15 +211,15 @@ skein_db_acquire(struct skein_db_pool *pool, struct skein_db **out_db,
         (*out_db)->error.code = 0;
         return 0;
     }
-    if (!out_error)
-        return rc;
-    if (failed_count != pool->pool->stats.connect_failed_count && pool->connect_error.code == rc) {
-        *out_error = pool->connect_error;
-        return rc;
+    struct skein_db_error error = pool->connect_error;
+    if (failed_count == pool->pool->stats.connect_failed_count || error.code != rc) {
+        db_error_set(&error, rc, "no connection of the pool \"%s\" is free: %s", pool->name,
+                     skein_error_text(rc));
+        error.retry_safe = rc != -SKEIN_ECLOSED;
     }
-    db_error_set(out_error, rc, "no connection of the pool \"%s\" is free: %s", pool->name,
-                 skein_error_text(rc));
-    out_error->retry_safe = rc != -SKEIN_ECLOSED;
+    if (out_error)
+        *out_error = error;
+    failure_record(rc, 0, "database: %s", error.text);
     return rc;
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "core/failure.h"
 #include "core/owner.h"
 #include "http/client/client.h"
 #include "http/client/resend.h"
@@ -13,8 +14,11 @@
 struct hop {
     struct skein_http_request request;
     struct http_url url;
-    bool foreign;  /* the chain has left the first origin, so credentials stay behind */
-    bool bodiless; /* a redirect has turned the request into a GET */
+    bool foreign;        /* the chain has left the first origin, so credentials stay behind */
+    bool bodiless;       /* a redirect has turned the request into a GET */
+    bool may_have_acted; /* a server may have processed this request or an earlier one */
+    struct failures *paused;
+    char why[SKEIN_WHY_BYTES]; /* for the server's log, if the caller wants no reason */
 };
 
 static bool
@@ -48,11 +52,16 @@ has_user(const char *url)
     return authority && authority[3 + strcspn(authority + 3, "@/?#")] == '@';
 }
 
+/* Whatever the result, hop_finish must follow. */
 static int
 hop_init(struct hop *hop, const struct skein_http_request *request)
 {
     hop->request = *request;
-    hop->foreign = hop->bodiless = false;
+    hop->foreign = hop->bodiless = hop->may_have_acted = false;
+    hop->why[0] = '\0';
+    hop->paused = failure_pause();
+    if (hop->paused && !request->out_why)
+        hop->request.out_why = hop->why;
     if (!request->method)
         hop->request.method = "GET";
     if (request->url && has_user(request->url))
@@ -64,6 +73,20 @@ hop_init(struct hop *hop, const struct skein_http_request *request)
     if (http_token_bytes(hop->request.method) == 0 || strcmp(hop->request.method, "CONNECT") == 0)
         return explain(hop, -SKEIN_EINVALID, "the method is malformed or is CONNECT");
     return 0;
+}
+
+/* Returns @rc. */
+static int
+hop_finish(const struct hop *hop, int rc)
+{
+    if (!hop->paused)
+        return rc;
+    failure_resume(hop->paused);
+    unsigned flags = hop->may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
+    if (rc == -SKEIN_EINVALID)
+        return failure_record(rc, flags, "an outgoing request: %s", hop->request.out_why);
+    return failure_record(rc, flags | FAILURE_UPSTREAM, "%.16s to %.100s: %s", hop->request.method,
+                          hop->url.authority, hop->request.out_why);
 }
 
 /* A proxy gets the whole URL (RFC 9112, section 3.2.2). */
@@ -159,10 +182,10 @@ skein_http_begin(struct skein_http_client *client, const struct skein_http_reque
     struct http_origin *origin;
     int rc = hop_init(&hop, request);
     if (rc < 0 || (rc = origin_of(client, &hop, &origin)) < 0)
-        return rc;
+        return hop_finish(&hop, rc);
     rc = begin_at(origin, &hop, true, out_exchange, deadline_ns);
     origin->use_count--;
-    return rc;
+    return hop_finish(&hop, rc);
 }
 
 static bool
@@ -172,12 +195,13 @@ is_lost_connection(int rc)
 }
 
 static int
-send_and_await(struct skein_http_exchange *x, const struct hop *hop, uint64_t deadline_ns)
+send_and_await(struct skein_http_exchange *x, struct hop *hop, uint64_t deadline_ns)
 {
     int rc = skein_http_end(x, hop->request.body, hop->request.body_bytes, deadline_ns);
     /* A server may answer, with 413 for example, and close before it has read the whole body. */
     if (rc == 0 || is_lost_connection(rc))
         rc = skein_http_await(x, deadline_ns);
+    hop->may_have_acted |= rc != -SKEIN_EAGAIN;
     if (rc >= 0)
         return 0;
     return explain(hop, rc,
@@ -210,8 +234,8 @@ may_repeat(struct http_origin *origin, struct attempts *attempts,
 }
 
 static int
-fetch_with_retries(struct http_origin *origin, const struct hop *hop,
-                   struct skein_http_exchange **out_x, uint64_t deadline_ns)
+fetch_with_retries(struct http_origin *origin, struct hop *hop, struct skein_http_exchange **out_x,
+                   uint64_t deadline_ns)
 {
     struct attempts attempts = {
         .idempotent = hop->request.idempotent ||
@@ -298,5 +322,5 @@ skein_http_fetch(struct skein_http_client *client, const struct skein_http_reque
         skein_http_close(x);
     }
     mem_free(url_text);
-    return rc;
+    return hop_finish(&hop, rc);
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
+#include "core/failure.h"
 #include "http/exchange.h"
 #include "skein/http_form.h"
 
@@ -86,7 +87,7 @@ skein_http_set_cookie(struct skein_http_exchange *x, const char *name, const cha
     options = options ? options : &defaults;
     const char *path = options->path ? options->path : "/";
     if (!is_valid(name, value, path, options))
-        return -SKEIN_EINVALID;
+        return failure_of(-SKEIN_EINVALID, 0, "skein_http_set_cookie");
     if (options->max_age_s != 0)
         snprintf(age, sizeof(age), "; Max-Age=%" PRId64,
                  options->max_age_s > 0 ? options->max_age_s : 0);

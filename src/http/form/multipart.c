@@ -4,6 +4,7 @@
 
 #include "base/url.h"
 #include "base/usage.h"
+#include "http/blame.h"
 #include "http/exchange.h"
 #include "skein/http_form.h"
 
@@ -277,13 +278,13 @@ skein_http_multipart_open(struct skein_http_exchange *x, uint32_t part_count_max
     const char *header = skein_http_header(x, "content-type");
     const char *rest = header ? http_skip_prefix(header, type) : NULL;
     if (!rest || !strchr("; \t", *rest))
-        return -SKEIN_EFORMAT;
+        return http_blame_peer(x, -SKEIN_EFORMAT, "the body is not a multipart form");
     char *copy = http_copy(x, header, strlen(header)), *boundary = NULL;
     if (!copy)
         return -SKEIN_ENOMEM;
     if (!split_value(copy, type, (const char *const[]){"boundary", NULL}, &boundary) || !boundary ||
         !*boundary || strlen(boundary) > BOUNDARY_BYTES_MAX)
-        return -SKEIN_EINVALID;
+        return http_blame_peer(x, -SKEIN_EINVALID, "the multipart form has no valid boundary");
     struct skein_http_multipart *form = skein_http_alloc(x, sizeof(*form));
     if (!form)
         return -SKEIN_ENOMEM;
@@ -308,10 +309,10 @@ skein_http_multipart_next(struct skein_http_multipart *form, struct skein_http_p
         drop_content(form, form->content_bytes);
         int rc = find_content(form, deadline_ns);
         if (rc < 0)
-            return rc;
+            return http_blame_peer(form->x, rc, NULL);
     }
     if (form->state == AT_HEAD)
-        return read_head(form, out_part, deadline_ns);
+        return http_blame_peer(form->x, read_head(form, out_part, deadline_ns), NULL);
     /* The epilogue is read, so that the connection can be used again. */
     ssize_t got;
     while ((got = skein_http_read(form->x, form->window, WINDOW_BYTES, deadline_ns)) > 0)
@@ -326,7 +327,7 @@ skein_http_multipart_read(struct skein_http_multipart *form, void *data, size_t 
     OBJECT_CHECK_LENT(form);
     int rc = form->part_count > 0 && count > 0 ? find_content(form, deadline_ns) : -SKEIN_EINVALID;
     if (rc < 0)
-        return rc;
+        return http_blame_peer(form->x, rc, NULL);
     count = count < form->content_bytes ? count : form->content_bytes;
     memcpy(data, form->window + form->begin, count);
     drop_content(form, count);
@@ -353,5 +354,5 @@ skein_http_multipart_text(struct skein_http_multipart *form, size_t bytes_max,
     if (rc == 0 && out_bytes)
         *out_bytes = text.end;
     http_buffer_deinit(&text, x->budget);
-    return rc;
+    return http_blame_peer(form->x, rc, NULL);
 }

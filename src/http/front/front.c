@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/front/front.h"
 
+#include <errno.h>
+
 #include "skein/timer.h"
 
 void
@@ -23,4 +25,14 @@ http_front_date(struct http_front *front)
         front->date_until_ns = now_ns + SECOND_NS - wall_ns % SECOND_NS;
     }
     return front->date;
+}
+
+bool
+http_front_client_left(const struct skein_http_exchange *x)
+{
+    if (skein_cancelled())
+        return skein_abort_check(&x->front->stop) == 0;
+    int written = x->out.failure;
+    return x->in.failure == -ECONNRESET ||
+           (written < 0 && written != -SKEIN_ENOMEM && written != -ECONNABORTED);
 }

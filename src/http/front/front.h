@@ -52,6 +52,9 @@ struct http_conn {
 
 /* http_front_adopt - make a new exchange a request to this server. */
 void http_front_adopt(struct http_front *front, struct skein_http_exchange *x);
+/* http_front_client_left - in the fiber of the request @x: whether its client has closed the
+ * connection, has reset the stream or has stopped reading. */
+bool http_front_client_left(const struct skein_http_exchange *x);
 /* http_front_date - the value of the Date header. */
 const char *http_front_date(struct http_front *front);
 

@@ -2,6 +2,7 @@
 /* Bearer (RFC 6750) and basic (RFC 7617) authentication. */
 #include "base/list.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "http/server/server.h"
 #include "skein/http_middleware.h"
 
@@ -28,10 +29,15 @@ credentials_of(const struct skein_http_exchange *x, const char *scheme)
     return rest && rest[0] == ' ' ? rest + strspn(rest, " ") : NULL;
 }
 
+/* If `check` has failed to ask its database since @mark, the credentials may well be right, and 401
+ * would make the client discard them. */
 static int
 challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *options,
-          const char *scheme, const char *suffix)
+          const char *scheme, const char *suffix, uint64_t mark)
 {
+    int failed = failure_since(mark);
+    if (failed < 0)
+        return failed;
     const char *realm = options->realm ? options->realm : "restricted";
     char *text = skein_http_alloc(x, strlen(scheme) + sizeof(" realm=\"\"") + 2 * strlen(realm) +
                                          strlen(suffix));
@@ -53,11 +59,12 @@ skein_http_bearer_auth(struct skein_http_exchange *x, void *auth_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
+    uint64_t mark = failure_mark();
     const char *token = credentials_of(x, "Bearer");
     if (token && (options->check ? options->check(x, NULL, token, options->arg)
                                  : is_secret(token, options->token)))
         return skein_http_next(x);
-    return challenge(x, options, "Bearer", token ? ", error=\"invalid_token\"" : "");
+    return challenge(x, options, "Bearer", token ? ", error=\"invalid_token\"" : "", mark);
 }
 
 /* Returns NULL unless @text is the base64 of a string without control characters. */
@@ -87,6 +94,7 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
 {
     OBJECT_CHECK(x);
     const struct skein_http_auth_options *options = auth_options;
+    uint64_t mark = failure_mark();
     const char *encoded = credentials_of(x, "Basic");
     char *user = encoded ? decode_base64(x, encoded) : NULL;
     char *colon = user ? strchr(user, ':') : NULL;
@@ -100,7 +108,7 @@ skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options)
             return skein_http_next(x);
         }
     }
-    return challenge(x, options, "Basic", ", charset=\"UTF-8\"");
+    return challenge(x, options, "Basic", ", charset=\"UTF-8\"", mark);
 }
 
 const char *

@@ -12,6 +12,7 @@
 #include "skein/metrics.h"
 
 #define CLASS_COUNT 5
+#define STATUS_CLIENT_LEFT 499 /* as nginx logs it */
 #define GATHER_NS (10 * SECOND_NS)
 
 static const char *const classes[CLASS_COUNT] = {"1xx", "2xx", "3xx", "4xx", "5xx"};
@@ -114,6 +115,15 @@ stats_of(struct http_front *front, const char *pattern)
     return stats;
 }
 
+/* An aborted response counts as an error of whoever caused that, whatever its head said. */
+static int
+effective_status(const struct skein_http_exchange *x)
+{
+    if (!x->aborted)
+        return x->status;
+    return x->blame == HTTP_BLAME_CLIENT ? STATUS_CLIENT_LEFT : 500;
+}
+
 int
 skein_http_measure(struct skein_http_exchange *x, void *unused)
 {
@@ -122,7 +132,7 @@ skein_http_measure(struct skein_http_exchange *x, void *unused)
     int rc = skein_http_next(x);
     skein_http_finish(x, rc);
     struct http_route_stats *stats = stats_of(x->front, http_route_pattern(x));
-    stats->response_counts[x->aborted ? CLASS_COUNT - 1 : x->status / 100 - 1]++;
+    stats->response_counts[effective_status(x) / 100 - 1]++;
     if (stats->duration)
         skein_histogram_record(stats->duration, skein_now_ns() - begun_ns);
     return rc;
@@ -134,13 +144,17 @@ log_request(struct skein_http_exchange *x, const struct skein_endpoint *peer, ui
 {
     char address[SKEIN_ENDPOINT_TEXT_BYTES], quoted[SKEIN_ENDPOINT_TEXT_BYTES + 8], path[512];
     const char *from = peer ? skein_net_format(peer, address) : "";
+    int status = x->out.head_sent ? x->status : effective_status(x);
+    const char *aborted = "";
+    if (x->aborted)
+        aborted =
+            x->blame == HTTP_BLAME_CLIENT ? " aborted=true by=client" : " aborted=true by=server";
     skein_log(SKEIN_LOG_INFO, "http", "request",
               "peer=%s method=%.32s path=%s version=%d.%d status=%d bytes=%" PRIu64
               " duration_us=%" PRIu64 "%s",
               skein_log_quote(quoted, sizeof(quoted), from, strlen(from)), x->method,
               skein_log_quote(path, sizeof(path), x->target, strcspn(x->target, "?")),
-              x->version / 10, x->version % 10, x->status, x->out.bytes, took_ns / 1000,
-              x->aborted ? " aborted=true" : "");
+              x->version / 10, x->version % 10, status, x->out.bytes, took_ns / 1000, aborted);
 }
 
 int

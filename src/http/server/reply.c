@@ -5,11 +5,11 @@
 
 #include "core/fiber/request.h"
 #include "core/owner.h"
+#include "http/blame.h"
 #include "http/server/server.h"
 #include "http/status.h"
 #include "http/trace.h"
 #include "http/url.h"
-#include "skein/log.h"
 
 int
 skein_http_reply(struct skein_http_exchange *x, int status, const char *content_type,
@@ -57,6 +57,11 @@ status_of(const struct skein_http_exchange *x, int result)
 {
     if (x->out.refused)
         return 500;
+    const struct failure *failure = failure_find(result);
+    if (failure)
+        return http_status_of_failure(failure);
+    if (result == -ECONNRESET && x->in.failure == result)
+        return 400;
     return result == -SKEIN_ETIMEDOUT && x->in.timed_out ? 408 : http_status_of_error(result);
 }
 
@@ -67,18 +72,28 @@ reply_instead(struct skein_http_exchange *x, int result)
     static const char *const names[] = {"content-length", "content-encoding",   "content-range",
                                         "etag",           "last-modified",      "cache-control",
                                         "location",       "content-disposition"};
-    char path[128];
     int status = status_of(x, result);
-    if (status == 500 && result != -ECONNRESET)
-        skein_log(SKEIN_LOG_WARN, "http", "handler failed", "path=%s error=\"%s\"",
-                  skein_log_quote(path, sizeof(path), x->path, strlen(x->path)),
-                  x->out.refused ? "an invalid header, or a body that contradicts its length"
-                                 : skein_error_text(result));
+    if (status >= 500)
+        http_blame_server(x, result);
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         skein_http_set_header(x, names[i], NULL);
     x->out.trailers.count = 0;
     int rc = skein_http_reply_error(x, status);
     return rc < 0 || x->out.ended ? rc : skein_http_end(x, NULL, 0, SKEIN_NEVER);
+}
+
+/* The response cannot be completed, so no status will tell whose fault @result is. */
+static __attribute__((cold)) void
+give_up(struct skein_http_exchange *x, int result)
+{
+    /* The client's departure cancels the handler's calls, which then have not failed themselves. */
+    bool call_failed = !skein_cancelled() && failure_find(result);
+    bool bad_request = result == x->in.failure && status_of(x, result) < 500;
+    if (call_failed || !(bad_request || http_front_client_left(x)))
+        http_blame_server(x, result);
+    else if (x->blame == HTTP_BLAME_NOBODY)
+        x->blame = HTTP_BLAME_CLIENT;
+    skein_http_abort(x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
 }
 
 void
@@ -97,7 +112,7 @@ skein_http_finish(struct skein_http_exchange *x, int result)
     if (result < 0 && !x->out.head_sent && !skein_cancelled())
         result = reply_instead(x, result);
     if (result < 0)
-        skein_http_abort(x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
+        give_up(x, result);
 }
 
 static int
@@ -202,10 +217,10 @@ skein_http_form(struct skein_http_exchange *x, const char *name, const char **ou
     const char *form;
     size_t bytes;
     if (!skein_http_header_has(x, "content-type", "application/x-www-form-urlencoded"))
-        return -SKEIN_EFORMAT;
+        return http_blame_peer(x, -SKEIN_EFORMAT, "the body is not a form");
     int rc = skein_http_body(x, &form, &bytes, deadline_ns);
     if (rc == 0 && strlen(form) != bytes)
-        rc = -SKEIN_EINVALID;
+        rc = http_blame_peer(x, -SKEIN_EINVALID, "the form has a NUL byte");
     return rc < 0 ? rc : find_parameter(x, form, name, out_value);
 }
 
@@ -249,7 +264,7 @@ skein_http_send_event(struct skein_http_exchange *x, const char *event, const ch
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
     if ((event && strpbrk(event, "\r\n")) || (id && strpbrk(id, "\r\n")))
-        return -SKEIN_EINVALID;
+        return failure_record(-SKEIN_EINVALID, 0, "an event's name or id has a line break");
     if (!x->out.head_sent) {
         skein_http_set_header(x, "Content-Type", "text/event-stream");
         skein_http_set_header(x, "Cache-Control", "no-cache");

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "core/fiber/expire.h"
 
 /* fiber_expire needs a deadline, however distant. */
@@ -183,7 +184,11 @@ skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_
     ws_read_ahead_pause(ws);
     int rc = next_message(ws, out_message, deadline_ns);
     ws_read_ahead_resume(ws);
-    return rc;
+    if (rc >= 0)
+        return rc;
+    if (!ws->is_client)
+        return failure_forget(rc);
+    return failure_of(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED, "receiving from a WebSocket");
 }
 
 /* Closing a socket with unread bytes resets it, and the peer may then miss our close frame. */

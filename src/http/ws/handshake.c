@@ -10,6 +10,7 @@
 #include "base/sha1.h"
 #include "base/usage.h"
 #include "base/wire.h"
+#include "core/failure.h"
 #include "http/server/server.h"
 #include "http/ws/conn.h"
 #include "http/ws/deflate.h"
@@ -240,7 +241,7 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
     if (strncasecmp(request->url, "ws://", 5) != 0 && strncasecmp(request->url, "wss://", 6) != 0) {
         if (request->out_why)
             snprintf(request->out_why, SKEIN_WHY_BYTES, "the URL must begin with ws:// or wss://");
-        return -SKEIN_EINVALID;
+        return failure_of(-SKEIN_EINVALID, 0, "the URL of a WebSocket");
     }
     skein_entropy(nonce, sizeof(nonce));
     base64_encode(nonce, sizeof(nonce), key);
@@ -259,6 +260,10 @@ skein_ws_connect(struct skein_http_client *client, const struct skein_http_reque
         snprintf(request->out_why, SKEIN_WHY_BYTES,
                  "the answer, with status %d, is not the WebSocket handshake that was asked for",
                  skein_http_status(x));
+    if (rc < 0)
+        failure_record(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED,
+                       "%s has answered a WebSocket handshake wrongly, with status %d",
+                       skein_http_authority(x), skein_http_status(x));
     skein_http_close(x);
     return rc;
 }

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "msg/pattern.h"
 #include "msg/codec/trace.h"
 
@@ -78,7 +79,7 @@ skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *me
         if (MSG_UNLIKELY(traced))
             mem_free(traced);
         if (MSG_UNLIKELY(rc < 0))
-            return i > 0 ? (int)i : rc;
+            return i > 0 ? (int)i : failure_of(rc, FAILURE_UPSTREAM, "sending a message");
         if (MSG_UNLIKELY(socket->yield_due))
             msg_socket_yield(socket, deadline_ns);
     }

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "msg/pattern.h"
 #include "msg/codec/trace.h"
 #include "msg/stats.h"
@@ -334,7 +335,9 @@ skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *reque
     }
     if (MSG_UNLIKELY(traced))
         mem_free(traced);
+    unsigned flags = FAILURE_UPSTREAM;
     if (rc == 0) {
+        flags |= FAILURE_MAY_HAVE_ACTED;
         rc = msg_socket_wait(socket, &waiter.done, deadline_ns);
         if (waiter.is_done) {
             rc = reply.status;
@@ -345,7 +348,7 @@ skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *reque
     }
     reply.status = rc;
     *out_reply = reply;
-    return rc;
+    return failure_of(rc, flags, "messaging request");
 }
 
 /* ---- outcomes ---- */

@@ -7,6 +7,7 @@
 #include "base/options.h"
 #include "base/units.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "core/why.h"
 #include "net/dns/dns_internal.h"
 #include "net/metrics.h"
@@ -322,7 +323,10 @@ skein_dns_lookup(struct skein_dns *dns, const char *name, enum skein_dns_family 
 {
     OBJECT_CHECK(dns);
     OWNER_CHECK(dns->shard);
-    return lookup(dns, name, family, false, out_addresses, deadline_ns);
+    struct failures *paused = failure_pause();
+    int rc = lookup(dns, name, family, false, out_addresses, deadline_ns);
+    failure_resume(paused);
+    return failure_of(rc, FAILURE_UPSTREAM, "DNS lookup");
 }
 
 const char *
@@ -448,7 +452,7 @@ skein_dns_service(struct skein_dns *dns, const char *name, struct skein_dns_serv
         order_services(out_services);
     }
     mem_free(answer);
-    return rc;
+    return failure_of(rc, FAILURE_UPSTREAM, "DNS lookup of a service");
 }
 
 /* ---- names of addresses ---- */
@@ -491,5 +495,5 @@ skein_dns_reverse(struct skein_dns *dns, const struct skein_addr *addr,
     if (rc == 0)
         memcpy(out_name, answer->records[0].name, SKEIN_DNS_NAME_BYTES);
     mem_free(answer);
-    return rc;
+    return failure_of(rc, FAILURE_UPSTREAM, "reverse DNS lookup");
 }

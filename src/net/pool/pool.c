@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "core/why.h"
 #include "net/metrics.h"
 #include "net/pool/options.h"
@@ -304,8 +305,11 @@ skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
     }
     struct search search = {
         .pool = pool, .ask = ask, .deadline_ns = skein_deadline_nearest(deadline_ns)};
+    struct failures *paused = failure_pause();
     rc = search_targets(&search, &conn);
+    failure_resume(paused);
     if (rc < 0) {
+        failure_of(rc, FAILURE_UPSTREAM, "connection pool");
         skein_semaphore_release(&pool->places, 1);
         skein_gate_leave(&pool->gate);
         return rc;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
+#include "core/failure.h"
 #include "net/quic/internal.h"
 
 #define STAGGER_NS (250 * MS_NS)
@@ -170,5 +171,8 @@ skein_quic_connect(struct skein_quic *quic, const struct skein_quic_peer *peer,
     OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
     struct quic_dial dial = {.peer = peer, .protocol = protocol};
-    return quic_dial(quic, &dial, out_conn, out_error, deadline_ns);
+    struct failures *paused = failure_pause();
+    int rc = quic_dial(quic, &dial, out_conn, out_error, deadline_ns);
+    failure_resume(paused);
+    return failure_of(rc, FAILURE_UPSTREAM, "QUIC handshake");
 }

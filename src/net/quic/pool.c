@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
+#include "core/failure.h"
 #include "net/quic/internal.h"
 
 #define HEALTH_MISS_COUNT 3
@@ -243,5 +244,5 @@ skein_quic_pool_stream(struct skein_quic_pool *pool, const struct skein_quic_pee
     }
     if (out_error)
         *out_error = error;
-    return rc;
+    return failure_of(rc, FAILURE_UPSTREAM, "opening a QUIC stream");
 }

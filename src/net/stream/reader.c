@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "skein/stream.h"
 
 void
@@ -105,7 +106,8 @@ skein_stream_reader_until(struct skein_stream_reader *reader, char last, const c
         if (reader->ended)
             return there > 0 ? -ENODATA : 0;
         if (there == reader->bytes_max)
-            return -SKEIN_ETOOBIG;
+            return failure_of(-SKEIN_ETOOBIG, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED,
+                              "reading a line of a stream");
         seen = there;
         int rc = receive(reader, there + 1, deadline_ns);
         if (rc < 0)

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "core/failure.h"
 #include "core/owner.h"
 
 void
@@ -16,12 +17,22 @@ skein_stream_init(struct skein_stream *stream, const struct skein_stream_ops *op
     *stream = (struct skein_stream){.ops = ops, .shard = skein_shard_current()};
 }
 
+static int
+fail_to_read(int rc)
+{
+    return failure_of(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED, "reading a stream");
+}
+
 ssize_t
 skein_stream_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
 {
     STREAM_CHECK(stream);
     USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
-    return stream->ops->read(stream, data, count, deadline_ns);
+    ssize_t n = stream->ops->read(stream, data, count, deadline_ns);
+    /* Other codes already count as the server's failure, and invite no retry. */
+    if (n < 0 && (n == -SKEIN_EEOF || n == -SKEIN_EPROTO || n == -SKEIN_ECLOSED))
+        return fail_to_read((int)n);
+    return n;
 }
 
 int
@@ -31,7 +42,7 @@ skein_stream_read_all(struct skein_stream *stream, void *data, size_t count, uin
     for (size_t have = 0; have < count;) {
         ssize_t n = skein_stream_read(stream, (char *)data + have, count - have, deadline_ns);
         if (n <= 0)
-            return n < 0 ? (int)n : -SKEIN_EEOF;
+            return n < 0 ? (int)n : fail_to_read(-SKEIN_EEOF);
         have += (size_t)n;
     }
     return 0;

@@ -8,6 +8,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "core/failure.h"
 #include "core/owner.h"
 #include "net/tls/stream.h"
 #include "skein/sync.h"
@@ -310,7 +311,11 @@ skein_tls_connect(struct skein_tls *tls, struct skein_stream **stream,
 {
     OBJECT_CHECK(tls);
     OWNER_CHECK((*stream)->shard);
-    return handshake(&(struct handshake){.tls = tls, .peer = peer}, stream, out_error, deadline_ns);
+    struct failures *paused = failure_pause();
+    int rc =
+        handshake(&(struct handshake){.tls = tls, .peer = peer}, stream, out_error, deadline_ns);
+    failure_resume(paused);
+    return failure_of(rc, FAILURE_UPSTREAM, "TLS handshake");
 }
 
 int

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "base/usage.h"
+#include "core/failure.h"
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
 #include "replica/keys/join.h"
@@ -305,6 +306,8 @@ skein_replica_read_at(struct skein_replica *replica, enum skein_read_level level
         rc = replica_read(replica->replica, (enum replica_level)level, stale_ns, data, deadline_ns,
                           &answer);
     bytes_unref(&data);
+    if (rc == -SKEIN_EREFUSED)
+        failure_of(rc, 0, "a read at a level that the replica does not offer");
     return rc < 0 ? rc : give_reply(&answer, reply, capacity);
 }
 
@@ -393,6 +396,8 @@ skein_replica_propose(struct skein_replica *replica, const struct skein_proposal
     struct bytes data = bytes_copy(command, count), answer = {0};
     int rc = control_write(replica->replica, metadata, data, deadline_ns, &answer);
     bytes_unref(&data);
+    if (rc == -SKEIN_EFORMAT)
+        failure_record(rc, 0, "a member runs a version without metadata for proposals");
     return rc < 0 ? rc : give_reply(&answer, reply, capacity);
 }
 

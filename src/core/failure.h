@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_FAILURE_H
+#define CORE_FAILURE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "skein/error.h"
+
+/*
+ * Where the errors of a request arose. A handler returns only a code, and the same code can be the
+ * client's mistake or the server's failure: -SKEIN_EEOF comes from a truncated upload and from a
+ * back end that has died. So a call that fails through no fault of the client records that here,
+ * and the server looks the handler's result up. A code without a record is taken at its face value.
+ *
+ * A request keeps the latest record for each code. It shares its records with the fibers that it
+ * spawns, and skein_call brings them back from other shards. Outside a request nothing is recorded.
+ */
+
+enum failure_flags {
+    FAILURE_UPSTREAM = 1,       /* another service has failed, not this one or its database */
+    FAILURE_MAY_HAVE_ACTED = 2, /* so the status must not invite a retry */
+};
+
+struct failure {
+    int code;
+    unsigned flags;
+    char cause[SKEIN_WHY_BYTES]; /* for the log, and never for the client */
+};
+
+struct failures;
+/* What a fiber in a request points to until it needs memory for records. */
+extern struct failures failures_empty;
+
+/* failure_is_tracked - whether the running fiber works for a request. */
+bool failure_is_tracked(void);
+
+/* failure_record - record that a call has failed with @rc, if that is negative. Returns @rc. */
+__attribute__((format(printf, 3, 4), cold)) int failure_record(int rc, unsigned flags,
+                                                               const char *format, ...);
+
+/* failure_of - the same for a call that has no more to say than the text of its code. */
+static inline int
+failure_of(int rc, unsigned flags, const char *call)
+{
+    if (rc < 0)
+        failure_record(rc, flags, "%s: %s", call, skein_error_text(rc));
+    return rc;
+}
+
+/* failure_forget - the client has now caused @rc, so drop an earlier record of it. Returns @rc. */
+int failure_forget(int rc);
+
+/* failure_find - the record of @rc, or NULL. It is valid until the fiber records or suspends. */
+const struct failure *failure_find(int rc);
+
+/* failure_mark, failure_since - get the code of the latest failure after a mark, or 0. */
+uint64_t failure_mark(void);
+int failure_since(uint64_t mark);
+
+/* failure_pause, failure_resume - record nothing in between, nor ever in the fibers spawned there.
+ * A call that gets over failures of its own steps uses these, and then records only its result. */
+struct failures *failure_pause(void);
+void failure_resume(struct failures *paused);
+
+/* failures_share, failures_release - take and drop a reference to a fiber's records. */
+struct failures *failures_share(struct failures **failures);
+void failures_release(struct failures *failures);
+
+#endif
