@@ -2,27 +2,10 @@
 /* A full registry counts a refusal itself, and the server works without metrics. */
 #include "etcd/api/metrics.h"
 
-#include <stdio.h>
-
 #include "etcd/api/server.h"
-#include "skein/memory.h"
 #include "skein/metrics.h"
 
 #define KV_SERVICE "/etcdserverpb.KV/"
-
-/* As grpc-go spells them. */
-static const char *const code_names[] = {
-    "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
-    "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
-    "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
-    "DataLoss", "Unauthenticated"};
-
-/* A series appears with its first call, because most methods and codes never have one. */
-struct etcd_method_metrics {
-    uint64_t started_count, handled_counts[ETCD_COUNT_OF(code_names)];
-    struct skein_histogram *durations; /* unless it streams */
-    bool is_on_keys;
-};
 
 static const struct skein_histogram_options duration_options = {10000, UINT64_C(60000000000), 1};
 
@@ -130,9 +113,6 @@ int
 etcd_metrics_open(struct etcd_server *server)
 {
     struct etcd_metrics *metrics = &server->metrics;
-    metrics->methods = skein_zalloc(etcd_method_count * sizeof(*metrics->methods));
-    if (!metrics->methods)
-        return -SKEIN_ENOMEM;
     int rc = skein_histogram_open(&metrics->durations, &duration_options);
     for (size_t i = 0; rc == 0 && i < ETCD_COUNT_OF(aliases); i++)
         rc = skein_metrics_alias(skein_shard_metrics(), aliases[i].name, aliases[i].in_etcd);
@@ -154,85 +134,27 @@ etcd_metrics_close(struct etcd_server *server)
     struct etcd_metrics *metrics = &server->metrics;
     skein_metrics_remove(skein_shard_metrics(), server);
     skein_metrics_remove(skein_shard_metrics(), server->meta);
-    for (size_t i = 0; metrics->methods && i < etcd_method_count; i++) {
-        struct etcd_method_metrics *method = &metrics->methods[i];
-        if (method->started_count == 0)
-            continue;
-        skein_metrics_remove(skein_shard_metrics(), method);
-        for (size_t code = 0; code < ETCD_COUNT_OF(code_names); code++)
-            if (method->handled_counts[code] > 0)
-                skein_metrics_remove(skein_shard_metrics(), &method->handled_counts[code]);
-        skein_histogram_close(method->durations);
-    }
-    skein_free(metrics->methods);
     skein_histogram_close(metrics->durations);
-    metrics->methods = NULL;
     metrics->durations = NULL;
 }
 
 /* ---- calls ---- */
 
-static const struct skein_metric method_rows[] = {
-    {"grpc_server_started_total", "Calls that have begun.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct etcd_method_metrics, started_count)},
-    {"grpc_server_handling_seconds", "The duration of calls.", SKEIN_HISTOGRAM,
-     SKEIN_FIELD(struct etcd_method_metrics, durations), .decimals = 9},
-};
-static const struct skein_metric handled_row = {
-    "grpc_server_handled_total", "Calls that have ended.", SKEIN_COUNTER, 0, sizeof(uint64_t)};
-
-/* @code may be NULL. */
-static void
-add_labelled(const struct etcd_method *method, const char *code, const void *object,
-             const struct skein_metric *rows, size_t row_count)
-{
-    const char *name = strrchr(method->grpc_path, '/') + 1, *type = "unary";
-    char service[64];
-    snprintf(service, sizeof(service), "%.*s", (int)(name - method->grpc_path - 2),
-             method->grpc_path + 1);
-    if (method->server_streams)
-        type = method->client_streams ? "bidi_stream" : "server_stream";
-    const struct skein_label labels[] = {
-        {"grpc_service", service}, {"grpc_method", name}, {"grpc_type", type}, {"grpc_code", code}};
-    (void)!skein_metrics_add(skein_shard_metrics(), object, rows, row_count, labels, code ? 4 : 3);
-}
-
-static struct etcd_method_metrics *
-metrics_of(const struct etcd_call *call)
-{
-    return &call->server->metrics.methods[call->method - etcd_methods];
-}
-
 void
 etcd_metrics_begin(const struct etcd_call *call)
 {
-    struct etcd_method_metrics *method = metrics_of(call);
     call->server->call_count++;
     call->server->metrics.received_bytes += call->request.count;
-    if (method->started_count++ > 0)
-        return;
-    method->is_on_keys = strncmp(call->method->grpc_path, KV_SERVICE, strlen(KV_SERVICE)) == 0;
-    if (!call->method->server_streams)
-        (void)!skein_histogram_open(&method->durations, &duration_options);
-    add_labelled(call->method, NULL, method, method_rows, ETCD_COUNT_OF(method_rows));
 }
 
 void
 etcd_metrics_end(const struct etcd_call *call, enum etcd_error error, uint64_t began_ns)
 {
     struct etcd_metrics *metrics = &call->server->metrics;
-    struct etcd_method_metrics *method = metrics_of(call);
-    enum skein_rpc_code code = etcd_error_code(error);
     call->server->failed_count += error && error != ETCD_CANCELED;
     metrics->no_space_count += error == ETCD_NO_SPACE;
     metrics->failed_login_count += error == ETCD_AUTH_FAILED || error == ETCD_NO_PASSWORD_USER;
-    if (method->handled_counts[code]++ == 0)
-        add_labelled(call->method, code_names[code], &method->handled_counts[code], &handled_row,
-                     1);
-    if (!method->durations)
-        return;
-    uint64_t took_ns = skein_now_ns() - began_ns;
-    skein_histogram_record(method->durations, took_ns);
-    if (method->is_on_keys)
-        skein_histogram_record(metrics->durations, took_ns);
+    if (!call->method->server_streams &&
+        strncmp(call->method->grpc_path, KV_SERVICE, strlen(KV_SERVICE)) == 0)
+        skein_histogram_record(metrics->durations, skein_now_ns() - began_ns);
 }

@@ -7,8 +7,7 @@
 /* The metrics of a server: its own, and those of etcd's that have the same meaning here. */
 
 struct etcd_metrics {
-    struct etcd_method_metrics *methods; /* as in etcd_methods; NULL without memory */
-    struct skein_histogram *durations;   /* of all calls on keys, for the dashboard */
+    struct skein_histogram *durations; /* of all calls on keys, for the dashboard */
     uint64_t no_space_count, failed_login_count;
     uint64_t received_bytes, sent_bytes;
     uint64_t pending_write_count, failed_write_count;

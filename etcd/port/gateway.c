@@ -168,11 +168,24 @@ send_error(struct gateway *gateway, enum skein_rpc_code code, const char *text)
 
 /* ---- calls ---- */
 
+static int
+run_call(void *arg)
+{
+    struct gateway *gateway = arg;
+    gateway->error = etcd_call_run(&gateway->call);
+    return (int)etcd_error_code(gateway->error);
+}
+
 static void
 call_main(void *arg)
 {
     struct gateway *gateway = arg;
-    gateway->error = etcd_call_run(&gateway->call);
+    const struct etcd_method *method = gateway->call.method;
+    /* etcd's gateway makes gRPC calls, so its requests count among them. */
+    const struct skein_rpc_method counted = {.path = method->grpc_path,
+                                             .client_streams = method->client_streams,
+                                             .server_streams = method->server_streams};
+    skein_rpc_measure(&counted, run_call, gateway);
     gateway->has_ended = true;
     skein_wake_all(&gateway->changed);
 }

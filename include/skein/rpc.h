@@ -270,6 +270,11 @@ int skein_rpc_server_set_serving(struct skein_rpc_server *server, const char *se
  * route for POST of a router, beside other routes. */
 int skein_rpc_dispatch(struct skein_http_exchange *x, void *server);
 
+/* skein_rpc_measure - run @serve(@arg), and count it in the grpc_server_* metrics as a call of
+ * @method. This is for a gateway that offers the method over another protocol; skein_rpc_dispatch
+ * counts its calls itself. **Returns** the status code that @serve returns. */
+int skein_rpc_measure(const struct skein_rpc_method *method, int (*serve)(void *arg), void *arg);
+
 /* ---- the client ---- */
 
 /* Either function may be NULL. */

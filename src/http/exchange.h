@@ -108,6 +108,7 @@ struct skein_http_exchange {
     bool is_head, aborted, finished, upgraded;
     bool failing; /* on_error was called */
     enum http_blame blame;
+    const char *rpc_status; /* its name, for the access log; NULL unless this is a gRPC call */
     struct http_incoming in;
     struct http_outgoing out;
     struct http_routing routing;

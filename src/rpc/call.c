@@ -540,15 +540,19 @@ rpc_call_deinit(struct skein_rpc_call *call)
 }
 
 void
-rpc_describe_span(struct skein_rpc_call *call, int code)
+rpc_describe(const struct skein_rpc_call *call, struct skein_span *span, int code)
 {
-    struct skein_span *span = call->x ? call->x->span : NULL;
-    if (!span)
-        return;
     if (call->method)
         trace_rename(span, call->method->path + 1);
     skein_span_set_text(span, "rpc.system", "grpc");
     skein_span_set_number(span, "rpc.grpc.status_code", code);
     if (code != SKEIN_RPC_OK && (call->channel || call->x->blame == HTTP_BLAME_SERVER))
         trace_fail(span, skein_rpc_code_name(code));
+}
+
+void
+rpc_describe_span(struct skein_rpc_call *call, int code)
+{
+    if (call->x && call->x->span)
+        rpc_describe(call, call->x->span, code);
 }

@@ -68,6 +68,8 @@ struct skein_rpc_call {
     struct skein_mutex sending;    /* held to connect, to write and to replay */
     struct skein_fiber *connector; /* while it waits for a connection */
     struct rpc_replay replay;
+    struct rpc_method_metrics *metrics; /* NULL once the end of the call is counted */
+    uint64_t begun_ns;
     bool wait_for_ready;
     size_t intercepted_count;
     bool head_received;
@@ -98,7 +100,9 @@ int rpc_add_head(struct skein_rpc_call *call);
 bool rpc_block_has_room(const struct http_fields *block, size_t bytes);
 /* rpc_release_message - free the last message that was received. */
 void rpc_release_message(struct skein_rpc_call *call);
-/* rpc_describe_span - name the span of the call's exchange, if it has one, and note @code. */
+/* rpc_describe - name @span after the call, and note the status @code in it. */
+void rpc_describe(const struct skein_rpc_call *call, struct skein_span *span, int code);
+/* rpc_describe_span - the same for the span of the call's exchange, if it has one. */
 void rpc_describe_span(struct skein_rpc_call *call, int code);
 void rpc_call_deinit(struct skein_rpc_call *call);
 

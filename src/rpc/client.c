@@ -7,9 +7,11 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
+#include "core/trace/trace.h"
 #include "core/why.h"
 #include "rpc/client.h"
 #include "rpc/gzip.h"
+#include "rpc/metrics.h"
 #include "rpc/text.h"
 #include "skein/version.h"
 
@@ -117,6 +119,8 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
                                     .out.budget = &channel->memory,
                                     .compresses = options->compress && http_has_gzip,
                                     .channel = channel,
+                                    .metrics = rpc_metrics_begin(RPC_CLIENT, method),
+                                    .begun_ns = skein_now_ns(),
                                     .wait_for_ready = options->wait_for_ready};
     OBJECT_OPEN(call);
     skein_mutex_init(&call->sending);
@@ -157,6 +161,24 @@ rpc_blame_back_end(const struct skein_rpc_call *call, int rc)
         return failure_of(rc, flags, call->method->path);
     return failure_record(rc, flags, "%s: %s: %s", call->method->path,
                           skein_rpc_code_name(call->code), skein_rpc_status_message(call));
+}
+
+/* Counts the call once its final status is known, which may be long before it is closed. */
+static void
+count_end(struct skein_rpc_call *call)
+{
+    if (!call->metrics || call->code == RPC_UNDECIDED)
+        return;
+    uint64_t now_ns = skein_now_ns();
+    rpc_metrics_end(call->metrics, call->code, now_ns - call->begun_ns);
+    call->metrics = NULL;
+    /* A call that has found no connection has no exchange, whose span would show the failure. */
+    struct skein_span span;
+    if (!call->x && trace_current_span() &&
+        trace_begin_detached(&span, "grpc", SKEIN_SPAN_CLIENT, NULL)) {
+        rpc_describe(call, &span, call->code);
+        trace_end_at(&span, 0, call->begun_ns, now_ns);
+    }
 }
 
 /* ---- the request ---- */
@@ -264,17 +286,31 @@ rpc_client_recv(struct skein_rpc_call *call)
     return rpc_blame_back_end(call, rc);
 }
 
-int
-skein_rpc_finish(struct skein_rpc_call *call)
+static int
+await_end(struct skein_rpc_call *call)
 {
-    OBJECT_CHECK(call);
     (void)!skein_rpc_end_sending(call);
     bool has_single = call->message && !call->method->server_streams;
     if (call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read_end(call, has_single) == 0)
         take_status(call);
     skein_assert(call->code != RPC_UNDECIDED);
+    return call->code;
+}
+
+static int
+report_status(struct skein_rpc_call *call)
+{
+    count_end(call);
     rpc_blame_back_end(call, skein_rpc_code_error(call->code));
     return call->code;
+}
+
+int
+skein_rpc_finish(struct skein_rpc_call *call)
+{
+    OBJECT_CHECK(call);
+    await_end(call);
+    return report_status(call);
 }
 
 /* ---- unary calls ---- */
@@ -285,7 +321,7 @@ attempt(struct skein_rpc_call *call)
     (void)rpc_transmit(call, true);
     bool answered = call->code == RPC_UNDECIDED && await_head(call) == 0 && rpc_read(call) == 1;
     call->sending_ended = true;
-    if (skein_rpc_finish(call) == SKEIN_RPC_OK && !answered) {
+    if (await_end(call) == SKEIN_RPC_OK && !answered) {
         call->code = RPC_UNDECIDED;
         rpc_end(call, SKEIN_RPC_INTERNAL, "the response has no message");
     }
@@ -343,8 +379,7 @@ skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_res
     }
     failure_resume(paused);
     *out_response = call->code == SKEIN_RPC_OK ? call->message : NULL;
-    rpc_blame_back_end(call, skein_rpc_code_error(call->code));
-    return call->code;
+    return report_status(call);
 }
 
 int
@@ -410,6 +445,7 @@ skein_rpc_close(struct skein_rpc_call *call)
     if (!call)
         return;
     skein_rpc_cancel(call);
+    count_end(call);
     while (call->intercepted_count > 0) {
         const struct skein_rpc_interceptor *last =
             &call->channel->options.interceptors[--call->intercepted_count];

@@ -4,6 +4,7 @@ if not have_http2
   subdir_done()
 endif
 rpc_lib = static_library('skein_rpc', 'call.c', 'client.c', 'codec.c', 'gzip.c', 'health.c',
+  'metrics.c',
   'protobuf.c', 'quic.c', 'reflection.c', 'request.c', 'serve.c', 'server.c', 'text.c',
   jansson.found() ? ['codec_json.c'] : [],
   c_args: http_args, include_directories: inc, dependencies: http_deps)

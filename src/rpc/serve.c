@@ -10,6 +10,7 @@
 #include "http/status.h"
 #include "rpc/call.h"
 #include "rpc/gzip.h"
+#include "rpc/metrics.h"
 #include "rpc/server.h"
 #include "rpc/text.h"
 
@@ -205,6 +206,18 @@ assign_blame(struct skein_rpc_call *call, int code)
     return code;
 }
 
+static int
+run_observed(struct skein_rpc_call *call)
+{
+    struct rpc_method_metrics *metrics = rpc_metrics_begin(RPC_SERVER, call->method);
+    uint64_t begun_ns = skein_now_ns();
+    int code = run(call), reported = assign_blame(call, code);
+    rpc_metrics_end(metrics, reported, skein_now_ns() - begun_ns);
+    rpc_describe_span(call, reported);
+    call->x->rpc_status = skein_rpc_code_name(reported);
+    return code;
+}
+
 int
 skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
 {
@@ -240,8 +253,7 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
         rc = skein_http_add_header(x, "grpc-accept-encoding",
                                    http_has_gzip ? "gzip,deflate,identity" : "identity");
     if (rc == 0) {
-        int code = run(&call);
-        rpc_describe_span(&call, assign_blame(&call, code));
+        int code = run_observed(&call);
         /* An error resets the stream. A status cannot follow a part of a message. */
         rc = call.owed_bytes > 0 ? -SKEIN_EEOF : send_status(&call, code);
     }

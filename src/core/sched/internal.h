@@ -164,6 +164,9 @@ struct skein_shard {
     struct pool *pool;       /* NULL: nothing was allocated yet (core/mem/heap.h) */
     struct tracer *tracer;   /* NULL: no traces are exported (core/trace/trace.h) */
     struct msg_shard *msg;   /* NULL: no messaging socket is open (msg/socket.h) */
+    /* NULL until the first gRPC call (rpc/metrics.c). */
+    struct rpc_metrics *rpc_metrics;
+    void (*close_rpc_metrics)(struct rpc_metrics *metrics);
 };
 
 /* shard_count_result - in the figures of the shard that has submitted @op. */

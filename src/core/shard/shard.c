@@ -255,6 +255,8 @@ skein_shard_close(struct skein_shard *shard)
     sched_deinit(shard);
     chaos_close(shard);
     skein_metrics_close(shard->metrics);
+    if (shard->rpc_metrics)
+        shard->close_rpc_metrics(shard->rpc_metrics);
     fork_forget(shard);
     shard->magic = 0;
     mem_free(shard);

@@ -151,10 +151,11 @@ log_request(struct skein_http_exchange *x, const struct skein_endpoint *peer, ui
             x->blame == HTTP_BLAME_CLIENT ? " aborted=true by=client" : " aborted=true by=server";
     skein_log(SKEIN_LOG_INFO, "http", "request",
               "peer=%s method=%.32s path=%s version=%d.%d status=%d bytes=%" PRIu64
-              " duration_us=%" PRIu64 "%s",
+              " duration_us=%" PRIu64 "%s%s%s",
               skein_log_quote(quoted, sizeof(quoted), from, strlen(from)), x->method,
               skein_log_quote(path, sizeof(path), x->target, strcspn(x->target, "?")),
-              x->version / 10, x->version % 10, status, x->out.bytes, took_ns / 1000, aborted);
+              x->version / 10, x->version % 10, status, x->out.bytes, took_ns / 1000,
+              x->rpc_status ? " grpc_status=" : "", x->rpc_status ? x->rpc_status : "", aborted);
 }
 
 int
