@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One command's attempts, and the rules for when another one is safe. */
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/failure.h"
+#include "core/trace/trace.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/timer.h"
@@ -39,6 +41,20 @@ redis_unknown(struct skein_redis_reply *reply)
 {
     return redis_fail(reply, -SKEIN_EUNKNOWN, "the write may or may not be applied: %s",
                       reply->data);
+}
+
+void
+redis_span_begin(struct skein_span *span, struct skein_redis_arg command)
+{
+    *span = (struct skein_span){0};
+    if (!trace_may_be_on() || !trace_current_span())
+        return;
+    char name[32] = "";
+    const unsigned char *word = (const void *)command.data;
+    for (size_t i = 0; i < command.bytes && i + 1 < sizeof(name) && isgraph(word[i]); i++)
+        name[i] = (char)toupper(word[i]);
+    trace_begin_detached(span, name, SKEIN_SPAN_CLIENT, NULL);
+    skein_span_set_text(span, "db.system.name", "redis");
 }
 
 int
@@ -289,6 +305,8 @@ skein_redis_call(struct skein_redis *redis, const struct skein_redis_arg *argv, 
     OWNER_CHECK(redis->shard);
     const struct skein_redis_step step = {argv, argc};
     struct skein_redis_reply reply;
+    struct skein_span span;
+    redis_span_begin(&span, argc > 0 ? argv[0] : skein_redis_text("redis"));
     int rc = run_step(redis, &step, &reply, deadline_ns);
     if (rc == 0)
         redis_scripts_note(redis, &step, &reply);
@@ -299,6 +317,7 @@ skein_redis_call(struct skein_redis *redis, const struct skein_redis_arg *argv, 
         rc = run_step(redis, &(struct skein_redis_step){eval, argc}, &reply, deadline_ns);
         mem_free(eval);
     }
+    skein_span_end(&span, rc);
     return redis_deliver(rc, &reply, out_reply);
 }
 

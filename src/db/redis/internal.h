@@ -9,6 +9,7 @@
 #include "db/url.h"
 #include "skein/stream.h"
 #include "skein/sync.h"
+#include "skein/trace.h"
 
 /*
  * The public client. open.c: its life. wire.c: one connection's handshake and replies. link.c: a
@@ -254,6 +255,9 @@ struct redis_call {
 /* redis_call_run - attempt until there is a result, which is in call->request.reply. */
 int redis_call_run(struct skein_redis *redis, struct redis_call *call,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* redis_span_begin - begin a span named @command if the fiber is being traced. Either way, @span
+ * needs skein_span_end. */
+void redis_span_begin(struct skein_span *span, struct skein_redis_arg command);
 /* redis_deliver - move @reply to @out_reply, or free it. **Returns** @rc. */
 int redis_deliver(int rc, struct skein_redis_reply *reply, struct skein_redis_reply *out_reply);
 /* redis_is_transient - whether @reply is an error of the node's state, and nothing was applied. */

@@ -139,6 +139,8 @@ skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *s
     }
     const struct item *failed = NULL;
     deadline_ns = skein_deadline_nearest(deadline_ns);
+    struct skein_span span;
+    redis_span_begin(&span, skein_redis_text("PIPELINE"));
     redis->user_count++;
     struct failures *paused = failure_pause();
     for (size_t i = 0; i < count;)
@@ -151,6 +153,7 @@ skein_redis_pipeline(struct skein_redis *redis, const struct skein_redis_step *s
                                    out_replies ? &out_replies[i] : NULL);
         rc = rc < 0 ? rc : result;
     }
+    skein_span_end(&span, rc);
     redis->user_count--;
     mem_free(items);
     return rc;
@@ -171,6 +174,8 @@ skein_redis_watch_open(struct skein_redis *redis, const struct skein_redis_arg *
                               .traits = REDIS_READS,
                               .slot = count ? redis_key_slot(keys[0]) : REDIS_NO_SLOT,
                               .keep_link = true};
+    struct skein_span span;
+    redis_span_begin(&span, word);
     int rc = redis_call_run(redis, &call, deadline_ns);
     if (rc == 0) {
         *out_watch = mem_alloc(sizeof(**out_watch));
@@ -178,6 +183,7 @@ skein_redis_watch_open(struct skein_redis *redis, const struct skein_redis_arg *
         OBJECT_OPEN(*out_watch);
         redis->user_count++;
     }
+    skein_span_end(&span, rc);
     return redis_deliver(rc, &call.request.reply, out_reply);
 }
 
@@ -241,6 +247,8 @@ skein_redis_exec(struct skein_redis *redis, struct skein_redis_watch *watch,
     OWNER_CHECK(redis->shard);
     struct redis_call call = {.request = {.steps = steps, .step_count = count, .transaction = true},
                               .slot = REDIS_NO_SLOT};
+    struct skein_span span;
+    redis_span_begin(&span, skein_redis_text("MULTI"));
     int rc = 0;
     for (size_t i = 0; i < count && rc >= 0; i++) {
         rc = redis_check(&steps[i], &call.request.reply);
@@ -253,5 +261,6 @@ skein_redis_exec(struct skein_redis *redis, struct skein_redis_watch *watch,
         rc = exec_watched(watch, &call.request, deadline_ns);
     else
         rc = redis_call_run(redis, &call, deadline_ns);
+    skein_span_end(&span, rc);
     return redis_deliver(rc, &call.request.reply, out_reply);
 }

@@ -175,7 +175,7 @@ is_closed_by_server(const struct skein_db *db)
 }
 
 int
-db_enter(struct skein_db *db, uint64_t deadline_ns)
+db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t deadline_ns)
 {
     if (db->running && !db->busy)
         return db_fail(db, -SKEIN_EINVALID,
@@ -187,6 +187,7 @@ db_enter(struct skein_db *db, uint64_t deadline_ns)
         return db->error.code;
     }
     db_resume(db, deadline_ns);
+    db_span_begin(db, operation, sql);
     db->exposed = db->unconfirmed = false;
     db->partial = db->partial && db->depth > 0;
     int rc = db->broken ? db_lose(db, "open a new one") : db_due(db);
@@ -278,6 +279,8 @@ db_leave(struct skein_db *db, int rc)
             db->failure = db->error;
         }
     }
+    if (!db->running)
+        db_span_end(db, rc);
     if (db->interruption)
         skein_shield(false);
     db->interruption = 0;

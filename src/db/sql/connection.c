@@ -87,6 +87,7 @@ destroy(struct skein_stream *stream)
         db_break(db);
     db->driver->close(db);
     db_leave(db, 0);
+    db_span_end(db, 0); /* of a query whose rows were not all read */
     mem_free(db->values);
     mem_free(db->names);
     mem_free(db->kept);
@@ -116,6 +117,7 @@ int
 db_connect(struct skein_db *db, struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     db_resume(db, deadline_ns);
+    db_span_begin(db, "CONNECT", NULL);
     struct failures *paused = failure_pause();
     int rc = db->driver->connect(db);
     failure_resume(paused);

@@ -6,6 +6,7 @@
 #include "base/wire.h"
 #include "db/sql/text.h"
 #include "skein/db.h"
+#include "skein/trace.h"
 
 /*
  * A connection, and what each database implements. src/db/sql keeps the statement cache and the
@@ -92,6 +93,7 @@ struct skein_db {
 
     /* The call in progress. */
     bool busy;
+    struct skein_span span; /* it lasts until the last row of a query */
     uint64_t deadline_ns;
     int interruption; /* not 0: the call is shielded, and deadline_ns is the end of cleanup_ns */
     bool exposed;     /* the server may commit something without hearing from us again */
@@ -182,8 +184,14 @@ int db_check_target(const char *url, const struct db_driver **out_driver,
 
 /* db_options_complete - @options, which may be NULL, with defaults in place of zeros. */
 struct skein_db_options db_options_complete(const struct skein_db_options *options);
-/* db_enter - begin a call. Unless it fails, it is paired with db_leave. */
-int db_enter(struct skein_db *db, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* db_span_begin - begin the span of a call. Its name is @operation, or if that is NULL the first
+ * word of @sql, which may be NULL otherwise. */
+void db_span_begin(struct skein_db *db, const char *operation, const char *sql);
+/* db_span_end - end that span, if there is one. */
+void db_span_end(struct skein_db *db, int rc);
+/* db_enter - begin a call and its span. Unless it fails, it is paired with db_leave. */
+int db_enter(struct skein_db *db, const char *operation, const char *sql,
+             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* db_resume - the same for a call that continues the running statement. */
 void db_resume(struct skein_db *db, uint64_t deadline_ns);
 /* db_leave - end a call, and classify its failure. **Returns** the code for the caller. */

@@ -180,7 +180,7 @@ skein_db_exec(struct skein_db *db, const char *sql, const struct skein_db_value 
     OBJECT_CHECK(db);
     DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, NULL, sql, deadline_ns);
     if (rc < 0)
         return rc;
     for (rc = start(db, sql, params, param_count); rc > 0;)
@@ -225,7 +225,7 @@ skein_db_get(struct skein_db *db, const char *sql, const struct skein_db_value *
     OBJECT_CHECK(db);
     DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, NULL, sql, deadline_ns);
     if (rc < 0)
         return rc;
     rc = start(db, sql, params, param_count);
@@ -242,7 +242,7 @@ skein_db_query(struct skein_db *db, const char *sql, const struct skein_db_value
     OBJECT_CHECK(db);
     DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, NULL, sql, deadline_ns);
     if (rc < 0)
         return rc;
     rc = start(db, sql, params, param_count);
@@ -283,7 +283,7 @@ skein_db_prepare(struct skein_db *db, const char *sql, uint64_t deadline_ns)
     DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
     struct db_statement *statement;
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, "PREPARE", sql, deadline_ns);
     if (rc < 0)
         return rc;
     rc = db_find_statement(db, sql, &statement);
@@ -296,7 +296,7 @@ skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
     OBJECT_CHECK(db);
     DB_CHECK_HELD(db);
     OWNER_CHECK(db->stream.shard);
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, NULL, sql, deadline_ns);
     if (rc < 0)
         return rc;
     db->counts->statement_count++;
@@ -322,7 +322,7 @@ check_copy(struct skein_db *db, const struct db_copy *copy)
 static int64_t
 run_copy(struct skein_db *db, const struct db_copy *copy, uint64_t deadline_ns)
 {
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, NULL, copy->sql, deadline_ns);
     if (rc < 0)
         return rc;
     if (!db->driver->copy)
@@ -442,7 +442,7 @@ run_prepared(struct skein_db *db, const struct batch *batch, struct db_statement
 static int
 run_batch(struct skein_db *db, const struct batch *batch, uint64_t deadline_ns)
 {
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, "BATCH", batch->count > 0 ? batch->steps[0].sql : NULL, deadline_ns);
     if (rc < 0)
         return rc;
     struct db_statement **statements = mem_try_alloc(batch->count * sizeof(struct db_statement *));

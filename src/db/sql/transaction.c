@@ -26,6 +26,7 @@ abort_on_server(struct skein_db *db)
     struct skein_db_error before = db->error;
     skein_shield(true);
     db_resume(db, skein_deadline_in(db->options.cleanup_ns));
+    db_span_begin(db, "ROLLBACK", NULL);
     if (db->driver->script(db, "ROLLBACK") < 0 || db->driver->in_transaction(db))
         db_break(db);
     db_leave(db, 0);
@@ -41,7 +42,7 @@ skein_db_begin(struct skein_db *db, uint32_t flags, uint64_t deadline_ns)
     OWNER_CHECK(db->stream.shard);
     if (flags >= BASE_COUNT_OF(db->driver->begin_sql) || (flags && db->depth > 0))
         return db_fail(db, -SKEIN_EINVALID, "unknown flags, or flags for a savepoint");
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, "BEGIN", NULL, deadline_ns);
     if (rc < 0)
         return rc;
     if (db->depth > 0) {
@@ -67,7 +68,7 @@ skein_db_commit(struct skein_db *db, uint64_t deadline_ns)
     OWNER_CHECK(db->stream.shard);
     if (db->depth == 0)
         return db_fail(db, -SKEIN_EINVALID, "there is no transaction to commit");
-    int rc = db_enter(db, deadline_ns);
+    int rc = db_enter(db, "COMMIT", NULL, deadline_ns);
     if (rc == 0 && db->depth > 1) {
         rc = db_leave(db, savepoint_command(db, "RELEASE SAVEPOINT", db->depth - 1));
     } else if (rc == 0) {
@@ -107,6 +108,7 @@ roll_back_savepoint(struct skein_db *db)
     struct skein_db_error before = db->error;
     skein_shield(true);
     db_resume(db, skein_deadline_in(db->options.cleanup_ns));
+    db_span_begin(db, "ROLLBACK", NULL);
     int rc = savepoint_command(db, "ROLLBACK TO SAVEPOINT", db->depth);
     if (rc == 0)
         rc = savepoint_command(db, "RELEASE SAVEPOINT", db->depth);
