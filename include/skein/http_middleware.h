@@ -23,7 +23,8 @@ extern "C" {
  */
 
 /* skein_http_access_log - middleware: log each request at level info, in the module "http". The
- * query is left out. The sink's `lines_per_second` applies. */
+ * query is left out. The sink's `lines_per_second` does not apply. A program with its own runtime
+ * needs a sink (skein/log.h) before it starts that. */
 int skein_http_access_log(struct skein_http_exchange *x, void *unused);
 
 /* skein_http_measure - middleware: count responses and time them by route, in

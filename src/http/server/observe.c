@@ -169,7 +169,15 @@ skein_http_access_log(struct skein_http_exchange *x, void *unused)
     bool has_peer = skein_http_peer(x, &peer) == 0;
     int rc = skein_http_next(x);
     skein_http_finish(x, rc);
+    /* The rate limit is against floods of one event, but an access log has to be complete. */
+    struct skein_log_sink *sink = skein_log_set_sink(NULL);
+    skein_log_set_sink(sink);
+    if (!sink)
+        return rc;
+    uint32_t lines_per_second = sink->lines_per_second;
+    sink->lines_per_second = 0;
     log_request(x, has_peer ? &peer : NULL, skein_now_ns() - begun_ns);
+    sink->lines_per_second = lines_per_second;
     return rc;
 }
 
