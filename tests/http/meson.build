@@ -24,3 +24,8 @@ if have_http2 and have_tls
     args: [executable('http_traffic', 'traffic.c', dependencies: rpc), make_certificates, skein_exe],
     suite: ['program', 'full', 'sanitized'], timeout: 900)
 endif
+
+test('http/request', executable('http_request_test', 'request_test.c',
+    c_args: http_args + db_args + (have_http2 ? ['-DHAVE_RPC'] : []) + (have_redis ? ['-DHAVE_REDIS'] : []),
+    link_with: http_fixture, dependencies: [have_http2 ? rpc : http, db, sim]),
+  suite: 'unit', timeout: 300)
