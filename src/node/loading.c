@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "net/addr.h"
 #include "net/listen.h"
-#include "node/notify.h"
+#include "net/notify.h"
 #include "node/settings.h"
 #include "obs/log.h"
 #include "skein/file.h"

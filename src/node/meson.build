@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discovery.c', 'help.c', 'keys.c',
-  'machine.c', 'names.c', 'node.c', 'notify.c', 'process.c', 'replay.c', 'replicas.c', 'runtime.c', 'scrape.c',
+  'machine.c', 'names.c', 'node.c', 'process.c', 'replay.c', 'replicas.c', 'runtime.c', 'scrape.c',
   'local.c', 'log_output.c', 'owner.c', 'service.c', 'settings.c', 'telemetry.c',
   'credentials.c', 'departure.c', 'files.c', 'latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',

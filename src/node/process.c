@@ -16,7 +16,7 @@
 #include "net/addr.h"
 #include "core/process/limits.h"
 #include "node/log_output.h"
-#include "node/notify.h"
+#include "net/notify.h"
 #include "node/runtime.h"
 #include "node/scrape.h"
 #include "node/telemetry.h"

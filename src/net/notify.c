@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "node/notify.h"
+#include "net/notify.h"
 
 #include <errno.h>
 #include <stdlib.h>
