@@ -8,6 +8,7 @@
 
 #include "app/help.h"
 #include "base/mem.h"
+#include "config/program.h"
 #include "node/process.h"
 
 static void (*help_visitor)(const struct flags_command *command);
@@ -27,7 +28,7 @@ flags_print_problems(const char *name, const struct skein_config *config)
 {
     char program[64];
     snprintf(program, sizeof program, "skein %s", name);
-    node_print_problems(program, config);
+    config_print_problems(program, config);
 }
 
 static bool

@@ -32,10 +32,7 @@ extern "C" {
  *         .settings_bytes = sizeof(struct settings)};
  *
  *     struct settings settings = {0};
- *     struct skein_config *config = skein_config_open(&schema);
- *     if (skein_config_load(config, argc - 1, argv + 1, &settings, NULL) < 0)
- *         for (size_t i = 0; skein_config_problem(config, i); i++)
- *             fprintf(stderr, "%s\n", skein_config_problem(config, i));
+ *     config = skein_config_load_or_exit(&schema, argc, argv, &settings, NULL);
  *
  * A flag beats the environment, which beats the file, the preset and the default, in that order. A
  * configuration is used by one thread at a time, and can be loaded before any shard exists.
@@ -91,6 +88,47 @@ int skein_option_text(const struct skein_option *option, const char *text, void 
 /* skein_option_switch - parse 1, 0, true, false, yes, no, on or off into a bool. */
 int skein_option_switch(const struct skein_option *option, const char *text, void *field,
                         char out_why[256]);
+
+/*
+ * skein_option_choice - parse one of the words that the row's `value` lists, as in "fast|safe", in
+ * any case. It stores the word's position, from 0, in an enum or another integer.
+ */
+int skein_option_choice(const struct skein_option *option, const char *text, void *field,
+                        char out_why[256]);
+
+/*
+ * skein_option_fraction - parse a number such as 0.25, 25%, 1/4 or 1e-3 into a double or a float.
+ * It must lie from `min` to `max`, and a `max` of 0 means 1. The locale does not matter.
+ */
+int skein_option_fraction(const struct skein_option *option, const char *text, void *field,
+                          char out_why[256]);
+
+#define SKEIN_TEXT_LIST_COUNT_MAX 256
+#define SKEIN_TEXT_LIST_BYTES_MAX 8192
+
+/* The value of skein_option_list. A zeroed list is empty. */
+struct skein_text_list {
+    size_t count;
+    const char *items[SKEIN_TEXT_LIST_COUNT_MAX + 1]; /* NULL follows the last one */
+
+    /* Internal. */
+    size_t used_bytes;
+    char storage[SKEIN_TEXT_LIST_BYTES_MAX];
+};
+
+/*
+ * skein_option_list - parse texts that are separated by commas or line breaks into a struct
+ * skein_text_list. Spaces around an item, and empty items, are dropped. There must be `min` to
+ * `max` items, and a `max` of 0 means SKEIN_TEXT_LIST_COUNT_MAX. If the option `repeats`, each
+ * value is appended to the list, and `min` does not apply.
+ */
+int skein_option_list(const struct skein_option *option, const char *text, void *field,
+                      char out_why[256]);
+
+/* skein_option_log_levels - parse levels such as "warn,http=debug" into a struct skein_log_levels.
+ * Without a level for all modules, that is info. */
+int skein_option_log_levels(const struct skein_option *option, const char *text, void *field,
+                            char out_why[256]);
 
 /* skein_option_address - parse an address and port into a struct skein_addr. */
 int skein_option_address(const struct skein_option *option, const char *text, void *field,
@@ -149,6 +187,18 @@ void skein_config_close(struct skein_config *config);
  */
 int skein_config_load(struct skein_config *config, int argc, char **argv, void *settings,
                       int *out_argument_count) SKEIN_MUST_CHECK;
+
+/*
+ * skein_config_load_or_exit - open and load a configuration at the start of `main`, whose @argc and
+ * @argv it takes as they are. For --help or -h it prints a usage line and skein_config_print_help,
+ * and exits with 0. If there are problems, it prints them to standard error and exits with 64. A
+ * variable that has the schema's prefix but names no option draws a warning.
+ * @out_argument_count: as for skein_config_load; the arguments begin at @argv[1].
+ * **Returns** the configuration. Close it only when the settings are no longer used.
+ */
+struct skein_config *skein_config_load_or_exit(const struct skein_config_schema *schema, int argc,
+                                               char **argv, void *settings,
+                                               int *out_argument_count);
 
 /*
  * skein_config_problem - get a problem of the last load or reload, as one line with its place, its

@@ -113,14 +113,27 @@ tidy(struct text_pool *pool, const char *text)
     return copy;
 }
 
+/* A parser has no memory but its field. The items move to the pool, where the other texts are, so
+ * that a copy of the settings does not point into the original. */
+static void
+move_items(struct skein_text_list *list, struct text_pool *pool)
+{
+    for (size_t i = 0; i < list->count; i++)
+        if ((uintptr_t)list->items[i] - (uintptr_t)list->storage < sizeof(list->storage))
+            list->items[i] = text_pool_copy(pool, list->items[i], strlen(list->items[i]));
+}
+
 /* A value is taken as it is if it can be. Only a refused one is tidied, and then lower-cased. */
 bool
 config_parse_text(const struct skein_option *option, const char *text, void *field,
                   struct text_pool *pool, char out_why[256])
 {
     char ignored[256];
-    if (option->parse(option, text, field, out_why) == 0)
+    if (option->parse(option, text, field, out_why) == 0) {
+        if (option->parse == skein_option_list)
+            move_items(field, pool);
         return true;
+    }
     char *copy = tidy(pool, text);
     if (option->parse(option, copy, field, out_why) == 0)
         return true;

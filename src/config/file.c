@@ -20,6 +20,13 @@ takes_plain_text(const struct skein_option *option)
     return option->parse == skein_option_text || option->parse == skein_option_preset;
 }
 
+static bool
+keeps_spelling(const struct skein_option *option)
+{
+    return takes_plain_text(option) || option->secret || option->parse == skein_option_list ||
+           option->parse == skein_option_choice;
+}
+
 /* Whether some option's name continues the current path. */
 static bool
 is_section(const struct walk *walk, const struct value *table)
@@ -44,7 +51,7 @@ put_scalar(const struct skein_option *option, const struct value *value, struct 
     if (strlen(text.data) != text.count)
         return "the value contains a NUL character; remove it";
     /* A name such as 007 or 1e3 must not be changed by looking like a number. */
-    if (value->spelling && (takes_plain_text(option) || option->secret))
+    if (value->spelling && keeps_spelling(option))
         text = (struct document_text){value->spelling, strlen(value->spelling)};
     else if (value->type == VALUE_FLOAT && strcmp(text.data + text.count - 2, ".0") == 0)
         text.count -= 2;
@@ -71,6 +78,8 @@ put_value(const struct skein_option *option, const struct value *value, struct w
             wire_put_u8(out, '=');
         }
         why = put_scalar(option, item, out);
+        if (!why && option->parse == skein_option_list && strchr(item->text.data, ','))
+            why = "an item contains a comma, which separates items; remove it";
         if (item->next)
             wire_put_u8(out, option->repeats ? '\n' : ',');
     }
@@ -84,6 +93,7 @@ take_option(struct walk *walk, size_t index, const struct value *value)
     const struct skein_option *option = &config->schema.options[index];
     struct choice *choice = &walk->choices[index];
     struct wire_writer text = {0};
+    bool is_empty = value->type >= VALUE_ARRAY && !value->first;
     const char *why = NULL;
     if (choice->text) {
         config_report(config, value->line, "%s: already set on line %u; remove one", walk->path,
@@ -93,7 +103,7 @@ take_option(struct walk *walk, size_t index, const struct value *value)
     /* In YAML, `password: #x` and `password: null` are empty, and must not disable the password. */
     if (value->type == VALUE_NULL && option->secret)
         why = "has no value; put it in quotes, or remove the key";
-    else if (value->type == VALUE_NULL || (value->type >= VALUE_ARRAY && !value->first))
+    else if (value->type == VALUE_NULL || (is_empty && option->parse != skein_option_list))
         return;
     else if (option->parse == skein_option_file)
         why = "a file cannot name another file; remove the key";

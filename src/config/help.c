@@ -224,6 +224,9 @@ skein_config_print_manual(const struct skein_config_schema *schema, FILE *to)
         if (option->parse == skein_option_number || option->parse == skein_option_bytes)
             fprintf(to, "Range: %s to %s.\n", bound_text(option, option->min, low),
                     bound_text(option, option->max, high));
+        if (option->parse == skein_option_fraction)
+            fprintf(to, "Range: %" PRIu64 " to %" PRIu64 ".\n", option->min,
+                    option->max ? option->max : 1);
         if (option->fallback) {
             snprintf(text, sizeof(text), "Default: %s.", option->fallback);
             print_roff(text, to);

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The parsers for numbers, sizes, durations, text, switches and addresses. */
+/* The parsers for numbers, fractions, sizes, durations, text, switches and addresses. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "base/assert.h"
+#include "base/usage.h"
 #include "net/addr_name.h"
 #include "skein/config.h"
 
@@ -129,6 +131,70 @@ skein_option_bytes(const struct skein_option *option, const char *text, void *fi
         return 0;
     snprintf(out_why, 256, "a number of bytes from %" PRIu64 " to %" PRIu64 " (4096, 64K, 16M, 1G)",
              option->min, option->max);
+    return -SKEIN_EINVALID;
+}
+
+/* Reads a number such as 1.5, .5, 2e-3 or 25%, and returns what follows it, or NULL. strtod gets
+ * only digits and an exponent, because the decimal point that it accepts depends on the locale. */
+static const char *
+decimal(const char *at, double *out_value)
+{
+    enum { DIGIT_COUNT_MAX = 64, EXPONENT_MAX = 999 };
+    char plain[DIGIT_COUNT_MAX + 16];
+    size_t count = 0;
+    int exponent = 0;
+    for (bool has_point = false; count < DIGIT_COUNT_MAX; at++) {
+        if (isdigit((unsigned char)*at)) {
+            plain[count++] = *at;
+            exponent -= has_point;
+        } else if (*at == '.' && !has_point) {
+            has_point = true;
+        } else {
+            break;
+        }
+    }
+    if (count == 0)
+        return NULL;
+    if (*at == 'e' || *at == 'E') {
+        uint64_t power;
+        bool is_negative = at[1] == '-';
+        at = digits(at + 1 + (is_negative || at[1] == '+'), &power);
+        if (!at || power > EXPONENT_MAX)
+            return NULL;
+        exponent += is_negative ? -(int)power : (int)power;
+    }
+    at += strspn(at, " ");
+    if (*at == '%') {
+        exponent -= 2;
+        at++;
+    }
+    snprintf(plain + count, sizeof(plain) - count, "e%d", exponent);
+    *out_value = strtod(plain, NULL);
+    return at;
+}
+
+int
+skein_option_fraction(const struct skein_option *option, const char *text, void *field,
+                      char out_why[256])
+{
+    USAGE_REQUIRE(option->field_bytes == sizeof(double) || option->field_bytes == sizeof(float),
+                  "the option's field has another type; make it a double");
+    uint64_t max = option->max ? option->max : 1;
+    double value = 0, divisor = 1;
+    const char *rest = decimal(text + (*text == '+'), &value);
+    if (rest && *rest == '/')
+        rest = decimal(rest + 1 + strspn(rest + 1, " "), &divisor);
+    if (rest && !*rest && divisor > 0 && value / divisor >= (double)option->min &&
+        value / divisor <= (double)max) {
+        if (option->field_bytes == sizeof(float))
+            *(float *)field = (float)(value / divisor);
+        else
+            *(double *)field = value / divisor;
+        return 0;
+    }
+    snprintf(out_why, 256,
+             "a number from %" PRIu64 " to %" PRIu64 " (written like 0.25, 25%% or 1/4)",
+             option->min, max);
     return -SKEIN_EINVALID;
 }
 

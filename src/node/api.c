@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cluster/partition/node.h"
 #include "config/rows.h"
+#include "config/program.h"
 #include "node/help.h"
 #include "node/owner.h"
 #include "node/put_back.h"
@@ -400,7 +401,7 @@ recover(struct skein_node *user, const struct skein_machine_extras *extras, cons
     if (options->settings)
         option_fill_defaults(options->options, options->option_count, options->settings);
     if (argc > 2 && load(user, argc - 2, argv + 2) < 0) {
-        node_print_problems(program, user->node.settings->config);
+        config_print_problems(program, user->node.settings->config);
         return EX_USAGE;
     }
     int status =
@@ -485,7 +486,7 @@ replay(struct skein_node *user, const char *program, int argc, char **argv)
     if (options->settings)
         option_fill_defaults(options->options, options->option_count, options->settings);
     if (argc > 4 && load(user, argc - 4, argv + 4) < 0) {
-        node_print_problems(program, user->node.settings->config);
+        config_print_problems(program, user->node.settings->config);
         return EX_USAGE;
     }
     return node_run_shards(program, 1, user->node.settings->backend, &choice, replay_main,
@@ -553,7 +554,7 @@ skein_node_main_with(const struct skein_node_options *options,
     else if (load(user, argc - 1, argv + 1) == 0)
         status = node_process_run(&user->node, program);
     else
-        node_print_problems(program, user->node.settings->config);
+        config_print_problems(program, user->node.settings->config);
     destroy(user);
     return status;
 }

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "cluster/partition/node.h"
+#include "config/program.h"
 #include "config/variables.h"
 #include "core/housekeeping.h"
 #include "net/addr.h"
@@ -345,27 +346,10 @@ node_process_run(struct node *node, const char *program)
     return status;
 }
 
-void
-node_print_problems(const char *program, const struct skein_config *config)
-{
-    for (size_t i = 0; skein_config_problem(config, i); i++) {
-        const char *problem = skein_config_problem(config, i);
-        bool wants_hint = !skein_config_problem(config, i + 1) && !strstr(problem, "; ");
-        fprintf(stderr, "%s: %s%s%s%s\n", program, problem, wants_hint ? "; see: " : "",
-                wants_hint ? program : "", wants_hint ? " --help" : "");
-    }
-}
-
-static void
-print_unknown_variable(void *lead, const char *text)
-{
-    fprintf(stderr, "%s: warning: %s\n", (const char *)lead, text);
-}
-
 int
 node_print_check(const char *lead, const struct skein_config *config)
 {
-    config_find_unknown_variables(config, print_unknown_variable, (void *)lead);
+    config_print_unknown_variables(lead, config);
     for (size_t i = 0; skein_config_problem(config, i); i++)
         fprintf(stderr, "%s: %s\n", lead, skein_config_problem(config, i));
     return skein_config_problem(config, 0) ? EX_DATAERR : 0;

@@ -9,8 +9,6 @@
  * @program: begins the messages, as "skein serve". **Returns** the exit status. */
 int node_process_run(struct node *node, const char *program);
 
-/* node_print_problems - print each problem of @config to standard error, as a line of @program. */
-void node_print_problems(const char *program, const struct skein_config *config);
 /* node_print_check - print the problems and the unknown variables of a loaded configuration.
  * **Returns** the exit status: 0, or EX_DATAERR if a node would not start. */
 int node_print_check(const char *lead, const struct skein_config *config);

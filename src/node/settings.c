@@ -12,29 +12,6 @@
 #define FIELD(member) SKEIN_OPTION_FIELD(struct node_settings, member)
 
 static int
-parse_levels(const struct skein_option *row, const char *text, void *field, char out_why[256])
-{
-    /* Without a level of all, that is info. */
-    struct skein_log_levels levels = {.fallback = SKEIN_LOG_INFO};
-    int rc = skein_log_levels_parse(&levels, text, out_why);
-    if (rc == 0)
-        *(struct skein_log_levels *)field = levels;
-    return rc;
-}
-
-static int
-parse_log_format(const struct skein_option *row, const char *text, void *field, char out_why[256])
-{
-    bool is_json = strcasecmp(text, "json") == 0;
-    if (!is_json && strcasecmp(text, "text") != 0) {
-        snprintf(out_why, 256, "text or json");
-        return -SKEIN_EINVALID;
-    }
-    *(bool *)field = is_json;
-    return 0;
-}
-
-static int
 parse_metrics(const struct skein_option *row, const char *text, void *field, char out_why[256])
 {
     struct node_metrics *metrics = field;
@@ -307,11 +284,11 @@ static const struct skein_option common_rows[] = {
      "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
      "info,raft=debug,link=warn. Logs go to standard error, at most 100 lines per second for each "
      "event.",
-     parse_levels, FIELD(log_levels), .live = true,
+     skein_option_log_levels, FIELD(log_levels), .live = true,
      .notes = "CONFIG SET loglevel changes it at run time. "
               "An event's next line reports how many were suppressed."},
-    {"log-format", "FORMAT", "text", "text, or json for one object on each line.", parse_log_format,
-     FIELD(logs_json)},
+    {"log-format", "text|json", "text", "text, or json for one object on each line.",
+     skein_option_choice, FIELD(logs_json)},
 };
 
 static int

@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "skein/config.h"
 #include "skein/health.h"
+#include "skein/log.h"
 #include "skein/replica.h"
 
 struct settings {
@@ -21,6 +22,10 @@ struct settings {
     uint64_t tick_ns, cache_bytes;
     uint32_t low, high, tag_count;
     bool verbose;
+    struct skein_text_list hosts, more;
+    struct skein_log_levels levels;
+    enum { MODE_FAST, MODE_SAFE, MODE_OLD } mode;
+    double share;
 };
 
 static int
@@ -43,6 +48,11 @@ static const struct skein_option options[] = {
     {"high", "N", "9", "", skein_option_number, FIELD(high), 0, 99, .live = true},
     {"tag", "TEXT", NULL, "", count_tag, FIELD(tag_count), .repeats = true},
     {"verbose", NULL, NULL, "", skein_option_switch, FIELD(verbose)},
+    {"hosts", "LIST", "x,y", "", skein_option_list, FIELD(hosts), 0, 3},
+    {"more", "LIST", NULL, "", skein_option_list, FIELD(more), .repeats = true},
+    {"levels", "LEVELS", "http=warn", "", skein_option_log_levels, FIELD(levels)},
+    {"mode", "fast|safe|1.0", "safe", "", skein_option_choice, FIELD(mode)},
+    {"share", "SHARE", "0.5", "", skein_option_fraction, FIELD(share)},
 };
 static const struct skein_setting fast[] = {{"tick-ms", "10"}, {"name", "fast"}};
 static const struct skein_preset presets[] = {{"fast", fast, 2}};
@@ -358,6 +368,64 @@ readiness_includes_liveness(void **state)
     skein_health_close(health);
 }
 
+static void
+bad_lists_choices_and_fractions_say_what_is_accepted(void **state)
+{
+    static const char *const cases[][2] = {
+        {"hosts: a,b,c,d", "a list of 0 to 3 items"},
+        {"hosts: ['a,b']", "contains a comma"},
+        {"mode: fas", "is not fast, safe or 1.0"},
+        {"mode: fast|safe", "is not fast,"},
+        {"share: 25", "a number from 0 to 1"},
+        {"share: -0.1", "a number from 0 to 1"},
+        {"share: 0,5", "like 0.25"},
+        {"share: .nan", "like 0.25"},
+        {"share: 0/0", "like 0.25"},
+        {"share: 1e999/1e999", "like 0.25"},
+        {"share: 1e", "like 0.25"},
+        {"share: '.'", "like 0.25"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        assert_int_equal(load("a.yaml", cases[i][0], NULL), -SKEIN_EINVALID);
+        assert_non_null(strstr(skein_config_problem(config, 0), cases[i][1]));
+    }
+    char large[SKEIN_TEXT_LIST_BYTES_MAX + 8] = "hosts: ";
+    memset(large + 7, 'a', SKEIN_TEXT_LIST_BYTES_MAX);
+    assert_int_equal(load("a.yaml", large, NULL), -SKEIN_EINVALID);
+    large[sizeof(large) - 2] = '\0';
+    assert_int_equal(load("a.yaml", large, NULL), 0);
+}
+
+static void
+lists_choices_and_fractions_have_many_spellings(void **state)
+{
+    static const char *const files[][2] = {
+        {"a.toml", "hosts = ['A b', 1.10]\nmode = 'FAST'\nshare = 0.07"},
+        {"a.yaml", "hosts:\n- A b\n- 1.10\nmode: ' fast '\nshare: 7 %"},
+        {"a.yaml", "hosts: |\r\n  A b\r\n  1.10\r\nmode: Fast\r\nshare: 7/100"},
+        {"a.json", "{\"hosts\": \" A b , 1.10,\", \"mode\": \"fast\", \"share\": 7e-2}"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(files); i++) {
+        assert_int_equal(load(files[i][0], files[i][1], NULL), 0);
+        struct settings copy = settings;
+        settings = (struct settings){0};
+        assert_int_equal(copy.hosts.count, 2);
+        assert_string_equal(copy.hosts.items[0], "A b");
+        assert_string_equal(copy.hosts.items[1], "1.10");
+        assert_null(copy.hosts.items[2]);
+        assert_int_equal(copy.mode, MODE_FAST);
+        assert_true(copy.share == 0.07);
+    }
+    assert_int_equal(load("a.yaml", "hosts: []\nmore: [a, b, c]\nmode: 1.0", "--share=.25"), 0);
+    assert_int_equal(settings.hosts.count, 0);
+    assert_int_equal(settings.more.count, 3);
+    assert_int_equal(settings.mode, MODE_OLD);
+    assert_true(settings.share == 0.25);
+    assert_int_equal(settings.levels.fallback, SKEIN_LOG_INFO);
+    assert_int_equal(load("a.yaml", "more: [a, b, c]", "--more=d"), 0);
+    assert_int_equal(settings.more.count, 1);
+}
+
 int
 main(void)
 {
@@ -365,6 +433,8 @@ main(void)
         cmocka_unit_test(every_problem_is_reported_with_its_place),
         cmocka_unit_test(mistakes_name_their_cause),
         cmocka_unit_test(formats_and_spellings_agree),
+        cmocka_unit_test(bad_lists_choices_and_fractions_say_what_is_accepted),
+        cmocka_unit_test(lists_choices_and_fractions_have_many_spellings),
         cmocka_unit_test(stronger_sources_win),
         cmocka_unit_test(changes_are_all_or_nothing),
         cmocka_unit_test(a_reload_applies_only_live_options),
