@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #include "skein/error.h"
 
@@ -24,11 +25,12 @@ extern "C" {
  *     rc = skein_health_add(health, "cache", SKEIN_HEALTH_READY, check_cache, cache);
  *
  * A set of checks belongs to one shard. A check reports state that is already known and does not
- * suspend, so a probe is answered even while a dependency hangs. To watch a remote service, let a
- * fiber poll it and let the check report the last result.
+ * suspend, so a probe is answered even while a dependency hangs. To ask a remote service, use
+ * skein_health_watch. skein/http_main.h serves the probes over HTTP.
  */
 
 struct skein_health;
+struct skein_scope;
 
 enum skein_health_probe {
     SKEIN_HEALTH_LIVE, /* failing means that the process should be restarted */
@@ -60,6 +62,17 @@ void skein_health_close(struct skein_health *health);
  */
 int skein_health_add(struct skein_health *health, const char *name, enum skein_health_probe probe,
                      skein_health_check_fn *check, void *arg) SKEIN_MUST_CHECK;
+
+/*
+ * skein_health_watch - add a readiness check that may suspend, such as skein_db_pool_check. A fiber
+ * in @scope runs it with pauses of @interval_ns (0 means 2 s), and probes get its latest result.
+ * Each run has a deadline of 5 s. The check fails until its first run has ended, and its failure
+ * and recovery are logged. Cancelling @scope removes the check; join it before closing @health.
+ * **Returns** 0; an error of skein_health_add or skein_spawn.
+ */
+int skein_health_watch(struct skein_health *health, struct skein_scope *scope, const char *name,
+                       skein_health_check_fn *check, void *arg,
+                       uint64_t interval_ns) SKEIN_MUST_CHECK;
 
 /* skein_health_remove - remove the check @name, if there is one. */
 void skein_health_remove(struct skein_health *health, const char *name);

@@ -104,6 +104,15 @@ struct skein_log_sink {
  */
 struct skein_log_sink skein_log_stderr(enum skein_log_level level);
 
+enum skein_log_format { SKEIN_LOG_TEXT, SKEIN_LOG_JSON };
+
+/*
+ * skein_log_stderr_as - like skein_log_stderr, in a chosen format. A line of JSON is an object with
+ * "time", "level", "module", "event" and "fields", and all its values are strings. If standard
+ * error leads to systemd's journal, each line also tells the journal its priority.
+ */
+struct skein_log_sink skein_log_stderr_as(enum skein_log_level level, enum skein_log_format format);
+
 /*
  * skein_log_set_sink - set the calling thread's sink, which is borrowed. NULL discards all lines.
  * **Returns** the previous sink.

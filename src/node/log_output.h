@@ -10,8 +10,6 @@
  */
 struct node_log_output {
     struct skein_log_sink plain;
-    bool is_json;
-    bool is_journal; /* systemd takes a line's priority from a prefix such as <4> */
 };
 
 /* node_log_output_init - **Returns** a sink that borrows @output. */

@@ -1,11 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <syslog.h>
 #include <unistd.h>
 
+#include "base/assert.h"
 #include "core/backend/io_plain.h"
+#include "obs/log_json.h"
 #include "skein/log.h"
 
 #define LINES_PER_SECOND 100
+#define PREFIX_BYTES 3
+
+struct style {
+    bool is_json;
+    bool is_journal; /* systemd takes a line's priority from a prefix such as <4> */
+};
 
 static uint64_t
 wall_ns(void *owner)
@@ -34,4 +47,64 @@ skein_log_stderr(enum skein_log_level level)
                                    .wall_ns = wall_ns,
                                    .write = write_line,
                                    .lines_per_second = LINES_PER_SECOND};
+}
+
+/* The variable is inherited even if standard error has been redirected (systemd.exec(5)). */
+static bool
+writes_to_journal(void)
+{
+    const char *stream = getenv("JOURNAL_STREAM");
+    struct stat status;
+    char own[48];
+    if (!stream || fstat(STDERR_FILENO, &status) < 0)
+        return false;
+    snprintf(own, sizeof own, "%ju:%ju", (uintmax_t)status.st_dev, (uintmax_t)status.st_ino);
+    return strcmp(stream, own) == 0;
+}
+
+/* A sink gets only the line, whose second word is the level. */
+static int
+priority_of(const char *line, size_t line_bytes)
+{
+    static const int priorities[SKEIN_LOG_OFF] = {LOG_DEBUG, LOG_INFO, LOG_WARNING, LOG_ERR};
+    const char *space = memchr(line, ' ', line_bytes);
+    for (int level = 0; space && level < SKEIN_LOG_OFF; level++) {
+        const char *name = skein_log_level_name((enum skein_log_level)level);
+        if (strncmp(space + 1, name, strlen(name)) == 0)
+            return priorities[level];
+    }
+    return LOG_INFO;
+}
+
+/* One write for each line, so that the lines of two shards do not mix. */
+static void
+write_styled(void *owner, const char *line, uint64_t line_bytes)
+{
+    const struct style *style = owner;
+    char text[PREFIX_BYTES + LOG_JSON_BYTES];
+    size_t count = 0;
+    skein_assert(line_bytes <= LOG_JSON_BYTES);
+    if (style->is_journal)
+        count = (size_t)snprintf(text, sizeof text, "<%d>", priority_of(line, line_bytes));
+    if (style->is_json) {
+        count += log_json(line, line_bytes, text + count);
+    } else {
+        memcpy(text + count, line, line_bytes);
+        count += line_bytes;
+    }
+    write_line(NULL, text, count);
+}
+
+struct skein_log_sink
+skein_log_stderr_as(enum skein_log_level level, enum skein_log_format format)
+{
+    static const struct style styles[2][2] = {{{false, false}, {false, true}},
+                                              {{true, false}, {true, true}}};
+    const struct style *style = &styles[format == SKEIN_LOG_JSON][writes_to_journal()];
+    struct skein_log_sink sink = skein_log_stderr(level);
+    if (style->is_json || style->is_journal) {
+        sink.owner = (void *)style;
+        sink.write = write_styled;
+    }
+    return sink;
 }

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A health check that suspends runs in the background, so that no probe waits for it. */
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/units.h"
+#include "base/usage.h"
+#include "skein/core.h"
+#include "skein/health.h"
+#include "skein/log.h"
+
+#define INTERVAL_NS (2 * SECOND_NS)
+#define TIMEOUT_NS (5 * SECOND_NS)
+
+struct watch {
+    struct skein_health *health;
+    skein_health_check_fn *check;
+    void *arg;
+    uint64_t interval_ns;
+    int status;
+    bool has_warned;
+    char detail[256];
+    char name[64];
+};
+
+static int
+report_latest(void *arg, char out_detail[256])
+{
+    const struct watch *watch = arg;
+    memcpy(out_detail, watch->detail, sizeof(watch->detail));
+    return watch->status;
+}
+
+static void
+run_check(struct watch *watch)
+{
+    char detail[256] = "", quoted[512];
+    struct skein_deadline limit;
+    skein_deadline_push(&limit, skein_deadline_in(TIMEOUT_NS));
+    int status = watch->check(watch->arg, detail);
+    skein_deadline_pop(&limit);
+    if (skein_cancelled())
+        return;
+    watch->status = status;
+    snprintf(watch->detail, sizeof(watch->detail), "%.255s",
+             status < 0 && !detail[0] ? skein_error_text(status) : detail);
+    if (status < 0 && !watch->has_warned)
+        skein_log(SKEIN_LOG_WARN, "health", "check fails", "name=%s why=%s", watch->name,
+                  skein_log_quote(quoted, sizeof(quoted), watch->detail, strlen(watch->detail)));
+    if (status >= 0 && watch->has_warned)
+        skein_log(SKEIN_LOG_INFO, "health", "check passes again", "name=%s", watch->name);
+    watch->has_warned = status < 0;
+}
+
+static void
+watch_main(void *arg)
+{
+    struct watch *watch = arg;
+    do
+        run_check(watch);
+    while (skein_sleep(skein_deadline_in(watch->interval_ns)) == 0);
+    skein_health_remove(watch->health, watch->name);
+    mem_free(watch);
+}
+
+int
+skein_health_watch(struct skein_health *health, struct skein_scope *scope, const char *name,
+                   skein_health_check_fn *check, void *arg, uint64_t interval_ns)
+{
+    OBJECT_CHECK(health);
+    if (!check)
+        return -SKEIN_EINVALID;
+    struct watch *watch = mem_alloc(sizeof(*watch));
+    *watch = (struct watch){.health = health,
+                            .check = check,
+                            .arg = arg,
+                            .interval_ns = interval_ns ? interval_ns : INTERVAL_NS,
+                            .status = -SKEIN_EAGAIN,
+                            .detail = "the first check has not ended yet"};
+    snprintf(watch->name, sizeof(watch->name), "%s", name);
+    int rc = skein_health_add(health, name, SKEIN_HEALTH_READY, report_latest, watch);
+    if (rc == 0 && (rc = skein_spawn(scope, "health", watch_main, watch, SKEIN_STACK_LARGE)) < 0)
+        skein_health_remove(health, name);
+    if (rc < 0)
+        mem_free(watch);
+    return rc;
+}
