@@ -338,6 +338,29 @@ int skein_db_transact(struct skein_db_pool *pool, uint32_t flags,
                       int (*fn)(struct skein_db *db, void *arg), void *arg,
                       struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/*
+ * skein_db_pool_query - run one statement on a pooled connection, and pass each of its rows to
+ * @on_row as step 0. The rows count only if the call succeeds, and nothing is retried. @on_row and
+ * @out_error may be NULL.
+ * **Returns** the number of rows, or without @on_row what skein_db_exec returns; an error of
+ * skein_db_acquire or of the statement.
+ */
+int64_t skein_db_pool_query(struct skein_db_pool *pool, const char *sql,
+                            const struct skein_db_value *params, size_t param_count,
+                            skein_db_row_fn *on_row, void *arg, struct skein_db_error *out_error,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_pool_migrate - run skein_db_migrate on a pooled connection, with the cause of an error
+ * in @out_why, which may be NULL. **Returns** as that function, or an error of skein_db_acquire.
+ */
+int skein_db_pool_migrate(struct skein_db_pool *pool, const char *directory,
+                          char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_pool_check - a check for skein_health_watch, which passes if the database of @pool
+ * answers. **Returns** 0; an error of skein_db_pool_query. */
+int skein_db_pool_check(void *pool, char out_detail[256]);
+
 struct skein_db_pool_stats {
     struct skein_pool_stats pool;
     uint64_t statement_count;

@@ -5,6 +5,7 @@ redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
 
 # skein/db.h always links; a URL of a database that is switched off fails with -EOPNOTSUPP.
 db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
+  'sql/pool_calls.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
   'sql/listener.c', 'sql/span.c', 'sql/transaction.c')
 db_args = []

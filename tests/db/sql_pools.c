@@ -188,11 +188,42 @@ table_locks_are_released(void)
     disconnect_db(other);
 }
 
+static void
+add_id(void *sum, size_t step, const struct skein_db_row *row)
+{
+    *(int64_t *)sum += row->values[0].integer;
+}
+
+/* The pool has one connection, so a call that kept it would stop the next one. */
+static void
+single_calls_return_their_connection(void)
+{
+    static const char add[] = "INSERT INTO t (id, n) VALUES ($1, 0), ($2, 0)";
+    disconnect_db(fresh_table());
+    struct skein_db_pool *pool = open_pool(1);
+    const struct skein_db_value ids[] = {skein_db_int(3), skein_db_int(4)};
+    struct skein_db_error error;
+    char why[SKEIN_WHY_BYTES_MAX];
+    int64_t sum = 0;
+    EQUAL(skein_db_pool_migrate(pool, "absent", why, patient()), -ENOENT);
+    MUST(strstr(why, "absent"));
+    EQUAL(skein_db_pool_query(pool, "SELECT id FROM absent", NULL, 0, add_id, &sum, &error,
+                              patient()),
+          -SKEIN_EREFUSED);
+    MUST(strstr(error.text, "absent"));
+    EQUAL(skein_db_pool_query(pool, add, ids, 2, NULL, NULL, NULL, patient()), 2);
+    EQUAL(skein_db_pool_query(pool, add, ids, 2, NULL, NULL, NULL, patient()), -SKEIN_EEXIST);
+    EQUAL(skein_db_pool_query(pool, "SELECT id FROM t", NULL, 0, add_id, &sum, NULL, patient()), 2);
+    EQUAL(sum, 7);
+    OK(skein_db_pool_check(pool, why));
+    skein_db_pool_close(pool);
+}
+
 void
 test_pools(void)
 {
-    static const struct test_case cases[] = {CASE(never_returned_in_a_transaction),
-                                             CASE(table_locks_are_released), CASE(health_checks),
-                                             CASE(conflicts_are_retried)};
+    static const struct test_case cases[] = {
+        CASE(never_returned_in_a_transaction), CASE(table_locks_are_released), CASE(health_checks),
+        CASE(conflicts_are_retried), CASE(single_calls_return_their_connection)};
     run_cases(cases, BASE_COUNT_OF(cases));
 }
