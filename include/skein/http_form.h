@@ -88,6 +88,22 @@ int skein_http_multipart_text(struct skein_http_multipart *form, size_t bytes_ma
                               const char **out_text, size_t *out_bytes,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* ---- saving uploads ---- */
+
+/*
+ * skein_http_save_body - stream the rest of the incoming body into the file @path, which is created
+ * or replaced atomically and durably. A failed upload leaves nothing behind, though a crash can
+ * leave a file ".upload-*" in that directory. Choose @path yourself, and not from a client's text.
+ * **Returns** the number of bytes; an error of skein_http_read; or an error of the file system,
+ * which is logged with the path.
+ */
+int64_t skein_http_save_body(struct skein_http_exchange *x, const char *path,
+                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_http_multipart_save - the same for the rest of the current part of a form. */
+int64_t skein_http_multipart_save(struct skein_http_multipart *form, const char *path,
+                                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* ---- sending multipart/form-data ---- */
 
 struct skein_http_multipart_writer {

@@ -70,6 +70,12 @@ int skein_http_basic_auth(struct skein_http_exchange *x, void *auth_options);
 /* skein_http_user - the user whom skein_http_basic_auth has accepted for this request, or NULL. */
 const char *skein_http_user(const struct skein_http_exchange *x);
 
+/* skein_http_check_accounts - a `check` for basic authentication with several users. Its argument
+ * is an array of "NAME:PASSWORD" that ends in NULL, such as the items of a list option. An account
+ * without a password accepts nobody. The comparison takes constant time. */
+bool skein_http_check_accounts(struct skein_http_exchange *x, const char *user, const char *secret,
+                               void *accounts);
+
 struct skein_http_limiter;
 
 struct skein_http_limiter_options {

@@ -17,7 +17,12 @@ http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
 http_sources += files('blame.c', 'server/value.c')
-http_args = []
+http_sources += files('dashboard/dashboard.c', 'form/save.c', 'server/hooks.c', 'server/probes.c')
+http_sources += custom_target('dashboard-assets', output: 'dashboard_assets.h', capture: true,
+  input: ['dashboard/service.html', 'dashboard/service.js', 'dashboard/dashboard.css',
+    'dashboard/view.js', 'dashboard/icon.svg'],
+  command: [find_program('../../tools/embed'), '@INPUT@'])
+http_args = libraries_only ? ['-DWITHOUT_TELEMETRY'] : []
 if have_http2
   http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/ping.c', 'h2/session.c', 'h2/stream.c',
                         'h2/window.c')

@@ -11,6 +11,10 @@ if have_http2
     suite: ['program', 'soak'], timeout: 1200)
 endif
 
+test('http/main', find_program('main_test.py'),
+  args: executable('http_hooks', 'hooks.c', dependencies: [telemetry, config]), suite: 'program',
+  timeout: 300)
+
 if have_http2 and have_tls
   http_fetch = executable('http_fetch', 'fetch.c', dependencies: http)
   foreach part, suites : {'curl': [], 'nginx': [], 'proxy': [], 'renewal': [],

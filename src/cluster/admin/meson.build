@@ -16,8 +16,7 @@ admin_sources = admin_role_sources + files(
   'verify/verify_record.c', 'verify/verify_report.c', '../compat/admin/forward.c',
   '../compat/admin/reports.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
-  input: ['dashboard/index.html', 'dashboard/dashboard.css', 'dashboard/dashboard.js',
-    'dashboard/keys.js', 'dashboard/view.js', 'dashboard/icon.svg'],
+  input: ['dashboard/index.html', 'dashboard/dashboard.js', 'dashboard/keys.js'],
   command: [find_program('../../../tools/embed'), '@INPUT@'])
 admin_lib = static_library('skein_admin', admin_sources, include_directories: inc,
   dependencies: admin_json)

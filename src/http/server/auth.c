@@ -21,6 +21,21 @@ is_secret(const char *given, const char *secret)
     return difference == 0;
 }
 
+bool
+skein_http_check_accounts(struct skein_http_exchange *x, const char *user, const char *secret,
+                          void *accounts)
+{
+    OBJECT_CHECK(x);
+    char *given = user && secret[0] ? skein_http_alloc(x, strlen(user) + strlen(secret) + 2) : NULL;
+    bool is_known = false;
+    if (!given)
+        return false;
+    stpcpy(stpcpy(stpcpy(given, user), ":"), secret);
+    for (const char *const *account = accounts; *account; account++)
+        is_known |= is_secret(given, *account);
+    return is_known;
+}
+
 static const char *
 credentials_of(const struct skein_http_exchange *x, const char *scheme)
 {

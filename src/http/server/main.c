@@ -1,67 +1,257 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A complete server program around a handler. */
+/*
+ * A complete server program around a handler.
+ *
+ * It starts telemetry, the program's hooks and the server, and stops them in the reverse order, so
+ * a request always finds its shard's state, and the hooks' spans are exported.
+ */
+#include "http/server/main.h"
+
 #include <signal.h>
 #include <stdio.h>
 
+#include "core/process/limits.h"
 #include "http/server/server.h"
-#include "skein/log.h"
+#include "net/notify.h"
 #include "skein/process.h"
 
 #define DRAIN_NS (10 * SECOND_NS)
 #define RELOAD_NS SECOND_NS
 
 struct program {
-    const struct skein_http_server_options *options;
+    struct skein_http_main_options options;
+    /* False under the plain skein_http_main, which prints its address and reports nothing else. */
+    bool is_service;
+    const struct skein_service_ops *telemetry_ops;
     struct skein_signals *signals;
-    char why[SKEIN_WHY_BYTES];
+    struct skein_http_router *router; /* NULL if the program has its own, or none */
+    struct skein_service *telemetry, *hooks;
+    struct skein_http_server *server;
+    struct skein_task life; /* starts everything and then serves reloads, until it is cancelled */
+    struct skein_waitq reload;
+    bool reload_wanted;
+    int stop_signal; /* 0 until one has come */
+    char why[SKEIN_WHY_BYTES_MAX];
 };
+
+static const char *
+name_of(const struct program *program)
+{
+    return program->options.server.name ? program->options.server.name : "http";
+}
+
+static void
+watch_signals(void *arg)
+{
+    struct program *program = arg;
+    struct skein_signal signal = {0};
+    while (skein_signals_next(program->signals, &signal, SKEIN_NEVER) == 0) {
+        if (signal.number != SIGHUP) {
+            program->stop_signal = signal.number;
+            break;
+        }
+        program->reload_wanted = true;
+        skein_wake_all(&program->reload);
+    }
+    skein_task_cancel(&program->life);
+}
+
+static void
+report_listening(const struct program *program)
+{
+    char text[SKEIN_ENDPOINT_TEXT_BYTES];
+    const char *address = skein_net_format(&program->server->endpoint, text);
+    if (program->is_service) {
+        skein_log(SKEIN_LOG_INFO, "main", "listening", "addr=%s shards=%u", address,
+                  skein_shard_count());
+        notify_manager("READY=1");
+    } else {
+        printf("listening on %s\n", address);
+        fflush(stdout);
+    }
+}
+
+static int
+start_and_serve(void *arg)
+{
+    struct program *program = arg;
+    const struct skein_http_main_options *options = &program->options;
+    int rc = 0;
+    if (program->telemetry_ops)
+        rc = skein_service_start(&program->telemetry, program->telemetry_ops,
+                                 (void *)name_of(program));
+    if (rc == 0)
+        rc = http_hooks_start(&program->hooks, options, program->why);
+    if (rc == 0)
+        rc = skein_http_server_start(&program->server, &options->server, program->why);
+    if (rc < 0)
+        return rc;
+    report_listening(program);
+    while (program->reload_wanted || skein_wait(&program->reload, SKEIN_NEVER) == 0) {
+        program->reload_wanted = false;
+        http_reload_now(program->server);
+        if (options->reload)
+            options->reload(options->arg);
+    }
+    return 0;
+}
+
+static void
+stop_all(struct program *program)
+{
+    if (program->server && program->is_service) {
+        program->server->is_leaving = true;
+        skein_log(SKEIN_LOG_INFO, "main", "stopping", "signal=%d", program->stop_signal);
+        notify_manager("STOPPING=1");
+        /* The delay is for load balancers. A person who presses Ctrl-C does not want it. */
+        if (program->stop_signal == SIGTERM)
+            (void)skein_sleep(skein_deadline_in(program->options.stop_delay_ns));
+    }
+    skein_http_server_stop(program->server, skein_deadline_in(program->options.drain_ns));
+    skein_service_stop(program->hooks);
+    skein_service_stop(program->telemetry);
+}
 
 static int
 serve_until_signal(void *arg)
 {
     struct program *program = arg;
-    struct skein_http_server *server;
-    struct skein_signal signal;
-    char text[SKEIN_ENDPOINT_TEXT_BYTES];
-    struct skein_http_server_options options = *program->options;
-    if (options.tls_reload_ns == 0)
-        options.tls_reload_ns = RELOAD_NS;
-    int rc = skein_http_server_start(&server, &options, program->why);
-    if (rc < 0)
-        return rc;
-    printf("listening on %s\n", skein_net_format(&server->endpoint, text));
-    fflush(stdout);
-    while (skein_signals_next(program->signals, &signal, SKEIN_NEVER) == 0 &&
-           signal.number == SIGHUP)
-        http_reload_now(server);
-    skein_http_server_stop(server, skein_deadline_in(DRAIN_NS));
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    skein_waitq_init(&program->reload);
+    int rc = skein_task_spawn(&program->life, &scope, "http-main", start_and_serve, program,
+                              SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&scope, "signals", watch_signals, program, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        (void)!skein_task_join(&program->life, SKEIN_NEVER, &rc);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    stop_all(program);
+    /* A start that a signal has interrupted did not fail. */
+    return program->stop_signal ? 0 : rc;
+}
+
+static int
+add_routes(struct program *program)
+{
+    struct skein_http_server_options *server = &program->options.server;
+    if (server->handler != skein_http_dispatch) {
+        server->handler = skein_http_dispatch;
+        server->arg = program->router = skein_http_router_open();
+    }
+    for (const struct skein_http_route_row *row = program->options.routes; row->pattern; row++) {
+        const char *fault;
+        int rc;
+        if (row->method && strcmp(row->method, SKEIN_HTTP_USE) == 0) {
+            rc = skein_http_use(server->arg, row->pattern, row->handler, row->arg);
+            fault = "needs a handler, and a prefix such as /users, without :name or *";
+        } else {
+            rc = skein_http_route(server->arg, row->method, row->pattern, row->handler, row->arg);
+            fault = "needs a handler, a method such as GET, and a pattern such as /users/:id";
+        }
+        if (rc == -SKEIN_EEXIST)
+            fault = "matches the same requests as an earlier one; remove one of them";
+        if (rc < 0) {
+            snprintf(program->why, sizeof(program->why), "the route \"%.32s %.200s\" %s",
+                     row->method ? row->method : "(any)", row->pattern, fault);
+            return rc;
+        }
+    }
     return 0;
+}
+
+static int
+run_shards(struct program *program)
+{
+    const struct skein_http_main_options *options = &program->options;
+    if (!options->server.listen) {
+        snprintf(program->why, sizeof(program->why), "the option `listen` is not set");
+        return -SKEIN_EINVALID;
+    }
+    /* With nothing to reload, SIGHUP keeps its usual effect. */
+    const int signals[] = {SIGTERM, SIGINT, SIGHUP};
+    bool reloads = options->server.tls || options->reload;
+    int rc = skein_signals_open(&program->signals, signals, reloads ? 3 : 2);
+    if (rc < 0) {
+        snprintf(program->why, sizeof(program->why), "cannot catch signals: %s",
+                 skein_error_text(rc));
+        return rc;
+    }
+    struct skein_runtime_options runtime = SKEIN_RUNTIME_OPTIONS_INIT;
+    /* Polling speeds up calls between shards. Requests make few, so it would only burn CPU. */
+    runtime.idle_poll_ns = 0;
+    runtime.shard_count = options->shard_count;
+    /* Services that each take a part of a machine would all be pinned to its first processors. */
+    runtime.pin = options->shard_count == 0;
+    int result = 0;
+    rc = skein_runtime_run(&runtime, serve_until_signal, program, &result, program->why);
+    return rc < 0 ? rc : result;
+}
+
+static void
+report_failure(const struct program *program, int rc)
+{
+    const char *why = program->why[0] ? program->why : skein_error_text(rc);
+    char quoted[800];
+    if (program->options.log_format == SKEIN_LOG_JSON && skein_log_enabled(SKEIN_LOG_ERROR))
+        skein_log(SKEIN_LOG_ERROR, "main", "failed", "code=%s why=%s", skein_error_name(rc),
+                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+    else
+        fprintf(stderr, "%s: %s\n", name_of(program), why);
+}
+
+static int
+run_program(struct program *program)
+{
+    struct skein_http_main_options *options = &program->options;
+    if (options->server.tls_reload_ns == 0)
+        options->server.tls_reload_ns = RELOAD_NS;
+    if (options->drain_ns == 0)
+        options->drain_ns = DRAIN_NS;
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
+    if (program->is_service)
+        sink = skein_log_stderr_as(SKEIN_LOG_INFO, options->log_format);
+    else
+        sink.lines_per_second = 0; /* released programs rely on it for access logs of their own */
+    sink.levels = options->log_levels;
+    struct skein_log_sink *before = skein_log_set_sink(&sink);
+    if (before)
+        skein_log_set_sink(before);
+
+    int rc = options->routes ? add_routes(program) : 0;
+    if (rc == 0)
+        rc = run_shards(program);
+    if (rc < 0)
+        report_failure(program, rc);
+    skein_signals_close(program->signals);
+    skein_http_router_close(program->router);
+    skein_log_set_sink(before);
+    return rc < 0;
 }
 
 int
 skein_http_main(const struct skein_http_server_options *options)
 {
-    struct skein_runtime_options runtime = SKEIN_RUNTIME_OPTIONS_INIT;
-    struct program program = {options, NULL, "the option `listen` is not set"};
-    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
-    struct skein_log_sink *before = skein_log_set_sink(&sink);
-    sink.lines_per_second = 0; /* an access log has to be complete */
-    if (before)
-        skein_log_set_sink(before);
-    /* Polling speeds up calls between shards. Requests make none, so it would only burn CPU. */
-    runtime.idle_poll_ns = 0;
-    int result = 0;
-    int rc = options->listen ? 0 : -SKEIN_EINVALID;
-    /* Without TLS there is nothing to reload, and SIGHUP keeps its usual effect. */
-    const int signals[] = {SIGTERM, SIGINT, SIGHUP};
-    if (rc == 0 && (rc = skein_signals_open(&program.signals, signals, options->tls ? 3 : 2)) < 0)
-        snprintf(program.why, sizeof(program.why), "cannot catch signals: %s",
-                 skein_error_text(rc));
-    if (rc == 0)
-        rc = skein_runtime_run(&runtime, serve_until_signal, &program, &result, program.why);
-    if (rc < 0 || result < 0)
-        fprintf(stderr, "%s: %s\n", options->name ? options->name : "http", program.why);
-    skein_signals_close(program.signals);
-    skein_log_set_sink(before);
-    return rc < 0 || result < 0;
+    struct program program = {.options = SKEIN_HTTP_MAIN_OPTIONS_INIT};
+    program.options.server = *options;
+    return run_program(&program);
 }
+
+int
+http_main_service(const struct skein_http_main_options *options,
+                  const struct skein_service_ops *telemetry)
+{
+    struct program program = {.options = *options, .is_service = true, .telemetry_ops = telemetry};
+    limits_raise_descriptors();
+    return run_program(&program);
+}
+
+/* Where the telemetry layer is built, it has this function. */
+#ifdef WITHOUT_TELEMETRY
+int
+skein_http_main_with(const struct skein_http_main_options *options)
+{
+    return http_main_service(options, NULL);
+}
+#endif

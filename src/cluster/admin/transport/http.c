@@ -8,6 +8,7 @@
 #include "cluster/admin/assets.h"
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
+#include "http/dashboard/dashboard.h"
 #include "http/server/server.h"
 #include "http/text.h"
 #include "net/addr.h"
@@ -23,18 +24,21 @@
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src *; " \
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-static const struct {
-    const char *path, *type;
-    const unsigned char *data;
-    size_t bytes;
-} assets[] = {
-    {"/", "text/html; charset=utf-8", index_html, sizeof(index_html)},
-    {"/dashboard.css", "text/css; charset=utf-8", dashboard_css, sizeof(dashboard_css)},
-    {"/dashboard.js", "text/javascript; charset=utf-8", dashboard_js, sizeof(dashboard_js)},
-    {"/keys.js", "text/javascript; charset=utf-8", keys_js, sizeof(keys_js)},
-    {"/view.js", "text/javascript; charset=utf-8", view_js, sizeof(view_js)},
-    {"/icon.svg", "image/svg+xml", icon_svg, sizeof(icon_svg)},
-};
+static const struct http_asset *
+find_asset(const char *path)
+{
+    static const struct http_asset own[] = {
+        {"", "text/html; charset=utf-8", index_html, sizeof(index_html)},
+        {"dashboard.js", "text/javascript; charset=utf-8", dashboard_js, sizeof(dashboard_js)},
+        {"keys.js", "text/javascript; charset=utf-8", keys_js, sizeof(keys_js)},
+    };
+    if (path[0] != '/')
+        return NULL;
+    for (size_t i = 0; i < BASE_COUNT_OF(own); i++)
+        if (strcmp(path + 1, own[i].name) == 0)
+            return &own[i];
+    return http_dashboard_asset(path + 1);
+}
 
 /* ---- requests ---- */
 
@@ -274,10 +278,9 @@ serve(struct skein_http_exchange *x, void *admin)
     skein_http_set_header(x, "Cache-Control", "no-store");
     skein_http_set_header(x, "X-Content-Type-Options", "nosniff");
     skein_http_set_header(x, "Content-Security-Policy", PAGE_POLICY);
-    for (size_t i = 0; i < BASE_COUNT_OF(assets); i++)
-        if (strcmp(skein_http_path(x), assets[i].path) == 0 &&
-            (strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0))
-            return skein_http_reply(x, 200, assets[i].type, assets[i].data, assets[i].bytes);
+    const struct http_asset *asset = find_asset(skein_http_path(x));
+    if (asset && (strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0))
+        return skein_http_reply(x, 200, asset->type, asset->data, asset->bytes);
     admin_call_init(&call, admin);
     int rc = serve_call(&call, x);
     admin_call_deinit(&call);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the views of the dashboard share.
+// What the dashboards of a node and of a web service share.
 
 export const DASH = "–";
 
@@ -53,6 +53,48 @@ export function age(seconds) {
 }
 
 export const badge = (tone, text) => element("span", `badge ${tone}`, text);
+
+// ---- charts ----
+
+export const HISTORY_MS = 300000;
+
+// The smallest of 1, 2 and 5 times a power of ten that is at least `value`.
+function roundUp(value) {
+  const power = 10 ** Math.floor(Math.log10(value));
+  return power * [1, 2, 5, 10].find((factor) => factor * power >= value);
+}
+
+export function showChart(id, samples, fields, format) {
+  const chart = byId(id);
+  const { width, height } = chart.getBoundingClientRect();
+  const [left, right, top, bottom] = [52, width - 4, 8, height - 20];
+  const end = samples.at(-1)?.time_ms ?? 0;
+  const known = end - (samples[0]?.time_ms ?? 0);
+  const span = [60000, 120000].find((length) => known <= length) ?? HISTORY_MS;
+  const shown = samples.filter((sample) => end - sample.time_ms <= span);
+  const values = shown.flatMap((sample) => fields.map((field) => sample[field]));
+  const max = roundUp(Math.max(10, ...values));
+  const x = (time) => (right - ((end - time) / span) * (right - left)).toFixed(1);
+  const y = (value) => (bottom - (value / max) * (bottom - top)).toFixed(1);
+  const label = (attributes, text) => svgElement("text", attributes, text);
+  const parts = [0, max / 2, max].flatMap((value) => [
+    svgElement("line", { x1: left, x2: right, y1: y(value), y2: y(value) }),
+    label({ x: left - 6, y: y(value), dy: 4, "text-anchor": "end" }, value ? format(value) : "0"),
+  ]);
+  parts.push(label({ x: left, y: height - 3 }, `${span / 60000} min ago`),
+    label({ x: right, y: height - 3, "text-anchor": "end" }, "now"));
+  if (values.every((value) => value === null)) {
+    parts.push(label({ x: (left + right) / 2, y: y(max * 0.7), "text-anchor": "middle" },
+      "no requests were timed"));
+  }
+  fields.forEach((field, series) => {
+    // A second without requests has no latency, and breaks the line. "h0" makes a lone point a dot.
+    const d = shown.map((sample, i) => (sample[field] === null ? "" :
+      `${i && shown[i - 1][field] !== null ? "L" : "M"}${x(sample.time_ms)} ${y(sample[field])}h0`));
+    parts.push(svgElement("path", { class: `series-${series}`, d: d.join("") }));
+  });
+  chart.replaceChildren(...parts);
+}
 
 // ---- tables and requests ----
 

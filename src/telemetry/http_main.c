@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The telemetry of a program under skein_http_main_with. */
+#include <string.h>
+
+#include "base/units.h"
+#include "http/server/main.h"
+#include "skein/telemetry.h"
+
+/* How long a dead collector can delay the end of the program. */
+#define LAST_EXPORT_NS SECOND_NS
+
+struct exporters {
+    struct skein_telemetry *otlp;
+    struct skein_host_metrics *host; /* only on shard 0 */
+};
+
+static int
+open_exporters(void *local, struct skein_scope *scope, void *name)
+{
+    struct exporters *exporters = local;
+    char why[SKEIN_WHY_BYTES_MAX], quoted[600];
+    bool is_first = skein_shard_index() == 0;
+    int rc = is_first ? skein_host_metrics_open(&exporters->host, NULL) : 0;
+    if (rc < 0)
+        return rc;
+    /* Every shard reads the same variables, so only the first warns about them. They are often set
+     * for a whole machine, so bad ones do not stop the program. */
+    struct skein_log_sink *sink = is_first ? NULL : skein_log_set_sink(NULL);
+    if (skein_telemetry_open_otlp(&exporters->otlp, name, NULL, 0, why) < 0)
+        skein_log(SKEIN_LOG_ERROR, "telemetry", "nothing is exported", "why=%s",
+                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+    else if (exporters->otlp)
+        skein_log(SKEIN_LOG_INFO, "telemetry", "exporting by OTLP", NULL);
+    if (sink)
+        skein_log_set_sink(sink);
+    return 0;
+}
+
+static void
+close_exporters(void *local)
+{
+    struct exporters *exporters = local;
+    skein_telemetry_close(exporters->otlp, skein_deadline_in(LAST_EXPORT_NS));
+    skein_host_metrics_close(exporters->host);
+}
+
+int
+skein_http_main_with(const struct skein_http_main_options *options)
+{
+    /* `close` runs on all shards at once, so their waits for the collector do not add up. */
+    static const struct skein_service_ops ops = {
+        .bytes = sizeof(struct exporters), .start = open_exporters, .close = close_exporters};
+    return http_main_service(options, &ops);
+}

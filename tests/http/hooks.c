@@ -1,0 +1,145 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A service for main_test.py. It prints when its hooks run, and misbehaves as its options say. */
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/units.h"
+#include "skein/http_form.h"
+#include "skein/http_main.h"
+#include "skein/http_middleware.h"
+
+enum fault { NONE, EXPLAINED, SILENT, HANG, DUPLICATE, PREFIX };
+
+static struct settings {
+    struct skein_http_main_options main;
+    enum fault fault;
+    bool own_sink;
+} settings = {SKEIN_HTTP_MAIN_OPTIONS_INIT};
+
+static const struct skein_option options[] = {
+    SKEIN_HTTP_MAIN_ROWS(struct settings, main),
+    {"shards", "N", "3", "This row replaces the usual one.", skein_option_number,
+     SKEIN_OPTION_FIELD(struct settings, main.shard_count), 1, 3},
+    {"fault", "none|explained|silent|hang|duplicate|prefix", "none", "What goes wrong.",
+     skein_option_choice, SKEIN_OPTION_FIELD(struct settings, fault)},
+    {"own-sink", NULL, NULL, "Set a sink for JSON before the start.", skein_option_switch,
+     SKEIN_OPTION_FIELD(struct settings, own_sink)},
+};
+
+struct shard {
+    bool is_dead, is_cold;
+};
+
+static void
+say(const char *event)
+{
+    printf("hook %s %u\n", event, skein_shard_index());
+    fflush(stdout);
+}
+
+static int
+check_flag(void *flag, char out_detail[256])
+{
+    snprintf(out_detail, 256, "a \"private\" detail");
+    return *(bool *)flag ? -SKEIN_EAGAIN : 0;
+}
+
+static void
+idle(void *arg)
+{
+    (void)skein_sleep(SKEIN_NEVER);
+    say("fiber");
+}
+
+static int
+start(void *state, struct skein_scope *scope, void *arg, char why[SKEIN_WHY_BYTES_MAX])
+{
+    struct shard *shard = state;
+    struct skein_health *health = skein_http_main_health();
+    skein_assert(state == skein_http_main_state() && arg == &settings);
+    say("start");
+    skein_assert(skein_spawn(scope, "idle", idle, NULL, SKEIN_STACK_SMALL) == 0);
+    skein_assert(
+        skein_health_add(health, "alive", SKEIN_HEALTH_LIVE, check_flag, &shard->is_dead) == 0);
+    skein_assert(
+        skein_health_watch(health, scope, "warm", check_flag, &shard->is_cold, 20 * MS_NS) == 0);
+    skein_assert(skein_health_watch(health, scope, "warm", check_flag, NULL, 0) == -SKEIN_EEXIST);
+    if (skein_shard_index() != 1 || settings.fault == NONE)
+        return 0;
+    if (settings.fault == EXPLAINED)
+        snprintf(why, SKEIN_WHY_BYTES_MAX, "the \"pump\" is missing");
+    return settings.fault == HANG ? skein_sleep(SKEIN_NEVER) : -SKEIN_ENOTFOUND;
+}
+
+static void
+stop(void *state, void *arg)
+{
+    skein_assert(state == skein_http_main_state());
+    say("stop");
+}
+
+static void
+reload(void *arg)
+{
+    say("reload");
+}
+
+static int64_t
+set_here(void *word)
+{
+    struct shard *shard = skein_http_main_state();
+    *shard = (struct shard){strcmp(word, "dead") == 0, strcmp(word, "cold") == 0};
+    return 0;
+}
+
+static int
+set(struct skein_http_exchange *x, void *arg)
+{
+    return (int)skein_call(2, set_here, (void *)skein_http_param(x, "word"), SKEIN_NEVER);
+}
+
+static int
+save(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_http_multipart *form;
+    struct skein_http_part part;
+    int64_t bytes = -SKEIN_EINVALID;
+    skein_http_limit_body(x, 300000, SKEIN_NEVER);
+    if (skein_http_multipart_open(x, 0, &form) < 0)
+        bytes = skein_http_save_body(x, "uploads/file", SKEIN_NEVER);
+    else if (skein_http_multipart_next(form, &part, SKEIN_NEVER) > 0)
+        bytes = skein_http_multipart_save(form, "uploads/file", SKEIN_NEVER);
+    char text[24];
+    snprintf(text, sizeof(text), "%d", (int)bytes);
+    return bytes < 0 ? (int)bytes : skein_http_reply_text(x, 200, text);
+}
+
+int
+main(int argc, char **argv)
+{
+    const char *accounts[] = {"ann:a:b", "bob:word", "empty:", "bare", NULL};
+    struct skein_http_auth_options auth = {.check = skein_http_check_accounts, .arg = accounts};
+    struct skein_config_schema schema = {"HOOKS_", options, BASE_COUNT_OF(options)};
+    struct skein_config *config = skein_config_load_or_exit(&schema, argc, argv, &settings, NULL);
+    const struct skein_http_route_row routes[] = {
+        {SKEIN_HTTP_USE, settings.fault == PREFIX ? "/a/*" : "/a", skein_http_basic_auth, &auth},
+        {"GET", "/a/board", skein_http_serve_dashboard},
+        {"GET", "/healthz", skein_http_serve_healthz},
+        {"GET", settings.fault == DUPLICATE ? "/healthz" : "/readyz", skein_http_serve_readyz},
+        {NULL, "/set/:word", set},
+        {"PUT", "/save", save},
+        {NULL},
+    };
+    struct skein_log_sink sink = skein_log_stderr_as(SKEIN_LOG_INFO, SKEIN_LOG_JSON);
+    skein_log_set_sink(settings.own_sink ? &sink : NULL);
+    settings.main.routes = routes;
+    settings.main.state_bytes = sizeof(struct shard);
+    settings.main.start = start;
+    settings.main.stop = stop;
+    settings.main.reload = reload;
+    settings.main.arg = &settings;
+    int status = skein_http_main_with(&settings.main);
+    skein_log_set_sink(NULL);
+    skein_config_close(config);
+    return status;
+}

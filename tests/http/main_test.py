@@ -1,0 +1,158 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: skein_http_main_with explains a failed start, runs each hook in order, answers probes for all
+shards, and stops without losing a request.
+
+    main_test.py HOOKS [CASE...]
+"""
+import http.client
+import json
+import os
+import pathlib
+import re
+import signal
+import socket
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, Sandbox, basic, run, run_cases, until
+from harness.web import request
+
+PROGRAM = os.path.abspath(sys.argv[1])
+
+
+def command(box, *flags):
+    return [PROGRAM, "--listen", f"127.0.0.1:{box.base}", *flags]
+
+
+def ask(box, path, method="GET", body=None, headers=None):
+    return request("127.0.0.1", box.base, method, path, body, headers)
+
+
+def start(box, *flags, env=None):
+    process = box.spawn("app", command(box, *flags), env)
+    box.while_running("app", lambda: ask(box, "/readyz").status == 200, "it is ready")
+    return process
+
+
+def check_hooks(output, count):
+    events = re.findall(r"^hook (start \d|fiber|stop \d)", output, re.M)
+    assert events == [*(f"start {i}" for i in range(count)), *["fiber"] * count,
+                      *(f"stop {i}" for i in reversed(range(count)))], output
+
+
+def begin_upload(box):
+    connection = http.client.HTTPConnection("127.0.0.1", box.base, PATIENCE)
+    connection.request("PUT", "/save", b"half", {"Content-Length": "8"})
+    until(lambda: list(box.dir.glob("uploads/.upload-*")), "the upload has begun")
+    return connection
+
+
+def help_and_bad_options(box):
+    for flag in "--help", "-h":
+        text = run(*command(box, "--nonsense", flag)).stdout
+        assert "--log-format text|json   [HOOKS_LOG_FORMAT, default text]" in text, text
+        assert text.startswith("usage: ") and text.count("--shards") == 1, text
+    text = run(*command(box, "--log-format=xml", "--drain-ms=soon"), env={"HOOKS_SHARD": 1}, status=64).stderr
+    for part in '"xml" is not text or json', '--drain-ms: "soon"', "did you mean HOOKS_SHARDS?", "--help":
+        assert part in text, text
+
+
+def failed_starts(box):
+    for fault, count, why in (("explained", 2, 'http: the "pump" is missing'),
+                              ("silent", 2, "the start hook failed on shard 1"),
+                              ("duplicate", 0, '"GET /healthz" matches the same requests'),
+                              ("prefix", 0, "without :name or *")):
+        done = run(*command(box, "--fault", fault), status=1)
+        assert why in done.stderr, done.stderr
+        check_hooks(done.stdout, count)
+    with socket.create_server(("127.0.0.1", box.base)):
+        done = run(*command(box, "--log-format=json"), status=1)
+    assert "cannot listen" in json.loads(done.stderr.splitlines()[-1])["fields"]["why"], done.stderr
+    check_hooks(done.stdout, 3)
+
+
+def a_signal_ends_a_start_that_hangs(box):
+    box.spawn("app", command(box, "--fault=hang"))
+    box.logged("app", "hook start 1")
+    box.stop("app")
+    check_hooks(box.log("app"), 2)
+
+
+def probes_cover_all_shards(box):
+    start(box, "--own-sink")
+    ask(box, "/set/cold")
+    box.logged("app", '"event":"check fails"')
+    for _ in range(6):
+        answer = ask(box, "/readyz")
+        assert (answer.status, answer.json["message"]) == (503, 'the check "warm" fails'), answer
+        assert ask(box, "/healthz").json == {"status": "ok"}
+    for user, password in ("ann", "word"), ("ann", "a"), ("bob", "words"), ("empty", ""), ("bare", ""):
+        assert ask(box, "/a/board", headers=basic(user, password)).status == 401
+    checks = ask(box, "/a/board?part=health", headers=basic("ann", "a:b")).json["checks"]
+    assert [(one["name"], one["detail"]) for one in checks if not one["ok"]] == [("warm", 'a "private" detail')]
+    page = ask(box, "/a/board", headers=basic("bob", "word")).body.decode()
+    for part in {"view.js", "nothing", *re.findall(r"\?part=([\w.]+)", page)}:
+        status = ask(box, f"/a/board?part={part}", headers=basic("bob", "word")).status
+        assert status == (404 if part == "nothing" else 200), part
+    ask(box, "/set/dead")
+    assert ask(box, "/healthz").status == 503
+    ask(box, "/set/well")
+    until(lambda: ask(box, "/readyz").status == 200, "it is ready again")
+    box.stop("app")
+
+
+def uploads_are_whole_or_absent(box):
+    start(box)
+    assert ask(box, "/save", "PUT", b"data").status == 500
+    box.logged("app", 'cannot save an upload" file="uploads/file"')
+    os.mkdir("uploads")
+    data = os.urandom(200000)
+    form = b'--b0und\r\nContent-Disposition: form-data; name="f"; filename="f"\r\n\r\n' + data + b"\r\n--b0und--\r\n"
+    kind = {"Content-Type": "multipart/form-data; boundary=b0und"}
+    assert ask(box, "/save", "PUT", b"").body == b"0"
+    assert ask(box, "/save", "PUT", form, kind).body == b"200000"
+    assert ask(box, "/save", "PUT", form[:100000], kind).status == 400
+    assert ask(box, "/save", "PUT", b"", {"Content-Length": "300001"}).status == 413
+    begin_upload(box).close()
+    box.stop("app")
+    assert os.listdir("uploads") == ["file"] and (box.dir / "uploads/file").read_bytes() == data
+
+
+def a_request_in_flight_ends_before_the_hooks(box):
+    os.mkdir("uploads")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind("notify")
+        manager.settimeout(PATIENCE)
+        process = start(box, "--drain-ms=1h", env={"NOTIFY_SOCKET": box.dir / "notify"})
+        process.send_signal(signal.SIGHUP)
+        box.logged("app", "hook reload 0")
+        upload = begin_upload(box)
+        process.terminate()
+        assert [manager.recv(64), manager.recv(64)] == [b"READY=1", b"STOPPING=1"]
+    assert "hook fiber" not in box.log("app")
+    upload.send(b"rest")
+    assert upload.getresponse().read() == b"8"
+    upload.close()
+    box.await_exit("app")
+    check_hooks(box.log("app"), 3)
+
+
+def the_drain_has_a_limit(box):
+    os.mkdir("uploads")
+    start(box, "--drain-ms=1", "--stop-delay-ms=1h")
+    upload = begin_upload(box)
+    assert box.kill("app", signal.SIGINT) == 0
+    upload.close()
+    assert not os.listdir("uploads")
+
+
+def it_serves_but_is_not_ready_during_the_delay(box):
+    start(box, "--stop-delay-ms=1h").terminate()
+    box.logged("app", "main stopping")
+    assert [ask(box, path).status for path in ("/readyz", "/healthz", "/set/well")] == [503, 200, 200]
+
+
+run_cases([help_and_bad_options, failed_starts, a_signal_ends_a_start_that_hangs, probes_cover_all_shards,
+           uploads_are_whole_or_absent, a_request_in_flight_ends_before_the_hooks, the_drain_has_a_limit,
+           it_serves_but_is_not_ready_during_the_delay], sys.argv[2:], Sandbox)
