@@ -57,6 +57,8 @@ struct test_case {
     }
 /* run_cases - all of them, or those whose name contains $CASE. */
 void run_cases(const struct test_case *cases, size_t count);
+/* has_span - whether the first 100 spans of the running case include such a one. */
+bool has_span(const char *name, bool failed);
 
 void test_sql(void);
 void test_sqlite_crash(void);

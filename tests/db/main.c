@@ -10,6 +10,9 @@
 #include <stdarg.h>
 #include <unistd.h>
 
+#include "base/mem.h"
+#include "core/fiber/request.h"
+#include "core/trace/trace.h"
 #include "skein/runtime.h"
 #include "tests/db/harness.h"
 
@@ -108,6 +111,39 @@ run_fibers(size_t count, int (*fn)(void *arg, size_t index), void *arg)
     OK(skein_for_each(count, count, fn, arg));
 }
 
+static struct tracer tracer;
+
+bool
+has_span(const char *name, bool failed)
+{
+    for (const struct skein_span_record *at = tracer.first; at; at = at->next)
+        if (strcmp(at->data.name, name) == 0 && (at->data.error != NULL) == failed)
+            return true;
+    return false;
+}
+
+/* A case runs as the handler of a traced request would. The fibers that it spawns are not traced.
+ */
+static void
+run_as_request(const struct test_case *one)
+{
+    struct fiber_request request;
+    struct skein_span span;
+    tracer = (struct tracer){.threshold = UINT64_MAX, .count_max = 100};
+    MUST(trace_install(&tracer));
+    fiber_request_begin(&request);
+    skein_span_begin(&span, one->name, SKEIN_SPAN_SERVER, NULL);
+    one->run();
+    skein_span_end(&span, 0);
+    fiber_request_end(&request);
+    trace_install(NULL);
+    while (tracer.first) {
+        struct skein_span_record *record = tracer.first;
+        tracer.first = record->next;
+        mem_free(record);
+    }
+}
+
 void
 run_cases(const struct test_case *cases, size_t count)
 {
@@ -116,7 +152,7 @@ run_cases(const struct test_case *cases, size_t count)
         if (only && !strstr(cases[i].name, only))
             continue;
         uint64_t begun_ns = skein_now_ns();
-        cases[i].run();
+        run_as_request(&cases[i]);
         printf("ok %s %s (%.2f s)\n", setting.subject, cases[i].name,
                (double)(skein_now_ns() - begun_ns) / 1e9);
     }

@@ -6,6 +6,8 @@
 #include <signal.h>
 #include <sys/stat.h>
 
+#include "core/failure.h"
+
 struct skein_redis_reply last;
 static struct skein_child *server;
 static char url[128];
@@ -505,6 +507,22 @@ server_cannot_save(void)
     stop_process(&child, SIGKILL);
 }
 
+static void
+blame_and_spans(void)
+{
+    struct skein_redis *redis = connect_redis(url, NULL);
+    OK(DO(redis, "set", "blamed", "text"));
+    EQUAL(DO(redis, "LPOP", "blamed"), -SKEIN_EREFUSED);
+    const struct failure *failure = failure_find(-SKEIN_EREFUSED);
+    MUST(failure && strstr(failure->cause, "WRONGTYPE"));
+    const struct skein_redis_step step = STEP(WORD("DEL"), WORD("blamed"));
+    OK(skein_redis_pipeline(redis, &step, 1, NULL, patient()));
+    OK(skein_redis_exec(redis, NULL, &step, 1, NULL, patient()));
+    MUST(has_span("SET", false) && has_span("LPOP", true));
+    MUST(has_span("PIPELINE", false) && has_span("MULTI", false));
+    skein_redis_close(redis);
+}
+
 void
 test_redis(void)
 {
@@ -512,6 +530,7 @@ test_redis(void)
         CASE(test_redis_codec),
         CASE(urls),
         CASE(replies),
+        CASE(blame_and_spans),
         CASE(automatic_pipelining),
         CASE(blocking_and_timeouts),
         CASE(transactions_and_pipelines),

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: success and retry_safe are claimed only where the server's rules guarantee them. */
+#include "core/failure.h"
 #include "tests/db/sql.h"
 
 /* The server has the statement long before this, even on a busy machine, once it is prepared. */
@@ -260,13 +261,51 @@ rows_of_a_write_are_dropped(void)
     disconnect_db(db);
 }
 
+static bool
+is_servers_fault(struct skein_db *db, const char *sql)
+{
+    int rc = (int)skein_db_exec(db, sql, NULL, 0, patient());
+    MUST(rc < 0);
+    return failure_find(rc) != NULL;
+}
+
+static ssize_t
+stalled_upload(void *arg, void *data, size_t count, uint64_t deadline_ns)
+{
+    return -SKEIN_ETIMEDOUT;
+}
+
+static void
+blame_and_spans(void)
+{
+    struct skein_db *db = fresh_table();
+    EQUAL(insert(db, 1), 1);
+    OK(skein_db_query(db, "WITH a AS (SELECT id FROM t) SELECT * FROM a", NULL, 0, patient()));
+    MUST(!has_span("WITH", false));
+    OK(skein_db_finish(db, patient()));
+    MUST(has_span("WITH", false));
+    MUST(is_servers_fault(db, "SELECT * FROM absent") && has_span("SELECT", true));
+    MUST(is_servers_fault(db, "SELECT id FROM t a, t b"));
+    MUST(!is_servers_fault(db, "INSERT INTO t (id) VALUES (1)"));
+    if (kind != SKEIN_DB_SQLITE) {
+        MUST(!is_servers_fault(db, "INSERT INTO t (id) VALUES (NULL)"));
+        MUST(!is_servers_fault(db, "INSERT INTO t (id) VALUES ('ann')"));
+    }
+    if (kind == SKEIN_DB_POSTGRES) {
+        EQUAL(skein_db_copy_in(db, "COPY t FROM STDIN", stalled_upload, NULL, patient()),
+              -SKEIN_ETIMEDOUT);
+        MUST(!failure_find(-SKEIN_ETIMEDOUT));
+    }
+    disconnect_db(db);
+}
+
 void
 test_verdicts(void)
 {
     static const struct test_case cases[] = {
         CASE(statements_stay_apart),    CASE(commit_within_a_transaction),  CASE(procedure_commits),
         CASE(mysql_commits_implicitly), CASE(script_stops_at_its_deadline), CASE(column_is_widened),
-        CASE(replica_is_absent),        CASE(rows_of_a_write_are_dropped),
+        CASE(replica_is_absent),        CASE(rows_of_a_write_are_dropped),  CASE(blame_and_spans),
     };
     run_cases(cases, BASE_COUNT_OF(cases));
 }

@@ -38,8 +38,10 @@ send_chunks(struct postgres *pg, const struct db_copy *copy, char *chunk)
     int rc = 0;
     while (rc == 0 && !db->interruption) {
         ssize_t bytes = take_turns(db);
-        if (bytes == 0)
+        if (bytes == 0) {
             bytes = copy->source(copy->arg, chunk, CHUNK_BYTES, db->deadline_ns);
+            db->callback_failed = bytes < 0;
+        }
         if (bytes == 0)
             break;
         if (bytes < 0)
@@ -76,8 +78,10 @@ deliver(struct skein_db *db, const struct db_copy *copy, const char *row, size_t
     int rc = ++db->row_count % ROWS_PER_TURN == 0 ? take_turns(db) : 0;
     if (db->interruption)
         return 0;
-    if (rc == 0)
+    if (rc == 0) {
         rc = copy->sink(copy->arg, row, bytes, db->deadline_ns);
+        db->callback_failed = rc < 0;
+    }
     if (rc >= 0)
         return 0;
     db_interrupt(db, rc);

@@ -65,7 +65,7 @@ record_failure(const struct skein_db *db)
     int rc = db->error.code;
     bool is_refusal = rc == -SKEIN_EEXIST || rc == -SKEIN_EREFUSED;
     /* The source or the sink of a COPY has failed, and has answered for that itself. */
-    if (rc == db->interruption && rc != -SKEIN_ETIMEDOUT)
+    if (rc == db->interruption && db->callback_failed)
         return;
     if (is_refusal && rejects_values(db, db->failed ? &db->failure : &db->error)) {
         failure_forget(rc);
@@ -157,7 +157,7 @@ db_resume(struct skein_db *db, uint64_t deadline_ns)
                  "a database connection is used by two fibers at once, or from a row callback; "
                  "give each fiber its own with skein_db_acquire");
     db->busy = true;
-    db->stale = db->misplaced = false;
+    db->stale = db->misplaced = db->callback_failed = false;
     db->error.code = 0;
     db->deadline_ns = skein_deadline_nearest(deadline_ns);
 }

@@ -99,7 +99,8 @@ struct skein_db {
     bool exposed;     /* the server may commit something without hearing from us again */
     bool stale;       /* set by the driver: the statement failed because it must be prepared anew */
     bool misplaced;   /* set by the driver: the statement failed because the server is read-only */
-    bool unconfirmed; /* set by the driver: a commit has stopped waiting for its replicas */
+    bool callback_failed; /* set by the driver: a COPY was stopped by its source or sink */
+    bool unconfirmed;     /* set by the driver: a commit has stopped waiting for its replicas */
     /* Part of the call, or of its transaction, may be committed whatever becomes of the rest. */
     bool partial;
 
