@@ -425,7 +425,7 @@ start_with_rpc(void)
     REQUIRE(skein_rpc_server_add(server, &back_method, serve_back, NULL) == 0);
     REQUIRE(skein_rpc_server_add(server, &wait_method, serve_wait, NULL) == 0);
     skein_rpc_server_intercept(server, identify, NULL);
-    REQUIRE(skein_http_route(rig.router, "POST", "/t.T/*", skein_rpc_dispatch, server) == 0);
+    REQUIRE(skein_http_route(rig.router, "POST", "/t.T/:name", skein_rpc_dispatch, server) == 0);
     start_watched();
     REQUIRE(skein_rpc_channel_open(&channel, rig_url("") + strlen("http://"), NULL) == 0);
     return server;

@@ -261,7 +261,8 @@ cross_http_and_rpc(void)
     const struct skein_span_data *span =
         expect_child(&parent, "GET /items/:id", SKEIN_SPAN_SERVER, false);
     span = expect_child(&span->context, "t.T/Fail", SKEIN_SPAN_CLIENT, true);
-    expect_child(&span->context, "t.T/Fail", SKEIN_SPAN_SERVER, true);
+    /* NOT_FOUND is no fault of the server, just as 404 is none. */
+    expect_child(&span->context, "t.T/Fail", SKEIN_SPAN_SERVER, false);
 }
 #endif
 
