@@ -12,6 +12,7 @@
 #include "app/world.h"
 #include "base/mem.h"
 #include "net/addr.h"
+#include "net/quic/relay.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/process.h"
@@ -186,6 +187,8 @@ serve(struct relay_command *state, const struct skein_key *key)
     int rc = open_endpoint(state, key, &quic);
     if (rc == 0)
         rc = skein_quic_relay_open(&relay, quic, &options);
+    if (rc == 0)
+        rc = quic_relay_take_hellos(relay);
     if (rc < 0) {
         fprintf(stderr, "skein relay: cannot listen on UDP %s: %s\n", net_addr_format(&local, addr),
                 rc == -EOPNOTSUPP ? "this build has no QUIC" : skein_error_text(rc));

@@ -180,7 +180,7 @@ char *skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES]);
 struct skein_quic_peer {
     const struct skein_public_key *key; /* as in struct skein_tls_peer */
     const char *name;
-    /* Tried in order, 250 ms apart, and then the relay if the endpoint has one. */
+    /* Tried in order, 250 ms apart, and then the relays if the endpoint has any. */
     const struct skein_addr *addrs;
     size_t addr_count;
 };
@@ -317,9 +317,9 @@ void skein_quic_pool_close(struct skein_quic_pool *pool);
  * skein_quic_use_relay - register with the relay that has @key at @addr, and stay registered. Peers
  * of the same relay can then dial this endpoint by its key alone. A relayed connection moves to a
  * direct path as soon as hole punching finds one, and back if that path fails. The relay sees only
- * encrypted packets. The endpoint needs raw keys, and must not share its port.
- * **Returns** 0 once registered; -SKEIN_EEXIST if it has a relay; -SKEIN_EINVALID; an error of
- * skein_quic_connect, in which case the endpoint keeps trying in the background.
+ * encrypted packets. The endpoint needs raw keys and a port of its own, and takes up to 8 relays.
+ * **Returns** 0 once registered; -SKEIN_EEXIST if it has this relay; -SKEIN_ETOOBIG for a ninth;
+ * -SKEIN_EINVALID; an error of skein_quic_connect, and the endpoint keeps trying in the background.
  */
 int skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key *key,
                          const struct skein_addr *addr, struct skein_tls_error *out_error,

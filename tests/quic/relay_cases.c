@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The relay, and connections that move between it and a direct path. nat_test.sh has real NATs. */
+#include "net/quic/relay.h"
 #include "tests/quic/cases.h"
 
 struct relayed {
@@ -200,6 +201,55 @@ clients_survive_a_restart_of_the_relay(struct check *check)
     relayed_close(&r);
 }
 
+/* The acceptor's inside address is loopback here, and is not tried. */
+static void
+a_second_relay_takes_over(struct check *check)
+{
+    struct relayed r;
+    struct quic_node second;
+    struct quic_wire nat;
+    struct skein_quic_relay *relay;
+    relayed_open(&r, true, NULL);
+    quic_node_open(&second, DEFAULTS);
+    quic_wire_open(&nat, &second.addr);
+    CHECK(check, skein_quic_relay_open(&relay, second.quic, NULL) == 0);
+    const struct skein_public_key *key = &second.key.public_key;
+    struct skein_quic *dialer = r.pair.nodes[0].quic;
+    CHECK(check, skein_quic_use_relay(dialer, key, &second.addr, NULL, PATIENT) == 0);
+    CHECK(check, skein_quic_use_relay(dialer, key, &second.addr, NULL, PATIENT) == -SKEIN_EEXIST);
+    quic_pair_connect(&r.pair, NULL); /* they have only the first in common */
+    CHECK(check, skein_quic_use_relay(r.pair.nodes[1].quic, key, &nat.addr, NULL, PATIENT) == 0);
+    CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
+    r.nat.loss_percent = 100;
+    CHECK(check, talks(&r, 100 * KIB) && is_relayed(&r));
+    relayed_close(&r);
+    quic_wire_close(&nat);
+    skein_quic_relay_close(relay);
+    skein_quic_close(second.quic, 0);
+}
+
+static void
+a_short_silence_returns_within_an_election_timeout(struct check *check)
+{
+    struct relayed r;
+    struct quic_wire direct;
+    relayed_open(&r, true, NULL);
+    quic_relay_set_silence(r.pair.nodes[0].quic, 250 * MS_NS);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    quic_pair_connect(&r.pair, &direct.addr);
+    for (int round = 0; round < 6; round++) {
+        CHECK(check, talks(&r, 10) && !is_relayed(&r));
+        direct.loss_percent = 100;
+        uint64_t begun_ns = skein_now_ns();
+        CHECK(check, quic_test_transfer(r.ends[round % 2], r.ends[1 - round % 2], 10));
+        CHECK(check, skein_now_ns() - begun_ns < 400 * MS_NS);
+        direct.loss_percent = 0;
+        skein_sleep(skein_deadline_in(10 * SECOND_NS));
+    }
+    quic_wire_close(&direct);
+    relayed_close(&r);
+}
+
 static bool
 admit_nobody(void *arg, const struct skein_identity *peer, const char *protocol)
 {
@@ -253,6 +303,8 @@ const struct quic_case relay_cases[] = {
     QUIC_CASE(a_path_is_kept_if_the_relay_has_no_other, IN_SIMULATOR),
     QUIC_CASE(the_relay_limits_each_key, IN_SIMULATOR),
     QUIC_CASE(clients_survive_a_restart_of_the_relay, IN_SIMULATOR),
+    QUIC_CASE(a_second_relay_takes_over, IN_SIMULATOR),
+    QUIC_CASE(a_short_silence_returns_within_an_election_timeout, IN_SIMULATOR),
     QUIC_CASE(the_relay_checks_keys_and_messages, IN_SIMULATOR),
     {0},
 };

@@ -29,7 +29,7 @@ static bool
 may_relay(const struct skein_quic *quic, const struct quic_dial *dial)
 {
     /* Only the connection to the relay itself asks for a packet size. */
-    return quic->relay && dial->peer->key && !dial->packet_bytes_min;
+    return quic->relay_count > 0 && dial->peer->key && !dial->packet_bytes_min;
 }
 
 static void

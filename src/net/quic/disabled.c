@@ -6,6 +6,7 @@
 #include "base/usage.h"
 #include "core/why.h"
 #include "net/quic/refusal.h"
+#include "net/quic/relay.h"
 #include "skein/quic.h"
 
 int
@@ -205,6 +206,61 @@ skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES])
 
 void
 quic_heed_refusals(struct skein_quic *quic)
+{
+    skein_unreachable();
+}
+
+int
+quic_relay_add(struct skein_quic *quic, const struct quic_relay_use *use)
+{
+    skein_unreachable();
+}
+
+int
+quic_relay_await(struct skein_quic *quic, uint64_t deadline_ns)
+{
+    skein_unreachable();
+}
+
+const char *
+quic_relay_trouble(const struct skein_quic *quic, size_t index)
+{
+    skein_unreachable();
+}
+
+void
+quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns)
+{
+    skein_unreachable();
+}
+
+void
+quic_relay_only_dial(struct skein_quic *quic)
+{
+    skein_unreachable();
+}
+
+void
+quic_reset_by_key(struct skein_quic *quic, const struct skein_key *key)
+{
+    skein_unreachable();
+}
+
+struct quic_paths
+quic_paths_to(struct skein_quic *quic, const struct skein_public_key *key, const char *protocol)
+{
+    skein_unreachable();
+}
+
+int
+quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                 const struct skein_public_key *own_key, quic_relay_judge_fn *judge, void *owner)
+{
+    skein_unreachable();
+}
+
+int
+quic_relay_take_hellos(struct skein_quic_relay *relay)
 {
     skein_unreachable();
 }

@@ -107,6 +107,14 @@ derive_secret(struct skein_quic *quic, const struct skein_key *key)
     digest_hmac_sha256(key->seed, sizeof(key->seed), text, strlen(text), quic->secret);
 }
 
+void
+quic_reset_by_key(struct skein_quic *quic, const struct skein_key *key)
+{
+    static const char text[] = "skein quic stateless reset by key";
+    skein_assert(list_is_empty(&quic->conns));
+    digest_hmac_sha256(key->seed, sizeof(key->seed), text, strlen(text), quic->secret);
+}
+
 static struct skein_quic *
 endpoint_new(const struct skein_quic_options *options)
 {
@@ -129,6 +137,7 @@ endpoint_new(const struct skein_quic_options *options)
     quic_queue_init(&quic->first_packets);
     quic_queue_init(&quic->loose);
     skein_waitq_init(&quic->conn_ended);
+    skein_waitq_init(&quic->relay_tried);
     skein_waitq_init(&quic->first_packet_arrived);
     skein_waitq_init(&quic->sender_idle);
     return quic;

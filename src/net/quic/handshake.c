@@ -50,7 +50,7 @@ establish(struct skein_quic_conn *conn)
     idle_ns = idle_ns ? MIN(idle_ns, conn->idle_timeout_ns) : conn->idle_timeout_ns;
     uint64_t keep_alive_ns = conn->keep_alive_ns ? conn->keep_alive_ns : idle_ns / 3;
     if (keep_alive_ns != SKEIN_NEVER && conn->punch)
-        keep_alive_ns = quic_relay_watch(conn, keep_alive_ns);
+        keep_alive_ns = quic_punch_watch(conn, keep_alive_ns);
     if (keep_alive_ns != SKEIN_NEVER)
         ngtcp2_conn_set_keep_alive_timeout(conn->ng, MAX(keep_alive_ns, 10 * MS_NS));
     conn->established = true;
@@ -293,8 +293,11 @@ quic_conn_start_client(struct skein_quic_conn *conn, const struct quic_dial *dia
                                conn) != 0)
         return -SKEIN_ENOMEM;
     conn->ng = ng;
-    gnutls_datum_t protocol = datum_of(dial->protocol);
-    return attach_tls(conn, &protocol, 1);
+    gnutls_datum_t protocols[2] = {datum_of(dial->protocol)};
+    size_t count = 1;
+    if (dial->older_protocol)
+        protocols[count++] = datum_of(dial->older_protocol);
+    return attach_tls(conn, protocols, count);
 }
 
 int

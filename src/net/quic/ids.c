@@ -158,6 +158,8 @@ quic_id_generate(const struct skein_quic *quic, ngtcp2_cid *out_id)
 {
     out_id->datalen = QUIC_ID_BYTES;
     skein_entropy(out_id->data, QUIC_ID_BYTES);
+    if (quic->id_tag)
+        wire_store(out_id->data, quic->id_tag, RELAY_TAG_BYTES);
     if (!quic->options.shards)
         return;
     out_id->data[0] = (uint8_t)skein_shard_index();

@@ -14,6 +14,8 @@
 #include "net/identity/digest.h"
 #include "net/quic/buffer.h"
 #include "net/quic/compat.h"
+#include "net/quic/relay.h"
+#include "net/quic/relay_wire.h"
 #include "net/tls/session.h"
 #include "skein/quic.h"
 #include "skein/timer.h"
@@ -44,6 +46,7 @@
 struct quic_route {
     struct skein_addr local, remote; /* zero if relayed */
     bool relayed;
+    uint8_t relay;               /* which one, counted from 1; 0 sends through all */
     struct skein_public_key key; /* the other end, if relayed */
 };
 
@@ -111,7 +114,11 @@ struct skein_quic {
     struct quic_queue loose; /* finished packets that wait for the sender */
     struct skein_waitq sender_idle;
 
-    struct quic_relay_client *relay;
+    struct quic_relay_client *relays[QUIC_RELAY_COUNT_MAX];
+    size_t relay_count;
+    struct skein_waitq relay_tried;
+    uint64_t silence_ns; /* quic_relay_set_silence, or 0 */
+    uint32_t id_tag;     /* quic_relay_only_dial, or 0 */
     bool serves_relay;
 };
 
@@ -119,7 +126,10 @@ struct skein_quic {
 struct quic_punch {
     struct skein_addr hints[SKEIN_QUIC_ADDR_COUNT_MAX];
     size_t hint_count;
+    struct skein_addr inside; /* the peer's address in its own network; port 0: unknown */
     unsigned attempt_count;
+    bool awaits_answer; /* the next answer starts an attempt */
+    uint64_t called_ns, answered_ns[QUIC_RELAY_COUNT_MAX];
     uint64_t next_ns;
     uint64_t heard_ns;
     bool is_suspect;  /* the direct path seems to have failed */
@@ -304,6 +314,7 @@ ngtcp2_ssize quic_conn_fill(struct skein_quic_conn *conn, ngtcp2_path *out_path,
 struct quic_dial {
     const struct skein_quic_peer *peer;
     const char *protocol;
+    const char *older_protocol;              /* offered second; may be NULL */
     uint64_t idle_timeout_ns, keep_alive_ns; /* 0 means the endpoint's */
     uint32_t packet_bytes_min;               /* if set, the size is not discovered */
 };
@@ -366,13 +377,35 @@ int quic_on_datagram(ngtcp2_conn *ng, uint32_t flags, const uint8_t *data, size_
                      void *conn);
 
 /* ---- relay_client.c ---- */
-void quic_relay_send(struct skein_quic *quic, const struct skein_public_key *to, const void *data,
-                     size_t count);
+/* Sends to the key of @route, through its relay if the endpoint is registered there. */
+void quic_relay_send(struct skein_quic *quic, const struct quic_route *route, enum relay_kind kind,
+                     const void *body, size_t count);
+/* Handles a message from relay @index, of at least RELAY_HEADER_BYTES. */
+void quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message,
+                        size_t count);
 bool quic_relay_owns(const struct skein_quic *quic, const struct skein_quic_conn *conn);
-/* Returns the keep-alive interval for a connection that has a `punch`, at most @keep_alive_ns. */
-uint64_t quic_relay_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
-/* Called on each visit of a connection that has a `punch`. Returns when to call again. */
-uint64_t quic_relay_tend(struct skein_quic_conn *conn, bool has_sent);
+/* Makes @server, which runs on this endpoint, one of its relays. Returns its index, or an error. */
+int quic_relay_add_own(struct skein_quic *quic, const struct skein_public_key *key,
+                       struct skein_quic_relay *server);
+void quic_relay_remove_own(struct skein_quic *quic, size_t index);
 void quic_relay_stop(struct skein_quic *quic);
+
+/* ---- relay_server.c ---- */
+/* Forwards a message of the relay's own endpoint. */
+void quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind,
+                            const struct skein_public_key *to, const void *body, size_t count);
+
+/* ---- punch.c ---- */
+/* Returns the keep-alive interval for a connection that has a `punch`, at most @keep_alive_ns. */
+uint64_t quic_punch_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns);
+/* Called on each visit of a connection that has a `punch`. Returns when to call again. */
+uint64_t quic_punch_tend(struct skein_quic_conn *conn, bool has_sent);
+/* @observed is where the relay sees the sender, and @inside this endpoint's own address. */
+void quic_punch_on_call(struct skein_quic *quic, const struct quic_route *from,
+                        const struct skein_addr *observed, const struct skein_addr *inside);
+void quic_punch_on_answer(struct skein_quic *quic, const struct quic_route *from,
+                          const struct skein_addr *observed);
+void quic_punch_on_inside(struct skein_quic *quic, const struct quic_route *from,
+                          const struct skein_addr *addr);
 
 #endif

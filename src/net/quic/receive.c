@@ -83,6 +83,9 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
         quic_conn_end(conn, -SKEIN_ENOMEM, &reason);
         return;
     }
+    /* The dialer keeps the relay that answers first, and the acceptor follows the dialer. */
+    if (route.relayed && (!conn->dialed || conn->route.relay == 0))
+        conn->route.relay = route.relay;
     bool same_route = quic_route_equal(&route, &conn->route);
     if (conn->punch && same_route) {
         conn->punch->unanswered_count = 0;

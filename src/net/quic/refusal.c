@@ -15,7 +15,8 @@ quic_heed_refusals(struct skein_quic *quic)
 static bool
 depends_on(const struct skein_quic_conn *conn, const struct skein_addr *remote)
 {
-    return conn->established && !conn->quic->relay && quic_addr_equal(&conn->route.remote, remote);
+    return conn->established && conn->quic->relay_count == 0 &&
+           quic_addr_equal(&conn->route.remote, remote);
 }
 
 /* ICMP is not authenticated, but only a machine on the path can quote a current connection ID. */

@@ -1,257 +1,364 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Using a relay, and leaving it. To ngtcp2 the relay is just another path, so the move to a direct
- * path is an ordinary QUIC migration: validated by the peer, and without loss.
- *
- *     dialer                      relay                     acceptor
- *       CALL ------------------> + dialer's address ------> sends a byte there, opening its NAT
- *       <----------------------- + acceptor's address <---- ANSWER
- *       PATH_CHALLENGE, opening its own NAT --------------->
- *       <-------------------------------------------------- PATH_RESPONSE
- */
+/* Staying registered with relays, and the messages to and from them. punch.c chooses the paths. */
+#include <stdio.h>
+
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "net/addr.h"
+#include "net/local_addr.h"
 #include "net/quic/internal.h"
-#include "net/quic/relay_wire.h"
+#include "skein/dns.h"
+#include "skein/log.h"
 
 #define RECONNECT_NS_MIN (100 * MS_NS)
-#define RECONNECT_NS_MAX (5 * SECOND_NS)
-#define KEEP_ALIVE_NS (5 * SECOND_NS) /* well within the lifetime of a NAT's mapping */
+/* The keep-alive interval, which is also the longest pause between two attempts. It is well within
+ * the lifetime of a NAT's mapping. The second is for an endpoint that has set its own silence. */
+#define INTERVAL_NS (5 * SECOND_NS)
+#define SHORT_INTERVAL_NS SECOND_NS
+#define IDLE_NS_MIN (5 * SECOND_NS)
+#define INSIDE_REFRESH_NS (2 * SECOND_NS)
 #define FLUSH_NS (100 * MS_NS)
-/* Longer than ngtcp2 takes to give up on a path. */
-#define PUNCH_INTERVAL_NS (1500 * MS_NS)
-#define PUNCH_SLOW_INTERVAL_NS (30 * SECOND_NS)
-#define CALL_INTERVAL_NS (500 * MS_NS)
-#define PUNCH_FAST_ROUND_COUNT 4
-/* A direct path has failed when this many sends over this long a time got no answer. */
-#define SILENT_SEND_COUNT 3
-#define SILENT_NS (2 * SECOND_NS)
 
 struct quic_relay_client {
-    struct skein_public_key key;
-    struct skein_addr addr;
-    struct skein_quic_conn *conn; /* NULL between attempts */
+    struct skein_quic *quic;
+    size_t index;
+    struct quic_relay_use use;
+    struct skein_addr addr;       /* of skein_quic_use_relay, which has no `resolve` */
+    struct skein_quic_conn *conn; /* NULL unless it is registered */
+    struct skein_quic_relay *own; /* in place of `conn`, if the relay runs on this endpoint */
+    struct skein_addr inside;     /* from where this host reaches the relay; port 0: unknown */
     struct skein_scope scope;
-    /* The outcome of the first attempt. */
+    /* The outcome of the last attempt. */
     bool tried;
     int result;
     struct skein_tls_error error;
-    struct skein_waitq tried_changed;
 };
 
-static void
-send_message(struct skein_quic *quic, enum relay_kind kind, const struct skein_public_key *to,
-             const void *body, size_t count)
+static bool
+is_registered(const struct quic_relay_client *relay)
 {
+    return relay->conn || relay->own;
+}
+
+/* ---- messages ---- */
+
+static bool
+send_through(struct quic_relay_client *relay, enum relay_kind kind,
+             const struct skein_public_key *to, const void *body, size_t count)
+{
+    if (relay->own) {
+        quic_relay_forward_own(relay->own, kind, to, body, count);
+        return true;
+    }
     uint8_t header[RELAY_HEADER_BYTES] = {(uint8_t)kind};
     memcpy(header + 1, to->bytes, sizeof(to->bytes));
     struct iovec iov[] = {{header, sizeof(header)}, {(void *)(uintptr_t)body, count}};
-    if (!quic->relay || !quic->relay->conn || count > RELAY_BODY_BYTES_MAX ||
-        quic_datagram_sendv(quic->relay->conn, iov, 2) < 0)
-        quic->stats.send_error_count++;
+    return relay->conn && quic_datagram_sendv(relay->conn, iov, 2) == 0;
 }
 
 void
-quic_relay_send(struct skein_quic *quic, const struct skein_public_key *to, const void *data,
-                size_t count)
+quic_relay_send(struct skein_quic *quic, const struct quic_route *route, enum relay_kind kind,
+                const void *body, size_t count)
 {
-    send_message(quic, RELAY_PACKET, to, data, count);
-}
-
-bool
-quic_relay_owns(const struct skein_quic *quic, const struct skein_quic_conn *conn)
-{
-    return quic->relay && quic->relay->conn == conn;
-}
-
-static bool
-is_silent(struct quic_punch *punch, uint64_t now_ns)
-{
-    /* A lone acknowledgement gets no answer either, so only sends in quick succession count. */
-    if (punch->unanswered_count == 0 || now_ns - punch->last_unanswered_ns > 2 * SILENT_NS) {
-        punch->unanswered_count = 0;
-        punch->first_unanswered_ns = now_ns;
+    size_t first = 0, end = count <= RELAY_BODY_BYTES_MAX ? quic->relay_count : 0;
+    if (route->relay && route->relay <= end && is_registered(quic->relays[route->relay - 1])) {
+        end = route->relay;
+        first = end - 1;
     }
-    punch->last_unanswered_ns = now_ns;
-    return ++punch->unanswered_count >= SILENT_SEND_COUNT &&
-           now_ns - punch->first_unanswered_ns >= SILENT_NS;
+    bool is_sent = false;
+    for (size_t i = first; i < end; i++)
+        is_sent |= send_through(quic->relays[i], kind, &route->key, body, count);
+    quic->stats.send_error_count += !is_sent;
 }
 
-static void
-return_to_relay(struct skein_quic_conn *conn)
+void
+quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message, size_t count)
 {
-    uint64_t now_ns = conn->quic->now_ns;
-    ngtcp2_path_storage path;
-    quic_route_to_path(&(struct quic_route){.relayed = true}, &path);
-    if (ngtcp2_conn_initiate_immediate_migration(conn->ng, &path.path, now_ns) < 0)
+    skein_assert(index < quic->relay_count && count >= RELAY_HEADER_BYTES);
+    const struct quic_relay_client *relay = quic->relays[index];
+    const uint8_t *body = message + RELAY_HEADER_BYTES;
+    size_t body_bytes = count - RELAY_HEADER_BYTES;
+    struct quic_route route = {.relayed = true, .relay = (uint8_t)(index + 1)};
+    memcpy(route.key.bytes, message + 1, sizeof(route.key.bytes));
+    quic->now_ns = skein_now_ns();
+    bool is_packet = message[0] == RELAY_PACKET;
+    if (is_packet && body_bytes != RELAY_INSIDE_BYTES) {
+        quic_receive(quic, &route, body, body_bytes);
         return;
-    conn->punch->attempt_count = conn->punch->unanswered_count = 0;
-    conn->punch->is_suspect = false;
-    conn->punch->next_ns = now_ns + PUNCH_INTERVAL_NS;
-    quic_conn_schedule(conn);
-}
-
-/* Only the dialer can migrate (RFC 9000, section 9). If it merely receives, it needs pings to tell
- * a dead path from a quiet peer, and well before the idle timeout. */
-uint64_t
-quic_relay_watch(struct skein_quic_conn *conn, uint64_t keep_alive_ns)
-{
-    conn->punch->heard_ns = conn->quic->now_ns;
-    conn->punch->ping_ns = MIN(keep_alive_ns, SILENT_NS);
-    return conn->punch->ping_ns;
-}
-
-/* It leaves time for a ping and its answer. */
-static uint64_t
-quiet_deadline_ns(const struct quic_punch *punch)
-{
-    return punch->ping_ns ? punch->heard_ns + MAX(SILENT_NS, 2 * punch->ping_ns) : SKEIN_NEVER;
-}
-
-/* A silent path is left only once the peer answers a call. If the relay cannot reach the peer
- * either, the direct path may still come back. */
-static uint64_t
-tend_direct_path(struct skein_quic_conn *conn, bool has_sent)
-{
-    struct skein_quic *quic = conn->quic;
-    struct quic_punch *punch = conn->punch;
-    if (has_sent && is_silent(punch, quic->now_ns))
-        punch->is_suspect = true;
-    if (quic->now_ns >= quiet_deadline_ns(punch))
-        punch->is_suspect = true;
-    if (!punch->is_suspect) {
-        punch->next_ns = 0;
-        return quiet_deadline_ns(punch);
     }
-    if (punch->next_ns <= quic->now_ns) {
-        punch->next_ns = quic->now_ns + CALL_INTERVAL_NS;
-        send_message(quic, RELAY_CALL, &conn->route.key, NULL, 0);
-    }
-    return punch->next_ns;
+    if ((!is_packet && body_bytes != RELAY_ADDR_BYTES) || !quic_stateless_allowed(quic))
+        return;
+    struct skein_addr addr = relay_addr_load(body + is_packet);
+    /* A relay that speaks for itself does not know at which address it is reached. */
+    if (addr.port == 0 && relay->conn)
+        addr = relay->conn->route.remote;
+    /* The same address in another network would only lead back to this endpoint. */
+    if (is_packet && !quic_addr_equal(&addr, &relay->inside) && !net_addr_is_loopback(&addr))
+        quic_punch_on_inside(quic, &route, &addr);
+    else if (message[0] == RELAY_CALL)
+        quic_punch_on_call(quic, &route, &addr, &relay->inside);
+    else if (message[0] == RELAY_ANSWER)
+        quic_punch_on_answer(quic, &route, &addr);
 }
 
-uint64_t
-quic_relay_tend(struct skein_quic_conn *conn, bool has_sent)
-{
-    struct skein_quic *quic = conn->quic;
-    struct quic_punch *punch = conn->punch;
-    if (!conn->established || !quic->relay)
-        return SKEIN_NEVER;
-    if (!conn->route.relayed)
-        return tend_direct_path(conn, has_sent);
-    punch->heard_ns = quic->now_ns; /* a new direct path gets its whole time */
-    if (punch->next_ns <= quic->now_ns) {
-        bool fast = ++punch->attempt_count < PUNCH_FAST_ROUND_COUNT * (punch->hint_count + 1);
-        punch->next_ns = quic->now_ns + (fast ? PUNCH_INTERVAL_NS : PUNCH_SLOW_INTERVAL_NS);
-        send_message(quic, RELAY_CALL, &conn->route.key, NULL, 0);
-    }
-    return punch->next_ns;
-}
+/* ---- registering ---- */
 
-/* Attempts take turns between the address that the relay sees and the dialer's hints. */
 static void
-try_direct_path(struct skein_quic_conn *conn, const struct skein_addr *observed)
+find_inside_addr(struct quic_relay_client *relay)
 {
-    const struct quic_punch *punch = conn->punch;
-    size_t turn = (punch->attempt_count + punch->hint_count) % (punch->hint_count + 1);
-    struct quic_route route = {.local = conn->quic->local,
-                               .remote = turn == 0 ? *observed : punch->hints[turn - 1]};
-    ngtcp2_path_storage path;
-    quic_route_to_path(&route, &path);
-    if (ngtcp2_conn_initiate_migration(conn->ng, &path.path, conn->quic->now_ns) == 0)
-        quic_conn_schedule(conn);
+    struct skein_addr addr = relay->quic->local;
+    if (relay->quic->wildcard && net_host_source_toward(relay->conn->route.remote, &addr) < 0)
+        return;
+    addr.port = relay->quic->local.port;
+    relay->inside = addr;
 }
 
 static void
-on_signal(struct skein_quic *quic, enum relay_kind kind, const struct skein_public_key *from,
-          const uint8_t *body)
-{
-    struct quic_route route = {.local = quic->local, .remote.port = body[16] << 8 | body[17]};
-    memcpy(route.remote.ip, body, sizeof(route.remote.ip));
-    list_for_each (link, &quic->conns) {
-        struct skein_quic_conn *conn = LIST_ENTRY(link, struct skein_quic_conn, link);
-        /* Only a peer that was admitted may learn our address. */
-        if (!conn->established || !quic_conn_has_peer_key(conn, from))
-            continue;
-        if (kind == RELAY_ANSWER && conn->punch && conn->route.relayed) {
-            try_direct_path(conn, &route.remote);
-        } else if (kind == RELAY_ANSWER && conn->punch && conn->punch->is_suspect) {
-            return_to_relay(conn);
-        } else if (kind == RELAY_CALL && !conn->dialed) {
-            quic_send_loose(quic, &route, "", 1);
-            send_message(quic, RELAY_ANSWER, from, NULL, 0);
-            return;
-        }
-    }
-}
-
-static void
-serve(struct skein_quic *quic, struct skein_quic_conn *conn)
+serve(struct quic_relay_client *relay)
 {
     uint8_t message[RELAY_HEADER_BYTES + RELAY_BODY_BYTES_MAX];
+    uint64_t refresh_ns = 0;
     for (;;) {
-        ssize_t count = skein_quic_datagram_recv(conn, message, sizeof(message), SKEIN_NEVER);
+        ssize_t count =
+            skein_quic_datagram_recv(relay->conn, message, sizeof(message), SKEIN_NEVER);
         if (count < 0 && count != -SKEIN_ETOOBIG)
             return;
         if (count < RELAY_HEADER_BYTES)
             continue;
-        struct quic_route route = {.relayed = true};
-        memcpy(route.key.bytes, message + 1, sizeof(route.key.bytes));
-        const uint8_t *body = message + RELAY_HEADER_BYTES;
-        size_t body_bytes = (size_t)count - RELAY_HEADER_BYTES;
-        quic->now_ns = skein_now_ns();
-        if (message[0] == RELAY_PACKET)
-            quic_receive(quic, &route, body, body_bytes);
-        else if (body_bytes == RELAY_ADDR_BYTES && quic_stateless_allowed(quic))
-            on_signal(quic, message[0], &route.key, body);
+        /* The host may have moved to another network since the last call. */
+        if (message[0] == RELAY_CALL && skein_now_ns() >= refresh_ns) {
+            refresh_ns = skein_deadline_in(INSIDE_REFRESH_NS);
+            find_inside_addr(relay);
+        }
+        quic_relay_receive(relay->quic, relay->index, message, (size_t)count);
     }
+}
+
+static int
+say_hello(const struct quic_relay_client *relay, struct skein_quic_conn *conn,
+          struct skein_tls_error *out_error)
+{
+    const struct quic_relay_use *use = &relay->use;
+    uint64_t deadline_ns = skein_deadline_in(relay->quic->options.handshake_timeout_ns);
+    struct skein_stream *stream = NULL;
+    struct wire_writer hello = {0};
+    uint8_t answer;
+    wire_put_u32(&hello, relay->quic->id_tag);
+    if (use->credential)
+        use->credential(use->owner, &use->key, &hello);
+    int rc = skein_quic_stream_open(conn, &stream, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_write(stream, hello.data, hello.count, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_shutdown(stream, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_read_all(stream, &answer, 1, deadline_ns);
+    skein_stream_close(stream);
+    wire_writer_deinit(&hello);
+    if (rc == 0)
+        return 0;
+    if (conn->close_code < RELAY_CLOSE_REFUSED) {
+        *out_error = (struct skein_tls_error){SKEIN_TLS_OVERLOAD, "it is busy, or has stopped"};
+        return -ECONNREFUSED;
+    }
+    *out_error = (struct skein_tls_error){
+        SKEIN_TLS_NOT_ADMITTED,
+        "it admits only its cluster's nodes, holders of a valid ticket, and keys with a role"};
+    if (use->on_refused)
+        use->on_refused(use->owner, &use->key, (uint8_t)conn->close_code);
+    return -SKEIN_EIDENTITY;
+}
+
+/* *@out_conn may be set after a failure too. */
+static int
+dial_relay(const struct quic_relay_client *relay, uint64_t interval_ns,
+           struct skein_quic_conn **out_conn, struct skein_tls_error *out_error)
+{
+    struct skein_addr addrs[SKEIN_QUIC_ADDR_COUNT_MAX] = {relay->addr};
+    struct skein_quic_peer peer = {.key = &relay->use.key, .addrs = addrs, .addr_count = 1};
+    struct quic_dial dial = {.peer = &peer,
+                             .protocol = RELAY_PROTOCOL,
+                             .idle_timeout_ns = MAX(3 * interval_ns, IDLE_NS_MIN),
+                             .keep_alive_ns = interval_ns,
+                             .packet_bytes_min = QUIC_PACKET_BYTES_RELAY};
+    /* skein_quic_use_relay has neither a tag nor a credential, so it needs no hello. */
+    if (relay->use.resolve) {
+        int count = relay->use.resolve(relay->use.place, addrs);
+        if (count < 0) {
+            out_error->failure = SKEIN_TLS_TRANSPORT;
+            snprintf(out_error->text, sizeof(out_error->text), "its name does not resolve: %s",
+                     skein_dns_error_text(count));
+            return count;
+        }
+        peer.addr_count = (size_t)count;
+        dial.protocol = RELAY_PROTOCOL_HELLO;
+        dial.older_protocol = RELAY_PROTOCOL;
+    }
+    int rc = quic_dial(relay->quic, &dial, out_conn, out_error, SKEIN_NEVER);
+    if (rc == 0 && strcmp((*out_conn)->protocol, RELAY_PROTOCOL_HELLO) == 0)
+        rc = say_hello(relay, *out_conn, out_error);
+    return rc;
+}
+
+/* The caller of skein_quic_use_relay gets the outcome, and a tool reports it by itself. */
+static void
+log_attempt(const struct quic_relay_client *relay, int rc, const struct skein_tls_error *error)
+{
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], why[sizeof(error->text)];
+    if (!relay->use.owner || relay->quic->closing)
+        return;
+    skein_public_key_format(&relay->use.key, key);
+    if (rc == 0)
+        skein_log(SKEIN_LOG_INFO, "relay", "registered", "relay=%s", key);
+    else if (rc != relay->result)
+        skein_log(SKEIN_LOG_WARN, "relay", "cannot register", "relay=%s why=%s", key,
+                  skein_log_quote(why, sizeof(why), error->text, strlen(error->text)));
 }
 
 static void
 stay_registered(void *arg)
 {
-    struct skein_quic *quic = arg;
-    struct quic_relay_client *relay = quic->relay;
-    struct skein_quic_peer peer = {.key = &relay->key, .addrs = &relay->addr, .addr_count = 1};
-    struct quic_dial dial = {.peer = &peer,
-                             .protocol = RELAY_PROTOCOL,
-                             .idle_timeout_ns = 3 * KEEP_ALIVE_NS,
-                             .keep_alive_ns = KEEP_ALIVE_NS,
-                             .packet_bytes_min = QUIC_PACKET_BYTES_RELAY};
+    struct quic_relay_client *relay = arg;
+    uint64_t interval_ns = relay->quic->silence_ns ? SHORT_INTERVAL_NS : INTERVAL_NS;
     uint64_t pause_ns = RECONNECT_NS_MIN;
     do {
-        relay->result = quic_dial(quic, &dial, &relay->conn, &relay->error, SKEIN_NEVER);
+        struct skein_quic_conn *conn = NULL;
+        struct skein_tls_error error = {0};
+        int rc = dial_relay(relay, interval_ns, &conn, &error);
+        log_attempt(relay, rc, &error);
+        relay->result = rc;
+        relay->error = error;
         relay->tried = true;
-        skein_wake_all(&relay->tried_changed);
+        skein_wake_all(&relay->quic->relay_tried);
         uint64_t begun_ns = skein_now_ns();
-        if (relay->result == 0)
-            serve(quic, relay->conn);
-        if (relay->conn)
-            skein_quic_conn_abort(relay->conn, 0);
-        skein_quic_conn_close(relay->conn);
-        relay->conn = NULL;
-        bool lasted = skein_now_ns() - begun_ns > RECONNECT_NS_MAX;
-        pause_ns = lasted ? RECONNECT_NS_MIN : backoff_doubled(pause_ns, 1, RECONNECT_NS_MAX);
+        if (rc == 0) {
+            relay->conn = conn;
+            serve(relay);
+            relay->conn = NULL;
+        }
+        if (conn)
+            skein_quic_conn_abort(conn, 0);
+        skein_quic_conn_close(conn);
+        bool lasted = skein_now_ns() - begun_ns > INTERVAL_NS;
+        pause_ns = lasted ? RECONNECT_NS_MIN : backoff_doubled(pause_ns, 1, interval_ns);
     } while (skein_sleep(skein_deadline_in(pause_ns / 2 + skein_random() % pause_ns)) == 0);
+}
+
+/* ---- the list ---- */
+
+/* **Returns** the index of a copy of @given, or an error. */
+static int
+add(struct skein_quic *quic, const struct quic_relay_client *given)
+{
+    if (quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
+        return -SKEIN_EINVALID;
+    for (size_t i = 0; i < quic->relay_count; i++)
+        if (skein_public_key_equal(&quic->relays[i]->use.key, &given->use.key))
+            return -SKEIN_EEXIST;
+    if (quic->relay_count == QUIC_RELAY_COUNT_MAX)
+        return -SKEIN_ETOOBIG;
+    struct quic_relay_client *relay = mem_alloc(sizeof(*relay));
+    *relay = *given;
+    relay->quic = quic;
+    relay->index = quic->relay_count;
+    skein_scope_init(&relay->scope);
+    int rc = 0;
+    if (!relay->own)
+        rc = skein_spawn(&relay->scope, "quic-relay", stay_registered, relay, SKEIN_STACK_LARGE);
+    if (rc < 0) {
+        mem_free(relay);
+        return rc;
+    }
+    quic->relays[quic->relay_count++] = relay;
+    return (int)relay->index;
+}
+
+int
+quic_relay_add(struct skein_quic *quic, const struct quic_relay_use *use)
+{
+    int index = add(quic, &(struct quic_relay_client){.use = *use});
+    return MIN(index, 0);
+}
+
+int
+quic_relay_add_own(struct skein_quic *quic, const struct skein_public_key *key,
+                   struct skein_quic_relay *server)
+{
+    return add(quic, &(struct quic_relay_client){.use.key = *key, .own = server});
+}
+
+void
+quic_relay_remove_own(struct skein_quic *quic, size_t index)
+{
+    if (index < quic->relay_count) /* the endpoint may have been closed first */
+        quic->relays[index]->own = NULL;
+}
+
+void
+quic_relay_only_dial(struct skein_quic *quic)
+{
+    skein_assert(list_is_empty(&quic->conns));
+    skein_entropy(&quic->id_tag, sizeof(quic->id_tag));
+    quic->id_tag |= 1;
+}
+
+bool
+quic_relay_owns(const struct skein_quic *quic, const struct skein_quic_conn *conn)
+{
+    for (size_t i = 0; i < quic->relay_count; i++)
+        if (quic->relays[i]->conn == conn)
+            return true;
+    return false;
+}
+
+const char *
+quic_relay_trouble(const struct skein_quic *quic, size_t index)
+{
+    if (index >= quic->relay_count)
+        return "the endpoint is closed";
+    const struct quic_relay_client *relay = quic->relays[index];
+    if (is_registered(relay))
+        return NULL;
+    if (relay->result == 0 || relay->error.failure == SKEIN_TLS_TIMEOUT)
+        return "it does not answer";
+    return relay->error.text;
+}
+
+int
+quic_relay_await(struct skein_quic *quic, uint64_t deadline_ns)
+{
+    int rc = 0;
+    while (rc == 0 && quic->relay_count > 0) {
+        size_t failed_count = 0;
+        for (size_t i = 0; i < quic->relay_count; i++) {
+            if (is_registered(quic->relays[i]))
+                return 0;
+            failed_count += quic->relays[i]->result < 0;
+        }
+        if (failed_count == quic->relay_count)
+            return quic->relays[0]->result;
+        rc = skein_wait(&quic->relay_tried, deadline_ns);
+    }
+    return rc < 0 ? rc : -SKEIN_ECLOSED;
 }
 
 void
 quic_relay_stop(struct skein_quic *quic)
 {
-    struct quic_relay_client *relay = quic->relay;
-    if (!relay)
-        return;
-    /* The farewells of relayed connections are still in its queue. */
+    /* The farewells of relayed connections are still in the queues. */
     uint64_t deadline_ns = skein_deadline_in(FLUSH_NS);
-    if (relay->conn)
-        quic_conn_finish(relay->conn, deadline_ns);
-    for (int rc = 0; rc == 0 && relay->conn && !relay->conn->error;)
-        rc = skein_wait(&quic->conn_ended, deadline_ns);
-    skein_scope_cancel(&relay->scope);
-    skein_scope_join(&relay->scope);
-    skein_wake_all(&relay->tried_changed);
-    mem_free(relay);
-    quic->relay = NULL;
+    while (quic->relay_count > 0) {
+        struct quic_relay_client *relay = quic->relays[quic->relay_count - 1];
+        if (relay->conn)
+            quic_conn_finish(relay->conn, deadline_ns);
+        for (int rc = 0; rc == 0 && relay->conn && !relay->conn->error;)
+            rc = skein_wait(&quic->conn_ended, deadline_ns);
+        skein_scope_cancel(&relay->scope);
+        skein_scope_join(&relay->scope);
+        quic->relay_count--;
+        mem_free(relay);
+    }
+    skein_wake_all(&quic->relay_tried);
 }
 
 int
@@ -261,31 +368,24 @@ skein_quic_use_relay(struct skein_quic *quic, const struct skein_public_key *key
 {
     OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
-    if (out_error)
-        *out_error = (struct skein_tls_error){
-            SKEIN_TLS_CONFIG, "an endpoint takes one relay, and needs raw keys and its own port"};
-    if (quic->relay || quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
-        return quic->relay ? -SKEIN_EEXIST : -SKEIN_EINVALID;
-    struct quic_relay_client *relay = mem_zalloc(sizeof(*relay));
-    relay->key = *key;
-    relay->addr = *addr;
-    skein_scope_init(&relay->scope);
-    skein_waitq_init(&relay->tried_changed);
-    int rc = skein_spawn(&relay->scope, "quic-relay", stay_registered, quic, SKEIN_STACK_LARGE);
-    if (rc < 0) {
-        mem_free(relay);
-        return rc;
-    }
-    quic->relay = relay;
+    struct skein_tls_error ignored, *error = out_error ? out_error : &ignored;
+    *error = (struct skein_tls_error){
+        SKEIN_TLS_CONFIG,
+        "an endpoint takes up to 8 different relays, and needs raw keys and its own port"};
+    int index = add(quic, &(struct quic_relay_client){.use.key = *key, .addr = *addr});
+    if (index < 0)
+        return index;
+    *error = (struct skein_tls_error){SKEIN_TLS_TIMEOUT, "the relay has not answered yet"};
+    int rc = 0;
     quic->ref_count++;
-    while (rc == 0 && quic->relay && !relay->tried)
-        rc = skein_wait(&relay->tried_changed, deadline_ns);
-    bool answered = rc == 0 && quic->relay;
-    if (out_error)
-        *out_error = answered ? relay->error
-                              : (struct skein_tls_error){SKEIN_TLS_TIMEOUT,
-                                                         "the relay has not answered yet"};
-    rc = answered ? relay->result : rc < 0 ? rc : -SKEIN_ECLOSED;
+    while (rc == 0 && !quic->closing && !quic->relays[index]->tried)
+        rc = skein_wait(&quic->relay_tried, deadline_ns);
+    if (rc == 0 && quic->closing)
+        rc = -SKEIN_ECLOSED;
+    if (rc == 0) {
+        *error = quic->relays[index]->error;
+        rc = quic->relays[index]->result;
+    }
     quic_unref(quic);
     return rc;
 }

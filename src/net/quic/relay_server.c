@@ -1,68 +1,144 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A relay: it forwards datagrams between the keys that are connected to it. */
-#include "base/usage.h"
-#include "base/wire.h"
-#include "core/why.h"
-#include "net/addr.h"
-#include "net/quic/internal.h"
-#include "net/quic/relay_wire.h"
-#include "skein/log.h"
+#include "net/quic/relay_server.h"
 
-#define BUCKET_COUNT 1024
-#define BURST_BYTES_MIN 16384
+#include "base/usage.h"
+#include "core/why.h"
+
+#define BYTES_PER_SECOND_DEFAULT (UINT64_C(8) << 20)
 /* A tiny message costs the relay nearly as much as a full one. */
 #define CHARGE_BYTES_MIN 128
-#define CLOSE_REPLACED 1
+/* Where the destination connection ID begins (RFC 8999, section 5). */
+#define ID_AT_SHORT 1
+#define ID_AT_LONG 6
 
-struct client {
-    struct skein_list link;
-    struct skein_quic_relay *relay;
-    struct skein_quic_conn *conn;
-    /* The rate limit (GCRA): when the key will have paid for everything that it has sent. */
-    uint64_t paid_at_ns;
-    bool left;
-};
-
-struct skein_quic_relay {
-    uint64_t magic; /* base/usage.h */
-    struct owner_hold hold;
-    struct skein_quic *quic;
-    struct skein_quic_relay_stats stats;
-    double ns_per_byte;
-    uint64_t burst_ns;
-    uint64_t seed;
-    struct skein_scope scope;
-    struct skein_list buckets[BUCKET_COUNT];
-};
+/* ---- accounts ---- */
 
 static struct skein_list *
 bucket_of(struct skein_quic_relay *relay, const uint8_t *key)
 {
-    return &relay->buckets[(wire_load(key, 8) * relay->seed >> 48) % BUCKET_COUNT];
+    return &relay->buckets[(wire_load(key, 8) * relay->seed >> 48) % RELAY_BUCKET_COUNT];
 }
 
-static struct client *
-find(struct skein_quic_relay *relay, const uint8_t *key)
+static struct relay_account *
+find(struct skein_quic_relay *relay, const struct skein_public_key *key)
 {
-    list_for_each (link, bucket_of(relay, key)) {
-        struct client *client = LIST_ENTRY(link, struct client, link);
-        if (memcmp(client->conn->identity.key, key, SKEIN_PUBLIC_KEY_BYTES) == 0)
-            return client;
+    list_for_each (link, bucket_of(relay, key->bytes)) {
+        struct relay_account *account = LIST_ENTRY(link, struct relay_account, link);
+        if (skein_public_key_equal(&account->key, key))
+            return account;
     }
     return NULL;
 }
 
-static bool
-charge(struct client *client, size_t count)
+struct relay_account *
+relay_account_acquire(struct skein_quic_relay *relay, const struct skein_public_key *key)
 {
-    const struct skein_quic_relay *relay = client->relay;
+    struct relay_account *account = find(relay, key);
+    if (!account) {
+        account = mem_zalloc(sizeof(*account));
+        account->key = *key;
+        list_init(&account->clients);
+        list_push_front(bucket_of(relay, key->bytes), &account->link);
+    }
+    account->ref_count++;
+    return account;
+}
+
+void
+relay_account_release(struct relay_account *account)
+{
+    if (--account->ref_count > 0)
+        return;
+    skein_assert(list_is_empty(&account->clients));
+    list_remove(&account->link);
+    mem_free(account);
+}
+
+static bool
+charge(struct relay_account *account, size_t count)
+{
     uint64_t now_ns = skein_coarse_now_ns();
-    uint64_t paid_at_ns = MAX(client->paid_at_ns, now_ns) +
-                          (uint64_t)((double)MAX(count, CHARGE_BYTES_MIN) * relay->ns_per_byte);
-    if (paid_at_ns - now_ns > relay->burst_ns)
+    uint64_t paid_at_ns = MAX(account->paid_at_ns, now_ns) +
+                          (uint64_t)((double)MAX(count, CHARGE_BYTES_MIN) * account->ns_per_byte);
+    if (paid_at_ns - now_ns > account->burst_ns)
         return false;
-    client->paid_at_ns = paid_at_ns;
+    account->paid_at_ns = paid_at_ns;
     return true;
+}
+
+/* ---- forwarding ---- */
+
+/* The replies to a call name no connection, so every endpoint of the key gets them. */
+static bool
+is_for_all(enum relay_kind kind, size_t body_bytes)
+{
+    return kind == RELAY_ANSWER || (kind == RELAY_PACKET && body_bytes == RELAY_INSIDE_BYTES);
+}
+
+static uint32_t
+tag_of(enum relay_kind kind, const uint8_t *body, size_t count)
+{
+    if (kind != RELAY_PACKET || count < ID_AT_LONG + RELAY_TAG_BYTES)
+        return 0;
+    return (uint32_t)wire_load(body + (body[0] & 0x80 ? ID_AT_LONG : ID_AT_SHORT), RELAY_TAG_BYTES);
+}
+
+static void
+send_to_client(struct relay_client *to, const uint8_t *header, const uint8_t *body, size_t count)
+{
+    struct skein_quic_relay_stats *stats = &to->relay->stats;
+    const struct iovec iov[] = {{(void *)(uintptr_t)header, RELAY_HEADER_BYTES},
+                                {(void *)(uintptr_t)body, count}};
+    if (quic_datagram_sendv(to->conn, iov, 2) < 0) {
+        stats->overflow_count++;
+        return;
+    }
+    stats->forwarded_count++;
+    stats->forwarded_bytes += RELAY_HEADER_BYTES + count;
+}
+
+/* **Returns** whether the message is for the relay's own endpoint, which is left to the caller. */
+static bool
+send_to_key(struct skein_quic_relay *relay, const struct skein_public_key *to,
+            const uint8_t *header, const uint8_t *body, size_t count)
+{
+    struct relay_account *account = find(relay, to);
+    struct relay_client *untagged = NULL;
+    if (account) {
+        list_for_each (link, &account->clients) {
+            struct relay_client *client = LIST_ENTRY(link, struct relay_client, link);
+            if (client->tag == 0) {
+                untagged = client;
+            } else if (is_for_all(header[0], count)) {
+                send_to_client(client, header, body, count);
+            } else if (client->tag == tag_of(header[0], body, count)) {
+                send_to_client(client, header, body, count);
+                return false;
+            }
+        }
+    }
+    if (relay->judge && skein_public_key_equal(to, &relay->own_key))
+        return true;
+    if (untagged)
+        send_to_client(untagged, header, body, count);
+    else if (!account || !is_for_all(header[0], count))
+        relay->stats.unknown_count++;
+    return false;
+}
+
+void
+quic_relay_forward_own(struct skein_quic_relay *relay, enum relay_kind kind,
+                       const struct skein_public_key *to, const void *body, size_t count)
+{
+    static const uint8_t no_addr[RELAY_ADDR_BYTES];
+    uint8_t header[RELAY_HEADER_BYTES] = {(uint8_t)kind};
+    memcpy(header + 1, relay->own_key.bytes, SKEIN_PUBLIC_KEY_BYTES);
+    /* A message to the endpoint itself is dropped, because the caller may be inside ngtcp2. */
+    if (kind == RELAY_PACKET)
+        (void)send_to_key(relay, to, header, body, count);
+    else
+        (void)send_to_key(relay, to, header, no_addr, sizeof(no_addr));
 }
 
 static bool
@@ -74,97 +150,96 @@ is_well_formed(const uint8_t *message, ssize_t count)
 }
 
 static void
-forward(struct client *from, uint8_t *message, size_t count)
+forward(struct relay_client *from, uint8_t *message, size_t count)
 {
-    struct skein_quic_relay_stats *stats = &from->relay->stats;
-    if (!charge(from, count)) {
-        stats->limited_count++;
+    struct skein_quic_relay *relay = from->relay;
+    struct skein_public_key to;
+    if (!charge(from->account, count)) {
+        relay->stats.limited_count++;
         return;
     }
-    struct client *to = find(from->relay, message + 1);
-    if (!to || to->left) {
-        stats->unknown_count++;
-        return;
-    }
-    memcpy(message + 1, from->conn->identity.key, SKEIN_PUBLIC_KEY_BYTES);
+    memcpy(to.bytes, message + 1, sizeof(to.bytes));
+    memcpy(message + 1, from->key.bytes, sizeof(from->key.bytes));
     if (message[0] != RELAY_PACKET) {
-        const struct skein_addr *addr = &from->conn->route.remote;
-        memcpy(message + count, addr->ip, sizeof(addr->ip));
-        message[count + 16] = (uint8_t)(addr->port >> 8);
-        message[count + 17] = (uint8_t)addr->port;
+        relay_addr_store(message + count, &from->conn->route.remote);
         count += RELAY_ADDR_BYTES;
     }
-    if (skein_quic_datagram_send(to->conn, message, count) < 0) {
-        stats->overflow_count++;
-        return;
-    }
-    stats->forwarded_count++;
-    stats->forwarded_bytes += count;
+    bool is_own =
+        send_to_key(relay, &to, message, message + RELAY_HEADER_BYTES, count - RELAY_HEADER_BYTES);
+    if (is_own && !relay->quic->closing)
+        quic_relay_receive(relay->quic, relay->own_index, message, count);
 }
 
-static void
-serve_client(void *arg)
+int
+relay_forward_until(struct relay_client *client, uint64_t deadline_ns)
 {
-    struct client *client = arg;
-    struct skein_quic_relay *relay = client->relay;
     uint8_t message[RELAY_HEADER_BYTES + RELAY_BODY_BYTES_MAX];
-    ssize_t count;
-    while ((count = skein_quic_datagram_recv(client->conn, message, sizeof(message),
-                                             SKEIN_NEVER)) >= 0 ||
-           count == -SKEIN_ETOOBIG) {
+    while (skein_coarse_now_ns() < deadline_ns) {
+        ssize_t count =
+            skein_quic_datagram_recv(client->conn, message, sizeof(message), deadline_ns);
+        if (count < 0 && count != -SKEIN_ETOOBIG)
+            return (int)count;
         if (is_well_formed(message, count))
             forward(client, message, (size_t)count);
         else
-            relay->stats.malformed_count++;
+            client->relay->stats.malformed_count++;
     }
-    skein_log(SKEIN_LOG_INFO, "relay", "client left", "key=%s reason=%s",
-              client->conn->identity.name, skein_error_name((int)count));
-    skein_quic_conn_abort(client->conn, 0);
-    /* The entry stays until its debt is paid, so that reconnecting does not refill the burst. */
-    if (list_is_linked(&client->link)) {
-        client->left = true;
-        relay->stats.client_count--;
-        skein_sleep(client->paid_at_ns);
-    }
-    list_remove(&client->link);
-    skein_quic_conn_close(client->conn);
-    mem_free(client);
+    return -SKEIN_ETIMEDOUT;
+}
+
+/* ---- opening and closing ---- */
+
+static void
+accept_without_hello(void *relay)
+{
+    relay_accept_clients(relay, RELAY_PROTOCOL);
 }
 
 static void
-register_client(struct skein_quic_relay *relay, struct skein_quic_conn *conn)
+accept_with_hello(void *relay)
 {
-    struct client *client = mem_zalloc(sizeof(*client));
-    client->relay = relay;
-    client->conn = conn;
-    if (conn->identity.kind != SKEIN_IDENTITY_KEY ||
-        skein_spawn(&relay->scope, "relay-client", serve_client, client, SKEIN_STACK_SMALL) < 0) {
-        skein_quic_conn_close(conn);
-        mem_free(client);
-        return;
-    }
-    /* A key that restarted must not wait for its old connection to time out. */
-    struct client *old = find(relay, conn->identity.key);
-    if (old) {
-        client->paid_at_ns = old->paid_at_ns;
-        relay->stats.client_count -= !old->left;
-        list_remove(&old->link);
-        skein_quic_conn_abort(old->conn, CLOSE_REPLACED);
-    }
-    list_push_front(bucket_of(relay, conn->identity.key), &client->link);
-    relay->stats.client_count++;
-    char addr[NET_ADDR_TEXT_BYTES];
-    skein_log(SKEIN_LOG_INFO, "relay", "client registered", "key=%s address=%s",
-              conn->identity.name, net_addr_format(&conn->route.remote, addr));
+    relay_accept_clients(relay, RELAY_PROTOCOL_HELLO);
 }
 
-static void
-accept_clients(void *arg)
+static int
+listen_for(struct skein_quic_relay *relay, const char *protocol, void (*accept_main)(void *relay))
 {
-    struct skein_quic_relay *relay = arg;
-    struct skein_quic_conn *conn;
-    while (skein_quic_accept(relay->quic, RELAY_PROTOCOL, &conn, SKEIN_NEVER) == 0)
-        register_client(relay, conn);
+    int rc = skein_quic_listen(relay->quic, protocol);
+    if (rc < 0)
+        return rc;
+    rc = skein_spawn(&relay->scope, "relay", accept_main, relay, SKEIN_STACK_SMALL);
+    if (rc < 0)
+        quic_unlisten(relay->quic, protocol);
+    return rc;
+}
+
+static int
+open_relay(struct skein_quic_relay **out_relay, struct skein_quic *quic, const char *protocol,
+           void (*accept_main)(void *relay))
+{
+    if (quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
+        return why_fail(-SKEIN_EINVALID,
+                        "a relay needs an endpoint with a raw key and without `shards`");
+    if (quic->serves_relay)
+        return -SKEIN_EEXIST;
+    struct skein_quic_relay *relay = mem_zalloc(sizeof(*relay));
+    relay->quic = quic;
+    relay->seed = skein_random() | 1;
+    skein_scope_init(&relay->scope);
+    list_init(&relay->applicants);
+    for (size_t i = 0; i < RELAY_BUCKET_COUNT; i++)
+        list_init(&relay->buckets[i]);
+    int rc = listen_for(relay, protocol, accept_main);
+    if (rc < 0) {
+        mem_free(relay);
+        return rc;
+    }
+    OBJECT_OPEN(relay);
+    quic->serves_relay = true;
+    owner_hold_acquire(&relay->hold, "skein_quic_relay_close");
+    quic->ref_count++;
+    *out_relay = relay;
+    return 0;
 }
 
 int
@@ -173,33 +248,41 @@ skein_quic_relay_open(struct skein_quic_relay **out_relay, struct skein_quic *qu
 {
     OBJECT_CHECK(quic);
     OWNER_CHECK(quic->shard);
-    if (quic->options.shards || !tls_uses_raw_keys(quic->options.tls))
-        return why_fail(-SKEIN_EINVALID,
-                        "a relay needs an endpoint with a raw key and without `shards`");
-    int rc = skein_quic_listen(quic, RELAY_PROTOCOL);
+    int rc = open_relay(out_relay, quic, RELAY_PROTOCOL, accept_without_hello);
     if (rc < 0)
         return rc;
-    uint64_t rate = options && options->bytes_per_second ? options->bytes_per_second : 8 << 20;
-    uint64_t burst = options && options->burst_bytes ? options->burst_bytes : rate / 4;
-    struct skein_quic_relay *relay = mem_zalloc(sizeof(*relay));
-    OBJECT_OPEN(relay);
-    relay->quic = quic;
-    relay->ns_per_byte = 1e9 / (double)rate;
-    relay->burst_ns = (uint64_t)MIN((double)MAX(burst, BURST_BYTES_MIN) * relay->ns_per_byte, 1e18);
-    relay->seed = skein_random() | 1;
-    skein_scope_init(&relay->scope);
-    for (size_t i = 0; i < BUCKET_COUNT; i++)
-        list_init(&relay->buckets[i]);
-    rc = skein_spawn(&relay->scope, "relay", accept_clients, relay, SKEIN_STACK_SMALL);
-    if (rc < 0) {
-        quic_unlisten(quic, RELAY_PROTOCOL);
-        mem_free(relay);
+    struct skein_quic_relay *relay = *out_relay;
+    if (options)
+        relay->options = *options;
+    if (relay->options.bytes_per_second == 0)
+        relay->options.bytes_per_second = BYTES_PER_SECOND_DEFAULT;
+    return 0;
+}
+
+int
+quic_relay_take_hellos(struct skein_quic_relay *relay)
+{
+    skein_assert(!relay->takes_hellos);
+    int rc = listen_for(relay, RELAY_PROTOCOL_HELLO, accept_with_hello);
+    relay->takes_hellos = rc == 0;
+    return rc;
+}
+
+int
+quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                 const struct skein_public_key *own_key, quic_relay_judge_fn *judge, void *owner)
+{
+    int rc = open_relay(out_relay, quic, RELAY_PROTOCOL_HELLO, accept_with_hello);
+    if (rc < 0)
         return rc;
-    }
-    quic->serves_relay = true;
-    owner_hold_acquire(&relay->hold, "skein_quic_relay_close");
-    quic->ref_count++;
-    *out_relay = relay;
+    struct skein_quic_relay *relay = *out_relay;
+    int index = quic_relay_add_own(quic, own_key, relay);
+    skein_assert(index >= 0); /* the caller's relays are few enough, and differ */
+    relay->takes_hellos = true;
+    relay->judge = judge;
+    relay->owner = owner;
+    relay->own_key = *own_key;
+    relay->own_index = (size_t)index;
     return 0;
 }
 
@@ -231,7 +314,13 @@ skein_quic_relay_close(struct skein_quic_relay *relay)
     OWNER_CHECK(relay->quic->shard);
     skein_scope_cancel(&relay->scope);
     skein_scope_join(&relay->scope);
-    quic_unlisten(relay->quic, RELAY_PROTOCOL);
+    skein_assert(relay->stats.client_count == 0 && relay->guest_count == 0);
+    if (relay->judge)
+        quic_relay_remove_own(relay->quic, relay->own_index);
+    else
+        quic_unlisten(relay->quic, RELAY_PROTOCOL);
+    if (relay->takes_hellos)
+        quic_unlisten(relay->quic, RELAY_PROTOCOL_HELLO);
     relay->quic->serves_relay = false;
     quic_unref(relay->quic);
     owner_hold_release(&relay->hold);

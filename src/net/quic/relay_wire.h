@@ -2,7 +2,10 @@
 #ifndef NET_QUIC_RELAY_WIRE_H
 #define NET_QUIC_RELAY_WIRE_H
 
+#include <string.h>
+
 #include "skein/key.h"
+#include "skein/socket.h"
 
 /*
  * A relay and its clients exchange QUIC datagrams:
@@ -11,9 +14,21 @@
  *
  * A client names the addressee. The relay replaces that with the key that the sender's connection
  * was authenticated with. Clients ignore kinds that they do not know.
+ *
+ * In version 2 the client first sends a hello on a stream, and ends that stream:
+ *
+ *     tag (4) | credential
+ *
+ * The relay answers with one byte, or closes the connection with RELAY_CLOSE_REFUSED plus a reason.
+ * A client whose tag is not 0 only dials, and all its connection IDs begin with the tag.
  */
 
 #define RELAY_PROTOCOL "skein-relay/1"
+#define RELAY_PROTOCOL_HELLO "skein-relay/2"
+#define RELAY_TAG_BYTES 4
+#define RELAY_CLOSE_REPLACED 1
+#define RELAY_CLOSE_BUSY 2
+#define RELAY_CLOSE_REFUSED 256
 #define RELAY_HEADER_BYTES (1 + SKEIN_PUBLIC_KEY_BYTES)
 #define RELAY_BODY_BYTES_MAX 1200
 #define RELAY_ADDR_BYTES 18 /* IPv6 or mapped IPv4, then the port, most significant byte first */
@@ -24,5 +39,25 @@ enum relay_kind {
     RELAY_CALL,   /* "open your NAT for me" */
     RELAY_ANSWER, /* "it is open" */
 };
+
+/* A zero and the sender's address in its own network. It is too short for a QUIC packet, and
+ * travels as the body of a RELAY_PACKET so that a relay of any version forwards it. */
+#define RELAY_INSIDE_BYTES (1 + RELAY_ADDR_BYTES)
+
+static inline void
+relay_addr_store(uint8_t out[RELAY_ADDR_BYTES], const struct skein_addr *addr)
+{
+    memcpy(out, addr->ip, sizeof(addr->ip));
+    out[16] = (uint8_t)(addr->port >> 8);
+    out[17] = (uint8_t)addr->port;
+}
+
+static inline struct skein_addr
+relay_addr_load(const uint8_t data[RELAY_ADDR_BYTES])
+{
+    struct skein_addr addr = {.port = (uint16_t)(data[16] << 8 | data[17])};
+    memcpy(addr.ip, data, sizeof(addr.ip));
+    return addr;
+}
 
 #endif

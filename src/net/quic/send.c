@@ -54,7 +54,7 @@ batch_add(struct batch *batch, const struct quic_route *route, size_t bytes, boo
     struct skein_quic *quic = batch->quic;
     uint8_t *packet = batch->data + batch->bytes;
     if (route->relayed) {
-        quic_relay_send(quic, &route->key, packet, bytes);
+        quic_relay_send(quic, route, RELAY_PACKET, packet, bytes);
         return;
     }
     quic->stats.sent_packet_count++;
@@ -82,8 +82,8 @@ send_messages(struct skein_quic *quic, struct skein_datagram *messages, int coun
     quic->stats.send_call_count++;
     uint64_t deadline_ns = quic->now_ns + SOCKET_FULL_WAIT_NS;
     int rc = skein_datagram_send(quic->socket, messages, count, deadline_ns);
-    /* This error is about an earlier packet, maybe to another peer (refusal.c). */
-    if (rc == -ECONNREFUSED)
+    /* These errors are about an earlier packet, maybe to another peer (refusal.c). */
+    if (rc == -ECONNREFUSED || rc == -EHOSTUNREACH || rc == -ENETUNREACH)
         rc = skein_datagram_send(quic->socket, messages, count, deadline_ns);
     return rc;
 }
@@ -139,7 +139,7 @@ quic_send_loose(struct skein_quic *quic, const struct quic_route *route, const v
                 size_t count)
 {
     if (route->relayed) {
-        quic_relay_send(quic, &route->key, data, count);
+        quic_relay_send(quic, route, RELAY_PACKET, data, count);
         return;
     }
     struct quic_packet *packet =
@@ -170,6 +170,8 @@ note_path(struct skein_quic_conn *conn)
         return;
     conn->route = route;
     conn->exceeded_mtu = false;
+    if (conn->punch) /* a new path gets its whole time */
+        conn->punch->heard_ns = conn->quic->now_ns;
     conn->quic->stats.migration_count++;
 }
 
@@ -210,7 +212,7 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
 static void
 arm_timer(struct skein_quic_conn *conn, bool has_sent)
 {
-    uint64_t at_ns = conn->punch ? quic_relay_tend(conn, has_sent) : SKEIN_NEVER;
+    uint64_t at_ns = conn->punch ? quic_punch_tend(conn, has_sent) : SKEIN_NEVER;
     uint64_t expiry_ns = conn->expiry_ns = ngtcp2_conn_get_expiry(conn->ng);
     /* After every packet ngtcp2 asks for a pacing timer, which is useless with nothing to send. */
     if (conn->established && !quic_conn_has_sendable(conn))

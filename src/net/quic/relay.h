@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_QUIC_RELAY_H
+#define NET_QUIC_RELAY_H
+
+#include "base/bytes.h"
+#include "base/wire.h"
+#include "skein/quic.h"
+
+/* What nodes and their tools need of relays beyond skein/quic.h (docs/design/0096-relays.md). An
+ * endpoint numbers its relays from 0, in the order of quic_relay_add and quic_relay_serve. */
+
+#define QUIC_RELAY_COUNT_MAX 8
+#define QUIC_RELAY_CREDENTIAL_BYTES_MAX 4096
+
+/* ---- using relays ---- */
+
+struct quic_relay_use {
+    struct skein_public_key key;
+    /* Called before each attempt to register, and may suspend. Returns how many addresses there
+     * are, or an error of skein_dns_lookup. */
+    int (*resolve)(const void *place, struct skein_addr out_addrs[SKEIN_QUIC_ADDR_COUNT_MAX]);
+    const void *place;
+    /* These may be NULL, and must not suspend. */
+    void (*credential)(void *owner, const struct skein_public_key *relay, struct wire_writer *out);
+    void (*on_refused)(void *owner, const struct skein_public_key *relay, uint8_t reason);
+    void *owner;
+};
+
+/* quic_relay_add - register in the background, and stay registered until the endpoint closes.
+ * **Returns** as skein_quic_use_relay, without the errors of dialing. */
+int quic_relay_add(struct skein_quic *quic, const struct quic_relay_use *use) SKEIN_MUST_CHECK;
+/* quic_relay_await - wait until the endpoint is registered anywhere, or each relay has failed once.
+ * **Returns** 0; the first relay's error; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED. */
+int quic_relay_await(struct skein_quic *quic, uint64_t deadline_ns);
+/* quic_relay_trouble - why the endpoint is not registered with relay @index, or NULL if it is. */
+const char *quic_relay_trouble(const struct skein_quic *quic, size_t index);
+
+/* These three precede the endpoint's first connection. */
+/* quic_relay_set_silence - leave a path that has been silent for @silence_ns, instead of 2 s. */
+void quic_relay_set_silence(struct skein_quic *quic, uint64_t silence_ns);
+/* quic_relay_only_dial - register beside other endpoints of this key instead of replacing them.
+ * Nobody can then dial this endpoint through a relay. */
+void quic_relay_only_dial(struct skein_quic *quic);
+/* quic_reset_by_key - as the option `reset_key`, but also across a change of address. */
+void quic_reset_by_key(struct skein_quic *quic, const struct skein_key *key);
+
+/* The established connections with one key for one protocol, in both directions. */
+struct quic_paths {
+    uint32_t direct_count, relayed_count;
+    uint32_t relay_mask;       /* the relays that could carry the relayed ones */
+    uint64_t stream_count_max; /* that the peer allows on a connection */
+};
+struct quic_paths quic_paths_to(struct skein_quic *quic, const struct skein_public_key *key,
+                                const char *protocol);
+
+/* ---- being a relay ---- */
+
+struct quic_relay_grant {
+    uint64_t bytes_per_second; /* 0 refuses the key */
+    bool is_guest;             /* only a limited number of guests is admitted */
+    uint8_t reason;            /* of a refusal, for the client's on_refused */
+};
+
+/* Called when a key registers, and then each second. Must not suspend. */
+typedef struct quic_relay_grant quic_relay_judge_fn(void *owner, const struct skein_public_key *key,
+                                                    struct bytes credential);
+
+/* quic_relay_serve - as skein_quic_relay_open, for the keys that @judge admits. The endpoint, whose
+ * key is @own_key, also uses this relay itself. */
+int quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
+                     const struct skein_public_key *own_key, quic_relay_judge_fn *judge,
+                     void *owner) SKEIN_MUST_CHECK;
+
+/* quic_relay_take_hellos - let a relay of skein_quic_relay_open also serve version 2, in which
+ * several endpoints can share a key. **Returns** as skein_quic_listen. */
+int quic_relay_take_hellos(struct skein_quic_relay *relay) SKEIN_MUST_CHECK;
+
+#endif

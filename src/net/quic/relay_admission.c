@@ -1,0 +1,190 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The life of a relay's client: its hello, its registration, and the repeated check of its right.
+ */
+#include "net/addr.h"
+#include "net/quic/relay_server.h"
+#include "skein/log.h"
+
+#define BURST_BYTES_MIN 16384
+/* A judge's relay takes handshakes from any key, and shares its endpoint with other protocols. */
+#define APPLICANT_COUNT_MAX 32
+#define GUEST_COUNT_MAX 64
+#define TAGGED_COUNT_MAX 16 /* of one key */
+#define JUDGE_INTERVAL_NS SECOND_NS
+/* A node that was removed stays for so many checks, in which its peers can tell it. */
+#define REFUSAL_COUNT_MAX 5
+
+static void
+evict(struct relay_client *client, uint64_t code)
+{
+    if (client->account && list_is_linked(&client->link))
+        client->relay->stats.client_count--;
+    list_remove(&client->link);
+    skein_quic_conn_abort(client->conn, code);
+}
+
+static int
+read_hello(struct relay_client *client, struct skein_stream **out_stream)
+{
+    uint64_t deadline_ns = skein_deadline_in(client->relay->quic->options.handshake_timeout_ns);
+    uint8_t hello[RELAY_TAG_BYTES + QUIC_RELAY_CREDENTIAL_BYTES_MAX + 1];
+    size_t count = 0;
+    int rc = skein_quic_stream_accept(client->conn, out_stream, deadline_ns);
+    if (rc < 0)
+        return rc;
+    for (ssize_t n = 1; n > 0 && count < sizeof(hello); count += (size_t)n) {
+        n = skein_stream_read(*out_stream, hello + count, sizeof(hello) - count, deadline_ns);
+        if (n < 0)
+            return (int)n;
+    }
+    if (count < RELAY_TAG_BYTES || count == sizeof(hello)) {
+        client->relay->stats.malformed_count++;
+        return -SKEIN_EPROTO;
+    }
+    client->tag = (uint32_t)wire_load(hello, RELAY_TAG_BYTES);
+    if (count > RELAY_TAG_BYTES)
+        client->credential = bytes_copy(hello + RELAY_TAG_BYTES, count - RELAY_TAG_BYTES);
+    return client->conn->error;
+}
+
+static struct quic_relay_grant
+judge(const struct relay_client *client)
+{
+    const struct skein_quic_relay *relay = client->relay;
+    if (!relay->judge)
+        return (struct quic_relay_grant){.bytes_per_second = relay->options.bytes_per_second};
+    return relay->judge(relay->owner, &client->key, client->credential);
+}
+
+static void
+apply_grant(struct relay_client *client, const struct quic_relay_grant *grant)
+{
+    struct skein_quic_relay *relay = client->relay;
+    struct relay_account *account = client->account;
+    uint64_t burst = relay->options.burst_bytes;
+    skein_assert(grant->bytes_per_second > 0);
+    if (burst == 0)
+        burst = grant->bytes_per_second / 4;
+    account->ns_per_byte = 1e9 / (double)grant->bytes_per_second;
+    account->burst_ns =
+        (uint64_t)MIN((double)MAX(burst, BURST_BYTES_MIN) * account->ns_per_byte, 1e18);
+    relay->guest_count = relay->guest_count - client->is_guest + grant->is_guest;
+    client->is_guest = grant->is_guest;
+}
+
+/* A key that has restarted must not wait for its old connection to time out. */
+static void
+replace_older(struct relay_account *account, uint32_t tag)
+{
+    size_t tagged_count = tag != 0;
+    for (struct skein_list *link = account->clients.prev; link != &account->clients;) {
+        struct relay_client *old = LIST_ENTRY(link, struct relay_client, link);
+        link = link->prev;
+        if (old->tag == tag || (old->tag != 0 && ++tagged_count > TAGGED_COUNT_MAX))
+            evict(old, RELAY_CLOSE_REPLACED);
+    }
+}
+
+static int
+register_client(struct relay_client *client)
+{
+    struct skein_quic_relay *relay = client->relay;
+    const struct quic_relay_grant grant = judge(client);
+    char addr[NET_ADDR_TEXT_BYTES];
+    net_addr_format(&client->conn->route.remote, addr);
+    if (grant.bytes_per_second == 0 || (grant.is_guest && relay->guest_count >= GUEST_COUNT_MAX)) {
+        skein_log(SKEIN_LOG_INFO, "relay", "client refused", "key=%s address=%s",
+                  client->conn->identity.name, addr);
+        relay->quic->stats.refused_count++;
+        evict(client,
+              grant.bytes_per_second ? RELAY_CLOSE_BUSY : RELAY_CLOSE_REFUSED + grant.reason);
+        return -SKEIN_EIDENTITY;
+    }
+    list_remove(&client->link);
+    client->account = relay_account_acquire(relay, &client->key);
+    replace_older(client->account, client->tag);
+    list_push_back(&client->account->clients, &client->link);
+    relay->stats.client_count++;
+    apply_grant(client, &grant);
+    skein_log(client->tag ? SKEIN_LOG_DEBUG : SKEIN_LOG_INFO, "relay", "client registered",
+              "key=%s address=%s", client->conn->identity.name, addr);
+    return 0;
+}
+
+static int
+forward_while_admitted(struct relay_client *client)
+{
+    if (!client->relay->judge)
+        return relay_forward_until(client, SKEIN_NEVER);
+    for (unsigned refusal_count = 0; refusal_count < REFUSAL_COUNT_MAX;) {
+        int rc = relay_forward_until(client, skein_deadline_in(JUDGE_INTERVAL_NS));
+        if (rc != -SKEIN_ETIMEDOUT)
+            return rc;
+        const struct quic_relay_grant grant = judge(client);
+        refusal_count = grant.bytes_per_second ? 0 : refusal_count + 1;
+        if (grant.bytes_per_second)
+            apply_grant(client, &grant);
+    }
+    return -SKEIN_EIDENTITY;
+}
+
+static void
+serve_client(void *arg)
+{
+    struct relay_client *client = arg;
+    struct skein_stream *stream = NULL;
+    int rc = 0;
+    if (strcmp(client->conn->protocol, RELAY_PROTOCOL_HELLO) == 0)
+        rc = read_hello(client, &stream);
+    if (rc == 0)
+        rc = register_client(client);
+    if (rc == 0 && stream)
+        rc = skein_stream_write(stream, "", 1, SKEIN_NEVER);
+    skein_stream_close(stream);
+    if (rc == 0)
+        rc = forward_while_admitted(client);
+    evict(client, 0);
+    client->relay->guest_count -= client->is_guest;
+    if (client->account) {
+        skein_log(client->tag ? SKEIN_LOG_DEBUG : SKEIN_LOG_INFO, "relay", "client left",
+                  "key=%s reason=%s", client->conn->identity.name, skein_error_name(rc));
+        /* The account stays until its debt is paid, so that reconnecting refills no burst. */
+        skein_sleep(client->account->paid_at_ns);
+        relay_account_release(client->account);
+    }
+    skein_quic_conn_close(client->conn);
+    bytes_unref(&client->credential);
+    mem_free(client);
+}
+
+static void
+add_applicant(struct skein_quic_relay *relay, struct relay_client *client)
+{
+    size_t count = 0;
+    list_for_each (link, &relay->applicants)
+        count++;
+    if (relay->judge && count == APPLICANT_COUNT_MAX)
+        evict(LIST_ENTRY(relay->applicants.next, struct relay_client, link), RELAY_CLOSE_BUSY);
+    list_push_back(&relay->applicants, &client->link);
+}
+
+void
+relay_accept_clients(struct skein_quic_relay *relay, const char *protocol)
+{
+    /* A judge checks signatures, and packets for the relay's own endpoint continue handshakes. */
+    enum skein_stack_class stack = relay->judge ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL;
+    struct skein_quic_conn *conn;
+    while (skein_quic_accept(relay->quic, protocol, &conn, SKEIN_NEVER) == 0) {
+        struct relay_client *client = mem_zalloc(sizeof(*client));
+        client->relay = relay;
+        client->conn = conn;
+        memcpy(client->key.bytes, conn->identity.key, sizeof(client->key.bytes));
+        if (conn->identity.kind == SKEIN_IDENTITY_KEY && !conn->route.relayed &&
+            skein_spawn(&relay->scope, "relay-client", serve_client, client, stack) == 0) {
+            add_applicant(relay, client);
+        } else {
+            skein_quic_conn_close(conn);
+            mem_free(client);
+        }
+    }
+}

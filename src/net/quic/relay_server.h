@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_QUIC_RELAY_SERVER_H
+#define NET_QUIC_RELAY_SERVER_H
+
+#include "net/quic/internal.h"
+
+/* A relay's state. relay_admission.c registers the clients, and relay_server.c forwards. */
+
+#define RELAY_BUCKET_COUNT 1024
+
+/* One key. All its connections share one rate limit. */
+struct relay_account {
+    struct skein_list link;
+    struct skein_public_key key;
+    struct skein_list clients; /* oldest first; at most one has the tag 0 */
+    unsigned ref_count;
+    double ns_per_byte;
+    uint64_t burst_ns;
+    uint64_t paid_at_ns; /* GCRA: when the key will have paid for everything that it has sent */
+};
+
+struct relay_client {
+    struct skein_list link; /* in the relay's applicants, and then in its account */
+    struct skein_quic_relay *relay;
+    struct skein_quic_conn *conn;
+    struct skein_public_key key;
+    struct relay_account *account;
+    struct bytes credential;
+    uint32_t tag;
+    bool is_guest;
+};
+
+struct skein_quic_relay {
+    uint64_t magic; /* base/usage.h */
+    struct owner_hold hold;
+    struct skein_quic *quic;
+    struct skein_quic_relay_options options;
+    struct skein_quic_relay_stats stats;
+    bool takes_hellos;
+    /* These four are set by quic_relay_serve. */
+    quic_relay_judge_fn *judge;
+    void *owner;
+    struct skein_public_key own_key;
+    size_t own_index;
+
+    struct skein_list applicants; /* clients that owe their hello, oldest first */
+    size_t guest_count;
+    uint64_t seed;
+    struct skein_scope scope;
+    struct skein_list buckets[RELAY_BUCKET_COUNT];
+};
+
+/* ---- relay_server.c ---- */
+struct relay_account *relay_account_acquire(struct skein_quic_relay *relay,
+                                            const struct skein_public_key *key);
+void relay_account_release(struct relay_account *account);
+/* Forwards the client's messages. Returns -SKEIN_ETIMEDOUT at @deadline_ns, or why it has ended. */
+int relay_forward_until(struct relay_client *client, uint64_t deadline_ns);
+
+/* ---- relay_admission.c ---- */
+/* Accepts and serves the clients of @protocol until the fiber is cancelled. */
+void relay_accept_clients(struct skein_quic_relay *relay, const char *protocol);
+
+#endif

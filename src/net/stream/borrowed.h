@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_STREAM_BORROWED_H
+#define NET_STREAM_BORROWED_H
+
+#include "skein/stream.h"
+
+/* stream_borrow - make a stream for the current shard out of @inner, which belongs to shard @home
+ * and cannot leave it. The result owns @inner, and is @inner itself on that shard. Each read and
+ * write costs a call between the shards. Suspends. A failure shows in the first read. */
+struct skein_stream *stream_borrow(struct skein_stream *inner, unsigned home);
+
+#endif
