@@ -24,7 +24,7 @@ struct page {
 };
 
 static const struct help_section login_sections[] = {
-    {"Logging in", "context token* client-key user password* tls*"},
+    {"Logging in", "context token* client-key relay user password* tls*"},
     {0},
 };
 

@@ -53,11 +53,12 @@ strip_url(struct nodes *nodes, char *entry)
         entry += strlen(schemes[i].prefix);
     }
     char *at = strrchr(entry, '@');
-    if (nodes->path == NODES_QUIC)
-        return at && skein_public_key_parse(&nodes->keys[nodes->count], entry,
-                                            (size_t)(at - entry)) == 0
-                   ? at + 1
-                   : NULL;
+    if (nodes->path == NODES_QUIC) {
+        size_t key_bytes = at ? (size_t)(at - entry) : strlen(entry);
+        if (skein_public_key_parse(&nodes->keys[nodes->count], entry, key_bytes) < 0)
+            return NULL;
+        return at ? at + 1 : entry + key_bytes;
+    }
     if (entry == bare)
         return entry;
     if (at) {
@@ -83,12 +84,25 @@ is_host_name(const char *host)
     return host[strspn(host, "0123456789.")] != '\0';
 }
 
+/* Commands tell nodes apart by their addresses, so the key supplies one. */
+static void
+add_key_only(struct nodes *nodes)
+{
+    const struct skein_public_key *key = &nodes->keys[nodes->count];
+    memcpy(nodes->list[nodes->count].ip, key->bytes, sizeof(nodes->list[0].ip));
+    skein_public_key_format(key, nodes->hosts[nodes->count++]);
+}
+
 static bool
 add_node(struct nodes *nodes, const char *entry)
 {
     struct skein_addr *addr = &nodes->list[nodes->count];
     char *host = nodes->hosts[nodes->count], stand_in[32], reason[128];
     const char *port = entry ? strrchr(entry, ':') : NULL;
+    if (entry && nodes->path == NODES_QUIC && (!entry[0] || !strcmp(entry, REPLICA_PLACE_RELAY))) {
+        add_key_only(nodes);
+        return true;
+    }
     if (!port || port - entry >= SKEIN_DNS_NAME_BYTES)
         return false;
     snprintf(host, SKEIN_DNS_NAME_BYTES, "%.*s", (int)(port - entry), entry);
@@ -127,6 +141,12 @@ nodes_parse(const struct flags_row *row, const char *text, void *field, char out
     }
     *(struct nodes *)field = nodes;
     return 0;
+}
+
+int
+nodes_parse_relay(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    return replica_relays_parse(text, field, out_why);
 }
 
 int

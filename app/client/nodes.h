@@ -9,6 +9,7 @@
 #include "app/flags.h"
 #include "db/redis/client.h"
 #include "kv/server/users.h"
+#include "replica/membership/relays.h"
 #include "skein/dns.h"
 #include "skein/key.h"
 
@@ -25,6 +26,7 @@ struct nodes_access {
     bool tls;
     const char *context;
     const char *token, *token_file, *client_key_file; /* NODES_API_ROWS */
+    struct replica_relays relays;                     /* likewise */
 };
 
 /* How --connect says to reach the nodes. The last two lead to the management API. */
@@ -49,8 +51,10 @@ struct nodes {
 
 /* nodes_parse - "127.0.0.1:7001,db-2:7002" or "rediss://user:password@db-1:7443,db-2:7443", into a
  * struct nodes. Scheme, user and password apply to the whole list. The schemes http, https
- * and quic ("quic://KEY@db-1:7101,KEY@db-2:7101") choose the management API. */
+ * and quic ("quic://KEY@db-1:7101,KEY@db-2:7101") choose the management API. A node that is given
+ * by its key alone gets the port 0, and an address that only tells it from the others. */
 flags_parse_fn nodes_parse;
+flags_parse_fn nodes_parse_relay;
 
 /* The row every client command has. */
 #define NODES_DEFAULT "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
@@ -87,7 +91,10 @@ flags_parse_fn nodes_parse;
     NODES_ACCESS_TEXT(type, "token-file", "FILE", token_file, \
         "Authenticate with the token in this file.", 0), \
     NODES_ACCESS_TEXT(type, "client-key", "FILE", client_key_file, \
-        "With quic:// in --connect, authenticate with this private key.", 0)
+        "With quic:// in --connect, authenticate with this private key.", 0), \
+    {"relay", "KEY@HOST:PORT", NULL, "With quic:// in --connect, also reach the nodes through " \
+        "this relay, so that quic://KEY needs no address. It may be repeated.", \
+        nodes_parse_relay, FLAGS_FIELD(type, nodes.access.relays), .repeats = true}
 /* clang-format on */
 
 /*

@@ -50,7 +50,9 @@ nodes_name(const struct skein_addr *addr)
 {
     struct nodes_name name;
     const char *host = host_of(addr);
-    if (host && host[0])
+    if (host && addr->port == 0) /* a key */
+        snprintf(name.text, sizeof(name.text), "%.12s...", host);
+    else if (host && host[0])
         snprintf(name.text, sizeof(name.text), "%s:%u", host, addr->port);
     else
         net_addr_format(addr, name.text);
@@ -342,6 +344,9 @@ settle(struct nodes *nodes)
         return "--user needs --password-file or --password";
     if (!a->tls_certificate_file != !a->tls_key_file)
         return "give both --tls-cert and --tls-key, or neither";
+    for (uint32_t i = 0; nodes->path == NODES_QUIC && i < nodes->count; i++)
+        if (nodes->list[i].port == 0 && a->relays.count == 0)
+            return "write the node as quic://KEY@HOST:PORT, or give --relay KEY@HOST:PORT";
     return NULL;
 }
 

@@ -123,9 +123,11 @@ ask_node(const struct status *status, uint32_t at, int *out_rc)
 {
     const struct nodes *nodes = &status->options.nodes;
     uint64_t deadline_ns = skein_deadline_in(status->options.timeout_ns);
-    char addr[NET_ADDR_TEXT_BYTES];
-    json_t *node = json_pack("{s:s,s:s,s:b}", "address", net_addr_format(&nodes->list[at], addr),
-                             "connect", nodes_name(&nodes->list[at]).text, "reachable", true);
+    char addr[NET_ADDR_TEXT_BYTES] = REPLICA_PLACE_RELAY;
+    if (nodes->list[at].port != 0)
+        net_addr_format(&nodes->list[at], addr);
+    json_t *node = json_pack("{s:s,s:s,s:b}", "address", addr, "connect",
+                             nodes_name(&nodes->list[at]).text, "reachable", true);
     *out_rc = nodes->path == NODES_RESP ? ask_info(&nodes->list[at], node, deadline_ns)
                                         : ask_api(at, node, deadline_ns);
     if (*out_rc == NODES_ELOADING && nodes->path == NODES_RESP)
@@ -160,6 +162,8 @@ print_json(const struct status *status, json_t *nodes)
     for (size_t i = 0; i < BASE_COUNT_OF(fields); i++)
         if (json_object_get(status->verdict, fields[i]))
             json_object_set(all, fields[i], json_object_get(status->verdict, fields[i]));
+    if (json_array_size(json_object_get(status->verdict, "links")) > 0)
+        json_object_set(all, "links", json_object_get(status->verdict, "links"));
     /* Scripts find a node's number in this output by searching for "node". */
     json_t *problems = json_object_get(all, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
@@ -229,6 +233,21 @@ print_copy_lag(const json_t *verdict, const char *list)
 }
 
 static void
+print_links(const json_t *verdict)
+{
+    if (json_array_size(json_object_get(verdict, "links")) > 0)
+        printf("\n%-11s PATH\n", "LINK");
+    cluster_for_each (link, verdict, "links") {
+        char pair[48];
+        snprintf(pair, sizeof(pair), "%" PRId64 "-%" PRId64, admin_integer(link, "from"),
+                 admin_integer(link, "to"));
+        printf("%-11s ", pair);
+        manage_print_text(admin_text(link, "path"), 0);
+        putchar('\n');
+    }
+}
+
+static void
 print_verdict(const json_t *verdict)
 {
     printf("\nhealth: ");
@@ -273,6 +292,7 @@ print_table(const struct status *status, const json_t *nodes, const int *results
         printf("\n%s\n", status->waiting);
     for (size_t i = 0; i < json_array_size(nodes); i++)
         print_replica_notes(status, json_array_get(nodes, i));
+    print_links(status->verdict);
     if (status->verdict)
         print_verdict(status->verdict);
     if (status->history)

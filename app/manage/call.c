@@ -72,6 +72,7 @@ manage_open(const char *command, struct nodes *nodes, const char *secret, struct
         return rc;
     run.client = admin_client_open(&(struct admin_client_options){
         .quic = quic,
+        .relays = nodes->access.relays.count > 0 ? &nodes->access.relays : NULL,
         .token = is_token ? secret : NULL,
         .user = nodes->access.user ? nodes->access.user : KV_USER_DEFAULT,
         .password = secret[0] ? secret : NULL,
@@ -107,8 +108,8 @@ manage_send_to(uint32_t node, const struct admin_request *request, struct manage
                             ? "; check the scheme and the port in --connect"
                             : "; the change may or may not have been made";
     if (result->status < 0)
-        snprintf(result->why, sizeof(result->why), "%.200s:%u: %.400s%s", target.host,
-                 target.addr.port, why, doubt);
+        snprintf(result->why, sizeof(result->why), "%.206s: %.400s%s",
+                 nodes_name(&target.addr).text, why, doubt);
     if (result->status < 300)
         return result->status > 0;
     json_t *error = admin_response_json(result->response, deadline_ns);

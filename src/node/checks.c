@@ -108,6 +108,32 @@ check_keys(const struct node_settings *settings, char out_why[256])
 }
 
 static int
+check_relays(const struct node_settings *settings, char out_why[256])
+{
+    const struct node_keys *keys = &settings->keys;
+    const struct replica_peer *user =
+        replica_find_relay_user(settings->peers.list, settings->peers.count);
+    if (keys->relays.count == 0 && !user)
+        return 0;
+    if (keys->relays.count == 0)
+        snprintf(out_why, 256, "node %u has no address, so this node needs --relay KEY@HOST:PORT",
+                 user->node);
+    else if (settings->discovery.discover)
+        snprintf(out_why, 256,
+                 "--relay cannot be combined with --discover, whose gossip needs addresses; use "
+                 "--peers or a ticket");
+    else if (keys->transport == SKEIN_PEER_TLS)
+        snprintf(out_why, 256,
+                 "--relay, or a ticket with relays, cannot be combined with --peer-transport tls, "
+                 "because a relay carries only QUIC");
+    else if (!keys->key_path && !node_keys_has_ticket(keys))
+        snprintf(out_why, 256, "--relay needs --key FILE or a ticket");
+    else
+        return 0;
+    return -SKEIN_EINVALID;
+}
+
+static int
 check_self(const struct node_settings *settings, char out_why[256])
 {
     uint32_t node = settings->replica.node;
@@ -214,8 +240,8 @@ check_metrics(const struct node_settings *settings, char out_why[256])
 /* These are independent of each other, so that all their problems can be reported at once. A node
  * with a ticket has no peers yet, and is checked again when the ticket has been read. */
 static int (*const checks[])(const struct node_settings *settings, char out_why[256]) = {
-    check_discovery, check_keys,  check_self,      check_lease,
-    check_metrics,   check_admin, check_plaintext, check_partitions,
+    check_discovery, check_keys,      check_self,       check_lease,  check_metrics,
+    check_admin,     check_plaintext, check_partitions, check_relays,
 };
 
 static void

@@ -17,7 +17,7 @@ const struct help_common node_help_common[] = {
 };
 
 const struct help_section node_help_sections[] = {
-    {"Forming a cluster", "cluster peer-listen ticket* witness zone replace-after-ms"},
+    {"Forming a cluster", "cluster peer-listen relay ticket* witness zone replace-after-ms"},
     {"Discovery", "discover expect secret-file gossip spare-learner"},
     {"Security of nodes and management", "previous-key peer-transport http-* allow-*"},
     {"Partitions and cores", "partitions replicas read-replicas split-* data-node shards"},

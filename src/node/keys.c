@@ -84,6 +84,15 @@ check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
     return -SKEIN_EIDENTITY;
 }
 
+/* A flag overrides the address that the ticket has for the same relay. */
+static void
+add_relays(struct replica_relays *relays, const struct replica_relays *more)
+{
+    for (uint32_t i = 0; i < more->count && relays->count < REPLICA_RELAYS_MAX; i++)
+        if (!replica_relays_find(relays, &more->list[i].key))
+            relays->list[relays->count++] = more->list[i];
+}
+
 static int
 follow_ticket(struct node *node, char out_why[512])
 {
@@ -96,6 +105,7 @@ follow_ticket(struct node *node, char out_why[512])
         rc = join_peers(&ticket, &settings->peers, out_why);
     if (rc < 0)
         return rc;
+    add_relays(&keys->relays, &ticket.relays);
     memcpy(keys->cluster_name, ticket.name, sizeof keys->cluster_name);
     snprintf(keys->data_dir, sizeof keys->data_dir, "skein-node-%u", ticket.invited.node);
     replica->cluster_name = keys->cluster_name;
@@ -133,6 +143,26 @@ check_not_discovered(const char *dir, char out_why[512])
     return -SKEIN_EIDENTITY;
 }
 
+/* With --peer-listen, a router may forward another port to this node. */
+static int
+check_own_relay(const struct node_settings *settings, char out_why[512])
+{
+    const struct node_keys *keys = &settings->keys;
+    const struct replica_peer *own = replica_relays_find(&keys->relays, &keys->key.public_key);
+    for (uint32_t i = 0; own && !settings->peer_listen.port && i < settings->peers.count; i++) {
+        uint16_t port = settings->peers.list[i].addr.port;
+        if (settings->peers.list[i].node != settings->replica.node || port == 0 ||
+            port == own->addr.port)
+            continue;
+        snprintf(out_why, 512,
+                 "--relay has this node's key and the port %u, but a node relays on its peer "
+                 "port, which is %u; give both the same port",
+                 own->addr.port, port);
+        return -SKEIN_EINVALID;
+    }
+    return 0;
+}
+
 int
 node_keys_load(struct node *node, char out_why[512])
 {
@@ -149,6 +179,8 @@ node_keys_load(struct node *node, char out_why[512])
                             : load_or_make_key(settings->replica.data_dir, &keys->key, out_why);
     if (rc == 0 && keys->previous_path)
         rc = load_key("--previous-key", keys->previous_path, &keys->previous, out_why);
+    if (rc == 0)
+        rc = check_own_relay(settings, out_why);
     if (rc < 0 || settings->discovery.discover)
         return rc;
     obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", settings->replica.node,
@@ -164,6 +196,7 @@ node_keys_apply(struct node_settings *settings, struct link_tcp_options *link)
         return;
     link->key = &keys->key;
     link->previous_key = keys->previous_path ? &keys->previous : NULL;
+    link->relays = &keys->relays;
     link->migrating = keys->migrate;
     link->over_tcp = keys->transport == SKEIN_PEER_TLS;
     /* A migration keeps the addresses, because the member list may be from before names. */

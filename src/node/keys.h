@@ -15,6 +15,7 @@ struct node_keys {
     const char *key_path, *previous_path;
     const char *ticket_text, *ticket_path;
     enum skein_peer_transport transport;
+    struct replica_relays relays; /* those of --relay, and then those of the ticket */
     bool migrate;
     bool listen_given; /* --listen is not at its default */
 

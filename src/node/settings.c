@@ -56,6 +56,12 @@ parse_peers(const struct skein_option *row, const char *text, void *field, char 
 }
 
 static int
+parse_relay(const struct skein_option *row, const char *text, void *field, char out_why[256])
+{
+    return replica_relays_parse(text, field, out_why);
+}
+
+static int
 parse_listen(const struct skein_option *row, const char *text, void *field, char out_why[256])
 {
     BASE_CONTAINER_OF(field, struct node_settings, listen)->keys.listen_given =
@@ -110,7 +116,8 @@ static const struct skein_option common_rows[] = {
      "itself and the current members; after a membership change, the cluster's own list overrides "
      "this one.",
      parse_peers, FIELD(peers),
-     .notes = "A cluster has at most 15 nodes. With --key, an entry is number=KEY@address:port."},
+     .notes = "A cluster has at most 15 nodes. With --key, an entry is number=KEY@address:port, "
+              "and with --relay it may be number=KEY."},
     {"peer-listen", "ADDR:PORT", NULL,
      "The address on which this node listens for peers, if it differs from its entry in --peers, "
      "as behind NAT or in a container.",
@@ -133,6 +140,12 @@ static const struct skein_option common_rows[] = {
      "How a node with a key dials its peers: quic (the default), or tls over TCP for networks that "
      "block UDP. It accepts both.",
      replica_parse_transport, FIELD(keys.transport)},
+    {"relay", "KEY@HOST:PORT", NULL,
+     "Also reach the other nodes through this relay, so that nodes behind NATs need no address. If "
+     "KEY is this node's own, it serves as that relay. Repeat the flag for up to 8 relays.",
+     parse_relay, FIELD(keys.relays), .repeats = true, .yields = true,
+     .notes = "Any two nodes need a relay in common. A ticket carries the relays of the leader "
+              "that issued it, and this flag adds to those."},
     {"migrate-to-keys", NULL, NULL,
      "Also talk plaintext, until every member has been restarted with its key. For moving a "
      "running cluster to keys without an outage.",

@@ -4,6 +4,7 @@ libskein_deps += lz4
 replica_lib = static_library('skein_replica',
   'membership/cluster_id.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
   'membership/identity.c', 'membership/peers.c', 'membership/quorum.c', 'membership/roster.c', 'membership/witness.c',
+  'membership/relays.c', 'link/link_relay.c', 'reconfig/relay_users.c',
   'keys/join.c', 'keys/ticket.c',
   'wire/edition.c', 'wire/entry.c', 'wire/envelope.c', 'wire/link_frame.c',
   'link/link_secure.c', 'link/link_tcp.c', 'link/link_tcp_conn.c', 'link/link_tcp_in.c',

@@ -27,3 +27,7 @@ if have_msg
 endif
 test('quic/mtu', find_program('bash'), args: [files('mtu_test.sh'), quic_test],
   suite: ['program', 'long'], timeout: 300)
+test('quic/cluster', find_program('cluster_test.py'), args: [skein_exe, 'member'],
+  suite: ['program', 'long'], timeout: 600)
+test('quic/cluster_separate', find_program('cluster_test.py'), args: [skein_exe, 'separate'],
+  suite: ['program', 'full'], timeout: 600)

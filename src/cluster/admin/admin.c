@@ -4,6 +4,7 @@
 
 #include "base/usage.h"
 #include "cluster/admin/internal.h"
+#include "cluster/admin/relays.h"
 #include "cluster/partition/node.h"
 #include "replica/api/api.h"
 #include "replica/link/link_tcp.h"
@@ -154,6 +155,7 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
         control_want_edition(replica_group(admin->replica, i));
     root->manage = admin_serve_data_node;
     root->manage_arg = admin;
+    admin_open_relay(admin, true);
     (void)!skein_metrics_add(skein_shard_metrics(), admin, metrics, BASE_COUNT_OF(metrics), NULL,
                              0);
     if (admin->credentials.tls.tls)
@@ -202,6 +204,7 @@ skein_admin_close(struct skein_admin *admin)
     skein_scope_join(&admin->scope);
     skein_shield(false);
     admin->root->manage = NULL;
+    admin_open_relay(admin, false);
     if (admin->replica)
         control_side_listen(admin->replica, NULL, NULL);
     skein_metrics_remove(skein_shard_metrics(), admin);

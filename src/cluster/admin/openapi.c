@@ -35,7 +35,7 @@ static const struct {
      "name:string id:string node:integer phase:string health:string problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
-     "standbys:Standby[] is_store:boolean data_nodes:DataNode[] "
+     "standbys:Standby[] is_store:boolean data_nodes:DataNode[] links:Link[] "
      "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
      "clock_skew_ms:integer work:Task[]"},
     {"Task",
@@ -55,6 +55,8 @@ static const struct {
      MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
     {"DataNode", "A node that holds partitions and is no member. Its figures are as a member's.",
      "node:integer " REPORTED},
+    {"Link", "Two nodes of a cluster with relays. `path` is direct, relayed or down.",
+     "from:integer to:integer path:string"},
     {"Certificate",
      "`port` is client or http. `kind` is certificate, authority or revocation-list. `expires` is "
      "in seconds since 1970.",

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/admin/relays.h"
 #include "cluster/admin/crashes.h"
 #include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
@@ -382,6 +383,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         json_object_set_new(report, "files", admin_json_format("%s", admin->insight.files));
     admin_report_settings(admin, report);
     admin_report_discovery(admin, report);
+    admin_report_relays(admin, report);
     admin_report_history(admin, report);
     admin_report_crashes(admin, report);
     if (admin->partitions)

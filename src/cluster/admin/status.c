@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/admin/relays.h"
 
 static const char *
 role_name(uint8_t roles)
@@ -183,6 +184,7 @@ admin_get_cluster(struct admin_call *call)
         &sample);
     json_object_set_new(cluster, "members", describe_members(health));
     json_object_set_new(cluster, "data_nodes", describe_data_nodes(health));
+    json_object_set_new(cluster, "links", admin_describe_links(health));
     json_object_set_new(cluster, "partitions", describe_groups(admin));
     json_object_set_new(cluster, "standbys", admin_describe_standbys(admin));
     json_object_set_new(cluster, "is_store", json_boolean(admin->insight.store));

@@ -301,7 +301,7 @@ start(struct partition_host *host, char out_why[512])
         rc = open_folder(host, out_why);
     if (rc < 0)
         return rc;
-    host->guest.on_connection = mesh_on_connection;
+    host->guest = (struct link_guest){mesh_on_connection, mesh_on_stream, mesh_knows_key};
     host->link_handler.admit = refuse;
     link_tcp_share_port(link, &host->guest);
     if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0)

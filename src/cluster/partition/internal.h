@@ -260,6 +260,10 @@ int local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_r
                        struct presence *out_presence) SKEIN_MUST_CHECK;
 /* local_links_try - call each node that votes beside this one in a partition. Suspends. */
 void local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts);
+/* The links that go through relays, which precede the rest in a report that asks for them. */
+#define LOCAL_RELAYED_MARK (UINT32_MAX - 2)
+void local_relayed_put(struct partition_host *host, struct wire_writer *reply);
+void local_relayed_decode(struct wire_reader *in, uint32_t node, struct replica_context *context);
 /* local_links_put - end a report, with the result of local_links_try. */
 void local_links_put(const struct partition_host *host, const struct wire_writer *cuts,
                      struct wire_writer *reply);

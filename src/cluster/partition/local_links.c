@@ -7,6 +7,10 @@
  *   u32 LOCAL_LINKS_MARK | u8 leads the root | u8 count x u16 future voter |
  *   to the end: u16 node | u8 whether it is the root's link that fails
  *
+ * Before that comes one record for each link that only nodes of the cluster can relay:
+ *
+ *   u32 LOCAL_RELAYED_MARK | u16 node | u8 count x u16 relaying node
+ *
  * Followers say nothing to each other until their leader is gone, so a partition's links must be
  * tried. The service for that, ASK_PRESENCE, also tells which process answers:
  *
@@ -16,6 +20,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
+#include "replica/link/link_relay.h"
 #include "replica/reconfig/steer.h"
 
 /* As long as a report waits for its read barriers, which run meanwhile. */
@@ -156,4 +161,72 @@ local_links_decode(struct wire_reader *in, uint32_t node, bool is_current,
         context->cuts[context->cut_count] = cut;
         context->cut_count += !in->failed;
     }
+}
+
+/* ---- relayed links ---- */
+
+/* The node that has @key, or 0. */
+static uint32_t
+node_with(struct partition_shard *shard, const struct node_list *nodes,
+          const struct skein_public_key *key)
+{
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        const struct replica_peer *peer = mesh_listed(shard, node_list_at(nodes, i));
+        if (peer && skein_public_key_equal(&peer->key, key))
+            return peer->node;
+    }
+    return 0;
+}
+
+static void
+put_relayed(struct partition_shard *shard, const struct node_list *nodes,
+            const struct replica_peer *peer, struct wire_writer *reply)
+{
+    const struct replica_link *link = shard->host->options.link;
+    const struct replica_relays *relays = link_relays(link);
+    const struct link_path path = link_path_to(link, &peer->key);
+    uint32_t relaying[REPLICA_RELAYS_MAX], count = 0;
+    for (uint32_t i = 0; i < relays->count; i++) {
+        if (!(path.relay_mask & 1u << i))
+            continue;
+        relaying[count] = node_with(shard, nodes, &relays->list[i].key);
+        if (relaying[count++] == 0)
+            return; /* a separate relay outlives any node */
+    }
+    if (count == 0)
+        return;
+    wire_put_u32(reply, LOCAL_RELAYED_MARK);
+    wire_put_u16(reply, (uint16_t)peer->node);
+    wire_put_u8(reply, (uint8_t)count);
+    for (uint32_t i = 0; i < count; i++)
+        wire_put_u16(reply, (uint16_t)relaying[i]);
+}
+
+void
+local_relayed_put(struct partition_host *host, struct wire_writer *reply)
+{
+    struct partition_shard *shard = host->shards[0];
+    struct node_list nodes = {0};
+    if (shard->stopping || !link_relays(host->options.link))
+        return;
+    node_list_add_cluster(&nodes, host->options.root, shard->map, 0);
+    for (uint32_t i = 0; i < nodes.count; i++) {
+        const struct replica_peer *peer = mesh_listed(shard, node_list_at(&nodes, i));
+        if (peer)
+            put_relayed(shard, &nodes, peer, reply);
+    }
+}
+
+void
+local_relayed_decode(struct wire_reader *in, uint32_t node, struct replica_context *context)
+{
+    struct replica_cut cut = {.from = (uint16_t)node, .to = wire_get_u16(in)};
+    cut.relay_count = wire_get_u8(in);
+    in->failed |= cut.relay_count == 0 || cut.relay_count > REPLICA_RELAYS_MAX;
+    for (uint32_t i = 0; !in->failed && i < cut.relay_count; i++)
+        cut.relays[i] = wire_get_u16(in);
+    if (in->failed)
+        return;
+    mem_grow(&context->cuts, &context->cut_capacity, context->cut_count, sizeof cut);
+    context->cuts[context->cut_count++] = cut;
 }

@@ -31,8 +31,8 @@
 #define COPY_GAP_NS_PER_PARTITION (20 * MS_NS)
 #define LOOK_NS (2 * MS_NS)
 
-/* Each includes those before it. Release 0.5.0 knows only the links. */
-enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK };
+/* Each includes those before it. Release 0.5.0 knows only the links, and 0.6.0 no relays. */
+enum extras { EXTRAS_NONE, EXTRAS_LINKS, EXTRAS_OUTLOOK, EXTRAS_RELAYED };
 
 struct subject;
 
@@ -233,7 +233,7 @@ void
 local_report_request(struct wire_writer *out, uint32_t partition)
 {
     wire_put_u32(out, partition);
-    wire_put_u8(out, partition == REPLICA_REPORTS_ALL ? EXTRAS_OUTLOOK : EXTRAS_NONE);
+    wire_put_u8(out, partition == REPLICA_REPORTS_ALL ? EXTRAS_RELAYED : EXTRAS_NONE);
 }
 
 static void
@@ -265,6 +265,10 @@ local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *o
         uint32_t partition = wire_get_u32(&in);
         if (partition == OUTLOOK_MARK && out->context) {
             outlook_merge(&out->context->outlook, &in);
+            continue;
+        }
+        if (partition == LOCAL_RELAYED_MARK && out->context) {
+            local_relayed_decode(&in, node, out->context);
             continue;
         }
         if (partition == LOCAL_LINKS_MARK && out->context) {
@@ -342,6 +346,8 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
         put_replica_report(reply, &found.list[i]);
     if (extras >= EXTRAS_OUTLOOK)
         outlook_put(host, reply);
+    if (extras >= EXTRAS_RELAYED)
+        local_relayed_put(host, reply);
     if (asks_links)
         local_links_put(host, &trial.cuts, reply);
     wire_writer_deinit(&trial.cuts);

@@ -3,6 +3,8 @@
 
 #include <limits.h>
 #include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
 
 /* The sets of voters of one Raft group. */
 enum stage { STAGE_PRESENT, STAGE_OUTGOING, STAGE_FUTURE, STAGE_COUNT };
@@ -36,7 +38,8 @@ misses(const struct replica_reports *group, uint32_t listener, uint32_t node, bo
 {
     for (size_t i = 0; group->context && i < group->context->cut_count; i++) {
         const struct replica_cut *cut = &group->context->cuts[i];
-        if (cut->from == listener && cut->to == node && cut->is_root == is_root)
+        if (cut->from == listener && cut->to == node && cut->is_root == is_root &&
+            cut->relay_count == 0)
             return true;
     }
     return false;
@@ -107,6 +110,48 @@ future_quorum(const struct replica_reports *group)
     return quorum;
 }
 
+static bool
+is_lost(const struct loss *loss, uint32_t node)
+{
+    for (uint32_t i = 0; i < loss->count; i++)
+        if (loss->nodes[i] == node)
+            return true;
+    return false;
+}
+
+static bool
+loses_relays(const struct replica_reports *group, const struct replica_cut *link,
+             const struct loss *loss)
+{
+    for (uint32_t i = 0; i < link->relay_count; i++)
+        if (!is_lost(loss, link->relays[i]) && !is_reserved(group, link->relays[i]))
+            return false;
+    return link->relay_count > 0;
+}
+
+/* Cuts the links between voters whose relays are all lost or reserved for a stop. **Returns** one
+ * of those relays that is lost, or 0. */
+static uint32_t
+cut_relayed(struct replica_quorum *quorum, const struct replica_reports *group,
+            const struct loss *loss)
+{
+    uint32_t relay = 0;
+    for (size_t i = 0; group->context && i < group->context->cut_count; i++) {
+        const struct replica_cut *link = &group->context->cuts[i];
+        if (!loses_relays(group, link, loss))
+            continue;
+        uint32_t from = replica_quorum_mask(quorum, link->from);
+        uint32_t to = replica_quorum_mask(quorum, link->to);
+        if (!from || !to || from == to)
+            continue;
+        replica_quorum_cut(quorum, (uint32_t)__builtin_ctz(from), (uint32_t)__builtin_ctz(to));
+        for (uint32_t k = 0; k < link->relay_count; k++)
+            if (is_lost(loss, link->relays[k]))
+                relay = link->relays[k];
+    }
+    return relay;
+}
+
 /* It has no voters if the group has no such stage. */
 static struct replica_quorum
 quorum_at(const struct replica_reports *group, enum stage stage)
@@ -121,6 +166,7 @@ quorum_at(const struct replica_reports *group, enum stage stage)
             quorum.current_count--;
         }
     }
+    (void)cut_relayed(&quorum, group, &(struct loss){0});
     return quorum;
 }
 
@@ -147,17 +193,68 @@ child_of_split(const struct replica_reports *all,
 
 /* ---- any nodes ---- */
 
+/* How many nodes can be lost if the relays of @link are the first. */
+static int
+spare_count_after(struct replica_quorum quorum, const struct replica_reports *group,
+                  const struct replica_cut *link)
+{
+    uint32_t nodes[REPLICA_RELAYS_MAX];
+    const struct loss loss = {nodes, link->relay_count};
+    for (uint32_t i = 0; i < loss.count; i++)
+        nodes[i] = link->relays[i];
+    (void)cut_relayed(&quorum, group, &loss);
+    for (uint32_t i = 0; i < quorum.voter_count; i++) {
+        if (quorum.voters[i].is_current && is_lost(&loss, quorum.voters[i].node)) {
+            quorum.voters[i].is_current = false;
+            quorum.current_count--;
+        }
+    }
+    return (int)loss.count + MAX(replica_quorum_spare_count(&quorum), -1);
+}
+
+static int
+spare_count(const struct replica_quorum *quorum, const struct replica_reports *group)
+{
+    const struct replica_cut *last = NULL;
+    int count = replica_quorum_spare_count(quorum);
+    for (size_t i = 0; count > 0 && group->context && i < group->context->cut_count; i++) {
+        const struct replica_cut *link = &group->context->cuts[i];
+        /* Nearly all links have the same relays. */
+        if (link->relay_count == 0 ||
+            (last && memcmp(last->relays, link->relays, sizeof link->relays) == 0))
+            continue;
+        int after = spare_count_after(*quorum, group, link);
+        count = MIN(count, after);
+        last = link;
+    }
+    return count;
+}
+
 int
 redundancy_spare_count(const struct replica_reports *group)
 {
     int count_min = INT_MAX;
     for (enum stage stage = STAGE_PRESENT; stage < STAGE_COUNT; stage++) {
         const struct replica_quorum quorum = quorum_at(group, stage);
-        int count = replica_quorum_spare_count(&quorum);
+        int count = spare_count(&quorum, group);
         if ((quorum.voter_count > 0 || stage == STAGE_PRESENT) && count < count_min)
             count_min = count;
     }
     return count_min;
+}
+
+uint32_t
+redundancy_vital_relay(const struct replica_reports *group)
+{
+    const struct replica_quorum quorum = quorum_at(group, STAGE_PRESENT);
+    if (!group->context || replica_quorum_spare_count(&quorum) <= 0)
+        return 0;
+    for (size_t i = 0; i < group->context->cut_count; i++) {
+        const struct replica_cut *link = &group->context->cuts[i];
+        if (link->relay_count > 0 && spare_count_after(quorum, group, link) == 0)
+            return link->relays[0];
+    }
+    return 0;
 }
 
 int
@@ -169,15 +266,6 @@ redundancy_split_spare_count(const struct replica_reports *all)
 }
 
 /* ---- certain nodes ---- */
-
-static bool
-is_lost(const struct loss *loss, uint32_t node)
-{
-    for (uint32_t i = 0; i < loss->count; i++)
-        if (loss->nodes[i] == node)
-            return true;
-    return false;
-}
 
 /* A node that stays, and that @quorum would need. **Returns** 0 if it simply has too few voters. */
 static uint32_t
@@ -229,8 +317,10 @@ static bool
 survives(const struct replica_reports *group, enum stage stage, const struct loss *loss,
          char out_why[512])
 {
-    const struct replica_quorum quorum = quorum_at(group, stage);
-    uint32_t lost_mask = 0, node = 0, ends[2];
+    const struct replica_quorum before = quorum_at(group, stage);
+    struct replica_quorum quorum = before;
+    uint32_t relay = cut_relayed(&quorum, group, loss);
+    uint32_t lost_mask = 0, node = relay, ends[2];
     for (uint32_t i = 0; i < loss->count; i++) {
         uint32_t mask = replica_quorum_mask(&quorum, loss->nodes[i]);
         if (!mask || (stage == STAGE_FUTURE && cannot_get_vote(group, loss->nodes[i])))
@@ -238,13 +328,19 @@ survives(const struct replica_reports *group, enum stage stage, const struct los
         lost_mask |= mask;
         node = loss->nodes[i];
     }
-    if (!lost_mask || replica_quorum_serves(&quorum, lost_mask))
+    if (!node || replica_quorum_serves(&quorum, lost_mask))
         return true;
     size_t at =
         (size_t)snprintf(out_why, 512, "without node %u, %s %u would lack a majority: ", node,
                          group->list->is_root ? "Raft group" : "partition", group->list->partition);
     uint32_t lacking = find_lacking(group, &quorum, loss);
-    if (replica_quorum_find_cut(&quorum, lost_mask, ends))
+    bool is_cut = replica_quorum_find_cut(&quorum, lost_mask, ends);
+    if (is_cut && replica_quorum_serves(&before, lost_mask))
+        snprintf(out_why + at, 512 - at,
+                 "nodes %u and %u reach each other only through the relay on node %u; add another "
+                 "--relay first",
+                 ends[0], ends[1], relay);
+    else if (is_cut)
         snprintf(out_why + at, 512 - at, "nodes %u and %u do not reach each other", ends[0],
                  ends[1]);
     else if (!lacking && stage == STAGE_FUTURE)

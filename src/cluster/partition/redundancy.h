@@ -23,6 +23,9 @@ struct replica_quorum redundancy_quorum(const struct replica_reports *group, uin
 /* redundancy_spare_count - how many nodes @group can lose, whichever they are. It is negative if
  * some set of its voters could not serve even now. */
 int redundancy_spare_count(const struct replica_reports *group);
+/* redundancy_vital_relay - if @group could lose any node but for its relayed links, a node whose
+ * relay it needs; otherwise 0. */
+uint32_t redundancy_vital_relay(const struct replica_reports *group);
 /* redundancy_split_spare_count - the same for the child of the split; INT_MAX without one. */
 int redundancy_split_spare_count(const struct replica_reports *all);
 

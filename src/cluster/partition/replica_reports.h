@@ -5,6 +5,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/outlook.h"
 #include "disk/sync_meter.h"
+#include "replica/membership/relays.h"
 #include "replica/reconfig/reservations.h"
 
 /*
@@ -75,6 +76,9 @@ struct replica_context {
     struct replica_cut {
         uint16_t from, to; /* the first does not reach the second */
         bool is_root;      /* by the root's link; the partitions have connections of their own */
+        /* If there are any, the link works, and is cut once all these relaying nodes are lost. */
+        uint8_t relay_count;
+        uint16_t relays[REPLICA_RELAYS_MAX];
     } * cuts;
     size_t cut_count, cut_capacity;
     struct reservations reservations;

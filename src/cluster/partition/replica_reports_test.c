@@ -308,6 +308,35 @@ five_with_cuts(const char *cuts)
     return reports;
 }
 
+/* Nodes 2 to 5 reach each other only through the nodes in @relays. Node 9 has no vote. */
+static void
+a_relay_is_needed_by_the_links_that_it_carries(void **state)
+{
+    static const struct {
+        const char *relays;
+        int spare_count;
+    } rows[] = {{"\1", 0}, {"\11", 0}, {"\1\11", 1}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct replica_reports reports = five_with_cuts("");
+        const uint8_t *relays = (const uint8_t *)rows[i].relays, count = relays[1] ? 2 : 1;
+        char why[512];
+        for (uint8_t from = 2; from <= 5; from++) {
+            for (uint8_t to = from + 1; to <= 5; to++) {
+                const uint8_t link[11] = {0xfd, 0xff,  0xff,      0xff, to,
+                                          0,    count, relays[0], 0,    relays[1]};
+                assert_false(local_report_decode(bytes_borrow(link, 8), from, &reports));
+                assert_true(local_report_decode(bytes_borrow(link, 7 + 2 * count), from, &reports));
+            }
+        }
+        assert_int_equal(redundancy_spare_count(&reports), rows[i].spare_count);
+        assert_true(redundancy_can_stop(&reports, 2, why));
+        assert_true(redundancy_can_stop(&reports, relays[0], why) == (count == 2));
+        assert_false(redundancy_can_lose(&reports, (uint32_t[]){1, 9}, 2, why));
+        assert_non_null(strstr(why, "only through the relay on node"));
+        replica_reports_deinit(&reports);
+    }
+}
+
 static void
 the_survivors_must_reach_each_other(void **state)
 {
@@ -369,6 +398,7 @@ main(void)
         cmocka_unit_test(the_stored_sample_is_read),
         cmocka_unit_test(the_best_replica_has_the_latest_log),
         cmocka_unit_test(a_new_disk_does_not_have_the_vote_of_the_former_one),
+        cmocka_unit_test(a_relay_is_needed_by_the_links_that_it_carries),
         cmocka_unit_test(a_node_can_stop_if_a_current_majority_remains)};
     return cmocka_run_group_tests_name("replica_reports", tests, NULL, NULL);
 }

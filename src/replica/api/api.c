@@ -58,6 +58,8 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
         what = "previous_key, peer_transport, migrate_to_keys and ticket need a key";
     else if ((unsigned)options->peer_transport > SKEIN_PEER_TLS)
         what = "there is no such peer_transport";
+    else if (!options->ticket && replica_find_relay_user(peers->list, peers->count))
+        what = "a peer without an address needs --relay, which a node of skein/node.h takes";
     if (!what)
         return options->ticket
                    ? 0
@@ -67,10 +69,10 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
     return -SKEIN_EINVALID;
 }
 
-int
-api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
-            const struct replica_peers *peers, struct replica_options *out_options,
-            char out_why[SKEIN_REPLICA_WHY_BYTES])
+static int
+prepare(struct skein_replica *replica, const struct skein_replica_options *options,
+        const struct replica_peers *peers, const struct replica_relays *relays,
+        struct replica_options *out_options, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     int rc = check(options, peers, out_why);
     if (rc < 0)
@@ -106,6 +108,12 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
     }
     link.listen = options->peer_listen ? &listen.addr : NULL;
     link.listen_host = listen.host;
+    link.relays = relays;
+    link.election_ns = inner.tick_ns * inner.election_ticks;
+    if (relays && relays->count > 0 && link.over_tcp) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the ticket's relays need peer_transport QUIC");
+        return -SKEIN_EINVALID;
+    }
     rc = link_tcp_open(&inner.link, &link);
     if (rc < 0) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the list of peers cannot be used");
@@ -113,6 +121,14 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
     }
     *out_options = inner;
     return 0;
+}
+
+int
+api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
+            const struct replica_peers *peers, struct replica_options *out_options,
+            char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    return prepare(replica, options, peers, NULL, out_options, out_why);
 }
 
 void
@@ -135,12 +151,13 @@ api_attach(struct skein_replica *replica)
 static int
 open_checked(struct skein_replica **out_replica, const struct adapter *adapter,
              const struct skein_replica_options *options, const struct replica_peers *peers,
-             struct bytes ticket, char out_why[SKEIN_REPLICA_WHY_BYTES])
+             struct bytes ticket, const struct replica_relays *relays,
+             char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
     struct replica_options inner;
     replica->adapter = *adapter;
-    int rc = api_prepare(replica, options, peers, &inner, out_why);
+    int rc = prepare(replica, options, peers, relays, &inner, out_why);
     inner.ticket = ticket;
     if (rc == 0)
         rc = replica_open(&replica->replica, &inner, out_why);
@@ -172,7 +189,7 @@ open_invited(struct skein_replica **out_replica, const struct adapter *adapter,
         options.join = true;
         if (options.peer_transport == SKEIN_PEER_DEFAULT && ticket->over_tcp)
             options.peer_transport = SKEIN_PEER_TLS;
-        rc = open_checked(out_replica, adapter, &options, peers, data, out_why);
+        rc = open_checked(out_replica, adapter, &options, peers, data, &ticket->relays, out_why);
     }
     bytes_unref(&data);
     mem_free(ticket);
@@ -197,7 +214,7 @@ open_loaded(struct skein_replica **out_replica, const struct adapter *adapter,
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the peers are not %s", reason);
         return rc;
     }
-    return open_checked(out_replica, adapter, options, &peers, (struct bytes){0}, out_why);
+    return open_checked(out_replica, adapter, options, &peers, (struct bytes){0}, NULL, out_why);
 }
 
 static int

@@ -11,6 +11,7 @@
 #include "base/mutation.h"
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"
@@ -114,10 +115,29 @@ edition_bars_names(const struct replica *replica)
            common(replica).log < REPLICA_EDITION_KEYS;
 }
 
+/* Release 0.6.0 cannot dial a node without an address, and neither can a node without --relay. */
+static bool
+lacks_needed_relay(const struct replica *replica, uint32_t node)
+{
+    const struct host *host = replica->host;
+    const struct roster *roster = members_roster(replica);
+    const struct replica_peer *newcomer = roster_find(&host->known, node);
+    if (!link_relays(host->link) || !newcomer ||
+        !replica_find_relay_user(roster->peers, roster->count))
+        return false;
+    const struct link_path path = link_path_to(host->link, &newcomer->key);
+    return path.kind != LINK_PATH_NONE && !path.peer_has_relays;
+}
+
 bool
 edition_admits(const struct replica *replica, uint32_t node)
 {
     const struct peer *peer = host_peer(replica->host, node);
+    if (lacks_needed_relay(replica, node)) {
+        replica_log(replica, OBS_ERROR, "a node without a relay is not admitted",
+                    "from=%u remedy=\"start it with this version and --relay\"", node);
+        return false;
+    }
     if (edition_covers(REPLICA_EDITION_FIRST, replica->edition))
         return true;
     if (!peer || peer->edition.log == 0)

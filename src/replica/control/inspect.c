@@ -2,6 +2,7 @@
 #include "raft/inspect.h"
 
 #include "replica/control.h"
+#include "replica/link/link_relay.h"
 #include "replica/link/link_secure.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
@@ -40,6 +41,12 @@ const char *
 control_cluster_name(const struct replica *replica)
 {
     return replica->host->bootstrap.name;
+}
+
+struct replica_link *
+replica_link_of(const struct replica *replica)
+{
+    return replica->host->link;
 }
 
 struct skein_quic *

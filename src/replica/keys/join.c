@@ -4,10 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "net/local_addr.h"
 #include "replica/membership/indexes.h"
 #include "skein/dns.h"
-#include "skein/file.h"
-#include "skein/net.h"
 #include "skein/shard.h"
 
 #define LOOKUP_NS UINT64_C(5000000000)
@@ -34,24 +33,6 @@ resolve(const struct replica_peer *member, struct skein_addr *out_addr)
     return rc;
 }
 
-/* Connecting a datagram socket sends nothing, but makes the kernel choose a route. */
-static int
-source_toward(const struct skein_addr *addr, struct skein_addr *out_source)
-{
-    static const uint8_t ipv4[12] = {[10] = 0xff, [11] = 0xff};
-    struct skein_endpoint local = {.is_unix = false};
-    if (memcmp(addr->ip, ipv4, sizeof ipv4) == 0)
-        memcpy(local.addr.ip, ipv4, sizeof ipv4);
-    int handle = skein_datagram_open(&local, &(struct skein_endpoint){.addr = *addr}, NULL);
-    if (handle < 0)
-        return handle;
-    int rc = skein_net_local(handle, &local);
-    skein_close(handle);
-    if (rc == 0)
-        *out_source = local.addr;
-    return rc;
-}
-
 static int
 choose_address(const struct ticket *ticket, struct skein_addr *out_addr)
 {
@@ -60,7 +41,7 @@ choose_address(const struct ticket *ticket, struct skein_addr *out_addr)
     for (uint32_t i = 0; i < ticket->members.count; i++) {
         const struct replica_peer *member = roster_at(&ticket->members, i);
         struct skein_addr addr, source;
-        if ((rc = resolve(member, &addr)) < 0 || (rc = source_toward(&addr, &source)) < 0)
+        if ((rc = resolve(member, &addr)) < 0 || (rc = net_host_source_toward(addr, &source)) < 0)
             continue;
         found = true;
         *out_addr = source;
@@ -78,7 +59,7 @@ int
 join_peers(const struct ticket *ticket, struct replica_peers *out_peers, char out_why[256])
 {
     struct replica_peer self = ticket->invited;
-    int rc = self.addr.port ? 0 : choose_address(ticket, &self.addr);
+    int rc = self.addr.port || ticket->relays.count ? 0 : choose_address(ticket, &self.addr);
     if (rc < 0) {
         snprintf(out_why, 256,
                  "cannot choose an address at which the ticket's members reach this node (%s); "

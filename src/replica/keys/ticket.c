@@ -10,6 +10,7 @@
 #include "skein/error.h"
 
 #define TICKET_VERSION 1
+#define TICKET_VERSION_RELAYS 2
 #define STAYS_LEARNER 1u
 #define OVER_TCP 2u
 
@@ -36,13 +37,62 @@ get_text(struct wire_reader *in, char *out_text, size_t text_bytes)
     return true;
 }
 
+static void
+put_relays(struct wire_writer *out, const struct replica_relays *relays)
+{
+    char place[REPLICA_PLACE_BYTES];
+    wire_put_u8(out, (uint8_t)relays->count);
+    for (uint32_t i = 0; i < relays->count; i++) {
+        wire_put_raw(out, relays->list[i].key.bytes, SKEIN_PUBLIC_KEY_BYTES);
+        put_text(out, replica_place_format(&relays->list[i], place));
+    }
+}
+
+static bool
+get_relays(struct wire_reader *in, struct replica_relays *relays)
+{
+    char place[REPLICA_PLACE_BYTES], reason[128];
+    uint8_t count = wire_get_u8(in);
+    if (count == 0 || count > REPLICA_RELAYS_MAX)
+        return false;
+    for (; relays->count < count; relays->count++) {
+        struct replica_peer *relay = &relays->list[relays->count];
+        const uint8_t *key = wire_get_raw(in, sizeof relay->key.bytes);
+        if (!get_text(in, place, sizeof place) || replica_place_parse(place, relay, reason) < 0)
+            return false;
+        memcpy(relay->key.bytes, key, sizeof relay->key.bytes);
+        if (!replica_key_is_set(&relay->key) || replica_relays_find(relays, &relay->key))
+            return false;
+    }
+    return true;
+}
+
+/* A member that loses its name here is reached through a relay, until the log has named it. */
+static void
+put_members(struct wire_writer *body, const struct roster *given)
+{
+    const size_t bytes_max = sizeof context - 1 + TICKET_BYTES_MAX - SKEIN_SIGNATURE_BYTES;
+    struct roster members = *given;
+    size_t begin = body->count;
+    roster_encode(body, &members);
+    for (uint32_t i = members.count; body->count > bytes_max;) {
+        skein_assert(i > 0); /* the longest relays take less than all names */
+        struct replica_peer *member = &members.peers[--i];
+        if (member->host[0])
+            member->addr = (struct skein_addr){0};
+        member->host[0] = '\0';
+        body->count = begin;
+        roster_encode(body, &members);
+    }
+}
+
 void
 ticket_encode(struct wire_writer *out, const struct ticket *ticket, const struct replica_keys *keys)
 {
     struct wire_writer body = {0};
     char place[REPLICA_PLACE_BYTES];
     wire_put_raw(&body, context, sizeof context - 1);
-    wire_put_u8(&body, TICKET_VERSION);
+    wire_put_u8(&body, ticket->relays.count ? TICKET_VERSION_RELAYS : TICKET_VERSION);
     wire_put_u8(&body, (ticket->learner ? STAYS_LEARNER : 0) | (ticket->over_tcp ? OVER_TCP : 0));
     wire_put_raw(&body, ticket->cluster, sizeof ticket->cluster);
     wire_put_u64(&body, ticket->id);
@@ -52,7 +102,9 @@ ticket_encode(struct wire_writer *out, const struct ticket *ticket, const struct
     wire_put_u16(&body, (uint16_t)ticket->invited.node);
     put_text(&body, ticket->name);
     put_text(&body, ticket->invited.addr.port ? replica_place_format(&ticket->invited, place) : "");
-    roster_encode(&body, &ticket->members);
+    if (ticket->relays.count)
+        put_relays(&body, &ticket->relays);
+    put_members(&body, &ticket->members);
     wire_put_raw(out, body.data + sizeof context - 1, body.count - (sizeof context - 1));
     keys->sign(keys, false, body.data, body.count, wire_put_space(out, SKEIN_SIGNATURE_BYTES));
     wire_writer_deinit(&body);
@@ -77,7 +129,7 @@ ticket_decode(struct bytes data, struct ticket *out_ticket)
         return -SKEIN_EPROTO;
     struct wire_reader in = wire_reader_of(data.data, data.count - SKEIN_SIGNATURE_BYTES);
     uint8_t version = wire_get_u8(&in), flags = wire_get_u8(&in);
-    if (version != TICKET_VERSION)
+    if (version != TICKET_VERSION && version != TICKET_VERSION_RELAYS)
         return version > TICKET_VERSION ? -SKEIN_EFORMAT : -SKEIN_EPROTO;
     *out_ticket = (struct ticket){.learner = flags & STAYS_LEARNER, .over_tcp = flags & OVER_TCP};
     const uint8_t *cluster = wire_get_raw(&in, sizeof out_ticket->cluster);
@@ -90,6 +142,7 @@ ticket_decode(struct bytes data, struct ticket *out_ticket)
         !get_text(&in, out_ticket->name, sizeof out_ticket->name) ||
         !get_text(&in, place, sizeof place) ||
         (place[0] && replica_place_parse(place, &out_ticket->invited, reason) < 0) ||
+        (version == TICKET_VERSION_RELAYS && !get_relays(&in, &out_ticket->relays)) ||
         roster_decode(bytes_borrow(in.at, wire_left(&in)), &out_ticket->members) < 0)
         return -SKEIN_EPROTO;
     memcpy(out_ticket->cluster, cluster, sizeof out_ticket->cluster);

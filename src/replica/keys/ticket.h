@@ -3,6 +3,7 @@
 #define REPLICA_TICKET_H
 
 #include "replica/membership/bootstrap.h"
+#include "replica/membership/relays.h"
 #include "replica/membership/roster.h"
 
 /*
@@ -12,6 +13,10 @@
  *   | u64 expiry in seconds since 1970 | u32 groups | u16 issuer | u16 node | u8 bytes | cluster
  * name | u8 bytes | the node's address as text, or nothing | a roster of the members | 64 bytes
  * signature of "skein ticket" and all that precedes it
+ *
+ * A ticket with relays has version 2, and before the roster:
+ *
+ *   u8 count | count x (32 bytes key | u8 bytes | address as text)
  *
  * Its text is "skein-" and those bytes in base64url without padding (RFC 4648).
  */
@@ -30,9 +35,11 @@ struct ticket {
     uint32_t issuer;             /* one of the members */
     struct replica_peer invited; /* its number; and its address, unless the port is 0 */
     struct roster members;
+    struct replica_relays relays;
 };
 
-/* ticket_encode - append the bytes of @ticket, signed with the current key of @keys. */
+/* ticket_encode - append the bytes of @ticket, signed with the current key of @keys. If the relays
+ * leave no room for the members' host names, those members are listed by their keys alone. */
 void ticket_encode(struct wire_writer *out, const struct ticket *ticket,
                    const struct replica_keys *keys);
 /* ticket_decode - takes any bytes and does not check the signature.

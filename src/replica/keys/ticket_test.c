@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: a ticket of version 1 stays readable, and no damaged or altered one is taken. */
+/* Goal: tickets of versions 1 and 2 stay readable, and no damaged or altered one is taken. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,6 +17,12 @@ static const char sample[] =
     "AAAAAAAAAAAAAP__CgAAAb0bAc7MFQfcHd1ylZUcKQiI8JWtuQRNG3PWlubfBl1oO9T8AAIAAAAAAAAAAAAAAAAAAA"
     "AAAAAAvhsBAgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgIEZGItMgAAAAAAAAAAFun4w-cTfXT7YQgDounP"
     "S_swGtbisQHNWeccWX6N1YSsXxxhE4hYfD6N6wWhpdjWWspS3QsJ50r7Q8V0X-SwCg";
+static const char sample_with_relay[] =
+    "skein-AgAAAQIDBAUGBwgJCgsMDQ4PTQAAAAAAAAAAlDV3AAAAAAMAAAABAAQABHByb2QAAQcHBwcHBwcHBwcHBwcH"
+    "BwcHBwcHBwcHBwcHBwcHBwcHCGh1Yjo3NDAwAgIBAAAAAAAAAAAAAAAAAP__CgAAAb0bAc7MFQfcHd1ylZUcKQiI8J"
+    "WtuQRNG3PWlubfBl1oO9T8AAIAAAAAAAAAAAAAAAAAAAAAAAAAAAABAgICAgICAgICAgICAgICAgICAgICAgICAgIC"
+    "AgICAgIAAAAAAAAAAADyb4MB8WezFyt5_LSG6CPoZEhhEfJTZ6sd00PHzXANZtcfgqC9KsLjWX7GvZoe9WOoKorcak"
+    "CbXgkObX2MBDkH";
 
 static struct ticket ticket;
 static char why[256];
@@ -63,7 +69,7 @@ test_damage(void **state)
         assert_true(parse(text, sizeof sample - 1) < 0);
     }
     memcpy(text, sample, sizeof sample);
-    text[7] = 'g'; /* version 2 */
+    text[7] = 'w'; /* version 3 */
     assert_int_equal(parse(text, sizeof sample - 1), -SKEIN_EFORMAT);
     memset(text + 6, 'A', sizeof text - 6);
     assert_int_equal(parse(text, sizeof text), -SKEIN_EPROTO);
@@ -84,6 +90,20 @@ test_stored_sample(void **state)
     assert_string_equal(replica_place_format(&ticket.members.peers[1], place), "db-2:7102");
     format(text);
     assert_string_equal(text, sample);
+}
+
+static void
+test_stored_sample_with_relay(void **state)
+{
+    char text[TICKET_TEXT_BYTES], place[REPLICA_PLACE_BYTES];
+    for (size_t count = 0; count < sizeof sample_with_relay - 1; count++)
+        assert_true(parse(sample_with_relay, count) < 0);
+    assert_int_equal(parse(sample_with_relay, sizeof sample_with_relay - 1), 0);
+    assert_true(ticket.relays.count == 1 && ticket.relays.list[0].key.bytes[31] == 7);
+    assert_string_equal(replica_place_format(&ticket.relays.list[0], place), "hub:7400");
+    assert_string_equal(replica_place_format(&ticket.members.peers[1], place), "relay");
+    format(text);
+    assert_string_equal(text, sample_with_relay);
 }
 
 static void
@@ -111,6 +131,13 @@ test_largest(void **state)
     format(text);
     assert_int_equal(parse(text, strlen(text)), 0);
     assert_int_equal(ticket.members.count, REPLICA_NODES_MAX - 1);
+    for (; ticket.relays.count < REPLICA_RELAYS_MAX; peer.key.bytes[0]++)
+        ticket.relays.list[ticket.relays.count++] = peer;
+    format(text);
+    assert_int_equal(parse(text, strlen(text)), 0);
+    assert_int_equal(ticket.relays.count, REPLICA_RELAYS_MAX);
+    assert_string_equal(ticket.members.peers[0].host, peer.host);
+    assert_true(replica_peer_needs_relay(&ticket.members.peers[REPLICA_NODES_MAX - 2]));
 }
 
 int
@@ -119,6 +146,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_damage),
         cmocka_unit_test(test_stored_sample),
+        cmocka_unit_test(test_stored_sample_with_relay),
         cmocka_unit_test(test_as_people_paste_it),
         cmocka_unit_test(test_largest),
     };

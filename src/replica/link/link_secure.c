@@ -7,7 +7,9 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/units.h"
+#include "net/addr.h"
 #include "net/quic/refusal.h"
+#include "net/quic/relay.h"
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/group.h"
@@ -23,10 +25,15 @@
 #define UNKNOWN_COUNT_MAX 32u
 /* How long a node that stops waits for its last messages to be acknowledged. */
 #define LINGER_NS (SECOND_NS / 10)
+/* With relays: two streams for each of 256 shards and as many that are closing, and for each node a
+ * connection of the link and one of the relay, beside those of the tools. */
+#define RELAYED_STREAM_COUNT (LINK_STREAM_COUNT + 1024u)
+#define RELAYED_CONNECTION_COUNT 1024u
 
 struct link_secure {
     struct replica_keys keys;
     struct skein_key key, previous;
+    bool has_relays;
     struct link_secure_handler handler;
     struct skein_tls *tls;
     struct skein_quic *quic;
@@ -55,6 +62,7 @@ link_secure_open(const struct link_tcp_options *options)
 {
     struct link_secure *secure = mem_zalloc(sizeof *secure);
     secure->key = *options->key;
+    secure->has_relays = options->relays && options->relays->count > 0;
     if (options->previous_key)
         secure->previous = *options->previous_key;
     secure->keys = (struct replica_keys){.key = secure->key.public_key,
@@ -157,6 +165,12 @@ open_endpoint(struct link_secure *secure, const struct skein_addr *local,
     struct skein_group *critical = skein_group_preset(SKEIN_PRIORITY_CRITICAL);
     struct skein_group *own = skein_group_switch(critical ? critical : skein_group_self());
     int rc = skein_quic_open(&secure->quic, local, options);
+    if (rc < 0 && secure->has_relays && net_addr_is_unspecified(local)) { /* a host without IPv6 */
+        const struct skein_addr ipv4 = {.ip = {[10] = 0xff, 0xff}, .port = local->port};
+        rc = skein_quic_open(&secure->quic, &ipv4, options);
+    }
+    if (rc == 0 && secure->has_relays) /* the next start may be at another address */
+        quic_reset_by_key(secure->quic, &secure->key);
     skein_group_switch(own);
     return rc;
 }
@@ -172,17 +186,21 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
     int rc = skein_tls_open(&secure->tls, &tls, NULL);
     if (rc < 0)
         return rc;
-    const struct skein_quic_options quic = {.tls = secure->tls,
-                                            .reset_key = &secure->key,
-                                            .handshake_timeout_ns = IDLE_NS,
-                                            .idle_timeout_ns = IDLE_NS,
-                                            .stream_window_bytes = LINK_QUIC_WINDOW_BYTES,
-                                            .connection_window_bytes = 2 * LINK_QUIC_WINDOW_BYTES,
-                                            .budget_bytes = 256 * LINK_QUIC_WINDOW_BYTES,
-                                            .stream_count_max = 4 * LINK_CHANNEL_END,
-                                            .connection_count_max = 256};
+    struct skein_quic_options quic = {.tls = secure->tls,
+                                      .reset_key = &secure->key,
+                                      .handshake_timeout_ns = IDLE_NS,
+                                      .idle_timeout_ns = IDLE_NS,
+                                      .stream_window_bytes = LINK_QUIC_WINDOW_BYTES,
+                                      .connection_window_bytes = 2 * LINK_QUIC_WINDOW_BYTES,
+                                      .budget_bytes = 256 * LINK_QUIC_WINDOW_BYTES,
+                                      .stream_count_max = LINK_STREAM_COUNT,
+                                      .connection_count_max = 256};
+    if (secure->has_relays) {
+        quic.stream_count_max = RELAYED_STREAM_COUNT;
+        quic.connection_count_max = RELAYED_CONNECTION_COUNT;
+    }
     rc = open_endpoint(secure, local, &quic);
-    if (rc == -EOPNOTSUPP) {
+    if (rc == -EOPNOTSUPP && !secure->has_relays) {
         if (!secure->keys.over_tcp)
             obs_log(OBS_WARN, "link", "this build has no QUIC and dials with TLS over TCP", NULL);
         secure->keys.over_tcp = true;
@@ -234,6 +252,10 @@ link_secure_dial(struct link_secure *secure, const struct skein_public_key *key,
                                          .addr_count = addr_count < SKEIN_QUIC_ADDR_COUNT_MAX
                                                            ? addr_count
                                                            : SKEIN_QUIC_ADDR_COUNT_MAX};
+    /* A first packet that finds no relay is lost, and repeated only after a growing pause. */
+    if (addr_count == 0 && quic_paths_to(secure->quic, key, LINK_PROTOCOL).direct_count == 0 &&
+        quic_relay_await(secure->quic, deadline_ns) < 0)
+        return skein_cancelled() ? -SKEIN_ECANCELED : -EHOSTUNREACH;
     return skein_quic_pool_stream(secure->pool, &peer, LINK_PROTOCOL, out_stream, NULL,
                                   deadline_ns);
 }

@@ -12,6 +12,9 @@
  */
 
 #define LINK_PROTOCOL "skein-raft/1"
+/* The streams that a peer may open. Only a node with relays allows more, which are for partitions,
+ * and its peers recognize it by that. */
+#define LINK_STREAM_COUNT (4u * LINK_CHANNEL_END)
 
 struct link_secure;
 

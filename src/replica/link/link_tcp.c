@@ -14,6 +14,7 @@
 #include "skein/file.h"
 #include "skein/error.h"
 #include "skein/group.h"
+#include "skein/quic.h"
 
 static struct link_tcp *
 of_link(struct replica_link *link)
@@ -66,15 +67,18 @@ listen_once(struct link_tcp *tcp)
     if (tcp->listens)
         return tcp->listen_failure;
     int rc = link_resolve(&tcp->dns, &tcp->self, &own, skein_deadline_in(LINK_TCP_HELLO_NS));
-    if (rc == 0)
+    if (rc == 0 && !tcp->lacks_tcp_port)
         rc = net_listen(&own.list[0], 64);
     if (rc < 0)
         return rc;
-    skein_acceptor_init(&tcp->acceptor, rc, UINT32_MAX);
+    if (!tcp->lacks_tcp_port)
+        skein_acceptor_init(&tcp->acceptor, rc, UINT32_MAX);
     const struct link_secure_handler secure = {tcp, link_tcp_on_stream, link_tcp_knows_key};
     rc = tcp->secure ? link_secure_start(tcp->secure, &own.list[0], &secure) : 0;
     tcp->listens = true;
     if (rc == 0)
+        rc = link_relay_start(tcp);
+    if (rc == 0 && !tcp->lacks_tcp_port)
         rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &tcp->scope, "link-accept", link_tcp_accept,
                             tcp, SKEIN_STACK_SMALL);
     tcp->listen_failure = rc;
@@ -375,8 +379,9 @@ tcp_stop(struct replica_link *link)
     skein_assert(tcp->inbound_count == 0 && tcp->acceptor.live_count == 0);
     while (!list_is_empty(&tcp->outbounds))
         free_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
-    if (tcp->listens)
+    if (tcp->listens && !tcp->lacks_tcp_port)
         skein_close(tcp->acceptor.listener);
+    skein_quic_relay_close(tcp->relaying.server);
     link_secure_close(tcp->secure);
     skein_dns_close(tcp->dns);
     skein_shield(false);
@@ -398,6 +403,12 @@ static const struct replica_link_ops tcp_ops = {.name = "tcp",
                                                 .is_dialled = tcp_is_dialled,
                                                 .say_loading = tcp_say_loading};
 
+struct link_tcp *
+link_tcp_of(const struct replica_link *link)
+{
+    return link && link->ops == &tcp_ops ? of_link((struct replica_link *)(uintptr_t)link) : NULL;
+}
+
 void
 link_tcp_share_port(struct replica_link *link, struct link_guest *guest)
 {
@@ -417,6 +428,19 @@ link_tcp_locate(struct replica_link *link, const struct skein_public_key *key,
 {
     if (link->ops == &tcp_ops && of_link(link)->locate)
         of_link(link)->locate(of_link(link)->locate_arg, key, addr);
+}
+
+/* A node without an address listens on all, at a free port unless it is a relay. */
+static void
+take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
+{
+    const struct replica_peer *own =
+        replica_relays_find(options->relays, &options->key->public_key);
+    tcp->relaying.relays = *options->relays;
+    tcp->relaying.election_ns = options->election_ns;
+    tcp->lacks_tcp_port = tcp->self.addr.port == 0;
+    if (tcp->lacks_tcp_port)
+        tcp->self = (struct replica_peer){.addr.port = own ? own->addr.port : 0};
 }
 
 int
@@ -444,6 +468,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     tcp->self = options->listen ? (struct replica_peer){.addr = *options->listen} : *self;
     if (options->listen && options->listen_host)
         snprintf(tcp->self.host, sizeof tcp->self.host, "%s", options->listen_host);
+    if (options->key && options->relays && options->relays->count > 0)
+        take_relays(tcp, options);
     tcp->base.listen_port = tcp->self.addr.port;
     tcp->loopback_only = options->loopback_only;
     tcp->locate = options->locate;

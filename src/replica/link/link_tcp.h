@@ -4,6 +4,7 @@
 
 #include "replica/link.h"
 #include "replica/link_frame.h"
+#include "replica/membership/relays.h"
 
 /*
  * The link over byte streams: plain TCP, and with a key QUIC or TLS over TCP.
@@ -50,6 +51,9 @@ struct link_tcp_options {
     void *locate_arg;
     bool awaits_members;      /* see replica_link.await_members_ns */
     bool migrating, over_tcp; /* as in struct replica_keys */
+    /* They need a key and QUIC. If one has this node's key, the node is that relay. May be NULL. */
+    const struct replica_relays *relays;
+    uint64_t election_ns; /* with relays: the election timeout, which sets the paths' timing */
 };
 
 /* link_tcp_open - everything is copied; nothing happens before start (which gives -EADDRINUSE).
@@ -61,10 +65,16 @@ int link_tcp_open(struct replica_link **out_link,
 /* A first frame that begins with this is no hello: its connection is for another protocol. */
 #define LINK_GUEST_MAGIC UINT64_C(0x545345554745494b)
 
+struct skein_stream;
+
 struct link_guest {
     /* It owns @handle, on which nothing after @frame has been read if the dialler waits for an
      * answer. */
     void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
+    /* The same for a QUIC stream. Only a link with relays calls this and the next. */
+    void (*on_stream)(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
+    /* Whether @key is that of a node which is no peer of the link. Must not suspend. */
+    bool (*knows_key)(struct link_guest *guest, const struct skein_public_key *key);
 };
 
 /* link_tcp_share_port - give such connections to @guest; NULL refuses them. Does nothing if @link
@@ -87,8 +97,9 @@ void link_watch(int handle);
  * refused it, which is the evidence for on_down. */
 bool link_is_hang_up(int error);
 
-/* link_resolve - the addresses to try for @peer, at least one, IPv4 first. @dns is opened when it
- * is first needed. Suspends. **Returns** 0, or an error of skein_dns_lookup. */
+/* link_resolve - the addresses to try for @peer, IPv4 first. There is at least one, unless @peer
+ * needs a relay. @dns is opened when it is first needed. Suspends.
+ * **Returns** 0, or an error of skein_dns_lookup. */
 struct skein_dns;
 struct skein_dns_addresses;
 int link_resolve(struct skein_dns **dns, const struct replica_peer *peer,

@@ -34,7 +34,7 @@ link_tcp_knows_key(void *owner, const struct skein_public_key *key)
                            (out->accepted && skein_public_key_equal(&out->accepted->key, key))))
             return true;
     }
-    return false;
+    return link_relays(&tcp->base) && tcp->guest && tcp->guest->knows_key(tcp->guest, key);
 }
 
 /* Whether the other end of @conn may speak as @node. */
@@ -52,6 +52,8 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
         return link_tcp_find(conn->tcp, node, LINK_CONTROL) ? LINK_NEEDS_KEY : LINK_WRONG_NODE;
     if (out && skein_public_key_equal(&out->peer.key, &conn->key))
         return LINK_WELCOME;
+    if (node == LINK_RELAY_APPLICANT)
+        return LINK_WRONG_NODE;
     return handler->admit(handler->owner, node, &conn->key, credential);
 }
 
@@ -119,15 +121,20 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
 {
     struct link_tcp_inbound *in = BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn);
     struct link_guest *guest = conn->tcp->guest;
-    if (!in->is_socket || replica_key_is_set(&conn->key) || payload.count < 8 ||
-        wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
+    bool may_be_guest =
+        in->is_socket ? !replica_key_is_set(&conn->key) : link_relays(&conn->tcp->base) != NULL;
+    if (!may_be_guest || payload.count < 8 || wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
         return false;
     /* The port opens before the other protocol starts, and closes after it, so this is no warning.
      */
-    if (guest)
-        guest->on_connection(guest, socket_stream_take(in->innermost), payload);
-    else
+    if (!guest) {
         conn->tcp->stats.refused++;
+    } else if (in->is_socket) {
+        guest->on_connection(guest, socket_stream_take(in->innermost), payload);
+    } else {
+        guest->on_stream(guest, conn->stream, payload);
+        conn->stream = NULL;
+    }
     return true;
 }
 

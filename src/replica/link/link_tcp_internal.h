@@ -8,6 +8,7 @@
 #include "skein/fiber.h"
 #include "skein/stream.h"
 #include "replica/link_frame.h"
+#include "replica/link/link_relay.h"
 #include "replica/link/link_secure.h"
 #include "replica/link/link_tcp.h"
 #include "replica/membership/roster.h"
@@ -91,6 +92,14 @@ struct link_tcp_inbound {
     bool done;
 };
 
+struct link_relaying {
+    struct replica_relays relays;
+    uint64_t election_ns;
+    struct skein_quic_relay *server; /* if this node is one of the relays */
+    bool (*has_role)(void *arg, const struct skein_public_key *key);
+    void *role_arg;
+};
+
 struct link_tcp {
     struct replica_link base;
     char *cluster_name;
@@ -103,6 +112,8 @@ struct link_tcp {
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
     struct link_guest *guest;
+    struct link_relaying relaying;
+    bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
     struct skein_scope scope;
     struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
     bool listens, started, stopping, loopback_only;
@@ -115,6 +126,11 @@ struct link_tcp {
     uint32_t inbound_count;
     struct replica_link_stats stats;
 };
+
+/* link_tcp_of - NULL if @link is NULL or of another kind. */
+struct link_tcp *link_tcp_of(const struct replica_link *link);
+/* link_relay_start - once the endpoint is open, register with the relays or serve as one. */
+int link_relay_start(struct link_tcp *tcp) SKEIN_MUST_CHECK;
 
 /* ---- link_tcp_conn.c ---- */
 void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct skein_scope *scope,

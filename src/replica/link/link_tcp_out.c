@@ -3,6 +3,7 @@
 #include "core/backoff.h"
 #include "replica/link/link_tcp_internal.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -235,6 +236,8 @@ link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
 {
     struct skein_dns_addresses found = {.count = 0};
     *out_addresses = (struct skein_dns_addresses){.count = 1, .list = {peer->addr}};
+    if (replica_peer_needs_relay(peer))
+        out_addresses->count = 0;
     if (!peer->host[0])
         return 0;
     int rc = *dns ? 0 : open_resolver(dns);
@@ -277,16 +280,21 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     struct link_tcp *tcp = out->tcp;
     struct skein_dns_addresses addresses;
     int rc = link_resolve(&tcp->dns, peer, &addresses, skein_deadline_in(LINK_TCP_HELLO_NS / 2));
-    skein_assert(rc < 0 || addresses.count > 0);
+    bool over_quic = out->channel != LINK_PLAIN && !tcp->base.keys->over_tcp;
+    bool may_relay = over_quic && link_relays(&tcp->base);
+    if (addresses.count == 0 && !may_relay)
+        return -EHOSTUNREACH;
     if (rc == 0 && peer->host[0] && out->channel == LINK_PLAIN && tcp->loopback_only &&
         !net_addr_is_loopback(&addresses.list[attempt % addresses.count]))
         rc = -SKEIN_EREFUSED;
     report_lookup(out, rc);
-    if (rc < 0)
+    if (rc < 0 && may_relay)
+        addresses.count = 0;
+    else if (rc < 0)
         return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EAGAIN; /* reported already */
     if (tcp->locate)
         tcp->locate(tcp->locate_arg, &peer->key, &addresses.list[0]);
-    if (out->channel != LINK_PLAIN && !tcp->base.keys->over_tcp)
+    if (over_quic)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
                                 out_stream, deadline_ns);
     const struct skein_endpoint endpoint = {.addr = addresses.list[attempt % addresses.count]};

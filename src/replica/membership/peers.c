@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "net/addr.h"
+#include "replica/membership/relays.h"
 #include "replica/membership/roster.h"
 #include "skein/error.h"
 
@@ -31,6 +32,10 @@ replica_place_parse(const char *text, struct replica_peer *peer, char out_reason
     size_t host_bytes = colon ? (size_t)(colon - text) : 0;
     int rc = net_addr_parse(text, &peer->addr, out_reason);
     memset(peer->host, 0, sizeof peer->host);
+    if (replica_key_is_set(&peer->key) && strcmp(text, REPLICA_PLACE_RELAY) == 0) {
+        peer->addr = (struct skein_addr){0};
+        return 0;
+    }
     if (rc < 0 && host_bytes >= REPLICA_HOST_BYTES) {
         snprintf(out_reason, 128, "a host name has at most %d bytes", REPLICA_HOST_BYTES - 1);
     } else if (rc < 0 && colon && replica_host_is_valid(text, host_bytes)) {
@@ -47,6 +52,8 @@ replica_place_parse(const char *text, struct replica_peer *peer, char out_reason
 const char *
 replica_place_format(const struct replica_peer *peer, char out[REPLICA_PLACE_BYTES])
 {
+    if (replica_peer_needs_relay(peer))
+        return memcpy(out, REPLICA_PLACE_RELAY, sizeof REPLICA_PLACE_RELAY);
     if (!peer->host[0])
         return net_addr_format(&peer->addr, out);
     snprintf(out, REPLICA_PLACE_BYTES, "%s:%u", peer->host, peer->addr.port);
@@ -68,6 +75,11 @@ replica_peer_parse(const char *text, size_t bytes, bool bare, struct replica_pee
     if (*end++ == '\0')
         return 0;
     const char *at = strchr(end, '@');
+    struct skein_public_key key;
+    if (!at && skein_public_key_parse(&key, end, strlen(end)) == 0 && replica_key_is_set(&key)) {
+        out_peer->key = key;
+        return 0;
+    }
     if (at && (skein_public_key_parse(&out_peer->key, end, (size_t)(at - end)) < 0 ||
                !replica_key_is_set(&out_peer->key))) {
         snprintf(

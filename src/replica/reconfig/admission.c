@@ -9,8 +9,10 @@
 #include "obs/log.h"
 #include "replica/fence.h"
 #include "replica/keys/endorsement.h"
+#include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/keys.h"
+#include "replica/reconfig/relay_users.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -114,12 +116,12 @@ redeem(struct host *host, uint32_t node, const struct skein_public_key *key, str
     if (verdict != LINK_WELCOME)
         return verdict;
     *peer = ticket.invited;
+    peer->key = *key;
     snprintf(place, sizeof place, "%.*s", place_bytes, (const char *)text);
     if (peer->addr.port == 0 && replica_place_parse(place, peer, why) < 0)
         return LINK_TICKET_INVALID;
     if (!keys_may_change(host))
         return LINK_NOT_YET;
-    peer->key = *key;
     peer->ticket = ticket.id;
     peer->to_promote = !ticket.learner;
     int rc = replica_change_begin(first, &change, &id, why);
@@ -131,17 +133,35 @@ redeem(struct host *host, uint32_t node, const struct skein_public_key *key, str
     return LINK_WELCOME;
 }
 
+/* Any member can tell whether a ticket is worth relaying to the leader, which judges it again. */
+static enum link_verdict
+check_for_relay(const struct host *host, uint32_t node, const struct skein_public_key *key,
+                struct wire_reader in)
+{
+    const struct replica_peer *member = roster_find(members_roster(host->groups[0]), node);
+    struct ticket ticket;
+    if (member && skein_public_key_equal(&member->key, key))
+        return LINK_WELCOME;
+    (void)wire_get_raw(&in, wire_get_u8(&in));
+    if (in.failed)
+        return LINK_TICKET_INVALID;
+    return check_ticket(host, node, bytes_borrow(in.at, wire_left(&in)), &ticket);
+}
+
 enum link_verdict
 admission_judge(void *owner, uint32_t node, const struct skein_public_key *key,
                 struct bytes credential)
 {
     struct host *host = owner;
     struct wire_reader in = wire_reader_of(credential.data, credential.count);
+    bool is_for_relay = node == LINK_RELAY_APPLICANT;
+    if (is_for_relay)
+        node = wire_get_u16(&in);
     uint8_t kind = wire_get_u8(&in);
     if (host->failure < 0 || host->ending)
         return LINK_NOT_YET;
     if (kind == CREDENTIAL_TICKET)
-        return redeem(host, node, key, in);
+        return is_for_relay ? check_for_relay(host, node, key, in) : redeem(host, node, key, in);
     bool bootstrapped = host->bootstrap.state != BOOTSTRAP_UNINITIALIZED;
     const struct replica_peer *member =
         roster_find(bootstrapped ? &host->known : &host->keys.given, node);
@@ -156,11 +176,14 @@ void
 admission_on_ticket_refused(void *owner, uint32_t node, enum link_verdict verdict)
 {
     struct host *host = owner;
+    char judge[32] = "the cluster's relay";
+    if (node != LINK_RELAY_APPLICANT)
+        snprintf(judge, sizeof judge, "node %u, the leader,", node);
     if (host->keys.ticket.count && host->groups[0]->applied_index == 0)
         host_fail(host, -SKEIN_EREFUSED,
-                  "node %u, the leader, does not admit this node: %s; get a new ticket with skein "
+                  "%s does not admit this node: %s; get a new ticket with skein "
                   "cluster invite, and start with an empty data directory",
-                  node, link_verdict_text(verdict));
+                  judge, link_verdict_text(verdict));
 }
 
 bool
@@ -243,6 +266,10 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
         snprintf(out_why, 512, "%s", objection);
         return -SKEIN_EINVALID;
     }
+    const struct replica_relays *relays = link_relays(host->link);
+    if (relays && invitation->invited.addr.port == 0 &&
+        relay_users_are_barred(host, roster, out_why))
+        return -SKEIN_EINVALID;
     struct ticket ticket = {.group_count = host->group_count,
                             .id = next_id(host, roster),
                             .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
@@ -251,6 +278,8 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
                             .issuer = host->options.node,
                             .invited = invitation->invited,
                             .members.count = roster->count};
+    if (relays)
+        ticket.relays = *relays;
     if (ticket.invited.node == 0)
         ticket.invited.node = host->keys.last_invited = next_number(host, roster);
     memcpy(ticket.cluster, host->identity.map.cluster, sizeof ticket.cluster);

@@ -14,6 +14,7 @@
 #include "replica/reconfig/guard.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
+#include "replica/reconfig/relay_users.h"
 #include "replica/reconfig/roles.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
@@ -84,7 +85,7 @@ want_added(struct wanted *wanted, const struct replica_peer *given, uint8_t role
         merged.key = known->key;
     if (known)
         merged.ticket = known->ticket;
-    if (peer->addr.port == 0)
+    if (peer->addr.port == 0 && !replica_peer_needs_relay(given))
         return complain(wanted, -SKEIN_EINVALID, "node %u needs an address to be added",
                         peer->node);
     for (uint32_t i = 0; i < wanted->roster.count; i++) {
@@ -165,7 +166,8 @@ want_set(struct wanted *wanted, const struct replica_change *change)
     wanted->roster.count = 0;
     for (uint32_t i = 0; i < change->peer_count; i++) {
         const struct replica_peer *known = roster_find(&present, peer_at(change, i)->node);
-        bool as_it_is = known && peer_at(change, i)->addr.port == 0;
+        bool as_it_is = known && peer_at(change, i)->addr.port == 0 &&
+                        !replica_peer_needs_relay(peer_at(change, i));
         int rc = want_added(wanted, as_it_is ? known : peer_at(change, i), RAFT_VOTER);
         if (rc < 0)
             return rc;
@@ -310,6 +312,13 @@ check_wanted(struct wanted *wanted, const struct replica_change *change)
         return complain(wanted, -SKEIN_EINVALID,
                         "the old and the new nodes together would be more than %u",
                         REPLICA_NODES_MAX);
+    /* The holder of a ticket keeps trying, because the member in question may just be restarting.
+     */
+    if (replica_find_relay_user(change->peers, change->peer_count) &&
+        relay_users_are_barred(replica->host, &wanted->roster, wanted->why))
+        return change->peers[0].ticket ? -SKEIN_EBUSY : -SKEIN_EINVALID;
+    if (!change->force && relay_users_are_stranded(replica->host, &wanted->roster, wanted->why))
+        return -SKEIN_EREFUSED;
     if (!change->force && guard_objects_to_target(replica, &target, wanted->why))
         return -SKEIN_EREFUSED;
     return 0;

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -86,7 +87,7 @@ reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer)
     if (peer && node != host->options.node && peer->reach.is_told) {
         *out_peer = (struct replica_peer){.node = node, .addr = peer->reach.addr};
         memcpy(out_peer->host, peer->reach.host, sizeof out_peer->host);
-        return out_peer->addr.port != 0;
+        return out_peer->addr.port != 0 || link_relays(host->link);
     }
     /* A node of release 0.4.0 does not tell, but after a move all nodes have the new list. */
     const struct replica_peer *given = roster_find(&host->configured, node);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/admin/relays.h"
 #include "cluster/partition/operator.h"
 #include "net/addr.h"
 #include "replica/reconfig/invite.h"
@@ -63,6 +64,8 @@ bool
 admin_may_connect(struct admin_call *call, const struct replica_peer *peer)
 {
     char place[REPLICA_PLACE_BYTES];
+    if (replica_peer_needs_relay(peer))
+        return admin_may_omit_address(call);
     /* SKEIN commands leave a name to the link, which checks it whenever it resolves it. */
     bool is_local = peer->host[0] ? call->is_command : net_addr_is_loopback(&peer->addr);
     if (!call->subject.loopback_peers_only || replica_has_key(call->subject.replica) ||
@@ -216,6 +219,9 @@ admin_invite(struct admin_call *call)
         admin_fail(call, 409, "refused", "\"node\" is not %s", why);
         return;
     }
+    if (invitation.invited.addr.port == 0 && admin_has_relays(call) &&
+        !admin_may_omit_address(call))
+        return;
     int rc = replica_invite(call->subject.replica, &invitation, &ticket, why);
     if (rc == 0) {
         ticket_format(bytes_borrow(ticket.data, ticket.count), text);

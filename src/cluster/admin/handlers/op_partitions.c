@@ -233,13 +233,12 @@ admin_attach(struct admin_call *call)
     struct partition_order order = {PARTITION_ORDER_ATTACH, .peer.node = number(call, "node")};
     const char *key = admin_text(call->args, "key");
     char reason[128];
-    if (replica_place_parse(admin_text(call->args, "address"), &order.peer, reason) < 0 ||
-        order.peer.addr.port == 0) {
+    int rc = key[0] ? skein_public_key_parse(&order.peer.key, key, strlen(key)) : 0;
+    skein_assert(rc == 0); /* any ADMIN_HEX of its length is a key */
+    if (replica_place_parse(admin_text(call->args, "address"), &order.peer, reason) < 0) {
         admin_fail(call, 409, "refused", "\"address\" is one address, such as db-16:7101");
         return;
     }
-    int rc = key[0] ? skein_public_key_parse(&order.peer.key, key, strlen(key)) : 0;
-    skein_assert(rc == 0); /* any ADMIN_HEX of its length is a key */
     if (admin_may_connect(call, &order.peer))
         give_order(call, &order);
 }

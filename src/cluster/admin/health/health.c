@@ -3,6 +3,7 @@
 #include <stdarg.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/admin/relays.h"
 #include "skein/metrics.h"
 #include "skein/version.h"
 
@@ -159,6 +160,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     health_judge_shipping(health);
     health_judge_digests(health);
     health_judge_discovery(health);
+    health_judge_relays(health);
     return health;
 }
 

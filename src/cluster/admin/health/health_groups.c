@@ -15,6 +15,7 @@ struct findings {
     uint32_t fragile_voter_count; /* of the first such partition */
     bool has_fragile_root;        /* it has too few voters to lose one */
     bool has_lost_margin;         /* a group could lose a voter, and has lost it */
+    uint32_t vital_relay;         /* a node without whose relay a group would stop, or 0 */
     int spare_count_min;
     uint32_t any_voter;
     bool has_several_voters;
@@ -122,6 +123,7 @@ judge_group(struct health *health, const struct replica_reports *replicas, struc
     if (!any->is_root && !summary_of(health, any->partition))
         return; /* only directories that the map no longer lists */
     int spare_count = redundancy_spare_count(replicas);
+    uint32_t vital_relay = spare_count == 0 ? redundancy_vital_relay(replicas) : 0;
     fall_back_on_reports(health, replicas, true);
     struct replica_quorum quorum = redundancy_quorum(replicas, RAFT_VOTER);
     judge_availability(health, any, &quorum, found);
@@ -142,7 +144,9 @@ judge_group(struct health *health, const struct replica_reports *replicas, struc
         found->spare_count_min = spare_count;
     if (spare_count > 0)
         return;
-    if (quorum.voter_count > 2) {
+    if (vital_relay) {
+        found->vital_relay = vital_relay;
+    } else if (quorum.voter_count > 2) {
         found->has_lost_margin = true;
     } else if (any->is_root) {
         found->has_fragile_root = true;
@@ -346,6 +350,12 @@ list_risks(struct health *health, const struct findings *found)
     if (found->has_lost_margin)
         health_add(health, fragile, "one more failure would stop %s",
                    map->epoch ? "the cluster, or a part of it" : "the cluster");
+    /* Only a notice, because nothing has failed, and one public machine may be all there is. */
+    fragile.fix = "give the nodes a second --relay";
+    fragile.is_mild = true;
+    if (found->vital_relay)
+        health_add(health, fragile, "a majority is connected only through the relay on node %u",
+                   found->vital_relay);
 }
 
 static bool

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/admin/relays.h"
 #include "cluster/admin/crashes.h"
 #include "cluster/compat/peers.h"
 
@@ -56,7 +57,7 @@ judge_presence(struct health *health, const struct health_node *node)
 {
     uint32_t number = node->number;
     struct progress_figures task;
-    char figures[PROGRESS_TEXT_BYTES];
+    char figures[PROGRESS_TEXT_BYTES], tried[ADMIN_TRIED_BYTES];
     if (replica_peer_loading(health->admin->replica, number, &task)) {
         health_add(health, problem_of(node, PROBLEM_LOADING, "wait for it"),
                    "node %u is loading its data: %s", number,
@@ -71,13 +72,15 @@ judge_presence(struct health *health, const struct health_node *node)
     } else if (node->is_member) {
         health_add(health,
                    problem_of(node, PROBLEM_NODE_DOWN, fix_for_silent_member(health, number)),
-                   "node %u has not answered for %" PRIu64 " s", number,
-                   control_silence_ns(health->admin->replica, number) / SECOND_NS);
+                   "node %u has not answered for %" PRIu64 " s%s", number,
+                   control_silence_ns(health->admin->replica, number) / SECOND_NS,
+                   admin_explain_attempts(health->admin, number, tried));
     } else if (partition_map_status_node(&health->map, number)->replica_count) {
         health_add(
             health,
             problem_of(node, PROBLEM_NODE_DOWN, "start it; if it is lost, run skein cluster drain"),
-            "node %u has replicas and does not answer", number);
+            "node %u has replicas and does not answer%s", number,
+            admin_explain_attempts(health->admin, number, tried));
     }
 }
 

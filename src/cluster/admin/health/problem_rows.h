@@ -21,6 +21,8 @@ ROW(NODE_DOWN, "node_down", WARNING, "recovery.md#a-node-is-down",
     "A node has been silent for 3 s.")
 ROW(LINK_DOWN, "link_down", WARNING, "recovery.md#a-node-is-down",
     "A node is up, but another has not heard it for 3 s.")
+ROW(RELAY_DOWN, "relay_down", WARNING, "relays.md#when-a-relay-is-down",
+    "A node is registered with no relay. It is a notice if the node has another relay.")
 ROW(LOADING, "loading", WARNING, "health.md#a-node-that-is-loading",
     "A node is reading its data.")
 ROW(UNDIALABLE, "undialable", WARNING, "recovery.md#a-node-is-down",

@@ -8,7 +8,11 @@
 #include "base/base64.h"
 #include "base/wire.h"
 #include "net/addr.h"
+#include "net/quic/relay.h"
+#include "replica/link/link_relay.h"
+#include "replica/membership/peers.h"
 #include "skein/http_client.h"
+#include "skein/sync.h"
 
 #define LINE_BYTES_MAX ((size_t)64 << 10)
 #define JSON_BYTES_MAX ((size_t)64 << 20)
@@ -18,6 +22,7 @@ struct admin_client {
     struct admin_client_options options;
     struct skein_quic *quic;
     struct skein_quic_pool *pool;
+    struct skein_mutex opening; /* several fibers may send the first request */
 };
 
 struct admin_response {
@@ -38,6 +43,7 @@ admin_client_open(const struct admin_client_options *options)
 {
     struct admin_client *client = mem_zalloc(sizeof(*client));
     client->options = *options;
+    skein_mutex_init(&client->opening);
     return client;
 }
 
@@ -93,6 +99,38 @@ open_endpoint(struct admin_client *client)
         rc = skein_quic_open(&client->quic, &any, &options);
     if (rc == 0)
         client->pool = skein_quic_pool_open(client->quic, NULL);
+    if (rc == 0 && client->options.relays)
+        rc = link_relay_use_for_tool(client->quic, client->options.relays);
+    return rc;
+}
+
+static int
+open_endpoint_once(struct admin_client *client, uint64_t deadline_ns)
+{
+    int rc = skein_mutex_lock(&client->opening, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = client->pool ? 0 : open_endpoint(client);
+    skein_mutex_unlock(&client->opening);
+    return rc;
+}
+
+/* A connection that has become direct needs no relay any more. */
+static int
+await_relay(struct admin_client *client, const struct admin_target *target, char out_why[512],
+            uint64_t deadline_ns)
+{
+    char place[REPLICA_PLACE_BYTES];
+    if (target->addr.port != 0 || !client->options.relays ||
+        quic_paths_to(client->quic, &target->key, ADMIN_PROTOCOL).direct_count > 0)
+        return 0;
+    int rc = quic_relay_await(client->quic, deadline_ns);
+    const char *trouble = quic_relay_trouble(client->quic, 0);
+    if (rc == 0 || !trouble)
+        return 0;
+    snprintf(out_why, 512, "cannot use the relay %s: %s%s",
+             replica_place_format(&client->options.relays->list[0], place), trouble,
+             rc == -SKEIN_EIDENTITY ? "; check --relay and --client-key" : "");
     return rc;
 }
 
@@ -102,14 +140,17 @@ send_quic(struct admin_client *client, const struct admin_target *target,
           uint64_t deadline_ns)
 {
     const struct skein_quic_peer peer = {
-        .key = &target->key, .addrs = &target->addr, .addr_count = 1};
+        .key = &target->key, .addrs = &target->addr, .addr_count = target->addr.port != 0};
     struct skein_tls_error error = {0};
     struct wire_writer out = {0};
     const char *line;
-    int rc = client->pool ? 0 : open_endpoint(client);
+    uint64_t connect_ns = connect_deadline(request, deadline_ns);
+    int rc = open_endpoint_once(client, connect_ns);
+    if (rc == 0 && (rc = await_relay(client, target, out_why, connect_ns)) < 0)
+        return rc;
     if (rc == 0)
         rc = skein_quic_pool_stream(client->pool, &peer, ADMIN_PROTOCOL, &response->stream, &error,
-                                    connect_deadline(request, deadline_ns));
+                                    connect_ns);
     if (rc < 0)
         return explain(rc, &error, out_why);
     json_t *head =

@@ -10,6 +10,7 @@
  */
 
 struct admin_client;
+struct replica_relays;
 
 /* Everything is borrowed until the client is closed. */
 struct admin_client_options {
@@ -17,6 +18,8 @@ struct admin_client_options {
     const char *token;           /* or NULL */
     const char *user, *password; /* HTTP only; or NULL */
     struct skein_tls *tls;       /* HTTP: NULL for plaintext. QUIC: with the caller's raw key. */
+    /* QUIC only; or NULL. With a relay, a target's port may be 0. */
+    const struct replica_relays *relays;
 };
 
 struct admin_target {

@@ -180,7 +180,7 @@ read_peer(struct reader *reader, const struct admin_param *param)
                         param->type == ADMIN_TEXT ? json_string(word) : json_integer(peer.node));
     if (!admin_param_find(reader->operation, "address"))
         return true;
-    if (peer.addr.port == 0) {
+    if (peer.addr.port == 0 && !replica_key_is_set(&peer.key)) {
         snprintf(reader->why, 512, "the node needs its peer address, as in 16=127.0.0.1:7116");
         return false;
     }

@@ -65,12 +65,13 @@ partition_node_decode(struct wire_reader *in, struct partition_node *out_node)
     uint8_t flags = wire_get_u8(in);
     out_node->flags = flags & (uint8_t)~NODE_HAS_SHARD_COUNT;
     out_node->shard_count = flags & NODE_HAS_SHARD_COUNT ? wire_get_u16(in) : 0;
-    if (!get_text(in, place, sizeof place) ||
-        replica_place_parse(place, &out_node->peer, reason) < 0)
+    if (!get_text(in, place, sizeof place))
         return false;
     const uint8_t *key = wire_get_raw(in, sizeof out_node->peer.key.bytes);
     if (key)
         memcpy(out_node->peer.key.bytes, key, sizeof out_node->peer.key.bytes);
+    if (replica_place_parse(place, &out_node->peer, reason) < 0)
+        return false;
     return out_node->peer.node != 0 && get_text(in, out_node->zone, sizeof out_node->zone) &&
            get_text(in, out_node->client, sizeof out_node->client);
 }

@@ -13,6 +13,9 @@
  * The connection ends on the shard with the same number, modulo the shard count, so a message
  * between two replicas of a partition usually needs no hop between shards.
  *
+ * Where a node has no address, the connection is a stream of the link's QUIC connection instead,
+ * which the shard borrows from shard 0 (docs/design/0096-relays.md).
+ *
  * A message is a frame of replica/link_frame.h that begins with
  *
  *   u8 type | u16 sender | u16 lane, which selects the shard | u32 partition
@@ -159,5 +162,7 @@ bool mesh_uses_seeds(const struct partition_shard *shard);
 
 /* ---- mesh_accept.c ---- */
 void mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame);
+void mesh_on_stream(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
+bool mesh_knows_key(struct link_guest *guest, const struct skein_public_key *key);
 
 #endif

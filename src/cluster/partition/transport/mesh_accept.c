@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/group.h"
@@ -23,7 +24,8 @@
 
 struct inbound {
     struct partition_shard *shard;
-    int handle;
+    int handle;                  /* of a TCP connection, or -1 */
+    struct skein_stream *stream; /* otherwise: a QUIC stream of shard 0 */
     uint32_t node;
     bool keyed, asks_for_history;
     uint64_t map_id;
@@ -99,7 +101,7 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
         say_key_history(in, *stream, deadline_ns);
     if (seeks_twin || in->asks_for_history)
         return -SKEIN_EIDENTITY;
-    if (rc == 0 && in->keyed)
+    if (rc == 0 && in->keyed && !in->stream)
         rc = mesh->tls ? skein_tls_accept(mesh->tls, stream, NULL, deadline_ns) : -SKEIN_EIDENTITY;
     if (rc < 0)
         return rc;
@@ -138,7 +140,7 @@ read_frames(struct inbound *in, struct skein_stream *stream)
         }
         if (mesh_receive(shard, &parser, in->node, buffer, (size_t)n) < 0)
             break;
-        if (++read_count % DELAY_ACKS_READ_COUNT == 0)
+        if (!in->stream && ++read_count % DELAY_ACKS_READ_COUNT == 0)
             (void)!skein_net_set(in->handle, SKEIN_SOCKET_QUICKACK, 0);
         if ((size_t)n < room_bytes)
             continue;
@@ -155,12 +157,13 @@ static void
 inbound_main(void *arg)
 {
     struct inbound *in = arg;
-    struct skein_stream *stream = skein_stream_from_socket(in->handle);
+    struct skein_stream *stream =
+        in->stream ? stream_borrow(in->stream, 0) : skein_stream_from_socket(in->handle);
     link_watch(in->handle);
     int rc = shake_hands(in, &stream);
     in->shard->mesh.inbound_count--;
     struct skein_endpoint source;
-    if (rc == 0 && skein_net_peer(in->handle, &source) == 0)
+    if (rc == 0 && !in->stream && skein_net_peer(in->handle, &source) == 0)
         mesh_peer(in->shard, in->node)->source = source.addr;
     if (rc == 0) {
         mesh_redial(in->shard, in->node);
@@ -170,10 +173,20 @@ inbound_main(void *arg)
     mem_free(in);
 }
 
+static int64_t
+close_stream(void *stream)
+{
+    skein_stream_close(stream);
+    return 0;
+}
+
 static void
 turn_away(struct inbound *in)
 {
-    skein_close(in->handle);
+    if (in->stream)
+        partition_on_shard(0, close_stream, in->stream);
+    else
+        skein_close(in->handle);
     mem_free(in);
 }
 
@@ -196,20 +209,21 @@ hand_over(void *arg)
 {
     struct inbound *in = arg;
     uint8_t early;
-    if (in->shard->index != 0 && skein_socket_release(in->handle, &early, 1) != 0)
+    if (!in->stream && in->shard->index != 0 && skein_socket_release(in->handle, &early, 1) != 0)
         turn_away(in);
     else
         partition_on_shard(in->shard->index, adopt, in);
 }
 
-void
-mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame)
+static void
+take_hello(struct link_guest *guest, int handle, struct skein_stream *stream, struct bytes frame)
 {
     struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
     struct wire_reader hello = wire_reader_of(frame.data + 8, frame.count - 8);
     struct inbound *in = mem_zalloc(sizeof *in);
     uint8_t version = wire_get_u8(&hello);
     in->handle = handle;
+    in->stream = stream;
     in->node = wire_get_u16(&hello);
     uint32_t to = wire_get_u16(&hello);
     in->shard = host->shards[partition_shard_of(host, wire_get_u16(&hello))];
@@ -223,4 +237,39 @@ mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame)
     if (!fits || skein_spawn(&host->shards[0]->mesh.fibers, "mesh-accept", hand_over, in,
                              SKEIN_STACK_SMALL) < 0)
         turn_away(in);
+}
+
+void
+mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame)
+{
+    take_hello(guest, handle, NULL, frame);
+}
+
+void
+mesh_on_stream(struct link_guest *guest, struct skein_stream *stream, struct bytes frame)
+{
+    take_hello(guest, -1, stream, frame);
+}
+
+static bool
+is_listed_with(struct partition_shard *shard, const struct replica_peer *peer,
+               const struct skein_public_key *key)
+{
+    const struct replica_peer *listed =
+        skein_public_key_equal(&peer->key, key) ? mesh_listed(shard, peer->node) : NULL;
+    return listed && skein_public_key_equal(&listed->key, key);
+}
+
+bool
+mesh_knows_key(struct link_guest *guest, const struct skein_public_key *key)
+{
+    struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
+    struct partition_shard *shard = host->shards[0];
+    for (uint32_t i = 0; shard->map && i < shard->map->node_count; i++)
+        if (is_listed_with(shard, &shard->map->nodes[i].peer, key))
+            return true;
+    for (uint32_t i = 0; i < host->options.seeds.count; i++)
+        if (is_listed_with(shard, &host->options.seeds.list[i], key))
+            return true;
+    return false;
 }

@@ -3,7 +3,7 @@
  * The sending end of a connection.
  *
  *   dialler: u64 magic | u8 version | u16 from | u16 to | u16 shard | u8 keyed | u64 map id | name
- *   acceptor: one byte;  then TLS with raw keys, if keyed
+ *   acceptor: one byte;  then TLS with raw keys, if keyed and not on a QUIC stream
  *   acceptor: MESH_ADMITTED, or MESH_UNLISTED | u32 its map's epoch, or MESH_FOREIGN, or nothing
  *
  * A hello with from = to asks whether that node runs. It gets the first byte only if the map id
@@ -18,8 +18,11 @@
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "net/addr.h"
+#include "net/stream/borrowed.h"
 #include "obs/log.h"
+#include "replica/link/link_relay.h"
 #include "replica/reconfig/steer.h"
+#include "skein/call.h"
 #include "skein/dial.h"
 #include "skein/group.h"
 #include "skein/stream.h"
@@ -193,6 +196,8 @@ greet(struct mesh_queue *queue, const struct replica_peer *peer, enum mesh_greet
 {
     struct skein_dns_addresses addresses;
     uint8_t answer;
+    if (replica_peer_needs_relay(peer))
+        return -EHOSTUNREACH;
     int rc = link_resolve(&queue->shard->mesh.dns, peer, &addresses, deadline_ns);
     if (rc == 0)
         rc = skein_dial_any(addresses.list, addresses.count, NULL, NULL,
@@ -237,6 +242,62 @@ ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer
     known->successor = history.current;
 }
 
+/* An address may be one that only the link gets past, so a failed attempt is repeated that way. */
+static bool
+goes_by_link(struct partition_shard *shard, const struct replica_peer *peer, uint32_t failure_count)
+{
+    if (!link_relays(shard->host->options.link) || !mesh_is_keyed(shard, peer))
+        return false;
+    const struct replica_peer *self = mesh_listed(shard, shard->node);
+    if (!self)
+        self = &shard->host->options.self.peer;
+    return replica_peer_needs_relay(peer) || replica_peer_needs_relay(self) ||
+           failure_count % 3 == 1;
+}
+
+struct link_dial {
+    struct replica_link *link;
+    const struct replica_peer *peer;
+    struct skein_stream *stream;
+};
+
+static int
+dial_link(void *arg)
+{
+    struct link_dial *dial = arg;
+    return link_relay_dial(dial->link, dial->peer, &dial->stream,
+                           skein_deadline_in(MESH_HANDSHAKE_NS / 2));
+}
+
+/* A handshake needs a larger stack than a call between shards has. */
+static int64_t
+dial_link_in_task(void *arg)
+{
+    struct skein_scope scope;
+    struct skein_task task;
+    skein_scope_init(&scope);
+    int rc = skein_task_spawn(&task, &scope, "mesh-dial", dial_link, arg, SKEIN_STACK_LARGE);
+    skein_scope_join(&scope);
+    return rc < 0 ? rc : task.result;
+}
+
+static int
+open_link_stream(struct mesh_queue *queue, const struct replica_peer *peer, uint64_t deadline_ns)
+{
+    struct partition_shard *shard = queue->shard;
+    struct link_dial dial = {shard->host->options.link, peer};
+    uint8_t answer;
+    int rc = shard->index == 0 ? dial_link(&dial)
+                               : (int)skein_call(0, dial_link_in_task, &dial, SKEIN_NEVER);
+    if (rc < 0)
+        return rc;
+    queue->stream = stream_borrow(dial.stream, 0);
+    rc = say_hello(queue, MESH_KEYED, shard->map ? shard->map->id : 0, deadline_ns);
+    if (rc == 0)
+        rc = skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
+    return rc < 0 ? rc : read_verdict(queue, deadline_ns);
+}
+
 static int
 open_stream(struct mesh_queue *queue, uint32_t failure_count)
 {
@@ -249,6 +310,8 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
     bool keyed = mesh_is_keyed(shard, &peer);
     uint32_t epoch = epoch_of(shard);
     uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
+    if (goes_by_link(shard, listed, failure_count))
+        return open_link_stream(queue, &peer, deadline_ns);
     int rc = greet(queue, &peer, keyed ? MESH_KEYED : MESH_PLAINTEXT,
                    shard->map ? shard->map->id : 0, deadline_ns);
     /* Until the map has the new key, only the previous one gets a poll to the root (agent.c). */
@@ -311,7 +374,8 @@ use_stream(struct mesh_queue *queue)
     struct skein_scope watcher;
     skein_scope_init(&watcher);
     queue->up = skein_spawn(&watcher, "mesh-watch", await_end, queue, SKEIN_STACK_LARGE) == 0;
-    if (queue == &mesh_peer(shard, queue->target)->queues[0])
+    if (queue == &mesh_peer(shard, queue->target)->queues[0] &&
+        skein_stream_socket(queue->stream) >= 0)
         send_place(shard, queue->target, &(struct mesh_head){MESH_PLACE, shard->node},
                    &shard->host->listen_addr);
     write_frames(queue);

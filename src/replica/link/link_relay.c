@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/link/link_relay.h"
+
+#include <errno.h>
+
+#include "net/quic/relay.h"
+#include "obs/log.h"
+#include "replica/link/link_tcp_internal.h"
+#include "skein/group.h"
+#include "skein/shard.h"
+
+/* What one key may send through this node's relay. A node sends snapshots and backups, while a tool
+ * or the holder of a ticket only sends requests. */
+#define NODE_BYTES_PER_SECOND (UINT64_C(256) << 20)
+#define GUEST_BYTES_PER_SECOND (UINT64_C(8) << 20)
+
+_Static_assert(REPLICA_RELAYS_MAX <= QUIC_RELAY_COUNT_MAX, "an endpoint takes them all");
+_Static_assert(LINK_KEYED_HELLO_BYTES_MAX <= QUIC_RELAY_CREDENTIAL_BYTES_MAX,
+               "a relay takes every credential that a hello does");
+
+/* ---- using relays ---- */
+
+static int
+resolve(const void *place, struct skein_addr out_addrs[SKEIN_QUIC_ADDR_COUNT_MAX])
+{
+    struct skein_dns *dns = NULL;
+    struct skein_dns_addresses found;
+    int rc = link_resolve(&dns, place, &found, skein_deadline_in(LINK_TCP_HELLO_NS));
+    skein_dns_close(dns);
+    if (rc < 0)
+        return rc;
+    uint32_t count = 0;
+    for (; count < found.count && count < SKEIN_QUIC_ADDR_COUNT_MAX; count++)
+        out_addrs[count] = found.list[count];
+    return (int)count;
+}
+
+/* The member that has @key, or 0. The endpoint outlives the handler. */
+static uint32_t
+member_with(const struct link_tcp *tcp, const struct skein_public_key *key)
+{
+    if (!tcp->handler || tcp->stopping)
+        return 0;
+    list_for_each (link, &tcp->outbounds) {
+        const struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
+        if (!out->gone && skein_public_key_equal(&out->peer.key, key))
+            return out->peer.node;
+    }
+    return 0;
+}
+
+/* Whoever has a ticket can join with it, so only a member sees the credential. */
+static void
+put_credential(void *owner, const struct skein_public_key *relay, struct wire_writer *out)
+{
+    const struct link_tcp *tcp = owner;
+    if (!member_with(tcp, relay))
+        return;
+    wire_put_u16(out, (uint16_t)tcp->node);
+    tcp->handler->credential(tcp->handler->owner, out);
+}
+
+/* The holder of a void ticket may not reach the leader, which would tell it. Any other verdict can
+ * come from a relay whose log is behind. */
+static void
+on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict)
+{
+    const struct link_tcp *tcp = owner;
+    if (member_with(tcp, relay) && (verdict == LINK_TICKET_EXPIRED || verdict == LINK_TICKET_USED))
+        tcp->handler->on_ticket_refused(tcp->handler->owner, LINK_RELAY_APPLICANT, verdict);
+}
+
+int
+link_relay_use_for_tool(struct skein_quic *quic, const struct replica_relays *relays)
+{
+    int rc = 0;
+    quic_relay_only_dial(quic);
+    for (uint32_t i = 0; i < relays->count && rc == 0; i++) {
+        const struct quic_relay_use use = {relays->list[i].key, resolve, &relays->list[i]};
+        rc = quic_relay_add(quic, &use);
+    }
+    return rc;
+}
+
+/* ---- being a relay ---- */
+
+static struct quic_relay_grant
+judge(void *owner, const struct skein_public_key *key, struct bytes credential)
+{
+    struct link_tcp *tcp = owner;
+    const struct link_relaying *relaying = &tcp->relaying;
+    enum link_verdict verdict = LINK_NOT_YET;
+    if (link_tcp_knows_key(tcp, key))
+        return (struct quic_relay_grant){NODE_BYTES_PER_SECOND};
+    if (relaying->has_role && relaying->has_role(relaying->role_arg, key))
+        verdict = LINK_WELCOME;
+    else if (tcp->handler && !tcp->stopping)
+        verdict = tcp->handler->admit(tcp->handler->owner, LINK_RELAY_APPLICANT, key, credential);
+    if (verdict == LINK_WELCOME)
+        return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true};
+    return (struct quic_relay_grant){.reason = (uint8_t)verdict};
+}
+
+void
+link_relay_admit_keys(struct replica_link *link,
+                      bool (*has_role)(void *arg, const struct skein_public_key *key), void *arg)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    if (!tcp)
+        return;
+    tcp->relaying.has_role = has_role;
+    tcp->relaying.role_arg = arg;
+}
+
+/* ---- the link ---- */
+
+static int
+start_one(struct link_tcp *tcp, struct skein_quic *quic, const struct replica_peer *relay)
+{
+    const struct quic_relay_use use = {relay->key, resolve, relay, put_credential, on_refused, tcp};
+    if (!skein_public_key_equal(&relay->key, &tcp->base.keys->key))
+        return quic_relay_add(quic, &use);
+    obs_log(OBS_INFO, "link", "serving as a relay", "node=%u port=%u", tcp->node,
+            tcp->self.addr.port);
+    return quic_relay_serve(&tcp->relaying.server, quic, &relay->key, judge, tcp);
+}
+
+int
+link_relay_start(struct link_tcp *tcp)
+{
+    const struct replica_relays *relays = &tcp->relaying.relays;
+    struct skein_quic *quic = link_secure_quic(&tcp->base);
+    if (relays->count == 0)
+        return 0;
+    if (!quic)
+        return -EOPNOTSUPP;
+    /* The other half of the timeout is for the call, the migration and the next heartbeat. */
+    quic_relay_set_silence(quic, tcp->relaying.election_ns / 2);
+    /* The new fibers inherit the scheduling group, and carry heartbeats. */
+    struct skein_group *critical = skein_group_preset(SKEIN_PRIORITY_CRITICAL);
+    struct skein_group *own = skein_group_switch(critical ? critical : skein_group_self());
+    int rc = 0;
+    for (uint32_t i = 0; i < relays->count && rc == 0; i++)
+        rc = start_one(tcp, quic, &relays->list[i]);
+    skein_group_switch(own);
+    return rc;
+}
+
+const struct replica_relays *
+link_relays(const struct replica_link *link)
+{
+    const struct link_tcp *tcp = link_tcp_of(link);
+    return tcp && tcp->relaying.relays.count > 0 ? &tcp->relaying.relays : NULL;
+}
+
+const char *
+link_relay_trouble(const struct replica_link *link, uint32_t index)
+{
+    const struct skein_quic *quic = link_secure_quic(link);
+    return quic ? quic_relay_trouble(quic, index) : "the node is starting";
+}
+
+struct link_path
+link_path_to(const struct replica_link *link, const struct skein_public_key *key)
+{
+    struct skein_quic *quic = link_secure_quic(link);
+    struct link_path path = {LINK_PATH_NONE};
+    if (!quic)
+        return path;
+    const struct quic_paths paths = quic_paths_to(quic, key, LINK_PROTOCOL);
+    if (paths.relayed_count > 0)
+        path.kind = LINK_PATH_RELAYED;
+    else if (paths.direct_count > 0)
+        path.kind = LINK_PATH_DIRECT;
+    path.relay_mask = paths.relay_mask;
+    path.peer_has_relays = paths.stream_count_max > LINK_STREAM_COUNT;
+    return path;
+}
+
+int
+link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
+                struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    struct skein_dns_addresses addresses;
+    if (!link_relays(link) || !tcp->started)
+        return -SKEIN_ENOTFOUND;
+    if (link_resolve(&tcp->dns, peer, &addresses, deadline_ns) < 0)
+        addresses.count = 0;
+    return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count, out_stream,
+                            deadline_ns);
+}

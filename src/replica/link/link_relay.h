@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_LINK_RELAY_H
+#define REPLICA_LINK_RELAY_H
+
+#include "replica/link/link_tcp.h"
+
+/*
+ * A link's use of relays, and its service as one (docs/design/0096-relays.md). These functions take
+ * a link of any kind. They run on its shard and do not suspend, unless they say otherwise.
+ */
+
+/* With this in place of a node, a link asks its handler's `admit` whether a key may use the relay.
+ * The credential is then preceded by the u16 node that the key claims to be. In on_ticket_refused,
+ * it means that a relay has refused. */
+#define LINK_RELAY_APPLICANT 0u
+
+struct replica;
+struct skein_quic;
+
+/* replica_link_of - the link of a replica's node. */
+struct replica_link *replica_link_of(const struct replica *replica);
+
+/* link_relays - the relays of @link, or NULL if it has none. Runs on any shard. */
+const struct replica_relays *link_relays(const struct replica_link *link);
+/* link_relay_trouble - why the node is not registered with relay @index, or NULL if it is. */
+const char *link_relay_trouble(const struct replica_link *link, uint32_t index);
+/* link_relay_admit_keys - if this node is a relay, it also admits the keys for which @has_role is
+ * true. NULL ends that. */
+void link_relay_admit_keys(struct replica_link *link,
+                           bool (*has_role)(void *arg, const struct skein_public_key *key),
+                           void *arg);
+
+struct link_path {
+    enum { LINK_PATH_NONE, LINK_PATH_DIRECT, LINK_PATH_RELAYED } kind;
+    uint32_t relay_mask; /* if it is relayed: those of link_relays that can carry it */
+    bool peer_has_relays;
+};
+/* link_path_to - the QUIC connections with @key. They count as relayed if either direction is. */
+struct link_path link_path_to(const struct replica_link *link, const struct skein_public_key *key);
+
+/* link_relay_dial - open a stream to the guest of @peer, on the link's own connection with that
+ * node. Suspends, and needs a large stack. **Returns** 0; as skein_quic_pool_stream. */
+int link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
+                    struct skein_stream **out_stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* link_relay_use_for_tool - let a new endpoint that is no node's dial through @relays, which it
+ * borrows. **Returns** as quic_relay_add. */
+int link_relay_use_for_tool(struct skein_quic *quic,
+                            const struct replica_relays *relays) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_RELAYS_H
+#define REPLICA_RELAYS_H
+
+#include "replica/link.h"
+
+/* A list of relays, and nodes that are reached only by key (docs/design/0096-relays.md). */
+
+#define REPLICA_RELAYS_MAX 8
+/* What stands in place of the address of a node that has none. */
+#define REPLICA_PLACE_RELAY "relay"
+
+struct replica_relays {
+    struct replica_peer list[REPLICA_RELAYS_MAX]; /* each has a key and a place, but no number */
+    uint32_t count;
+};
+
+/* replica_relays_parse - add the relays of "KEY@HOST:PORT,..." to @relays.
+ * **Returns** 0; -SKEIN_EINVALID, with what was expected in @out_why. */
+int replica_relays_parse(const char *text, struct replica_relays *relays,
+                         char out_why[256]) SKEIN_MUST_CHECK;
+/* replica_relays_find - the relay that has @key, or NULL. */
+const struct replica_peer *replica_relays_find(const struct replica_relays *relays,
+                                               const struct skein_public_key *key);
+
+/* replica_peer_needs_relay - whether @peer has a key and no address. */
+bool replica_peer_needs_relay(const struct replica_peer *peer);
+/* replica_find_relay_user - the first of @count @peers that needs a relay, or NULL. */
+const struct replica_peer *replica_find_relay_user(const struct replica_peer *peers,
+                                                   uint32_t count);
+
+#endif

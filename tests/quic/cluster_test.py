@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: nodes behind real NATs form a cluster by their keys alone, and keep every acknowledged write
+while mappings, leaders and the relay come and go.
+
+    tests/quic/cluster_test.py SKEIN member|separate
+"""
+import itertools
+import json
+import pathlib
+import shutil
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+from harness import PATIENCE, Cluster, Writer, enter_namespaces, need, run, run_cases, skip, until
+from harness.nats import PUBLIC, Host, Router, open_internet
+
+
+class BehindNats(Cluster):
+    """Four nodes. Those in `hosts` run there, and the others on the public network."""
+
+    host = PUBLIC
+
+    def __init__(self, hosts, *flags):
+        super().__init__(sys.argv[1], 4, "--allow-unauthenticated", "--keep-log-bytes", "64K",
+                         "--checkpoint-log-bytes", "1M", *flags, keyed=True, http=False, started=False)
+        self.hosts, self.relay = hosts, None
+        for node, host in hosts.items():
+            host.expose(self.base + node)
+
+    def defaults(self, node):
+        return super().defaults(node) | {"--listen": f"0.0.0.0:{self.base + node}"}
+
+    def launch(self, node):
+        self.start(node, *self.node_flags[node], wrap=self.hosts[node].wrap if node in self.hosts else ())
+
+    def status(self):
+        return json.loads(self.run("status", "--json", "--connect", self.address(), check=False).stdout)
+
+    def await_paths(self, *relayed):
+        wanted = [{"from": a, "to": b, "path": "relayed" if (a, b) in relayed else "direct"}
+                  for a, b in itertools.combinations(self.founders(), 2)]
+
+        def look():
+            status = self.status()
+            if status.get("links") != wanted or status["health"] != "ok":
+                raise LookupError(status.get("links"), status.get("problems"))
+            return True
+        until(look, f"the cluster is well, and only {relayed} are relayed", ignoring=[LookupError], pause_max=1)
+
+    def await_problem(self, text):
+        until(lambda: text in json.dumps(self.status().get("problems")), f"the status says: {text}", pause_max=1)
+
+    def lead(self, node):
+        until(lambda: self.ctl("transfer", node, check=False).returncode == 0, f"node {node} leads")
+
+    def tool(self, *words, key, to, status=0):
+        """Runs a command behind node 3's router, which knows node `to` only by its key."""
+        return run(*self.hosts[3].wrap, self.skein, *words, "--connect", f"quic://{self.key(to)}",
+                   "--relay", self.relay, "--client-key", self.key_file(key), "--timeout-ms", PATIENCE * 1000,
+                   status=status)
+
+
+def survive_faults(c, writer, relayed):
+    large = {f"large-{i}": str(i % 10) * 100_000 for i in range(30)}
+    c.lead(2)
+    c.set_keys(4, large)
+    for router in {host.router for host in c.hosts.values()}:
+        router.flush()
+    writer.await_more(20)
+    c.await_paths(*relayed)
+
+    c.lead(3)
+    c.kill(3)
+    writer.await_more(20)
+    c.await_problem(f"tried the relay {c.relay.split('@')[1]} (it is up, but the node does not answer there)")
+    c.launch(3)
+    c.await_paths(*relayed)
+
+    c.lead(2)  # so the snapshot goes through the relay
+    c.kill(4)
+    shutil.rmtree(c.data(4))
+    c.launch(4)
+    c.await_serving(4)
+    c.await_paths(*relayed)
+    c.lead(4)
+    c.check_keys(4, large)
+    # The tool has the key of a running node, and must not take that node's place at the relay.
+    registered_count = c.log(4).count("relay registered")
+    c.tool("snapshot", "save", c.dir / "backup", key=4, to=4)
+    c.run("snapshot", "verify", c.dir / "backup")
+    assert c.log(4).count("relay registered") == registered_count > 0
+
+
+def member():
+    """Node 1 is public and is the relay. The others join by tickets, and node 4's NAT is symmetric."""
+    relayed = (2, 4), (3, 4)
+    with BehindNats({n: Host(n, Router(n, symmetric=n == 4)) for n in (2, 3, 4)}, "--shards", 1) as c:
+        c.relay = c.peer(1)
+        c.node_flags[1] = ["--peers", c.peers(1), "--relay", c.relay]
+        c.launch(1)
+        c.await_serving(1)
+        for node in c.hosts:
+            c.node_flags[node] = ["--ticket", c.ctl("invite", node).stdout.strip()]
+            if node == 4:  # it is going to lose its data directory
+                c.node_flags[node] += ["--key", c.key_file(node)]
+            c.launch(node)
+            until(lambda: node in c.voters(), f"node {node} votes", pause_max=0.5)
+            c.lead(node)  # so the next ticket is issued and redeemed behind a NAT
+        c.await_paths(*relayed)
+        c.key("stranger")
+        assert "admits only" in c.tool("get", "key", key="stranger", to=4, status=None).output
+        with Writer(c, c.founders()) as writer:
+            survive_faults(c, writer, relayed)
+            until(lambda: "only through the relay on node 1" in c.ctl("can-stop", 1, status=1).output)
+            c.ctl("can-stop", 2, "--wait")
+            c.kill(1)
+            c.await_problem("cannot use the relay")
+            c.launch(1)
+            writer.await_more(20)
+            c.await_paths(*relayed)
+        for node in c.founders():
+            writer.check(node)
+
+
+def separate():
+    """No node is public, and all have partitions on two shards. Nodes 1 and 2 share a router."""
+    shared, relayed = Router(2), ((1, 4), (2, 4), (3, 4))
+    hosts = {1: Host(1, shared), 2: Host(2, shared), 3: Host(3, Router(3)), 4: Host(4, Router(4, symmetric=True))}
+    with BehindNats(hosts, "--shards", 2, "--partitions", 4) as c:
+        c.relay = f"{c.key('relay')}@{PUBLIC}:{c.base}"
+        (c.dir / "allowed").write_text("".join(f"{c.key(node)}\n" for node in hosts))
+        relay = [c.skein, "relay", "--listen", f"{PUBLIC}:{c.base}", "--key", c.key_file("relay"),
+                 "--allow", c.dir / "allowed"]
+        c.spawn("relay", relay)
+        for node in hosts:
+            c.node_flags[node] = ["--peers", ",".join(f"{n}={c.key(n)}" for n in hosts), "--relay", c.relay]
+            c.launch(node)
+        c.await_serving(*hosts)
+        c.ctl("rebalance", "--wait")
+        c.await_paths(*relayed)
+        with Writer(c, c.founders()) as writer:
+            survive_faults(c, writer, relayed)
+            hosts[3].router.move("198.51.100.33")
+            writer.await_more(20)
+            c.await_paths(*relayed)
+            c.kill("relay")
+            c.await_problem("cannot use the relay")
+            writer.await_more()  # three of the four are connected directly
+            c.spawn("relay", relay)
+            c.await_paths(*relayed)
+        for node in c.founders():
+            writer.check(node)
+
+
+if __name__ == "__main__":
+    enter_namespaces()
+    need("nft", "nsenter")
+    try:
+        open_internet()
+        Router(99).flush()
+    except AssertionError as error:
+        skip(f"needs a kernel that gives namespaces veth, bridges and NAT: {error}")
+    run_cases([member, separate], sys.argv[2:3] or ["member"])
