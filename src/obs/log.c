@@ -3,11 +3,13 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/usage.h"
+#include "obs/log_thread.h"
 
 #define LINE_BYTES_MAX 1024
 
@@ -36,6 +38,33 @@ skein_log_set_sink(struct skein_log_sink *sink)
     thread_sink = sink;
     update_threshold();
     return previous;
+}
+
+struct skein_log_sink *const *
+log_sink_variable(void)
+{
+    return &thread_sink;
+}
+
+static _Atomic uintptr_t thread_safe_writers[4];
+
+void
+log_declare_thread_safe(const struct skein_log_sink *sink)
+{
+    for (size_t i = 0; !log_is_thread_safe(sink); i++) {
+        uintptr_t unused = 0;
+        skein_assert(i < BASE_COUNT_OF(thread_safe_writers));
+        atomic_compare_exchange_strong(&thread_safe_writers[i], &unused, (uintptr_t)sink->write);
+    }
+}
+
+bool
+log_is_thread_safe(const struct skein_log_sink *sink)
+{
+    for (size_t i = 0; sink->write && i < BASE_COUNT_OF(thread_safe_writers); i++)
+        if (thread_safe_writers[i] == (uintptr_t)sink->write)
+            return true;
+    return false;
 }
 
 int

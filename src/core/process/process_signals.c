@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "core/backend/descriptor.h"
 #include "core/sched/internal.h"
+#include "core/sched/watchdog.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/process.h"
@@ -74,6 +75,7 @@ on_signal(int number, siginfo_t *info, void *machine)
     int saved_errno = errno;
     bool from_process = info->si_code <= 0 || info->si_code == SI_USER || info->si_code == SI_QUEUE;
     const struct skein_signal record = {number, from_process ? info->si_pid : 0};
+    watchdog_note_signal(number);
     (void)!write(write_fds[number], &record, sizeof(record));
     errno = saved_errno;
 }
@@ -166,6 +168,7 @@ skein_signals_next(struct skein_signals *signals, struct skein_signal *out_signa
     for (;;) {
         if (source_read(signals, out_signal)) {
             skein_shard_current()->stats.signals++;
+            watchdog_note_signal(out_signal->number);
             return 0;
         }
         skein_assert(errno == EAGAIN || errno == EINTR);

@@ -14,6 +14,7 @@
 #include "core/sched/internal.h"
 #include "core/sched/preempt.h"
 #include "core/sched/stall.h"
+#include "core/sched/watchdog.h"
 #include "skein/metrics.h"
 
 #ifdef SKEIN_VALGRIND
@@ -30,6 +31,7 @@ struct watch {
     uint64_t tick_ns; /* of the coarse clock */
     struct stall_budget budget;
     bool reporting;
+    struct watchdog_entry watchdog;
 
     /* Shared with the signal, which runs on the same thread and only while `shard` is set. */
     struct skein_shard *volatile shard;
@@ -248,8 +250,10 @@ watch_attach(struct skein_shard *shard)
     if (shard->watch.watch || shard->backend->ops->virtual_time)
         return;
     struct watch *watch = shard->watch.watch = watch_open(shard->stall_ns);
-    if (watch)
-        (void)!skein_metrics_add(shard->metrics, watch, rows, BASE_COUNT_OF(rows), NULL, 0);
+    if (!watch)
+        return;
+    watchdog_add(&watch->watchdog, shard);
+    (void)!skein_metrics_add(shard->metrics, watch, rows, BASE_COUNT_OF(rows), NULL, 0);
 }
 
 void
@@ -258,6 +262,7 @@ watch_detach(struct skein_shard *shard)
     /* A simulated shard has borrowed the watch of its world. */
     if (!shard->watch.watch || shard->backend->ops->virtual_time)
         return;
+    watchdog_remove(&shard->watch.watch->watchdog);
     skein_metrics_remove(shard->metrics, shard->watch.watch);
     watch_close(shard->watch.watch);
     shard->watch.watch = NULL;
@@ -270,6 +275,7 @@ watch_begin(struct skein_shard *shard)
     if (!watch)
         return;
     watch->begun_ns = watch->read_ns = clock_ns();
+    atomic_store_explicit(&watch->watchdog.turn_ns, watch->begun_ns, memory_order_relaxed);
     watch->stall.look_after_ns = watch->stall_ns;
     watch->stall.frame_count = 0;
     watch->lost = watch->skipping = false;
@@ -295,6 +301,21 @@ watch_read_clock(struct skein_shard *shard, const char *name)
     shard->watch.skip_count = watch->skipping ? WATCH_SKIP_COUNT : 1;
 }
 
+static void
+report_turn(struct skein_shard *shard, struct watch *watch)
+{
+    struct stall *stall = &watch->stall;
+    /* After a fiber has blocked, the signal may find the next one, which is not to blame. */
+    bool mostly_one = watch->longest_ns > stall->at_least_ns / 2;
+    if (stall->frame_count == 0 || (mostly_one && watch->longest_name != stall->fiber)) {
+        stall->fiber = watch->longest_name;
+        stall->frame_count = 0;
+    }
+    watch->reporting = true;
+    stall_report(shard, &watch->budget, stall, watch->read_ns);
+    watch->reporting = false;
+}
+
 void
 watch_end(struct skein_shard *shard)
 {
@@ -307,17 +328,10 @@ watch_end(struct skein_shard *shard)
     shard->watch.skip_count = 0;
     struct stall *stall = &watch->stall;
     stall->at_least_ns = at_least_ns(watch, watch->read_ns - watch->begun_ns);
-    if (stall->at_least_ns < watch->stall_ns)
-        return;
-    /* After a fiber has blocked, the signal may find the next one, which is not to blame. */
-    bool mostly_one = watch->longest_ns > stall->at_least_ns / 2;
-    if (stall->frame_count == 0 || (mostly_one && watch->longest_name != stall->fiber)) {
-        stall->fiber = watch->longest_name;
-        stall->frame_count = 0;
-    }
-    watch->reporting = true;
-    stall_report(shard, &watch->budget, stall, watch->read_ns);
-    watch->reporting = false;
+    if (stall->at_least_ns >= watch->stall_ns)
+        report_turn(shard, watch);
+    /* The report still belongs to the turn, because writing it may block. */
+    atomic_store_explicit(&watch->watchdog.turn_ns, 0, memory_order_relaxed);
 }
 
 bool

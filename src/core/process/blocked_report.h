@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_PROCESS_BLOCKED_REPORT_H
+#define CORE_PROCESS_BLOCKED_REPORT_H
+
+#include "core/sched/watchdog.h"
+#include "skein/log.h"
+
+/* What the watchdog can learn about a shard from outside, and the log line for it. */
+struct blocked_report {
+    struct skein_log_sink sink; /* `write` is NULL if the shard has no log */
+    char fiber[64];
+    char wait[64]; /* the kernel function in which the thread sleeps */
+    long thread_id;
+    uint64_t stuck_ns;
+    bool is_runnable; /* the thread computes, or waits for a processor */
+    bool ends_process;
+};
+
+/* blocked_report_init - inspect the shard of @entry. It takes no lock and allocates nothing,
+ * because the shard may hold any lock. */
+void blocked_report_init(struct blocked_report *report, const struct watchdog_entry *entry);
+/* blocked_report_log - write the line, which blocks if the log does. */
+void blocked_report_log(struct blocked_report *report);
+
+#endif

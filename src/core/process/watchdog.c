@@ -1,0 +1,244 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The watchdog's thread. It counts its own ticks instead of reading a clock, so a process that was
+ * stopped as a whole blames no shard. It never writes to the log itself, because a log that nobody
+ * reads may be what has blocked the shard; each report gets a thread of its own.
+ */
+#include "core/sched/watchdog.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <time.h>
+#include <unistd.h>
+#ifdef __linux__
+#include <sys/syscall.h>
+#endif
+
+#include "base/list.h"
+#include "base/units.h"
+#include "core/backend/thread.h"
+#include "core/process/blocked_report.h"
+#include "core/sched/stall.h"
+#include "obs/log_thread.h"
+
+#define TICK_NS (500 * MS_NS)
+
+#ifdef __APPLE__ /* its condition variables have no other clock */
+#define TICK_CLOCK CLOCK_REALTIME
+#else
+#define TICK_CLOCK CLOCK_MONOTONIC
+#endif
+
+struct watchdog {
+    pthread_mutex_t lifecycle_lock; /* held while the thread starts or ends; taken before `lock` */
+    pthread_t thread;
+    bool has_thread;
+
+    pthread_mutex_t lock;
+    pthread_cond_t emptied; /* exists as long as the thread */
+    struct skein_list entries;
+    uint64_t stopping_ns; /* since the signal was seen */
+    pthread_t reporter;
+    bool has_reporter;
+
+    atomic_bool is_reporting; /* while this is set, `report` belongs to the reporter */
+    struct blocked_report report;
+    _Atomic uint64_t shutdown_timeout_ns;
+    atomic_bool is_stopping;
+};
+
+static struct watchdog watchdog;
+
+/* A forked child has none of the threads, and starts anew if it runs a shard. */
+static void
+reset(void)
+{
+    watchdog = (struct watchdog){.lifecycle_lock = PTHREAD_MUTEX_INITIALIZER,
+                                 .lock = PTHREAD_MUTEX_INITIALIZER};
+    list_init(&watchdog.entries);
+}
+
+static void
+set_up(void)
+{
+    reset();
+    (void)pthread_atfork(NULL, NULL, reset);
+}
+
+static void
+set_up_once(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, set_up);
+}
+
+static void *
+reporter_main(void *unused)
+{
+    blocked_report_log(&watchdog.report);
+    watchdog.is_reporting = false;
+    return NULL;
+}
+
+/* Returns false if the report has to wait for a later tick. */
+static bool
+report(const struct watchdog_entry *entry, bool ends_process)
+{
+    if (watchdog.is_reporting)
+        return false;
+    blocked_report_init(&watchdog.report, entry);
+    watchdog.report.ends_process = ends_process;
+    /* The stall detector reports a shard that computes, with a backtrace. */
+    if (!ends_process && (watchdog.report.is_runnable || entry->turn_ns != entry->seen_turn_ns))
+        return false;
+    if (watchdog.has_reporter)
+        pthread_join(watchdog.reporter, NULL);
+    watchdog.is_reporting = true;
+    watchdog.has_reporter = thread_start(&watchdog.reporter, reporter_main, NULL) == 0;
+    if (!watchdog.has_reporter)
+        watchdog.is_reporting = false;
+    return watchdog.has_reporter;
+}
+
+/* This is as safe as a crash: whatever a node has acknowledged is on disk. */
+static _Noreturn void
+end_process(const struct watchdog_entry *entry)
+{
+    const struct timespec pause = {.tv_nsec = 10 * MS_NS};
+    bool is_reported = false;
+    for (uint64_t waited_ns = 0; waited_ns < SECOND_NS; waited_ns += (uint64_t)pause.tv_nsec) {
+        if (!is_reported)
+            is_reported = report(entry, true);
+        else if (!watchdog.is_reporting)
+            break;
+        nanosleep(&pause, NULL);
+    }
+    _exit(1);
+}
+
+static void
+check(struct watchdog_entry *entry, uint64_t timeout_ns)
+{
+    uint64_t turn_ns = entry->turn_ns;
+    if (turn_ns == 0 || turn_ns != entry->seen_turn_ns) {
+        entry->seen_turn_ns = turn_ns;
+        entry->stuck_ns = 0;
+        entry->report_ns = STALL_LOST_NS;
+        return;
+    }
+    entry->stuck_ns += TICK_NS;
+    if (entry->stuck_ns < STALL_LOST_NS)
+        return;
+    if (timeout_ns > 0 && watchdog.stopping_ns >= timeout_ns && entry->stuck_ns >= timeout_ns)
+        end_process(entry);
+    if (entry->stuck_ns >= entry->report_ns && report(entry, false))
+        entry->report_ns = entry->stuck_ns + STALL_PERIOD_NS;
+}
+
+static void
+tick(void)
+{
+    uint64_t timeout_ns = watchdog.shutdown_timeout_ns;
+    sigset_t pending;
+    watchdog.stopping_ns = watchdog.is_stopping ? watchdog.stopping_ns + TICK_NS : 0;
+    /* The signal stays pending if the shard that should read it is the blocked one. */
+    if (timeout_ns > 0 && sigpending(&pending) == 0 &&
+        (sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1))
+        watchdog.is_stopping = true;
+    list_for_each (link, &watchdog.entries)
+        check(LIST_ENTRY(link, struct watchdog_entry, link), timeout_ns);
+}
+
+static void *
+watchdog_main(void *unused)
+{
+    pthread_mutex_lock(&watchdog.lock);
+    while (!list_is_empty(&watchdog.entries)) {
+        struct timespec until;
+        clock_gettime(TICK_CLOCK, &until);
+        uint64_t fraction_ns = (uint64_t)until.tv_nsec + TICK_NS;
+        until.tv_sec += (time_t)(fraction_ns / SECOND_NS);
+        until.tv_nsec = (long)(fraction_ns % SECOND_NS);
+        if (pthread_cond_timedwait(&watchdog.emptied, &watchdog.lock, &until) == ETIMEDOUT)
+            tick();
+    }
+    pthread_mutex_unlock(&watchdog.lock);
+    return NULL;
+}
+
+static void
+start_thread(void)
+{
+    pthread_condattr_t attributes;
+    pthread_condattr_init(&attributes);
+#ifndef __APPLE__
+    pthread_condattr_setclock(&attributes, TICK_CLOCK);
+#endif
+    pthread_cond_init(&watchdog.emptied, &attributes);
+    pthread_condattr_destroy(&attributes);
+    int rc = thread_start(&watchdog.thread, watchdog_main, NULL);
+    watchdog.has_thread = rc == 0;
+    if (rc == 0)
+        return;
+    pthread_cond_destroy(&watchdog.emptied);
+    skein_log(SKEIN_LOG_WARN, "stall", "cannot start the thread that reports blocked shards",
+              "error=\"%s\"", skein_error_text(rc));
+}
+
+void
+watchdog_add(struct watchdog_entry *entry, const struct skein_shard *shard)
+{
+    set_up_once();
+    *entry =
+        (struct watchdog_entry){.shard = shard, .sink = log_sink_variable(), .thread_id = getpid()};
+#ifdef __linux__
+    entry->thread_id = syscall(SYS_gettid);
+#endif
+    pthread_mutex_lock(&watchdog.lifecycle_lock);
+    pthread_mutex_lock(&watchdog.lock);
+    list_push_back(&watchdog.entries, &entry->link);
+    pthread_mutex_unlock(&watchdog.lock);
+    if (!watchdog.has_thread)
+        start_thread();
+    pthread_mutex_unlock(&watchdog.lifecycle_lock);
+}
+
+void
+watchdog_remove(struct watchdog_entry *entry)
+{
+    pthread_mutex_lock(&watchdog.lifecycle_lock);
+    pthread_mutex_lock(&watchdog.lock);
+    /* A forked child may close a shard of its parent, which is not in the child's list. */
+    list_for_each_safe (link, &watchdog.entries)
+        if (link == &entry->link)
+            list_remove(link);
+    bool is_last = list_is_empty(&watchdog.entries), had_reporter = watchdog.has_reporter;
+    pthread_t reporter = watchdog.reporter;
+    watchdog.has_reporter = false;
+    pthread_mutex_unlock(&watchdog.lock);
+    /* The shard's sink may be freed once this function has returned. */
+    if (had_reporter)
+        pthread_join(reporter, NULL);
+    if (is_last && watchdog.has_thread) {
+        pthread_cond_signal(&watchdog.emptied);
+        pthread_join(watchdog.thread, NULL);
+        pthread_cond_destroy(&watchdog.emptied);
+        watchdog.has_thread = false;
+    }
+    pthread_mutex_unlock(&watchdog.lifecycle_lock);
+}
+
+void
+watchdog_limit_shutdown(uint64_t timeout_ns)
+{
+    set_up_once();
+    if (atomic_exchange(&watchdog.shutdown_timeout_ns, timeout_ns) == 0)
+        watchdog.is_stopping = false; /* an earlier signal was the program's own affair */
+}
+
+void
+watchdog_note_signal(int number)
+{
+    if (number == SIGTERM || number == SIGINT)
+        watchdog.is_stopping = true;
+}

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_SCHED_WATCHDOG_H
+#define CORE_SCHED_WATCHDOG_H
+
+#include <stdatomic.h>
+#include <stdint.h>
+
+#include "skein/list.h"
+
+/*
+ * A shard that sleeps in a lock or a system call cannot report that itself, nor read a signal. So
+ * while a process has shards, one more thread checks twice a second that their turns end. It sends
+ * them no signal, which would make sleep or poll return early, and so it takes no backtrace.
+ * core/process/watchdog.c implements this.
+ */
+
+struct skein_log_sink;
+struct skein_shard;
+
+/* The watchdog's record of one shard. */
+struct watchdog_entry {
+    /* The shard stores the time at which its turn began, and 0 between turns. */
+    _Atomic uint64_t turn_ns;
+
+    /* These are constant while the shard is watched. */
+    const struct skein_shard *shard;
+    struct skein_log_sink *const *sink;
+    long thread_id;
+
+    /* The watchdog's lock guards these. */
+    struct skein_list link;
+    uint64_t seen_turn_ns;
+    uint64_t stuck_ns;  /* for how long the watchdog has seen that same turn */
+    uint64_t report_ns; /* the value of `stuck_ns` at which the next report is due */
+};
+
+/* watchdog_add, watchdog_remove - begin and end watching @shard, on the thread that runs it. */
+void watchdog_add(struct watchdog_entry *entry, const struct skein_shard *shard);
+void watchdog_remove(struct watchdog_entry *entry);
+
+/* watchdog_limit_shutdown - for a program whose signals Skein handles: once SIGTERM or SIGINT has
+ * arrived, end the process if a shard stays in one turn for @timeout_ns. 0 turns that off. */
+void watchdog_limit_shutdown(uint64_t timeout_ns);
+/* watchdog_note_signal - tell the watchdog of a signal that is no longer pending for the process. A
+ * signal handler may call this. */
+void watchdog_note_signal(int number);
+
+#endif
