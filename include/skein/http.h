@@ -214,6 +214,13 @@ int skein_http_form(struct skein_http_exchange *x, const char *name, const char 
 int skein_http_json(struct skein_http_exchange *x, struct json_t **out_value,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/*
+ * skein_http_json_text - format @value in memory of the exchange, as for an outgoing call. Here and
+ * in skein_http_reply_json, a number has the fewest digits that read back as the same value.
+ * **Returns** NULL if @value is NULL or the memory budget is used up.
+ */
+const char *skein_http_json_text(struct skein_http_exchange *x, const struct json_t *value);
+
 /* skein_http_reply - send a complete response. @content_type may be NULL.
  * **Returns** as skein_http_add_header and skein_http_end. */
 int skein_http_reply(struct skein_http_exchange *x, int status, const char *content_type,

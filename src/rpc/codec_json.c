@@ -18,9 +18,7 @@ append(const char *text, size_t count, void *out)
 static int
 encode(const void *type, const void *message, struct skein_rpc_buffer *out)
 {
-    return json_dump_callback(message, append, out, JSON_COMPACT | JSON_ENCODE_ANY) < 0
-               ? -SKEIN_ENOMEM
-               : 0;
+    return http_json_dump(message, append, out) < 0 ? -SKEIN_ENOMEM : 0;
 }
 
 static void *

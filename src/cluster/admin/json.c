@@ -37,7 +37,7 @@ append(const char *data, size_t count, void *out)
 void
 admin_json_put(struct wire_writer *out, const json_t *value)
 {
-    if (json_dump_callback(value, append, out, JSON_COMPACT) < 0)
+    if (http_json_dump(value, append, out) < 0)
         mem_exhausted("out of memory for a JSON text");
     wire_put_u8(out, '\n');
 }
