@@ -95,6 +95,14 @@ int skein_http_client_open_why(struct skein_http_client **out_client,
  * NULL. Suspends, also in a cancelled fiber. */
 void skein_http_client_close(struct skein_http_client *client);
 
+/*
+ * skein_http_encode - percent-encode @text for use as one segment of a URL's path, or as a name or
+ * value in a query or a form. Three times its length and a NUL always fit. It needs no shard. No
+ * encoding keeps a server from resolving the segments "." and "..", so refuse those in a path.
+ * **Returns** the length; -SKEIN_ETOOBIG if @out_bytes is too small, in which case @out is empty.
+ */
+int skein_http_encode(char *out, size_t out_bytes, const char *text) SKEIN_MUST_CHECK;
+
 /* A request; everything is borrowed for the call. */
 struct skein_http_request {
     const char *method; /* NULL: "GET" */

@@ -125,9 +125,40 @@ struct skein_http_files_options {
 /*
  * skein_http_serve_files - a handler for static files, with ETags, conditional requests and byte
  * ranges. The file's name is what the route's wildcard matched, or else the whole path. Names that
- * begin with a dot are hidden, except ".well-known". Directories are not listed.
+ * begin with a dot are hidden, except ".well-known". Directories are not listed. A client that
+ * accepts Brotli or gzip gets NAME.br or NAME.gz instead, unless that file is older than NAME.
  */
 int skein_http_serve_files(struct skein_http_exchange *x, void *files_options);
+
+struct skein_http_send_file_options {
+    /* If this directory is set, the path is relative to it and may be a client's text: a path with
+     * ".." or a hidden name is not found. NULL: the path is used unchecked. */
+    const char *root;
+    const char *content_type;  /* NULL: chosen by the path's extension */
+    const char *download_name; /* any text; browsers save the file under it. NULL: they show it */
+    const char *cache_control; /* NULL: no such header */
+    bool precompressed;        /* look for PATH.br and PATH.gz, as skein_http_serve_files does */
+};
+
+#define SKEIN_HTTP_SEND_FILE_OPTIONS_INIT SKEIN_ZEROED
+
+/*
+ * skein_http_send_file - answer with one file, with ETags, conditional requests and byte ranges. A
+ * status that the handler has set stays, as for an error page. If @path is NULL or names no file,
+ * the answer is 404. @options may be NULL, and is borrowed only for the call. It suspends.
+ * **Returns** as skein_http_end, or an error of opening or reading the file.
+ */
+int skein_http_send_file(struct skein_http_exchange *x, const char *path,
+                         const struct skein_http_send_file_options *options);
+
+/*
+ * skein_http_set_media_type - give files with @extension, such as ".glb" in any case, the media
+ * type @type when a handler of @router sends them. This replaces a built-in or an earlier type.
+ * Call it before the server starts. The strings are copied.
+ * **Returns** 0; -SKEIN_EINVALID if @extension or @type is malformed.
+ */
+int skein_http_set_media_type(struct skein_http_router *router, const char *extension,
+                              const char *type) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

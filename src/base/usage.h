@@ -70,6 +70,7 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(http_exchange, "skein_http_fetch or the server",                                          \
       "skein_http_close or the return of its handler")                                          \
     X(http_limiter, "skein_http_limiter_open", "skein_http_limiter_close")                      \
+    X(http_proxy, "skein_http_proxy_open", "skein_http_proxy_close")                            \
     X(http_router, "skein_http_router_open", "skein_http_router_close")                         \
     X(http_server, "skein_http_server_start", "skein_http_server_stop")                         \
     X(linear_history, "skein_linear_open", "skein_linear_close")                                \

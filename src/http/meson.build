@@ -9,11 +9,13 @@ http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', '
   'status.c', 'text.c', 'trace.c', 'url.c',
   'front/blocks.c', 'front/front.c', 'h1/call.c', 'h1/input.c', 'h1/output.c', 'h1/parse.c', 'h1/serve.c',
   'server/listen.c', 'server/main.c', 'server/observe.c', 'server/reply.c', 'server/router.c',
-  'server/server.c', 'server/auth.c', 'server/files.c', 'server/limiter.c', 'server/negotiate.c',
+  'server/server.c', 'server/auth.c', 'server/limiter.c', 'server/negotiate.c',
   'server/reload.c', 'h1/repair.c', 'client/client.c', 'client/fetch.c', 'client/origin.c',
   'client/proxy.c', 'client/resend.c', 'client/resolve.c', 'client/sessions.c')
 http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension.c', 'ws/frame.c',
   'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/read_ahead.c', 'ws/send.c', 'ws/stream.c')
+http_sources += files('files/lookup.c', 'files/send.c', 'server/media_type.c', 'proxy/head.c',
+  'proxy/pass.c', 'proxy/proxy.c', 'proxy/tunnel.c')
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
 http_sources += files('blame.c', 'server/value.c')

@@ -87,6 +87,24 @@ http_list_find(const char *list, const char *token)
     return NULL;
 }
 
+unsigned
+http_list_weight(const char *list, const char *token)
+{
+    const char *rest = http_list_find(list, token);
+    if (!rest && !(rest = http_list_find(list, "*")))
+        return 0;
+    const char *at = *rest == ';' ? http_skip_prefix(rest + strspn(rest, "; \t"), "q=") : NULL;
+    if (!at || (*at >= '1' && *at <= '9'))
+        return 1000;
+    at += strspn(at, "0");
+    if (*at++ != '.')
+        return 0;
+    unsigned weight = 0;
+    for (unsigned unit = 100; unit > 0 && *at >= '0' && *at <= '9'; unit /= 10)
+        weight += unit * (unsigned)(*at++ - '0');
+    return weight;
+}
+
 int
 http_hex(char c)
 {

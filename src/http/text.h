@@ -26,6 +26,8 @@ const char *http_skip_prefix(const char *text, const char *prefix);
 /* http_list_find - what follows @token in a comma-separated @list ("", ",..." or ";q=1"), or NULL.
  */
 const char *http_list_find(const char *list, const char *token);
+/* http_list_weight - the weight from 0 to 1000 that a @list such as "br;q=0.5, *" gives @token. */
+unsigned http_list_weight(const char *list, const char *token);
 /* http_hex - the value of a hexadecimal digit, or -1. */
 int http_hex(char c);
 

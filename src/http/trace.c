@@ -6,13 +6,10 @@
 
 #include "http/text.h"
 
-/* What W3C Trace Context asks to be passed on at least. */
-#define STATE_BYTES_MAX 512
-
 /* Two traceparent headers are invalid, and several tracestate headers form one list. */
-static bool
-read_headers(const struct skein_http_exchange *x, struct skein_trace_context *out_parent,
-             char out_state[STATE_BYTES_MAX + 1])
+bool
+http_trace_read_headers(const struct skein_http_exchange *x, struct skein_trace_context *out_parent,
+                        char out_state[HTTP_TRACE_STATE_BYTES_MAX + 1])
 {
     const struct skein_http_field *fields;
     const char *parent = NULL;
@@ -21,7 +18,7 @@ read_headers(const struct skein_http_exchange *x, struct skein_trace_context *ou
         if (http_same(fields[i].name, "traceparent")) {
             parent = parent ? "" : fields[i].value;
         } else if (http_same(fields[i].name, "tracestate") && fields[i].value[0] &&
-                   used + (used > 0) + strlen(fields[i].value) <= STATE_BYTES_MAX) {
+                   used + (used > 0) + strlen(fields[i].value) <= HTTP_TRACE_STATE_BYTES_MAX) {
             used += (size_t)sprintf(out_state + used, "%s%s", used ? "," : "", fields[i].value);
         }
     }
@@ -53,8 +50,8 @@ http_trace_serve(struct skein_http_exchange *x, const char *(*serve)(struct skei
 {
     struct skein_trace_context parent;
     struct skein_span span;
-    char state[STATE_BYTES_MAX + 1] = "", name[128];
-    bool has_parent = read_headers(x, &parent, state);
+    char state[HTTP_TRACE_STATE_BYTES_MAX + 1] = "", name[128];
+    bool has_parent = http_trace_read_headers(x, &parent, state);
     skein_span_begin(&span, known_method(x->method), SKEIN_SPAN_SERVER,
                      has_parent ? &parent : NULL);
     span.state = has_parent && state[0] ? state : NULL;

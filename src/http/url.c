@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/url.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "http/text.h"
+#include "skein/http_client.h"
 
 static bool
 decode_path(const char *target, char encoded_slash, char *out)
@@ -92,6 +94,35 @@ http_form_decode(const char *value, size_t bytes, char *out)
     for (const char *end = value + bytes; value < end;)
         *out++ = form_char(&value);
     *out = '\0';
+}
+
+/* RFC 3986, section 2.3. */
+static bool
+is_unreserved(uint8_t c)
+{
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
+           strchr("-._~", c);
+}
+
+int
+skein_http_encode(char *out, size_t out_bytes, const char *text)
+{
+    size_t bytes = 0;
+    for (const uint8_t *at = (const uint8_t *)text; *at; at++)
+        bytes += is_unreserved(*at) ? 1 : 3;
+    if (bytes >= out_bytes || bytes > INT_MAX) {
+        if (out_bytes > 0)
+            *out = '\0';
+        return -SKEIN_ETOOBIG;
+    }
+    for (const uint8_t *at = (const uint8_t *)text; *at; at++) {
+        if (is_unreserved(*at))
+            *out++ = (char)*at;
+        else
+            out += snprintf(out, 4, "%%%02X", *at);
+    }
+    *out = '\0';
+    return (int)bytes;
 }
 
 bool

@@ -136,6 +136,17 @@ json(void)
     deep[2128] = '\0';
     FINISH(rig_fetch("POST", "/json", type, deep + 2000 - 128), 200, NULL);
     FINISH(rig_fetch("POST", "/json", NULL, "1"), 415, NULL);
+#define NUMBERS                                                                    \
+    "[19.99,-0.1,0.30000000000000004,0.7999999999999999,100.0,1e23,5e-324,1.1e-7," \
+    "1.7976931348623157e308,9007199254740993,\"0.10000000000000001\","             \
+    "{\"\\\"0.10000000000000001\":0.1}]"
+    FINISH(rig_fetch("POST", "/json", type, NUMBERS), 200, "{\"got\":" NUMBERS "}");
+    struct skein_http_exchange *x = GET("/", NULL);
+    json_t *price = json_real(19.99);
+    EXPECT_TEXT(skein_http_json_text(x, price), "19.99");
+    EXPECT_TEXT(skein_http_json_text(x, NULL), NULL);
+    json_decref(price);
+    FINISH(x, 200, NULL);
 }
 #endif
 
@@ -409,6 +420,80 @@ same_size_and_time(const char *root)
 }
 
 static void
+store_with_time(const char *root, const char *name, struct timespec time)
+{
+    char path[512];
+    store(root, name, name);
+    snprintf(path, sizeof(path), "%s/%s", root, name);
+    REQUIRE(utimensat(AT_FDCWD, path, (struct timespec[]){time, time}, 0) == 0);
+}
+
+static void
+expect_script(const char *accepted, const char *encoding, const char *file)
+{
+    struct skein_http_exchange *x = GET("/s/a.js", HEADERS("Accept-Encoding", accepted));
+    EXPECT_TEXT(skein_http_header(x, "content-encoding"), encoding);
+    EXPECT_TEXT(skein_http_header(x, "content-type"), "text/javascript; charset=utf-8");
+    EXPECT_TEXT(skein_http_header(x, "vary"), "Accept-Encoding");
+    FINISH(x, 200, file);
+}
+
+static void
+precompressed_files(const char *root)
+{
+    store_with_time(root, "a.js", (struct timespec){1000, 500000000});
+    store_with_time(root, "a.js.gz", (struct timespec){1002, 0});
+    store_with_time(root, "a.js.br", (struct timespec){1000, 0});
+    expect_script("gzip, deflate, br", "br", "a.js.br");
+    expect_script("br;q=0.5, gzip;q=0.8", "gzip", "a.js.gz");
+    expect_script("*, br; q=0", "gzip", "a.js.gz");
+    expect_script("identity", NULL, "a.js");
+    FINISH(GET("/s/a.js", HEADERS("Accept-Encoding", "br", "Range", "bytes=1-")), 206, ".js");
+    store_with_time(root, "a.js", (struct timespec){1001, 0});
+    expect_script("br, gzip", "gzip", "a.js.gz");
+    store_with_time(root, "a.js", (struct timespec){1003, 0});
+    expect_script("br, gzip", NULL, "a.js");
+}
+
+static int
+send_chosen(struct skein_http_exchange *x, void *root)
+{
+    struct skein_http_send_file_options options = {.root = root,
+                                                   .download_name = skein_http_query(x, "as")};
+    if (skein_http_query(x, "gone"))
+        skein_http_set_status(x, 410);
+    return skein_http_send_file(x, skein_http_query(x, "name"), &options);
+}
+
+static void
+chosen_files(const char *root)
+{
+    static const char *const missing[] = {
+        "/one",          "/one?name=",     "/one?name=none",
+        "/one?name=sub", "/one?name=.env", "/one?name=sub/../a.txt"};
+    for (size_t i = 0; i < BASE_COUNT_OF(missing); i++)
+        FINISH(GET(missing[i], NULL), 404, NULL);
+    FINISH(GET("/one?name=a.txt", HEADERS("Range", "bytes=8-")), 206, "89");
+    FINISH(GET("/one?name=a.txt&gone", HEADERS("Range", "bytes=8-")), 410, "0123456789");
+    store(root, "a.b.GLB", "model");
+    struct skein_http_exchange *x = GET("/one?name=a.b.GLB&as=%C3%A9%22%0D%0Aa:+b", NULL);
+    EXPECT_TEXT(skein_http_header(x, "content-type"), "model/gltf-binary");
+    EXPECT_TEXT(skein_http_header(x, "content-disposition"),
+                "attachment; filename=\"_____a: b\"; filename*=UTF-8''%C3%A9%22%0D%0Aa%3A%20b");
+    FINISH(x, 200, "model");
+}
+
+static void
+percent_encoding(void)
+{
+    char text[32];
+    EXPECT(skein_http_encode(text, 3, " ") == -SKEIN_ETOOBIG && text[0] == '\0');
+    EXPECT(skein_http_encode(text, 4, " ") == 3);
+    EXPECT(skein_http_encode(text, sizeof(text), "aZ9-._~/?&=+%#\xff") == 31);
+    EXPECT_TEXT(text, "aZ9-._~%2F%3F%26%3D%2B%25%23%FF");
+}
+
+static void
 files(void)
 {
     static char large[200001];
@@ -424,7 +509,13 @@ files(void)
     store(root, "sub", NULL);
     store(root, "sub/index.html", "index");
     REQUIRE(skein_http_route(rig.router, "GET", "/s/*", skein_http_serve_files, &options) == 0);
+    REQUIRE(skein_http_route(rig.router, "GET", "/one", send_chosen, root) == 0);
+    EXPECT(skein_http_set_media_type(rig.router, ".glb", "a/b\r\nc: d") == -SKEIN_EINVALID);
+    EXPECT(skein_http_set_media_type(rig.router, "*.glb", "a/b") == -SKEIN_EINVALID);
+    EXPECT(skein_http_set_media_type(rig.router, ".glb", "model/gltf-binary") == 0);
     rig_start();
+    precompressed_files(root);
+    chosen_files(root);
     ranges_and_conditions();
     same_size_and_time(root);
     FINISH(GET("/s/large", NULL), 200, large);
@@ -460,6 +551,7 @@ main(int argc, char **argv)
 #endif
         {"log_and_metrics", log_and_metrics, ON_KERNEL},
         {"files", files, ON_KERNEL},
+        {"percent_encoding", percent_encoding, ON_KERNEL | ONLY_H1},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
 }

@@ -82,13 +82,13 @@ def test_curl(folder):
         try_server("HTTP/2", f"http://{plain}", "2", "--http2-prior-knowledge")
         with example("http_server", f"unix:{folder}/socket"):
             try_server("Unix", "http://x", "1.1", "--unix-socket", f"{folder}/socket")
-            with example("http_proxy", "127.0.0.1:0", plain, f"unix:{folder}/socket") as (_, port):
-                try_server("proxy", f"http://127.0.0.1:{port}", "1.1", "--http1.1")
-                try_server("proxy, HTTP/2", f"http://127.0.0.1:{port}", "2",
+            with example("http_proxy", "127.0.0.1:0", plain, f"unix:{folder}/socket") as (_, proxy):
+                try_server("proxy", f"http://{proxy}", "1.1", "--http1.1")
+                try_server("proxy, HTTP/2", f"http://{proxy}", "2",
                            "--http2-prior-knowledge")
         assert not (folder / "socket").exists()
-    with example("http_proxy", "127.0.0.1:0", f"unix:{folder}/socket") as (_, port):
-        expect(curl(f"http://127.0.0.1:{port}/"), b"Bad Gateway\n 1.1 502", "no backend")
+    with example("http_proxy", "127.0.0.1:0", f"unix:{folder}/socket") as (_, proxy):
+        expect(curl(f"http://{proxy}/"), b"Bad Gateway\n 1.1 502", "no backend")
     with example("http_server", "0", folder / "server.pem", folder / "server.key") as (_, secure):
         try_server("TLS, HTTP/1.1", f"https://{secure}", "1.1", "--http1.1", "--cacert",
                    folder / "ca.pem")

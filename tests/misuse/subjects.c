@@ -14,6 +14,7 @@
 #include "skein/db.h"
 #include "skein/health.h"
 #include "skein/http_middleware.h"
+#include "skein/http_proxy.h"
 #include "skein/linear.h"
 #include "skein/msg_thread.h"
 #include "skein/node.h"
@@ -318,6 +319,8 @@ open_shard(void)
       skein_http_header(o, "a"), skein_http_close(o), close_web()) \
     X(http_limiter, ON_SHARDS, ok(skein_http_limiter_open(&o, OPTIONS(http_limiter, 1))), \
       NO_USE, skein_http_limiter_close(o), ) \
+    X(http_proxy, ON_SHARDS, ok(skein_http_proxy_open(&o, OPTIONS(http_proxy, "http://a"), why)), \
+      NO_USE, skein_http_proxy_close(o), ) \
     X(http_router, ON_SHARDS, o = skein_http_router_open(), \
       USE(skein_http_route(o, "GET", "/", serve_http, NULL)), skein_http_router_close(o), ) \
     X(http_server, ON_SHARDS, o = open_server(), skein_http_server_port(o), \

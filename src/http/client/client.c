@@ -72,7 +72,7 @@ fault_of(const struct skein_http_client_options *options)
     return pool_options_fault(&options->pool);
 }
 
-static struct skein_http_client_options
+struct skein_http_client_options
 http_client_options_complete(const struct skein_http_client_options *options)
 {
     static const struct skein_http_client_options usual = SKEIN_HTTP_CLIENT_OPTIONS_INIT;

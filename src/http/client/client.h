@@ -99,6 +99,9 @@ struct http_call {
 
 /* ---- client.c ---- */
 
+/* http_client_options_complete - @options, which may be NULL, with the defaults filled in. */
+struct skein_http_client_options
+http_client_options_complete(const struct skein_http_client_options *options);
 /* http_client_tls - the context for @origin's connections. */
 int http_client_tls(struct http_origin *origin, struct skein_tls **out_tls) SKEIN_MUST_CHECK;
 /* http_origin_acquire - find or make the origin of @url, and count one use of it. */

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The client's address behind trusted proxies. */
+#include "http/form/remote.h"
+
 #include <arpa/inet.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -53,8 +55,8 @@ match_network(char *network, const struct skein_endpoint *endpoint)
 }
 
 /* The whole list is read every time, so that a mistake in it shows with the first request. */
-static int
-is_trusted(const char *list, const struct skein_endpoint *endpoint)
+int
+http_is_trusted_proxy(const char *list, const struct skein_endpoint *endpoint)
 {
     int trusted = 0;
     while (list && *(list += strspn(list, ", \t"))) {
@@ -112,7 +114,7 @@ parse_forwarded(const char *begin, const char *end, struct skein_endpoint *out)
 }
 
 /* The value is split from its end, so no quote of the client's can swallow what a proxy has added.
- * **Returns** like is_trusted, for the address that it stops at; -SKEIN_EPROTO. */
+ * **Returns** like http_is_trusted_proxy, for the address that it stops at; -SKEIN_EPROTO. */
 static int
 walk_back(const char *value, bool is_forwarded, const char *trusted, struct skein_endpoint *hop)
 {
@@ -122,7 +124,7 @@ walk_back(const char *value, bool is_forwarded, const char *trusted, struct skei
         const char *begin = comma ? comma + 1 : value;
         if (begin + strspn(begin, " \t") < end)
             rc = (is_forwarded ? parse_forwarded : parse_node)(begin, end, hop)
-                     ? is_trusted(trusted, hop)
+                     ? http_is_trusted_proxy(trusted, hop)
                      : -SKEIN_EPROTO;
         end = comma ? comma : value;
     }
@@ -139,7 +141,7 @@ skein_http_remote(struct skein_http_exchange *x, const struct skein_http_proxies
     struct skein_endpoint hop = {0};
     int rc = skein_http_peer(x, &hop);
     if (rc == 0)
-        rc = is_trusted(proxies->trusted, &hop);
+        rc = http_is_trusted_proxy(proxies->trusted, &hop);
     for (size_t i = skein_http_headers(x, &fields); rc > 0 && i-- > 0;)
         if (http_same(fields[i].name, header))
             rc = walk_back(fields[i].value, http_same(header, "forwarded"), proxies->trusted, &hop);

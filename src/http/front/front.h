@@ -16,6 +16,13 @@ struct http_front_stats {
     uint32_t connection_count, request_count;
 };
 
+/* The connections of one reverse proxy on one shard. */
+struct http_proxy_client {
+    struct http_proxy_client *next;
+    const struct skein_http_proxy *proxy;
+    struct skein_http_client *client;
+};
+
 /* One shard's part of a server. */
 struct http_front {
     struct skein_http_server *server;
@@ -35,6 +42,7 @@ struct http_front {
     struct h1_exchange *spares[HTTP_SPARE_COUNT_MAX];
     uint32_t spare_count;
     struct h2_blocks h2_blocks;
+    struct http_proxy_client *proxy_clients;
     struct http_front_stats stats;
     struct http_route_stats *route_stats; /* of the metrics middleware */
 };

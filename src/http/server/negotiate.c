@@ -49,20 +49,6 @@ skein_http_cors(struct skein_http_exchange *x, void *cors_options)
 }
 
 static bool
-accepts_gzip(const char *list)
-{
-    const char *rest = http_list_find(list, "gzip");
-    if (!rest && !(rest = http_list_find(list, "*")))
-        return false;
-    /* Only a weight of zero, such as ";q=0.0", refuses. */
-    const char *weight = *rest == ';' ? http_skip_prefix(rest + strspn(rest, "; \t"), "q=") : NULL;
-    if (!weight)
-        return true;
-    weight += strspn(weight, "0.");
-    return *weight >= '1' && *weight <= '9';
-}
-
-static bool
 is_encoded(const struct http_fields *headers)
 {
     for (uint32_t i = 0; i < headers->count; i++)
@@ -83,7 +69,7 @@ skein_http_gzip(struct skein_http_exchange *x, void *unused)
     }
     if (rc == 0)
         rc = skein_http_add_header(x, "Vary", "Accept-Encoding");
-    if (rc == 0 && accepts_gzip(skein_http_header(x, "accept-encoding")))
+    if (rc == 0 && http_list_weight(skein_http_header(x, "accept-encoding"), "gzip") > 0)
         rc = http_gzip_encode(x);
     return rc < 0 ? rc : skein_http_next(x);
 }

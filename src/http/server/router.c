@@ -3,8 +3,10 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "http/server/media_type.h"
 #include "http/server/server.h"
 #include "http/url.h"
+#include "skein/http_middleware.h"
 
 struct http_route {
     struct http_route *next; /* with the same pattern */
@@ -36,6 +38,7 @@ struct skein_http_router {
     struct node *root, *made;
     struct middleware *chain;
     size_t chain_count, chain_capacity;
+    struct http_media_type *media_types;
 };
 
 static struct node *
@@ -79,8 +82,22 @@ skein_http_router_close(struct skein_http_router *router)
     for (size_t i = 0; i < router->chain_count; i++)
         mem_free(router->chain[i].prefix);
     mem_free(router->chain);
+    http_media_types_free(router->media_types);
     OBJECT_CLOSE(router);
     mem_free(router);
+}
+
+int
+skein_http_set_media_type(struct skein_http_router *router, const char *extension, const char *type)
+{
+    OBJECT_CHECK(router);
+    return http_media_types_add(&router->media_types, extension, type);
+}
+
+const struct http_media_type *
+http_router_media_types(const struct skein_http_router *router)
+{
+    return router ? router->media_types : NULL;
 }
 
 /* The length of the segment after the slash at @at. */

@@ -10,6 +10,7 @@
 #include "core/owner.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
+#include "skein/http_client.h"
 #include "skein/log.h"
 #include "skein/timer.h"
 #include "skein/tls.h"
@@ -124,6 +125,12 @@ front_close(void *arg)
     struct http_front *front = http_front_of(((struct visit *)arg)->server);
     if (!front)
         return 0;
+    while (front->proxy_clients) {
+        struct http_proxy_client *entry = front->proxy_clients;
+        front->proxy_clients = entry->next;
+        skein_http_client_close(entry->client);
+        mem_free(entry);
+    }
     http_metrics_close(front);
     h1_drop_spares(front);
     h2_blocks_deinit(&front->h2_blocks);

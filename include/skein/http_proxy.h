@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_HTTP_PROXY_H
+#define SKEIN_HTTP_PROXY_H
+
+#include "skein/error.h"
+#include "skein/http_client.h"
+#include "skein/http_form.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * A reverse proxy, as a handler for the server of skein/http.h. It streams bodies in both
+ * directions at once, and passes trailers and WebSocket connections through.
+ *
+ *     struct skein_http_proxy_options options = {.url = "http://127.0.0.1:9000"};
+ *     struct skein_http_proxy *proxy;
+ *     rc = skein_http_proxy_open(&proxy, &options, why);
+ *     rc = skein_http_route(router, NULL, "/reports/:id", skein_http_proxy_pass, proxy);
+ *
+ * All shards share the proxy. Each shard of a server connects to the backend when it first needs
+ * to, and closes its connections when the server stops.
+ */
+
+struct skein_http_proxy;
+
+/* What these options point to is borrowed until the proxy is closed. */
+struct skein_http_proxy_options {
+    /* "http[s]://HOST[:PORT]" forwards the request's path as it is. If the URL has a path, even
+     * "/", that path replaces what precedes the route's wildcard. */
+    const char *url;
+    bool keep_host; /* send the client's Host header, and not the host of `url` */
+    /* The proxies before this one, whose forwarding headers are believed. By default, none. */
+    struct skein_http_proxies proxies;
+    uint64_t timeout_ns; /* for each wait for the backend; 0: 60 s */
+    uint64_t idle_ns;    /* a WebSocket or an event stream may be silent this long; 0: 1 hour */
+    /* For TLS, HTTP/2, Unix sockets, several backends and the pool's limits. Redirects are never
+     * followed, and bodies never decoded. NULL: the defaults, with 1,024 connections per shard. */
+    const struct skein_http_client_options *client;
+};
+
+#define SKEIN_HTTP_PROXY_OPTIONS_INIT SKEIN_ZEROED
+
+/*
+ * skein_http_proxy_open - check the options and create a proxy. It needs no shard. @out_why, which
+ * may be NULL, explains a failure.
+ * **Returns** 0; -SKEIN_EINVALID if the URL, a backend or the list of proxies is malformed.
+ */
+int skein_http_proxy_open(struct skein_http_proxy **out_proxy,
+                          const struct skein_http_proxy_options *options,
+                          char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* skein_http_proxy_close - free @proxy, which may be NULL, after its servers have stopped. */
+void skein_http_proxy_close(struct skein_http_proxy *proxy);
+
+/*
+ * skein_http_proxy_pass - a handler that forwards the request through @proxy. If the backend fails,
+ * it logs the cause and answers 502, or 504 after a timeout. It answers 503 only if the request was
+ * not sent, and aborts a response that has begun. The server's limits on request bodies apply.
+ */
+int skein_http_proxy_pass(struct skein_http_exchange *x, void *proxy);
+
+/*
+ * skein_http_proxy_pass_with - the same, for a handler of your own. Each of @headers replaces the
+ * request's headers of that name, or removes them if its value is NULL.
+ */
+int skein_http_proxy_pass_with(struct skein_http_exchange *x, struct skein_http_proxy *proxy,
+                               const struct skein_http_field *headers, size_t header_count);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,260 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Sending one file, with validators and ranges (RFC 9110, sections 13 and 14). */
+#include "http/files/send.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/assert.h"
+#include "base/crc32c.h"
+#include "base/utf8.h"
+#include "http/exchange.h"
+#include "http/server/media_type.h"
+#include "skein/http_client.h"
+
+struct file {
+    const char *path;
+    const char *encoding; /* of the precompressed copy that is sent instead; or NULL */
+    struct skein_stat stat;
+    char tag[48], date[HTTP_DATE_BYTES + 1];
+    char *piece; /* room for the whole file, or for HTTP_PIECE_BYTES of it */
+};
+
+static bool
+lists_tag(const char *list, const char *tag, bool weak)
+{
+    const char *found = strstr(list, tag);
+    return strcmp(list, "*") == 0 || (found && (weak || found == list || found[-1] != '/'));
+}
+
+/* Dates are compared as text, since clients send back the Last-Modified that they got. */
+static int
+check_conditions(struct skein_http_exchange *x, const struct file *file)
+{
+    const char *match = skein_http_header(x, "if-match");
+    const char *none_match = skein_http_header(x, "if-none-match");
+    const char *modified = skein_http_header(x, "if-modified-since");
+    const char *unmodified = skein_http_header(x, "if-unmodified-since");
+    if (match ? !lists_tag(match, file->tag, false)
+              : unmodified && strcmp(unmodified, file->date) != 0)
+        return 412;
+    if (none_match ? lists_tag(none_match, file->tag, true)
+                   : modified && strcmp(modified, file->date) == 0)
+        return 304;
+    return 200;
+}
+
+/* Returns 206 with [*begin, *end), or 416. Several ranges or a malformed one get the whole file. */
+static int
+choose_range(struct skein_http_exchange *x, const struct file *file, uint64_t *begin, uint64_t *end)
+{
+    const char *range = skein_http_header(x, "range"), *unless = skein_http_header(x, "if-range");
+    const char *at = range ? http_skip_prefix(range, "bytes=") : NULL;
+    uint64_t size = file->stat.size_bytes, first = 0, last = UINT64_MAX - 1;
+    if (!at || (unless && strcmp(unless, file->tag) != 0 && strcmp(unless, file->date) != 0))
+        return 200;
+    if (*at == '-') {
+        uint64_t suffix;
+        if (!http_parse_length(at + 1, &suffix))
+            return 200;
+        first = size - http_min(suffix, size);
+    } else if (!(at = http_parse_digits(at, &first)) || *at != '-' ||
+               (at[1] && !http_parse_length(at + 1, &last)) || last < first) {
+        return 200;
+    }
+    if (first >= size)
+        return 416;
+    *begin = first;
+    *end = http_min(last + 1, size);
+    return 206;
+}
+
+static int
+send_range(struct skein_http_exchange *x, char *piece, int handle, uint64_t begin, uint64_t end)
+{
+    size_t piece_bytes = http_min(end - begin, HTTP_PIECE_BYTES);
+    for (int rc = 0; begin < end;) {
+        ssize_t n = skein_file_pread(handle, piece, http_min(end - begin, piece_bytes), begin);
+        if (n <= 0)
+            return n < 0 ? (int)n : -EIO; /* the file has shrunk */
+        begin += (uint64_t)n;
+        rc = begin < end ? skein_http_write(x, piece, (size_t)n, SKEIN_NEVER)
+                         : skein_http_end(x, piece, (size_t)n, SKEIN_NEVER);
+        if (rc < 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Reproducible builds give every version of a file the same time, so the tag covers the content
+ * too, as far as one read goes. The inode or its change time would differ between replicas. */
+static int
+make_tag(struct skein_http_exchange *x, struct file *file, int handle)
+{
+    size_t bytes = http_min(file->stat.size_bytes, HTTP_PIECE_BYTES);
+    if (!(file->piece = skein_http_alloc(x, bytes)))
+        return -SKEIN_ENOMEM;
+    for (size_t done = 0; done < bytes;) {
+        ssize_t n = skein_file_pread(handle, file->piece + done, bytes - done, done);
+        if (n <= 0)
+            return n < 0 ? (int)n : -EIO; /* the file has shrunk */
+        done += (size_t)n;
+    }
+    snprintf(file->tag, sizeof(file->tag), "\"%" PRIx64 "-%" PRIx64 "-%" PRIx32 "\"",
+             file->stat.modified_ns, file->stat.size_bytes, crc32c(0, file->piece, bytes));
+    return 0;
+}
+
+/* RFC 6266. The name may be a client's, so the quoted form keeps only harmless characters. */
+static int
+set_download_name(struct skein_http_exchange *x, const char *name)
+{
+    size_t name_bytes = strlen(name), encoded_bytes = 3 * name_bytes + 1;
+    char *value = skein_http_alloc(x, sizeof("attachment; filename=\"\"; filename*=UTF-8''") +
+                                          name_bytes + encoded_bytes);
+    if (!value)
+        return -SKEIN_ENOMEM;
+    char *quoted = stpcpy(value, "attachment; filename=\""), *at = quoted;
+    for (const char *c = name; *c; c++)
+        *at++ = (char)(*c < ' ' || *c > '~' || strchr("\"\\/%;", *c) ? '_' : *c);
+    at = stpcpy(at, "\"");
+    if (memcmp(quoted, name, name_bytes) != 0 && utf8_valid(name, name_bytes))
+        (void)!skein_http_encode(stpcpy(at, "; filename*=UTF-8''"), encoded_bytes, name);
+    return skein_http_set_header(x, "Content-Disposition", value);
+}
+
+static int
+describe_content(struct skein_http_exchange *x, const struct skein_http_send_file_options *options,
+                 const struct file *file)
+{
+    const char *type = options->content_type;
+    if (!type)
+        type = http_media_type_of(http_router_media_types(x->routing.router), file->path);
+    skein_http_set_header(x, "Content-Type", type);
+    skein_http_set_header(x, "X-Content-Type-Options", "nosniff");
+    if (file->encoding)
+        skein_http_set_header(x, "Content-Encoding", file->encoding);
+    return options->download_name ? set_download_name(x, options->download_name) : 0;
+}
+
+static int
+answer(struct skein_http_exchange *x, const struct skein_http_send_file_options *options,
+       const struct file *file, int handle)
+{
+    char text[80];
+    uint64_t size = file->stat.size_bytes, begin = 0, end = size;
+    /* An error page, or the result of a POST, is not the resource that the conditions speak of. */
+    bool is_resource = x->status == 200 && (x->is_head || strcmp(x->method, "GET") == 0);
+    int status = is_resource ? check_conditions(x, file) : x->status;
+    if (is_resource && status == 200 && !x->is_head)
+        status = choose_range(x, file, &begin, &end);
+    if (is_resource && status == 416) {
+        snprintf(text, sizeof(text), "bytes */%" PRIu64, size);
+        skein_http_set_header(x, "Content-Range", text);
+    }
+    if (is_resource && status >= 400)
+        return skein_http_reply_error(x, status);
+    skein_http_set_status(x, status);
+    if (is_resource) {
+        skein_http_set_header(x, "ETag", file->tag);
+        skein_http_set_header(x, "Last-Modified", file->date);
+        skein_http_set_header(x, "Accept-Ranges", "bytes");
+    }
+    if (options->cache_control)
+        skein_http_set_header(x, "Cache-Control", options->cache_control);
+    if (status == 304)
+        return 0;
+    if (status == 206) {
+        snprintf(text, sizeof(text), "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, begin, end - 1,
+                 size);
+        skein_http_set_header(x, "Content-Range", text);
+    }
+    int rc = describe_content(x, options, file);
+    if (rc < 0)
+        return rc;
+    x->out.length = end - begin;
+    return x->is_head ? 0 : send_range(x, file->piece, handle, begin, end);
+}
+
+/* Some compressors, such as brotli, give their output the source's time without its fraction. */
+static bool
+is_current(const struct skein_stat *copy, const struct skein_stat *source)
+{
+    return copy->modified_ns >= source->modified_ns ||
+           copy->modified_ns == source->modified_ns / SECOND_NS * SECOND_NS;
+}
+
+static int
+open_copy(struct skein_http_exchange *x, const struct file *file, const char *suffix)
+{
+    struct skein_stat stat;
+    char *path = skein_http_alloc(x, strlen(file->path) + strlen(suffix) + 1);
+    if (!path)
+        return -SKEIN_ENOMEM;
+    stpcpy(stpcpy(path, file->path), suffix);
+    if (skein_file_stat(path, &stat) < 0 || stat.is_directory || stat.size_bytes == 0 ||
+        !is_current(&stat, &file->stat))
+        return -ENOENT;
+    return skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+}
+
+/* Returns the handle of the precompressed copy that the client prefers, or an error. */
+static int
+open_precompressed(struct skein_http_exchange *x, struct file *file)
+{
+    static const struct {
+        const char *encoding, *suffix;
+    } kinds[] = {{"br", ".br"}, {"gzip", ".gz"}};
+    const char *accepted = skein_http_header(x, "accept-encoding");
+    /* A part of a compressed file is of no use to a client that seeks. */
+    if (!accepted || skein_http_header(x, "range"))
+        return -ENOENT;
+    size_t first = http_list_weight(accepted, "gzip") > http_list_weight(accepted, "br");
+    for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++) {
+        size_t kind = (first + i) % BASE_COUNT_OF(kinds);
+        if (http_list_weight(accepted, kinds[kind].encoding) == 0)
+            continue;
+        int handle = open_copy(x, file, kinds[kind].suffix);
+        if (handle >= 0) {
+            file->encoding = kinds[kind].encoding;
+            return handle;
+        }
+    }
+    return -ENOENT;
+}
+
+static void
+vary_by_encoding(struct skein_http_exchange *x)
+{
+    const struct http_fields *headers = &x->out.headers;
+    for (uint32_t i = 0; i < headers->count; i++)
+        if (http_same(headers->at[i].name, "vary") &&
+            http_list_find(headers->at[i].value, "accept-encoding"))
+            return;
+    skein_http_add_header(x, "Vary", "Accept-Encoding");
+}
+
+int
+http_file_send(struct skein_http_exchange *x, const char *path, const struct skein_stat *stat,
+               const struct skein_http_send_file_options *options)
+{
+    skein_assert(!stat->is_directory);
+    struct file file = {.path = path, .stat = *stat};
+    int handle = options->precompressed ? open_precompressed(x, &file) : -ENOENT;
+    if (handle < 0)
+        handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    if (handle < 0)
+        return handle;
+    if (options->precompressed)
+        vary_by_encoding(x);
+    /* The name may have been given to another file in between. */
+    int rc = skein_file_size(handle, &file.stat.size_bytes);
+    if (rc == 0)
+        rc = make_tag(x, &file, handle);
+    http_format_date(file.date, file.stat.modified_ns);
+    if (rc == 0)
+        rc = answer(x, options, &file, handle);
+    skein_close(handle);
+    return rc;
+}

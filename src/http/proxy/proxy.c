@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A reverse proxy's options, and its client on each shard. */
+#include "http/proxy/proxy.h"
+
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "base/usage.h"
+#include "http/client/client.h"
+#include "http/form/remote.h"
+#include "http/front/front.h"
+
+#define TIMEOUT_NS (60 * SECOND_NS)
+#define IDLE_NS (3600 * SECOND_NS)
+#define CONNECTION_COUNT_MAX 1024
+
+static const char *
+fault_of(const struct skein_http_proxy_options *options, struct http_url *out_url)
+{
+    struct http_backend backend;
+    if (!options || !options->url || !http_url_parse(options->url, out_url) ||
+        strpbrk(options->url, "?#"))
+        return "the proxy's `url` must be http[s]://HOST[:PORT][/PATH], without a user or a query";
+    if (http_is_trusted_proxy(options->proxies.trusted, &(struct skein_endpoint){0}) < 0)
+        return "`proxies.trusted` must list addresses or networks, such as \"10.0.0.0/8, ::1\"";
+    for (uint32_t i = 0; options->client && i < options->client->backend_count; i++)
+        if (!http_backend_parse(options->client->backends[i], &backend))
+            return "each of the proxy's backends must be HOST:PORT or unix:PATH";
+    return NULL;
+}
+
+int
+skein_http_proxy_open(struct skein_http_proxy **out_proxy,
+                      const struct skein_http_proxy_options *options, char out_why[SKEIN_WHY_BYTES])
+{
+    struct http_url url;
+    const char *fault = fault_of(options, &url);
+    if (fault) {
+        if (out_why)
+            snprintf(out_why, SKEIN_WHY_BYTES, "%s", fault);
+        return -SKEIN_EINVALID;
+    }
+    struct skein_http_proxy *proxy = mem_zalloc(sizeof(*proxy));
+    OBJECT_OPEN(proxy);
+    proxy->options = *options;
+    proxy->has_path = url.target_bytes > 0;
+    if (options->timeout_ns == 0)
+        proxy->options.timeout_ns = TIMEOUT_NS;
+    if (options->idle_ns == 0)
+        proxy->options.idle_ns = IDLE_NS;
+    proxy->client = http_client_options_complete(options->client);
+    if (!options->client) {
+        proxy->client.pool.conn_count_max = CONNECTION_COUNT_MAX;
+        proxy->client.pool.name = "proxy";
+    }
+    proxy->client.redirect_count_max = 0;
+    proxy->client.decompress = false;
+    proxy->client.user_agent = "";
+    proxy->client.body_bytes_max = UINT64_MAX;
+    *out_proxy = proxy;
+    return 0;
+}
+
+void
+skein_http_proxy_close(struct skein_http_proxy *proxy)
+{
+    OBJECT_CHECK_OR_NULL(proxy);
+    if (!proxy)
+        return;
+    OBJECT_CLOSE(proxy);
+    mem_free(proxy);
+}
+
+static struct skein_http_client *
+find_client(const struct http_front *front, const struct skein_http_proxy *proxy)
+{
+    for (const struct http_proxy_client *entry = front->proxy_clients; entry; entry = entry->next)
+        if (entry->proxy == proxy)
+            return entry->client;
+    return NULL;
+}
+
+int
+proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
+             struct skein_http_client **out_client, char out_why[SKEIN_WHY_BYTES])
+{
+    struct http_front *front = x->front;
+    struct skein_http_client *opened;
+    if ((*out_client = find_client(front, proxy)))
+        return 0;
+    int rc = skein_http_client_open_why(&opened, &proxy->client, out_why);
+    if (rc < 0)
+        return rc;
+    /* Reading certificates suspends, so another request may have opened a client meanwhile. */
+    if ((*out_client = find_client(front, proxy))) {
+        skein_http_client_close(opened);
+        return 0;
+    }
+    struct http_proxy_client *entry = mem_alloc(sizeof(*entry));
+    *entry = (struct http_proxy_client){front->proxy_clients, proxy, opened};
+    front->proxy_clients = entry;
+    *out_client = opened;
+    return 0;
+}
