@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "core/failure.h"
 #include "core/owner.h"
 #include "http/exchange.h"
 #include "http/files/send.h"
@@ -123,8 +124,10 @@ skein_http_send_file(struct skein_http_exchange *x, const char *path,
     int rc = skein_file_stat(path, &stat);
     if (rc == 0)
         rc = stat.is_directory ? -EISDIR : http_file_send(x, path, &stat, options);
-    if (!is_missing(rc) && rc != -EISDIR)
+    if (rc == 0 || x->out.head_sent)
         return rc;
+    if (!is_missing(rc) && rc != -EISDIR)
+        return failure_of(rc, 0, path);
     /* Below a root the name is usually a client's, whose mistakes need no warning. */
     log_missing(options->root ? SKEIN_LOG_INFO : SKEIN_LOG_WARN, "cannot send a file", path, rc);
     return x->failing ? skein_http_reply_error(x, x->status) : reply_not_found(x, options->root);

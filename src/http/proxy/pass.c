@@ -11,8 +11,8 @@
 #include <stdio.h>
 
 #include "core/owner.h"
+#include "http/blame.h"
 #include "http/proxy/proxy.h"
-#include "skein/log.h"
 
 struct pass {
     struct skein_http_exchange *x, *upstream;
@@ -38,8 +38,13 @@ next_deadline(const struct pass *pass)
 static ssize_t
 read_without_waiting(struct skein_http_exchange *from, char *piece)
 {
+    struct failures *paused = failure_pause();
     ssize_t n = skein_http_read(from, piece, PROXY_PIECE_BYTES, 0);
-    from->in.timed_out = false;
+    failure_resume(paused);
+    if (n == -SKEIN_ETIMEDOUT) {
+        from->in.timed_out = false;
+        from->in.failure = 0;
+    }
     return n;
 }
 
@@ -48,13 +53,11 @@ read_without_waiting(struct skein_http_exchange *from, char *piece)
 static int
 fail_with(struct pass *pass, int status, int rc)
 {
-    char backend[128], path[128], cause[400];
     struct skein_http_exchange *x = pass->x;
-    const char *url = pass->options->url, *why = pass->why[0] ? pass->why : skein_error_text(rc);
-    skein_log(SKEIN_LOG_WARN, "http", "proxying failed", "backend=%s path=%s error=%s",
-              skein_log_quote(backend, sizeof(backend), url, strlen(url)),
-              skein_log_quote(path, sizeof(path), x->path, strlen(x->path)),
-              skein_log_quote(cause, sizeof(cause), why, strlen(why)));
+    const char *why = pass->why[0] ? pass->why : skein_error_text(rc);
+    failure_record(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED, "proxying to %.80s: %s",
+                   pass->options->url, why);
+    http_blame_server(x, rc);
     return x->out.head_sent ? rc : skein_http_reply_error(x, status);
 }
 
@@ -68,7 +71,7 @@ fail(struct pass *pass, int rc)
     if (client_rc == -SKEIN_ENOMEM)
         return fail_with(pass, 500, client_rc);
     if (client_rc < 0 && pass->x->out.head_sent)
-        return client_rc;
+        return http_blame_peer(pass->x, client_rc, NULL);
     if (client_rc == -SKEIN_ETOOBIG)
         return skein_http_reply_error(pass->x, 413);
     if (client_rc < 0)
@@ -79,7 +82,7 @@ fail(struct pass *pass, int rc)
 static void
 abandon(struct pass *pass, int client_rc)
 {
-    pass->client_failure = client_rc;
+    pass->client_failure = pass->x->in.failure = client_rc;
     skein_http_abort(pass->upstream, SKEIN_HTTP_RESET_CANCEL);
 }
 
@@ -277,8 +280,8 @@ skein_http_proxy_pass_with(struct skein_http_exchange *x, struct skein_http_prox
     skein_scope_join(&pass.fibers);
     skein_http_close(pass.upstream);
     /* The backend may have acted, so no error may now become a status that invites a retry. */
-    if (rc < 0 && !x->out.head_sent && !x->out.refused)
-        skein_http_abort(x, SKEIN_HTTP_RESET_INTERNAL_ERROR);
+    if (rc == -SKEIN_ENOMEM)
+        return failure_of(rc, FAILURE_MAY_HAVE_ACTED, "proxying");
     return rc;
 }
 
