@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/log_output.h"
 
+#include "obs/log_thread.h"
+
 static bool (*diversion)(const char *line, size_t line_bytes);
 
 void
@@ -32,5 +34,6 @@ node_log_output_init(struct node_log_output *output, bool is_json)
     sink.owner = output;
     sink.wall_ns = wall_ns;
     sink.write = write_line;
+    log_declare_thread_safe(&sink);
     return sink;
 }

@@ -16,6 +16,7 @@
 #include "core/housekeeping.h"
 #include "net/addr.h"
 #include "core/process/limits.h"
+#include "core/sched/watchdog.h"
 #include "node/log_output.h"
 #include "net/notify.h"
 #include "node/runtime.h"
@@ -65,6 +66,8 @@ watch_signals(void *arg)
             _exit(1);
         }
         process->signal = signal.number;
+        /* The setting may have changed since the start. */
+        watchdog_limit_shutdown(process->node->settings->shutdown_timeout_ns);
         obs_log(OBS_INFO, "serve", "stopping", "signal=%d from=%d", signal.number,
                 (int)signal.sender);
         node_interrupt(process->node);
@@ -335,8 +338,10 @@ node_process_run(struct node *node, const char *program)
     process.sink = node_log_output_init(&process.log_output, settings->logs_json);
     process.sink.levels = settings->log_levels;
     obs_set_sink(&process.sink);
+    watchdog_limit_shutdown(settings->shutdown_timeout_ns);
     int status = node_run_shards(program, settings->shard_count, settings->backend,
                                  &process.backend, process_main, &process);
+    watchdog_limit_shutdown(0);
     obs_set_sink(NULL);
     /* The reason is the last line. While shards run, a warning of theirs could follow it. A log in
      * JSON has it as the event "failed". */

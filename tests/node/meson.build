@@ -35,6 +35,9 @@ if jansson.found()
       suite: ['program', 'unsanitized', scenario == 'service' ? 'long' : 'full'], timeout: 300)
   endforeach
 endif
+test('node/blocked', find_program('blocked_test.py'),
+  args: executable('node_blocking', 'blocking.c', dependencies: [node, without_debug_info]),
+  suite: 'program', timeout: 120)
 test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
 
 if have_cluster and have_quic and jansson.found()

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "core/backend/io_plain.h"
 #include "obs/log_json.h"
+#include "obs/log_thread.h"
 #include "skein/log.h"
 
 #define LINES_PER_SECOND 100
@@ -105,6 +106,7 @@ skein_log_stderr_as(enum skein_log_level level, enum skein_log_format format)
     if (style->is_json || style->is_journal) {
         sink.owner = (void *)style;
         sink.write = write_styled;
+        log_declare_thread_safe(&sink);
     }
     return sink;
 }

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "core/process/limits.h"
+#include "core/sched/watchdog.h"
 #include "http/server/server.h"
 #include "net/notify.h"
 #include "skein/process.h"
@@ -185,7 +186,9 @@ run_shards(struct program *program)
     /* Services that each take a part of a machine would all be pinned to its first processors. */
     runtime.pin = options->shard_count == 0;
     int result = 0;
+    watchdog_limit_shutdown(http_after(options->stop_delay_ns, options->drain_ns));
     rc = skein_runtime_run(&runtime, serve_until_signal, program, &result, program->why);
+    watchdog_limit_shutdown(0);
     return rc < 0 ? rc : result;
 }
 

@@ -9,6 +9,7 @@
 #include "base/mem_cache.h"
 #include "core/fiber/deep_stack.h"
 #include "core/sched/sanitizer.h"
+#include "core/sched/watchdog.h"
 #include "node/binding/gateway.h"
 #include "node/binding/log.h"
 #include "node/binding/machine.h"
@@ -44,6 +45,7 @@ pass_signal_on(int number)
     int saved_errno = errno;
     if (pthread_equal(pthread_self(), main_thread)) /* no node is listening */
         signal(number, SIG_DFL);
+    watchdog_note_signal(number);
     pthread_kill(main_thread, number);
     errno = saved_errno;
 }
