@@ -3,6 +3,7 @@
 #define REPLICA_LOG_TIMER_H
 
 #include "replica/replica.h"
+#include "skein/fiber.h"
 
 /*
  * Timers in log time. A state machine sees no clock, so log time must move on when nobody writes.
@@ -29,6 +30,9 @@ struct log_timer_ops {
     void (*set_alarm)(void *machine, struct skein_waitq *alarm);
     /* put_command - append the command to submit. */
     void (*put_command)(struct log_timer *timer, struct wire_writer *out);
+    /* Reads wait for a timer that is overdue (replica/request/read_time.h). Any member may then
+     * submit the command, and it may come early. */
+    bool holds_reads;
 };
 
 struct log_timer {
@@ -36,7 +40,9 @@ struct log_timer {
     struct replica *replica;
     uint32_t group_count; /* 1: @replica's alone; else the groups 0 to that of its process */
     uint64_t command_timeout_ns;
-    uint32_t effort; /* a round has 2^effort commands for each group; starts at 0 */
+    uint32_t effort;    /* a round has 2^effort commands for each group; starts at 0 */
+    uint64_t commit_ns; /* that the last round took */
+    struct skein_waitq alarm;
 };
 
 /* log_timer_run - the fiber's function, for a struct log_timer. It ends when it is cancelled. */

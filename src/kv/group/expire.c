@@ -21,7 +21,8 @@ put_empty_batch(struct log_timer *timer, struct wire_writer *out)
 int
 kv_expirer_start(struct kv_expirer *expirer, struct skein_scope *scope)
 {
-    static const struct log_timer_ops ops = {kv_machine_next_expiry_ms, set_alarm, put_empty_batch};
+    static const struct log_timer_ops ops = {kv_machine_next_expiry_ms, set_alarm, put_empty_batch,
+                                             .holds_reads = true};
     expirer->timer.ops = &ops;
     return skein_spawn(scope, "expirer", log_timer_run, &expirer->timer, SKEIN_STACK_SMALL);
 }

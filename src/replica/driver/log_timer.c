@@ -5,6 +5,7 @@
 #include "base/units.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
+#include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/state/replica.h"
 #include "replica/txn/participant.h"
@@ -15,6 +16,30 @@
 #define ROUND_COMMANDS_MAX 256u
 #define DORMANT_CHECK_MS 5000u
 #define COMMAND_TIMEOUT_NS (5000 * MS_NS)
+
+static void
+wake_reads(struct replica *replica)
+{
+    replica->reads.time.is_wanted = false;
+    replica->reads.more = true;
+    replica_signal(replica);
+}
+
+/* Tells the reads that wait of a command that was submitted at @begun_ns. Those that began later,
+ * and all after a failure, ask again. */
+static int
+release_reads(struct replica *replica, int status, uint64_t begun_ns, uint64_t deadline_ns)
+{
+    if (!replica->reads.time.is_wanted)
+        return status;
+    /* The leader's reply can come before this node has applied the command. */
+    if (status == 0 && !replica_leads(replica))
+        status = control_catch_up(replica, deadline_ns);
+    if (status == 0)
+        replica->reads.time.advanced_ns = begun_ns;
+    wake_reads(replica);
+    return status;
+}
 
 /* Submits @each commands to every one of @groups, and returns the first failure. */
 static int
@@ -32,10 +57,13 @@ submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, u
                                          .kind = REPLICA_WRITE,
                                          .generation = fence_generation(groups[i / each]),
                                          .command = command};
-    replica_submit_all(calls, count, skein_deadline_in(timer->command_timeout_ns));
+    uint64_t begun_ns = skein_now_ns(), deadline_ns = skein_deadline_in(timer->command_timeout_ns);
+    replica_submit_all(calls, count, deadline_ns);
+    timer->commit_ns = skein_now_ns() - begun_ns;
     for (uint32_t i = 0; i < count; i++) {
         bytes_unref(&calls[i].reply);
-        rc = rc < 0 ? rc : calls[i].status;
+        int status = release_reads(calls[i].replica, calls[i].status, begun_ns, deadline_ns);
+        rc = rc < 0 ? rc : status;
     }
     mem_free(calls);
     bytes_unref(&command);
@@ -64,7 +92,8 @@ group_of(const struct log_timer *timer, uint32_t index)
     return timer->group_count > 1 ? timer->replica->host->groups[index] : timer->replica;
 }
 
-/* Fires what is due in every group that this node leads, and returns how long to wait. */
+/* Fires what is due in every group that this node leads or whose reads wait, and returns how
+ * long to wait. */
 static uint64_t
 fire_due(struct log_timer *timer)
 {
@@ -73,6 +102,13 @@ fire_due(struct log_timer *timer)
     uint32_t due = 0;
     for (uint32_t i = 0; i < timer->group_count && due < ROUND_COMMANDS_MAX; i++) {
         struct replica *replica = group_of(timer, i);
+        /* Another entry may have advanced log time since the reads asked. */
+        if (list_is_empty(&replica->reads.batches))
+            replica->reads.time.is_wanted = false;
+        if (replica->reads.time.is_wanted) {
+            groups[due++] = replica;
+            continue;
+        }
         if (!replica_leads(replica))
             continue;
         uint64_t next_ms = next_ms_of(timer, replica);
@@ -89,6 +125,8 @@ fire_due(struct log_timer *timer)
     int rc = submit(timer, groups, due, 1u << timer->effort);
     if (rc < 0) {
         obs_log(OBS_DEBUG, "replica", "log time not moved", "error=%s", skein_error_name(rc));
+        /* Waiting reads ask again at once, so a command that fails at once must not spin. */
+        (void)!skein_sleep(skein_deadline_in(LOG_TIMER_GAP_NS));
         return LOG_TIMER_CHECK_NS;
     }
     for (uint32_t i = 0; i < due; i++) {
@@ -102,10 +140,15 @@ fire_due(struct log_timer *timer)
 }
 
 static void
-set_alarm(const struct log_timer *timer, struct skein_waitq *alarm)
+attach(struct log_timer *timer, bool is_running)
 {
-    for (uint32_t i = 0; i < timer->group_count; i++)
-        timer->ops->set_alarm(replica_machine(group_of(timer, i)), alarm);
+    for (uint32_t i = 0; i < timer->group_count; i++) {
+        struct replica *replica = group_of(timer, i);
+        timer->ops->set_alarm(replica_machine(replica), is_running ? &timer->alarm : NULL);
+        if (replica->reads.time.is_wanted)
+            wake_reads(replica);
+        replica->reads.time.timer = is_running && timer->ops->holds_reads ? timer : NULL;
+    }
 }
 
 /* Nothing is written while a replica is dormant, so only time can make a timer due. Log time
@@ -130,9 +173,8 @@ void
 log_timer_run(void *arg)
 {
     struct log_timer *timer = arg;
-    struct skein_waitq alarm;
-    skein_waitq_init(&alarm);
-    set_alarm(timer, &alarm);
+    skein_waitq_init(&timer->alarm);
+    attach(timer, true);
     for (int rc = 0; rc == 0 || rc == -SKEIN_ETIMEDOUT;) {
         uint64_t wait_ns = fire_due(timer);
         struct skein_waitq *dormancy = replica_dormancy(timer->replica);
@@ -144,9 +186,9 @@ log_timer_run(void *arg)
                                                              : skein_deadline_in(wait_ns);
         /* The gap between rounds is kept whatever is written meanwhile. */
         rc = wait_ns <= LOG_TIMER_GAP_NS ? skein_sleep(deadline_ns)
-                                         : skein_wait(&alarm, deadline_ns);
+                                         : skein_wait(&timer->alarm, deadline_ns);
     }
-    set_alarm(timer, NULL);
+    attach(timer, false);
 }
 
 void

@@ -6,6 +6,7 @@
 #include "base/mutation.h"
 #include "replica/fence.h"
 #include "replica/request/parking.h"
+#include "replica/request/read_time.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/send/busy.h"
@@ -69,6 +70,32 @@ apply_parked_read(struct replica *replica, struct request *request)
     return !has_failed;
 }
 
+/* Moves the reads that wait for log time to a batch of their own. That goes to the front, which the
+ * caller's loop has passed. */
+static void
+hold_for_log_time(struct replica *replica, struct read_batch *batch, uint64_t now_ms)
+{
+    struct read_batch *held = NULL;
+    uint64_t overdue_ns = read_time_overdue_ns(replica, now_ms);
+    if (overdue_ns == 0)
+        return;
+    uint64_t now_ns = skein_now_ns();
+    list_for_each_safe (link, &batch->requests) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->generation != fence_generation(replica) ||
+            !read_time_holds(replica, request, overdue_ns, now_ns))
+            continue;
+        if (!held) {
+            held = mem_zalloc(sizeof *held);
+            held->index = batch->index;
+            list_init(&held->requests);
+            list_push_front(&replica->reads.batches, &held->link);
+        }
+        list_remove(link);
+        list_push_back(&held->requests, link);
+    }
+}
+
 static void
 answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn *turn)
 {
@@ -78,6 +105,7 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
     struct wire_writer *out = &replica->host->reply;
     uint64_t now_ns = skein_now_ns(), now_ms = replica_now_ms(replica);
     uint32_t count = 0, generation = fence_generation(replica);
+    hold_for_log_time(replica, batch, now_ms);
     while (!list_is_empty(&batch->requests)) {
         if (turn->is_over)
             return;

@@ -59,6 +59,14 @@ struct returning {
 
 /* ---- request/reads.h ---- */
 
+/* What reads need in order to wait for log time (request/read_time.h). */
+struct read_time {
+    struct log_timer *timer; /* NULL: reads never wait */
+    bool is_wanted;          /* reads wait for the timer's next command */
+    uint64_t advanced_ns;    /* a command that was submitted then has been applied here; or 0 */
+    uint64_t next_ms, next_index; /* the machine's earliest timer, as of that applied index */
+};
+
 /* The reads of one Raft group, and the rounds of heartbeats that confirm them. */
 struct replica_reads {
     struct skein_list batches;
@@ -70,6 +78,7 @@ struct replica_reads {
     bool more;         /* apply_reads had enough for this turn */
     bool beat_for_all; /* this round's heartbeats are a tick's */
     uint32_t beat_answer_count;
+    struct read_time time;
     struct returning returning;
 };
 
