@@ -5,17 +5,17 @@
 #include <malloc.h>
 #include <stdlib.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "base/amount.h"
 #include "base/spare.h"
 #include "core/process/headroom.h"
+#include "core/process/limits.h"
 
 #define MIB (UINT64_C(1) << 20)
 /* As mem_prefer_huge_pages has it. */
 #define HEAP_STEP_BYTES_MAX (16 * MIB)
 #define ONE_HEAP_BYTES_MAX (1024 * MIB)
-
-static uint64_t reserve_bytes;
 
 /* The headroom counts free blocks of the heap, of which none may be large enough. */
 static bool
@@ -30,12 +30,11 @@ can_allocate(size_t bytes)
 static bool
 can_spare(size_t bytes, enum spare_use use)
 {
-    /* The parent has admitted the entry for at most a third of the room (kv_room_for_growth). */
-    if (use == SPARE_FOR_COPY)
-        return headroom_measure() >= reserve_bytes / 2 * 3;
-    if (use == SPARE_FOR_STACKS)
-        return headroom_measure() >= bytes + reserve_bytes / 8;
-    return headroom_measure() >= bytes + reserve_bytes / 2 && can_allocate(bytes);
+    static const enum memory_use uses[] = {[SPARE_FOR_BUFFER] = MEMORY_FOR_BUFFER,
+                                           [SPARE_FOR_STACKS] = MEMORY_FOR_STACK,
+                                           [SPARE_FOR_COPY] = MEMORY_FOR_SPLIT};
+    return admission_decide(headroom_available(uses[use]), 0, bytes) == ADMISSION_ADMIT &&
+           (use != SPARE_FOR_BUFFER || can_allocate(bytes));
 }
 
 /* Blocks that are large for this process get mappings of their own, which leave no gaps. */
@@ -52,11 +51,24 @@ fit_malloc(uint64_t process_bytes_max)
 #endif
 }
 
+/* On shard 0. */
+static struct headroom_limits
+read_limits(void)
+{
+    static uint64_t fitted_bytes;
+    const struct headroom_limits limits = headroom_limits();
+    if (limits.limit_bytes != fitted_bytes)
+        fit_malloc(limits.limit_bytes);
+    fitted_bytes = limits.limit_bytes;
+    return limits;
+}
+
 /* A resource limit counts each thread's heap at the largest size that it ever had, and no other
  * thread can use that memory. */
 void
 serve_headroom_prepare(void)
 {
+    limits_keep_memory();
 #ifdef __GLIBC__
     struct rlimit data, mapped;
     if (getrlimit(RLIMIT_DATA, &data) == 0 && getrlimit(RLIMIT_AS, &mapped) == 0 &&
@@ -68,11 +80,14 @@ serve_headroom_prepare(void)
 void
 serve_headroom_find(struct kv_resources *resources)
 {
-    fit_malloc(resources->process_bytes_max);
-    resources->machine_bytes = headroom_bound_bytes();
-    if (resources->machine_bytes == 0)
+    resources->read_limits = read_limits;
+    if (read_limits().bound_bytes == 0)
         return;
+    /* The caps of commands follow from this, so it leaves memory.high out. */
+    resources->machine_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
+    if (resources->process_bytes_max)
+        resources->machine_bytes =
+            amount_min(resources->machine_bytes, resources->process_bytes_max);
     resources->measure_headroom = headroom_measure;
-    reserve_bytes = headroom_reserve_bytes(resources->machine_bytes);
     spare_set_judge(can_spare);
 }

@@ -4,7 +4,7 @@
 
 #include "kv/server/shortage.h"
 
-/* serve_headroom_prepare - fit malloc to a low limit, before other threads start. */
+/* serve_headroom_prepare - note the limit and fit malloc to it, before other threads start. */
 void serve_headroom_prepare(void);
 
 /* serve_headroom_find - read the process's memory limits, fit malloc to them, and set

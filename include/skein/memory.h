@@ -142,6 +142,15 @@ void skein_memory_stats_read(struct skein_memory_stats *out_stats);
  */
 uint64_t skein_memory_limit_bytes(void);
 
+/*
+ * skein_memory_current_limit_bytes - get the memory that this process should keep within now. It
+ * follows a container that is resized, within a second, and includes the cgroup's memory.high,
+ * above which the kernel slows the process down. It is cheap, needs no shard, and in the simulator
+ * gives the node's limit. Nodes differ in it, so a state machine's `apply` must not use it.
+ * **Returns** the limit, or 0 if there is none.
+ */
+uint64_t skein_memory_current_limit_bytes(void);
+
 /* ---- failure injection ---- */
 
 /*

@@ -31,6 +31,7 @@ core_future = files('sync/future.c', 'sync/future_derive.c', 'sync/future_shards
 # Scheduling groups, the watch on a shard's thread. Backtraces have lines with libdw, functions or
 # offsets without.
 core_sched = files('sched/group.c', 'sched/group_commit.c', 'sched/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
+  'process/admission.c',
   'process/free_blocks.c', 'process/headroom.c', 'process/limits.c', 'process/plugin.c', 'process/process_child.c', 'process/process_shutdown.c',
   'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'stack/symbol.c', 'sched/watch.c', 'sched/fork.c',
   'process/blocked_report.c', 'process/watchdog.c')

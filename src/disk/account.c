@@ -27,7 +27,7 @@
 struct account {
     _Atomic uint64_t items[ACCOUNT_ITEM_COUNT];
     _Atomic uint64_t free_bytes, total_bytes, reserve_bytes;
-    _Atomic uint64_t headroom_bytes, next_headroom_ns;
+    _Atomic uint64_t memory_bytes, next_memory_ns;
     _Atomic uint64_t slowed_ns;
     _Atomic uint64_t shortfall_bytes, shortfall_until_ns;
     atomic_bool is_busy; /* something was posted since the fiber's last turn */
@@ -115,19 +115,17 @@ account_is_tight(const struct account *account)
     return disk.free_bytes < disk.floor_bytes;
 }
 
-/* Small writes are refused when a quarter of the reserve is left, so this ends before they do. */
 uint64_t
 account_memory_room(struct account *account)
 {
     if (!account || account->memory_bound_bytes == 0)
         return ACCOUNT_PLENTY;
     uint64_t now_ns = skein_now_ns();
-    if (now_ns >= account->next_headroom_ns) {
-        account->headroom_bytes = headroom_measure();
-        account->next_headroom_ns = now_ns + LOOK_NEAR_NS;
+    if (now_ns >= account->next_memory_ns) {
+        account->memory_bytes = admission_amount(headroom_available(MEMORY_FOR_SNAPSHOT));
+        account->next_memory_ns = now_ns + LOOK_NEAR_NS;
     }
-    return amount_less(account->headroom_bytes,
-                       headroom_reserve_bytes(account->memory_bound_bytes) / 2);
+    return account->memory_bytes;
 }
 
 void
@@ -206,7 +204,7 @@ account_open(const char *data_dir, uint64_t segment_bytes)
     account->data_dir = data_dir;
     account->free_bytes = ACCOUNT_PLENTY;
     account->reserve_bytes = account->auto_reserve_bytes = RESERVE_BYTES + segment_bytes;
-    account->memory_bound_bytes = headroom_bound_bytes();
+    account->memory_bound_bytes = headroom_limits().bound_bytes;
     skein_waitq_init(&account->measured);
     skein_scope_init(&account->scope);
     return account;

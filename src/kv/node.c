@@ -6,18 +6,17 @@
 
 #include "base/units.h"
 #include "cluster/partition/transport/router.h"
-#include "core/housekeeping.h"
 #include "kv/server/acl_cache.h"
 #include "kv/command/budget.h"
 #include "kv/lua/vm.h"
 #include "kv/directory.h"
+#include "kv/evictor.h"
 #include "kv/fanout_link.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
 #include "kv/server/server.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
-#include "kv/server/conn/evict.h"
 #include "kv/settings.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -28,8 +27,6 @@
 #include "skein/shard.h"
 
 #define MIB (UINT64_C(1) << 20)
-#define IDLE_EVICT_NS (200 * MS_NS)
-#define EVICT_NS (10 * MS_NS)
 /* Commands of so many bytes in the log are held in memory with what stands around them; a table on
  * disk is persisted sooner when its changes take more than this many times that. */
 #define MEMORY_FOR_LOG 4
@@ -38,6 +35,7 @@
 
 struct kv_node {
     struct kv_node_options options;
+    struct replica_options unfitted; /* as configured, whatever the memory limit is */
     struct skein_scope expirer_scope;
     struct node_replicas replicas;
     struct kv_shards *shards;
@@ -61,9 +59,43 @@ explain_spawn(int rc, char out_why[512])
 
 /* Before the first client, and on a data node after its partitions have started. */
 static int
-follow_users(struct kv_node *node, char out_why[512])
+start_server_fibers(struct kv_node *node, char out_why[512])
 {
-    return explain_spawn(kv_acl_cache_start(node->acl_cache, node->server), out_why);
+    struct kv_server *server = node->server;
+    int rc = kv_acl_cache_start(node->acl_cache, server);
+    if (rc == 0 && server->options.shortage)
+        rc = skein_spawn(&server->scope, "evictor", kv_evictor_run, server, SKEIN_STACK_SMALL);
+    return explain_spawn(rc, out_why);
+}
+
+/* Passes the configured options to the replicas, lowered to the present memory limit. */
+static void
+update_replicas(struct kv_node *node)
+{
+    struct kv_resources resources = node->options.resources;
+    struct replica_options *fitted = mem_alloc(sizeof *fitted);
+    if (resources.is_watched)
+        resources.process_bytes_max = node->shortage.memory.limits.limit_bytes;
+    *fitted = node->unfitted;
+    kv_resources_fit(&resources, fitted);
+    if (node->replicas.root)
+        replica_update(node->replicas.root, fitted);
+    if (node->replicas.host)
+        partition_host_update(node->replicas.host, fitted);
+    /* The default of --maxmemory follows from these. */
+    node->options.replica.checkpoint_log_bytes = fitted->checkpoint_log_bytes;
+    node->options.replica.keep_log_bytes = fitted->keep_log_bytes;
+    mem_free(fitted);
+}
+
+static void
+on_limit(struct kv_shortage *shortage)
+{
+    struct kv_node *node = BASE_CONTAINER_OF(shortage, struct kv_node, shortage);
+    uint64_t hard_bytes = shortage->memory.limits.hard_bytes;
+    update_replicas(node);
+    if (hard_bytes || node->script_pool.bytes_max)
+        node->script_pool.bytes_max = kv_budget_bytes(hard_bytes, KV_BUDGET_SCRIPT_HEAP);
 }
 
 static int
@@ -111,7 +143,7 @@ open_server(struct kv_node *node, char out_why[512])
     if (explain_spawn(rc, out_why) == 0)
         rc = kv_server_open(&node->server, &server, out_why);
     if (rc == 0 && !node->shards)
-        rc = follow_users(node, out_why);
+        rc = start_server_fibers(node, out_why);
     if (rc < 0 || !node->replicas.root)
         return rc;
     control_side_listen_for_service(node->replicas.root, kv_fanout_on_frame, node->server);
@@ -143,29 +175,14 @@ advertise(struct kv_node *node)
                             tls ? &server->ports.tls_addr : &server->ports.addr);
 }
 
-/* With a map, this node also stores what the clients of other nodes write. */
-static void
-evict_for_others(void *arg)
-{
-    struct kv_server *server = arg;
-    bool evicts = false;
-    while (skein_sleep(housekeeping_deadline(evicts ? EVICT_NS : IDLE_EVICT_NS)) == 0)
-        if ((evicts = server->layout->epoch && server->options.shortage->evicts))
-            kv_server_evict(server);
-}
-
 static int
 start_shards(struct kv_node *node, char out_why[512])
 {
     struct kv_server *server = node->server;
     kv_server_open_workers(server);
     int rc = kv_shards_start(node->shards, server, &node->replicas, out_why);
-    if (rc == 0 && server->options.shortage)
-        rc = explain_spawn(
-            skein_spawn(&server->scope, "evictor", evict_for_others, server, SKEIN_STACK_SMALL),
-            out_why);
     if (rc == 0)
-        rc = follow_users(node, out_why);
+        rc = start_server_fibers(node, out_why);
     return rc < 0 ? rc : kv_server_accept(server, out_why);
 }
 
@@ -211,7 +228,12 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     uint32_t groups = options->replica.group_count ? options->replica.group_count : 1;
     struct kv_node *node = mem_zalloc(sizeof(*node));
     node->options = *options;
-    kv_resources_fit(&options->resources, &node->options.replica);
+    node->options.resources.on_limit = on_limit;
+    node->unfitted = options->replica;
+    struct kv_resources present = options->resources;
+    if (present.read_limits)
+        present.process_bytes_max = present.read_limits().limit_bytes;
+    kv_resources_fit(&present, &node->options.replica);
     if (options->resources.process_bytes_max)
         node->script_pool.bytes_max =
             kv_budget_bytes(options->resources.process_bytes_max, KV_BUDGET_SCRIPT_HEAP);
@@ -268,14 +290,10 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     node->server->pubsub.event_mask = server->event_mask;
     (void)kv_follower_start(node->server);
     node->expirer.timer.command_timeout_ns = options->command_timeout_ns;
+    node->unfitted = options->replica;
+    update_replicas(node);
     if (node->options.resources.is_watched)
         kv_shortage_set_limits(&node->shortage, &options->resources);
-    struct replica_options fitted = options->replica;
-    kv_resources_fit(&node->options.resources, &fitted);
-    if (node->replicas.root)
-        replica_update(node->replicas.root, &fitted);
-    if (node->replicas.host)
-        partition_host_update(node->replicas.host, &fitted);
     if (node->shards)
         atomic_store(&node->shards->event_mask, server->event_mask);
     kv_server_recall(node->server);

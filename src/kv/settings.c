@@ -228,7 +228,8 @@ static const struct skein_option rows[] = {
      skein_option_bytes, FIELD(store.server.limits.reply_bytes_max), KIB, GIB, .live = true},
     {"maxmemory", "BYTES", "auto",
      "Refuse writes that add data, with OOM, while the keys take this much memory. auto is at "
-     "most half of the cgroup's or the process's memory limit, if there is one. 0 means no limit.",
+     "most half of the cgroup's or the process's memory limit, if there is one, and follows its "
+     "changes. 0 means no limit.",
      parse_limit, FIELD(store.resources.maxmemory_bytes), 0, (GIB << 20), .live = true},
     {"maxmemory-policy", "NAME", "noeviction",
      "Which keys to evict near --maxmemory: noeviction, allkeys-lru, allkeys-lfu, allkeys-random, "

@@ -32,6 +32,10 @@
 #define RELEASE_TIME_SHARE 20u
 /* The data may take this part of the process's limit, however much else the process needs. */
 #define DATA_DIVISOR_MAX 8u
+/* Writes wait this long for memory that only a snapshot or a compaction can free. */
+#define PATIENCE_NS (2 * SECOND_NS)
+/* Health reports an eviction for the process's limit for this long. */
+#define EVICTED_EARLY_NS (60 * SECOND_NS)
 /* A peer's report is taken to lack what this node has applied in the last one or two of these. */
 #define LAG_NS (500 * MS_NS)
 
@@ -76,13 +80,53 @@ default_maxmemory(uint64_t process_bytes_max, const struct replica_options *opti
     return amount_max(bytes, process_bytes_max / DATA_DIVISOR_MAX);
 }
 
+static void
+derive_maxmemory(struct kv_shortage *shortage)
+{
+    shortage->maxmemory_bytes = shortage->resources.maxmemory_bytes;
+    if (shortage->maxmemory_bytes == KV_LIMIT_AUTO)
+        shortage->maxmemory_bytes =
+            default_maxmemory(shortage->memory.limits.limit_bytes, shortage->options);
+}
+
+static void
+follow_limits(struct kv_shortage *shortage)
+{
+    struct kv_room_watch *memory = &shortage->memory;
+    if (!shortage->resources.read_limits)
+        return;
+    const struct headroom_limits before = memory->limits, now = shortage->resources.read_limits();
+    memory->limits = now;
+    if (memory->room) {
+        memory->room->reserve_bytes = admission_reserve_bytes(now.bound_bytes);
+        memory->room->throttled_bytes = now.throttled_bytes;
+    }
+    if (now.limit_bytes == before.limit_bytes && now.hard_bytes == before.hard_bytes)
+        return;
+    /* What was measured under the old limit says nothing about the new one. */
+    if (memory->room)
+        memory->room->measured_ns = 0;
+    memory->peak_bytes = memory->earlier_peak_bytes = 0;
+    memory->capacity = (struct kv_capacity){0};
+    if (shortage->resources.on_limit)
+        shortage->resources.on_limit(shortage);
+    derive_maxmemory(shortage);
+    if (shortage->policy != KV_EVICT_NONE && shortage->maxmemory_bytes &&
+        shortage->memory_bytes > shortage->maxmemory_bytes)
+        shortage->evicted_early_ns = skein_now_ns();
+    if (shortage->shards && shortage->shards->of[0]->server)
+        kv_server_recall(shortage->shards->of[0]->server);
+    obs_log(OBS_INFO, "kv", "following a new memory limit",
+            "limit_bytes=%" PRIu64 " maxmemory=%" PRIu64, now.limit_bytes,
+            shortage->maxmemory_bytes);
+}
+
 void
 kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources)
 {
-    shortage->maxmemory_bytes = resources->maxmemory_bytes;
-    if (shortage->maxmemory_bytes == KV_LIMIT_AUTO)
-        shortage->maxmemory_bytes =
-            default_maxmemory(shortage->resources.process_bytes_max, shortage->options);
+    shortage->resources.maxmemory_bytes = resources->maxmemory_bytes;
+    derive_maxmemory(shortage);
+    shortage->has_no_victims = false;
     account_set_reserve(shortage->resources.account, resources->disk_reserve_bytes);
     shortage->disk_reserve_bytes = account_disk(shortage->resources.account).reserve_bytes;
     shortage->allowance_bytes = 0;
@@ -121,14 +165,18 @@ static void
 exchange_with_peers(struct kv_shortage *shortage)
 {
     struct kv_shards *shards = shortage->shards;
-    uint8_t before = shortage->peers;
-    shortage->peers = shards ? kv_relay_shortage(shards, shortage->own, &shortage->peer_node) : 0;
+    const uint8_t reclaims = KV_SHORT_OF_MEMORY | KV_SHORT_RECLAIMS;
+    uint8_t before = shortage->peer_reclaims ? reclaims : shortage->peers;
+    uint8_t own = shortage->own_reclaims && !shortage->own ? reclaims : shortage->own;
+    uint8_t peers = shards ? kv_relay_shortage(shards, own, &shortage->peer_node) : 0;
     if (shortage->replica)
-        replica_report_shortage(shortage->replica, shortage->own);
-    if (shortage->replica && !shortage->peers)
-        shortage->peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+        replica_report_shortage(shortage->replica, own);
+    if (shortage->replica && !peers)
+        peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    shortage->peer_reclaims = peers == reclaims;
+    shortage->peers = shortage->peer_reclaims ? 0 : peers;
     /* Migrated connections have allowances of their own. */
-    if (shards && shards->of[0]->server && (shortage->own || shortage->peers > before))
+    if (shards && shards->of[0]->server && (own || peers > before))
         kv_server_recall(shards->of[0]->server);
 }
 
@@ -191,15 +239,19 @@ exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats
 }
 
 /* What small writes may still take of the process's memory, whatever --maxmemory says. */
-static uint64_t
-process_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+static int64_t
+available_in_process(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
-    struct kv_room *room = shortage->memory.room;
-    if (!room)
-        return UINT64_MAX;
+    struct kv_room_watch *memory = &shortage->memory;
+    if (!memory->room)
+        return INT64_MAX;
     exchange_room(shortage, stats);
-    uint64_t bytes = room->process_bytes_max ? kv_room_for_small_writes(room) : UINT64_MAX;
-    shortage->memory.is_exhausted = bytes == 0;
+    if (!memory->room->process_bytes_max)
+        return INT64_MAX;
+    int64_t bytes = kv_room_available(memory->room, MEMORY_FOR_SMALL_WRITE);
+    if (!memory->is_exhausted)
+        memory->exhausted_ns = skein_now_ns();
+    memory->is_exhausted = bytes <= 0;
     return bytes;
 }
 
@@ -218,7 +270,7 @@ log_change(const struct kv_shortage *shortage, uint8_t own)
                 "the process is near its memory limit: refusing writes that add data",
                 "used_bytes=%" PRIu64 " limit_bytes=%" PRIu64
                 " fix=\"delete keys, or raise the limit\"",
-                shortage->memory_bytes, shortage->memory.room->process_bytes_max);
+                shortage->memory_bytes, shortage->memory.limits.bound_bytes);
     else if (begun & KV_SHORT_OF_MEMORY)
         obs_log(OBS_WARN, "kv", "memory is short: refusing writes that add data",
                 "used_bytes=%" PRIu64 " maxmemory=%" PRIu64
@@ -251,54 +303,96 @@ counted_bytes(const struct kv_shortage *shortage, const struct store_stats *tabl
     return amount_max(bytes, amount_min(last_bytes, table->memory_bytes));
 }
 
-/* A cache keeps a quarter of a reserve free beside the reserve, for large writes. */
-static int64_t
-available_to_cache(struct kv_room *room)
+static uint64_t
+capacity_bytes_min(const struct kv_shortage *shortage)
 {
-    return (int64_t)kv_room_for_small_writes(room) - (int64_t)room->reserve_bytes;
+    return shortage->memory.limits.bound_bytes / DATA_DIVISOR_MAX;
 }
 
 static uint64_t
 measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
     struct kv_room *room = shortage->memory.room;
-    if (!room || !shortage->resources.process_bytes_max || stats->on_disk)
+    if (!room || !shortage->memory.limits.limit_bytes || stats->on_disk)
         return 0;
+    enum memory_use use =
+        shortage->policy == KV_EVICT_NONE ? MEMORY_FOR_SMALL_WRITE : MEMORY_FOR_CACHE;
     const struct kv_capacity_sample sample = {.data_bytes = shortage->memory_bytes,
-                                              .available_bytes = available_to_cache(room),
+                                              .available_bytes = kv_room_available(room, use),
                                               .reserve_bytes = room->reserve_bytes,
                                               .is_pinned = stats->table.snapshot_count > 0 ||
                                                            stats->table.memory_bytes >
                                                                shortage->memory_bytes};
     kv_capacity_step(&shortage->memory.capacity, &sample, skein_now_ns());
-    return amount_max(shortage->memory.capacity.bytes, room->process_bytes_max / DATA_DIVISOR_MAX);
+    return amount_max(shortage->memory.capacity.bytes, capacity_bytes_min(shortage));
 }
 
-/* Judges the present data against the last measurement of the disk. Returns the room left. */
 static uint64_t
-judge(struct kv_shortage *shortage)
+evictable_bytes(const struct kv_shortage *shortage)
 {
-    struct kv_machine_stats stats = stats_of(shortage);
+    return shortage->evicts && !shortage->has_no_victims ? shortage->memory_bytes : 0;
+}
+
+static uint64_t
+reclaimable_in_process(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    const struct kv_room_watch *memory = &shortage->memory;
+    uint64_t bytes = 0;
+    if (shortage->capacity_bytes && !memory->capacity.is_stuck)
+        bytes = amount_less(evictable_bytes(shortage), capacity_bytes_min(shortage));
+    if (bytes > 0 || skein_now_ns() - memory->exhausted_ns < PATIENCE_NS)
+        bytes += stats->table.memory_bytes - shortage->memory_bytes;
+    return bytes;
+}
+
+/* Decides on a small write, by --maxmemory and by the process's limit. */
+static enum admission
+judge_memory(struct kv_shortage *shortage, uint64_t *out_available_bytes)
+{
+    const struct kv_machine_stats stats = stats_of(shortage);
     /* A table on disk bounds its own memory, by holding writers back. */
     bool limited = shortage->maxmemory_bytes && !stats.on_disk;
     if (stats.table.memory_bytes > shortage->highest_memory_bytes)
         shortage->highest_memory_bytes = stats.table.memory_bytes;
     shortage->memory_bytes =
         stats.on_disk ? stats.table.memory_bytes : counted_bytes(shortage, &stats.table);
+    skein_assert(shortage->memory_bytes <= stats.table.memory_bytes);
     shortage->capacity_bytes = measure_capacity(shortage, &stats);
     shortage->evicts = (limited || shortage->capacity_bytes) && shortage->policy != KV_EVICT_NONE;
-    uint64_t memory_room =
-        limited ? amount_less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
-    memory_room = amount_min(memory_room, process_room(shortage, &stats));
+    if (kv_shortage_excess(shortage) > 0)
+        skein_wake_all(&shortage->above_level);
+    else
+        shortage->has_no_victims = false;
+
+    int64_t data_bytes =
+        limited ? (int64_t)shortage->maxmemory_bytes - (int64_t)shortage->memory_bytes : INT64_MAX;
+    int64_t process_bytes = available_in_process(shortage, &stats);
+    enum admission by_data = admission_decide(data_bytes, evictable_bytes(shortage), 1);
+    enum admission by_process =
+        admission_decide(process_bytes, reclaimable_in_process(shortage, &stats), 1);
+    *out_available_bytes =
+        amount_min(admission_amount(data_bytes), admission_amount(process_bytes));
+    return by_data > by_process ? by_data : by_process;
+}
+
+/* Judges the present data against the last measurement of the disk. Returns the room left. */
+static uint64_t
+judge(struct kv_shortage *shortage)
+{
+    uint64_t memory_room;
+    follow_limits(shortage);
+    enum admission memory = judge_memory(shortage, &memory_room);
+    skein_assert((memory == ADMISSION_ADMIT) == (memory_room > 0));
     shortage->disk_room_bytes = shortage->has_lost_files ? 0 : disk_of(shortage).room_bytes;
-    uint8_t own =
-        (memory_room ? 0 : KV_SHORT_OF_MEMORY) | (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
+    uint8_t own = (memory == ADMISSION_REFUSE ? KV_SHORT_OF_MEMORY : 0) |
+                  (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
     log_change(shortage, own);
     shortage->own = own;
+    shortage->own_reclaims = memory == ADMISSION_WAIT;
     exchange_with_peers(shortage);
     /* A byte that is written takes room in the log and in the data, with their overheads. */
     uint64_t room = amount_min(memory_room, shortage->disk_room_bytes);
-    shortage->allowance_bytes = shortage->peers ? 0 : room / 4;
+    shortage->allowance_bytes = kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
     if (shortage->shards) {
         shortage->shards->room_bytes = room;
         shortage->shards->limit_bytes = kv_shortage_level(shortage);
@@ -448,7 +542,7 @@ release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
 {
     struct kv_room_watch *memory = &shortage->memory;
     if (!memory->room || !memory->room->process_bytes_max || !shortage->resources.trim_heap ||
-        now_ns < memory->next_release_ns || available_to_cache(memory->room) > 0)
+        now_ns < memory->next_release_ns || kv_room_admits(memory->room, MEMORY_FOR_SPLIT, 1))
         return;
     shortage->resources.trim_heap();
     memory->next_release_ns =
@@ -478,6 +572,42 @@ watch(void *arg)
     }
 }
 
+/* ---- reporting ---- */
+
+void
+kv_shortage_describe(const struct kv_shortage *shortage, char *out_text, size_t text_bytes)
+{
+    uint64_t limit_mib = shortage->memory.limits.bound_bytes / MIB;
+    uint64_t evicted_ns = shortage->evicted_early_ns;
+    bool refuses = shortage->own & KV_SHORT_OF_MEMORY;
+    if (refuses && shortage->memory.is_exhausted)
+        snprintf(out_text, text_bytes,
+                 "writes are refused: the process is near its memory limit of %" PRIu64 " MiB",
+                 limit_mib);
+    else if (refuses && shortage->resources.maxmemory_bytes == KV_LIMIT_AUTO)
+        snprintf(out_text, text_bytes,
+                 "writes are refused: --maxmemory is reached, which follows from the memory limit "
+                 "of %" PRIu64 " MiB",
+                 limit_mib);
+    else if (refuses)
+        snprintf(out_text, text_bytes, "writes are refused: --maxmemory is reached");
+    else if (shortage->own)
+        snprintf(out_text, text_bytes, "writes are refused: the disk is nearly full");
+    else if (evicted_ns && shortage->evicts && skein_now_ns() - evicted_ns < EVICTED_EARLY_NS)
+        snprintf(out_text, text_bytes,
+                 "keys were evicted to keep within the process's memory limit, which is %" PRIu64
+                 " MiB; raise it, or set --maxmemory to under half of it",
+                 limit_mib);
+    else
+        out_text[0] = '\0';
+}
+
+static int64_t
+read_limit(const void *shortage)
+{
+    return (int64_t)kv_shortage_limit(shortage);
+}
+
 static int64_t
 read_short(const void *object)
 {
@@ -496,8 +626,10 @@ static const struct skein_metric rows[] = {
      SKEIN_GAUGE, .read = read_short},
     {"skein_kv_shortage_refused_total", "Writes refused for lack of memory or disk space.",
      SKEIN_COUNTER, offsetof(struct kv_shortage, refused_total), sizeof(uint64_t)},
-    {"skein_kv_maxmemory_bytes", "The limit of the table's memory; 0 if there is none.",
-     SKEIN_GAUGE, offsetof(struct kv_shortage, maxmemory_bytes), sizeof(uint64_t)},
+    {"skein_kv_maxmemory_bytes",
+     "The limit of the table's memory: --maxmemory, or less if the process can hold no more; 0 if "
+     "there is none.",
+     SKEIN_GAUGE, .read = read_limit},
     {"skein_kv_memory_room_bytes",
      "Memory that large writes may take, on the voter that has the least.", SKEIN_GAUGE,
      offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
@@ -516,6 +648,9 @@ kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct 
                                      .options = options,
                                      .resources = *resources,
                                      .memory.room = resources->room};
+    uint64_t limit_bytes = resources->process_bytes_max;
+    shortage->memory.limits = (struct headroom_limits){limit_bytes, limit_bytes, limit_bytes};
+    skein_waitq_init(&shortage->above_level);
     kv_shortage_set_limits(shortage, resources);
     check_folders(shortage);
     (void)judge(shortage);

@@ -19,5 +19,8 @@ int kv_shortage_start(struct kv_shortage *shortage, struct replica *replica,
                       struct skein_scope *scope) SKEIN_MUST_CHECK;
 /* kv_shortage_set_limits - take new values of maxmemory_bytes and disk_reserve_bytes. */
 void kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources);
+/* kv_shortage_describe - what this node gives up for lack of memory or disk space, for its health.
+ * It is empty if there is nothing to report. */
+void kv_shortage_describe(const struct kv_shortage *shortage, char *out_text, size_t text_bytes);
 
 #endif

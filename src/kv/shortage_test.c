@@ -83,6 +83,9 @@ memory_limit(void)
     EXPECT(shortage.own == 0 && shortage.memory_bytes == 200 && shortage.evicts);
     data->table.snapshot_count = 0;
     shortage.measure(&shortage);
+    EXPECT(kv_shortage_admission(&shortage) == ADMISSION_WAIT && shortage.allowance_bytes == 0);
+    shortage.has_no_victims = true;
+    shortage.measure(&shortage);
     EXPECT(shortage.own == KV_SHORT_OF_MEMORY);
     data->on_disk = true;
     shortage.measure(&shortage);
@@ -280,10 +283,27 @@ buffers_fit_the_process(void **state)
     assert_int_equal(replica.pending_bytes_max, 16 * MIB);
 }
 
+static void
+work_is_admitted_in_order(void **state)
+{
+    assert_int_equal(admission_decide(10, 0, 10), ADMISSION_ADMIT);
+    assert_int_equal(admission_decide(10, 1, 11), ADMISSION_WAIT);
+    assert_int_equal(admission_decide(-5, 6, 1), ADMISSION_WAIT);
+    assert_int_equal(admission_decide(-5, 5, 1), ADMISSION_REFUSE);
+    assert_int_equal(admission_decide(-5, 5, UINT64_MAX), ADMISSION_REFUSE);
+    struct memory_figures figures = {.headroom_bytes = 100 * MIB, .reserve_bytes = 40 * MIB};
+    for (enum memory_use use = 1; use < MEMORY_USE_COUNT; use++)
+        assert_true(admission_available(figures, use - 1) <= admission_available(figures, use));
+    figures.throttled_bytes = 110 * MIB;
+    assert_true(admission_available(figures, MEMORY_FOR_SMALL_WRITE) < 0);
+    assert_true(admission_available(figures, MEMORY_FOR_BUFFER) > 0);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(watching),
+                                       cmocka_unit_test(work_is_admitted_in_order),
                                        cmocka_unit_test(buffers_fit_the_process)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,9 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: with an eviction policy, a cluster takes several times --maxmemory,
+"""Goal: with an eviction policy, a cluster takes several times --maxmemory without refusing a write,
 keeps the keys that the policy protects, and removes the same keys on every node.
 
     tests/kv/redis_eviction.py SKEIN [POLICY...]
-
-On a busy machine eviction can fall behind for a moment. So a write that gets OOM waits for room here,
-and tests/scenario/kv/server/eviction.txt checks in virtual time that none is refused.
 """
 import pathlib
 import sys
@@ -23,12 +20,6 @@ def pipeline(client, commands):
     return [client.read() for _ in commands]
 
 
-def is_accepted(client, writes, policy):
-    refused = [reply for reply in pipeline(client, writes) if isinstance(reply, Error)]
-    assert all(one.startswith("OOM") for one in refused), (policy, refused[0])
-    return not refused
-
-
 def check(servers, policy):
     client = servers.client(servers.leading() % 3 + 1)
     assert client("SELECT", 5) == OK
@@ -38,7 +29,8 @@ def check(servers, policy):
     for step in range(30):
         writes = [["SET", f"{step}:{i}", VALUE, "EX", 9000] for i in range(90)]
         writes += [["DEL", f"{step}"], ["RPUSH", f"{step}", *[VALUE] * 10], ["EXPIRE", f"{step}", 9000]]
-        until(lambda writes=writes: is_accepted(client, writes, policy), "eviction has made room")
+        refused = [reply for reply in pipeline(client, writes) if isinstance(reply, Error)]
+        assert not refused, (policy, refused[0])
         pipeline(client, [["STRLEN", key] for key in kept * 3])
     if policy != "allkeys-random":
         assert client("EXISTS", *kept) == len(kept), f"{policy} evicted a protected key"

@@ -9,7 +9,7 @@ import socket
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import enter_namespaces, until
+from harness import enter_namespaces, replace_file, until
 from nodes import main, system
 
 enter_namespaces()
@@ -91,6 +91,44 @@ def growing_values_do_not_end_a_node(nodes):
     for i in range(400):
         reply = nodes.ask(1, "set", f"large:{i}", "v" * 400_000)
     assert reply.startswith("OOM") and node.poll() is None
+
+
+def a_cache_keeps_within_the_limit(nodes):
+    """--maxmemory is far too high for this process, and the values grow."""
+    nodes.start(1, *SMALL_LOG, "--maxmemory", "4G", "--maxmemory-policy", "allkeys-random", "--history-ms", 0,
+                memory_bytes=128 << 20)
+    nodes.await_serving(1)
+    for size in (2000, 20_000, 200_000):
+        for step in range(300):
+            writes = [["SET", f"{size}:{step}:{i}", "v" * size] for i in range(400_000 // size)]
+            assert set(nodes.pipeline(1, writes)) == {"+OK"}, (size, step, nodes.info(1))
+    info = nodes.info(1)
+    assert int(info["used_memory"]) > 32 << 20 and int(info["maxmemory"]) < 128 << 20, info
+
+
+def the_limit_is_followed(nodes):
+    """The files of a version 2 cgroup are imitated, so the kernel enforces nothing."""
+    cgroup = pathlib.Path("/sys/fs/cgroup")
+    system(f"mount -t tmpfs cgroup {cgroup}")
+    try:
+        replace_file(cgroup / "memory.high", f"{256 << 20}\n")
+        pathlib.Path("cgroup").write_text("0::/\n")
+        nodes.start(1, wrap=["sh", "-c", 'mount --bind cgroup /proc/$$/cgroup && exec "$@"', "sh"])
+        nodes.await_serving(1)
+        assert 64 << 20 < int(nodes.info(1)["maxmemory"]) < 128 << 20
+        assert nodes.ask(1, "setrange", "large", (20 << 20) - 1, "x") == 20 << 20
+        replace_file(cgroup / "memory.stat", f"sock {130 << 20}\npagetables {130 << 20}\n")
+        until(lambda: nodes.ask(1, "set", "probe", 1).startswith("OOM"), "the kernel's memory counts")
+        assert len(nodes.ask(1, "get", "large")) == 20 << 20
+        replace_file(cgroup / "memory.stat", "sock 0\n")
+        replace_file(cgroup / "memory.max", f"{300 << 20}\n")
+        replace_file(cgroup / "memory.high", "max\n")
+        until(lambda: 100 << 20 < int(nodes.info(1)["maxmemory"]) < 150 << 20, "the new limit counts")
+        # A change of any setting derives all of them again.
+        assert nodes.ask(1, "config", "set", "timeout", 1000) == "OK"
+        assert nodes.ask(1, "append", "large", "x") == (20 << 20) + 1
+    finally:
+        system(f"umount --lazy {cgroup}")
 
 
 def full_disk(nodes, store, value_bytes):
@@ -245,6 +283,8 @@ main(
     the_smallest_voter_bounds_a_write,
     the_limit_follows_the_rlimit,
     growing_values_do_not_end_a_node,
+    a_cache_keeps_within_the_limit,
+    the_limit_is_followed,
     history_gives_way,
     a_service_gives_way,
     full_disk_in_memory,

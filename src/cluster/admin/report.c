@@ -11,6 +11,7 @@
 #include "cluster/admin/resources.h"
 #include "cluster/admin/health/storage_risk.h"
 #include "core/io/space.h"
+#include "core/process/headroom.h"
 #include "obs/log.h"
 #include "obs/metric.h"
 #include "replica/api/adapter.h"
@@ -339,6 +340,15 @@ add_sync_speed(json_t *report, const struct skein_admin *admin)
         json_object_set_new(report, "sync_is_slow", json_true());
 }
 
+static void
+add_memory_limit(json_t *report)
+{
+    uint64_t limit_bytes = fixed_resources ? 0 : headroom_limits().limit_bytes;
+    if (limit_bytes && headroom_available(MEMORY_FOR_SNAPSHOT) <= 0)
+        json_object_set_new(report, "reached_limit_mib",
+                            json_integer((json_int_t)(limit_bytes >> 20)));
+}
+
 json_t *
 admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
 {
@@ -358,6 +368,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         silent_members(admin));
     add_troubles(report, admin, meter);
     add_sync_speed(report, admin);
+    add_memory_limit(report);
     if (meter->storage_risk)
         json_object_set_new(report, "storage_risk",
                             json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",

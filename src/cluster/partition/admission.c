@@ -52,7 +52,7 @@ admission_load(struct partition_host *host)
 void
 admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
 {
-    struct admission *admission = &shard->host->admission;
+    struct node_admission *admission = &shard->host->admission;
     /* Otherwise the other node is the one that lags, or this node has yet to be added. Shard 0 is
      * enough, because it keeps dialling the root. */
     if (shard->index != 0 || !shard->map || epoch <= shard->map->epoch ||
@@ -101,7 +101,7 @@ void
 admission_on_foreign(struct partition_shard *shard, uint32_t node)
 {
     struct partition_host *host = shard->host;
-    struct admission *admission = &host->admission;
+    struct node_admission *admission = &host->admission;
     uint64_t now_ns = skein_now_ns();
     char why[512];
     if (shard->index != 0 || host->options.root || !is_member(shard, node))
@@ -143,7 +143,7 @@ admission_spread_yield(struct partition_host *host)
 void
 admission_on_yield(struct partition_shard *shard, uint32_t node)
 {
-    struct admission *admission = &shard->host->admission;
+    struct node_admission *admission = &shard->host->admission;
     if (shard->index != 0 || shard->host->options.root || !is_member(shard, node))
         return;
     admission->yields = true;
@@ -203,7 +203,7 @@ is_listed_again(const struct partition_shard *shard)
 static void
 record_removal(struct partition_host *host)
 {
-    struct admission *admission = &host->admission;
+    struct node_admission *admission = &host->admission;
     uint32_t node = host->options.replica.node;
     char why[512];
     if (!admission->is_stored) {
@@ -226,7 +226,7 @@ record_removal(struct partition_host *host)
 static void
 confirm(struct partition_host *host, uint32_t refusal_count)
 {
-    struct admission *admission = &host->admission;
+    struct node_admission *admission = &host->admission;
     char path[4096];
     /* No shard may serve by the old map. */
     agent_spread(host, host->shards[0]->map);
@@ -242,7 +242,7 @@ admission_main(void *arg)
 {
     struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
-    struct admission *admission = &host->admission;
+    struct node_admission *admission = &host->admission;
     uint64_t until_ns = skein_deadline_in(CONFIRM_NS);
     uint32_t refusal_count = 0;
     while (!skein_cancelled()) {

@@ -36,7 +36,7 @@ struct currency {
 enum partition_admission { PARTITION_SERVING, PARTITION_UNCONFIRMED, PARTITION_REMOVED };
 
 /* Whether this node may serve by its map (admission.c). Only `state` is read on other shards. */
-struct admission {
+struct node_admission {
     atomic_int state;
     bool has_old_map; /* it was read from the file, and the root has not answered since */
     bool is_stored;   /* the removal is recorded on disk */
@@ -158,7 +158,7 @@ struct partition_host {
     struct news_queue news;
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
-    struct admission admission;
+    struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;
     bool has_kept_key_history;

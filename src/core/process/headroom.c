@@ -12,11 +12,16 @@
 #include <unistd.h>
 
 #include "base/amount.h"
+#include "base/units.h"
 #include "core/backend.h"
 #include "core/process/free_blocks.h"
 #include "core/process/limits.h"
+#include "skein/memory.h"
 #include "skein/shard.h"
 
+#define READ_LIMITS_NS SECOND_NS
+/* It stands for no limit, and is never the lowest. */
+#define NO_LIMIT (2 * HEADROOM_UNLIMITED)
 /* Requests up to this size are admitted without a check of their own. */
 #define REQUEST_BYTES (UINT64_C(512) << 10)
 /* Counting the free blocks walks over all of them, and gets at most this part of the time. */
@@ -30,14 +35,13 @@
 enum { MAPPED, RESIDENT, SHARED, TEXT, LIBRARY, DATA, FIELD_COUNT };
 
 static int statm_fd = -1;
-static uint64_t page_bytes, touched_bytes_max, data_bytes_max, mapped_bytes_max;
-static uint64_t bound_bytes;
-static bool is_limited;
+static uint64_t page_bytes, machine_bytes;
+static bool is_measurable;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
-static _Atomic uint64_t free_heap_bytes, counted_data_bytes;
-
-#ifdef __GLIBC__
-static _Atomic uint64_t next_count_ns, slow_until_ns;
+static _Atomic uint64_t cgroup_bytes_max = NO_LIMIT, high_bytes_max = NO_LIMIT;
+static _Atomic uint64_t data_bytes_max, mapped_bytes_max;
+static _Atomic uint64_t kernel_bytes, throttled_bytes, next_read_ns;
+static _Atomic uint64_t free_heap_bytes, counted_data_bytes, next_count_ns, slow_until_ns;
 
 /* A thread asks for its first stack before it is a shard. */
 static uint64_t
@@ -47,16 +51,14 @@ clock_ns(clockid_t clock)
     clock_gettime(clock, &now);
     return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
 }
-#endif
 
-/* The kernel counts malloc's free blocks as used. Those that can take any ordinary request count as
- * free here, but only by half, because they may lie in another thread's heap or be too small for a
- * large value. A count that is out of date promises memory that is gone, so only processor time
- * delays the next, and what was given back since is taken off. */
+/* A resource limit counts malloc's free blocks as used. Those that can take any ordinary request
+ * count as free here, but only by half, because they may lie in another thread's heap or be too
+ * small for a large value. A count that is out of date promises memory that is gone, so only
+ * processor time delays the next, and what was given back since is taken off. */
 static uint64_t
 reusable_bytes(uint64_t data_bytes)
 {
-#ifdef __GLIBC__
     uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
     if (now_ns >= atomic_load(&next_count_ns)) {
         uint64_t begun_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
@@ -67,28 +69,29 @@ reusable_bytes(uint64_t data_bytes)
         atomic_store(&slow_until_ns,
                      took_ns > SLOW_COUNT_NS ? now_ns + SLOW_COUNT_TIME_SHARE * took_ns : 0);
     }
-#endif
     uint64_t returned_bytes = amount_less(atomic_load(&counted_data_bytes), data_bytes);
     return amount_less(atomic_load(&free_heap_bytes), returned_bytes) / 2;
 }
 
-static bool
-is_count_slow(void)
+static uint64_t
+hard_limit(void)
 {
-#ifdef __GLIBC__
-    return clock_ns(CLOCK_MONOTONIC) < atomic_load(&slow_until_ns);
-#else
-    return false;
-#endif
+    return amount_min(cgroup_bytes_max, amount_min(data_bytes_max, mapped_bytes_max));
+}
+
+/* The pages of files, such as LMDB's, are given back on demand. Free blocks count until they are
+ * given back, because a new mapping would be charged beside them. */
+static uint64_t
+touched_bytes(const uint64_t used[FIELD_COUNT])
+{
+    return kernel_bytes + amount_less(used[RESIDENT], used[SHARED]);
 }
 
 static uint64_t
 headroom_with(const uint64_t used[FIELD_COUNT], uint64_t reusable)
 {
-    /* The pages of files, such as LMDB's, are given back on demand. */
-    uint64_t touched =
-        amount_min(amount_less(used[RESIDENT], used[SHARED]), amount_less(used[DATA], reusable));
-    return amount_min(amount_less(touched_bytes_max, touched),
+    uint64_t touched_bytes_max = amount_min(cgroup_bytes_max, machine_bytes);
+    return amount_min(amount_less(touched_bytes_max, touched_bytes(used)),
                       amount_min(amount_less(data_bytes_max + reusable, used[DATA]),
                                  amount_less(mapped_bytes_max + reusable, used[MAPPED])));
 }
@@ -102,47 +105,77 @@ read_used(uint64_t out_used[FIELD_COUNT])
         out_used[i] = strtoull(at, &at, 10) * page_bytes;
 }
 
+/* A large heap takes long to walk, so that waits until it matters. */
+static bool
+is_worth_counting(const uint64_t used[FIELD_COUNT])
+{
+    uint64_t limit_bytes = amount_min(data_bytes_max, mapped_bytes_max);
+    uint64_t bytes = headroom_with(used, 0);
+    if (limit_bytes == NO_LIMIT || bytes > 4 * used[DATA])
+        return false;
+    return bytes <= limit_bytes / 4 || clock_ns(CLOCK_MONOTONIC) >= slow_until_ns;
+}
+
 static uint64_t
 ask_kernel(void)
 {
     uint64_t used[FIELD_COUNT];
     read_used(used);
-    uint64_t bytes = headroom_with(used, 0);
-    /* A heap of the machine's size takes long to walk, so that waits until it matters. */
-    if (bytes > 4 * used[DATA] || (bytes > bound_bytes / 4 && (!is_limited || is_count_slow())))
-        return bytes;
-    return headroom_with(used, reusable_bytes(used[DATA]));
+    uint64_t reusable = is_worth_counting(used) ? reusable_bytes(used[DATA]) : 0;
+    uint64_t bytes = headroom_with(used, reusable);
+    throttled_bytes = amount_less(touched_bytes(used) + bytes, high_bytes_max);
+    return bytes;
 }
 
-/* No limit counts as one that is never the lowest. */
 static uint64_t
 resource_limit(int resource)
 {
     struct rlimit limit;
     if (getrlimit(resource, &limit) != 0 || (uint64_t)limit.rlim_cur >= HEADROOM_UNLIMITED)
-        return 2 * HEADROOM_UNLIMITED;
+        return NO_LIMIT;
     return limit.rlim_cur;
 }
 
 static void
-find_limits(void)
+read_limits(void)
 {
-    uint64_t cgroup_bytes = limits_cgroup_memory("");
-    long page_count = sysconf(_SC_PHYS_PAGES);
-    page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
-    uint64_t machine_bytes =
-        page_count > 0 ? (uint64_t)page_count * page_bytes : HEADROOM_UNLIMITED;
-    touched_bytes_max = cgroup_bytes ? amount_min(cgroup_bytes, machine_bytes) : machine_bytes;
+    struct limits_cgroup cgroup;
+    if (limits_cgroup_read("", &cgroup)) {
+        cgroup_bytes_max = cgroup.max_bytes ? cgroup.max_bytes : NO_LIMIT;
+        high_bytes_max = cgroup.high_bytes ? cgroup.high_bytes : NO_LIMIT;
+        kernel_bytes = cgroup.kernel_bytes;
+    }
     data_bytes_max = resource_limit(RLIMIT_DATA);
     mapped_bytes_max = resource_limit(RLIMIT_AS);
+    if (is_measurable && (throttled_bytes > 0 || high_bytes_max != NO_LIMIT))
+        (void)ask_kernel();
+}
+
+static void
+prepare(void)
+{
+    long page_count = sysconf(_SC_PHYS_PAGES);
+    page_bytes = (uint64_t)sysconf(_SC_PAGESIZE);
+    machine_bytes = page_count > 0 ? (uint64_t)page_count * page_bytes : HEADROOM_UNLIMITED;
     statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
     uint64_t used[FIELD_COUNT] = {0};
     if (statm_fd >= 0)
         read_used(used);
     /* A sandbox may report zeros, by which all memory would seem free for ever. */
-    if (used[DATA] > 0)
-        bound_bytes = amount_min(touched_bytes_max, amount_min(data_bytes_max, mapped_bytes_max));
-    is_limited = bound_bytes < machine_bytes;
+    is_measurable = used[DATA] > 0;
+    read_limits();
+    next_read_ns = clock_ns(CLOCK_MONOTONIC) + READ_LIMITS_NS;
+}
+
+/* A container can be resized while it runs. */
+static void
+follow_limits(void)
+{
+    (void)pthread_once(&once, prepare);
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC), due_ns = next_read_ns;
+    if (now_ns >= due_ns &&
+        atomic_compare_exchange_strong(&next_read_ns, &due_ns, now_ns + READ_LIMITS_NS))
+        read_limits();
 }
 
 /* **Returns** false outside a simulation. */
@@ -156,14 +189,26 @@ ask_simulator(uint64_t *out_limit_bytes, uint64_t *out_used_bytes)
     return backend && backend->ops->virtual_time;
 }
 
-uint64_t
-headroom_bound_bytes(void)
+struct headroom_limits
+headroom_limits(void)
 {
     uint64_t limit_bytes, used_bytes;
     if (ask_simulator(&limit_bytes, &used_bytes))
-        return limit_bytes;
-    (void)pthread_once(&once, find_limits);
-    return bound_bytes;
+        return (struct headroom_limits){limit_bytes, limit_bytes, limit_bytes};
+    follow_limits();
+    uint64_t hard_bytes = hard_limit();
+    limit_bytes = amount_min(hard_bytes, high_bytes_max);
+    return (struct headroom_limits){.hard_bytes = hard_bytes == NO_LIMIT ? 0 : hard_bytes,
+                                    .limit_bytes = limit_bytes == NO_LIMIT ? 0 : limit_bytes,
+                                    .bound_bytes =
+                                        is_measurable ? amount_min(limit_bytes, machine_bytes) : 0,
+                                    .throttled_bytes = throttled_bytes};
+}
+
+uint64_t
+skein_memory_current_limit_bytes(void)
+{
+    return headroom_limits().limit_bytes;
 }
 
 uint64_t
@@ -172,5 +217,15 @@ headroom_measure(void)
     uint64_t limit_bytes, used_bytes;
     if (ask_simulator(&limit_bytes, &used_bytes))
         return amount_less(limit_bytes ? limit_bytes : HEADROOM_UNLIMITED, used_bytes);
-    return headroom_bound_bytes() ? ask_kernel() : HEADROOM_UNLIMITED;
+    (void)pthread_once(&once, prepare);
+    return is_measurable ? ask_kernel() : HEADROOM_UNLIMITED;
+}
+
+int64_t
+headroom_available(enum memory_use use)
+{
+    const struct headroom_limits limits = headroom_limits();
+    const struct memory_figures figures = {headroom_measure(), limits.throttled_bytes,
+                                           admission_reserve_bytes(limits.bound_bytes)};
+    return admission_available(figures, use);
 }

@@ -4,32 +4,35 @@
 
 #include <stdint.h>
 
-/* How much more memory this process can take. These run on any thread and do not suspend, but the
- * first call reads some small files. */
+#include "core/process/admission.h"
+
+/* How much more memory this process can take. These run on any thread and do not suspend. Once a
+ * second, one of the calls reads the limits again from the kernel's files. */
 
 /* A process without any known bound counts as having this one, so that its growth still shows. */
 #define HEADROOM_UNLIMITED (UINT64_C(1) << 62)
 
-/* headroom_bound_bytes - the process's memory limit, or the machine's memory if that is lower; 0
- * where the memory in use cannot be measured. */
-uint64_t headroom_bound_bytes(void);
-/* headroom_measure - what is left of that. It takes some microseconds. */
-uint64_t headroom_measure(void);
+struct headroom_limits {
+    uint64_t hard_bytes;  /* the lowest of memory.max and the resource limits; 0: none */
+    uint64_t limit_bytes; /* the lower of that and memory.high; 0: none */
+    /* The lower of that and the machine's memory; 0 where the memory in use cannot be measured. */
+    uint64_t bound_bytes;
+    uint64_t throttled_bytes; /* as in struct memory_figures, at the last measurement */
+};
 
-/* headroom_reserve_bytes - the part of a bound that is kept for what cannot be refused. */
-static inline uint64_t
-headroom_reserve_bytes(uint64_t bound_bytes)
-{
-    const uint64_t bytes_max = UINT64_C(512) << 20;
-    return bound_bytes / 6 < bytes_max ? bound_bytes / 6 : bytes_max;
-}
+struct headroom_limits headroom_limits(void);
+/* headroom_measure - what is left below the hard limit. It takes some microseconds. */
+uint64_t headroom_measure(void);
+/* headroom_available - measure, and return admission_available for @use. */
+int64_t headroom_available(enum memory_use use);
 
 /* headroom_tool_bytes - how much data an offline tool holds in memory. Its tables may take twice
  * that, and a node may run beside it. */
 static inline uint64_t
 headroom_tool_bytes(void)
 {
-    return (headroom_bound_bytes() ? headroom_bound_bytes() : HEADROOM_UNLIMITED) / 8;
+    uint64_t bound_bytes = headroom_limits().bound_bytes;
+    return (bound_bytes ? bound_bytes : HEADROOM_UNLIMITED) / 8;
 }
 
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/process/limits.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <sched.h>
 #include <stdbool.h>
@@ -11,6 +12,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/amount.h"
 #include "base/assert.h"
 #include "base/have.h"
 #include "skein/memory.h"
@@ -29,33 +31,76 @@ lower(uint64_t limit, uint64_t other)
 }
 
 struct controller {
-    const char *name, *file, *v1_file;
+    const char *name, *file, *v1_file; /* v1_file may be NULL */
+    uint64_t (*parse)(FILE *file);
 };
 
-static uint64_t
-limit_of(const char *root, const char *cgroup, bool unified, struct controller controller)
+/* A file that is absent or forbidden sets no limit. Any other failure leaves the limit unknown. */
+static FILE *
+open_file(const char *path, bool *has_failed)
 {
-    char path[1024], text[32] = "";
+    FILE *file = fopen(path, "re");
+    if (!file && (errno == EMFILE || errno == ENFILE || errno == ENOMEM))
+        *has_failed = true;
+    return file;
+}
+
+static uint64_t
+parse_number(FILE *file)
+{
+    char text[32];
+    return fgets(text, sizeof text, file) ? strtoull(text, NULL, 10) : 0;
+}
+
+/* The sum of the numbers in the lines that begin with one of @names. */
+static uint64_t
+sum_fields(FILE *file, const char *const *names)
+{
+    char line[128];
+    uint64_t sum = 0;
+    while (fgets(line, sizeof line, file))
+        for (const char *const *name = names; *name; name++)
+            if (strncmp(line, *name, strlen(*name)) == 0)
+                sum += strtoull(line + strlen(*name), NULL, 10);
+    return sum;
+}
+
+/* What the kernel cannot take back, unlike its caches. */
+static uint64_t
+parse_kernel_bytes(FILE *file)
+{
+    return sum_fields(file, (const char *const[]){"pagetables ", "sock ", "kernel_stack ",
+                                                  "slab_unreclaimable ", NULL});
+}
+
+static uint64_t
+limit_of(const char *root, const char *cgroup, bool unified, struct controller controller,
+         bool *has_failed)
+{
+    char path[1024];
     if (unified)
         snprintf(path, sizeof path, "%.400s/sys/fs/cgroup%.500s/%s", root, cgroup, controller.file);
-    else
+    else if (controller.v1_file)
         snprintf(path, sizeof path, "%.400s/sys/fs/cgroup/%s%.500s/%s", root, controller.name,
                  cgroup, controller.v1_file);
-    FILE *file = fopen(path, "re");
+    else
+        return 0;
+    FILE *file = open_file(path, has_failed);
     if (!file)
         return 0;
-    uint64_t bytes = fgets(text, sizeof text, file) ? strtoull(text, NULL, 10) : 0;
+    uint64_t bytes = controller.parse(file);
+    *has_failed |= ferror(file) != 0;
     fclose(file);
     return bytes;
 }
 
 static uint64_t
-cgroup_limit(const char *root, struct controller controller)
+cgroup_limit(const char *root, struct controller controller, bool *has_failed)
 {
     char line[600];
     uint64_t least = 0;
     snprintf(line, sizeof line, "%.400s/proc/self/cgroup", root);
-    FILE *file = fopen(line, "re");
+    FILE *file = open_file(line, has_failed);
     if (!file)
         return 0;
     /* Each line is ID:CONTROLLERS:PATH, and cgroup v2 names no controllers. */
@@ -71,17 +116,52 @@ cgroup_limit(const char *root, struct controller controller)
         /* A container may see only the root as its own. */
         for (char *end = cgroup + strcspn(cgroup, "\n"); end; end = strrchr(cgroup, '/')) {
             *end = '\0';
-            least = lower(least, limit_of(root, cgroup, unified, controller));
+            least = lower(least, limit_of(root, cgroup, unified, controller, has_failed));
+            /* A parent's statistics include its other children, and cost more to read. */
+            if (least && controller.parse == parse_kernel_bytes)
+                break;
         }
     }
     fclose(file);
     return least;
 }
 
+static const struct controller memory_max = {"memory", "memory.max", "memory.limit_in_bytes",
+                                             parse_number};
+static const struct controller memory_high = {"memory", "memory.high", NULL, parse_number};
+static const struct controller memory_stat = {"memory", "memory.stat", NULL, parse_kernel_bytes};
+static const struct controller pids_max = {"pids", "pids.max", "pids.max", parse_number};
+
 uint64_t
 limits_cgroup_memory(const char *root)
 {
-    return cgroup_limit(root, (struct controller){"memory", "memory.max", "memory.limit_in_bytes"});
+    return cgroup_limit(root, memory_max, &(bool){false});
+}
+
+/* Version 1 charges page tables without listing them, and does not charge sockets. */
+static uint64_t
+page_table_bytes(const char *root, bool *has_failed)
+{
+    char path[600];
+    snprintf(path, sizeof path, "%.400s/proc/self/status", root);
+    FILE *file = open_file(path, has_failed);
+    if (!file)
+        return 0;
+    uint64_t kibibytes = sum_fields(file, (const char *const[]){"VmPTE:", NULL});
+    fclose(file);
+    return kibibytes << 10;
+}
+
+bool
+limits_cgroup_read(const char *root, struct limits_cgroup *out_cgroup)
+{
+    bool has_failed = false;
+    *out_cgroup = (struct limits_cgroup){.max_bytes = cgroup_limit(root, memory_max, &has_failed)};
+    out_cgroup->high_bytes = cgroup_limit(root, memory_high, &has_failed);
+    if (out_cgroup->max_bytes || out_cgroup->high_bytes)
+        out_cgroup->kernel_bytes = amount_max(cgroup_limit(root, memory_stat, &has_failed),
+                                              page_table_bytes(root, &has_failed));
+    return !has_failed;
 }
 
 static uint64_t
@@ -91,9 +171,21 @@ resource_limit(int resource)
     return getrlimit(resource, &limit) == 0 ? lower(0, limit.rlim_cur) : 0;
 }
 
+static bool is_memory_kept;
+static uint64_t kept_memory_bytes;
+
+void
+limits_keep_memory(void)
+{
+    kept_memory_bytes = limits_memory();
+    is_memory_kept = true;
+}
+
 uint64_t
 limits_memory(void)
 {
+    if (is_memory_kept)
+        return kept_memory_bytes;
     return lower(limits_cgroup_memory(""),
                  lower(resource_limit(RLIMIT_DATA), resource_limit(RLIMIT_AS)));
 }
@@ -113,8 +205,7 @@ limits_shard_count(const char *root, const char **out_limit)
         {"address space (ulimit -v)", resource_limit(RLIMIT_AS), 1024 << 20},
         {"open files (ulimit -n)", resource_limit(RLIMIT_NOFILE), 16},
         {"threads (ulimit -u)", resource_limit(RLIMIT_NPROC), 8},
-        {"the cgroup's threads",
-         cgroup_limit(root, (struct controller){"pids", "pids.max", "pids.max"}), 8},
+        {"the cgroup's threads", cgroup_limit(root, pids_max, &(bool){false}), 8},
     };
     unsigned least = UINT_MAX;
     for (size_t i = 0; i < BASE_COUNT_OF(limits); i++) {

@@ -263,6 +263,36 @@ the_smallest_memory_limit_counts(void **state)
 }
 
 static void
+the_soft_limit_and_the_kernels_memory_count(void **state)
+{
+    struct fake fake;
+    struct limits_cgroup cgroup;
+    struct rlimit files;
+    two_nodes(&fake, "0-7");
+    put(&fake, "/proc/self/cgroup", "0::/pods/one\n");
+    put(&fake, "/proc/self/status", "VmRSS:\t 900 kB\nVmPTE:\t       2 kB\n");
+    put(&fake, "/sys/fs/cgroup/pods/one/memory.high", "max\n");
+    put(&fake, "/sys/fs/cgroup/pods/memory.high", "70000\n");
+    assert_true(limits_cgroup_read(fake.root, &cgroup));
+    assert_int_equal(cgroup.max_bytes, 0);
+    assert_int_equal(cgroup.high_bytes, 70000);
+    assert_int_equal(cgroup.kernel_bytes, 2048);
+    put(&fake, "/sys/fs/cgroup/pods/memory.stat", "sock 60000\n");
+    put(&fake, "/sys/fs/cgroup/pods/one/memory.stat",
+        "anon 9\nfile 9\npagetables 3000\nsec_pagetables 9\nsock 400\nslab_reclaimable 9\n");
+    assert_true(limits_cgroup_read(fake.root, &cgroup));
+    assert_int_equal(cgroup.kernel_bytes, 3400);
+
+    /* A process without descriptors must not conclude that it has no limit. */
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &files), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){0, files.rlim_max}), 0);
+    bool is_known = limits_cgroup_read(fake.root, &cgroup);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &files), 0);
+    assert_false(is_known);
+    remove_fake(&fake);
+}
+
+static void
 only_allowed_processors_count_as_idle(void **state)
 {
 #if HAVE_AFFINITY
@@ -320,6 +350,7 @@ main(void)
         cmocka_unit_test(the_smallest_quota_counts),
         cmocka_unit_test(the_limit_of_the_address_space_counts),
         cmocka_unit_test(the_smallest_memory_limit_counts),
+        cmocka_unit_test(the_soft_limit_and_the_kernels_memory_count),
         cmocka_unit_test(only_allowed_processors_count_as_idle),
         cmocka_unit_test(a_node_without_processors_is_memory_only),
     };

@@ -11,8 +11,9 @@
 #include "kv/group/group_stats.h"
 #include "cluster/admin/internal.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/evict.h"
 #include "kv/server/submit.h"
-#include "kv/server/shortage.h"
+#include "kv/shortage.h"
 #include "resp/resp_reply.h"
 #include "skein/memory.h"
 
@@ -119,19 +120,18 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     usage->latencies[0] = server->collected.workers.latency ? server->collected.workers.latency
                                                             : server->metrics.read_latency;
     usage->latencies[1] = server->collected.workers.latency ? NULL : server->metrics.write_latency;
-    uint8_t lack = server->options.shortage ? server->options.shortage->own : 0;
-    if (lack)
-        usage->warning = lack & KV_SHORT_OF_MEMORY ? "writes are refused: --maxmemory is reached"
-                                                   : "writes are refused: the disk is nearly full";
-    snprintf(admin->warning, sizeof(admin->warning), "%s", usage->warning ? usage->warning : "");
+    admin->warning[0] = '\0';
+    if (server->options.shortage)
+        kv_shortage_describe(server->options.shortage, admin->warning, sizeof(admin->warning));
     kv_access_describe_troubles(&server->access, admin->warning, sizeof(admin->warning));
     usage->warning = admin->warning[0] ? admin->warning : NULL;
 }
 
 /* As on the RESP port, a write that finds no room never enters the log. */
 static bool
-has_room(struct kv_shortage *shortage, struct skein_admin_key_call *call)
+has_room(struct kv_server *server, struct skein_admin_key_call *call)
 {
+    struct kv_shortage *shortage = server->options.shortage;
     uint64_t bytes = strlen(call->key) + call->value_bytes + 128;
     if (!shortage || call->action != SKEIN_ADMIN_PUT)
         return true;
@@ -139,14 +139,16 @@ has_room(struct kv_shortage *shortage, struct skein_admin_key_call *call)
         shortage->allowance_bytes -= bytes;
         return true;
     }
-    shortage->measure(shortage);
-    uint8_t lack = shortage->own | shortage->peers;
-    shortage->allowance_bytes /= 2;
-    shortage->refused_total += lack != 0;
-    if (lack)
-        snprintf(call->why, sizeof(call->why), "a node is short of %s; delete keys or make room",
-                 lack & KV_SHORT_OF_MEMORY ? "memory" : "disk space");
-    return lack == 0;
+    server->clients.api_call_count++;
+    enum admission admission = kv_server_admit(server);
+    server->clients.api_call_count--;
+    skein_wake_all(&server->clients.empty_q);
+    if (admission == ADMISSION_ADMIT)
+        return true;
+    shortage->refused_total++;
+    snprintf(call->why, sizeof(call->why), "a node is short of %s; delete keys or make room",
+             (shortage->own | shortage->peers) == KV_SHORT_OF_DISK ? "disk space" : "memory");
+    return false;
 }
 
 static int
@@ -231,9 +233,8 @@ call_keys(void *arg, struct skein_admin_key_call *call)
     wire_writer_deinit(&batch);
     admin->key_call_count++;
     uint64_t begun_ns = skein_now_ns();
-    int rc = !has_room(server->options.shortage, call)
-                 ? -SKEIN_EREFUSED
-                 : submit(server, call, kv_slots_of(argv[1]), command, &reply);
+    int rc = !has_room(server, call) ? -SKEIN_EREFUSED
+                                     : submit(server, call, kv_slots_of(argv[1]), command, &reply);
     if (rc == 0 && (server = kv_node_server(admin->node)))
         kv_server_metrics_batch(server, call->action != SKEIN_ADMIN_GET, skein_now_ns() - begun_ns);
     if (rc == 0)

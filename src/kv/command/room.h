@@ -6,15 +6,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/process/admission.h"
+
 /*
  * How much memory this process, and the voter that has the least, can still take
  * (docs/design/0036-shortage.md). A node has one such struct, which all its shards use.
  *
- *   0 |------------- in use -------------|------- room -------|-- reserve --| limit
- *                                        |------------- headroom -----------|
- *
- * Large writes and working memory come out of the room. Replies may also use half of the reserve,
- * and small writes three quarters. The rest is for what nobody can refuse, such as peers' messages.
+ * The *room* is the memory that is available to large writes (core/process/admission.h).
  *
  * The room differs between nodes and from one moment to the next. It may refuse a read, or keep a
  * write out of the log, but applying an entry never asks for it.
@@ -26,12 +24,12 @@
 #define KV_ROOM_SMALL_BYTES (UINT64_C(512) << 10)
 
 struct kv_room {
-    uint64_t process_bytes_max; /* 0: no limit */
-    uint64_t reserve_bytes;
+    uint64_t process_bytes_max;         /* at the start, for kv/command/budget.h; 0: no limit */
     uint64_t (*measure_headroom)(void); /* on any thread, without suspending */
     _Atomic uint64_t headroom_bytes, measured_ns;
     _Atomic uint64_t promised_bytes; /* to writes that are admitted but not yet applied */
     /* kv/shortage.c keeps these up to date. */
+    _Atomic uint64_t reserve_bytes, throttled_bytes;
     atomic_bool is_limited;          /* this process or a voter has a limit */
     _Atomic uint64_t surplus_bytes;  /* by how much this node's room exceeds the least */
     atomic_bool has_several_leaders; /* which admit writes without knowing of each other */
@@ -51,11 +49,12 @@ kv_room_is_limited(const struct kv_room *room)
 /* kv_room_takes_reply - whether a long reply can be passed on. Any @room will do. */
 bool kv_room_takes_reply(struct kv_room *room, uint64_t reply_bytes);
 
-/* kv_room_own - this process's room, as of at most a millisecond ago. */
+/* kv_room_available - to @use in this process, as of at most a millisecond ago. */
+int64_t kv_room_available(struct kv_room *room, enum memory_use use);
+/* kv_room_admits - whether @use, which cannot wait, may take @bytes. Any @room will do. */
+bool kv_room_admits(struct kv_room *room, enum memory_use use, uint64_t bytes);
+/* kv_room_own - this process's room. */
 uint64_t kv_room_own(struct kv_room *room);
-/* kv_room_for_replies, kv_room_for_small_writes - the same, with their parts of the reserve. */
-uint64_t kv_room_for_replies(struct kv_room *room);
-uint64_t kv_room_for_small_writes(struct kv_room *room);
 /* kv_room_least - of this node and all voters, less what has been promised. */
 uint64_t kv_room_least(struct kv_room *room);
 /* kv_room_for_growth - how much a write that adds @logged_bytes to the log may add to the data. */

@@ -43,7 +43,7 @@ struct kv_lua;
 
 /* The memory that the running scripts of a node share, on all its shards. */
 struct kv_lua_pool {
-    uint64_t bytes_max; /* 0: only KV_LUA_HEAP_BYTES_MAX limits each script */
+    _Atomic uint64_t bytes_max; /* 0: only KV_LUA_HEAP_BYTES_MAX limits each script */
     _Atomic uint64_t used_bytes;
 };
 

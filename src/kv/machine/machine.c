@@ -138,7 +138,8 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
 static void
 limit_query(struct kv_exec *exec, size_t start)
 {
-    uint64_t bytes = kv_room_for_replies(exec->keys->room) / 3 + KV_ROOM_SMALL_BYTES;
+    int64_t available_bytes = kv_room_available(exec->keys->room, MEMORY_FOR_BUFFER);
+    uint64_t bytes = admission_amount(available_bytes) / 3 + KV_ROOM_SMALL_BYTES;
     kv_keyspace_limit_work(exec->keys, KV_ROOM_UNLIMITED);
     exec->lacks_room = bytes < exec->limits->reply_bytes_max;
     if (exec->lacks_room)

@@ -76,7 +76,8 @@ kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
     if (note.count < 2 || note.data[0] != KV_NOTE_SHORTAGE) {
         kv_relay_on_old_note(shards, from, is_marked, note);
     } else if (from != shards->options.replica.node) {
-        take_shortage(shards, from, note.data[1] & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK));
+        take_shortage(shards, from,
+                      note.data[1] & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK | KV_SHORT_RECLAIMS));
         if (note.count >= NOTE_BYTES)
             take_room(shards, from, wire_load(note.data + 2, 8));
     }

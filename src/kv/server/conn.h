@@ -134,11 +134,13 @@ bool kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script);
 bool kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn,
                             const struct kv_command *command, const struct kv_arg *argv,
                             uint32_t argc);
-/* kv_conn_measure_room - renew the allowance, and evict keys if that is due. Suspends. */
-void kv_conn_measure_room(struct kv_conn *conn);
+/* kv_conn_is_short - whether a write that adds data would now wait or be refused. */
+bool kv_conn_is_short(const struct kv_conn *conn);
+/* kv_conn_admit - kv_server_admit. **Returns** NULL, or the error to reply. Suspends. */
+const char *kv_conn_admit(struct kv_conn *conn);
 /* kv_conn_take_allowance - all of it, so that the next write measures. */
 uint64_t kv_conn_take_allowance(struct kv_conn *conn);
-/* kv_conn_lack - as of the last measurement. */
+/* kv_conn_lack - why writes are refused, as of the last measurement. */
 enum kv_lack kv_conn_lack(const struct kv_conn *conn);
 /* kv_conn_submit - submit an atomic batch to the partition of @slots, or as a transaction if it
  * needs several, within the command's time (conn.c). Suspends. Returns as kv_txn_submit. */

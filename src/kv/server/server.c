@@ -68,8 +68,7 @@ welcome(struct kv_server *server, struct skein_stream *stream, bool tls,
         return;
     }
     struct kv_room *room = server->options.room;
-    if (count >= CLIENT_COUNT_GRANTED && kv_room_is_limited(room) &&
-        kv_room_for_replies(room) == 0) {
+    if (count >= CLIENT_COUNT_GRANTED && !kv_room_admits(room, MEMORY_FOR_BUFFER, 1)) {
         refuse(server, stream, tls, "-ERR this node has no memory for more clients\r\n");
         return;
     }

@@ -2,6 +2,7 @@
 #ifndef KV_SERVER_SHORTAGE_H
 #define KV_SERVER_SHORTAGE_H
 
+#include "core/process/headroom.h"
 #include "kv/command/room.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/machine.h"
@@ -10,8 +11,8 @@
 #include "skein/fiber.h"
 
 /*
- * Refuses writes that grow the data while a voter is short of memory or disk space, and reclaims
- * what deleted data held (docs/design/0036-shortage.md).
+ * While a voter is short of memory or disk space, writes that grow the data wait if it can reclaim
+ * enough, and are refused otherwise (docs/design/0036-shortage.md).
  *
  * A write is refused before it enters the log, by the node that the client talks to. What is in the
  * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
@@ -21,7 +22,8 @@
  * it, and the write that exhausts it measures again, so the common path costs one subtraction.
  */
 
-enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2 }; /* sent to peers */
+/* These are sent to peers. The last goes with KV_SHORT_OF_MEMORY, and asks writes to wait. */
+enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2, KV_SHORT_RECLAIMS = 4 };
 
 /* A limit that kv_resources_fit derives from the others. */
 #define KV_LIMIT_AUTO UINT64_MAX
@@ -34,12 +36,14 @@ struct kv_process {
     char os[200];
 };
 
+struct kv_shortage;
+
 /* What a program knows of its machine. The simulator's nodes leave it zeroed. */
 struct kv_resources {
     uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
     enum kv_evict_policy policy; /* what happens near that limit */
     uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
-    uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
+    uint64_t process_bytes_max;  /* the hard memory limit at the start; 0: none */
     uint64_t machine_bytes;      /* bounds the room in place of that; 0: unknown */
     struct account *account;     /* kv_node_open sets it */
     struct kv_room *room;        /* kv_node_open sets it; may be NULL */
@@ -47,6 +51,10 @@ struct kv_resources {
     bool is_watched;             /* otherwise no write is refused for room */
     /* How much more memory the process can take (kv/command/room.h). May be NULL. */
     uint64_t (*measure_headroom)(void);
+    /* The limits now. If it is NULL, they stay as they were at the start. */
+    struct headroom_limits (*read_limits)(void);
+    /* The limit has changed. kv_node_open sets it; may be NULL. */
+    void (*on_limit)(struct kv_shortage *shortage);
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
     void (*measure_process)(struct kv_process *out_process); /* for INFO; may be NULL */
     /* The total time for which the shards' cores have been idle, or 0 if that is unknown. May be
@@ -63,7 +71,9 @@ struct kv_room_watch {
     uint64_t least_bytes;    /* as of the last measurement */
     /* This node's most room in the present period and in the one before it. */
     uint64_t peak_bytes, earlier_peak_bytes, period_end_ns;
-    bool is_exhausted; /* even small writes are refused */
+    bool is_exhausted;             /* no memory is available even to small writes */
+    uint64_t exhausted_ns;         /* since when */
+    struct headroom_limits limits; /* as last followed */
     struct kv_capacity capacity;
     uint64_t next_release_ns;
 };
@@ -81,9 +91,10 @@ struct kv_shortage {
     /* As of the last measurement. */
     uint8_t own, peers; /* KV_SHORT_OF_ bits of this node, and of the voter peer_node */
     uint32_t peer_node;
-    uint64_t memory_bytes;         /* what maxmemory limits */
-    uint64_t highest_memory_bytes; /* of the tables, ever */
-    uint64_t disk_room_bytes;      /* free, less the reserve and what the next checkpoint needs */
+    bool own_reclaims, peer_reclaims; /* in place of such a bit: writes wait */
+    uint64_t memory_bytes;            /* what maxmemory limits */
+    uint64_t highest_memory_bytes;    /* of the tables, ever */
+    uint64_t disk_room_bytes; /* free, less the reserve and what the next checkpoint needs */
     /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
     void (*measure)(struct kv_shortage *shortage);
     /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
@@ -91,6 +102,10 @@ struct kv_shortage {
     uint64_t capacity_bytes; /* the data that the process can hold; 0: no limit applies */
     enum kv_evict_policy policy;
     bool evicts; /* there is a policy, and a limit that applies to this store */
+    /* Eviction keeps these two up to date. */
+    bool has_no_victims;            /* its last round found nothing to evict */
+    uint64_t evicted_early_ns;      /* when the process's limit last cost keys; 0: never */
+    struct skein_waitq above_level; /* woken by each measurement that finds keys to be evicted */
 
     /* The rest is private. */
     struct replica *replica;  /* NULL on a data node */
@@ -120,6 +135,31 @@ kv_shortage_level(const struct kv_shortage *shortage)
         return bytes;
     bytes -= bytes / 16;
     return capacity_bytes && (bytes == 0 || capacity_bytes < bytes) ? capacity_bytes : bytes;
+}
+
+/* kv_shortage_limit - the limit of the data that binds first, which users see; 0: none. */
+static inline uint64_t
+kv_shortage_limit(const struct kv_shortage *shortage)
+{
+    uint64_t bytes = shortage->maxmemory_bytes, capacity_bytes = shortage->capacity_bytes;
+    return capacity_bytes && (bytes == 0 || capacity_bytes < bytes) ? capacity_bytes : bytes;
+}
+
+/* kv_shortage_excess - how much is to be evicted. */
+static inline uint64_t
+kv_shortage_excess(const struct kv_shortage *shortage)
+{
+    uint64_t level = kv_shortage_level(shortage);
+    return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
+}
+
+/* kv_shortage_admission - of a write that adds data, by all voters, as of the last measurement. */
+static inline enum admission
+kv_shortage_admission(const struct kv_shortage *shortage)
+{
+    if (shortage->own | shortage->peers)
+        return ADMISSION_REFUSE;
+    return shortage->own_reclaims || shortage->peer_reclaims ? ADMISSION_WAIT : ADMISSION_ADMIT;
 }
 
 #endif

@@ -146,8 +146,14 @@ judge_resources(struct health *health, const struct health_node *node)
                        "its data directory and start it"),
             "node %u cannot catch up: its disk lacks %" PRId64 " MiB for a snapshot", node->number,
             missing_mib);
-    if (admin_integer(report, "memory_bytes") >
-        admin_integer_or(report, "memory_total_bytes", INT64_MAX) / 100 * MEMORY_PERCENT_MAX)
+    int64_t limit_mib = admin_integer(report, "reached_limit_mib");
+    if (limit_mib > 0)
+        health_add(health, problem_of(node, PROBLEM_MEMORY, "delete data, or raise the limit"),
+                   "node %u is near its memory limit of %" PRId64
+                   " MiB, so backups and large requests may fail",
+                   node->number, limit_mib);
+    else if (admin_integer(report, "memory_bytes") >
+             admin_integer_or(report, "memory_total_bytes", INT64_MAX) / 100 * MEMORY_PERCENT_MAX)
         health_add(health, problem_of(node, PROBLEM_MEMORY, "delete data, or add memory"),
                    "node %u uses over %d %% of its machine's memory", node->number,
                    MEMORY_PERCENT_MAX);

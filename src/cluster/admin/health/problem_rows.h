@@ -44,7 +44,7 @@ ROW(DISK_SLOW, "disk_slow", WARNING, "health.md#a-slow-disk",
 ROW(DISK_SPACE, "disk_space", WARNING, "full.md",
     "Under 5 % and under 10 GiB of a node's disk are free.")
 ROW(MEMORY, "memory", WARNING, "full.md",
-    "A node uses over 90 % of its machine's memory.")
+    "A node uses over 90 % of its machine's memory, or half of the reserve below its memory limit.")
 ROW(SNAPSHOT_SPACE, "snapshot_space", WARNING, "recovery.md#a-node-stays-behind",
     "A member stays behind, because its disk has no room for the snapshot that it needs.")
 ROW(NOT_DURABLE, "not_durable", NOTICE, "sizing.md#disk",
@@ -55,8 +55,8 @@ ROW(DIVERGED, "diverged", WARNING, "disks.md#replicas-that-differ",
 ROW(REPLACED, "replaced", NOTICE, "disks.md#replicas-that-differ",
     "A replica that differed was given a peer's data in the last 24 hours.")
 ROW(NODE_CHECK, "node_check", WARNING, "recovery.md",
-    "A node is not ready, cannot write checkpoints, refuses writes for lack of room, has trouble "
-    "with credentials, or hears another cluster.")
+    "A node is not ready, cannot write checkpoints, refuses writes for lack of room, gives up "
+    "data for its memory limit, has trouble with credentials, or hears another cluster.")
 ROW(CLOCK_SKEW, "clock_skew", WARNING, "recovery.md#wrong-clocks",
     "A clock differs from the median by over 2 s.")
 ROW(SETTING, "setting", WARNING, "configuration.md#settings-for-the-whole-cluster",

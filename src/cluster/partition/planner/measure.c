@@ -125,9 +125,8 @@ measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer
                                       hooks->limit_bytes ? hooks->limit_bytes(options->owner) : 0,
                                   .memory_bytes = account_memory_room(options->replica.account),
                                   .disk_bytes = measure_disk_room(host)};
-    /* A copy must leave one reserve more than other work does (spare_allows_copy). */
     room.memory_bytes =
-        amount_less(room.memory_bytes, headroom_reserve_bytes(headroom_bound_bytes()));
+        amount_min(room.memory_bytes, admission_amount(headroom_available(MEMORY_FOR_SPLIT)));
     if (room.is_on_disk)
         room.limit_bytes = 0;
     if (measuring.all.sampled_bytes) {

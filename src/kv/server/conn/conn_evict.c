@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A client that wants to add data first makes room for it, if the policy allows eviction
  * (kv/machine/evict.h). It begins below the limit, so that no node has to refuse a write. */
+#include "base/units.h"
 #include "kv/compat/features.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
@@ -13,12 +14,16 @@
  */
 #define ROUNDS_MAX 4
 #define NEXT_AFTER_BYTES (UINT64_C(32) << 10)
+#define POLL_NS (2 * MS_NS)
 
-/* One client evicts, and the others wait for its result. */
+/* One client evicts or polls, and the others wait for its result. */
 struct kv_eviction {
-    bool is_running, has_freed;
-    struct skein_waitq ended;
+    bool is_running, has_freed, is_polling;
+    struct skein_waitq ended, polled;
 };
+
+/* Of several partitions, the highest counts. */
+enum outcome { NO_VICTIMS, FAILED, FREED };
 
 static struct kv_eviction *
 eviction_of(struct kv_server *server)
@@ -26,6 +31,7 @@ eviction_of(struct kv_server *server)
     if (!server->eviction) {
         server->eviction = mem_zalloc(sizeof(*server->eviction));
         skein_waitq_init(&server->eviction->ended);
+        skein_waitq_init(&server->eviction->polled);
     }
     return server->eviction;
 }
@@ -57,8 +63,7 @@ call(struct kv_server *server, struct kv_slots slots, enum kv_command_kind kind,
     return rc;
 }
 
-/* Returns whether it freed anything. */
-static bool
+static enum outcome
 evict_in(struct kv_server *server, struct kv_slots slots, uint64_t wanted_bytes)
 {
     static const uint8_t names[] = {KV_INTERNAL_VICTIMS, KV_INTERNAL_EVICT};
@@ -68,7 +73,7 @@ evict_in(struct kv_server *server, struct kv_slots slots, uint64_t wanted_bytes)
     struct bytes victims = {0}, reply = {0};
     uint32_t argc = 2;
     if (call(server, slots, KV_READ, 0, argv, 3, &victims) < 0)
-        return false;
+        return FAILED;
     struct wire_reader in = wire_reader_of(victims.data, victims.count);
     bool has_garbage = wire_get_u8(&in) == 1;
     uint8_t db = wire_get_u8(&in);
@@ -77,61 +82,108 @@ evict_in(struct kv_server *server, struct kv_slots slots, uint64_t wanted_bytes)
         argv[argc].data = wire_get_raw(&in, argv[argc].count);
     }
     argv[0].data = &names[1];
-    bool freed = wire_done(&in) && db < KV_DB_COUNT && (has_garbage || argc > 2) &&
-                 call(server, slots, KV_WRITE, db, argv, argc, &reply) == 0 &&
-                 call(server, slots, KV_READ, 0, NULL, 0, &reply) == 0;
+    enum outcome outcome = FAILED;
+    if (!wire_done(&in) || db >= KV_DB_COUNT || (!has_garbage && argc == 2))
+        outcome = NO_VICTIMS;
+    else if (call(server, slots, KV_WRITE, db, argv, argc, &reply) == 0 &&
+             call(server, slots, KV_READ, 0, NULL, 0, &reply) == 0)
+        outcome = FREED;
     bytes_unref(&victims);
     bytes_unref(&reply);
-    return freed;
-}
-
-/* By how much the data is above the level at which eviction begins. */
-static uint64_t
-excess_bytes(const struct kv_shortage *shortage)
-{
-    uint64_t level = kv_shortage_level(shortage);
-    return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
+    return outcome;
 }
 
 /* Evicts an equal share from each partition of which this node has a replica. */
-static bool
+static enum outcome
 evict_in_all(struct kv_server *server)
 {
+    if (!kv_server_has(server, KV_FEATURE_EVICTION))
+        return NO_VICTIMS;
     struct kv_layout *layout = kv_layout_ref(server->layout);
     uint32_t count = 0;
-    bool freed = false;
+    enum outcome best = NO_VICTIMS;
     for (uint32_t i = 0; i < layout->count; i++)
         count += kv_server_holds(server, &layout->parts[i]);
-    uint64_t share_bytes = count ? excess_bytes(server->options.shortage) / count + 1 : 0;
-    for (uint32_t i = 0; i < layout->count; i++)
-        if (kv_server_holds(server, &layout->parts[i]))
-            freed |= evict_in(server, layout->parts[i].slots, share_bytes);
+    uint64_t share_bytes = count ? kv_shortage_excess(server->options.shortage) / count + 1 : 0;
+    for (uint32_t i = 0; i < layout->count; i++) {
+        if (!kv_server_holds(server, &layout->parts[i]))
+            continue;
+        enum outcome outcome = evict_in(server, layout->parts[i].slots, share_bytes);
+        best = outcome > best ? outcome : best;
+    }
     kv_layout_unref(layout);
-    return freed;
+    return best;
+}
+
+/* Returns whether it freed anything. */
+static bool
+run_round(struct kv_server *server, uint64_t deadline_ns)
+{
+    struct kv_shortage *shortage = server->options.shortage;
+    struct kv_eviction *eviction = eviction_of(server);
+    if (eviction->is_running)
+        return skein_wait(&eviction->ended, deadline_ns) == 0 && eviction->has_freed;
+    bool is_early = kv_shortage_level(shortage) == shortage->capacity_bytes;
+    eviction->is_running = true;
+    enum outcome outcome = evict_in_all(server);
+    if (outcome != FAILED)
+        shortage->has_no_victims = outcome == NO_VICTIMS;
+    if (outcome == FREED && is_early)
+        shortage->evicted_early_ns = skein_now_ns();
+    shortage->measure(shortage);
+    skein_assert(eviction->is_running);
+    eviction->is_running = false;
+    eviction->has_freed = outcome == FREED;
+    skein_wake_all(&eviction->ended);
+    return outcome == FREED;
+}
+
+static void
+evict_until(struct kv_server *server, uint64_t deadline_ns)
+{
+    struct kv_shortage *shortage = server->options.shortage;
+    for (int round = 0; kv_shortage_excess(shortage) && skein_now_ns() < deadline_ns; round++) {
+        if (round >= ROUNDS_MAX && !shortage->own_reclaims && !(shortage->own & KV_SHORT_OF_MEMORY))
+            break;
+        if (!run_round(server, deadline_ns))
+            return;
+    }
+    if (kv_shortage_excess(shortage) && shortage->allowance_bytes > NEXT_AFTER_BYTES)
+        shortage->allowance_bytes = NEXT_AFTER_BYTES;
 }
 
 void
 kv_server_evict(struct kv_server *server)
 {
+    evict_until(server, skein_deadline_in(server->options.command_timeout_ns));
+}
+
+static int
+await_measurement(struct kv_server *server, uint64_t deadline_ns)
+{
+    struct kv_eviction *eviction = eviction_of(server);
+    if (eviction->is_polling)
+        return skein_wait(&eviction->polled, deadline_ns);
+    eviction->is_polling = true;
+    int rc = skein_sleep(skein_deadline_in(POLL_NS));
+    if (rc == 0)
+        server->options.shortage->measure(server->options.shortage);
+    eviction->is_polling = false;
+    skein_wake_all(&eviction->polled);
+    return rc;
+}
+
+enum admission
+kv_server_admit(struct kv_server *server)
+{
     struct kv_shortage *shortage = server->options.shortage;
     uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
-    bool freed = kv_server_has(server, KV_FEATURE_EVICTION);
-    for (int round = 0; freed && excess_bytes(shortage) && skein_now_ns() < deadline_ns; round++) {
-        if (round >= ROUNDS_MAX && !(shortage->own & KV_SHORT_OF_MEMORY))
-            break;
-        struct kv_eviction *eviction = eviction_of(server);
-        if (eviction->is_running) {
-            freed = skein_wait(&eviction->ended, deadline_ns) == 0 && eviction->has_freed;
-            continue;
-        }
-        eviction->is_running = true;
-        freed = evict_in_all(server);
-        shortage->measure(shortage);
-        skein_assert(eviction->is_running);
-        eviction->is_running = false;
-        eviction->has_freed = freed;
-        skein_wake_all(&eviction->ended);
-    }
-    if (freed && excess_bytes(shortage) && shortage->allowance_bytes > NEXT_AFTER_BYTES)
-        shortage->allowance_bytes = NEXT_AFTER_BYTES;
+    shortage->measure(shortage);
+    do
+        evict_until(server, deadline_ns);
+    while (kv_shortage_admission(shortage) == ADMISSION_WAIT && skein_now_ns() < deadline_ns &&
+           !server->stopping && await_measurement(server, deadline_ns) == 0);
+    /* The write that asks was not counted. Without an allowance the next one measures again. */
+    shortage->allowance_bytes /= 2;
+    return kv_shortage_admission(shortage);
 }

@@ -162,8 +162,8 @@ grow(struct kv_conn *conn)
     uint64_t total = server->buffers.query_bytes + wanted - input->capacity;
     if (wanted > KV_CONN_GRANTED_BYTES && total > kv_server_query_bytes_max(server))
         return -SKEIN_ENOMEM;
-    if (wanted > KV_ROOM_SMALL_BYTES && kv_room_is_limited(server->options.room) &&
-        wanted > kv_room_for_replies(server->options.room))
+    if (wanted > KV_ROOM_SMALL_BYTES &&
+        !kv_room_admits(server->options.room, MEMORY_FOR_BUFFER, wanted))
         return -SKEIN_ENOMEM;
     uint8_t *grown = mem_try_realloc(input->data, wanted);
     if (!grown)

@@ -10,7 +10,6 @@
 #include "kv/lua/vm.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
-#include "kv/server/conn/evict.h"
 #include "kv/server/conn/moves.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
@@ -331,7 +330,7 @@ kv_conn_exec_may_share(const struct kv_conn *conn)
     const struct kv_conn_multi *multi = &conn->multi;
     return multi->count > 0 && multi->count <= KV_CONN_BATCH_COMMANDS && !multi->locals.count &&
            multi->batch.count <= KV_CONN_BATCH_BYTES && !multi->audited && !conn->watch &&
-           !multi->is_traced && !(multi->grows && kv_conn_lack(conn)) &&
+           !multi->is_traced && !(multi->grows && kv_conn_is_short(conn)) &&
            (multi->write || (!multi->has_script && !conn->server->blocked.moves)) &&
            kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES);
 }
@@ -407,15 +406,10 @@ refuse_growth(struct kv_conn *conn)
         kv_reply_error(conn_buffer_out(conn), KV_EXECABORT KV_REPLY_NO_ROOM);
         return true;
     }
-    if (!conn->multi.grows || !kv_conn_lack(conn))
-        return false;
-    kv_server_evict(conn->server);
-    enum kv_lack lack = kv_conn_lack(conn);
-    if (lack)
-        kv_reply_error(conn_buffer_out(conn), lack == KV_LACKS_MEMORY
-                                                  ? KV_EXECABORT KV_REPLY_OOM
-                                                  : KV_EXECABORT KV_REPLY_NOSPACE);
-    return lack != KV_LACKS_NOTHING;
+    const char *error = conn->multi.grows && kv_conn_is_short(conn) ? kv_conn_admit(conn) : NULL;
+    if (error)
+        kv_reply_errorf(conn_buffer_out(conn), KV_EXECABORT "%s", error);
+    return error != NULL;
 }
 
 static void

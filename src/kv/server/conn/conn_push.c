@@ -133,8 +133,7 @@ make_room(struct kv_server *server, struct wire_writer *outbox, size_t bytes)
     size_t capacity = outbox->count + outbox->count / 4 + bytes + BEHIND_BYTES_MIN / 16;
     if (outbox->count + bytes <= BEHIND_BYTES_MIN || outbox->capacity - outbox->count >= bytes)
         return true;
-    if (kv_room_is_limited(server->options.room) &&
-        capacity - outbox->capacity > kv_room_for_replies(server->options.room))
+    if (!kv_room_admits(server->options.room, MEMORY_FOR_BUFFER, capacity - outbox->capacity))
         return false;
     uint8_t *data = mem_try_realloc(outbox->data, capacity);
     if (data)

@@ -129,14 +129,24 @@ kv_conn_take_allowance(struct kv_conn *conn)
     return bytes;
 }
 
-void
-kv_conn_measure_room(struct kv_conn *conn)
+const char *
+kv_conn_admit(struct kv_conn *conn)
 {
-    struct kv_shortage *shortage = conn->server->options.shortage;
-    shortage->measure(shortage);
-    kv_server_evict(conn->server);
-    /* The write that asks was not counted. Without an allowance the next one measures again. */
-    shortage->allowance_bytes /= 2;
+    enum admission admission = kv_server_admit(conn->server);
+    if (admission == ADMISSION_ADMIT)
+        return NULL;
+    conn->server->options.shortage->refused_total++;
+    if (admission == ADMISSION_WAIT)
+        return KV_REPLY_RECLAIMING;
+    return kv_conn_lack(conn) == KV_LACKS_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
+}
+
+bool
+kv_conn_is_short(const struct kv_conn *conn)
+{
+    const struct kv_shortage *shortage = conn->server->options.shortage;
+    return shortage && !conn->migration.current &&
+           kv_shortage_admission(shortage) != ADMISSION_ADMIT;
 }
 
 /* A connection runs on another shard only while it has an allowance. */
@@ -164,7 +174,8 @@ bool
 kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
-    kv_conn_measure_room(conn);
+    if (kv_server_admit(conn->server) == ADMISSION_WAIT)
+        return refuse(conn, KV_REPLY_RECLAIMING);
     if (is_too_large(conn))
         return refuse(conn, KV_REPLY_NO_ROOM);
     uint8_t lack = shortage->own ? shortage->own : shortage->peers;

@@ -8,7 +8,6 @@
 #include "kv/machine/exec.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/turn_end.h"
-#include "kv/server/shortage.h"
 #include "kv/server/txn/outcome.h"
 
 /* An entry as it is read back. A single command is in the argv of struct kv_turn_repeat. */
@@ -127,16 +126,15 @@ read_entry(const struct kv_turn_end *ending, uint32_t place, struct repeated *ou
 
 /* Replies and returns true if the entry is not to run again. */
 static bool
-refuse(struct kv_conn *conn, const struct kv_turn_entry *entry, const struct repeated *repeated)
+refuse(struct kv_conn *conn, const struct kv_turn_entry *entry, const struct repeated *repeated,
+       const char *shortage)
 {
     size_t mark = conn_buffer_pending(conn);
-    enum kv_lack lack = repeated->needs_room ? kv_conn_lack(conn) : KV_LACKS_NOTHING;
     if (repeated->is_locked) {
         kv_conn_fail(conn, KV_TXN_LOCKED, !entry->writes);
-    } else if (lack) {
+    } else if (shortage) {
         kv_reply_errorf(conn_buffer_out(conn), "%s%s", entry->multi_count ? KV_EXECABORT : "",
-                        lack == KV_LACKS_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE);
-        conn->server->options.shortage->refused_total++;
+                        shortage);
     } else {
         return false;
     }
@@ -188,11 +186,12 @@ kv_turn_repeat(struct kv_turn_end *ending, uint32_t place)
     struct kv_turn_repeat *again = ending->repeat;
     uint8_t db = conn->db;
     int rc = 0;
+    const char *shortage = NULL;
     read_entry(ending, place, &repeated);
     if (repeated.needs_room && (rc = kv_turn_end(conn, &again->turn)) == 0)
-        kv_conn_measure_room(conn);
+        shortage = kv_conn_admit(conn);
     conn->db = again->readers[entry->batch].context.db; /* a SELECT may have followed */
-    if (rc == 0 && !refuse(conn, entry, &repeated))
+    if (rc == 0 && !refuse(conn, entry, &repeated, shortage))
         rc = run(conn, again, kv_turn_command_of(entry), &repeated.multi);
     conn->db = db;
     wire_writer_deinit(&repeated.multi.batch);

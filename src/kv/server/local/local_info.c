@@ -222,7 +222,7 @@ info_memory(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "used_memory_dataset:%" PRIu64 "\r\nnumber_of_cached_scripts:%u\r\n",
                     table->data_bytes, view->server->scripts.cache.count);
     uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
-    put_size(text, "maxmemory", shortage ? shortage->maxmemory_bytes : 0);
+    put_size(text, "maxmemory", shortage ? kv_shortage_limit(shortage) : 0);
     kv_local_printf(text, "shortage:%s\r\n",
                     lack & KV_SHORT_OF_MEMORY ? "memory"
                     : lack                    ? "disk"

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/process/admission.h"
+
+#include <stdbool.h>
+
+#include "base/amount.h"
+#include "base/assert.h"
+
+#define RESERVE_DIVISOR 6u
+#define RESERVE_BYTES_MAX (UINT64_C(512) << 20)
+
+/* What each use must leave free, in eighths of the reserve. memory.high only slows a process down,
+ * so what it needs to return and delete its data may go beyond that limit. */
+static const struct {
+    unsigned eighths;
+    bool may_be_throttled;
+} rules[MEMORY_USE_COUNT] = {
+    /* Nobody has measured its next entry, which was admitted for the parent alone. */
+    [MEMORY_FOR_SPLIT] = {12, false},
+    /* A full cache must still take large writes. */
+    [MEMORY_FOR_CACHE] = {10, false},
+    [MEMORY_FOR_LARGE_WRITE] = {8, false},
+    /* Background work ends before any small write is refused. */
+    [MEMORY_FOR_SNAPSHOT] = {4, false},
+    [MEMORY_FOR_BUFFER] = {4, true},
+    [MEMORY_FOR_SMALL_WRITE] = {2, false},
+    /* Deleting data needs fibers too. */
+    [MEMORY_FOR_STACK] = {1, true},
+};
+
+uint64_t
+admission_reserve_bytes(uint64_t limit_bytes)
+{
+    return amount_min(limit_bytes / RESERVE_DIVISOR, RESERVE_BYTES_MAX);
+}
+
+int64_t
+admission_available(struct memory_figures figures, enum memory_use use)
+{
+    skein_assert(use < MEMORY_USE_COUNT && figures.reserve_bytes <= RESERVE_BYTES_MAX);
+    skein_assert(figures.headroom_bytes <= INT64_MAX);
+    uint64_t kept_bytes = figures.reserve_bytes * rules[use].eighths / 8;
+    if (!rules[use].may_be_throttled)
+        kept_bytes += figures.throttled_bytes;
+    return (int64_t)figures.headroom_bytes - (int64_t)kept_bytes;
+}
+
+enum admission
+admission_decide(int64_t available_bytes, uint64_t reclaimable_bytes, uint64_t bytes)
+{
+    if (available_bytes >= 0 && bytes <= (uint64_t)available_bytes)
+        return ADMISSION_ADMIT;
+    uint64_t missing_bytes = amount_min(bytes, INT64_MAX) - (uint64_t)available_bytes;
+    return missing_bytes <= reclaimable_bytes ? ADMISSION_WAIT : ADMISSION_REFUSE;
+}
