@@ -52,7 +52,7 @@ etcd_handle_status(struct etcd_call *call, void *message)
     response.dbsize = response.dbsizeinuse;
     if (response.dbsize < (int64_t)table.file_bytes)
         response.dbsize = (int64_t)table.file_bytes;
-    response.dbsizequota = store->meta.quota_bytes;
+    response.dbsizequota = etcd_memory_quota(&call->server->memory, store->meta.quota_bytes);
     response.leader = log.leader_node;
     response.raftindex = log.commit_index;
     response.raftterm = log.term;
@@ -67,8 +67,12 @@ etcd_handle_alarm(struct etcd_call *call, void *message)
 {
     const Etcdserverpb__AlarmRequest *request = message;
     if (request->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE ||
-        request->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE)
-        return etcd_call_write_and_respond(call, NULL);
+        request->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE) {
+        enum etcd_error error = etcd_call_write_and_respond(call, NULL);
+        if (!error && request->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE)
+            call->server->memory.refused_bytes = 0;
+        return error;
+    }
     struct etcd_store *store;
     struct etcd_rows rows;
     struct skein_node_status status;
@@ -79,7 +83,7 @@ etcd_handle_alarm(struct etcd_call *call, void *message)
     bool wants_all = request->alarm == ETCDSERVERPB__ALARM_TYPE__NONE;
     /* A full quota is the cluster's, and is reported under the leader's id. */
     skein_node_status(call->server->node, &status);
-    if (store->meta.wanted_bytes > 0 &&
+    if ((store->meta.wanted_bytes > 0 || call->server->memory.is_full) &&
         (wants_all || request->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE))
         etcd_put_alarm(out, status.leader_node, ETCDSERVERPB__ALARM_TYPE__NOSPACE);
     etcd_rows_open(&rows, store, etcd_row(ETCD_ROW_ALARM));

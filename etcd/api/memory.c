@@ -4,6 +4,8 @@
 #include <assert.h>
 
 #include "etcd/state/cost.h"
+#include "skein/memory.h"
+#include "skein/shard.h"
 
 /* In percent of the limit: how much the table may take before history is compacted, before keys may
  * no longer grow, and before they may no longer change. */
@@ -23,6 +25,9 @@
 #define REPORT_STEP_BYTES (UINT64_C(256) << 10)
 /* The other nodes admit writes at the same time, so each uses only a part of a voter's room. */
 #define VOTER_ROOM_DIVISOR 3u
+/* A smaller table says little about the memory that a byte of data takes. */
+#define SAMPLE_BYTES_MIN (UINT64_C(1) << 20)
+#define WARNING_SECONDS 60u
 
 static uint64_t
 smaller(uint64_t a, uint64_t b)
@@ -48,7 +53,10 @@ etcd_memory_share(uint64_t limit_bytes, unsigned divisor, uint64_t bytes_min, ui
 void
 etcd_memory_init(struct etcd_memory *memory, uint64_t bytes_max, size_t request_bytes)
 {
-    *memory = (struct etcd_memory){.bytes_max = bytes_max, .voter_room_bytes = UINT64_MAX};
+    *memory = (struct etcd_memory){.bytes_max = bytes_max,
+                                   .limit_bytes = skein_memory_current_limit_bytes(),
+                                   .voter_room_bytes = UINT64_MAX,
+                                   .capacity_bytes = UINT64_MAX};
     if (bytes_max == 0)
         return;
     memory->pool.bytes_max = etcd_memory_share(bytes_max, POOL_DIVISOR,
@@ -68,20 +76,7 @@ table_bytes(struct etcd_store *store)
 static uint64_t
 percent_of(const struct etcd_memory *memory, unsigned percent)
 {
-    return memory->bytes_max / 100 * percent;
-}
-
-/* A node whose part for changes is smaller than CHANGE_ROOM_BYTES thus stops growing earlier. */
-void
-etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node, struct etcd_store *store)
-{
-    uint64_t used = table_bytes(store);
-    uint64_t room = smaller(less(percent_of(memory, GROWTH_PERCENT) + CHANGE_ROOM_BYTES, used),
-                            less(percent_of(memory, CHANGE_PERCENT), used));
-    room = room - room % REPORT_STEP_BYTES + 1;
-    memory->voter_room_bytes = skein_node_exchange_room(node, memory->bytes_max ? room : 0);
-    memory->earlier_table_bytes[1] = memory->earlier_table_bytes[0];
-    memory->earlier_table_bytes[0] = used;
+    return memory->limit_bytes / 100 * percent;
 }
 
 /* What this node's writes in flight may add to the table of the voter with the least room. Its
@@ -95,6 +90,59 @@ voter_share(const struct etcd_memory *memory, struct etcd_store *store, bool gro
         less(memory->voter_room_bytes, less(table_bytes(store), memory->earlier_table_bytes[1]));
     return less(room, CHANGE_ROOM_BYTES) / VOTER_ROOM_DIVISOR +
            (grows ? 0 : smaller(room, CHANGE_ROOM_BYTES));
+}
+
+static uint64_t
+own_room(const struct etcd_memory *memory, struct etcd_store *store, bool grows)
+{
+    if (memory->limit_bytes == 0)
+        return UINT64_MAX;
+    return less(percent_of(memory, grows ? GROWTH_PERCENT : CHANGE_PERCENT), table_bytes(store));
+}
+
+static bool
+has_space(const struct etcd_memory *memory, struct etcd_store *store, size_t bytes, bool grows)
+{
+    return memory->pending_bytes + bytes <= own_room(memory, store, grows) &&
+           bytes <= voter_share(memory, store, grows);
+}
+
+/* The history counts as available, because it is compacted to make space for keys. */
+static uint64_t
+estimate_capacity(const struct etcd_memory *memory, struct etcd_store *store)
+{
+    struct skein_table_stats stats;
+    skein_table_stats(store->table, &stats);
+    uint64_t held_bytes = (uint64_t)(store->meta.live_bytes + store->meta.history_bytes);
+    uint64_t room = own_room(memory, store, true);
+    if (memory->voter_room_bytes != UINT64_MAX)
+        room = smaller(room, less(memory->voter_room_bytes, CHANGE_ROOM_BYTES));
+    /* With LMDB, memory bounds only the changes that have not been written yet. */
+    if (room == UINT64_MAX || (stats.file_bytes > 0 && !memory->is_full))
+        return UINT64_MAX;
+    if (stats.memory_bytes > held_bytes && held_bytes >= SAMPLE_BYTES_MIN)
+        room = (uint64_t)((double)room * (double)held_bytes / (double)stats.memory_bytes);
+    return held_bytes + room + 1;
+}
+
+/* A node whose part for changes is smaller than CHANGE_ROOM_BYTES thus stops growing earlier. */
+void
+etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node, struct etcd_store *store)
+{
+    memory->limit_bytes = skein_memory_current_limit_bytes();
+    uint64_t used = table_bytes(store);
+    uint64_t room = smaller(less(percent_of(memory, GROWTH_PERCENT) + CHANGE_ROOM_BYTES, used),
+                            less(percent_of(memory, CHANGE_PERCENT), used));
+    room = room - room % REPORT_STEP_BYTES + 1;
+    memory->voter_room_bytes = skein_node_exchange_room(node, memory->limit_bytes ? room : 0);
+    memory->earlier_table_bytes[1] = memory->earlier_table_bytes[0];
+    memory->earlier_table_bytes[0] = used;
+    if (has_space(memory, store, memory->refused_bytes, true))
+        memory->refused_bytes = 0;
+    memory->is_full = memory->refused_bytes > 0 || !has_space(memory, store, 1, true);
+    memory->capacity_bytes = estimate_capacity(memory, store);
+    if (etcd_memory_wants_compaction(memory, store))
+        memory->compacted_ns = skein_now_ns();
 }
 
 static struct etcd_cost
@@ -139,14 +187,13 @@ etcd_memory_admit(struct etcd_memory *memory, const struct etcd_context *context
     struct etcd_cost cost = cost_of(context, kind, message, command_bytes, max);
     if (cost.response_bytes > max.response_bytes || cost.row_bytes > max.row_bytes)
         return ETCD_TOO_COSTLY;
-    uint64_t room = percent_of(memory, cost.grows ? GROWTH_PERCENT : CHANGE_PERCENT);
     bool needs_room = cost.has_put || cost.row_bytes > SMALL_DELETION_BYTES;
     uint64_t share = needs_room ? voter_share(memory, context->store, cost.grows) : UINT64_MAX;
-    if (needs_room && memory->bytes_max > 0 &&
-        table_bytes(context->store) + memory->pending_bytes + cost.row_bytes > room)
+    if (needs_room && !has_space(memory, context->store, cost.row_bytes, cost.grows)) {
+        memory->refused_bytes = cost.row_bytes;
+        memory->is_full = true;
         return ETCD_NO_SPACE;
-    if (cost.row_bytes > share)
-        return ETCD_NO_SPACE;
+    }
     struct etcd_grant grant = {cost.row_bytes, RESPONSE_COPY_COUNT * cost.response_bytes};
     if (memory->pending_bytes + grant.row_bytes > smaller(max.row_bytes, share) ||
         !etcd_pool_resize(&memory->pool, 0, grant.pool_bytes))
@@ -171,7 +218,26 @@ etcd_memory_wants_compaction(const struct etcd_memory *memory, struct etcd_store
     struct skein_table_stats stats;
     skein_table_stats(store->table, &stats);
     /* A history on disk takes no memory. */
-    return memory->bytes_max > 0 && stats.file_bytes == 0 &&
+    return memory->limit_bytes > 0 && stats.file_bytes == 0 &&
            stats.memory_bytes > percent_of(memory, COMPACTION_PERCENT) &&
            (uint64_t)store->meta.history_bytes > percent_of(memory, 1);
+}
+
+int64_t
+etcd_memory_quota(const struct etcd_memory *memory, int64_t quota_bytes)
+{
+    return (int64_t)smaller((uint64_t)quota_bytes, memory->capacity_bytes);
+}
+
+const char *
+etcd_memory_warning(const struct etcd_memory *memory)
+{
+    if (memory->is_full)
+        return "the alarm NOSPACE is raised, because a voter has reached its memory limit or "
+               "filled its disk; delete keys, or give it more";
+    if (memory->compacted_ns &&
+        (skein_now_ns() - memory->compacted_ns) / 1000000000 < WARNING_SECONDS)
+        return "history is compacted early to keep within the memory limit; raise that limit, or "
+               "lower --history-bytes";
+    return NULL;
 }

@@ -12,11 +12,16 @@
  */
 
 struct etcd_memory {
-    uint64_t bytes_max;              /* of the process; 0: no limit */
-    struct etcd_pool pool;           /* for requests, responses and events */
-    size_t pending_bytes;            /* what this node's writes in flight will add to the table */
+    uint64_t bytes_max;    /* of the process at its start, which sizes the buffers; 0: no limit */
+    uint64_t limit_bytes;  /* of the process now, which bounds the table; 0: no limit */
+    struct etcd_pool pool; /* for requests, responses and events */
+    size_t pending_bytes;  /* what this node's writes in flight will add to the table */
     uint64_t voter_room_bytes;       /* the least of the other voters; UINT64_MAX: no limit */
     uint64_t earlier_table_bytes[2]; /* at the last exchange, and at the one before */
+    uint64_t capacity_bytes; /* what the voters can hold, as the quota counts; UINT64_MAX: any */
+    size_t refused_bytes;    /* of the last write that found no space, until there is such space */
+    bool is_full;            /* it raises the alarm NOSPACE on this node */
+    uint64_t compacted_ns;   /* when the limit last cost history; 0: never */
 };
 
 /* What one write in flight has been granted. Zeroed is nothing. */
@@ -31,7 +36,8 @@ void etcd_memory_init(struct etcd_memory *memory, uint64_t bytes_max, size_t req
 uint64_t etcd_memory_share(uint64_t limit_bytes, unsigned divisor, uint64_t bytes_min,
                            uint64_t bytes_max);
 
-/* etcd_memory_exchange - report this node's room and learn the voters', several times a second. */
+/* etcd_memory_exchange - follow the limit, report this node's room and learn the voters'. Call it
+ * several times a second. */
 void etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node,
                           struct etcd_store *store);
 
@@ -39,7 +45,8 @@ void etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node,
 static inline bool
 etcd_memory_is_limited(const struct etcd_memory *memory)
 {
-    return memory->bytes_max > 0 || memory->voter_room_bytes != UINT64_MAX;
+    return memory->bytes_max > 0 || memory->limit_bytes > 0 ||
+           memory->voter_room_bytes != UINT64_MAX;
 }
 
 /* etcd_memory_admit - grant a write of @command_bytes its memory, until etcd_memory_release.
@@ -51,5 +58,10 @@ void etcd_memory_release(struct etcd_memory *memory, struct etcd_grant *grant);
 
 /* etcd_memory_wants_compaction - whether the history has to shrink to leave room for writes. */
 bool etcd_memory_wants_compaction(const struct etcd_memory *memory, struct etcd_store *store);
+
+/* etcd_memory_quota - the quota that binds: @quota_bytes, or less if a voter can hold no more. */
+int64_t etcd_memory_quota(const struct etcd_memory *memory, int64_t quota_bytes);
+/* etcd_memory_warning - what the node gives up for a voter's limit, or NULL. */
+const char *etcd_memory_warning(const struct etcd_memory *memory);
 
 #endif

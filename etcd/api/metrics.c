@@ -50,6 +50,13 @@ read_alarm(const void *server)
     return alarm == ETCD_CORRUPT ? 2 : alarm == ETCD_NO_SPACE;
 }
 
+static int64_t
+read_quota(const void *object)
+{
+    const struct etcd_server *server = object;
+    return etcd_memory_quota(&server->memory, server->meta->quota_bytes);
+}
+
 #define COUNTER(field) SKEIN_COUNTER, SKEIN_FIELD(struct etcd_server, field)
 #define GAUGE(field) SKEIN_GAUGE, SKEIN_FIELD(struct etcd_server, field)
 static const struct skein_metric server_rows[] = {
@@ -61,6 +68,8 @@ static const struct skein_metric server_rows[] = {
     {"skein_etcd_auth_failures_total", "Logins with a wrong name or password.",
      COUNTER(metrics.failed_login_count)},
     {"skein_etcd_alarm", "1 for NOSPACE, 2 for CORRUPT, or 0.", SKEIN_GAUGE, .read = read_alarm},
+    {"skein_etcd_quota_bytes", "The quota, or less if a voter can hold no more.", SKEIN_GAUGE,
+     .read = read_quota},
     {"skein_etcd_watches", "Watches on this node.", GAUGE(watch_count)},
     {"skein_etcd_events_total", "Events sent to watches.", COUNTER(event_count)},
     {"skein_etcd_indexed_changes_total", "Changes that were indexed for watches that lag.",
@@ -92,7 +101,6 @@ static const struct skein_metric meta_rows[] = {
     {"skein_etcd_keys", "Keys that exist.", META(key_count)},
     {"skein_etcd_leases", "Leases that exist.", META(lease_count)},
     {"skein_etcd_live_bytes", "What counts toward the quota.", META(live_bytes)},
-    {"skein_etcd_quota_bytes", "The quota that is in force.", META(quota_bytes)},
     {"skein_etcd_history_bytes", "Replaced values and deletions.", META(history_bytes)},
     {"skein_etcd_importing", "1 while an import keeps clients out.", META(is_importing)},
 };

@@ -137,7 +137,8 @@ etcd_server_alarm(const struct etcd_server *server)
     const struct etcd_meta *meta = server->meta;
     if (meta->alarms & 1 << ETCDSERVERPB__ALARM_TYPE__CORRUPT)
         return ETCD_CORRUPT;
-    return meta->alarms != 0 || meta->wanted_bytes > 0 ? ETCD_NO_SPACE : ETCD_OK;
+    bool is_full = meta->wanted_bytes > 0 || server->memory.is_full;
+    return meta->alarms != 0 || is_full ? ETCD_NO_SPACE : ETCD_OK;
 }
 
 size_t

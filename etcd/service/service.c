@@ -199,12 +199,14 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     usage->request_count = server->call_count;
     usage->latencies[0] = server->metrics.durations;
     usage->key_count = server->meta->key_count;
-    if (alarm == ETCD_NO_SPACE)
+    if (alarm == ETCD_NO_SPACE && !server->memory.is_full)
         usage->warning = "the alarm NOSPACE is raised; delete keys, or raise --quota-bytes";
-    else if (alarm)
+    else if (alarm == ETCD_CORRUPT)
         usage->warning = "an operator has raised the alarm CORRUPT; see etcdctl alarm disarm";
     else if (server->meta->is_importing)
         usage->warning = "clients are refused until the import has finished";
+    else
+        usage->warning = etcd_memory_warning(&server->memory);
 }
 
 static void
@@ -258,7 +260,7 @@ fit_defaults(struct etcd_service *service, struct fitted_rows *out_fitted)
         if (at == count)
             out_fitted->rows[count++] = (struct skein_option){.name = shares[i].name};
         snprintf(out_fitted->defaults[i], sizeof(out_fitted->defaults[i]), "%" PRIu64 "M",
-                 etcd_memory_share(service->memory_bytes_max >> 20, shares[i].divisor, 1,
+                 etcd_memory_share(skein_memory_current_limit_bytes() >> 20, shares[i].divisor, 1,
                                    shares[i].mebibytes_max));
         out_fitted->rows[at].fallback = out_fitted->defaults[i];
     }

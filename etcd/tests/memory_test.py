@@ -4,6 +4,7 @@
 and ordinary calls go on.   memory_test.py SKEIN-ETCD"""
 import pathlib
 import re
+import resource
 import sys
 import unittest
 
@@ -117,6 +118,25 @@ class SmallestVoter(unittest.TestCase):
         until(lambda: unlimited.DeleteRange(**ALL))
         until(lambda: unlimited.Put(key=b"large", value=LARGE))
         self.assertIsNone(cluster.processes[1].poll())
+
+    def test_a_lowered_limit_shows_as_the_quota_and_as_an_alarm(self):
+        limit_bytes = LIMIT_BYTES // 2
+        cluster = Cluster(PROGRAM, 1)
+        self.addCleanup(cluster.close)
+        client, = cluster.start()
+        until(lambda: client.Status().dbSizeQuota > limit_bytes)
+        resource.prlimit(cluster.processes[0].pid, resource.RLIMIT_DATA, (limit_bytes, limit_bytes))
+        until(lambda: client.Status().dbSizeQuota < limit_bytes / 2)
+        with self.assertRaises(grpc.RpcError) as caught:
+            for i in range(limit_bytes // len(LARGE)):
+                client.Put(key=b"large/%d" % i, value=LARGE)
+        self.assertIn("database space exceeded", caught.exception.details())
+        status = client.Status()
+        self.assertGreater(status.dbSize / status.dbSizeQuota, 0.9)
+        self.assertEqual(list(status.errors), ["alarm:NOSPACE"])
+        self.assertEqual(len(client.Alarm(action="GET").alarms), 1)
+        client.DeleteRange(**ALL)
+        until(lambda: not client.Alarm(action="GET").alarms)
 
     def test_a_full_disk_refuses_growth_until_keys_are_deleted(self):
         disk = harness.Disk(size_bytes=90 << 20)

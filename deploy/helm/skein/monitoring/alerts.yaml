@@ -381,8 +381,8 @@ groups:
           description: >-
             `etcdctl alarm list` names the alarm. For NOSPACE, delete keys or run `skein cluster set
             quota-bytes SIZE`, and writes resume by themselves. An alarm that an operator has raised
-            ends with `etcdctl alarm disarm`. Without an alarm, the keys have reached their share of
-            a node's memory limit, so raise that.
+            ends with `etcdctl alarm disarm`. If `skein status` names a node's memory limit or its
+            disk, enlarge that instead of the quota.
 
       - alert: SkeinEtcdCallsFailing
         expr: |-
@@ -410,7 +410,7 @@ groups:
           description: >-
             At the quota, writes that add bytes are refused. History does not count, so compacting
             does not help. Delete keys, or run `skein cluster set quota-bytes SIZE` if the nodes
-            have the memory.
+            have the memory. A quota below that setting follows from their memory limit.
 
       - alert: SkeinEtcdWritesSlow
         expr: |-
