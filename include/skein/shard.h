@@ -160,7 +160,10 @@ enum skein_stack_class {
     SKEIN_STACK_SMALL, /* 64 KiB: ordinary code */
     SKEIN_STACK_LARGE, /* 256 KiB: third-party libraries */
     SKEIN_STACK_TINY,  /* 16 KiB: millions of fibers, when address space matters */
-    SKEIN_STACK_CLASS_COUNT
+    /* The number of the classes above. It keeps its value for the programs that were compiled with
+     * it, and so leaves out the next class. */
+    SKEIN_STACK_CLASS_COUNT,
+    SKEIN_STACK_HUGE = 3 /* 8 MiB, like a thread: deep recursion and large local variables */
 };
 
 /* How the guard page is installed. */

@@ -26,8 +26,9 @@ on_fault(int number, siginfo_t *info, void *machine)
     if (fiber && stack_guards(fiber->stack, info->si_addr)) {
         print("skein: stack overflow in fiber \"");
         print(fiber->name);
-        print("\"; spawn it with a larger stack class, up to SKEIN_STACK_LARGE, move large "
-              "variables to the heap, or run the deep call with skein_work\n");
+        print("\"; spawn it with a larger stack class (SKEIN_STACK_LARGE or "
+              "SKEIN_STACK_HUGE), move large variables to the heap, or run the deep call with "
+              "skein_work\n");
     }
     bool is_recorded = crash_on_signal(number, machine);
     /* The instruction faults again and ends the process the usual way. */

@@ -18,7 +18,10 @@
 #define FREE_COUNT_TRIMMED 64
 /* Room for the frames of stack_trim and of the system call. */
 #define TRIM_MARGIN_BYTES ((size_t)1024)
-#define PAGE_COUNT_MAX 256 /* of the largest class */
+#define SCAN_PAGE_COUNT 256 /* for one call of mincore */
+/* A free huge stack keeps no more pages than a large one, or a burst of deep calls would leave
+ * gigabytes in the pool. */
+#define HUGE_KEPT_BYTES ((size_t)256 << 10)
 
 struct skein_stack_pool *
 skein_stack_pool_open(void)
@@ -37,9 +40,7 @@ skein_stack_pool_open_with(const struct skein_stack_pool_options *options)
     if (pool->options.free_count_max == 0)
         pool->options.free_count_max = FREE_COUNT_MAX_DEFAULT;
     stack_budget_init(&pool->budget, pool->options.free_count_max);
-    for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
-        skein_assert(slab_class_bytes((enum skein_stack_class)i) / page_bytes() <=
-                     PAGE_COUNT_MAX + STACK_GUARD_BYTES / page_bytes());
+    for (int i = 0; i < STACK_CLASS_COUNT; i++) {
         pool->classes[i].class = (enum skein_stack_class)i;
         list_init(&pool->classes[i].free);
         list_init(&pool->classes[i].slabs);
@@ -53,7 +54,7 @@ skein_stack_pool_close(struct skein_stack_pool *pool)
     OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
-    for (int i = 0; i < SKEIN_STACK_CLASS_COUNT; i++) {
+    for (int i = 0; i < STACK_CLASS_COUNT; i++) {
         struct skein_list *link;
         USAGE_REQUIRE(
             pool->classes[i].used_count == 0,
@@ -82,7 +83,7 @@ struct core_stack *
 stack_acquire(struct skein_stack_pool *pool, enum skein_stack_class stack_class)
 {
     skein_assert(pool->magic == STACK_POOL_MAGIC);
-    skein_assert(stack_class < SKEIN_STACK_CLASS_COUNT);
+    skein_assert(stack_class < STACK_CLASS_COUNT);
     struct stack_class_state *state = &pool->classes[stack_class];
     struct skein_list *link = list_pop_front(&state->free);
     struct core_stack *stack;
@@ -108,7 +109,7 @@ stack_pool_admits(struct skein_stack_pool *pool)
         if (link) {
             state->free_count--;
             slab_give(LIST_ENTRY(link, struct core_stack, link));
-        } else if (++state == pool->classes + SKEIN_STACK_CLASS_COUNT) {
+        } else if (++state == pool->classes + STACK_CLASS_COUNT) {
             stack_budget_note_refusal(&pool->budget);
             return false;
         }
@@ -149,6 +150,8 @@ stack_release(struct core_stack *stack, const char *name)
         slab_give(stack);
         return;
     }
+    if (state->class == SKEIN_STACK_HUGE)
+        madvise(stack->low, page_round_up(stack->usable_bytes - HUGE_KEPT_BYTES), MADV_DONTNEED);
     state->free_count++;
     list_push_front(&state->free, &stack->link);
 }
@@ -194,19 +197,21 @@ stack_trim(struct core_stack *stack)
 size_t
 stack_used_bytes(const struct core_stack *stack)
 {
-    unsigned char resident[PAGE_COUNT_MAX];
+    unsigned char resident[SCAN_PAGE_COUNT];
     const char *high = stack->low + stack->usable_bytes;
     size_t page_count = (stack->usable_bytes + page_bytes() - 1) / page_bytes();
 #ifdef SKEIN_VALGRIND
     if (RUNNING_ON_VALGRIND)
         return 0;
 #endif
-    if (mincore(stack->low, page_count * page_bytes(), (void *)resident) < 0)
-        return 0;
     for (size_t i = 0; i < page_count; i++) {
-        const char *low = stack->low + i * page_bytes();
+        char *low = stack->low + i * page_bytes();
+        size_t scan_count = page_count - i < SCAN_PAGE_COUNT ? page_count - i : SCAN_PAGE_COUNT;
+        if (i % SCAN_PAGE_COUNT == 0 &&
+            mincore(low, scan_count * page_bytes(), (void *)resident) < 0)
+            return 0;
         const char *end = low + page_bytes() < high ? low + page_bytes() : high;
-        const char *found = resident[i] & 1 ? first_not_zero(low, end) : end;
+        const char *found = resident[i % SCAN_PAGE_COUNT] & 1 ? first_not_zero(low, end) : end;
         if (found < end)
             return (size_t)(high - found);
     }
@@ -218,7 +223,7 @@ skein_stack_pool_stats(const struct skein_stack_pool *pool, enum skein_stack_cla
                        struct skein_stack_stats *out_stats)
 {
     OBJECT_CHECK(pool);
-    USAGE_REQUIRE(stack_class < SKEIN_STACK_CLASS_COUNT,
+    USAGE_REQUIRE(stack_class < STACK_CLASS_COUNT,
                   "`stack_class` is out of range; pass a value of its enum");
     const struct stack_class_state *state = &pool->classes[stack_class];
     *out_stats = (struct skein_stack_stats){

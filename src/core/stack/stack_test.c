@@ -230,6 +230,24 @@ depth_is_measured(void **state)
     skein_stack_pool_close(pool);
 }
 
+static void
+a_free_huge_stack_gives_its_pages_back(void **state)
+{
+    const size_t deep_bytes = 8000 << 10;
+    struct skein_stack_pool *pool = skein_stack_pool_open();
+    struct core_stack *stack = stack_acquire(pool, SKEIN_STACK_HUGE);
+    assert_true(stack->usable_bytes >= deep_bytes);
+    memset(stack->low + stack->usable_bytes - deep_bytes, 1, deep_bytes);
+    assert_int_equal(stack_used_bytes(stack), deep_bytes);
+    stack_release(stack, "deep");
+    assert_ptr_equal(stack_acquire(pool, SKEIN_STACK_HUGE), stack);
+#ifdef __linux__ /* other kernels take the pages only when they need them */
+    assert_in_range(stack_used_bytes(stack), 1, deep_bytes / 16);
+#endif
+    stack_release(stack, "shallow");
+    skein_stack_pool_close(pool);
+}
+
 int
 main(void)
 {
@@ -237,6 +255,7 @@ main(void)
         cmocka_unit_test(pools_share_the_mappings_of_the_process),
         cmocka_unit_test(a_cold_stack_is_clean_and_guarded),
         cmocka_unit_test(depth_is_measured),
+        cmocka_unit_test(a_free_huge_stack_gives_its_pages_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
