@@ -2,7 +2,7 @@
 /*
  * A gRPC server on all cores, with health checks and reflection.
  *
- *     protoc --c_out=. --skein_out=. echo.proto
+ *     protoc --skein_out=. --skein_opt=messages echo.proto
  *     cc -o grpc_server grpc_server.c echo.*.c $(pkg-config --cflags --libs skein libprotobuf-c)
  *     ./grpc_server 50051 &
  *     grpcurl -plaintext -d '{"text": "hi"}' 127.0.0.1:50051 example.Echo/Say

@@ -103,6 +103,28 @@ struct skein_rpc_codec {
  * **Returns** NULL if memory or the budget has run out. */
 void *skein_rpc_buffer_append(struct skein_rpc_buffer *buffer, size_t count) SKEIN_MUST_CHECK;
 
+/* skein_rpc_run_deep - run @fn(@arg) on a stack of 8 MiB, for a codec that recurses. The fibers of
+ * a thread share that stack, so @fn must not suspend. It also works outside a fiber. */
+void skein_rpc_run_deep(void (*fn)(void *arg), void *arg);
+
+/* What a field of a protobuf message holds. Both members are NULL for any other field. */
+struct skein_rpc_field {
+    const char *string_name;  /* the field's name, if it becomes a C string */
+    const void *message_type; /* if it is a message */
+};
+
+/*
+ * skein_rpc_decode_protobuf - check a protobuf message, and then call @decode on a stack that is
+ * large enough for it. @field_of describes the fields of @type and of the types within it.
+ * Generated stubs decode in this way.
+ * **Returns** the result of @decode; NULL if the bytes are malformed, messages are nested more than
+ * 100 levels deep, or a string contains a NUL byte. The call's status then names the cause.
+ */
+void *skein_rpc_decode_protobuf(const void *type, const void *data, size_t count,
+                                struct skein_rpc_field (*field_of)(const void *type,
+                                                                   uint32_t number),
+                                void *(*decode)(const void *type, const void *data, size_t count));
+
 struct skein_rpc_bytes {
     const void *data;
     size_t count;

@@ -10,6 +10,7 @@
 #include "base/usage.h"
 #include "core/failure.h"
 #include "core/fiber/expire.h"
+#include "core/why.h"
 #include "http/trace.h"
 #include "rpc/gzip.h"
 
@@ -317,6 +318,20 @@ rpc_release_message(struct skein_rpc_call *call)
     call->in.end = 0;
 }
 
+/* Out of line, so that the error text is not on the stack of every call that waits. */
+__attribute__((noinline)) static int
+decode(struct skein_rpc_call *call)
+{
+    char why[SKEIN_WHY_BYTES];
+    why_begin(why);
+    call->message = call->method->codec->decode(incoming_type(call), call->in.data, call->in.end);
+    why_begin(NULL);
+    if (call->message)
+        return 1;
+    return rpc_end(call, SKEIN_RPC_INTERNAL, "%s",
+                   why[0] ? why : "a message is malformed, of another type, or nested too deeply");
+}
+
 int
 rpc_read(struct skein_rpc_call *call)
 {
@@ -342,10 +357,7 @@ rpc_read(struct skein_rpc_call *call)
         return rc < 0 ? rc : rpc_end(call, SKEIN_RPC_INTERNAL, "the stream ended inside a message");
     if (flag == 1 && (rc = decompress(call)) < 0)
         return rc;
-    call->message = call->method->codec->decode(incoming_type(call), call->in.data, call->in.end);
-    return call->message ? 1
-                         : rpc_end(call, SKEIN_RPC_INTERNAL,
-                                   "a message is malformed, of another type, or nested too deeply");
+    return decode(call);
 }
 
 int

@@ -6,12 +6,14 @@ endif
 rpc_lib = static_library('skein_rpc', 'call.c', 'client.c', 'codec.c', 'gzip.c', 'health.c',
   'metrics.c',
   'protobuf.c', 'quic.c', 'reflection.c', 'request.c', 'serve.c', 'server.c', 'text.c',
-  jansson.found() ? ['codec_json.c'] : [],
+  'codec_protobuf.c', jansson.found() ? ['codec_json.c'] : [],
   c_args: http_args, include_directories: inc, dependencies: http_deps)
 rpc = declare_dependency(link_with: rpc_lib, dependencies: [http, quic])
 libskein_parts += rpc_lib
 
-protoc_gen_skein = executable('protoc-gen-skein', 'generator.c', 'protobuf.c', dependencies: base,
+protoc_gen_skein = executable('protoc-gen-skein', 'generator/adjust.c', 'generator/main.c',
+  'generator/messages.c', 'generator/names.c', 'generator/output.c', 'generator/stubs.c',
+  'generator/types.c', 'protobuf.c', dependencies: base,
   install: not meson.is_subproject(), build_by_default: not meson.is_subproject())
 meson.override_find_program('protoc-gen-skein', protoc_gen_skein)
 

@@ -32,6 +32,7 @@
 struct deep_stack {
     struct context own, caller;
     char *mapping, *low;
+    bool is_watched; /* an overflow gets a message */
     stack_t signal_stack_before;
     void *sanitizer_state;
     void (*fn)(void *arg); /* NULL between calls */
@@ -83,11 +84,28 @@ close_stack(void *arg)
 static void
 prepare_process(void)
 {
+    if (pthread_key_create(&cleanup_key, close_stack) != 0)
+        base_die(__FILE__, __LINE__, "cannot prepare the stacks for callbacks");
+}
+
+static void
+catch_faults(void)
+{
     struct sigaction action = {.sa_sigaction = on_fault, .sa_flags = SA_SIGINFO | SA_ONSTACK};
     sigemptyset(&action.sa_mask);
-    if (pthread_key_create(&cleanup_key, close_stack) != 0 ||
-        sigaction(SIGSEGV, NULL, &fault_action_before) < 0 || sigaction(SIGSEGV, &action, NULL) < 0)
+    if (sigaction(SIGSEGV, NULL, &fault_action_before) < 0 || sigaction(SIGSEGV, &action, NULL) < 0)
         base_die(__FILE__, __LINE__, "cannot prepare the stacks for callbacks");
+}
+
+static void
+watch_for_overflow(struct deep_stack *deep)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, catch_faults);
+    /* A crash record needs more room than the signal stacks of other languages have. */
+    const stack_t stack = {.ss_sp = deep->mapping + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES};
+    (void)sigaltstack(&stack, &deep->signal_stack_before);
+    deep->is_watched = true;
 }
 
 static void
@@ -109,16 +127,13 @@ open_stack(void)
     char *mapping = mmap(NULL, MAPPING_BYTES, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (mapping == MAP_FAILED)
         base_die(__FILE__, __LINE__, "no memory for the stack of a callback");
-    /* A crash record needs more room than the signal stacks of other languages have. */
-    const stack_t signal_stack = {.ss_sp = mapping + GUARD_BYTES, .ss_size = SIGNAL_STACK_BYTES};
     char *low = mapping + 2 * GUARD_BYTES + SIGNAL_STACK_BYTES;
-    if (mprotect(signal_stack.ss_sp, SIGNAL_STACK_BYTES, PROT_READ | PROT_WRITE) < 0 ||
+    if (mprotect(mapping + GUARD_BYTES, SIGNAL_STACK_BYTES, PROT_READ | PROT_WRITE) < 0 ||
         mprotect(low, DEEP_STACK_BYTES + RECORD_BYTES, PROT_READ | PROT_WRITE) < 0)
         base_die(__FILE__, __LINE__, "no memory for the stack of a callback");
     struct deep_stack *deep = (struct deep_stack *)(void *)(low + DEEP_STACK_BYTES);
     deep->mapping = mapping;
     deep->low = low;
-    (void)sigaltstack(&signal_stack, &deep->signal_stack_before);
     context_init(&deep->own, low, DEEP_STACK_BYTES, serve_calls, deep);
 #ifdef SKEIN_VALGRIND
     (void)VALGRIND_STACK_REGISTER(low, low + DEEP_STACK_BYTES);
@@ -129,7 +144,7 @@ open_stack(void)
 }
 
 void
-deep_stack_call(void (*fn)(void *arg), void *arg)
+deep_stack_visit(void (*fn)(void *arg), void *arg, const char *if_suspended)
 {
     struct deep_stack *deep = of_thread ? of_thread : open_stack();
     if (deep->fn) {
@@ -139,8 +154,7 @@ deep_stack_call(void (*fn)(void *arg), void *arg)
     struct skein_shard *shard = shard_current;
     const char *forbidden_before = shard ? shard->suspend_forbidden : NULL;
     if (shard)
-        shard->suspend_forbidden =
-            "a callback of skein/binding.h suspended; do not sleep, wait or do I/O in it";
+        shard->suspend_forbidden = if_suspended;
     deep->fn = fn;
     deep->arg = arg;
     context_init_self(&deep->caller);
@@ -152,4 +166,14 @@ deep_stack_call(void (*fn)(void *arg), void *arg)
     deep->fn = NULL;
     if (shard)
         shard->suspend_forbidden = forbidden_before;
+}
+
+void
+deep_stack_call(void (*fn)(void *arg), void *arg)
+{
+    struct deep_stack *deep = of_thread ? of_thread : open_stack();
+    if (!deep->is_watched)
+        watch_for_overflow(deep);
+    deep_stack_visit(fn, arg,
+                     "a callback of skein/binding.h suspended; do not sleep, wait or do I/O in it");
 }

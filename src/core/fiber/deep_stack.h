@@ -15,4 +15,8 @@
  * nest. If @fn suspends or overflows the stack, the process aborts with a message. */
 void deep_stack_call(void (*fn)(void *arg), void *arg);
 
+/* deep_stack_visit - the same for code whose depth is bounded. It leaves the program's signal
+ * handlers alone. @if_suspended is the message for that mistake. */
+void deep_stack_visit(void (*fn)(void *arg), void *arg, const char *if_suspended);
+
 #endif
