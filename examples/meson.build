@@ -61,6 +61,7 @@ endforeach
 
 if have_http2
   subdir('grpc')
+  subdir('cpp')
 endif
 
 example_msg = []

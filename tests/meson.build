@@ -43,6 +43,7 @@ if build_tests
   subdir('admin')
   if have_http2
     subdir('rpc')
+    subdir('cpp')
   endif
 
   test('harness', find_program('harness/harness_test.py'), args: skein_exe,

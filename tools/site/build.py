@@ -43,7 +43,7 @@ def is_example(file: Path) -> bool:
         return False
     if file.is_dir() or file.name == "Containerfile":
         return True
-    return file.suffix in (".c", ".h", ".proto", ".sql", ".yaml") and "_test" not in file.name
+    return file.suffix in (".c", ".cc", ".h", ".proto", ".sql", ".yaml") and "_test" not in file.name
 
 
 def table(title: str, kind: str, rows: list[tuple[str, Path, str]]) -> str:

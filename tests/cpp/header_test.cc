@@ -1,0 +1,277 @@
+// SPDX-License-Identifier: Apache-2.0
+// Goal: with skein/skein.hpp no exception ends the process or leaks an object, wherever it is
+// thrown, and Google's messages arrive whole through every kind of method.
+#include "skein/skein.hpp"
+
+#include <cstdio>
+#include <mutex>
+
+#include <google/protobuf/struct.pb.h>
+
+#define EXPECT(condition) expect((condition), #condition, __LINE__)
+
+namespace {
+
+using google::protobuf::ListValue;
+using google::protobuf::Value;
+
+const skein::method<Value, Value> echo{"/test.Values/Echo"}, denied{"/test.Values/Denied"};
+const skein::method<ListValue, skein::streamed<Value>> split{"/test.Values/Split"};
+const skein::method<skein::streamed<Value>, ListValue> gather{"/test.Values/Gather"};
+const skein::method<Value, Value> typed_bytes{"/test.Values/Bytes"};
+const skein_rpc_method bytes{typed_bytes.path, &skein_rpc_bytes_codec, {}, {}, false, false, false};
+
+int failure_count;
+std::string log_text; // only one shard logs at a time
+
+void expect(bool holds, const char *condition, int line)
+{
+    if (!holds)
+        std::printf("line %d: %s\n", line, condition);
+    failure_count += !holds;
+}
+
+bool logged(const std::string &place, const char *type, const char *what = "")
+{
+    std::string fields = "in=\"" + place + "\" type=\"" + type + "\" what=\"" + what;
+    return log_text.find(fields) != std::string::npos;
+}
+
+template <class F> bool throws(F fn)
+{
+    try {
+        fn();
+    } catch (const std::exception &) {
+        return true;
+    }
+    return false;
+}
+
+int use_7_mib_of_stack()
+{
+    volatile char large[7 << 20];
+    for (size_t at = sizeof(large); at > 0; at -= 1024)
+        large[at - 1] = 0;
+    skein_yield();
+    return large[1023];
+}
+
+void count_close(int *count) { ++*count; }
+
+void handles_close_once()
+{
+    int first = 0, second = 0;
+    {
+        skein::handle<int, count_close> a(&first), b;
+        *b.out() = &second;
+        b = std::move(a);
+        EXPECT(!a && b.get() == &first && first == 0 && second == 1);
+    }
+    EXPECT(first == 1 && second == 1);
+}
+
+void fibers_report_failures()
+{
+    skein::scope scope;
+    scope.spawn("thrower", [] { throw 7; });
+    scope.spawn("later", [] { return -SKEIN_EBUSY; });
+    EXPECT(scope.join() == -ENOTRECOVERABLE && logged("thrower", "int"));
+    scope.spawn("owner", [own = std::make_unique<int>()]() mutable { own.reset(); });
+    scope.spawn("deep", use_7_mib_of_stack, SKEIN_STACK_HUGE);
+    EXPECT(scope.join() == 0);
+    EXPECT(skein::on_shard(0, [] { return 5; }) == 5);
+    EXPECT(skein::on_shard(0, [] { throw 7; }) == -ENOTRECOVERABLE);
+    EXPECT(skein::work([] { return 5; }) == 5);
+    EXPECT(throws([] { skein::work([] { std::stoi("x"); }); }));
+}
+
+// The scope's destructor waits while the exception is in flight, and its fiber throws meanwhile.
+void unwinding_joins_fibers()
+{
+    int slept = 0;
+    skein::mutex mutex;
+    EXPECT(throws([&] {
+        skein::deadline limit(SKEIN_NEVER - 1);
+        skein::scope scope;
+        std::lock_guard held(mutex);
+        scope.spawn("waiter", [&] {
+            std::lock_guard also(mutex);
+            EXPECT(std::uncaught_exceptions() == 0 && !mutex.try_lock());
+            slept = skein_sleep(SKEIN_NEVER);
+            throw 7;
+        });
+        scope.cancel();
+        skein_yield();
+        EXPECT(slept == 0);
+        throw std::runtime_error("outer");
+    }));
+    EXPECT(slept == -SKEIN_ECANCELED && skein_deadline_ns() == SKEIN_NEVER);
+}
+
+void add_handlers(skein::router &router, skein::rpc_server &services)
+{
+    auto send_back = [](auto &call, Value &value) { return call.send(value); };
+    services.add(echo, send_back);
+    services.add(denied, send_back);
+    EXPECT(throws([&] { services.add(echo, send_back); }));
+    services.add(split, [](auto &call, const ListValue &list) {
+        for (const Value &value : list.values())
+            EXPECT(call.send(value) == 0);
+        throw std::runtime_error("a secret\nline");
+    });
+    services.add(gather, [](auto &call) {
+        ListValue list;
+        for (Value value; call.recv(value) == 1;)
+            *list.add_values() = value;
+        return call.send(list);
+    });
+    services.add(&bytes, [](skein_rpc_call *call, void *request) {
+        EXPECT(skein_rpc_send(call, request) == 0);
+        throw 7;
+    });
+    services.intercept([](skein_rpc_call *call) {
+        return skein_rpc_call_method(call) == &denied ? std::stoi("x") : skein_rpc_next(call);
+    });
+    router.mount(services);
+    router.use("/guarded", [](skein_http_exchange *) { return std::stoi("x"); });
+    router.route("GET", "/deep", [](auto *) { return use_7_mib_of_stack(); });
+    router.route("GET", "/half", [](auto *x) {
+        EXPECT(skein_http_write(x, "half", 4, SKEIN_NEVER) == 0);
+        throw 7;
+    });
+    EXPECT(throws([&] { router.route("GET", "no slash", [](auto *) {}); }));
+}
+
+// Returns the status of a complete response, or a negative code.
+int fetch(const std::string &url)
+{
+    skein::http_client client;
+    skein::http_exchange x;
+    skein_http_client_options options = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    skein_http_request request = {};
+    request.method = "GET";
+    request.url = url.c_str();
+    const char *body;
+    EXPECT(skein_http_client_open_why(client.out(), &options, nullptr) == 0);
+    int rc = skein_http_fetch(client.get(), &request, x.out(), SKEIN_NEVER);
+    if (rc >= 0)
+        rc = skein_http_body(x.get(), &body, nullptr, SKEIN_NEVER);
+    return rc < 0 ? rc : skein_http_status(x.get());
+}
+
+// Each list is two levels of messages.
+Value nested_lists(int count)
+{
+    Value top, *inner = &top;
+    while (count-- > 0)
+        inner = inner->mutable_list_value()->add_values();
+    inner->set_string_value(std::string("a\0b", 3));
+    return top;
+}
+
+void call_methods(const std::string &address)
+{
+    skein::rpc_channel channel;
+    EXPECT(skein_rpc_channel_open_why(channel.out(), address.c_str(), nullptr, nullptr) == 0);
+    Value value;
+    auto status_of = [&](const auto &method, const Value &request) {
+        skein::client_call call(channel, method, SKEIN_NEVER);
+        int rc = call.request(request, value);
+        EXPECT(rc == skein_rpc_code_error(call.status()));
+        return call.status();
+    };
+    EXPECT(status_of(denied, {}) == SKEIN_RPC_INTERNAL);
+    EXPECT(status_of(typed_bytes, {}) == SKEIN_RPC_INTERNAL);
+    EXPECT(status_of(echo, nested_lists(51)) == SKEIN_RPC_INTERNAL);
+    EXPECT(status_of(echo, nested_lists(50)) == SKEIN_RPC_OK);
+    EXPECT(value.SerializeAsString() == nested_lists(50).SerializeAsString());
+
+    ListValue list;
+    skein::client_call up(channel, gather, SKEIN_NEVER), abandoned(channel, gather, SKEIN_NEVER);
+    EXPECT(abandoned.send({}) == 0);
+    EXPECT(up.send({}) == 0 && up.send(nested_lists(1)) == 0 && up.end_sending() == 0);
+    EXPECT(up.recv(list) == 1 && up.wait() == 0 && list.values_size() == 2);
+
+    skein::client_call down(channel, split, SKEIN_NEVER);
+    EXPECT(down.send(list) == 0 && down.recv(value) == 1 && !value.has_list_value());
+    EXPECT(down.recv(value) == 1 && value.has_list_value() && down.recv(value) < 0);
+    EXPECT(down.status() == SKEIN_RPC_INTERNAL);
+    EXPECT(down.status_message().find("secret") == std::string::npos);
+    EXPECT(logged("/test.Values/Split", "std::runtime_error", "a secret\\nline"));
+}
+
+void handlers_survive_exceptions(skein_stack_class stack)
+{
+    skein::rpc_server services;
+    skein::router router;
+    add_handlers(router, services);
+    skein_http_server_options options = router.options("127.0.0.1:0");
+    options.stack = stack;
+    skein_http_server *server = nullptr;
+    EXPECT(skein_http_server_start(&server, &options, nullptr) == 0);
+    std::string address = "127.0.0.1:" + std::to_string(skein_http_server_port(server));
+    EXPECT(fetch("http://" + address + "/guarded") == 500);
+    EXPECT(logged("/guarded", "std::invalid_argument"));
+    EXPECT(fetch("http://" + address + "/half") < 0);
+    EXPECT(stack != SKEIN_STACK_HUGE || fetch("http://" + address + "/deep") == 200);
+    call_methods(address);
+    skein_http_server_stop(server, 0);
+}
+
+void run_cases()
+{
+    bool has_run = false;
+    skein_rpc_run_deep([](void *flag) { *static_cast<bool *>(flag) = true; }, &has_run);
+    EXPECT(has_run);
+    handles_close_once();
+    fibers_report_failures();
+    unwinding_joins_fibers();
+    handlers_survive_exceptions(SKEIN_STACK_SMALL);
+    handlers_survive_exceptions(SKEIN_STACK_HUGE);
+}
+
+// The second shard's state fails, and the first one is then destroyed where it can wait.
+struct state {
+    explicit state(int &count) : closed(&count)
+    {
+        if (skein_shard_index() == 1) {
+            auto is_open = [] { return skein::shard_state<state>().closed.get() != nullptr; };
+            EXPECT(skein::on_shard(0, is_open) == 1);
+            throw std::runtime_error("no database");
+        }
+        background.spawn("sleeper", [] { return skein_sleep(SKEIN_NEVER); });
+    }
+
+    skein::handle<int, count_close> closed;
+    skein::scope background;
+};
+
+void a_failed_start_destroys_the_states()
+{
+    int close_count = 0;
+    skein::router router;
+    skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
+    options.server = router.options("127.0.0.1:0");
+    options.shard_count = 2;
+    EXPECT(skein::http_main<state>(options, close_count) == 1 && close_count == 2);
+    EXPECT(logged("start", "std::runtime_error", "no database"));
+}
+
+} // namespace
+
+int main()
+{
+    skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
+    sink.write = [](void *, const char *line, uint64_t count) { log_text.append(line, count); };
+    skein_log_set_sink(&sink);
+    skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    options.shard_count = 100000;
+    EXPECT(throws([&] { skein::run([] {}, options); }));
+    options.shard_count = 1;
+    EXPECT(skein::run([] { throw 7; }, options) == -ENOTRECOVERABLE);
+    EXPECT(skein::run(run_cases, options) == 0);
+    a_failed_start_destroys_the_states();
+    if (failure_count > 0)
+        std::fputs(log_text.c_str(), stdout);
+    return failure_count > 0;
+}

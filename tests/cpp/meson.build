@@ -1,0 +1,17 @@
+# SPDX-License-Identifier: Apache-2.0
+protobuf_cpp = dependency('protobuf', required: false, method: 'pkg-config', include_type: 'system')
+if not (protoc.found() and protobuf_cpp.found() and add_languages('cpp', native: false, required: false))
+  subdir_done()
+endif
+# Without optimization C++ compiles much faster, and needs the most stack.
+cpp_test = {'dependencies': [rpc, telemetry, protobuf_cpp, without_debug_info],
+  'override_options': ['cpp_std=c++17', 'optimization=0']}
+
+test('cpp/header', executable('cpp_header_test', 'header_test.cc', cpp_args: ['-Wshadow', '-Wpedantic'],
+  kwargs: cpp_test), suite: 'unit', timeout: 120)
+
+shop_messages = custom_target('shop_messages', input: '../../examples/cpp/shop.proto',
+  output: ['shop.pb.cc', 'shop.pb.h'],
+  command: [protoc, '--cpp_out=@OUTDIR@', '-I', meson.project_source_root() / 'examples/cpp', 'shop.proto'])
+test('cpp/example', find_program('example_test.py'), suite: 'program', timeout: 120,
+  args: executable('shop', '../../examples/cpp/shop.cc', shop_messages, kwargs: cpp_test))
