@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The example servers beside nginx, h2o, grpc-go and a bare loop."""
+"""The example servers beside nginx, h2o, gRPC C++, grpc-go and a bare loop."""
 
 import contextlib
 import hashlib
@@ -16,6 +16,7 @@ from pathlib import Path
 
 from .session import (
     CACHE, ROOT, Failed, Run, Session, Skipped, estimate, free_port, mean, median, output, pinned, ratios,
+    spread,
 )  # fmt: skip
 
 NGINX = """daemon off; master_process off; pid {0}/nginx.pid; error_log stderr;
@@ -32,6 +33,10 @@ hosts: {{default: {{paths: {{/: {{file.dir: {0}}}}}}}}}
 PIPELINE = """init = function() batch = wrk.format():rep(16) end
 request = function() return batch end
 """
+GRPC_GO_BUILD = "echo module peer >go.mod && go mod tidy && go build -o server ."
+GRPC_CPP_BUILD = """protoc --cpp_out=. --grpc_out=. --plugin=protoc-gen-grpc="$(command -v grpc_cpp_plugin)" echo.proto &&
+cat *.cc | c++ -O2 -DNDEBUG -I. -o server -x c++ - $(pkg-config --cflags --libs grpc++ protobuf)"""
+STREAM_MESSAGE_COUNT = 100  # below 128, so that it takes one byte
 PLAIN, PIPELINED, H2 = "HTTP/1.1, 64 connections", "HTTP/1.1, 64x16 pipelined", "HTTP/2, 16x32 streams"
 
 
@@ -115,30 +120,46 @@ def http(session: Session) -> None:
                 session.target("HTTP/2, rate to h2o", ratios(ours, runs["h2o"]), 0.85, 1.2)
 
 
+def built_peer(name: str, command: str, *sources: str) -> Path:
+    digest = hashlib.sha256(b"".join((ROOT / source).read_bytes() for source in sources))
+    folder = CACHE / f"{name}-{digest.hexdigest()[:12]}"
+    if not (folder / "server").exists():
+        folder.mkdir(parents=True, exist_ok=True)
+        for source in sources:
+            shutil.copy(ROOT / source, folder)
+        output("env", "-C", folder, "sh", "-c", command)
+    return folder / "server"
+
+
+def measure_calls(session: Session, program: object, method: str, message: bytes, answer_count: int) -> Run:
+    port, request, seconds = free_port(), session.folder / "request", math.ceil(session.form.seconds)
+    request.write_bytes(len(message).to_bytes(5, "big") + message)
+    # Calls that are in flight at the end do not count, so there are fewer of the long ones.
+    generator: list[object] = [
+        "h2load", "-c16", "-m32" if answer_count == 1 else "-m4", f"-D{seconds}", "-d", request,
+        "-H", "content-type: application/grpc", "-H", "te: trailers", f"http://127.0.0.1:{port}/example.Echo/{method}"]
+    # An error also has the HTTP status 200, but it has no message.
+    return load([program, port], port, generator, seconds, answer_count * request.stat().st_size)
+
+
 def grpc(session: Session) -> None:
-    """`h2load` sends unary calls of 64 bytes over 16 connections of 32 streams. The server has one
-    core, and `h2load` the other."""
-    source = ROOT / "bench/grpc_go/main.go"
-    peer = CACHE / f"grpc-go-{hashlib.sha256(source.read_bytes()).hexdigest()[:12]}"
-    if not (peer / "server").exists():
-        if not shutil.which("go"):
-            raise Skipped("Go is not installed")
-        peer.mkdir(parents=True, exist_ok=True)
-        shutil.copy(source, peer)
-        (peer / "go.mod").write_text("module peer\n")
-        output("env", "-C", peer, "sh", "-c", "go mod tidy && go build -o server .")
-    programs = {"Skein": session.program("examples/grpc/grpc_server"), "grpc-go": peer / "server"}
-    request, seconds = session.folder / "request", math.ceil(session.form.seconds)
-    request.write_bytes(b"\0\0\0\0\x42\n\x40" + b"0" * 64)
-
-    def measure_calls(name: str) -> Run:
-        port = free_port()
-        generator: list[object] = [
-            "h2load", "-c16", "-m32", f"-D{seconds}", "-d", request, "-H", "content-type: application/grpc",
-            "-H", "te: trailers", f"http://127.0.0.1:{port}/example.Echo/Say"]
-        # An error also has the HTTP status 200, but it has no message.
-        return load([programs[name], port], port, generator, seconds, request.stat().st_size)
-
-    rows = session.table("server", "calls per second", "CPU us")
-    for name, runs in session.turns(list(programs), measure_calls).items():
-        rows.append([name, median(runs), median(runs, "cpu_us")])
+    """`h2load` has one core and 16 connections, and the server has the other core. Each message has
+    64 bytes of text. A connection carries 32 unary calls at once, or 4 calls in which the server
+    streams 100 messages. gRPC C++ is Debian's, with one thread on a completion queue."""
+    if not shutil.which("grpc_cpp_plugin"):
+        raise Skipped("gRPC C++ is not installed")
+    programs = {"Skein": session.program("examples/grpc/grpc_server"),
+                "gRPC C++": built_peer("grpc-cpp", GRPC_CPP_BUILD, "bench/grpc_cpp.cc", "examples/grpc/echo.proto")}
+    if shutil.which("go"):
+        programs["grpc-go"] = built_peer("grpc-go", GRPC_GO_BUILD, "bench/grpc_go/main.go")
+    note = b"\n\x40" + b"0" * 64
+    cases = [("unary", list(programs), "Say", note, 1),
+             ("stream", ["Skein", "gRPC C++"], "Repeat", note + bytes([0x10, STREAM_MESSAGE_COUNT]), STREAM_MESSAGE_COUNT)]
+    rows = session.table("case", "server", "calls per second", "CPU us per call", "CPU, to Skein's")
+    for case, names, method, message, answer_count in cases:
+        runs = session.turns(names, lambda name: measure_calls(session, programs[name], method, message, answer_count))
+        ours = runs["Skein"]
+        for name, own in runs.items():
+            rows.append([case if own is ours else "", name, median(own), median(own, "cpu_us"),
+                         "" if own is ours else spread(ratios(own, ours, "cpu_us"))])
+        session.target(f"gRPC {case}, calls per second of CPU to gRPC C++", ratios(runs["gRPC C++"], ours, "cpu_us"), 1.5, 4)
