@@ -137,7 +137,7 @@ static int
 add_routes(struct program *program)
 {
     struct skein_http_server_options *server = &program->options.server;
-    if (server->handler != skein_http_dispatch) {
+    if (!server->handler) {
         server->handler = skein_http_dispatch;
         server->arg = program->router = skein_http_router_open();
     }
