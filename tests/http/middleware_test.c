@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "skein/file.h"
+#include "skein/http_main.h"
 #include "skein/log.h"
 #include "tests/http/fixture.h"
 #ifdef HAVE_JANSSON
@@ -532,6 +533,42 @@ files(void)
     EXPECT(skein_file_remove_tree(root) == 0);
 }
 
+static int
+check_result(void *arg, char out_detail[256])
+{
+    return rig.result;
+}
+
+static int
+check_forever(void *arg, char out_detail[256])
+{
+    return rig.count > 0 ? skein_sleep(SKEIN_NEVER) : 0;
+}
+
+static void
+probes_under_an_own_runtime(void)
+{
+    struct skein_health *health = skein_health_open();
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    REQUIRE(skein_health_add(health, "pump", SKEIN_HEALTH_LIVE, check_result, NULL) == 0);
+    REQUIRE(skein_health_watch(health, &scope, "remote", check_forever, NULL, 0) == 0);
+    REQUIRE(skein_http_route(rig.router, "GET", "/live", skein_http_serve_healthz, health) == 0);
+    REQUIRE(skein_http_route(rig.router, "GET", "/ready", skein_http_serve_readyz, health) == 0);
+    rig_start();
+    FINISH(rig_fetch("GET", "/ready", NULL, NULL), 200, NULL);
+    rig.count = 1;
+    (void)skein_sleep(skein_deadline_in(8 * SECOND_NS));
+    FINISH(rig_fetch("GET", "/ready", NULL, NULL), 503, NULL);
+    FINISH(rig_fetch("GET", "/live", NULL, NULL), 200, NULL);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    FINISH(rig_fetch("GET", "/ready", NULL, NULL), 200, NULL);
+    rig.result = -SKEIN_ELATCHED;
+    FINISH(rig_fetch("GET", "/live", NULL, NULL), 503, NULL);
+    skein_health_close(health);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -543,6 +580,7 @@ main(int argc, char **argv)
         {"json", json, ON_KERNEL},
 #endif
         {"authentication", authentication, 0},
+        {"probes_under_an_own_runtime", probes_under_an_own_runtime, IN_SIMULATOR},
         {"cors", cors, 0},
         {"rate_limit", rate_limit, IN_SIMULATOR},
 #ifdef HAVE_ZLIB
