@@ -86,7 +86,7 @@ endif
 install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')
 if jansson.found()
   example_notes = executable('db_notes', 'notes/notes.c', include_directories: example_inc,
-    dependencies: [http, db])
+    dependencies: [telemetry, db])
 endif
 
 install_subdir('job_queue', install_dir: get_option('datadir') / 'doc/skein/examples')

@@ -11,19 +11,18 @@
  *     curl -X DELETE localhost:8080/notes/1
  */
 #include <jansson.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "skein/db.h"
-#include "skein/http.h"
+#include "skein/http_main.h"
 #include "skein/http_middleware.h"
-#include "skein/process.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
-static const char *database_url, *address, *migrations;
-static struct skein_db_pool *pools[256]; /* by shard */
+struct shard {
+    struct skein_db_pool *pool;
+};
 
 static int
 reply_problem(struct skein_http_exchange *x, int status, const char *text)
@@ -48,11 +47,12 @@ static int
 reply_rows(struct skein_http_exchange *x, int status, bool many, const char *sql,
            const struct skein_db_value *params, size_t param_count)
 {
+    struct shard *shard = skein_http_main_state();
     uint64_t deadline_ns = skein_deadline_in(5 * SECOND_NS);
     struct skein_db_error error;
     struct skein_db_row row;
     struct skein_db *db;
-    if (skein_db_acquire(pools[skein_shard_index()], &db, &error, deadline_ns) < 0)
+    if (skein_db_acquire(shard->pool, &db, &error, deadline_ns) < 0)
         return reply_failure(x, &error);
     json_t *notes = json_array();
     int rc = skein_db_query(db, sql, params, param_count, deadline_ns);
@@ -120,102 +120,49 @@ create_note(struct skein_http_exchange *x, void *arg)
     return rc;
 }
 
-static bool
-add_routes(struct skein_http_router *router)
-{
-    static char get[] = "SELECT id, title, body FROM notes WHERE id = $1";
-    static char remove[] = "DELETE FROM notes WHERE id = $1 RETURNING id, title, body";
-    return skein_http_route(router, "GET", "/notes", list_notes, NULL) == 0 &&
-           skein_http_route(router, "POST", "/notes", create_note, NULL) == 0 &&
-           skein_http_route(router, "GET", "/notes/:id", with_id, get) == 0 &&
-           skein_http_route(router, "DELETE", "/notes/:id", with_id, remove) == 0 &&
-           skein_http_route(router, "GET", "/metrics", skein_http_serve_metrics, NULL) == 0;
-}
+static char get_sql[] = "SELECT id, title, body FROM notes WHERE id = $1";
+static char delete_sql[] = "DELETE FROM notes WHERE id = $1 RETURNING id, title, body";
+static const struct skein_http_route_row routes[] = {
+    {"GET", "/notes", list_notes},
+    {"POST", "/notes", create_note},
+    {"GET", "/notes/:id", with_id, get_sql},
+    {"DELETE", "/notes/:id", with_id, delete_sql},
+    {"GET", "/metrics", skein_http_serve_metrics},
+    {NULL},
+};
 
-static int64_t
-open_pool(void *arg)
+static int
+start(void *state, struct skein_scope *scope, void *migrations, char why[SKEIN_WHY_BYTES_MAX])
 {
-    char why[SKEIN_WHY_BYTES];
-    int rc = skein_db_pool_open_why(&pools[skein_shard_index()], database_url, NULL, why);
-    if (rc < 0)
-        fprintf(stderr, "notes: %s\n", why);
+    struct shard *shard = state;
+    int rc = skein_db_pool_open_why(&shard->pool, getenv("DATABASE_URL"), NULL, why);
+    if (rc == 0 && skein_shard_index() == 0)
+        rc = skein_db_pool_migrate(shard->pool, migrations, why, skein_deadline_in(60 * SECOND_NS));
     return rc;
 }
 
-static int64_t
-close_pool(void *arg)
+static void
+stop(void *state, void *arg)
 {
-    skein_db_pool_close(pools[skein_shard_index()]);
-    return 0;
-}
-
-static int
-migrate(void)
-{
-    uint64_t deadline_ns = skein_deadline_in(60 * SECOND_NS);
-    char why[SKEIN_WHY_BYTES];
-    struct skein_db *db = NULL;
-    int rc = skein_db_open_why(&db, database_url, NULL, why, deadline_ns);
-    if (rc == 0)
-        rc = skein_db_migrate(db, migrations, deadline_ns);
-    if (rc < 0)
-        fprintf(stderr, "notes: %s\n", db ? skein_db_last_error(db)->text : why);
-    skein_db_close(db);
-    return rc;
-}
-
-static int
-serve(struct skein_http_router *router, struct skein_signals *signals)
-{
-    struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
-    struct skein_http_server *server;
-    struct skein_signal signal;
-    char why[SKEIN_WHY_BYTES];
-    options.listen = address;
-    options.handler = skein_http_dispatch;
-    options.arg = router;
-    options.body_bytes_max = 65536;
-    int rc = skein_http_server_start(&server, &options, why);
-    if (rc < 0) {
-        fprintf(stderr, "notes: %s\n", why);
-        return rc;
-    }
-    rc = skein_signals_next(signals, &signal, SKEIN_NEVER);
-    skein_http_server_stop(server, skein_deadline_in(10 * SECOND_NS));
-    return rc;
-}
-
-static int
-run(void *router)
-{
-    static const int stop_signals[] = {SIGINT, SIGTERM};
-    struct skein_signals *signals;
-    if (migrate() < 0 || skein_signals_open(&signals, stop_signals, 2) < 0)
-        return 1;
-    int rc = skein_call_all(open_pool, NULL, NULL, SKEIN_NEVER);
-    if (rc == 0)
-        rc = serve(router, signals);
-    (void)!skein_call_all(close_pool, NULL, NULL, SKEIN_NEVER);
-    skein_signals_close(signals);
-    return rc < 0;
+    struct shard *shard = state;
+    skein_db_pool_close(shard->pool);
 }
 
 int
 main(int argc, char **argv)
 {
-    const struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
-    char why[SKEIN_WHY_BYTES];
-    int status = 1;
-    database_url = getenv("DATABASE_URL");
-    if (argc != 3 || !database_url) {
+    struct skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
+    if (argc != 3 || !getenv("DATABASE_URL")) {
         fputs("usage: DATABASE_URL=postgresql://... notes ADDRESS:PORT MIGRATIONS\n", stderr);
         return 2;
     }
-    address = argv[1];
-    migrations = argv[2];
-    struct skein_http_router *router = skein_http_router_open();
-    if (add_routes(router) && skein_runtime_run(&options, run, router, &status, why) < 0)
-        fprintf(stderr, "notes: %s\n", why);
-    skein_http_router_close(router);
-    return status;
+    options.server.name = "notes";
+    options.server.listen = argv[1];
+    options.server.body_bytes_max = 65536;
+    options.routes = routes;
+    options.state_bytes = sizeof(struct shard);
+    options.start = start;
+    options.stop = stop;
+    options.arg = argv[2];
+    return skein_http_main_with(&options);
 }
