@@ -83,10 +83,13 @@ if have_cluster
     include_directories: example_inc, dependencies: partition)
 endif
 
+install_subdir('drop', install_dir: get_option('datadir') / 'doc/skein/examples')
 install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')
 if jansson.found()
   example_notes = executable('db_notes', 'notes/notes.c', include_directories: example_inc,
     dependencies: [telemetry, db])
+  example_drop = executable('web_drop', 'drop/drop.c', include_directories: example_inc,
+    dependencies: [telemetry, config, db])
 endif
 
 install_subdir('job_queue', install_dir: get_option('datadir') / 'doc/skein/examples')

@@ -88,7 +88,7 @@ struct skein_http_main_options {
 /*
  * Rows for a table of skein/config.h, which fill the struct skein_http_main_options @member of the
  * settings @type: --listen, --shards, --log-level, --log-format, --stop-delay-ms and --drain-ms.
- * To change a default, add a row of your own with the same name.
+ * Loading overwrites those fields, so to change a default, add a row with the same name.
  */
 /* clang-format off */
 /* NOLINTBEGIN(bugprone-macro-parentheses): a member's name cannot stand in parentheses. */

@@ -122,7 +122,7 @@ int skein_telemetry_open_why(struct skein_telemetry **out_telemetry,
 /*
  * skein_telemetry_open_otlp - start exporting by OTLP, as the standard OTEL_* variables say. Unless
  * they name an endpoint or an exporter, nothing is exported, and *@out_telemetry is NULL. A value
- * that cannot be read is logged and replaced by its default. See docs/store/telemetry.md.
+ * that cannot be read is logged and replaced by its default. See docs/library/tracing.md.
  * @service_name, @resource: describe this process, unless the variables override them; copied.
  * **Returns** 0; an error with a line in @out_why if an endpoint, a protocol, the headers or the
  * TLS files are unusable; or an error of skein_telemetry_open.

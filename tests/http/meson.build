@@ -16,6 +16,13 @@ endif
 test('http/main', find_program('main_test.py'),
   args: executable('http_hooks', 'hooks.c', dependencies: [telemetry, config]), suite: 'program',
   timeout: 300)
+foreach kind, row : {'sqlite': ['sqlite', []], 'postgres': ['postgres', ['long']],
+    'browser': ['sqlite', ['soak']]}
+  if jansson.found() and row[0] in db_drivers
+    test('http/drop_' + kind, find_program('drop_test.py'), args: [example_drop, kind],
+      suite: ['program'] + row[1], timeout: 300)
+  endif
+endforeach
 
 if have_http2 and have_tls
   http_fetch = executable('http_fetch', 'fetch.c', dependencies: http)
