@@ -11,6 +11,7 @@
 #include "core/process/plugin.h"
 #include "core/why.h"
 #include "skein/fiber.h"
+#include "store/compactor.h"
 #include "store/lmdb/lmdb_table.h"
 
 /* NOLINTBEGIN(misc-redundant-expression) */
@@ -72,6 +73,8 @@ skein_table_open(struct skein_table **out_table, const struct skein_table_option
     int rc =
         options && options->dir ? open_on_disk(&store, options, why) : store_memtable_open(&store);
     if (rc == 0) {
+        if (!store->ops->disk)
+            store_compactor_attach(store);
         *out_table = store_publish(store);
         return 0;
     }

@@ -13,6 +13,13 @@ memtable_of(struct store_table *base)
     return BASE_CONTAINER_OF(base, struct memtable, base);
 }
 
+static void
+wake_keeper(const struct memtable *table)
+{
+    if (table->wakes_keeper)
+        table->slabs.heap->options.on_change(table->slabs.heap->options.arg);
+}
+
 void
 memtable_record_drop(struct memtable *table, struct record *record)
 {
@@ -27,6 +34,7 @@ memtable_record_drop(struct memtable *table, struct record *record)
     if (!record_is_packed(record) && record_large(record)->has_shortcut)
         memtable_forget(table, record);
     record_free(&table->slabs, record);
+    wake_keeper(table);
 }
 
 void
@@ -37,6 +45,7 @@ memtable_node_drop(struct memtable *table, struct node *node)
         return;
     node->next_free = table->pending;
     table->pending = node;
+    wake_keeper(table);
 }
 
 void
@@ -53,7 +62,7 @@ memtable_reclaim(struct memtable *table, size_t node_count_max)
                 memtable_node_drop(table, node_children(node)[k]);
         }
         table->memory_bytes -= node_memory_bytes(node);
-        mem_free(node);
+        heap_release(node);
     }
 }
 
@@ -68,7 +77,7 @@ store_memtable_reclaim(struct store_table *base, size_t node_count)
 static void
 set_empty_root(struct memtable *table)
 {
-    table->root = node_new(true, 1);
+    table->root = node_new(table->slabs.heap, true, 1);
     table->memory_bytes += node_memory_bytes(table->root);
     table->key_count = 0;
     table->data_bytes = 0;
@@ -90,6 +99,9 @@ memtable_close(struct store_table *base)
     skein_assert(table->slabs.used_bytes == 0 && table->slabs.free_bytes == 0);
     bytes_unref(&(struct bytes){.buf = table->loan});
     skein_assert(table->shortcuts.used_count == 0);
+    if (table->keeper && table->slabs.heap)
+        table->keeper->stop(table);
+    heap_close(table->slabs.heap);
     mem_free(table->hints);
     mem_free(table);
 }
@@ -159,6 +171,7 @@ memtable_stats(struct store_table *base, struct store_stats *out_stats)
                                       .data_bytes = table->data_bytes,
                                       .memory_bytes = table->memory_bytes + shortcut_bytes,
                                       .snapshot_count = table->snapshot_count,
+                                      .change_count = table->version,
                                       .current_bytes = table->record_bytes +
                                                        table->key_count * INDEX_BYTES_PER_KEY};
 }

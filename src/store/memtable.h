@@ -43,6 +43,17 @@ struct memtable_shortcuts {
     uint8_t first_byte;
 };
 
+/* A smaller table takes its memory from malloc. */
+#define MEMTABLE_HEAP_BYTES_MIN (256u << 10)
+
+struct memtable;
+
+/* What store/compactor.c does for a table. A table without one needs no shard. */
+struct memtable_keeper {
+    void (*start)(struct memtable *table); /* gives it a heap */
+    void (*stop)(struct memtable *table);  /* before that heap is closed */
+};
+
 struct memtable {
     struct store_table base;
     struct node *root;
@@ -58,6 +69,9 @@ struct memtable {
     struct bytes_buf *loan;      /* the last copy of a packed value, reused once it is released */
     struct memtable *lender;     /* these two are for store/lend.h, and usually NULL */
     struct record *offered;
+    const struct memtable_keeper *keeper; /* may be NULL */
+    struct skein_shard *shard;            /* the keeper's */
+    bool wakes_keeper;                    /* it rests, and must hear when something is dropped */
     struct memtable_shortcuts shortcuts;
     struct slabs slabs;
 };
@@ -132,9 +146,18 @@ struct record *memtable_owned_page(const struct memtable *table, const void *key
 void memtable_remember(struct memtable *table, struct record *record);
 /* memtable_forget - the large @record is about to be freed. */
 void memtable_forget(struct memtable *table, const struct record *record);
+/* memtable_move_shortcut - the large record @to takes the place of @from. */
+void memtable_move_shortcut(struct memtable *table, const struct record *from, struct record *to);
 /* memtable_suggest - @key is probably at the positions in @path. */
 void memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
                       struct memtable_hint path);
+
+/* store/memtable_move.c. Both need memtable_has_one_version, and return their cost as the number of
+ * bytes that could be copied in the same time. */
+/* memtable_merge_slabs - as slabs_evacuate. */
+size_t memtable_merge_slabs(struct memtable *table);
+/* memtable_move - move a block of the table's heap, unless a reader holds it. 0: no memory. */
+size_t memtable_move(struct memtable *table, void *from);
 
 /* store/memtable_prefetch.c */
 void memtable_prefetch(struct store_table *base, const struct bytes *keys, size_t key_count);

@@ -3,6 +3,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "skein/error.h"
 #include "store/memtable.h"
 #include "store/runs.h"
@@ -32,7 +33,7 @@ share(struct memtable *table, struct record *record, bool is_in_leaf)
         record->node_refs++;
         return record;
     }
-    struct record *copy = record_copy(record, record_value_bytes(record));
+    struct record *copy = record_copy(&table->slabs, record, record_value_bytes(record));
     if (!copy)
         mem_exhausted("out of memory");
     table->memory_bytes += record_memory_bytes(copy);
@@ -47,7 +48,7 @@ memtable_own(struct memtable *table, struct node **slot)
     struct node *node = *slot;
     if (node->refs == 1)
         return node;
-    struct node *clone = node_copy(node, node->capacity);
+    struct node *clone = node_copy(table->slabs.heap, node, node->capacity);
     struct record **records = node_records(clone);
     for (size_t i = 0; i < clone->count; i++)
         __builtin_prefetch(records[i], 1);
@@ -66,7 +67,7 @@ memtable_own(struct memtable *table, struct node **slot)
 static struct node *
 new_node(struct memtable *table, bool is_leaf, size_t count)
 {
-    struct node *node = node_new(is_leaf, count);
+    struct node *node = node_new(table->slabs.heap, is_leaf, count);
     table->memory_bytes += node_memory_bytes(node);
     return node;
 }
@@ -76,7 +77,7 @@ free_empty(struct memtable *table, struct node *node)
 {
     skein_assert(node->refs == 1);
     table->memory_bytes -= node_memory_bytes(node);
-    mem_free(node);
+    heap_release(node);
 }
 
 /* Replaces the owned node behind @slot by one of the right size for these entries. */
@@ -206,7 +207,7 @@ insert(struct memtable *table, const struct memtable_place *place, struct record
         return;
     }
     if (leaf->count == leaf->capacity) {
-        *place->leaf = node_copy(leaf, leaf->count + 1u);
+        *place->leaf = node_copy(table->slabs.heap, leaf, leaf->count + 1u);
         table->memory_bytes += node_memory_bytes(*place->leaf);
         free_empty(table, leaf);
     }
@@ -220,6 +221,9 @@ install(struct memtable *table, const struct memtable_place *place, struct recor
     size_t bytes = record_memory_bytes(record);
     table->memory_bytes += bytes;
     table->record_bytes += bytes;
+    if (!table->slabs.heap && table->keeper &&
+        (table->memory_bytes >= MEMTABLE_HEAP_BYTES_MIN || buggify("store.small_table_compacted")))
+        table->keeper->start(table);
     if (!place->found) {
         insert(table, place, record);
         return;
@@ -255,29 +259,12 @@ owned_page(const struct memtable *table, const void *key, size_t key_bytes)
                                                    : NULL;
 }
 
-/* A packed record is a row of a leaf or a separator, and either way on the path to its key. */
-static void
-on_record_moved(void *owner, const struct record *from, struct record *to)
-{
-    const struct memtable *table = owner;
-    for (struct node *node = table->root;;) {
-        bool found;
-        size_t at = node_search(node, !node->is_leaf, record_key(to), to->key_bytes, &found);
-        if (found && node_records(node)[at] == from) {
-            node_records(node)[at] = to;
-            return;
-        }
-        skein_assert(!node->is_leaf);
-        node = node_children(node)[found ? at : at - 1];
-    }
-}
-
 /* Records can move only while the current version is the only one. */
 static inline void
 compact_step(struct memtable *table)
 {
     if (slabs_are_sparse(&table->slabs) && memtable_has_one_version(table))
-        slabs_evacuate(&table->slabs, on_record_moved, table);
+        (void)memtable_merge_slabs(table);
 }
 
 static bool
@@ -325,7 +312,7 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
     struct record *page = owned_page(table, key, key_bytes);
     struct record *old = page ? page : find_owned(table, key, key_bytes, &place);
     size_t old_bytes = old ? key_bytes + record_value_bytes(old) : 0;
-    if (!old || !record_overwrite(old, value)) {
+    if (!old || !record_overwrite(&table->slabs, old, value)) {
         struct record *record = record_new(&table->slabs, key, key_bytes, value);
         if (!record)
             return -SKEIN_ENOMEM;
@@ -352,7 +339,7 @@ find_end(struct memtable *table)
     place.at = node->count;
     /* The leaf will be filled, so it grows at once and not in steps. */
     if (node->count == node->capacity && node->capacity < NODE_MAX) {
-        *place.leaf = node_copy(node, NODE_MAX);
+        *place.leaf = node_copy(table->slabs.heap, node, NODE_MAX);
         table->memory_bytes += node_memory_bytes(*place.leaf);
         free_empty(table, node);
     }
@@ -394,8 +381,8 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
     if (!*out_data) {
         /* A value that grows will probably grow again. */
         size_t spare_bytes = value_bytes <= EDIT_SMALL_BYTES ? EDIT_SPARE_BYTES : value_bytes / 4;
-        struct record *record =
-            record_copy(old, value_bytes > old_bytes ? value_bytes + spare_bytes : old_bytes);
+        struct record *record = record_copy(
+            &table->slabs, old, value_bytes > old_bytes ? value_bytes + spare_bytes : old_bytes);
         if (!record)
             return -SKEIN_ENOMEM;
         (void)find_owned(table, key, key_bytes, &place);

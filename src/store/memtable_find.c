@@ -272,6 +272,15 @@ memtable_forget(struct memtable *table, const struct record *record)
     *shortcuts = (struct memtable_shortcuts){0};
 }
 
+void
+memtable_move_shortcut(struct memtable *table, const struct record *from, struct record *to)
+{
+    struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    size_t at = shortcut_of(shortcuts, record_key(to), record_key_bytes(to));
+    if (shortcuts->slots && shortcuts->slots[at] == from)
+        shortcuts->slots[at] = to;
+}
+
 struct record *
 memtable_owned_page(const struct memtable *table, const void *key, size_t key_bytes)
 {

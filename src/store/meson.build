@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 store_lib = static_library('skein_store',
-  'api.c', 'api_wrap.c', 'gaps.c', 'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
+  'api.c', 'api_wrap.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c',
+  'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
   'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c', 'watch.c',
   include_directories: inc, c_args: libraries_only ? [] : ['-DHAVE_LMDB'])
 store = declare_dependency(link_with: store_lib, include_directories: inc, dependencies: base)
@@ -23,10 +24,12 @@ libskein_parts += store_lmdb_lib
 libskein_deps += lmdb
 
 if build_tests
-  foreach t : ['memtable', 'table_stream']
+  foreach t : ['heap', 'memtable', 'table_stream']
     test('store/' + fs.name(t), executable('store_' + fs.name(t) + '_test', t + '_test.c', dependencies: [store, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
+  test('store/compactor', executable('store_compactor_test', 'compactor_test.c', dependencies: [store, core]),
+    suite: 'unit')
   test('store/lmdb_table', executable('store_lmdb_table_test', 'lmdb/lmdb_table_test.c',
     dependencies: [store_lmdb, cmocka]), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 120)
   test('store/lmdb_write', executable('store_lmdb_write_test', 'lmdb/lmdb_write_test.c',

@@ -13,11 +13,11 @@ node_bytes(bool is_leaf, size_t capacity)
 }
 
 struct node *
-node_new(bool is_leaf, size_t count)
+node_new(struct heap *heap, bool is_leaf, size_t count)
 {
     size_t capacity = is_leaf ? (count + NODE_STEP - 1) / NODE_STEP * NODE_STEP : NODE_MAX;
     skein_assert(count <= capacity && capacity <= NODE_MAX);
-    struct node *node = mem_alloc(node_bytes(is_leaf, capacity));
+    struct node *node = heap_alloc(heap, HEAP_NODE, node_bytes(is_leaf, capacity));
     *node = (struct node){.refs = 1, .capacity = (uint8_t)capacity, .is_leaf = is_leaf};
     return node;
 }
@@ -29,9 +29,9 @@ node_memory_bytes(const struct node *node)
 }
 
 struct node *
-node_copy(const struct node *node, size_t count)
+node_copy(struct heap *heap, const struct node *node, size_t count)
 {
-    struct node *copy = node_new(node->is_leaf, count);
+    struct node *copy = node_new(heap, node->is_leaf, count);
     skein_assert(node->count <= copy->capacity);
     copy->count = node->count;
     copy->prefix_bytes = node->prefix_bytes;

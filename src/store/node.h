@@ -2,6 +2,7 @@
 #ifndef STORE_NODE_H
 #define STORE_NODE_H
 
+#include "store/heap.h"
 #include "store/record.h"
 
 /*
@@ -65,12 +66,12 @@ node_prefetch(const struct node *node)
     mem_prefetch(node, sizeof(*node) + NODE_MAX * sizeof(node->heads[0]));
 }
 
-/* node_new - an empty node with room for at least @count entries. */
-struct node *node_new(bool is_leaf, size_t count);
+/* node_new - an empty node with room for at least @count entries. Free it with heap_release. */
+struct node *node_new(struct heap *heap, bool is_leaf, size_t count);
 size_t node_memory_bytes(const struct node *node);
 /* node_copy - a copy with refs 1 and room for at least @count entries. The counts of the records
  * and the children stay as they are. */
-struct node *node_copy(const struct node *node, size_t count);
+struct node *node_copy(struct heap *heap, const struct node *node, size_t count);
 /* node_search - the first position >= @first whose key is not below @key; @out_found: it is equal.
  */
 size_t node_search(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,

@@ -5,12 +5,36 @@
 #include "store/slab.h"
 #include "store/table.h"
 
-/* A referenced buffer may be this much larger than the part that is wanted. */
+/* Above this size a value is no page of a collection, and seldom grows again. */
+#define PAGE_BYTES_MAX 2048u
+
 static bool
-is_worth_referencing(struct bytes value)
+fits_heap(const struct slabs *slabs, size_t data_bytes)
+{
+    return slabs->heap && sizeof(struct bytes_buf) + sizeof(struct large_record) + data_bytes <=
+                              HEAP_BLOCK_BYTES_MAX;
+}
+
+/* A referenced buffer can never move, and may be this much larger than the part that is wanted. */
+static bool
+is_worth_referencing(const struct slabs *slabs, size_t key_bytes, struct bytes value)
 {
     return value.buf && value.count > RECORD_INLINE_MAX &&
-           value.buf->capacity_bytes <= 2 * value.count + 64;
+           value.buf->capacity_bytes <= 2 * value.count + 64 &&
+           !fits_heap(slabs, key_bytes + value.count);
+}
+
+static bool
+is_in_heap(const struct bytes_buf *buf)
+{
+    return buf->capacity_bytes == BYTES_OWNED;
+}
+
+static size_t
+capacity_bytes(const struct record *record)
+{
+    const struct bytes_buf *buf = record_buf(record);
+    return is_in_heap(buf) ? heap_block_bytes(buf) - sizeof(*buf) : buf->capacity_bytes;
 }
 
 /* An unused expiry is eight zeros, or seven and a flag. Fewer are kept, so that other values can be
@@ -32,10 +56,26 @@ set_packed_value(struct record *record, struct bytes value, size_t zero_bytes)
                  value.count - zero_bytes);
 }
 
-static struct large_record *
-new_large(const void *key, size_t key_bytes, size_t data_bytes)
+/* If the heap cannot grow, malloc may still have a free block. */
+static struct bytes_buf *
+new_buffer(struct slabs *slabs, size_t data_bytes)
 {
-    struct bytes_buf *buf = bytes_try_new(sizeof(struct large_record) + data_bytes);
+    size_t bytes = sizeof(struct large_record) + data_bytes;
+    if (!fits_heap(slabs, data_bytes))
+        return bytes_try_new(bytes);
+    if (mem_try_fails())
+        return NULL;
+    struct bytes_buf *buf = heap_acquire(slabs->heap, HEAP_RECORD, sizeof(*buf) + bytes);
+    if (!buf)
+        return bytes_try_new(bytes);
+    *buf = (struct bytes_buf){.refs = 1, .capacity_bytes = BYTES_OWNED};
+    return buf;
+}
+
+static struct large_record *
+new_large(struct slabs *slabs, const void *key, size_t key_bytes, size_t data_bytes)
+{
+    struct bytes_buf *buf = new_buffer(slabs, data_bytes);
     if (!buf)
         return NULL;
     struct large_record *large = (struct large_record *)(void *)buf->data;
@@ -62,13 +102,13 @@ record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes 
         set_packed_value(record, value, zero_bytes);
         return record;
     }
-    bool external = is_worth_referencing(value);
+    bool external = is_worth_referencing(slabs, key_bytes, value);
     struct large_record *large = new_large(
-        key, key_bytes,
+        slabs, key, key_bytes,
         external ? record_external_offset(key_bytes) + sizeof(value) : key_bytes + value.count);
     if (!large)
         return NULL;
-    /* While a table grows, malloc hands out neighbouring blocks. */
+    /* While a table grows, it gets neighbouring blocks. */
     if (key_bytes + value.count <= 1024)
         mem_prefetch((const void *)((uintptr_t)large + 1024),
                      sizeof(*large) + key_bytes + value.count);
@@ -83,12 +123,11 @@ record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes 
 static size_t
 inline_room_bytes(const struct record *record)
 {
-    return record_buf(record)->capacity_bytes - sizeof(struct large_record) -
-           record_large(record)->key_bytes;
+    return capacity_bytes(record) - sizeof(struct large_record) - record_large(record)->key_bytes;
 }
 
 bool
-record_overwrite(struct record *record, struct bytes value)
+record_overwrite(const struct slabs *slabs, struct record *record, struct bytes value)
 {
     if (record->node_refs > 1)
         return false;
@@ -102,11 +141,12 @@ record_overwrite(struct record *record, struct bytes value)
     }
     struct large_record *large = record_large(record);
     if (large->value_bytes == RECORD_EXTERNAL || record_buf(record)->refs > 1 ||
-        is_worth_referencing(value))
+        is_worth_referencing(slabs, large->key_bytes, value))
         return false;
     /* A page that was split would keep twice the room that it needs. */
     size_t room = inline_room_bytes(record);
-    if (value.count > room || value.count < room - room / 4)
+    size_t idle_bytes_max = room <= PAGE_BYTES_MAX ? room / 4 : room / 16;
+    if (value.count > room || value.count < room - idle_bytes_max)
         return false;
     if (value.count)
         memmove(large->data + large->key_bytes, value.data, value.count);
@@ -145,7 +185,7 @@ record_resize(struct record *record, size_t value_bytes)
 }
 
 struct record *
-record_copy(const struct record *record, size_t room_bytes)
+record_copy(struct slabs *slabs, const struct record *record, size_t room_bytes)
 {
     uint8_t unpacked[RECORD_UNPACKED_BYTES];
     size_t key_bytes = record_key_bytes(record);
@@ -153,7 +193,8 @@ record_copy(const struct record *record, size_t room_bytes)
                              ? bytes_borrow(unpacked, record_unpack(record, unpacked))
                              : record_large_value(record);
     skein_assert(room_bytes >= value.count);
-    struct large_record *copy = new_large(record_key(record), key_bytes, key_bytes + room_bytes);
+    struct large_record *copy =
+        new_large(slabs, record_key(record), key_bytes, key_bytes + room_bytes);
     if (!copy)
         return NULL;
     copy->value_bytes = (uint32_t)value.count;
@@ -167,8 +208,26 @@ record_memory_bytes(const struct record *record)
     if (record_is_packed(record))
         return slab_slot_bytes(record->key_bytes, record->stored_bytes);
     const struct bytes *external = record_external(record);
-    size_t own = sizeof(struct bytes_buf) + record_buf(record)->capacity_bytes;
+    size_t own = sizeof(struct bytes_buf) + capacity_bytes(record);
     return own + (external ? sizeof(struct bytes_buf) + external->buf->capacity_bytes : 0);
+}
+
+static void
+drop_orphan(struct bytes_owned *owned)
+{
+    heap_release(owned);
+}
+
+/* Readers see only the value, so the record's head can make way for what bytes_unref needs. */
+static void
+leave_to_readers(struct bytes_buf *buf)
+{
+    _Static_assert(sizeof(struct bytes_owned) <= sizeof(*buf) + sizeof(struct large_record),
+                   "it ends before the key");
+    const struct bytes_owned owned = {.buf = {.refs = buf->refs - 1, .capacity_bytes = BYTES_OWNED},
+                                      .drop = drop_orphan};
+    memcpy(buf, &owned, sizeof(owned));
+    heap_block_of(buf)->kind = HEAP_ORPHAN;
 }
 
 void
@@ -183,5 +242,10 @@ record_free(struct slabs *slabs, struct record *record)
     if (external)
         bytes_unref(external);
     struct bytes own = {.buf = record_buf(record)};
-    bytes_unref(&own);
+    if (!is_in_heap(own.buf))
+        bytes_unref(&own);
+    else if (own.buf->refs > 1)
+        leave_to_readers(own.buf);
+    else
+        heap_release(own.buf);
 }

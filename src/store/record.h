@@ -20,6 +20,8 @@
  *
  * A *large* record is a bytes_buf of its own, with the key and either the value or a reference to
  * it. All nodes together hold one reference of that buffer, and each reader of the value another.
+ * If the buffer lies in the table's heap (store/heap.h), it may be moved
+ * while it has no reader. Its capacity is then BYTES_OWNED, so nobody else reuses or frees it.
  *
  * Nodes that share a record (a clone and its original) count in node_refs.
  */
@@ -137,13 +139,13 @@ record_prefetch(const struct record *record)
     mem_prefetch(record_buf(record), (size_t)3 * MEM_LINE_BYTES);
 }
 
-/* record_new - a record with node_refs 1. The value is copied, or referenced when it is large and
- * its buffer is not much larger than itself. NULL: no memory. */
+/* record_new - a record with node_refs 1. The value is copied, or referenced when it is large,
+ * does not go to a heap, and fills most of its buffer. NULL: no memory. */
 struct record *record_new(struct slabs *slabs, const void *key, size_t key_bytes,
                           struct bytes value) SKEIN_MUST_CHECK;
 /* record_overwrite - put @value in place of the record's; false: it does not fit or somebody else
  * reads it. */
-bool record_overwrite(struct record *record, struct bytes value);
+bool record_overwrite(const struct slabs *slabs, struct record *record, struct bytes value);
 /* record_writable - the value's bytes. NULL: somebody else reads them, or zeros were left out. */
 uint8_t *record_writable(struct record *record);
 /* record_resize - the value's bytes, cut or extended to @value_bytes; NULL: the record is packed,
@@ -151,7 +153,8 @@ uint8_t *record_writable(struct record *record);
 uint8_t *record_resize(struct record *record, size_t value_bytes);
 /* record_copy - a large record with the same key and value, and room for a value of @room_bytes.
  * NULL: no memory. */
-struct record *record_copy(const struct record *record, size_t room_bytes) SKEIN_MUST_CHECK;
+struct record *record_copy(struct slabs *slabs, const struct record *record,
+                           size_t room_bytes) SKEIN_MUST_CHECK;
 /* record_memory_bytes - what the record occupies, a referenced value included. */
 size_t record_memory_bytes(const struct record *record);
 /* record_free - node_refs is 0. A large record lives on while a reader holds its value. */

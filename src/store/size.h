@@ -9,6 +9,8 @@
 struct store_size {
     uint64_t stream_bytes;     /* a little more than table_stream_save would write */
     uint64_t old_memory_bytes; /* memory that the current versions do not need */
+    uint64_t change_count;
+    bool has_all_data; /* the machine keeps no data outside these tables */
     /* Of tables on disk. */
     uint64_t changed_bytes; /* in memory, and not written yet */
     uint64_t page_bytes;    /* of new pages, that writing those may take */
@@ -39,6 +41,7 @@ store_size_add(struct store_size *size, struct store_table *table)
     uint64_t changed_bytes = disk.active_bytes + disk.frozen_bytes;
     size->stream_bytes += stats.data_bytes + stats.key_count * STORE_SIZE_BYTES_PER_KEY;
     size->old_memory_bytes += amount_less(stats.memory_bytes, stats.current_bytes + changed_bytes);
+    size->change_count += stats.change_count;
     size->changed_bytes += changed_bytes;
     size->page_bytes += disk.page_bytes;
     size->file_bytes += disk.file_bytes;

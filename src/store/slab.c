@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/slab.h"
 
+#include "base/amount.h"
+
 #define SLOTS_MIN 4u
 #define SLOTS_MAX 255u
 #define NO_SLOT UINT8_MAX
@@ -48,7 +50,7 @@ add_slab(struct slabs *slabs, struct slab_class *class, size_t slot_bytes)
     uint64_t bytes = slabs->used_bytes / GROWTH_DIVISOR;
     size_t count = (bytes < SLAB_BYTES_MAX ? bytes : SLAB_BYTES_MAX) / slot_bytes;
     count = count < SLOTS_MIN ? SLOTS_MIN : count > SLOTS_MAX ? SLOTS_MAX : count;
-    struct slab *slab = mem_try_alloc(sizeof(*slab) + count * slot_bytes);
+    struct slab *slab = heap_try_alloc(slabs->heap, HEAP_SLAB, sizeof(*slab) + count * slot_bytes);
     if (!slab)
         return false;
     *slab = (struct slab){.slot_count = (uint8_t)count, .released = NO_SLOT};
@@ -105,11 +107,20 @@ slabs_release(struct slabs *slabs, struct record *record)
     slabs->used_bytes -= slot_bytes;
     if (slab->used_count == 0) {
         retire(slabs, class, slab, slot_bytes);
-        mem_free(slab);
+        heap_release(slab);
     }
 }
 
-void
+uint64_t
+slabs_excess_bytes(const struct slabs *slabs, unsigned divisor)
+{
+    uint64_t bytes = 0, tolerated_bytes = slabs->used_bytes / divisor;
+    for (size_t i = 0; i < SLAB_CLASS_COUNT && slabs->free_bytes > tolerated_bytes; i++)
+        bytes += amount_less(slabs->classes[i].free_bytes, SLAB_BYTES_MAX);
+    return amount_less(bytes, tolerated_bytes);
+}
+
+size_t
 slabs_evacuate(struct slabs *slabs, slab_moved_fn *moved, void *owner)
 {
     struct slab_class *class = slabs->classes;
@@ -136,5 +147,23 @@ slabs_evacuate(struct slabs *slabs, slab_moved_fn *moved, void *owner)
         moved(owner, from, to);
         slabs->used_bytes -= slot_bytes;
     }
-    mem_free(victim);
+    size_t count = victim->used_count;
+    heap_release(victim);
+    return count;
+}
+
+size_t
+slabs_adopt_copy(struct slabs *slabs, struct slab *from, struct slab *to, slab_moved_fn *moved,
+                 void *owner)
+{
+    size_t slot_bytes = (heap_block_bytes(from) - sizeof(*from)) / from->slot_count;
+    if (from->used_count < from->slot_count) {
+        struct slab_class *class = &slabs->classes[slot_bytes / SLAB_STEP_BYTES];
+        unlink_slab(class, from);
+        link_slab(class, to);
+    }
+    for (size_t i = 0; i < to->touched_count; i++)
+        if (slot_at(to, i, slot_bytes)->node_refs > 0)
+            moved(owner, slot_at(from, i, slot_bytes), slot_at(to, i, slot_bytes));
+    return to->used_count;
 }

@@ -2,6 +2,7 @@
 #ifndef STORE_SLAB_H
 #define STORE_SLAB_H
 
+#include "store/heap.h"
 #include "store/record.h"
 
 /*
@@ -21,6 +22,7 @@
 
 /* Zeroed is empty, and so it is again once all records are released. */
 struct slabs {
+    struct heap *heap; /* of the slabs, and of the table's other memory; NULL: malloc's */
     uint64_t used_bytes, free_bytes;
     struct slab_class {
         struct slab *open; /* a list of the slabs that have a free slot */
@@ -46,9 +48,17 @@ slabs_are_sparse(const struct slabs *slabs)
     return slabs->free_bytes > SLABS_FREE_BYTES_MIN + slabs->used_bytes / 4;
 }
 
+/* slabs_excess_bytes - what slabs_evacuate can free, beyond a @divisor-th of the used slots. */
+uint64_t slabs_excess_bytes(const struct slabs *slabs, unsigned divisor);
+
 /* slabs_evacuate - free one slab of sparse @slabs, by moving its records to the free slots of
- * others. @moved must make whatever refers to @from refer to @to. It allocates nothing. */
+ * others. @moved must make whatever refers to @from refer to @to. It allocates nothing.
+ * **Returns** the number of records. */
 typedef void slab_moved_fn(void *owner, const struct record *from, struct record *to);
-void slabs_evacuate(struct slabs *slabs, slab_moved_fn *moved, void *owner);
+size_t slabs_evacuate(struct slabs *slabs, slab_moved_fn *moved, void *owner);
+/* slabs_adopt_copy - use @to, which is a copy of the slab @from, in its place. **Returns** the
+ * same. */
+size_t slabs_adopt_copy(struct slabs *slabs, struct slab *from, struct slab *to,
+                        slab_moved_fn *moved, void *owner);
 
 #endif

@@ -35,6 +35,7 @@ struct store_stats {
                               versions included */
     uint64_t snapshot_count;
     uint64_t current_bytes; /* of a table in memory: about what the current version alone takes */
+    uint64_t change_count;  /* rises with every put, edit, remove and clear */
 };
 
 struct store_disk_stats {

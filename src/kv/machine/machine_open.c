@@ -13,6 +13,7 @@
 #include "kv/machine/txn_commands.h"
 #include "skein/error.h"
 #include "skein/file.h"
+#include "store/compactor.h"
 #include "store/lmdb/lmdb_table.h"
 #include "store/size.h"
 
@@ -102,8 +103,10 @@ machine_open(void **out_machine, const char *dir, void *opaque)
         rc = open_on_disk(machine, dir, config);
     } else if (rc == 0) {
         rc = store_memtable_open(&table);
-        if (rc == 0)
+        if (rc == 0) {
+            store_compactor_attach(table);
             init_keyspace(machine, table);
+        }
     }
     if (rc < 0) {
         mem_free(machine);
@@ -153,6 +156,7 @@ static bool
 measure(void *opaque, struct store_size *size)
 {
     store_size_add(size, kv_machine_of(opaque)->keys.table);
+    size->has_all_data = true;
     return true;
 }
 

@@ -169,6 +169,7 @@ struct lmdb_table {
     struct skein_list views;
     uint64_t view_count;
     uint64_t key_count, data_bytes; /* of the current version */
+    uint64_t change_count;
     uint64_t persisted_root; /* the record's; another than the view's: a load is in progress */
     uint64_t peak_row_bytes; /* the most that a persist has left in the file; UINT64_MAX: unknown */
 

@@ -126,6 +126,7 @@ lmdb_table_put(struct store_table *base, const void *key, size_t key_bytes, stru
     rc = active->removed->ops->remove(active->removed, key, key_bytes);
     skein_assert(rc == 0 || rc == -SKEIN_ENOTFOUND);
     table->version++;
+    table->change_count++;
     table->data_bytes += value.count - old_bytes;
     if (found < 0) {
         table->data_bytes += key_bytes;
@@ -151,6 +152,7 @@ lmdb_table_edit(struct store_table *base, const void *key, size_t key_bytes, siz
     size_t old_bytes = old.count;
     bytes_unref(&old);
     table->version++;
+    table->change_count++;
     if (rc == 0)
         rc = puts->ops->edit(puts, key, key_bytes, value_bytes, out_data);
     if (rc == 0)
@@ -183,6 +185,7 @@ lmdb_table_remove(struct store_table *base, const void *key, size_t key_bytes)
         skein_assert(rc == 0);
     }
     table->version++;
+    table->change_count++;
     table->key_count--;
     table->data_bytes -= key_bytes + value_bytes;
     return 0;
@@ -197,6 +200,7 @@ lmdb_table_clear(struct store_table *base)
     active->removed->ops->clear(active->removed);
     active->hides = true;
     table->version++;
+    table->change_count++;
     table->key_count = 0;
     table->data_bytes = 0;
 }
@@ -207,7 +211,8 @@ lmdb_table_stats(struct store_table *base, struct store_stats *out_stats)
     const struct lmdb_table *table = lmdb_table_of(base);
     *out_stats = (struct store_stats){.key_count = table->key_count,
                                       .data_bytes = table->data_bytes,
-                                      .snapshot_count = table->snapshot_count};
+                                      .snapshot_count = table->snapshot_count,
+                                      .change_count = table->change_count};
     list_for_each (link, &table->levels)
         out_stats->memory_bytes +=
             lmdb_level_memory_bytes(LIST_ENTRY(link, struct lmdb_level, link));
