@@ -3,16 +3,27 @@
 
 #include <string.h>
 
+#include "base/amount.h"
+#include "base/units.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
 #include "skein/shard.h"
+#include "store/compactor.h"
 #include "store/table.h"
 
 #define KEY_HEAD_BYTES 5u
 #define ID_BYTES 8u
 /* What the table spends on a row beside its key. */
 #define ROW_BYTES 64u
+#define SWEEP_STEP_BYTES (32u << 10)
+#define SWEEP_PAUSE_MS_MAX 100u
+/* A full table is swept so much faster than it grows, so it exceeds its budget by this part at
+ * most. */
+#define SWEEP_FACTOR 16u
+
+static void plan_sweep(struct kv_tracking *tracking);
+static void on_sweeper(void *tracking);
 
 static void
 key_row(struct kv_tracking *tracking, struct kv_arg key)
@@ -30,7 +41,13 @@ tracker_row(uint8_t row[1 + ID_BYTES], uint64_t id)
     wire_store(row + 1, id, ID_BYTES);
 }
 
-/* NULL if it has stopped. Its rows are dropped when their keys change, or room is needed. */
+static uint64_t
+id_of_row(const struct wire_writer *row)
+{
+    return wire_load(row->data + row->count - ID_BYTES, ID_BYTES);
+}
+
+/* NULL if it has stopped. Its rows are then dead, and are removed by a sweep. */
 static struct kv_tracker *
 find_tracker(struct kv_tracking *tracking, uint64_t id)
 {
@@ -58,6 +75,7 @@ kv_tracking_init(struct kv_server *server)
 {
     struct kv_tracking *tracking = &server->tracking;
     list_init(&tracking->trackers);
+    skein_timer_init(&tracking->sweeper, on_sweeper, tracking);
     tracking->last_id =
         kv_keyspace_hash((struct kv_arg){(const uint8_t *)server->run_id, strlen(server->run_id)})
         << 16;
@@ -71,7 +89,10 @@ release_if_unused(struct kv_tracking *tracking)
     tracking->table->ops->close(tracking->table);
     tracking->table = NULL;
     tracking->flushed_count = 0;
-    tracking->key_count = tracking->distinct_count = tracking->bytes = 0;
+    tracking->key_count = tracking->distinct_count = tracking->bytes = tracking->dead_bytes = 0;
+    skein_timer_cancel(&tracking->sweeper);
+    wire_writer_deinit(&tracking->sweep_hand);
+    wire_writer_deinit(&tracking->evict_hand);
     wire_writer_deinit(&tracking->row);
     wire_writer_deinit(&tracking->message);
 }
@@ -81,8 +102,11 @@ add_tracker(struct kv_conn *conn, bool broadcasts)
 {
     struct kv_tracking *tracking = &conn->server->tracking;
     uint8_t row[1 + ID_BYTES];
-    if (!tracking->table && store_memtable_open(&tracking->table) < 0)
-        return false;
+    if (!tracking->table) {
+        if (store_memtable_open(&tracking->table) < 0)
+            return false;
+        store_compactor_attach(tracking->table);
+    }
     void *memory = mem_zalloc(sizeof(struct kv_tracker));
     tracker_row(row, ++tracking->last_id);
     if (tracking->table->ops->put(tracking->table, row, sizeof row,
@@ -130,6 +154,8 @@ kv_tracking_stop(struct kv_conn *conn)
     remove_row(tracking, row, sizeof row);
     list_remove(&tracker->link);
     wire_writer_deinit(&tracker->prefixes);
+    tracking->dead_bytes += tracker->bytes;
+    plan_sweep(tracking);
     mem_free(tracker);
     conn->tracker = NULL;
     tracking->tracker_count--;
@@ -238,7 +264,7 @@ static void
 fire_row(struct kv_tracking *tracking, uint64_t origin)
 {
     const struct wire_writer *row = &tracking->row;
-    uint64_t id = wire_load(row->data + row->count - ID_BYTES, ID_BYTES);
+    uint64_t id = id_of_row(row);
     struct kv_tracker *tracker = find_tracker(tracking, id);
     if (tracker && tracker->mode.skips_own && id == origin)
         return;
@@ -247,6 +273,11 @@ fire_row(struct kv_tracking *tracking, uint64_t origin)
     tracking->key_count--;
     tracking->distinct_count -= !is_key_tracked(tracking);
     tracking->bytes -= row->count + ROW_BYTES;
+    if (tracker)
+        tracker->bytes -= row->count + ROW_BYTES;
+    else
+        tracking->dead_bytes -= row->count + ROW_BYTES;
+    skein_assert(tracking->dead_bytes <= tracking->bytes);
     skein_assert((tracking->key_count == 0) == (tracking->bytes == 0));
     skein_assert((tracking->key_count == 0) == (tracking->distinct_count == 0));
     if (tracker)
@@ -332,17 +363,67 @@ bytes_max(const struct kv_server *server)
     return bytes < budget_bytes ? bytes : budget_bytes;
 }
 
-/* Evicts the row after a new one, which spreads evictions as the reads are spread. */
+/* Moves @hand to the next row of a key, going round, and copies that to tracking->row. */
 static void
-evict(struct kv_tracking *tracking)
+advance(struct kv_tracking *tracking, struct wire_writer *hand)
 {
-    wire_put_u8(&tracking->row, 0);
+    struct wire_writer *row = &tracking->row;
+    row->count = 0;
+    wire_put_u8(row, 'k');
+    if (hand->count > 0)
+        wire_put_raw(row, hand->data, hand->count);
+    wire_put_u8(row, 0);
     if (!seek(tracking, 1)) {
-        tracking->row.count = 1;
+        row->count = 1;
         bool found = seek(tracking, 1);
         skein_assert(found);
     }
-    fire_row(tracking, 0);
+    hand->count = 0;
+    wire_put_raw(hand, row->data + 1, row->count - 1);
+}
+
+/* Looks at the next @bytes of rows, and removes the dead ones. */
+static void
+sweep(struct kv_tracking *tracking, uint64_t bytes)
+{
+    for (uint64_t swept_bytes = 0; swept_bytes < bytes && tracking->dead_bytes > 0;) {
+        advance(tracking, &tracking->sweep_hand);
+        swept_bytes += tracking->row.count + ROW_BYTES;
+        if (!find_tracker(tracking, id_of_row(&tracking->row)))
+            fire_row(tracking, 0);
+    }
+}
+
+/* The fewer rows are dead, the less time the search for them is worth. */
+static void
+plan_sweep(struct kv_tracking *tracking)
+{
+    if (tracking->dead_bytes == 0)
+        return;
+    uint64_t pause_ms = amount_min(tracking->bytes / tracking->dead_bytes, SWEEP_PAUSE_MS_MAX);
+    if (!skein_timer_is_armed(&tracking->sweeper))
+        skein_timer_arm(&tracking->sweeper, skein_deadline_in(pause_ms * MS_NS));
+}
+
+static void
+on_sweeper(void *tracking)
+{
+    sweep(tracking, SWEEP_STEP_BYTES);
+    plan_sweep(tracking);
+}
+
+/* A live row leaves only if the live ones alone exceed the budget. The hand goes round the table,
+ * so a key that is read again stays for a whole round, while those that nobody reads any more
+ * leave. */
+static void
+make_room(struct kv_tracking *tracking, uint64_t added_bytes, uint64_t budget_bytes)
+{
+    if (tracking->bytes > budget_bytes)
+        sweep(tracking, SWEEP_FACTOR * added_bytes);
+    while (tracking->bytes - tracking->dead_bytes > budget_bytes) {
+        advance(tracking, &tracking->evict_hand);
+        fire_row(tracking, 0);
+    }
 }
 
 static void
@@ -368,8 +449,8 @@ remember(struct kv_tracker *tracker, struct kv_arg key)
     tracking->key_count++;
     tracking->distinct_count += is_first;
     tracking->bytes += row->count + ROW_BYTES;
-    while (tracking->bytes > bytes_max(tracker->conn->server))
-        evict(tracking);
+    tracker->bytes += row->count + ROW_BYTES;
+    make_room(tracking, row->count + ROW_BYTES, bytes_max(tracker->conn->server));
 }
 
 /* Only the leader sees what a script reads, so its declared keys count as read. */

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "kv/command/command.h"
 #include "skein/fiber.h"
+#include "skein/timer.h"
 
 /*
  * Client-side caching: CLIENT TRACKING (docs/design/0044-lua-and-pubsub.md). Each node tracks its
@@ -43,6 +44,7 @@ struct kv_tracker {
     bool has_written;            /* since its last replies */
     struct wire_writer prefixes; /* each is u32 bytes | bytes */
     uint32_t prefix_count;
+    uint64_t bytes; /* of its rows */
 };
 
 struct kv_tracking {
@@ -53,6 +55,10 @@ struct kv_tracking {
     uint32_t tracker_count;
     uint64_t last_id, key_count, bytes;
     uint64_t distinct_count; /* key_count counts a key once for each client */
+    uint64_t dead_bytes;     /* of `bytes`, the rows of trackers that have stopped */
+    /* The row at which the search for dead rows continues, and the eviction of live ones. */
+    struct wire_writer sweep_hand, evict_hand;
+    struct skein_timer sweeper;
     /* Partitions that have reported a flush of which clients have not been told, and since when. */
     uint32_t flushed_count;
     uint64_t flushed_ns;
