@@ -431,7 +431,7 @@ def check_docs(ours):
     assert ours("MODULE", "LIST") == [] and ours("INFO", "modules") == b"# Modules\r\n"
     for name in ("ACL", "CLIENT", "COMMAND", "CONFIG", "FUNCTION", "PUBSUB", "SCRIPT"):
         assert len(ours(name, "HELP")) > 4
-    for name, other, known in (("MEMORY", "PURGE", "USAGE"), ("OBJECT", "HELP", "ENCODING")):
+    for name, other, known in (("MEMORY", "DOCTOR", "USAGE"), ("OBJECT", "HELP", "ENCODING")):
         assert f"only {name} {known} key" in str(ours(name, other))
 
 

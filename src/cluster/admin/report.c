@@ -7,6 +7,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
 #include "cluster/admin/crashes.h"
+#include "cluster/admin/footprint.h"
 #include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
 #include "cluster/admin/health/storage_risk.h"
@@ -23,6 +24,7 @@
 #include "skein/file.h"
 #include "skein/metrics.h"
 #include "skein/version.h"
+#include "store/compactor.h"
 
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105
@@ -38,6 +40,8 @@ struct admin_meter {
     uint64_t latency_count, below[LIMIT_COUNT];
     uint64_t resources_ns, next_walk_ns;
     struct admin_resources resources;
+    struct footprint footprint;
+    bool is_fragmented;
     bool has_judged_storage;
     const struct storage_risk *storage_risk;
     struct skein_scope measuring;
@@ -149,8 +153,14 @@ measure_resources(void *arg)
     int64_t page_bytes = sysconf(_SC_PAGESIZE);
     char line[128];
     FILE *statm = fopen("/proc/self/statm", "re");
-    if (statm && fgets(line, sizeof(line), statm))
-        resources->memory_bytes = strtoll(line + strcspn(line, " "), NULL, 10) * page_bytes;
+    if (statm && fgets(line, sizeof(line), statm)) {
+        char *shared;
+        resources->memory_bytes = strtoll(line + strcspn(line, " "), &shared, 10) * page_bytes;
+        resources->anonymous_bytes =
+            (uint64_t)(resources->memory_bytes - strtoll(shared, NULL, 10) * page_bytes);
+    }
+    resources->table_bytes = store_memory().used_bytes;
+    resources->gap_bytes = store_memory().free_bytes;
     if (statm)
         fclose(statm);
     resources->memory_total_bytes = sysconf(_SC_PHYS_PAGES) * page_bytes;
@@ -184,6 +194,14 @@ judge_storage_once(struct admin_meter *meter)
                 question.risk->message, question.risk->fix);
 }
 
+static int64_t
+trim_heap(void *arg)
+{
+    struct admin_meter *meter = arg;
+    footprint_trim(&meter->footprint, &meter->resources);
+    return 0;
+}
+
 static void
 measure_main(void *arg)
 {
@@ -198,7 +216,10 @@ measure_main(void *arg)
     }
     meter->resources = resources;
     judge_storage_once(meter);
+    meter->is_fragmented = footprint_stays_high(&meter->footprint, &resources, skein_now_ns());
     skein_wake_all(&meter->measured);
+    if (!skein_shard_backend()->ops->virtual_time)
+        (void)!skein_work(trim_heap, meter);
 }
 
 /* A disk that hangs must not hold up the report that says so. */
@@ -369,6 +390,11 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     add_troubles(report, admin, meter);
     add_sync_speed(report, admin);
     add_memory_limit(report);
+    if (meter->is_fragmented)
+        json_object_set_new(report, "fragmented",
+                            json_pack("{s:I,s:I}", "resident_mib",
+                                      (json_int_t)(resources->anonymous_bytes >> 20), "used_mib",
+                                      (json_int_t)(resources->table_bytes >> 20)));
     if (meter->storage_risk)
         json_object_set_new(report, "storage_risk",
                             json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",

@@ -124,10 +124,10 @@ struct kv_places {
 /* kv_local_places - a data node knows only its own. */
 void kv_local_places(const struct kv_server *server, struct kv_places *out_places);
 
-/* kv_local_memory_stats - the figures of INFO memory, under the names of MEMORY STATS. */
-void kv_local_memory_stats(struct kv_local *local);
-/* kv_local_is_memory_stats - the table's row of MEMORY is the machine's, and requires a key. */
-bool kv_local_is_memory_stats(const struct kv_arg *argv, uint32_t argc);
+/* kv_local_memory - MEMORY PURGE, or MEMORY STATS with the figures of INFO memory. */
+void kv_local_memory(struct kv_local *local, const struct kv_arg *argv);
+/* kv_local_is_memory - the table's row of MEMORY is the machine's, and requires a key. */
+bool kv_local_is_memory(const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_await_messages - wait, for a second at most, until the messages of every acknowledged
  * PUBLISH are in the outbox of @conn, if it is subscribed. A follower applies them late. */
 void kv_conn_await_messages(struct kv_conn *conn);

@@ -137,6 +137,15 @@ judge_resources(struct health *health, const struct health_node *node)
         health_add(
             health, problem_of(node, PROBLEM_DISK_SPACE, "free some space, or enlarge the disk"),
             "node %u has only %" PRId64 " MiB of disk space left", node->number, free_bytes >> 20);
+    const json_t *fragmented = json_object_get(report, "fragmented");
+    if (fragmented)
+        health_add(health,
+                   problem_of(node, PROBLEM_MEMORY_FRAGMENTED,
+                              "look for a backup that does not end and for clients with large "
+                              "buffers; otherwise restart the node"),
+                   "node %u keeps %" PRId64 " MiB resident for %" PRId64 " MiB of data",
+                   node->number, admin_integer(fragmented, "resident_mib"),
+                   admin_integer(fragmented, "used_mib"));
     int64_t missing_mib = admin_integer(report, "snapshot_missing_mib");
     if (missing_mib > 0)
         health_add(

@@ -47,6 +47,8 @@ ROW(MEMORY, "memory", WARNING, "full.md",
     "A node uses over 90 % of its machine's memory, or half of the reserve below its memory limit.")
 ROW(SNAPSHOT_SPACE, "snapshot_space", WARNING, "recovery.md#a-node-stays-behind",
     "A member stays behind, because its disk has no room for the snapshot that it needs.")
+ROW(MEMORY_FRAGMENTED, "memory_fragmented", NOTICE, "limits.md#returning-memory",
+    "For five minutes, a node's resident memory has been over twice its data plus 256 MiB.")
 ROW(NOT_DURABLE, "not_durable", NOTICE, "sizing.md#disk",
     "A data directory is on tmpfs, ramfs, a RAM disk or a container's overlayfs, or is mounted "
     "with `nobarrier`. The node also logs that at its start.")

@@ -83,14 +83,15 @@ only_listens(const struct kv_conn *conn)
     return conn->subscriber && !conn->resp3 && kv_conn_subscriptions(conn);
 }
 
-/* MEMORY and OBJECT have only subcommands with a key, so those without one, such as MEMORY PURGE,
+/* MEMORY and OBJECT have only subcommands with a key, so those without one, such as MEMORY DOCTOR,
  * fail the check of the arity although no argument would mend them. */
 static void
 refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t argc)
 {
     if (argc == 2 && strcmp(command->name, "memory") == 0)
-        kv_reply_error(out, "ERR unknown subcommand or missing key: only MEMORY USAGE key and "
-                            "MEMORY STATS are supported; INFO memory has more totals");
+        kv_reply_error(out,
+                       "ERR unknown subcommand or missing key: only MEMORY USAGE key, "
+                       "MEMORY STATS and MEMORY PURGE are supported; INFO memory has more totals");
     else if (argc == 2 && strcmp(command->name, "object") == 0)
         kv_reply_error(out, "ERR unknown subcommand or missing key: only OBJECT ENCODING key and "
                             "OBJECT REFCOUNT key are supported");
@@ -120,8 +121,8 @@ execute(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
     struct kv_local local = {.server = conn->server, .conn = conn, .out = conn_buffer_out(conn)};
     if (!command)
         kv_reply_unknown_command(local.out, argv, argc);
-    else if (kv_local_is_memory_stats(argv, argc) && !only_listens(conn))
-        kv_local_memory_stats(&local);
+    else if (kv_local_is_memory(argv, argc) && !only_listens(conn))
+        kv_local_memory(&local, argv);
     else if (!arity_ok)
         refuse_arity(local.out, command, argc);
     else if (kv_conn_is_snapshot(argv, argc))
@@ -224,7 +225,7 @@ may_pass_turn(const struct kv_conn *conn, const struct kv_turn *turn,
     if (turn->edition < KV_EDITION_SHARED || conn->watch)
         return false;
     if (!arity_ok)
-        return !kv_local_is_memory_stats(conn->parser.argv, conn->parser.argc);
+        return !kv_local_is_memory(conn->parser.argv, conn->parser.argc);
     if (command->kind != KV_LOCAL)
         return conn->multi.open && !needs_own_turn(conn, turn, command);
     return is_passive(conn, command);

@@ -142,7 +142,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
       uint32_t argc)
 {
     struct kv_conn_multi *multi = &conn->multi;
-    bool is_local = command->kind == KV_LOCAL || kv_local_is_memory_stats(argv, argc);
+    bool is_local = command->kind == KV_LOCAL || kv_local_is_memory(argv, argc);
     if (!is_local && (kv_conn_too_new(conn, argv, argc) ||
                       (multi->db && kv_conn_refuse_without(conn, KV_FEATURE_DATABASES)))) {
         kv_conn_multi_spoil(conn);
@@ -254,7 +254,7 @@ kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool
     }
     if (!conn->multi.open || (arity_ok && ends_transaction(command)))
         return false;
-    if (kv_local_is_memory_stats(argv, argc) || (arity_ok && may_queue(command, argv))) {
+    if (kv_local_is_memory(argv, argc) || (arity_ok && may_queue(command, argv))) {
         if (check_subcommand(conn, command, argv, argc))
             queue(conn, command, argv, argc);
         else
@@ -370,8 +370,8 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
             .server = conn->server, .conn = conn, .out = conn_buffer_out(conn)};
         if (local.out->count > end_max)
             kv_reply_too_large(local.out, &conn->server->options.limits);
-        else if (kv_local_is_memory_stats(argv, argc))
-            kv_local_memory_stats(&local);
+        else if (kv_local_is_memory(argv, argc))
+            kv_local_memory(&local, argv);
         else
             kv_conn_run_local(&local, kv_command_find(argv[0]), argv, argc);
     }

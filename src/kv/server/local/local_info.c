@@ -14,6 +14,7 @@
 #include "kv/machine/machine.h"
 #include "kv/server/shortage.h"
 #include "net/addr.h"
+#include "store/compactor.h"
 
 /*
  * INFO: Redis' sections with the figures that exist here, and a section `skein` with everything
@@ -212,6 +213,7 @@ info_memory(struct wire_writer *text, const struct view *view)
     put_size(text, "used_memory_rss", resident);
     put_size(text, "used_memory_peak", peak);
     put_size(text, "used_memory_scripts", view->server->scripts.cache.bytes);
+    kv_local_printf(text, "allocator_frag_bytes:%" PRIu64 "\r\n", store_memory().free_bytes);
     put_size(text, "total_system_memory", view->process.system_memory_bytes);
     kv_local_printf(text,
                     "used_memory_peak_perc:%.2f%%\r\nused_memory_overhead:%" PRIu64
@@ -692,13 +694,14 @@ put_ratio(struct kv_local *local, const char *name, double part, uint64_t whole)
 }
 
 bool
-kv_local_is_memory_stats(const struct kv_arg *argv, uint32_t argc)
+kv_local_is_memory(const struct kv_arg *argv, uint32_t argc)
 {
-    return argc == 2 && kv_local_is(&argv[0], "memory") && kv_local_is(&argv[1], "stats");
+    return argc == 2 && kv_local_is(&argv[0], "memory") &&
+           (kv_local_is(&argv[1], "stats") || kv_local_is(&argv[1], "purge"));
 }
 
-void
-kv_local_memory_stats(struct kv_local *local)
+static void
+memory_stats(struct kv_local *local)
 {
     struct view view = {.server = local->server};
     look(&view);
@@ -726,6 +729,20 @@ kv_local_memory_stats(struct kv_local *local)
     put_ratio(local, "fragmentation", (double)view.process.resident_bytes, used);
     partition_map_status_deinit(&view.map_status);
     mem_free(view.commands);
+}
+
+void
+kv_local_memory(struct kv_local *local, const struct kv_arg *argv)
+{
+    const struct kv_shortage *shortage = local->server->options.shortage;
+    if (kv_local_is(&argv[1], "stats")) {
+        memory_stats(local);
+        return;
+    }
+    store_compactor_hurry();
+    if (shortage && shortage->resources.trim_heap)
+        shortage->resources.trim_heap();
+    wire_put_raw(local->out, "+OK\r\n", 5);
 }
 
 /* As rdb_last_save_time: every write that has been acknowledged by now is on disk. */

@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/admin/footprint.h"
+
+#include <time.h>
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
+
+#include "base/amount.h"
+#include "base/mem_cache.h"
+#include "base/units.h"
+
+#define MIB (UINT64_C(1) << 20)
+/* A busy process would soon touch the same pages again. */
+#define TRIM_QUIET_NS (4 * SECOND_NS)
+#define TRIM_BUSY_NS (60 * SECOND_NS)
+#define QUIET_CPU_DIVISOR 10u
+#define TRIM_TIME_DIVISOR 500u
+/* Trimming holds malloc's lock. For a larger heap, that could outlast an election timeout. */
+#define TRIM_BYTES_MAX (512 * MIB)
+
+/* The log, the clients and the program may take so much beside twice the data. */
+#define OVERHEAD_BYTES (256 * MIB)
+/* With smaller tables, the node's state is probably on disk, or in a service's own structures. */
+#define JUDGED_BYTES_MIN (32 * MIB)
+#define HIGH_FOR_NS (300 * SECOND_NS)
+
+static uint64_t
+clock_ns(clockid_t clock)
+{
+    struct timespec now;
+    clock_gettime(clock, &now);
+    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
+}
+
+void
+footprint_trim(struct footprint *footprint, const struct admin_resources *resources)
+{
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC), cpu_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
+    bool is_quiet =
+        cpu_ns - footprint->looked_cpu_ns < (now_ns - footprint->looked_ns) / QUIET_CPU_DIVISOR;
+    uint64_t pause_ns = amount_max(is_quiet ? TRIM_QUIET_NS : TRIM_BUSY_NS,
+                                   TRIM_TIME_DIVISOR * footprint->trim_took_ns);
+    if (footprint->looked_ns == 0)
+        footprint->trimmed_ns = now_ns;
+    footprint->looked_ns = now_ns;
+    footprint->looked_cpu_ns = cpu_ns;
+    if (now_ns - footprint->trimmed_ns < pause_ns ||
+        resources->anonymous_bytes > resources->table_bytes + resources->gap_bytes + TRIM_BYTES_MAX)
+        return;
+    uint64_t begun_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
+    mem_cache_flush();
+#ifdef __GLIBC__
+    (void)malloc_trim(0);
+#endif
+    footprint->trimmed_ns = now_ns;
+    footprint->trim_took_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns;
+}
+
+bool
+footprint_stays_high(struct footprint *footprint, const struct admin_resources *resources,
+                     uint64_t now_ns)
+{
+    if (resources->table_bytes + resources->gap_bytes < JUDGED_BYTES_MIN ||
+        resources->anonymous_bytes <= 2 * resources->table_bytes + OVERHEAD_BYTES) {
+        footprint->high_since_ns = 0;
+        return false;
+    }
+    if (footprint->high_since_ns == 0)
+        footprint->high_since_ns = now_ns;
+    return now_ns - footprint->high_since_ns >= HIGH_FOR_NS;
+}
