@@ -149,6 +149,18 @@ state_after(int failure)
 }
 
 static void
+note_unchanged(struct history_keeper *keeper, uint32_t partition)
+{
+    while (keeper->unchanged_count <= partition) {
+        mem_grow(&keeper->unchanged_ms, &keeper->unchanged_capacity, keeper->unchanged_count,
+                 sizeof *keeper->unchanged_ms);
+        keeper->unchanged_ms[keeper->unchanged_count++] = 0;
+    }
+    keeper->unchanged_ms[partition] = skein_wall_ns() / MS_NS;
+    keeper->retention.unchanged_ms = keeper->unchanged_ms;
+}
+
+static void
 storing_main(void *arg)
 {
     struct storing *storing = arg;
@@ -163,6 +175,10 @@ storing_main(void *arg)
             keeper->has_missed_bases |= !job->order.has_base && !is_too_large;
             if (!job->order.has_base && state_after(job->rc) != HISTORY_STARTING)
                 first_failure = job->rc;
+            continue;
+        }
+        if (job->rc == HISTORY_UNCHANGED) {
+            note_unchanged(keeper, job->partition);
             continue;
         }
         keeper->wants_look = true;
@@ -289,7 +305,9 @@ plan(struct history_keeper *keeper, const struct history_files *files)
         .lent_since_ms =
             skein_now_ns() < keeper->lent_until_ns ? keeper->lent_since_ms : UINT64_MAX,
         .keeps_lent = keeper->is_storing || skein_now_ns() < keeper->lent_until_ns,
-        .is_hosted = is_hosted};
+        .is_hosted = is_hosted,
+        .unchanged_ms = keeper->unchanged_ms,
+        .unchanged_count = keeper->unchanged_count};
 }
 
 /* Bases go first, so that none is left without the entries after it. */
@@ -595,6 +613,7 @@ history_keeper_close(struct history_keeper *keeper)
         return;
     skein_assert(!keeper->host && keeper->folder.queued_bytes == 0);
     mem_free(keeper->borrowed);
+    mem_free(keeper->unchanged_ms);
     mem_free(keeper->folder.dir);
     mem_free(keeper);
 }

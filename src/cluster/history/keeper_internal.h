@@ -50,8 +50,10 @@ struct history_keeper {
 
     /* The fiber that stores bases. */
     bool is_storing, has_missed_bases, has_failed_bases;
-    bool is_storing_first; /* one of those bases is the first of its chain */
-    int first_failure;     /* why the last round could not store such a base, or 0 */
+    bool is_storing_first;  /* one of those bases is the first of its chain */
+    int first_failure;      /* why the last round could not store such a base, or 0 */
+    uint64_t *unchanged_ms; /* as in struct retention */
+    size_t unchanged_count, unchanged_capacity;
     struct skein_waitq stored;
     uint32_t *borrowed; /* the partitions whose bases a tool has asked for */
     size_t borrowed_count, borrowed_capacity;

@@ -2,13 +2,17 @@
 /*
  * A base and the entries up to the next base are a generation, and go together. To reach back for a
  * whole window, a chain keeps its newest base from before the window. A new base follows after half
- * a window, so nothing is kept for much longer than one and a half.
+ * a window, so nothing is kept for much longer than one and a half. If those entries have changed
+ * no data, as with a worker that polls an empty queue, the base has nothing that must expire, and
+ * stays.
  */
 #include "cluster/history/retention.h"
 
 #include <stdlib.h>
 
 #define FUTURE_MS 60000u
+/* This bounds the number of files after a base whose data is unchanged. */
+#define UNCHANGED_WINDOWS_MAX 24u
 
 /* The place of a file in the order in which files give way. */
 struct victim {
@@ -92,6 +96,9 @@ static void
 expire(const struct retention *retention, const struct history_shelf *shelf)
 {
     struct history_file *start = NULL, *newest = NULL;
+    uint32_t partition = shelf->first->name.chain.partition;
+    uint64_t unchanged_ms =
+        partition < retention->unchanged_count ? retention->unchanged_ms[partition] : 0;
     uint64_t written_ms = 0;
     for (struct history_file *file = shelf->first; file < shelf->end; file++) {
         if (!is_kept_base(file))
@@ -105,6 +112,7 @@ expire(const struct retention *retention, const struct history_shelf *shelf)
     if (start && start == newest && retention->has_failed_bases &&
         bytes_after(shelf, start, &written_ms) > 0 &&
         is_older(retention, written_ms, 2 * retention->window_ms) &&
+        is_older(retention, unchanged_ms, 2 * retention->window_ms) &&
         is_older(retention, retention->last_held_ms, retention->window_ms))
         start = NULL;
     for (struct history_file *file = shelf->first; file < shelf->end; file++) {
@@ -244,6 +252,9 @@ retention_wants_base(const struct retention *retention, const struct history_fil
             base->name.kept_ms > retention->now_ms + FUTURE_MS;
         /* It could push the oldest out of the budget. */
         out_order->wants_fresh &= !retention->is_in_grace;
+        out_order->only_if_changed =
+            !is_long && bytes < base->bytes && base->name.kept_ms <= retention->now_ms &&
+            !is_older(retention, base->name.kept_ms, UNCHANGED_WINDOWS_MAX * retention->window_ms);
         if (bytes == 0 || retention->held_since_ms || !(is_long || out_order->wants_fresh))
             return false;
     }

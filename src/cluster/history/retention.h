@@ -19,6 +19,9 @@ struct retention {
     uint64_t lent_since_ms; /* with keeps_lent, the entries since then do not expire */
     /* Whether the node is to have a replica of that partition. */
     bool (*is_hosted)(const struct retention *retention, uint32_t partition);
+    /* By partition, when its newest base was last found to have the present data, or 0. */
+    const uint64_t *unchanged_ms;
+    size_t unchanged_count;
 };
 
 /* retention_needed_bytes - the least limit under which so much data gets bases: two of them, and

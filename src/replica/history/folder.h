@@ -44,13 +44,17 @@ struct history_base_order {
     uint64_t index_min; /* the folder has the entries after this index */
     bool has_base;      /* there is one at newest_index, so only a later one is of use */
     uint64_t newest_index;
-    bool wants_fresh; /* an existing checkpoint will not do */
+    bool wants_fresh;     /* an existing checkpoint will not do */
+    bool only_if_changed; /* its only purpose is to let deleted data expire */
     bool is_lent;
     uint64_t bytes_max;
 };
 
+#define HISTORY_UNCHANGED 1
+
 /* history_store_base - link a checkpoint into the folder, and if there is no fitting one, write it
- * first. Only one replica of a node may do that at a time. **Returns** 0; -SKEIN_ETOOBIG;
+ * first. Only one replica of a node may do that at a time. **Returns** 0;
+ * HISTORY_UNCHANGED if none is needed; -SKEIN_ETOOBIG;
  * -EFBIG for a table on disk that is too large to be copied regularly; -SKEIN_EAGAIN if the replica
  * has no state now, or none that is newer; as replica_backup. */
 int history_store_base(struct replica *replica,

@@ -18,6 +18,7 @@
 #include "obs/log.h"
 #include "replica/history/folder.h"
 #include "replica/history/packing.h"
+#include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 #include "skein/file.h"
@@ -470,6 +471,30 @@ recorder_add(struct replica *replica, const struct raft_entry *entry)
     recorder->queue[recorder->count++] = (struct recorded_entry){
         entry->index, has_data ? bytes_ref(entry->data) : (struct bytes){0}};
     start(replica, recorder->queued_bytes >= URGENT_BYTES);
+}
+
+/* A session's reply can be the last copy of an element that was popped. */
+static uint64_t
+change_count(const struct replica *replica)
+{
+    return replica->room.change_count + replica->sessions->dropped_data_count;
+}
+
+void
+recorder_note_changes(struct replica *replica)
+{
+    struct recorder *recorder = &replica->recorder;
+    if (recorder->change_count != change_count(replica))
+        recorder->changed_index = replica->applied_index;
+    recorder->change_count = change_count(replica);
+}
+
+bool
+recorder_is_unchanged(const struct replica *replica, uint64_t index)
+{
+    const struct recorder *recorder = &replica->recorder;
+    return recorder->changed_index > 0 && recorder->changed_index <= index &&
+           recorder->run <= index && recorder->change_count == change_count(replica);
 }
 
 void

@@ -15,6 +15,11 @@ void recorder_deinit(struct replica *replica);
 
 /* recorder_add - @entry has just been applied. */
 void recorder_add(struct replica *replica, const struct raft_entry *entry);
+/* recorder_note_changes - after room_post for that entry. */
+void recorder_note_changes(struct replica *replica);
+/* recorder_is_unchanged - whether the entries after @index have certainly left all data as it was.
+ */
+bool recorder_is_unchanged(const struct replica *replica, uint64_t index);
 /* recorder_sync - make the entries so far durable soon. After a restart the replica applies only
  * those behind its checkpoint again, so this comes with each checkpoint. */
 void recorder_sync(struct replica *replica);

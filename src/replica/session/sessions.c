@@ -12,6 +12,8 @@
 
 /* Removed at one command at the most, so that a crowd of them is spread over many. */
 #define EXPIRE_COUNT_MAX 16
+/* A reply up to this size is a tag and a number, such as that of a pop which found nothing. */
+#define STATUS_BYTES_MAX 9u
 
 static size_t
 key_of(uint8_t key[SESSIONS_KEY_BYTES_MAX], uint64_t id)
@@ -106,6 +108,15 @@ write_back(struct sessions *sessions, uint64_t id)
     bytes_unref(&value);
 }
 
+static uint32_t
+data_reply_count(const struct sessions_record *record)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < record->count; i++)
+        count += record->kept[i].has_reply && record->kept[i].reply.count > STATUS_BYTES_MAX;
+    return count;
+}
+
 /* The session of sessions->record goes. */
 static void
 drop(struct sessions *sessions, uint64_t id)
@@ -114,6 +125,7 @@ drop(struct sessions *sessions, uint64_t id)
     take_out(sessions, key, index_key_of(key, sessions->record.expiry_ms, id));
     take_out(sessions, key, key_of(key, id));
     sessions->stats.reply_bytes -= sessions_record_reply_bytes(&sessions->record);
+    sessions->dropped_data_count += data_reply_count(&sessions->record);
     sessions->stats.count--;
 }
 
@@ -369,7 +381,10 @@ sessions_keep(struct sessions *sessions, const void *reply, size_t count)
         kept.has_reply = true;
         kept.reply = bytes_borrow(reply, count);
     }
+    uint32_t data_count =
+        data_reply_count(&sessions->record) + (kept.reply.count > STATUS_BYTES_MAX);
     sessions_record_add(&sessions->record, &kept);
+    sessions->dropped_data_count += data_count - data_reply_count(&sessions->record);
     sessions->stats.reply_bytes += sessions_record_reply_bytes(&sessions->record) - before;
     write_back(sessions, sessions->taken_id);
     bytes_unref(&value);

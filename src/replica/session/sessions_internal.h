@@ -29,7 +29,9 @@ struct sessions_record {
 struct sessions {
     struct store_table *table;
     struct sessions_stats stats;
-    uint64_t soonest_ms; /* no session's time is over before that */
+    uint64_t
+        dropped_data_count; /* of the replies that were dropped, those that may have had data */
+    uint64_t soonest_ms;    /* no session's time is over before that */
     /* The command taken last, until its reply is kept. */
     uint64_t taken_id, taken_sequence;
     uint32_t taken_print;

@@ -492,6 +492,7 @@ checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes)
     if (replica->host->wal)
         replica->room.padded_bytes += wal_take_written(replica->host->wal);
     room_post(replica);
+    recorder_note_changes(replica);
     write_limit_on_applied(replica->host, replica->checkpoint.log_bytes - bytes,
                            replica->checkpoint.log_bytes);
     if (due(replica))

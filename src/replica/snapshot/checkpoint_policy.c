@@ -4,6 +4,7 @@
 
 #include "base/amount.h"
 #include "base/units.h"
+#include "disk/wal/wal_block.h"
 #include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
@@ -102,6 +103,27 @@ can_wait(const struct replica *replica, uint64_t log_bytes)
     return obsolete_bytes(replica) < replica->room.state_bytes / 2 || awaits_last_split(replica);
 }
 
+static uint64_t
+uncovered_entry_count(const struct replica *replica)
+{
+    return replica->applied_index -
+           amount_max(replica->checkpoint.index, replica->checkpoint.persisted_index);
+}
+
+/* Each sync takes whole blocks, so lone writes fill the log with padding. That is worth a
+ * checkpoint which frees a segment, and writes at most twice as much as it frees. */
+static bool
+is_log_padded(const struct replica *replica, uint64_t log_bytes)
+{
+    /* A shared log also charges this replica for the entries of others. */
+    uint64_t bytes = amount_min(room_log_bytes(replica) - log_bytes,
+                                uncovered_entry_count(replica) * WAL_BLOCK_BYTES);
+    return bytes >= share_of(replica->host, replica->host->options.segment_bytes) /
+                        replica->host->group_count &&
+           bytes >= growth_wanted(replica) &&
+           (persist_is_machines(replica) || bytes >= replica->room.state_bytes / 2);
+}
+
 /* It is due early once the obsolete bytes have taken half of the room that there was for them. Less
  * than a segment of the log frees nothing. */
 static bool
@@ -110,6 +132,8 @@ is_log_long(const struct replica *replica)
     const struct replica_options *options = &replica->host->options;
     uint64_t log_bytes = replica->checkpoint.log_bytes - replica->checkpoint.covered_log_bytes;
     if (log_bytes >= growth_wanted(replica) && !can_wait(replica, log_bytes))
+        return true;
+    if (is_log_padded(replica, log_bytes))
         return true;
     uint64_t bytes = obsolete_bytes(replica);
     if (options->checkpoints_kept > 1) /* a checkpoint may free older files too */
@@ -162,11 +186,8 @@ checkpoint_is_time(const struct replica *replica)
         return false;
     if (is_log_long(replica))
         return true;
-    uint64_t from = replica->checkpoint.index;
-    if (from < replica->checkpoint.persisted_index)
-        from = replica->checkpoint.persisted_index;
-    uint64_t entries = replica->applied_index - from;
-    if (options->checkpoint_entries && entries >= options->checkpoint_entries)
+    if (options->checkpoint_entries &&
+        uncovered_entry_count(replica) >= options->checkpoint_entries)
         return true;
     return options->checkpoint_interval_ns && skein_now_ns() >= checkpoint_interval_end_ns(replica);
 }

@@ -216,6 +216,8 @@ history_store_base(struct replica *replica, const struct history_base_order *ord
     if (applied_index == 0 || witness_is_self(replica) || replica->load ||
         replica_is_halted(replica) || (order->has_base && applied_index <= order->newest_index))
         return -SKEIN_EAGAIN;
+    if (order->only_if_changed && recorder_is_unchanged(replica, order->newest_index))
+        return HISTORY_UNCHANGED;
     recorder_post_size(replica);
     int rc = history_flush(replica, skein_deadline_in(FLUSH_NS));
     if (rc < 0)

@@ -17,6 +17,7 @@ struct recorder {
     uint64_t queued_bytes;
     uint64_t state_bytes;             /* its part of the folder's sum */
     uint64_t taken_count, done_count; /* queues that the fiber has begun and finished to write */
+    uint64_t changed_index, change_count; /* the last entry that changed data, and the count then */
     bool is_running, is_urgent, wants_sync, wants_new_file;
     struct skein_waitq wake, progress;
 

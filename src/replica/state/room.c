@@ -60,6 +60,7 @@ room_post(struct replica *replica)
     if (witness_is_self(replica))
         return;
     room->is_measured = room_measure(replica, &size);
+    room->change_count = 1 + (size.has_all_data ? size.change_count : room->change_count);
     if (room->is_measured)
         room->state_bytes = size.stream_bytes + room->other_bytes;
     else

@@ -64,6 +64,7 @@ struct replica_room {
     uint64_t state_bytes;      /* about what a checkpoint of the present state would take */
     uint64_t other_bytes;      /* of that, outside the machine's tables */
     bool is_measured;          /* the machine has tables; otherwise state_bytes is a guess */
+    uint64_t change_count;     /* rises whenever the machine's data may have changed */
     uint64_t page_bytes;       /* needed for unwritten changes, beyond the standing reserve */
     uint64_t spare_file_bytes; /* of the file that the next checkpoint overwrites */
     /* Like checkpoint.log_bytes and covered_log_bytes, but as the disk has them: each sync takes
