@@ -14,6 +14,7 @@
 #include "replica/state/replica.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
+#include "store/compactor.h"
 
 /* The pause after each piece of an urgent checkpoint, and of an ordinary one (32 MiB/s). */
 #define PAUSE_NS_MIN (1 * MS_NS)
@@ -27,6 +28,10 @@
 #define DEFAULT_LOG_BYTES (UINT64_C(64) << 20)
 /* A start replays at most so many times checkpoint_log_bytes, or as much as it loads. */
 #define REPLAY_FACTOR 32u
+
+/* Of the entries that every member has, memory keeps this part of keep_log_bytes. */
+#define REPLICATED_DIVISOR 16u
+#define REPLICATED_BYTES_MIN (UINT64_C(1) << 20)
 
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
 #define SHARE_BYTES_MIN (UINT64_C(256) << 10)
@@ -253,7 +258,7 @@ checkpoint_pace_write_ns(struct checkpoint_pace *pace, uint64_t written_bytes, u
 {
     const struct replica *replica = pace->replica;
     uint64_t pause_ns = disk_pace_pause_ns(&pace->disk, log_write_count(replica), now_ns);
-    if (is_behind(pace, written_bytes))
+    if (is_behind(pace, written_bytes) || store_memory().delayed_bytes > 0)
         return PAUSE_NS_MIN;
     uint64_t least_ns = pace->is_wanted ? PAUSE_NS_MIN : PAUSE_NS_MAX;
     return pause_ns > least_ns ? pause_ns : least_ns;
@@ -273,11 +278,10 @@ checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns)
 
 /* The first index of the entries that stay: for followers that are a little late, and for those
  * that a snapshot is being sent to. */
-uint64_t
-checkpoint_keep_from(const struct replica *replica, uint64_t index, uint64_t bytes_at_index)
+static uint64_t
+first_kept(const struct replica *replica, uint64_t index, uint64_t bytes_at_index, uint64_t keep)
 {
-    uint64_t keep = share_of(replica->host, replica->host->options.keep_log_bytes),
-             from = index + 1;
+    uint64_t from = index + 1;
     for (uint32_t i = replica->checkpoint.mark_count; i > 0; i--) {
         const struct log_mark *mark = &replica->checkpoint.marks[i - 1];
         if (mark->index <= index && mark->bytes + keep >= bytes_at_index)
@@ -285,6 +289,13 @@ checkpoint_keep_from(const struct replica *replica, uint64_t index, uint64_t byt
     }
     uint64_t wanted = snapshot_send_keeps(replica);
     return wanted < from ? wanted : from;
+}
+
+uint64_t
+checkpoint_keep_from(const struct replica *replica, uint64_t index, uint64_t bytes_at_index)
+{
+    return first_kept(replica, index, bytes_at_index,
+                      share_of(replica->host, replica->host->options.keep_log_bytes));
 }
 
 void
@@ -311,7 +322,12 @@ drop_replicated(struct replica *replica, uint64_t index)
     if (options->catchup_log_bytes > 0 && raft_figures(replica->raft).log_bytes >
                                               options->keep_log_bytes + options->catchup_log_bytes)
         raft_drop_applied(replica->raft, from);
-    checkpoint_forget_marks(replica, raft_drop_replicated(replica->raft, from));
+    uint64_t keep = amount_max(options->keep_log_bytes / REPLICATED_DIVISOR, REPLICATED_BYTES_MIN);
+    from = amount_max(from, first_kept(replica, index, replica->checkpoint.log_bytes, keep));
+    from = raft_drop_replicated(replica->raft, from);
+    /* The mark at or before the first entry stays, so that a checkpoint can keep that entry. */
+    while (replica->checkpoint.mark_count > 1 && replica->checkpoint.marks[1].index <= from)
+        checkpoint_forget_marks(replica, replica->checkpoint.marks[0].index + 1);
 }
 
 void
