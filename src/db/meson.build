@@ -44,3 +44,7 @@ db_libs += static_library('skein_db', db_sources, c_args: db_args, include_direc
 db = declare_dependency(link_with: db_libs, dependencies: [tls, net, resp] + db_deps)
 libskein_parts += db_libs
 libskein_deps += db_deps
+
+if build_tests and have_redis
+  test('db/redis_node', executable('db_redis_node_test', 'redis/node_test.c', dependencies: db), suite: 'unit')
+endif

@@ -39,6 +39,9 @@ struct redis_node {
     bool replica;            /* as of its latest handshake; asked only if the URL has other hosts */
     uint64_t avoid_until_ns; /* it was unreachable or a replica, so no primary is sought there */
     bool written;            /* the client has sent it a write */
+    uint64_t announced_ns;   /* when a cluster last named it */
+    bool is_learned;         /* from a cluster, and not from the URL */
+    struct redis_node *former; /* that had its place, and which a call may still be using */
 };
 
 /* The server remembers a session's newest 32 sequences, so no more may be unresolved. */

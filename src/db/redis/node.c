@@ -4,11 +4,29 @@
 #include "db/redis/internal.h"
 
 #define NODE_COUNT_MAX 1024
+#define DEPARTED_NS UINT64_C(600000000000)
 #define MAP_INTERVAL_NS UINT64_C(500000000)
 #define AVOID_NS UINT64_C(5000000000)
 
-int
-redis_node_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint16_t port)
+static void drop_links(struct redis_node *node);
+
+static bool
+has_departed(const struct skein_redis *redis, size_t index)
+{
+    const struct redis_node *node = redis->nodes[index];
+    if (!node->is_learned || skein_now_ns() - node->announced_ns < DEPARTED_NS)
+        return false;
+    for (size_t slot = 0; redis->owners && slot < REDIS_SLOT_COUNT; slot++)
+        if (redis->owners[slot] == index + 1)
+            return false;
+    return true;
+}
+
+/* Where each restart gives a server another address, the old addresses would fill the table, and
+ * would all be dialed after a failure. So a new node takes the place of one that has departed. */
+static int
+find_or_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint16_t port,
+            bool is_learned)
 {
     if (host_bytes >= REDIS_HOST_BYTES)
         return -SKEIN_ETOOBIG;
@@ -18,16 +36,34 @@ redis_node_add(struct skein_redis *redis, const char *host, size_t host_bytes, u
             memcmp(node->host, host, host_bytes) == 0)
             return (int)i;
     }
-    if (redis->node_count == NODE_COUNT_MAX)
+    size_t index = 0;
+    while (index < redis->node_count && !has_departed(redis, index))
+        index++;
+    if (index == NODE_COUNT_MAX)
         return -SKEIN_ETOOBIG;
     struct redis_node *node = mem_zalloc(sizeof(*node));
     memcpy(node->host, host, host_bytes);
     node->port = port;
     skein_mutex_init(&node->dialing);
     list_init(&node->idle);
-    mem_grow(&redis->nodes, &redis->node_capacity, redis->node_count, sizeof(struct redis_node *));
-    redis->nodes[redis->node_count] = node;
-    return (int)redis->node_count++;
+    node->is_learned = is_learned;
+    if (is_learned)
+        node->announced_ns = skein_now_ns();
+    if (index < redis->node_count)
+        node->former = redis->nodes[index];
+    else
+        mem_grow(&redis->nodes, &redis->node_capacity, redis->node_count++,
+                 sizeof(struct redis_node *));
+    redis->nodes[index] = node;
+    if (node->former)
+        drop_links(node->former);
+    return (int)index;
+}
+
+int
+redis_node_add(struct skein_redis *redis, const char *host, size_t host_bytes, uint16_t port)
+{
+    return find_or_add(redis, host, host_bytes, port, false);
 }
 
 /* Commands in flight hold references of their own, and still get their replies. */
@@ -44,9 +80,13 @@ drop_links(struct redis_node *node)
 void
 redis_node_close(struct redis_node *node)
 {
-    drop_links(node);
-    skein_redis_reply_deinit(&node->dial_error);
-    mem_free(node);
+    while (node) {
+        struct redis_node *former = node->former;
+        drop_links(node);
+        skein_redis_reply_deinit(&node->dial_error);
+        mem_free(node);
+        node = former;
+    }
 }
 
 struct redis_node *
@@ -207,9 +247,14 @@ add_announced(struct skein_redis *redis, const struct redis_node *from, const ch
 {
     if (port < 1 || port > UINT16_MAX)
         return -SKEIN_EPROTO;
-    if (host_bytes == 0)
-        return redis_node_add(redis, from->host, strlen(from->host), (uint16_t)port);
-    return redis_node_add(redis, host, host_bytes, (uint16_t)port);
+    if (host_bytes == 0) {
+        host = from->host;
+        host_bytes = strlen(host);
+    }
+    int index = find_or_add(redis, host, host_bytes, (uint16_t)port, true);
+    if (index >= 0)
+        redis->nodes[index]->announced_ns = skein_now_ns();
+    return index;
 }
 
 /* A range is [first, last, [host, port, ...], replicas ...]. */
