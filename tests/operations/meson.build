@@ -83,3 +83,11 @@ foreach store_kind, size : {'memory': '100M', 'lmdb': '150M'}
   test('operations/relief_' + store_kind + '_soak', relief_test, args: [skein_exe, '--store', store_kind],
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach
+
+test('operations/ageing', find_program('ageing_test.py'), args: skein_exe,
+  suite: ['program', 'long', 'unsanitized'], timeout: 600)
+endurance_test = find_program('endurance_test.py')
+test('operations/endurance', endurance_test, args: skein_exe,
+  suite: ['program', 'long', 'unsanitized'], timeout: 600)
+test('operations/endurance_soak', endurance_test, args: [skein_exe, '--hour'],
+  suite: ['program', 'soak', 'unsanitized'], timeout: 7200)
