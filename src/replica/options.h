@@ -72,7 +72,7 @@
         "lags further is served from the disk.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in keep_log_bytes), \
         0, UINT64_C(16) << 30, .live = true, \
-        .notes = "Of the entries that every member has, memory keeps a sixteenth of this, or 1M."}, \
+        .notes = "If every member has the entries, memory keeps a sixteenth of this, or 1M."}, \
     {"snapshot-bytes-per-second", "BYTES", "0", \
         "The total rate at which this node sends snapshots and backups. 0 means no limit.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in snapshot_bytes_per_second), \

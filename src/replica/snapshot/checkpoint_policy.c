@@ -33,6 +33,8 @@
 #define REPLICATED_DIVISOR 16u
 #define REPLICATED_BYTES_MIN (UINT64_C(1) << 20)
 
+#define PADDING_BYTES_MIN (UINT64_C(1) << 20)
+
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
 #define SHARE_BYTES_MIN (UINT64_C(256) << 10)
 
@@ -125,7 +127,7 @@ is_log_padded(const struct replica *replica, uint64_t log_bytes)
                                 uncovered_entry_count(replica) * WAL_BLOCK_BYTES);
     return bytes >= share_of(replica->host, replica->host->options.segment_bytes) /
                         replica->host->group_count &&
-           bytes >= growth_wanted(replica) &&
+           bytes >= amount_max(growth_wanted(replica), PADDING_BYTES_MIN) &&
            (persist_is_machines(replica) || bytes >= replica->room.state_bytes / 2);
 }
 
