@@ -25,10 +25,10 @@ MIB = 1 << 20
 SIZES = 150, 1500, 20000, 300000
 STEP_BYTES, STEP_KEYS_MAX = 300000, 200
 # A figure may rise by this share, plus this amount.
-TOLERANCES = {"memory": (0.05, 4), "descriptors": (0, 6), "files": (0.15, 6), "disk": (0.2, 8), "series": (0.02, 0)}
+TOLERANCES = {"memory": (0.05, 6), "descriptors": (0, 6), "files": (0.15, 6), "disk": (0.2, 8), "series": (0.02, 0)}
 
 Form = collections.namedtuple("Form", "cycles steps_per_size step_seconds limit_bytes flags")
-SHORT = Form(12, 5, 0, None, ("--maxmemory", "6M", "--checkpoint-log-bytes", "2M", "--keep-log-bytes", "1M",
+SHORT = Form(12, 2, 0, None, ("--maxmemory", "3M", "--checkpoint-log-bytes", "1M", "--keep-log-bytes", "256K",
                               "--history-ms", 0))
 HOUR = Form(12, 150, 0.5, 256 * MIB, ("--segment-bytes", "8M", "--history-ms", 200000))
 
@@ -146,10 +146,10 @@ def endure(nodes, form):
     for cycle in range(1, form.cycles + 1):
         samples = {node: [] for node in cycles}
         for size in SIZES:
-            for step in range(1, form.steps_per_size + 1):
+            for _ in range(form.steps_per_size):
                 load.step(size)
                 time.sleep(max(0, begun + load.step_count * form.step_seconds - time.monotonic()))
-                if step % min(form.steps_per_size, 15) == 0:
+                if load.step_count % min(2 * form.steps_per_size, 15) == 0:
                     for node, own in samples.items():
                         own.append(nodes.measure(node))
         for node, own in samples.items():

@@ -223,7 +223,7 @@ static bool
 check_subcommand(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
                  uint32_t argc)
 {
-    if (!command->subcommands || argc < 2)
+    if (!command->subcommands || argc < 2 || kv_local_is_memory(argv, argc))
         return true;
     struct kv_command own = {.arity = kv_subcommand_arity(command, argv[1])};
     if (own.arity != 0 && kv_command_arity_ok(&own, argc))

@@ -211,9 +211,9 @@ info_memory(struct wire_writer *text, const struct view *view)
     uint64_t peak = shortage ? shortage->highest_memory_bytes : used;
     put_size(text, "used_memory", used);
     put_size(text, "used_memory_rss", resident);
+    kv_local_printf(text, "allocator_frag_bytes:%" PRIu64 "\r\n", store_memory().free_bytes);
     put_size(text, "used_memory_peak", peak);
     put_size(text, "used_memory_scripts", view->server->scripts.cache.bytes);
-    kv_local_printf(text, "allocator_frag_bytes:%" PRIu64 "\r\n", store_memory().free_bytes);
     put_size(text, "total_system_memory", view->process.system_memory_bytes);
     kv_local_printf(text,
                     "used_memory_peak_perc:%.2f%%\r\nused_memory_overhead:%" PRIu64
