@@ -144,6 +144,7 @@ quic_conn_end(struct skein_quic_conn *conn, int error, const ngtcp2_ccerr *reaso
         report_failed_handshake(conn);
     ngtcp2_conn_del(conn->ng);
     conn->ng = NULL;
+    conn->channel = NULL;
     quic_budget_deinit_allocator(conn);
     tls_session_deinit(&conn->tls);
     quic_queue_clear(&conn->datagrams_out);

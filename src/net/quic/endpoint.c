@@ -136,6 +136,7 @@ endpoint_new(const struct skein_quic_options *options)
     list_init(&quic->due);
     quic_queue_init(&quic->first_packets);
     quic_queue_init(&quic->loose);
+    quic_queue_init(&quic->forwarded);
     skein_waitq_init(&quic->conn_ended);
     skein_waitq_init(&quic->relay_tried);
     skein_waitq_init(&quic->first_packet_arrived);
@@ -194,6 +195,7 @@ quic_unref(struct skein_quic *quic)
         return;
     skein_assert(quic->stats.promised_bytes == 0 && quic->stats.memory_bytes == 0);
     quic_queue_clear(&quic->loose);
+    quic_queue_clear(&quic->forwarded);
     quic_ids_deinit(&quic->ids);
     quic_chunks_deinit(&quic->chunks);
     skein_tls_close(quic->options.tls);

@@ -28,7 +28,7 @@ to_words(uint32_t out[6], enum quic_id_kind kind, const uint8_t *data, size_t co
     skein_assert(count <= NGTCP2_MAX_CIDLEN);
     memset(out, 0, 6 * sizeof(out[0]));
     memcpy(out, data, count);
-    out[5] = (uint32_t)count << 1 | (uint32_t)kind;
+    out[5] = (uint32_t)count << 2 | (uint32_t)kind;
 }
 
 /* Multiply-shift with secret factors, because peers choose some of the keys. */

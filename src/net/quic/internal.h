@@ -110,8 +110,9 @@ struct skein_quic {
     struct skein_waitq first_packet_arrived;
     uint64_t stateless_at_ns; /* the rate limit of answers to strangers */
 
-    struct skein_list due;   /* connections that the sender must visit */
-    struct quic_queue loose; /* finished packets that wait for the sender */
+    struct skein_list due;       /* connections that the sender must visit */
+    struct quic_queue loose;     /* finished packets that wait for the sender */
+    struct quic_queue forwarded; /* the same, of the channels of a relay on this endpoint */
     struct skein_waitq sender_idle;
 
     struct quic_relay_client *relays[QUIC_RELAY_COUNT_MAX];
@@ -137,6 +138,15 @@ struct quic_punch {
     /* Sends since the peer was last heard. */
     unsigned unanswered_count;
     uint64_t first_unanswered_ns, last_unanswered_ns;
+};
+
+/* See relay_channel.c. */
+struct quic_channel {
+    struct {
+        uint8_t id[QUIC_ID_BYTES], mask[SKEIN_PUBLIC_KEY_BYTES];
+    } secret; /* the relay's answer to the hello */
+    /* Takes a RELAY_PACKET of relay_wire.h, on the receiver's fiber. */
+    void (*on_message)(struct quic_channel *channel, uint8_t *message, size_t count);
 };
 
 struct skein_quic_conn {
@@ -197,6 +207,7 @@ struct skein_quic_conn {
     struct quic_packet *farewell;
     unsigned farewell_repeat_count;
     struct quic_punch *punch;
+    struct quic_channel *channel; /* borrowed until the connection ends; may be NULL */
 };
 
 struct quic_stream {
@@ -248,7 +259,7 @@ void quic_route_to_path(const struct quic_route *route, ngtcp2_path_storage *out
 void quic_route_from_path(struct quic_route *route, const ngtcp2_path *path);
 
 /* ---- ids.c ---- */
-enum quic_id_kind { QUIC_ID_CONNECTION, QUIC_ID_RESET_TOKEN };
+enum quic_id_kind { QUIC_ID_CONNECTION, QUIC_ID_RESET_TOKEN, QUIC_ID_CHANNEL };
 void quic_ids_init(struct quic_ids *ids);
 void quic_ids_deinit(struct quic_ids *ids);
 void quic_ids_add(struct skein_quic_conn *conn, enum quic_id_kind kind, const uint8_t *data,
@@ -376,11 +387,26 @@ int quic_datagram_sendv(struct skein_quic_conn *conn, const struct iovec *iov, i
 int quic_on_datagram(ngtcp2_conn *ng, uint32_t flags, const uint8_t *data, size_t count,
                      void *conn);
 
+/* ---- relay_channel.c ---- */
+#define QUIC_CHANNEL_HEADER_BYTES (1 + QUIC_ID_BYTES + SKEIN_PUBLIC_KEY_BYTES)
+void quic_channel_open(struct skein_quic_conn *conn, struct quic_channel *channel);
+void quic_channel_put_header(const struct quic_channel *channel, const uint8_t *key, uint8_t *out);
+/* Queues a packet of @key for the client at @conn. Returns 0, or -SKEIN_EAGAIN. */
+int quic_channel_forward(struct skein_quic_conn *conn, const uint8_t *key, const uint8_t *data,
+                         size_t count);
+/* For a datagram that begins with a zero. Returns false if it is of no channel. */
+bool quic_channel_receive(struct skein_quic *quic, const struct quic_route *route, uint8_t *data,
+                          size_t count);
+
 /* ---- relay_client.c ---- */
+/* The connection whose channel takes the packets for @route; NULL leaves them to quic_relay_send.
+ */
+struct skein_quic_conn *quic_relay_carrier(struct skein_quic *quic, const struct quic_route *route);
 /* Sends to the key of @route, through its relay if the endpoint is registered there. */
 void quic_relay_send(struct skein_quic *quic, const struct quic_route *route, enum relay_kind kind,
                      const void *body, size_t count);
-/* Handles a message from relay @index, of at least RELAY_HEADER_BYTES. */
+/* Handles a message from relay @index, of at least RELAY_HEADER_BYTES. The caller has refreshed
+ * quic->now_ns. */
 void quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message,
                         size_t count);
 bool quic_relay_owns(const struct skein_quic *quic, const struct skein_quic_conn *conn);

@@ -141,8 +141,10 @@ receive_message(struct skein_quic *quic, const struct skein_datagram *message)
     size_t step = message->segment_bytes ? message->segment_bytes : bytes;
     for (size_t at = 0; at < bytes; at += step) {
         quic->stats.received_packet_count++;
-        quic_receive(quic, &route, (const uint8_t *)message->iov->iov_base + at,
-                     MIN(step, bytes - at));
+        uint8_t *data = (uint8_t *)message->iov->iov_base + at;
+        size_t count = MIN(step, bytes - at);
+        if (data[0] != 0 || !quic_channel_receive(quic, &route, data, count))
+            quic_receive(quic, &route, data, count);
     }
 }
 

@@ -138,8 +138,11 @@ serve_client(void *arg)
         rc = read_hello(client, &stream);
     if (rc == 0)
         rc = register_client(client);
-    if (rc == 0 && stream)
-        rc = skein_stream_write(stream, "", 1, SKEIN_NEVER);
+    if (rc == 0 && stream) {
+        relay_open_channel(client);
+        rc = skein_stream_write(stream, &client->channel.secret, sizeof(client->channel.secret),
+                                skein_deadline_in(JUDGE_INTERVAL_NS));
+    }
     skein_stream_close(stream);
     if (rc == 0)
         rc = forward_while_admitted(client);

@@ -27,6 +27,7 @@ struct quic_relay_client {
     struct skein_quic_conn *conn; /* NULL unless it is registered */
     struct skein_quic_relay *own; /* in place of `conn`, if the relay runs on this endpoint */
     struct skein_addr inside;     /* from where this host reaches the relay; port 0: unknown */
+    struct quic_channel channel;
     struct skein_scope scope;
     /* The outcome of the last attempt. */
     bool tried;
@@ -56,6 +57,15 @@ send_through(struct quic_relay_client *relay, enum relay_kind kind,
     return relay->conn && quic_datagram_sendv(relay->conn, iov, 2) == 0;
 }
 
+struct skein_quic_conn *
+quic_relay_carrier(struct skein_quic *quic, const struct quic_route *route)
+{
+    if (route->relay == 0 || route->relay > quic->relay_count)
+        return NULL;
+    struct skein_quic_conn *conn = quic->relays[route->relay - 1]->conn;
+    return conn && conn->channel ? conn : NULL;
+}
+
 void
 quic_relay_send(struct skein_quic *quic, const struct quic_route *route, enum relay_kind kind,
                 const void *body, size_t count)
@@ -80,7 +90,6 @@ quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message
     size_t body_bytes = count - RELAY_HEADER_BYTES;
     struct quic_route route = {.relayed = true, .relay = (uint8_t)(index + 1)};
     memcpy(route.key.bytes, message + 1, sizeof(route.key.bytes));
-    quic->now_ns = skein_now_ns();
     bool is_packet = message[0] == RELAY_PACKET;
     if (is_packet && body_bytes != RELAY_INSIDE_BYTES) {
         quic_receive(quic, &route, body, body_bytes);
@@ -99,6 +108,13 @@ quic_relay_receive(struct skein_quic *quic, size_t index, const uint8_t *message
         quic_punch_on_call(quic, &route, &addr, &relay->inside);
     else if (message[0] == RELAY_ANSWER)
         quic_punch_on_answer(quic, &route, &addr);
+}
+
+static void
+on_channel_message(struct quic_channel *channel, uint8_t *message, size_t count)
+{
+    struct quic_relay_client *relay = BASE_CONTAINER_OF(channel, struct quic_relay_client, channel);
+    quic_relay_receive(relay->quic, relay->index, message, count);
 }
 
 /* ---- registering ---- */
@@ -130,19 +146,20 @@ serve(struct quic_relay_client *relay)
             refresh_ns = skein_deadline_in(INSIDE_REFRESH_NS);
             find_inside_addr(relay);
         }
+        relay->quic->now_ns = skein_now_ns();
         quic_relay_receive(relay->quic, relay->index, message, (size_t)count);
     }
 }
 
 static int
-say_hello(const struct quic_relay_client *relay, struct skein_quic_conn *conn,
+say_hello(struct quic_relay_client *relay, struct skein_quic_conn *conn,
           struct skein_tls_error *out_error)
 {
     const struct quic_relay_use *use = &relay->use;
     uint64_t deadline_ns = skein_deadline_in(relay->quic->options.handshake_timeout_ns);
     struct skein_stream *stream = NULL;
     struct wire_writer hello = {0};
-    uint8_t answer;
+    struct quic_channel *channel = &relay->channel;
     wire_put_u32(&hello, relay->quic->id_tag);
     if (use->credential)
         use->credential(use->owner, &use->key, &hello);
@@ -152,11 +169,14 @@ say_hello(const struct quic_relay_client *relay, struct skein_quic_conn *conn,
     if (rc == 0)
         rc = skein_stream_shutdown(stream, deadline_ns);
     if (rc == 0)
-        rc = skein_stream_read_all(stream, &answer, 1, deadline_ns);
+        rc = skein_stream_read_all(stream, &channel->secret, sizeof(channel->secret), deadline_ns);
     skein_stream_close(stream);
     wire_writer_deinit(&hello);
-    if (rc == 0)
+    if (rc == 0) {
+        channel->on_message = on_channel_message;
+        quic_channel_open(conn, channel);
         return 0;
+    }
     if (conn->close_code < RELAY_CLOSE_REFUSED) {
         *out_error = (struct skein_tls_error){SKEIN_TLS_OVERLOAD, "it is busy, or has stopped"};
         return -ECONNREFUSED;
@@ -171,8 +191,8 @@ say_hello(const struct quic_relay_client *relay, struct skein_quic_conn *conn,
 
 /* *@out_conn may be set after a failure too. */
 static int
-dial_relay(const struct quic_relay_client *relay, uint64_t interval_ns,
-           struct skein_quic_conn **out_conn, struct skein_tls_error *out_error)
+dial_relay(struct quic_relay_client *relay, uint64_t interval_ns, struct skein_quic_conn **out_conn,
+           struct skein_tls_error *out_error)
 {
     struct skein_addr addrs[SKEIN_QUIC_ADDR_COUNT_MAX] = {relay->addr};
     struct skein_quic_peer peer = {.key = &relay->use.key, .addrs = addrs, .addr_count = 1};

@@ -4,6 +4,7 @@
 
 #include "base/usage.h"
 #include "core/why.h"
+#include "skein/metrics.h"
 
 #define BYTES_PER_SECOND_DEFAULT (UINT64_C(8) << 20)
 /* A tiny message costs the relay nearly as much as a full one. */
@@ -11,6 +12,24 @@
 /* Where the destination connection ID begins (RFC 8999, section 5). */
 #define ID_AT_SHORT 1
 #define ID_AT_LONG 6
+
+#define STAT(field) SKEIN_FIELD(struct skein_quic_relay, stats.field)
+
+/* Of a relay that runs in a node. */
+static const struct skein_metric metrics[] = {
+    {"skein_link_relay_clients", "Nodes and tools that use this node as their relay.", SKEIN_GAUGE,
+     STAT(client_count)},
+    {"skein_link_relay_forwarded_bytes_total", "Bytes that this node has relayed.", SKEIN_COUNTER,
+     STAT(forwarded_bytes)},
+    {"skein_link_relay_limited_total", "Packets that the relay dropped for their sender's rate.",
+     SKEIN_COUNTER, STAT(limited_count)},
+    {"skein_link_relay_overflow_total", "Packets that the relay dropped at a full queue.",
+     SKEIN_COUNTER, STAT(overflow_count)},
+    {"skein_link_relay_unknown_total", "Packets for a key that is not registered with the relay.",
+     SKEIN_COUNTER, STAT(unknown_count)},
+    {"skein_link_relay_malformed_total", "Malformed messages to the relay.", SKEIN_COUNTER,
+     STAT(malformed_count)},
+};
 
 /* ---- accounts ---- */
 
@@ -90,7 +109,10 @@ send_to_client(struct relay_client *to, const uint8_t *header, const uint8_t *bo
     struct skein_quic_relay_stats *stats = &to->relay->stats;
     const struct iovec iov[] = {{(void *)(uintptr_t)header, RELAY_HEADER_BYTES},
                                 {(void *)(uintptr_t)body, count}};
-    if (quic_datagram_sendv(to->conn, iov, 2) < 0) {
+    bool by_channel = to->conn->channel && header[0] == RELAY_PACKET && count > RELAY_INSIDE_BYTES;
+    int rc = by_channel ? quic_channel_forward(to->conn, header + 1, body, count)
+                        : quic_datagram_sendv(to->conn, iov, 2);
+    if (rc < 0) {
         stats->overflow_count++;
         return;
     }
@@ -166,8 +188,25 @@ forward(struct relay_client *from, uint8_t *message, size_t count)
     }
     bool is_own =
         send_to_key(relay, &to, message, message + RELAY_HEADER_BYTES, count - RELAY_HEADER_BYTES);
-    if (is_own && !relay->quic->closing)
+    if (is_own && !relay->quic->closing) {
+        relay->quic->now_ns = skein_now_ns();
         quic_relay_receive(relay->quic, relay->own_index, message, count);
+    }
+}
+
+static void
+on_channel_message(struct quic_channel *channel, uint8_t *message, size_t count)
+{
+    forward(BASE_CONTAINER_OF(channel, struct relay_client, channel), message, count);
+}
+
+void
+relay_open_channel(struct relay_client *client)
+{
+    skein_assert(client->account != NULL);
+    skein_entropy(&client->channel.secret, sizeof(client->channel.secret));
+    client->channel.on_message = on_channel_message;
+    quic_channel_open(client->conn, &client->channel);
 }
 
 int
@@ -283,6 +322,8 @@ quic_relay_serve(struct skein_quic_relay **out_relay, struct skein_quic *quic,
     relay->owner = owner;
     relay->own_key = *own_key;
     relay->own_index = (size_t)index;
+    (void)!skein_metrics_add(skein_shard_metrics(), relay, metrics, BASE_COUNT_OF(metrics), NULL,
+                             0);
     return 0;
 }
 
@@ -315,10 +356,12 @@ skein_quic_relay_close(struct skein_quic_relay *relay)
     skein_scope_cancel(&relay->scope);
     skein_scope_join(&relay->scope);
     skein_assert(relay->stats.client_count == 0 && relay->guest_count == 0);
-    if (relay->judge)
+    if (relay->judge) {
+        skein_metrics_remove(skein_shard_metrics(), relay);
         quic_relay_remove_own(relay->quic, relay->own_index);
-    else
+    } else {
         quic_unlisten(relay->quic, RELAY_PROTOCOL);
+    }
     if (relay->takes_hellos)
         quic_unlisten(relay->quic, RELAY_PROTOCOL_HELLO);
     relay->quic->serves_relay = false;

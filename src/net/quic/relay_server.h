@@ -25,6 +25,7 @@ struct relay_client {
     struct skein_quic_conn *conn;
     struct skein_public_key key;
     struct relay_account *account;
+    struct quic_channel channel;
     struct bytes credential;
     uint32_t tag;
     bool is_guest;
@@ -54,6 +55,8 @@ struct skein_quic_relay {
 struct relay_account *relay_account_acquire(struct skein_quic_relay *relay,
                                             const struct skein_public_key *key);
 void relay_account_release(struct relay_account *account);
+/* Gives a registered client a channel, whose secret it must then be told. */
+void relay_open_channel(struct relay_client *client);
 /* Forwards the client's messages. Returns -SKEIN_ETIMEDOUT at @deadline_ns, or why it has ended. */
 int relay_forward_until(struct relay_client *client, uint64_t deadline_ns);
 

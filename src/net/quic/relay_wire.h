@@ -19,8 +19,9 @@
  *
  *     tag (4) | credential
  *
- * The relay answers with one byte, or closes the connection with RELAY_CLOSE_REFUSED plus a reason.
- * A client whose tag is not 0 only dials, and all its connection IDs begin with the tag.
+ * The relay answers with the ID and the mask of a channel (relay_channel.c), or closes the
+ * connection with RELAY_CLOSE_REFUSED plus a reason. A client whose tag is not 0 only dials, and
+ * all its connection IDs begin with the tag.
  */
 
 #define RELAY_PROTOCOL "skein-relay/1"

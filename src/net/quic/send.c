@@ -10,6 +10,8 @@
 #define GSO_COUNT_MAX 64
 /* What one connection may send before the others have a turn and pacing is applied. */
 #define VISIT_BYTES_MAX 64000
+/* With their headers, so many relayed packets still fit into one message. */
+#define VISIT_RELAYED_COUNT_MAX (GSO_BYTES_MAX / (QUIC_CHANNEL_HEADER_BYTES + RELAY_BODY_BYTES_MAX))
 #define LOOSE_BYTES_MAX ((size_t)1 << 20)
 #define SOCKET_FULL_WAIT_NS (100 * MS_NS)
 
@@ -22,7 +24,7 @@ struct batch {
     struct quic_route route;
     struct skein_datagram messages[BATCH_COUNT];
     struct iovec iov[BATCH_COUNT];
-    uint8_t data[BATCH_BYTES];
+    uint8_t data[BATCH_BYTES + QUIC_CHANNEL_HEADER_BYTES]; /* the last packet may get a header */
 };
 
 static bool
@@ -54,8 +56,15 @@ batch_add(struct batch *batch, const struct quic_route *route, size_t bytes, boo
     struct skein_quic *quic = batch->quic;
     uint8_t *packet = batch->data + batch->bytes;
     if (route->relayed) {
-        quic_relay_send(quic, route, RELAY_PACKET, packet, bytes);
-        return;
+        const struct skein_quic_conn *carrier = quic_relay_carrier(quic, route);
+        if (!carrier || bytes > RELAY_BODY_BYTES_MAX) {
+            quic_relay_send(quic, route, RELAY_PACKET, packet, bytes);
+            return;
+        }
+        memmove(packet + QUIC_CHANNEL_HEADER_BYTES, packet, bytes);
+        quic_channel_put_header(carrier->channel, route->key.bytes, packet);
+        bytes += QUIC_CHANNEL_HEADER_BYTES;
+        route = &carrier->route;
     }
     quic->stats.sent_packet_count++;
     batch->bytes += bytes;
@@ -186,6 +195,8 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
     size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
     /* The congestion controller may allow a smaller burst, but never less than a packet. */
     size_t burst_bytes = MIN(VISIT_BYTES_MAX, MAX(room, ngtcp2_conn_get_send_quantum(conn->ng)));
+    if (conn->route.relayed)
+        burst_bytes = MIN(burst_bytes, VISIT_RELAYED_COUNT_MAX * room);
     struct quic_route route = conn->route;
     ngtcp2_path_storage path;
     ngtcp2_path_storage_zero(&path);
@@ -261,6 +272,21 @@ batch_fill(struct batch *batch)
         visit(batch, LIST_ENTRY(list_pop_front(&quic->due), struct skein_quic_conn, due_link));
 }
 
+/* Those that arrive meanwhile wait until the endpoint's own connections have had a turn. */
+static void
+add_forwarded(struct batch *batch)
+{
+    struct skein_quic *quic = batch->quic;
+    for (size_t count = quic->forwarded.count; count > 0; count--) {
+        if (!batch_has_room(batch, QUIC_PACKET_BYTES_RELAY))
+            batch_send(batch);
+        struct quic_packet *packet = quic_queue_pop(&quic->forwarded);
+        memcpy(batch->data + batch->bytes, packet->data, packet->bytes);
+        batch_add(batch, &packet->route, packet->bytes, false);
+        mem_free(packet);
+    }
+}
+
 int
 quic_sender_main(void *arg)
 {
@@ -270,10 +296,11 @@ quic_sender_main(void *arg)
     batch->quic = quic;
     for (;;) {
         batch_fill(batch);
+        add_forwarded(batch);
         batch_send(batch);
         if (quic->stopping && quic->loose.count == 0)
             break;
-        if (quic->loose.count > 0 || !list_is_empty(&quic->due))
+        if (quic->loose.count > 0 || quic->forwarded.count > 0 || !list_is_empty(&quic->due))
             skein_yield();
         else
             (void)!skein_wait(&quic->sender_idle, SKEIN_NEVER);
