@@ -197,26 +197,28 @@ another_value(const struct flags_row *row)
 {
     static const struct {
         const char *name, *value;
-    } special[] = {{"node", "2"},
-                   {"segment-bytes", "1M"},
-                   {"config", "/dev/null"},
-                   {"preset", "testing"},
-                   {"peers", "1=127.0.0.1:9,2=127.0.0.1:8"},
-                   {"io-properties", "disk"},
-                   {"log-level", "debug"},
-                   {"log-format", "json"},
-                   {"backend", "poll"},
-                   {"peer-transport", "tls"},
-                   {"store", "lmdb"},
-                   {"redis-mode", "standalone"},
-                   {"redis-version", "8.8.0"},
-                   {"notify-keyspace-events", "KEA"},
-                   {"maxmemory-policy", "allkeys-lru"},
-                   {"snapshot-sends-max", "3"},
-                   {"scrub-hours", "5"},
-                   {"allow-plaintext", "1"},
-                   {"data", "elsewhere"},
-                   {"cluster", "other"}};
+    } special[] = {
+        {"node", "2"},
+        {"segment-bytes", "1M"},
+        {"config", "/dev/null"},
+        {"preset", "testing"},
+        {"peers", "1=127.0.0.1:9,2=127.0.0.1:8"},
+        {"io-properties", "disk"},
+        {"log-level", "debug"},
+        {"log-format", "json"},
+        {"backend", "poll"},
+        {"peer-transport", "tls"},
+        {"relay", "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef@a:1"},
+        {"store", "lmdb"},
+        {"redis-mode", "standalone"},
+        {"redis-version", "8.8.0"},
+        {"notify-keyspace-events", "KEA"},
+        {"maxmemory-policy", "allkeys-lru"},
+        {"snapshot-sends-max", "3"},
+        {"scrub-hours", "5"},
+        {"allow-plaintext", "1"},
+        {"data", "elsewhere"},
+        {"cluster", "other"}};
     static char text[32];
     for (size_t i = 0; i < BASE_COUNT_OF(special); i++)
         if (strcmp(row->name, special[i].name) == 0)

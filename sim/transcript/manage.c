@@ -2,7 +2,7 @@
 /*
  * The management API: through its client over HTTP or QUIC, as commands, and as bare HTTP. The
  * client's credentials are the variables token, user and password, and for QUIC client_key and
- * node_key.
+ * node_key. While the variable relay names one, QUIC dials by that key alone.
  */
 #include <ctype.h>
 #include <stdlib.h>
@@ -11,6 +11,7 @@
 #include "cluster/admin/transport/client.h"
 #include "cluster/admin/transport/command.h"
 #include "db/redis/client.h"
+#include "replica/membership/relays.h"
 #include "sim/transcript/transcript.h"
 #include "sim/transcript/schema.h"
 #include "sim/world/net.h"
@@ -109,7 +110,10 @@ static void
 call_with(struct transcript *transcript, const struct transcript_words *words,
           const struct admin_target *target, bool is_quic, struct skein_tls *tls)
 {
+    const char *relay = credential(transcript, "relay");
+    struct replica_relays relays = {.count = 0};
     const struct admin_client_options options = {.quic = is_quic,
+                                                 .relays = relay ? &relays : NULL,
                                                  .token = credential(transcript, "token"),
                                                  .user = credential(transcript, "user"),
                                                  .password = credential(transcript, "password"),
@@ -120,6 +124,8 @@ call_with(struct transcript *transcript, const struct transcript_words *words,
     char why[512];
     if (!read_request(transcript, words, &request))
         return;
+    if (relay && replica_relays_parse(relay, &relays, why) < 0)
+        transcript_fail(transcript, "$relay is not %s", why);
     struct admin_client *client = admin_client_open(&options);
     int status = admin_client_send(client, target, &request, &response, why, deadline_ns);
     finish_call(transcript, &request, status, response, why, deadline_ns);
@@ -166,6 +172,8 @@ call_by_quic(struct transcript *transcript, const struct transcript_words *words
     struct skein_tls *tls = open_keys(transcript, &target);
     if (!tls)
         return;
+    if (credential(transcript, "relay"))
+        target.addr.port = 0;
     call_with(transcript, words, &target, true, tls);
     skein_tls_close(tls);
 }
