@@ -65,6 +65,9 @@ struct replica_keys {
 struct replica_link;
 struct wire_writer;
 
+/* With its NUL. */
+#define LINK_REASON_BYTES 256
+
 struct replica_link_handler {
     void *owner;
     /* A message from the authenticated @from. @message is borrowed (take a reference to keep it).
@@ -100,6 +103,10 @@ struct replica_link_handler {
      * Before it returns LINK_WELCOME, the owner makes sure that @node is a peer. */
     enum link_verdict (*admit)(void *owner, uint32_t node, const struct skein_public_key *key,
                                struct bytes credential);
+    /* Why `admit` has just answered @node with LINK_NOT_YET, or NULL. The other node gets that as
+     * @reason. Both entries may be NULL. */
+    const char *(*explain_wait)(void *owner, uint32_t node);
+    void (*on_wait)(void *owner, uint32_t from, const char *reason);
     /* @node refuses this node's ticket. */
     void (*on_ticket_refused)(void *owner, uint32_t node, enum link_verdict verdict);
 

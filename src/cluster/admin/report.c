@@ -400,6 +400,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
                             json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",
                                       meter->storage_risk->fix));
     admin_report_work(admin, report);
+    health_report_joining(admin, report);
     if (admin->partitions)
         partition_measure_copies(admin->partitions, &admin->gauges.copies);
     if (admin->gauges.copies.exist)

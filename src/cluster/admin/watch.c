@@ -215,7 +215,7 @@ admin_watch_main(void *arg)
     struct skein_admin *admin = arg;
     struct admin_watch watch = {.settings = json_object()};
     struct admin_meter *meter = admin_meter_open();
-    uint64_t report_ns = 0;
+    uint64_t report_ns = 0, warning_ns = 0;
     watch.groups = mem_zalloc(admin->group_count * sizeof(*watch.groups));
     admin->watch = &watch;
     do {
@@ -235,6 +235,7 @@ admin_watch_main(void *arg)
         admin_keep_report(admin, admin->node, report);
         json_decref(report);
         health_gauges_tick(admin);
+        health_log_own_wait(admin, &warning_ns);
         admin_history_add(admin);
         admin_send_news(admin);
     } while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0);

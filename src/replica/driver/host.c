@@ -8,6 +8,7 @@
 #include "replica/peer/foreign_cluster.h"
 #include "replica/log_timer.h"
 #include "replica/peer/loading.h"
+#include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/scrub.h"
@@ -100,6 +101,8 @@ host_create(const struct replica_options *options)
                                                   .is_joining = is_joining,
                                                   .credential = admission_credential,
                                                   .admit = admission_judge,
+                                                  .explain_wait = join_wait_explain,
+                                                  .on_wait = join_wait_on_answer,
                                                   .on_ticket_refused = admission_on_ticket_refused};
     skein_scope_init(&host->scope);
     skein_scope_init(&host->wal_scope);

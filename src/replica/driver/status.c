@@ -2,6 +2,7 @@
 #include "base/mem.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/status_msg.h"
+#include "replica/reconfig/join_wait.h"
 #include "replica/recovery/lost_quorum.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
@@ -73,7 +74,10 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     }
     if (replica->host->link->ops->stats)
         replica->host->link->ops->stats(replica->host->link, &out_status->link);
-    if (replica->phase == REPLICA_FORMING)
+    const char *why = join_wait_own(replica->host);
+    if (why)
+        snprintf(out_status->waiting_for, sizeof out_status->waiting_for, "admission: %.116s", why);
+    else if (replica->phase == REPLICA_FORMING)
         bootstrap_waiting_for(&replica->host->bootstrap, out_status->waiting_for,
                               sizeof out_status->waiting_for);
     else if (replica->raft)

@@ -146,6 +146,20 @@ put_loading(uint8_t *frame, const struct link_loading *loading)
     return LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES;
 }
 
+/* The text is padded with zeros, so that the frame's length distinguishes it from the figures. */
+static size_t
+put_reason(uint8_t *frame, const struct replica_link_handler *handler, uint32_t node)
+{
+    const char *reason = handler->explain_wait ? handler->explain_wait(handler->owner, node) : NULL;
+    if (!reason)
+        return 0;
+    memset(frame + LINK_FRAME_HEADER_BYTES, 0, LINK_REASON_BYTES);
+    memcpy(frame + LINK_FRAME_HEADER_BYTES, reason, strnlen(reason, LINK_REASON_BYTES - 1));
+    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, LINK_REASON_BYTES);
+    return LINK_FRAME_HEADER_BYTES + LINK_REASON_BYTES;
+}
+_Static_assert(LINK_REASON_BYTES > LINK_LOADING_BYTES, "a buffer for a reason holds the figures");
+
 /* The verdict goes back as one frame; a malformed hello gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
@@ -164,11 +178,13 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     tcp->stats.verdicts[answer.verdict]++;
     struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
     const struct skein_public_key listed = out ? out->peer.key : conn->key;
-    uint8_t frame[2 * LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX + LINK_LOADING_BYTES];
+    uint8_t frame[2 * LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX + LINK_REASON_BYTES];
     size_t count = link_answer_encode(frame + LINK_FRAME_HEADER_BYTES, &answer);
     link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, count);
     if (!tcp->handler && answer.verdict == LINK_NOT_YET)
         count += put_loading(frame + LINK_FRAME_HEADER_BYTES + count, &tcp->loading);
+    else if (answer.verdict == LINK_NOT_YET)
+        count += put_reason(frame + LINK_FRAME_HEADER_BYTES + count, tcp->handler, node);
     int rc = skein_stream_write(conn->stream, frame, LINK_FRAME_HEADER_BYTES + count,
                                 skein_deadline_in(LINK_TCP_HELLO_NS));
     if (rc < 0)

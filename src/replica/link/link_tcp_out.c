@@ -83,18 +83,44 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
             theirs->max);
 }
 
-/* After LINK_NOT_YET. A node that is not loading closes the connection instead. */
+/* **Returns** the length of the frame that follows LINK_NOT_YET, or 0 if there is none. */
+static size_t
+receive_details(struct skein_stream *stream, uint8_t out_payload[LINK_REASON_BYTES],
+                uint64_t deadline_ns)
+{
+    uint8_t header[LINK_FRAME_HEADER_BYTES], wanted[LINK_FRAME_HEADER_BYTES];
+    if (skein_stream_read_all(stream, header, sizeof header, deadline_ns) < 0)
+        return 0;
+    size_t count = (size_t)wire_load(header, 4);
+    if ((count != LINK_LOADING_BYTES && count != LINK_REASON_BYTES) ||
+        skein_stream_read_all(stream, out_payload, count, deadline_ns) < 0)
+        return 0;
+    link_frame_header(wanted, out_payload, count);
+    return memcmp(header, wanted, sizeof header) == 0 ? count : 0;
+}
+
+/* After LINK_NOT_YET, a node that is loading sends its figures, and a leader its reason. Any other
+ * node closes the connection. */
 static void
-read_loading(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
+read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
 {
     const struct replica_link_handler *handler = out->tcp->handler;
-    uint8_t frame[LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES], header[LINK_FRAME_HEADER_BYTES];
-    if (!handler->on_loading || skein_stream_read_all(stream, frame, sizeof frame, deadline_ns) < 0)
+    uint8_t payload[LINK_REASON_BYTES] = {0};
+    if (!handler->on_loading && !handler->on_wait)
         return;
-    const struct link_loading figures = link_loading_decode(frame + LINK_FRAME_HEADER_BYTES);
-    link_frame_header(header, frame + LINK_FRAME_HEADER_BYTES, LINK_LOADING_BYTES);
-    if (memcmp(header, frame, sizeof header) == 0)
+    size_t count = receive_details(stream, payload, deadline_ns);
+    if (count == LINK_LOADING_BYTES && handler->on_loading) {
+        const struct link_loading figures = link_loading_decode(payload);
         handler->on_loading(handler->owner, out->peer.node, &figures);
+    }
+    /* The reason becomes a line of INFO, so it ends at the first byte that is not printable. */
+    size_t length = 0;
+    while (length < sizeof payload - 1 && payload[length] >= ' ' && payload[length] <= '~')
+        length++;
+    payload[length] = 0;
+    if (handler->on_wait)
+        handler->on_wait(handler->owner, out->peer.node,
+                         count == LINK_REASON_BYTES && length > 0 ? (const char *)payload : NULL);
 }
 
 /* -SKEIN_EFORMAT: it is of a build that knows no ranges: to be asked again in its own way. */
@@ -112,7 +138,7 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream,
         said->max >= LINK_VERSION_RANGES && said->min < LINK_VERSION_RANGES)
         return -SKEIN_EFORMAT;
     if (answer.verdict == LINK_NOT_YET) {
-        read_loading(out, stream, deadline_ns);
+        read_details(out, stream, deadline_ns);
         return -SKEIN_EAGAIN;
     }
     report_refusal(out, &answer);

@@ -11,6 +11,7 @@
 #include "replica/keys/endorsement.h"
 #include "replica/link/link_relay.h"
 #include "replica/membership/indexes.h"
+#include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/relay_users.h"
 #include "replica/state/replica.h"
@@ -120,13 +121,21 @@ redeem(struct host *host, uint32_t node, const struct skein_public_key *key, str
     snprintf(place, sizeof place, "%.*s", place_bytes, (const char *)text);
     if (peer->addr.port == 0 && replica_place_parse(place, peer, why) < 0)
         return LINK_TICKET_INVALID;
-    if (!keys_may_change(host))
+    if (!keys_may_change(host)) {
+        join_wait_note(host, node, "another change of members is in progress (%s)",
+                       first->change.status.note);
         return LINK_NOT_YET;
+    }
     peer->ticket = ticket.id;
     peer->to_promote = !ticket.learner;
     int rc = replica_change_begin(first, &change, &id, why);
-    if (rc < 0)
-        return rc == -SKEIN_EINVALID ? LINK_TICKET_CONFLICT : LINK_NOT_YET;
+    if (rc == -SKEIN_EINVALID)
+        return LINK_TICKET_CONFLICT;
+    if (rc < 0) {
+        join_wait_note(host, node, "the leader cannot change the members now: %s", why);
+        return LINK_NOT_YET;
+    }
+    first->change.is_automatic = true;
     obs_log(OBS_INFO, "replica", "redeeming a ticket", "node=%u for=%u key=%s addr=%s",
             host->options.node, node, skein_public_key_format(key, why),
             replica_place_format(peer, place));

@@ -3,16 +3,23 @@
 
 #include <string.h>
 
+#include "base/mem.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "replica/membership/indexes.h"
+#include "replica/reconfig/join_wait.h"
 #include "replica/reconfig/members.h"
+#include "replica/reconfig/promotion.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 /* The pause before an automatic change, so that an operator can poll the previous one's result. */
 #define AFTER_CHANGE_NS UINT64_C(500000000)
+/* How long a change may make no progress before a ticket or a promotion takes its place. An
+ * operator who has added a node needs some time to start it. */
+#define STALLED_AUTOMATIC_NS UINT64_C(6000000000)
+#define STALLED_REQUESTED_NS UINT64_C(20000000000)
 /* How long to tolerate refusals of our key. A peer briefly has old keys while it replays its
  * log. */
 #define REFUSED_NS UINT64_C(3000000000)
@@ -48,6 +55,8 @@ void
 keys_deinit(struct host *host)
 {
     bytes_unref(&host->keys.ticket);
+    mem_free(host->keys.waits);
+    host->keys.waits = NULL;
 }
 
 /* Copies the key from the options, and the host name too if its address is the roster's. */
@@ -153,9 +162,12 @@ bool
 keys_may_change(const struct host *host)
 {
     const struct replica *first = host->groups[0];
-    return replica_leads(first) && !host->stopping && !raft_config_joint(&first->config) &&
-           first->change.status.state != REPLICA_CHANGE_RUNNING &&
-           skein_now_ns() >= host->keys.next_look_ns;
+    if (!replica_leads(first) || host->stopping || raft_config_joint(&first->config))
+        return false;
+    if (first->change.status.state != REPLICA_CHANGE_RUNNING)
+        return skein_now_ns() >= host->keys.next_look_ns;
+    return members_stalled_ns(first) >=
+           (first->change.is_automatic ? STALLED_AUTOMATIC_NS : STALLED_REQUESTED_NS);
 }
 
 /* The link reports a key other than the listed one only if the listed one has endorsed it. */
@@ -208,30 +220,19 @@ keys_rotate(struct host *host, struct roster *target)
     return changed;
 }
 
-static bool
-promote_invited(const struct replica *first, struct roster *target,
-                uint8_t roles[REPLICA_NODES_MAX])
+/* A node whose ticket is being redeemed is connected, and so is not put off again. */
+static void
+note_unfinished_admission(struct host *host)
 {
-    for (uint32_t i = 0; i < target->count; i++) {
-        struct replica_peer *peer = roster_at(target, i);
-        if (!peer->to_promote || !members_answers(first, peer->node))
-            continue;
-        peer->to_promote = false;
-        roles[i] = RAFT_VOTER;
-        return true;
+    const struct replica *first = host->groups[0];
+    for (uint32_t i = 0; i < first->change.target.count; i++) {
+        const struct replica_peer *peer = roster_at(&first->change.target, i);
+        if (peer->ticket && !roster_find(members_roster(first), peer->node))
+            join_wait_note(host, peer->node, "its ticket is accepted, but %s",
+                           members_answers(first, peer->node)
+                               ? "adding it has not finished; skein cluster members says why"
+                               : "it does not answer any more");
     }
-    return false;
-}
-
-/* Whether every node of the roster is in the configuration. Otherwise a change would wait for the
- * missing node, and block the operator's changes meanwhile. */
-static bool
-all_have_disks(const struct replica *first, const struct roster *roster)
-{
-    for (uint32_t i = 0; i < roster->count; i++)
-        if (members_find(first, roster_at(roster, i)->node) < 0)
-            return false;
-    return true;
 }
 
 static void
@@ -241,19 +242,23 @@ begin_due_change(struct host *host)
     struct roster target;
     uint8_t roles[REPLICA_NODES_MAX] = {0};
     members_present(first, &target, roles);
-    if (!all_have_disks(first, &target))
-        return;
+    bool is_running = first->change.status.state == REPLICA_CHANGE_RUNNING;
+    if (is_running)
+        note_unfinished_admission(host);
+    /* A change would wait for a node without a disk, and block the operator's changes meanwhile. */
+    bool may_record = !is_running && keys_may_change(host) && !members_without_disk(first, &target);
     const char *what;
-    if (keys_rotate(host, &target))
+    if (may_record && keys_rotate(host, &target))
         what = "recording a rotated key";
-    else if (record_keys(host, &target))
+    else if (may_record && record_keys(host, &target))
         what = "recording the members' keys";
-    else if (promote_invited(first, &target, roles))
+    else if (promotion_choose(first, keys_may_change(host), &target, roles))
         what = "promoting an invited node";
     else
         return;
     obs_log(OBS_INFO, "replica", what, "node=%u", host->options.node);
     (void)members_begin(first, &target, roles, false);
+    first->change.is_automatic = true;
 }
 
 static void
@@ -330,6 +335,7 @@ keys_tick(struct host *host, uint64_t now_ns)
         members_sync_peers(host);
     if (first->change.status.state == REPLICA_CHANGE_RUNNING)
         host->keys.next_look_ns = now_ns + AFTER_CHANGE_NS;
-    else if (first->edition.log >= REPLICA_EDITION_KEYS && keys_may_change(host))
+    join_wait_tick(host, now_ns);
+    if (first->edition.log >= REPLICA_EDITION_KEYS && replica_leads(first))
         begin_due_change(host);
 }

@@ -28,7 +28,8 @@ void keys_tick(struct host *host, uint64_t now_ns);
 bool keys_rotate(struct host *host, struct roster *roster);
 /* keys_on_refused - the link's on_key_refused; @owner is the host. */
 void keys_on_refused(void *owner, uint32_t node);
-/* keys_may_change - this node leads and no other membership change has run lately. */
+/* keys_may_change - this node leads, and no other change of members has run lately, or it has
+ * stalled and may be replaced. */
 bool keys_may_change(const struct host *host);
 /* keys_on_roster - handle an ENVELOPE_ROSTER_AT. */
 void keys_on_roster(struct host *host, struct bytes message);

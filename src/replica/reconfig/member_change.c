@@ -180,6 +180,7 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     replica_log(replica, OBS_INFO, "change of members", "changes=%u result=%s", count,
                 rc < 0 ? skein_error_name(rc) : "proposed");
     if (rc == 0) {
+        change->proposed_index = index;
         change->moved_ns = skein_now_ns();
         replica_signal(replica);
     }
@@ -273,9 +274,9 @@ add_learners(struct replica *replica)
 
 /* A learner catches up in rounds, each to the leader's last index at the round's start. It is ready
  * once a round takes less than an election timeout (Ongaro's thesis, section 4.2.1). */
-static bool
-is_caught_up(struct replica *replica, uint32_t place, const struct raft_peer_status *peer,
-             uint64_t last_index)
+bool
+members_is_caught_up(struct replica *replica, uint32_t place, const struct raft_peer_status *peer,
+                     uint64_t last_index)
 {
     struct member_change *change = &replica->change;
     uint64_t timeout_ns = replica->host->options.election_ticks * replica->host->options.tick_ns;
@@ -314,7 +315,7 @@ wait_for_learners(struct replica *replica)
         for (uint32_t p = 0; p < status.peer_count; p++) {
             const struct raft_peer_status *peer = peer_at(&status, p);
             if (peer->id != replica->config.ids[at] ||
-                is_caught_up(replica, i, peer, status.last_index))
+                members_is_caught_up(replica, i, peer, status.last_index))
                 continue;
             note(change, "node %u catches up: %" PRIu64 " of %" PRIu64 " entries", node,
                  peer->match, status.last_index);
@@ -550,7 +551,7 @@ promote_returned(struct replica *replica, uint32_t place)
     raft_status(replica->raft, &status);
     const struct raft_peer_status *peer = raft_status_peer(&status, replica->config.ids[at]);
     if (!peer || peer->state != RAFT_REPLICATE ||
-        !is_caught_up(replica, place, peer, status.last_index))
+        !members_is_caught_up(replica, place, peer, status.last_index))
         return;
     struct wire_writer out = {0};
     listed->to_promote = false;
@@ -595,6 +596,22 @@ members_turn(struct replica *replica, uint64_t now_ns)
         end(replica, 0);
     else if (rc < 0)
         end(replica, rc);
+}
+
+uint64_t
+members_stalled_ns(const struct replica *replica)
+{
+    const struct member_change *change = &replica->change;
+    skein_assert(change->status.state == REPLICA_CHANGE_RUNNING);
+    /* A successor takes its target from the applied members, and so would undo an entry in flight.
+     * The progress of the other Raft groups cannot be seen from here. */
+    if (replica->applied_index < change->proposed_index ||
+        (change->waits_for_groups && !change->is_automatic))
+        return 0;
+    /* An automatic change waits for no copy of the state, so a copy is no progress of its own. */
+    if (!change->is_automatic && change->sent_ns > change->moved_ns)
+        return skein_now_ns() - change->sent_ns;
+    return skein_now_ns() - change->moved_ns;
 }
 
 void

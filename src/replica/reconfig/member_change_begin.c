@@ -74,6 +74,15 @@ members_present(const struct replica *replica, struct roster *out_roster,
     }
 }
 
+uint32_t
+members_without_disk(const struct replica *replica, const struct roster *roster)
+{
+    for (uint32_t i = 0; i < roster->count; i++)
+        if (members_find(replica, roster_at(roster, i)->node) < 0)
+            return roster_at(roster, i)->node;
+    return 0;
+}
+
 static int
 want_added(struct wanted *wanted, const struct replica_peer *given, uint8_t role)
 {
@@ -381,7 +390,14 @@ members_begin(struct replica *replica, const struct roster *target,
     struct member_change *begun = &replica->change;
     skein_assert(replica_is_leader(replica));
     sometimes_if(begun->status.state == REPLICA_CHANGE_RUNNING, "members.change_superseded");
+    char quoted[600];
+    if (begun->status.state == REPLICA_CHANGE_RUNNING)
+        replica_log(
+            replica, OBS_INFO, "change of members replaced", "note=%s",
+            obs_quote(quoted, sizeof quoted, begun->status.note, strlen(begun->status.note)));
+    uint64_t proposed_index = begun->term == raft_term(replica->raft) ? begun->proposed_index : 0;
     *begun = (struct member_change){.term = raft_term(replica->raft),
+                                    .proposed_index = proposed_index,
                                     .force = force,
                                     .target = *target,
                                     .moved_ns = skein_now_ns()};

@@ -25,6 +25,13 @@ void members_present(const struct replica *replica, struct roster *out_roster,
 /* members_begin - on the leader, start the change to @target and @roles. Returns its id. */
 uint64_t members_begin(struct replica *replica, const struct roster *target,
                        const uint8_t roles[REPLICA_NODES_MAX], bool force);
+/* members_without_disk - a node of @roster that is missing from the configuration, or 0. */
+uint32_t members_without_disk(const struct replica *replica, const struct roster *roster);
+/* members_is_caught_up - whether the learner at @place of the target may vote. Ask at each tick. */
+bool members_is_caught_up(struct replica *replica, uint32_t place,
+                          const struct raft_peer_status *peer, uint64_t last_index);
+/* members_stalled_ns - for how long the running change has made no progress. */
+uint64_t members_stalled_ns(const struct replica *replica);
 /* members_turn - take the next step of the running change of members. */
 void members_turn(struct replica *replica, uint64_t now_ns);
 /* members_hasten - run members_turn for a partition without waiting for the next tick. Splits run

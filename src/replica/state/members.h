@@ -22,6 +22,11 @@ struct host_keys {
     struct bytes ticket;   /* that this node joins with */
     uint64_t last_ticket;  /* the id and the node number that this process last issued */
     uint32_t last_invited;
+
+    /* reconfig/join_wait.h */
+    struct join_wait *waits; /* REPLICA_NODES_MAX of them, or NULL before the first */
+    uint64_t put_off_ns;     /* when a member last answered this node with LINK_NOT_YET */
+    uint64_t next_warning_ns;
 };
 
 /* ---- reconfig/hint.h ---- */

@@ -33,6 +33,7 @@ struct member_change {
     struct replica_change_status status;
     uint64_t term; /* this node led in it when it last came on */
     bool force;
+    bool is_automatic;                     /* no operator has asked for it */
     bool has_found_nodes, replaces_absent; /* as in struct guard_target */
     struct roster target;
     uint8_t target_roles[REPLICA_NODES_MAX]; /* RAFT_VOTER or RAFT_LEARNER */
@@ -41,6 +42,7 @@ struct member_change {
     uint64_t round_begun_ns[REPLICA_NODES_MAX];
     uint64_t matched[REPLICA_NODES_MAX];
     uint64_t awaited_index;   /* until that is applied, only a tick takes a step */
+    uint64_t proposed_index;  /* of its last entry, or that of a change which it has replaced */
     uint64_t moved_ns;        /* when it last came on */
     uint64_t sent_ns;         /* when a state was last being sent: it has yet to be loaded then */
     uint64_t progress_count;  /* of the node's board, at the last turn */

@@ -161,6 +161,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     health_judge_digests(health);
     health_judge_discovery(health);
     health_judge_relays(health);
+    health_judge_joining(health);
     return health;
 }
 

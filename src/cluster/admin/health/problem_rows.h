@@ -32,6 +32,9 @@ ROW(BEHIND, "behind", WARNING, "recovery.md#a-node-stays-behind",
     "A replica fails its read barrier, or a member is over 5,000 log entries behind.")
 ROW(RESERVED, "reserved", NOTICE, "operations.md#stopping-a-node",
     "A node is reserved for a stop, and counts as lost.")
+ROW(JOIN_WAITS, "join_waits", NOTICE, "keys.md#a-node-that-waits",
+    "A new node has waited for 3 s to be admitted with its ticket, or to become a voter. The "
+    "message says why.")
 ROW(CRASH, "crash", NOTICE, "crashes.md",
     "A node has crashed within a day.")
 ROW(FATAL_ENTRY, "fatal_entry", WARNING, "crashes.md#a-fatal-entry",

@@ -123,7 +123,7 @@ start(struct link_tcp_options options)
     *end = (struct end){.verdict = LINK_WRONG_KEY,
                         .handler = {end, on_message, on_lost, NULL, on_refused, on_key_refused,
                                     NULL, on_claim, on_other_cluster, is_leaderless, NULL,
-                                    put_credential, admit, on_ticket_refused}};
+                                    put_credential, admit, .on_ticket_refused = on_ticket_refused}};
     EXPECT_IS(link_tcp_open(&end->link, &options), 0);
     EXPECT_IS(end->link->ops->start(end->link, &end->handler), 0);
 }

@@ -141,6 +141,20 @@ REPLICA_SCENARIO(redeeming, 2)
     wire_writer_deinit(&issued);
 }
 
+/* Node 3 dies as soon as it has shown its ticket. */
+REPLICA_SCENARIO(unfinished_admission_yields, 2)
+{
+    start(cluster);
+    EXPECT(invite(3) == 0 && show_ticket(3, "127.0.0.1:7103") == LINK_WELCOME);
+    sleep_ms(3000);
+    EXPECT(invite(4) == 0 && show_ticket(4, "127.0.0.1:7104") == LINK_NOT_YET);
+    EXPECT_HAS(host->handler.explain_wait(host, 4), "waits for node 3");
+    sleep_ms(4000);
+    EXPECT(show_ticket(4, "127.0.0.1:7104") == LINK_WELCOME);
+    EXPECT(roster_find(&leader->change.target, 4) && !roster_find(&leader->change.target, 3));
+    wire_writer_deinit(&issued);
+}
+
 static struct bytes
 credential(struct wire_writer *out)
 {
