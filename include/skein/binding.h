@@ -4,7 +4,7 @@
 
 #include "skein/list.h"
 #include "skein/log.h"
-#include "skein/node.h"
+#include "skein/node_cluster.h"
 #include "skein/shard.h"
 #include "skein/sim.h"
 
@@ -132,7 +132,15 @@ enum skein_gateway_kind {
     SKEIN_GATEWAY_STATUS,
     /* Ends when the query may have another answer, and after a second at the latest. `number` is
      * the 64-bit FNV-1a hash of the last answer. Unlike a wait, it does not end at every write. */
-    SKEIN_GATEWAY_WATCH
+    SKEIN_GATEWAY_WATCH,
+    /* skein_node_wait_view, for a second at most. `number` is the digest of the last view, or 0.
+     * The reply is a struct skein_node_view, which may be unaligned, or empty if nothing has
+     * changed. */
+    SKEIN_GATEWAY_VIEW,
+    /* skein_node_wait_events, for a second at most. The command has the types, and the key has the
+     * cursor; with an empty cursor it does not wait. The reply is a list of texts that each end
+     * with a NUL: the six fields of each event in their order, and then the new cursor. */
+    SKEIN_GATEWAY_EVENTS
 };
 
 /* The caller owns a call and its bytes, and leaves them alone until `done`. */

@@ -4,6 +4,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'local.c', 'log_output.c', 'owner.c', 'service.c', 'settings.c', 'telemetry.c',
   'credentials.c', 'departure.c', 'files.c', 'latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
+  'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
   'binding/negotiate.c', 'sim/fleet.c', 'sim/upgrade.c', 'versions.c', 'watches.c',
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)

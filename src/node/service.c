@@ -54,6 +54,8 @@ on_map(void *owner, struct partition_shard *shard)
     if (!here->partitions)
         transfer_sources_init(&here->sources, &node_source_ops);
     here->partitions = shard;
+    if (skein_shard_index() == 0) /* a data node knows the members only from the map */
+        skein_wake_all(&user->cluster.view.changed);
 }
 
 void
@@ -150,6 +152,7 @@ stop_replicas(void *node, uint64_t deadline_ns)
 {
     struct skein_node *user = user_of(node);
     node_departure_stop(&user->departure);
+    node_cluster_deinit(&user->cluster);
     node_credentials_deinit(&user->credentials);
     node_watches_stop(&user->watches);
     node_versions_stop(user);
@@ -186,6 +189,7 @@ open_service(struct node *node, char out_why[512])
     user->shard = skein_shard_current();
     user->timeout_ns = node->settings->command_timeout_ns;
     node->replicas = &user->replicas;
+    node_cluster_init(&user->cluster);
     if ((rc = open_replicas(user, out_why)) < 0 || (rc = start_port(user, out_why)) < 0) {
         skein_shield(true);
         (void)stop_replicas(node, skein_deadline_in(NODE_STOP_NS));
@@ -249,6 +253,8 @@ manage(struct node *node, struct skein_admin_options *options, char out_why[512]
                               out_why);
     if (rc == 0 && node->admin)
         node_credentials_attach(&user->credentials, user->machine.adapter, node->admin);
+    if (rc == 0)
+        node_cluster_on_started(&user->cluster);
     return rc;
 }
 
@@ -274,6 +280,7 @@ stop_port(void *node, uint64_t deadline_ns)
     const struct skein_node_options *options = &user_of(node)->options;
     user_of(node)->machine.adapter->upgrade.saves_at_stop = !user_of(node)->skips_last_checkpoint;
     node_departure_stop(&user_of(node)->departure);
+    node_cluster_end_waits(&user_of(node)->cluster);
     if (options->stop)
         options->stop(options->arg, deadline_ns);
     return 0;
@@ -284,6 +291,7 @@ stop_admin(void *arg, uint64_t deadline_ns)
 {
     struct node *node = arg;
     struct skein_admin *admin = node->admin;
+    node_cluster_deinit(&user_of(node)->cluster);
     node->admin = NULL;
     skein_admin_close(admin);
     return 0;

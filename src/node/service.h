@@ -6,6 +6,7 @@
 
 #include "core/owner.h"
 #include "node/backup.h"
+#include "node/cluster/cluster.h"
 #include "node/credentials.h"
 #include "node/departure.h"
 #include "node/latency.h"
@@ -35,6 +36,7 @@ struct skein_node {
     struct node_departure departure;
     struct node_versions versions;
     struct node_watches watches;
+    struct node_cluster cluster;
     /* In a simulated upgrade, clients must not spend it waiting, and some starts replay the log. */
     bool is_in_rollout, skips_last_checkpoint;
     _Atomic uint64_t timeout_ns; /* written on shard 0, and read on all */

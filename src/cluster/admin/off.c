@@ -6,6 +6,7 @@
 #include "cluster/admin/admin.h"
 #include "cluster/admin/resources.h"
 #include "cluster/admin/insight.h"
+#include "cluster/admin/transport/library.h"
 
 int
 admin_open(struct skein_admin **out_admin, struct root_access *root,
@@ -41,6 +42,21 @@ skein_admin_url(const struct skein_admin *admin)
 int
 skein_admin_publish(struct skein_admin *admin, const char *type, const char *message,
                     const char *data, uint64_t deadline_ns)
+{
+    return -EOPNOTSUPP;
+}
+
+int
+admin_library_call(struct skein_admin *admin, const char *name, const char *operation,
+                   const char *args, char **out_result, char out_why[512])
+{
+    return -EOPNOTSUPP;
+}
+
+int
+admin_library_events(struct skein_admin *admin, const char *types,
+                     char cursor[SKEIN_NODE_CURSOR_BYTES], skein_node_event_fn *on_event, void *arg,
+                     uint64_t deadline_ns)
 {
     return -EOPNOTSUPP;
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What each kind of a gateway's call does on a node. */
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cluster/partition/node.h"
@@ -184,6 +186,56 @@ wait_for_change(struct skein_node *node, uint64_t *seen)
 }
 
 static int
+wait_for_view(struct skein_node *node, uint64_t digest, struct wire_writer *scratch,
+              struct bytes *out_reply)
+{
+    struct skein_node_view view = {.digest = digest};
+    int rc = skein_node_wait_view(node, &view, skein_deadline_in(WAIT_NS_MAX));
+    if (rc < 0)
+        return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+    wire_put_raw(scratch, &view, sizeof view);
+    *out_reply = bytes_borrow(scratch->data, scratch->count);
+    return 0;
+}
+
+static void
+put_event(void *out, const struct skein_node_event *event)
+{
+    char node[12], time_ms[24];
+    snprintf(node, sizeof node, "%u", event->node);
+    snprintf(time_ms, sizeof time_ms, "%" PRIu64, event->time_ms);
+    const char *texts[] = {event->type, node, time_ms, event->message, event->data, event->cursor};
+    for (size_t i = 0; i < BASE_COUNT_OF(texts); i++)
+        wire_put_raw(out, texts[i], strlen(texts[i]) + 1);
+}
+
+/* @out_text is zeroed. **Returns** false if the bytes do not fit it, or contain a NUL. */
+static bool
+copy_text(const void *data, size_t count, char *out_text, size_t capacity)
+{
+    if (count > 0 && count < capacity)
+        memcpy(out_text, data, count);
+    return strlen(out_text) == count;
+}
+
+static int
+wait_for_events(struct skein_node *node, const struct skein_partition_request *request,
+                struct wire_writer *scratch, struct bytes *out_reply)
+{
+    char types[1024] = "", cursor[SKEIN_NODE_CURSOR_BYTES] = "";
+    if (!copy_text(request->command, request->command_bytes, types, sizeof types) ||
+        !copy_text(request->key, request->key_bytes, cursor, sizeof cursor))
+        return -SKEIN_EINVALID;
+    int rc = skein_node_wait_events(node, types, cursor, put_event, scratch,
+                                    cursor[0] ? skein_deadline_in(WAIT_NS_MAX) : 0);
+    if (rc < 0 && (rc != -SKEIN_ETIMEDOUT || !cursor[0]))
+        return rc;
+    wire_put_raw(scratch, cursor, strlen(cursor) + 1);
+    *out_reply = bytes_borrow(scratch->data, scratch->count);
+    return 0;
+}
+
+static int
 binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_writer *scratch,
                 struct bytes *out_reply)
 {
@@ -205,6 +257,10 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
         return node_watch(node, bytes_borrow(scratch->data, scratch->count), number) < 0
                    ? -SKEIN_ECLOSED
                    : 0;
+    case SKEIN_GATEWAY_VIEW:
+        return wait_for_view(node, number, scratch, out_reply);
+    case SKEIN_GATEWAY_EVENTS:
+        return wait_for_events(node, &call->request, scratch, out_reply);
     case SKEIN_GATEWAY_SESSION_CLOSE:
         return outcome_of_write(
             skein_partitions_session_close(partitions, call->request.session, call->deadline_ns));

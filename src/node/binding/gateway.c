@@ -129,7 +129,8 @@ release_held(struct gateway *gateway)
 static void
 carry_out(struct gateway *gateway, struct skein_gateway_call *call, struct wire_writer *scratch)
 {
-    bool waits = call->kind == SKEIN_GATEWAY_WAIT || call->kind == SKEIN_GATEWAY_WATCH;
+    bool waits = call->kind == SKEIN_GATEWAY_WAIT || call->kind == SKEIN_GATEWAY_WATCH ||
+                 call->kind == SKEIN_GATEWAY_VIEW || call->kind == SKEIN_GATEWAY_EVENTS;
     struct bytes reply = {0};
     int status = -SKEIN_EBUSY;
     list_remove(&call->link);

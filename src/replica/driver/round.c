@@ -11,6 +11,7 @@
 #include "replica/driver/inbox.h"
 #include "replica/driver/ready.h"
 #include "replica/driver/round.h"
+#include "replica/driver/view.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/loading.h"
 #include "replica/propose/propose.h"
@@ -334,6 +335,8 @@ round_run(struct host *host)
         request_finish_all(host->groups[i], host_refusal(host));
         driver_note_awaiting(host->groups[i]);
     }
+    if (host->view_watch)
+        view_end_round(host->groups[0], host->view_watch);
     note_dormancy(host);
     return host->failure < 0 ? SKEIN_NEVER : next_deadline_ns(host);
 }

@@ -143,6 +143,7 @@ struct host {
     struct host_former former;
     struct host_hint hint;
     struct host_keys keys;
+    struct replica_view_watch *view_watch; /* driver/view.h; may be NULL */
     struct host_status_msg status_msg;
     struct host_balance balance;
     struct host_slow_disk slow_disk;

@@ -9,6 +9,7 @@
 //! | write the state machine | [`Service`], whose [`State`] is a value or a [`Table`] |
 //! | make it a program | [`run`] |
 //! | write, read and wait for changes | [`Node`], and [`Error`] for what became of a write |
+//! | follow the leader, the members and events | [`Node::views`] and [`Node::events`] |
 //! | test it under crashes and faults | the module `sim` |
 //! | test it on real nodes | [`Program::start`] |
 //! | change it in a later version | [`Service::EDITION`] and [`encoding`] |
@@ -78,6 +79,7 @@
 //! assert!(state.owners.is_empty());
 //! ```
 
+mod cluster;
 pub mod encoding;
 mod error;
 mod ffi;
@@ -95,6 +97,7 @@ pub mod sim;
 mod table;
 mod versions;
 
+pub use cluster::{Event, Events, Member, View, Views};
 pub use error::{Error, Reason};
 pub use gateway::Call;
 pub use key::{Key, Lookup, WriteKey};

@@ -263,6 +263,18 @@ impl<S: Service> Node<S> {
         Call::new(&self.gateway, raw, Ok(Request::default()), decode)
     }
 
+    /// A call whose reply is left to the caller.
+    pub(crate) fn exchange(
+        &self,
+        kind: sys::skein_gateway_kind,
+        number: u64,
+        request: Request,
+    ) -> Call<Vec<u8>> {
+        let mut raw = self.call(kind);
+        raw.number = number;
+        Call::new(&self.gateway, raw, Ok(request), |bytes| Ok(bytes.to_vec()))
+    }
+
     fn send(&self, mut raw: sys::skein_gateway_call, command: &S::Command) -> Call<S::Reply> {
         let request = encode(command, S::ROUTING.map(|routing| routing.command));
         let request = request.and_then(|(request, command)| {

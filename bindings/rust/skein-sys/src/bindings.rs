@@ -6,7 +6,7 @@ pub const SKEIN_WHY_BYTES_MAX: u32 = 512;
 pub const SKEIN_SIM_WHY_BYTES: u32 = 256;
 pub const SKEIN_TABLE_KEY_BYTES_MAX: u32 = 65600;
 pub const SKEIN_VERSION_MAJOR: u32 = 0;
-pub const SKEIN_VERSION_MINOR: u32 = 6;
+pub const SKEIN_VERSION_MINOR: u32 = 7;
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct skein_list {
@@ -57,6 +57,19 @@ pub const SKEIN_LOG_WARN: skein_log_level = 2;
 pub const SKEIN_LOG_ERROR: skein_log_level = 3;
 pub const SKEIN_LOG_OFF: skein_log_level = 4;
 pub type skein_log_level = ::core::ffi::c_uint;
+#[repr(C)]
+pub struct skein_public_key {
+    pub bytes: [u8; 32usize],
+}
+impl Default for skein_public_key {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
 #[repr(C)]
 pub struct skein_command {
     pub index: u64,
@@ -218,6 +231,41 @@ impl Default for skein_node_status {
 }
 extern "C" {
     pub fn skein_wall_ns() -> u64;
+}
+#[repr(C)]
+pub struct skein_node_member {
+    pub node: u32,
+    pub votes: bool,
+    pub is_witness: bool,
+    pub key: skein_public_key,
+}
+impl Default for skein_node_member {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+#[repr(C)]
+pub struct skein_node_view {
+    pub digest: u64,
+    pub node: u32,
+    pub leader_node: u32,
+    pub term: u64,
+    pub leads: bool,
+    pub member_count: u32,
+    pub members: [skein_node_member; 15usize],
+}
+impl Default for skein_node_view {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
 }
 #[repr(C)]
 pub struct skein_sim_rates {
@@ -465,6 +513,8 @@ pub const SKEIN_GATEWAY_SESSION_CLOSE: skein_gateway_kind = 4;
 pub const SKEIN_GATEWAY_WAIT: skein_gateway_kind = 5;
 pub const SKEIN_GATEWAY_STATUS: skein_gateway_kind = 6;
 pub const SKEIN_GATEWAY_WATCH: skein_gateway_kind = 7;
+pub const SKEIN_GATEWAY_VIEW: skein_gateway_kind = 8;
+pub const SKEIN_GATEWAY_EVENTS: skein_gateway_kind = 9;
 pub type skein_gateway_kind = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_gateway_call {

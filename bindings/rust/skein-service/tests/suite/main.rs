@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod bank;
+mod cluster;
 mod determinism;
 mod encoding;
 mod services;
