@@ -100,6 +100,9 @@ example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_
   include_directories: example_inc, dependencies: [node, sim_user])
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')
 executable('counters', 'counters/counters.c', include_directories: example_inc, dependencies: node)
+example_pinboard = executable('pinboard', 'pinboard.c', include_directories: example_inc,
+  dependencies: node)
+executable('raft_core', 'raft_core.c', include_directories: example_inc, dependencies: [raft, base])
 install_subdir('sqlite', install_dir: get_option('datadir') / 'doc/skein/examples')
 example_sqlite = []
 if 'sqlite' in db_clients

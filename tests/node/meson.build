@@ -43,6 +43,8 @@ test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 's
 if have_cluster and have_quic and jansson.found()
   test('node/cluster', executable('node_cluster_test', 'cluster_test.c',
     dependencies: [scenario_runner, node, sim_user]), suite: 'unit', timeout: 180)
+  test('node/pinboard', find_program('pinboard_test.py'), args: [skein_exe, example_pinboard],
+    suite: ['program', 'full'], timeout: 300)
   foreach scenario : ['life', 'data_node', 'offline']
     test('node/job_queue_' + scenario, find_program('job_queue_test.py'),
       args: [skein_exe, example_job_queue, scenario], suite: ['program', scenario in ['life', 'offline'] ? 'long' : 'full'], timeout: 600)
