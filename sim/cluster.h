@@ -35,7 +35,7 @@
 /* So many share their keys, and a seed draws no more: wider histories cannot be decided. */
 #define SIM_TEAM_CLIENTS 8
 #define SIM_EPOCHS_MAX 1024
-#define SIM_FAULTS_MAX 24
+#define SIM_FAULTS_MAX 26
 /* A simulated second that does nothing proves nothing. */
 #define SIM_CHECKED_PER_SECOND 10
 /* Once the faults end, every client must get a write acknowledged within this time. */
@@ -120,6 +120,7 @@ struct sim_plan {
     bool link_tcp;             /* the real link over simulated sockets */
     bool upgrade;              /* it begins with nodes of the former build (upgrade.c) */
     bool keys;                 /* members have keys, rotate them and join with tickets (keys.c) */
+    bool routers;              /* most nodes are behind NATs, and use relays (routers.h) */
     bool transactions;         /* the clients work on many keys (sim/transactions/transactions.h) */
     bool commands;             /* further clients send every command (sim/commands/commands.h) */
     bool api;                  /* and call the management API, which the nodes then serve */
@@ -311,6 +312,7 @@ struct sim_cluster {
     struct sim_members *members; /* NULL: they stay */
     uint64_t member_changes;
     struct sim_keys keys;
+    struct sim_routers *routers; /* NULL: every node is public */
     struct sim_event upgrade_event;
     struct prng upgrade_random;
     uint32_t bootstrapped; /* nodes that have been members, a bit each */

@@ -9,21 +9,36 @@
 #include "replica/wire/envelope.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
+#include "sim/routers.h"
 #include "sim/sites.h"
 #include "skein/error.h"
 
-static const char *const names[SIM_FAULT_COUNT] = {"crash",          "crash-all",
-                                                   "stop",           "pause",
-                                                   "split",          "one-way",
-                                                   "isolate-leader", "link",
-                                                   "disk-errors",    "disk-full",
-                                                   "disk-slow",      "flip",
-                                                   "wipe",           "clock",
-                                                   "misdirect",      "clog",
-                                                   "transfer",       "rot",
-                                                   "memory",         "late-replies",
-                                                   "stale-suffix",   "repair-election",
-                                                   "stale-leader",   "reset"};
+static const char *const names[SIM_FAULT_COUNT] = {"crash",
+                                                   "crash-all",
+                                                   "stop",
+                                                   "pause",
+                                                   "split",
+                                                   "one-way",
+                                                   "isolate-leader",
+                                                   "link",
+                                                   "disk-errors",
+                                                   "disk-full",
+                                                   "disk-slow",
+                                                   "flip",
+                                                   "wipe",
+                                                   "clock",
+                                                   "misdirect",
+                                                   "clog",
+                                                   "transfer",
+                                                   "rot",
+                                                   "memory",
+                                                   "late-replies",
+                                                   "stale-suffix",
+                                                   "repair-election",
+                                                   "stale-leader",
+                                                   "reset",
+                                                   "nat",
+                                                   "relay"};
 _Static_assert(SIM_FAULT_COUNT <= SIM_FAULTS_MAX, "a plan has room for the weights");
 
 const char *
@@ -101,6 +116,7 @@ split(struct sim_cluster *cluster)
 void
 sim_faults_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound)
 {
+    sim_routers_isolate(cluster, number, inbound, outbound);
     for (uint32_t other = 1; other <= cluster->plan.node_count; other++) {
         if (other == number)
             continue;
@@ -315,6 +331,10 @@ begin(struct sim_node *node, uint32_t group, enum sim_fault fault)
         return leader && leave_leader_behind(leader, group);
     case SIM_FAULT_RESET:
         return leader && reset_connections(cluster, leader->host->number);
+    case SIM_FAULT_NAT:
+        return sim_routers_disturb_nat(leader && sim_chance(world, 400) ? leader : node);
+    case SIM_FAULT_RELAY:
+        return sim_routers_disturb_relay(cluster);
     case SIM_FAULT_COUNT:
         break;
     }
@@ -536,6 +556,7 @@ static void
 heal_network(struct sim_cluster *cluster)
 {
     sim_net_heal(cluster->world.net);
+    sim_routers_heal(cluster);
     link_calm(cluster);
     sim_net_options(cluster->world.net)->heavy_ns_max = 100 * MS_NS;
 }

@@ -41,6 +41,9 @@ enum sim_fault {
     SIM_FAULT_STALE_LEADER, /* a leader misses its own deposal, and its successor's clock is ahead
                              */
     SIM_FAULT_RESET, /* connections to a leader break, which is false evidence of its death */
+    /* These need routers (routers.h). */
+    SIM_FAULT_NAT,   /* a router forgets its mappings, or a node gets another public address */
+    SIM_FAULT_RELAY, /* a relay crashes or stalls */
     SIM_FAULT_COUNT
 };
 

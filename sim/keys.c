@@ -12,7 +12,7 @@
 #include "replica/reconfig/invite.h"
 #include "replica/link/link_tcp.h"
 #include "replica/white_box.h"
-#include "sim/cluster.h"
+#include "sim/routers.h"
 
 #define LOOK_NS (50 * MS_NS)
 
@@ -133,7 +133,8 @@ rotate(struct sim_cluster *cluster, const struct roster *members)
     }
     uint32_t number = members->peers[sim_draw(&cluster->world, 0, members->count - 1)].node;
     struct sim_node *node = &cluster->nodes[number - 1];
-    if (!cluster->faults_on || sim_operator_is_busy(cluster) || !all_know(node, members))
+    if (!cluster->faults_on || sim_operator_is_busy(cluster) || !all_know(node, members) ||
+        sim_routers_is_only_relay(node))
         return;
     node->rotates = true;
     sim_trace_text(&cluster->world.trace, number, "keys", "to be rotated");
@@ -222,8 +223,11 @@ sim_keys_format_peer(const struct sim_node *node, char out[SIM_PEER_TEXT_BYTES])
     uint32_t number = node->host->number;
     if (replica_key_is_set(&node->key))
         skein_public_key_format(&node->key, key);
-    snprintf(out, SIM_PEER_TEXT_BYTES, "%u=%s%s%s", number, key, key[0] ? "@" : "",
-             net_addr_format(&node->peers[number - 1].addr, addr));
+    if (node->peers[number - 1].addr.port == 0)
+        snprintf(out, SIM_PEER_TEXT_BYTES, "%u=%s", number, key);
+    else
+        snprintf(out, SIM_PEER_TEXT_BYTES, "%u=%s%s%s", number, key, key[0] ? "@" : "",
+                 net_addr_format(&node->peers[number - 1].addr, addr));
 }
 
 bool

@@ -11,7 +11,7 @@
  * asking the replica about every key that it does not have.
  */
 
-#define SIM_CREDENTIAL_BYTES_MAX 768u
+#define SIM_CREDENTIAL_BYTES_MAX 1024u
 
 struct sim_proof {
     struct skein_public_key key;    /* the sender's */

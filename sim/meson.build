@@ -4,7 +4,7 @@ subdir('linear')
 
 sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
-  'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
+  'world/nat.c', 'world/net_datagram.c', 'world/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'runner/runner.c', 'runner/shrinker.c',
   'world/judge.c', 'world/raft_judge.c', 'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
@@ -40,7 +40,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
   capture: true)]
 sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
   'dense.c', 'hunt/kinds.c', 'transactions/crowd.c', 'transactions/abandoned.c',
-  'faults_midway.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
+  'faults_midway.c', 'node_discovery.c', 'replicas.c', 'routers.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/bucket.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/large.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',
   'oracle/oracle_answers.c', 'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',

@@ -8,6 +8,7 @@
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "sim/commands/commands.h"
+#include "sim/routers.h"
 #include "sim/transactions/transactions.h"
 #include "skein/error.h"
 
@@ -181,6 +182,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct reconci
         link.peer_count = 1;
     }
     sim_keys_on_link(node, &link);
+    sim_routers_on_link(node, &link);
     if (reconciler)
         sim_discovery_locate(reconciler, &link);
     options->partitions.key = link.key;

@@ -9,6 +9,7 @@
 #include "sim/commands/commands.h"
 #include "sim/faults.h"
 #include "sim/inspection.h"
+#include "sim/routers.h"
 #include "sim/transactions/transactions.h"
 
 #define PHASE_SECONDS 30
@@ -221,6 +222,10 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
     }
     if (set.large)
         sim_large_draw(plan);
+    if (set.routers) {
+        plan->weights[SIM_FAULT_NAT] = 30;
+        plan->weights[SIM_FAULT_RELAY] = 12;
+    }
     sim_settings_apply(&options->settings, plan);
     count_nodes(plan, options);
     if (options->client_count)
@@ -352,6 +357,7 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     sim_transactions_open(cluster);
     sim_upgrade_open(cluster);
     sim_keys_open(cluster);
+    sim_routers_open(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
         node->late = i >= cluster->plan.founder_count;
@@ -452,9 +458,11 @@ run_liveness(struct sim_cluster *cluster)
     bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0 || cluster->plan.dense;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
-    /* The majority is unknown while the members change, and a bootstrap needs all founders. */
+    /* The majority is unknown while the members change, a bootstrap needs all founders, and nodes
+     * behind routers need their relay. */
     uint32_t founders = (1u << cluster->plan.founder_count) - 1;
     if (cluster->members || cluster->plan.replaces || cluster->plan.witness ||
+        sim_routers_is_only_relay(&cluster->nodes[0]) ||
         (cluster->bootstrapped & founders) != founders)
         sim_faults_heal_all(cluster);
     else
@@ -534,6 +542,7 @@ collect_features(const struct sim_cluster *cluster, struct sim_run_result *resul
                     {"witness", plan->witness},
                     {"discovery", plan->discovery},
                     {"keys", plan->keys},
+                    {"routers", plan->routers},
                     {"upgrade", plan->upgrade},
                     {"lmdb", plan->lmdb_per_mille > 0},
                     {"transactions", plan->transactions},
@@ -665,6 +674,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     sim_sites_stop();
     sim_upgrade_close(&cluster);
     sim_keys_close(&cluster);
+    sim_routers_close(&cluster);
     sim_members_close(&cluster);
     sim_oracle_close(&cluster);
     sim_links_forget(&cluster.links);

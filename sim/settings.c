@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "skein/error.h"
+#include "skein/quic.h"
 
 #define WEIGHT_ON 10
 #define WEIGHT_MAX 1000
@@ -81,6 +82,8 @@ static const struct row rows[] = {
      "nodes of the former build are replaced one by one; tcp goes with it"},
     {"keys", KIND_SWITCH, IN_PLAN(keys), 0, 1, 1,
      "members have keys, rotate them and join with tickets; ends upgrade"},
+    {"routers", KIND_SWITCH, IN_PLAN(routers), 0, 1, 1,
+     "most nodes are behind NATs, and talk QUIC through relays; keys goes with it; ends discovery"},
     {"partitions", KIND_SWITCH, IN_PLAN(partitions), 0, 1, 1,
      "an operator partitions the cluster, and splits, moves, drains and scales"},
     {"upkeep", KIND_SWITCH, IN_PLAN(upkeep), 0, 1, 1,
@@ -276,7 +279,7 @@ make_calm(struct sim_plan *plan)
     plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
     plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
     plan->strike_per_mille = plan->strike_after_count = plan->loaded_per_mille = 0;
-    plan->careless = plan->dense = false;
+    plan->careless = plan->dense = plan->routers = false;
     plan->members = plan->keys = plan->upgrade = plan->commands = plan->api = false;
     memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     plan->balance_load = 0;
@@ -311,8 +314,16 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         plan->upkeep = plan->discovery = plan->upgrade = false;
         memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     }
+    /* Careless operators and the final inspection of the API name the nodes by their addresses. */
+    char libraries[SKEIN_QUIC_LIBRARIES_BYTES];
+    if (plan->routers && (plan->careless || plan->api || !sim_discovery_is_built() ||
+                          !skein_quic_libraries(libraries)[0]))
+        plan->routers = false;
+    plan->keys |= plan->routers;
+    plan->discovery &= !plan->routers;
     /* Partitions and gossip share the real link's port, and only connections have versions. */
-    bool needs_tcp = plan->partitions || plan->discovery || plan->careless || plan->history;
+    bool needs_tcp =
+        plan->partitions || plan->discovery || plan->careless || plan->history || plan->routers;
     plan->discovery &= sim_discovery_is_built();
     if (plan->discovery) {
         plan->replaces = plan->members && !plan->partitions;

@@ -24,6 +24,8 @@ static const char *const partitioned[] = {ANY_RUN, "replicas=1|replicas=3|replic
 static const char *const commands[] = {ANY_RUN, "partitions=on", NULL};
 static const char *const history[] = {ANY_RUN, "--groups 1|--groups 3", "transactions=on",
                                       "checkpoint-bytes=4096 keep-bytes=0|torn=on", NULL};
+static const char *const routed[] = {ANY_RUN, "--members|--members|--partitions",
+                                     "nat=100|relay=60", NULL};
 static const char *const general[] = {ANY_RUN, NULL};
 /* Half of these runs have no faults but their operators' mistakes, and stay so. */
 static const char *const careless[] = {"loaded=50%", "leaks=on|--shuffle", NULL};
@@ -44,6 +46,7 @@ const struct sim_kind sim_kinds[] = {
     {"dense-careless", 30, 250, "dense=on careless=on partitions=off", careless},
     {"members", 50, 250, "--members", general},
     {"keys", 15, 250, "--members keys=on", general},
+    {"routers", 25, 2000, "routers=on", routed},
     {"upgrade", 15, 250, "upgrade=on", general},
     {"commands", 40, 800, "commands=on", general},
     {"partitions", 70, 1100, "--partitions", partitioned},

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "sim/world/disk.h"
+#include "sim/world/nat.h"
 #include "sim/world/net_internal.h"
 #include "skein/error.h"
 
@@ -51,6 +52,7 @@ sim_net_close(struct sim_net *net)
         conn_free(LIST_ENTRY(net->conns.next, struct sim_conn, link));
     datagram_net_close(net);
     skein_assert(list_is_empty(&net->listeners));
+    mem_free(net->nat);
     mem_free(net);
 }
 
@@ -359,7 +361,8 @@ try_connect(struct sim_net *net, struct sim_op *sop)
         return;
     }
     if (sim_net_blocked(net, client->number, server->number) ||
-        sim_net_blocked(net, server->number, client->number)) {
+        sim_net_blocked(net, server->number, client->number) ||
+        nat_blocks_tcp(net, client->number, server->number, op->addr.port)) {
         connect_again(sop, SECOND_NS);
         return;
     }

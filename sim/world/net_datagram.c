@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "sim/world/nat.h"
 #include "sim/world/net_internal.h"
 #include "skein/error.h"
 
@@ -16,7 +17,8 @@ struct sim_packet {
     struct sim_host *from_host, *to_host;
     struct skein_endpoint from;
     struct skein_endpoint to;
-    bool answers;  /* nobody there is told to the sender */
+    struct skein_addr source, destination; /* as the receiver sees them, after the routers */
+    bool answers;                          /* nobody there is told to the sender */
     uint32_t rank; /* among the sockets that share the port; 0 unless it is for a group */
     size_t bytes;
     uint8_t data[];
@@ -214,7 +216,9 @@ on_arrival(struct sim_event *event)
     struct sim_packet *packet = event->owner;
     struct sim_net *net = packet->net;
     uint32_t from = packet->from_host->number, to = packet->to_host->number;
-    struct sim_datagram *socket = find_ranked(net, packet->to_host, &packet->to, packet->rank);
+    struct skein_endpoint name = packet->to;
+    name.addr = packet->destination;
+    struct sim_datagram *socket = find_ranked(net, packet->to_host, &name, packet->rank);
     bool lost = from != to && (sim_net_blocked(net, from, to) ||
                                sim_chance(net->world, net->options.loss_per_mille));
     sim_trace_event(&net->world->trace, from, "net.datagram", to, packet->bytes, lost);
@@ -249,6 +253,8 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
     if (!from->is_unix && from->host == to_host && to->addr.ip[12] == 127)
         memcpy(packet->from.addr.ip, to->addr.ip, 16);
     packet->to = *to;
+    packet->source = packet->from.addr;
+    packet->destination = to->addr;
     packet->answers = from->has_peer;
     packet->bytes = bytes;
     memcpy(packet->data, data, bytes);
@@ -275,12 +281,19 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
         }
         return;
     }
-    struct sim_host *host = to->is_unix ? from->host : net_host_of(net, from->host, &to->addr);
-    if (!host)
-        return;
-    post(from, host, to, data, bytes);
-    if (host != from->host && sim_chance(net->world, net->options.duplicate_per_mille))
-        post(from, host, to, data, bytes);
+    struct skein_addr source = sim_host_addr(from->host->number, from->addr.port);
+    struct skein_addr destination = to->addr;
+    struct sim_host *host =
+        to->is_unix ? from->host : nat_route(net, from->host, &source, &destination);
+    for (int i = 0; host && i < 2; i++) {
+        struct sim_packet *packet = post(from, host, to, data, bytes);
+        if (host == from->host)
+            break;
+        packet->source = source;
+        packet->destination = destination;
+        if (i == 0 && !sim_chance(net->world, net->options.duplicate_per_mille))
+            break;
+    }
 }
 
 /* ---- sending and receiving ---- */
@@ -366,13 +379,13 @@ recv_one(struct sim_datagram *socket, struct skein_datagram *message)
     message->bytes = packet->bytes;
     message->truncated = at < packet->bytes;
     message->has_addr = named;
-    message->addr = packet->from.addr;
+    message->addr = packet->source;
     if (message->unix_addr)
         *message->unix_addr = packet->from.unix_addr;
     message->has_local = info;
     message->local = (struct skein_addr){0};
     if (info)
-        memcpy(message->local.ip, packet->to.addr.ip, 16);
+        memcpy(message->local.ip, packet->destination.ip, 16);
     message->interface_index = info ? 1 : 0;
     message->segment_bytes = 0;
     socket->rx_bytes -= packet->bytes;

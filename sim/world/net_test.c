@@ -13,7 +13,7 @@
 
 #include "skein/fiber.h"
 #include "skein/socket.h"
-#include "sim/world/net.h"
+#include "sim/world/nat.h"
 #include "sim/world/world.h"
 #include "skein/error.h"
 
@@ -180,12 +180,55 @@ a_dead_process_resets_and_a_dead_machine_is_silent(void **state)
     }
 }
 
+/* **Returns** the number of the host that gets the datagram, or 0. */
+static uint32_t
+route(struct sim_host *sender, struct skein_addr to, struct skein_addr *out_source)
+{
+    *out_source = sim_host_addr(sender->number, PORT);
+    const struct sim_host *host = nat_route(sender->world->net, sender, out_source, &to);
+    assert_true(!host || to.port == PORT);
+    return host ? host->number : 0;
+}
+
+/* Hosts 1 and 2 learn their public addresses from host 3, and then send to each other. */
+static void
+a_router_lets_only_answers_in(void **state)
+{
+    for (int is_symmetric = 0; is_symmetric < 2; is_symmetric++) {
+        struct fixture fixture;
+        struct skein_addr first, second, other;
+        open_fixture(&fixture, 5);
+        struct sim_net *net = fixture.world.net;
+        struct sim_host *outside = sim_host_add(&fixture.world, NULL);
+        for (uint32_t host = 1; host <= 2; host++) {
+            const struct sim_router_options options = {is_symmetric && host == 2, SECOND_NS, PORT};
+            sim_nat_place(net, host, sim_nat_add_router(net, &options));
+        }
+        assert_int_equal(route(outside, sim_host_addr(1, PORT), &other), 0);
+        assert_int_equal(route(fixture.server, sim_host_addr(3, PORT), &first), 3);
+        assert_int_equal(route(fixture.client, sim_host_addr(3, PORT), &second), 3);
+        assert_int_equal(route(fixture.server, second, &other), 0);
+        assert_int_equal(route(fixture.client, first, &other), is_symmetric ? 0 : 1);
+        assert_int_equal(route(fixture.server, second, &other), is_symmetric ? 0 : 2);
+        sim_nat_flush(net, 1, false);
+        assert_int_equal(route(outside, first, &other), 0);
+        assert_int_equal(route(outside, second, &other), 2);
+        sim_host_start(fixture.server);
+        sim_host_start(fixture.client);
+        run_for(&fixture, 5 * SECOND_NS);
+        assert_int_equal(fixture.connect_rc, -SKEIN_ETIMEDOUT);
+        assert_int_equal(route(outside, second, &other), 0);
+        sim_world_close(&fixture.world);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nobody_listens),
         cmocka_unit_test(no_way_to_connect),
+        cmocka_unit_test(a_router_lets_only_answers_in),
         cmocka_unit_test(bytes_arrive_in_order_and_a_seed_repeats),
         cmocka_unit_test(a_partition_stalls_and_then_breaks),
         cmocka_unit_test(a_dead_process_resets_and_a_dead_machine_is_silent),
