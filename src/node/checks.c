@@ -173,8 +173,8 @@ check_plaintext(const struct node_settings *settings, char out_why[256])
 {
     char text[NET_ADDR_TEXT_BYTES];
     const struct skein_addr *open_addr = NULL;
-    bool keyed =
-        (settings->keys.key_path || settings->keys.ticket.count) && !settings->keys.migrate;
+    bool keyed = (settings->keys.key_path || node_keys_has_ticket(&settings->keys)) &&
+                 !settings->keys.migrate;
     if (settings->allow_plaintext || keyed || settings->discovery.discover)
         return 0;
     for (uint32_t i = 0; i < settings->peers.count && !open_addr; i++) {
