@@ -28,6 +28,8 @@ struct run {
     struct fetcher fetcher;
     uint64_t until_ms;
     struct history_files streamed; /* the bases that are in the piece already, unsorted */
+    bool prefers_streams;
+    bool has_lost_base; /* a stored one went while it was being copied */
 };
 
 static bool
@@ -225,6 +227,9 @@ prepare(struct run *run, uint32_t partition, uint64_t waited_ns)
     if (!run->export->wants_base && position_in(run, &mark->chain))
         return 0;
     const struct history_file *base = find_streamed(run, &mark->chain);
+    if (!base && run->prefers_streams && is_in_map(survey, partition) &&
+        stream_base(run, &mark->chain))
+        return 0;
     if (!base)
         base = choose_base(run, &mark->chain, false);
     if (base)
@@ -298,7 +303,7 @@ copy_base(struct run *run, const struct history_chain *chain, bool wants_oldest)
     while (!streamed && !run->fetcher.failure && (base = choose_base(run, chain, wants_oldest))) {
         if (fetcher_copy_base(&run->fetcher, base))
             return base;
-        base->is_doomed = true;
+        base->is_doomed = run->has_lost_base = true;
     }
     return streamed;
 }
@@ -400,10 +405,11 @@ sync_piece(const char *path)
     return rc;
 }
 
-int
-history_export(struct history_export *export, char out_why[512])
+static int
+export_once(struct history_export *export, bool prefers_streams, bool *out_has_lost_base,
+            char out_why[512])
 {
-    struct run run = {export, {export->source, .why = out_why}};
+    struct run run = {export, {export->source, .why = out_why}, .prefers_streams = prefers_streams};
     const struct history_survey *survey = &run.fetcher.survey;
     uint64_t after_ms = export->after ? export->after->until_ms : 0;
     export->wants_base |= !export->after;
@@ -421,6 +427,7 @@ history_export(struct history_export *export, char out_why[512])
         rc = export_partition(&run, ids[i], export->bytes_max / count);
     mem_free(ids);
     history_files_deinit(&run.streamed);
+    *out_has_lost_base = run.has_lost_base;
     export->cursor.until_ms = run.until_ms > after_ms ? run.until_ms : after_ms;
     if (!export->wants_base)
         export->from_ms = after_ms;
@@ -431,4 +438,19 @@ history_export(struct history_export *export, char out_why[512])
     if (rc == 0 && (rc = sync_piece(export->path)) < 0)
         snprintf(out_why, 512, "cannot write %.300s: %s", export->path, skein_error_text(rc));
     return rc;
+}
+
+/* A node that lacks space drops its base with each new checkpoint, perhaps during every copy. */
+int
+history_export(struct history_export *export, char out_why[512])
+{
+    const struct history_export request = *export;
+    bool has_lost_base = false;
+    int rc = export_once(export, false, &has_lost_base, out_why);
+    if (rc != -SKEIN_EAGAIN || !has_lost_base || !export->wants_base)
+        return rc;
+    history_cursor_deinit(&export->cursor);
+    *export = request;
+    out_why[0] = '\0';
+    return export_once(export, true, &has_lost_base, out_why);
 }
