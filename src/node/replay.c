@@ -6,7 +6,7 @@
 
 #include "cluster/partition/node.h"
 #include "disk/explain.h"
-#include "replica/membership/cluster_id.h"
+#include "replica/history/folder.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -100,7 +100,6 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     struct parts parts = {replay, {write_to_file}};
     struct backup_state state = {&ops, (void *[]){&parts}, 1,
                                  .registry = offline_registry(replay_replica(replay, 0))};
-    uint8_t cluster[CLUSTER_ID_BYTES];
     for (uint32_t i = 0; i < replay->count; i++) {
         const struct replica *replica = replay->parts[i].replica;
         if (replica_log_time_ms(replica) > state.time_ms)
@@ -125,8 +124,8 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     if (rc < 0) {
         disk_explain(rc, "cannot create", temporary, out_why);
     } else {
-        cluster_id_draw(cluster);
-        rc = backup_write(path, &state, cluster, out_why);
+        const struct history_chain root = history_chain_of(replay_replica(replay, 0));
+        rc = backup_write(path, &state, root.lineage, out_why);
         skein_close(parts.file);
     }
     wire_writer_deinit(&parts.held);

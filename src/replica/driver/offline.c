@@ -182,10 +182,30 @@ append_output(void *arg, const void *data, size_t count)
     return skein_file_pwrite(output->handle, data, count, output->bytes - count, 0);
 }
 
+/* The only member of a replayed backup. A real incarnation is random. */
+#define REPLAYED_INCARNATION 2
+
+static void
+invert_id(const uint8_t id[CLUSTER_ID_BYTES], uint8_t out[CLUSTER_ID_BYTES])
+{
+    for (size_t i = 0; i < CLUSTER_ID_BYTES; i++)
+        out[i] = (uint8_t)~id[i];
+}
+
+void
+offline_origin(const struct checkpoint_info *info, uint8_t out_cluster[16])
+{
+    const struct raft_config *config = &info->snapshot.config;
+    if (config->count == 1 && config->ids[0] == bootstrap_raft_id(1, REPLAYED_INCARNATION))
+        invert_id(info->cluster, out_cluster);
+    else
+        memcpy(out_cluster, info->cluster, CLUSTER_ID_BYTES);
+}
+
 static int
 write_checkpoint(struct replica *replica, const uint8_t cluster[16], struct output *output)
 {
-    const uint64_t id = bootstrap_raft_id(1, 1);
+    const uint64_t id = bootstrap_raft_id(1, REPLAYED_INCARNATION);
     struct file_sink sink = {{write_piece}};
     struct checkpoint_info info;
     txn_locks_clear(&replica->sessions->locks);
@@ -221,7 +241,7 @@ offline_save(struct replica *const *replicas, uint32_t count, const char *path, 
     struct output output = {target, count > 1 ? sizeof head : 0};
     int rc = 0;
     /* It may end within an entry, so it must not pass for a checkpoint of the old cluster. */
-    cluster_id_draw(cluster);
+    invert_id(replicas[0]->host->identity.map.cluster, cluster);
     for (uint32_t i = 0; i < count && rc == 0; i++) {
         uint64_t begin = output.bytes;
         rc = write_checkpoint(replicas[i], cluster, &output);

@@ -56,6 +56,10 @@ struct bytes offline_machine_command(struct bytes command, bool in_session);
 /* offline_txn_request - false unless @command is a request of a transaction. */
 bool offline_txn_request(struct bytes command, bool in_session, struct txn_request *out_request);
 
+/* offline_origin - the id of the cluster whose state a backup has, also if offline_save wrote it.
+ */
+void offline_origin(const struct checkpoint_info *info, uint8_t out_cluster[16]);
+
 /* offline_save - write the Raft groups of a cluster without partitions as a backup, without the
  * transactions that are still open. @path is created or overwritten, and synced. */
 int offline_save(struct replica *const *replicas, uint32_t count, const char *path,

@@ -116,6 +116,12 @@ typedef int backup_state_fn(void *arg, const struct checkpoint_info *info,
 int backup_read_state(const char *path, backup_state_fn *read, void *arg,
                       char out_why[512]) SKEIN_MUST_CHECK;
 
+/* backup_read_registry - the same with the registry, which @read borrows. */
+typedef void backup_registry_fn(void *arg, const struct checkpoint_info *info,
+                                struct store_table *registry);
+int backup_read_registry(const char *path, backup_registry_fn *read, void *arg,
+                         char out_why[512]) SKEIN_MUST_CHECK;
+
 /* replica_backup_read_state - the same for @file, which is open. */
 int replica_backup_read_state(const struct replica *replica, const struct replica_backup_file *file,
                               backup_state_fn *read, void *arg, char out_why[512]) SKEIN_MUST_CHECK;

@@ -55,8 +55,10 @@ is_partition(const char *path, struct checkpoint_part part, char why[512])
     return found;
 }
 
-int
-backup_read_state(const char *path, backup_state_fn *read, void *arg, char out_why[512])
+/* Either function may be NULL. */
+static int
+read_first_group(const char *path, backup_registry_fn *read_registry, backup_state_fn *read,
+                 void *arg, char out_why[512])
 {
     static const struct replica_machine_ops ops = {.snapshot_load = skip_machine};
     struct checkpoint_set *set = mem_alloc(sizeof *set);
@@ -71,13 +73,27 @@ backup_read_state(const char *path, backup_state_fn *read, void *arg, char out_w
         return rc;
     if ((rc = sessions_open(&sessions)) == 0)
         rc = sessions_load(sessions, &ops, NULL, &source.base);
+    if (rc == 0 && read_registry)
+        read_registry(arg, &info, sessions->table);
     sessions_close(sessions);
-    if (rc == 0)
+    if (rc == 0 && read)
         rc = read(arg, &info, source.reader);
     if (rc < 0)
         snprintf(out_why, 512, "%.300s: %s", path, skein_error_text(rc));
     checkpoint_close(source.reader);
     return rc;
+}
+
+int
+backup_read_state(const char *path, backup_state_fn *read, void *arg, char out_why[512])
+{
+    return read_first_group(path, NULL, read, arg, out_why);
+}
+
+int
+backup_read_registry(const char *path, backup_registry_fn *read, void *arg, char out_why[512])
+{
+    return read_first_group(path, read, NULL, arg, out_why);
 }
 
 int
