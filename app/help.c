@@ -57,7 +57,7 @@ static const struct page pages[] = {
              {"set", "give the new nodes an option, as in store=lmdb"},
              {"ca-cert", "new: use this authority"}, {"ca-key", "that authority's key"},
              {"offline", "do not ask the cluster for its members"}),
-      SECTIONS({"Certificates", "ca-* days names"},
+      SECTIONS({"Certificates", "ca-* days names authority"},
                {"A new cluster", "program set env-prefix client-port peer-port http-port"})}},
     {"config",
      "  $ skein config check node.toml\n"
@@ -67,6 +67,25 @@ static const struct page pages[] = {
     {"get", "  $ skein get greeting\n", {COMMON(CONNECT, LOGIN)}},
     {"set", "  $ skein set greeting hello\n", {COMMON(CONNECT, LOGIN)}},
     {"del", "  $ skein del greeting\n", {COMMON(CONNECT, LOGIN)}},
+    {"backup",
+     "  $ skein backup save today.snap\n"
+     "  $ skein backup list\n"
+     "  $ skein backup rehearse\n"
+     "  $ skein backup restore --at '10 minutes ago'\n",
+     {COMMON({"at", "take the state at this moment"},
+             {"lost", "restore: the machines that are permanently lost"}, CONNECT),
+      SECTIONS({"Choosing a state", "timeline program into stale"},
+               {"Restoring", "attempt remove-replaced force yes"})}},
+    {"undo",
+     "  $ skein undo --keep\n"
+     "  $ skein undo --key greeting --replace\n"
+     "  $ skein undo --at '10 minutes ago' --match 'user:*' --dry-run\n",
+     {COMMON({"keep", "add only the keys that the cluster lacks"},
+             {"replace", "also overwrite the keys that it has"}, {"key", "undo only this key"},
+             {"match", "undo only the keys of a pattern"}, {"at", "go back to this moment"},
+             {"dry-run", "only show what would change"}, CONNECT),
+      SECTIONS({"Finding the write", "until shipped"},
+               {"Loading", "db prefix to-db list-kept yes"})}},
     {"history",
      "  $ skein history list --key user:42\n"
      "  $ skein history list --around '10 minutes ago'\n"
@@ -87,7 +106,8 @@ static const struct page pages[] = {
       SECTIONS(
           {"Members", "force valid-seconds learner"},
           {"Partitions", "partitions replicas read-replicas bytes-per-second moves no-wait"},
-          {"Founding and recovering", "data node cluster groups accept-loss lost yes attempt"})}},
+          {"Founding and recovering",
+           "data node cluster groups accept-loss lost yes attempt remove-replaced free-bytes"})}},
     {"status",
      "  $ skein status --connect db1:7001,db2:7001,db3:7001\n",
      {COMMON(CONNECT, JSON, LOGIN)}},

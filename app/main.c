@@ -22,8 +22,8 @@ static const struct command commands[] = {
 #endif
     {"status", cmd_status, "show the state of each node, and the cluster's health"},
     {"cluster", cmd_cluster, "list or change the members, leaders, partitions and settings"},
-    {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
-    {"history", cmd_history, "find, keep or erase the recent writes, to undo a mistake"},
+    {"backup", cmd_backup, "save, ship, check and restore backups"},
+    {"undo", cmd_undo, "put back the keys that a wrong write has deleted or changed"},
 #ifdef SKEIN_HAVE_FOLLOW
     {"follow", cmd_follow, "copy a running Redis or Valkey, and keep up with its writes"},
 #endif
@@ -34,6 +34,8 @@ static const struct command commands[] = {
     {"events", cmd_events, "follow elections, members, snapshots and other events"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"api", cmd_api, "call the management API: tokens, roles, backups and more"},
+    {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
+    {"history", cmd_history, "find, keep or erase the recent writes, to undo a mistake"},
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},
     {"config", cmd_config, "check, show or convert a configuration file", "Setting up"},
     {"key", cmd_key, "make or show the key that identifies a node"},

@@ -7,16 +7,18 @@ app_sources += files('json.c', 'main.c', 'output.c', 'progress.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
   'client/nodes_access.c', 'client/context.c', 'client/tour.c')
 app_sources += files('cluster/names.c', 'cluster/restart.c', 'cluster/restart_check.c',
-  'cluster/directory.c', 'cluster/rebuild.c', 'cluster/rebuild_plan.c', 'cluster/rebuild_site.c')
+  'cluster/directory.c', 'cluster/rebuild.c', 'cluster/rebuild_plan.c', 'cluster/rebuild_site.c',
+  'cluster/rebuild_backup.c', 'cluster/spare.c')
 app_sources += files('folder/folder.c', 'folder/lines.c', 'folder/sync.c', 'folder/check.c',
-  'folder/login.c', 'folder/remote.c', 'folder/revision.c', 'folder/served.c')
+  'folder/login.c', 'folder/remote.c', 'folder/revision.c', 'folder/served.c', 'folder/backups.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',
   'cluster/fatal.c', 'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
   'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
   'cluster/replicas.c', 'cluster/settings.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c',
   'cluster/verify.c')
-app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_bucket.c', 'bucket/fetch.c',
-  'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'history/places.c')
+app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_backup.c', 'bucket/fetch.c',
+  'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'bucket/guard.c',
+  'bucket/restore.c', 'bucket/settings.c', 'bucket/work.c', 'history/cmd_undo.c', 'history/places.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
 app_sources += files('history/cmd_history.c', 'history/deletions.c', 'history/list.c', 'history/save.c',
   'history/source.c', 'history/writes.c')
@@ -43,7 +45,8 @@ app_dependencies += testkit
 
 if have_tls
   app_sources += files('folder/authority.c', 'folder/issued.c', 'setup/cmd_setup.c',
-    'setup/machine.c', 'setup/members.c', 'setup/plan.c', 'setup/secrets.c', 'setup/show.c')
+    'setup/machine.c', 'setup/members.c', 'setup/plan.c', 'setup/secrets.c', 'setup/show.c',
+    'setup/backups.c')
   app_sources += custom_target('unit', output: 'unit.h', capture: true,
     input: '../packaging/skein@.service.in', command: [find_program('../tools/embed'), '@INPUT@'])
   app_args += '-DSKEIN_HAVE_SETUP'

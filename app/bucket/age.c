@@ -1,70 +1,58 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encryption with the program age. A private key is read once, and reaches age through a pipe. */
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "app/bucket/bucket.h"
 #include "app/flags.h"
-#include "base/crc32c.h"
 
 #define IDENTITY_BYTES_MAX ((size_t)1 << 20)
-#define NAMED_COUNT_MAX 3u
-#define CHECKSUM_DIGITS 6u /* with which a public key ends */
 
 static int
-compare_texts(const void *left, const void *right)
+run_with_recipients(struct bucket *bucket, struct tool tool)
 {
-    return strcmp(*(char *const *)left, *(char *const *)right);
+    char *list = lines_join(&bucket->recipients);
+    tool.input = bytes_borrow(list, strlen(list));
+    int status = tool_run(&tool);
+    mem_free(list);
+    return status == 0 ? 0 : -EIO;
 }
 
-/* The name depends only on the set of keys, and a person can match it with age-keygen -y. */
-void
-bucket_set_recipients(struct bucket *bucket, const char *list)
+int
+bucket_check_recipients(struct bucket *bucket)
 {
-    char *copy = mem_strdup(list), *rest;
-    char **keys = (char **)mem_alloc((strlen(list) + 1) * sizeof *keys);
-    size_t count = 0, at = 0;
-    for (char *key = strtok_r(copy, " ", &rest); key; key = strtok_r(NULL, " ", &rest))
-        keys[count++] = key;
-    qsort((void *)keys, count, sizeof *keys, compare_texts);
-    snprintf(bucket->key, sizeof bucket->key, SHIP_KEY_NONE);
-    for (size_t i = 0; i < count; i++) {
-        size_t bytes = strlen(keys[i]);
-        if (i > 0 && strcmp(keys[i], keys[i - 1]) == 0)
-            continue;
-        wire_put_raw(&bucket->recipients, keys[i], bytes);
-        wire_put_u8(&bucket->recipients, '\n');
-        if (++bucket->recipient_count <= NAMED_COUNT_MAX)
-            at += (size_t)snprintf(
-                bucket->key + at, sizeof bucket->key - at, "%s%.12s..%s", at > 0 ? "/" : "",
-                keys[i], keys[i] + (bytes > CHECKSUM_DIGITS ? bytes - CHECKSUM_DIGITS : 0));
-    }
-    if (bucket->recipient_count > NAMED_COUNT_MAX)
-        snprintf(bucket->key + at, sizeof bucket->key - at, "/others-%08" PRIx32,
-                 crc32c(0, bucket->recipients.data, bucket->recipients.count));
-    mem_free((void *)keys);
-    mem_free(copy);
+    /* The message of age could put a private key into the log. */
+    struct wire_writer errors = {0};
+    if (bucket->recipients.count == 0)
+        return 0;
+    if (!tool_is_installed("age"))
+        return tool_error(FLAGS_EXIT_USAGE, "BACKUP_RECIPIENTS needs the program age; install it");
+    int rc = run_with_recipients(
+        bucket, (struct tool){{"age", "--recipients-file", "-", "/dev/null"}, .errors = &errors});
+    wire_writer_deinit(&errors);
+    if (rc == 0)
+        return 0;
+    return tool_error(FLAGS_EXIT_USAGE, "BACKUP_RECIPIENTS must be public keys, as age-keygen -y "
+                                        "prints them, and this machine's age must support them");
 }
 
 int
 bucket_encrypt(struct bucket *bucket, const char *from, const char *to)
 {
-    const struct tool tool = {{"age", "--recipients-file", "-", "--output", to, from},
-                              bytes_borrow(bucket->recipients.data, bucket->recipients.count)};
-    return tool_run(bucket, &tool) == 0 ? 0 : -EIO;
+    return run_with_recipients(
+        bucket, (struct tool){{"age", "--recipients-file", "-", "--output", to, from}});
 }
 
 void
 bucket_say_stored(struct bucket *bucket, const char *what)
 {
-    if (bucket->recipient_count == 0)
+    if (bucket->recipients.count == 0)
         place_say(&bucket->place, PLACE_INFO,
                   "stored %s, NOT encrypted, because BACKUP_RECIPIENTS is not set", what);
     else
         place_say(&bucket->place, PLACE_INFO, "stored %s, encrypted for %zu of age's keys: %s",
-                  what, bucket->recipient_count, bucket->key);
+                  what, bucket->recipients.count, bucket->settings.key);
 }
 
 /* It may be a pipe, which skein_file_load cannot read. */
@@ -89,7 +77,7 @@ unlock_identity(struct bucket *bucket)
     bucket->identity = (struct wire_writer){0};
     const struct tool tool = {
         {"age", "--decrypt"}, bytes_borrow(locked.data, locked.count), &bucket->identity};
-    int status = tool_run(bucket, &tool);
+    int status = tool_run(&tool);
     wire_writer_deinit(&locked);
     return status == 0;
 }
@@ -101,7 +89,7 @@ bucket_need_identity(struct bucket *bucket, const char *name)
     struct place *place = &bucket->place;
     if (bucket->identity.count > 0)
         return 0;
-    if (tool_run(bucket, &(struct tool){{"age", "--version"}}) != 0) {
+    if (!tool_is_installed("age")) {
         place_say(place, PLACE_ERROR, "%s needs the program age; install it", name);
         return FLAGS_EXIT_USAGE;
     }
@@ -133,5 +121,5 @@ bucket_decrypt(struct bucket *bucket, const char *from, const char *to)
         {"age", "--decrypt", "--identity", "-", "--output", to ? to : "-", from},
         bytes_borrow(bucket->identity.data, bucket->identity.count),
         .shares_output = !to};
-    return tool_run(bucket, &tool) == 0;
+    return tool_run(&tool) == 0;
 }

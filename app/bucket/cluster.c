@@ -9,6 +9,7 @@
 #include "app/manage/call.h"
 #include "skein/file.h"
 #include "skein/memory.h"
+#include "skein/shard.h"
 
 #define CURSOR_BYTES_MAX ((size_t)1 << 20)
 
@@ -58,7 +59,7 @@ run_export(struct bucket *bucket, const char *path, const char *cursor,
                                export->wants_base ? "--base" : NULL},
                               .output = &output,
                               .errors = &errors};
-    int status = tool_run(bucket, &tool), rc = -SKEIN_EAGAIN;
+    int status = tool_run(&tool), rc = -SKEIN_EAGAIN;
     json_t *reply = json_loads(tool_text(&output), 0, NULL);
     if (status == HISTORY_EXIT_TIMELINE)
         rc = -SKEIN_EIDENTITY;
@@ -97,7 +98,7 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
                   skein_error_text(rc));
     else
         rc = run_export(bucket, plain.text, cursor.text, export);
-    if (rc == 0 && bucket->recipient_count > 0)
+    if (rc == 0 && bucket->recipients.count > 0)
         rc = bucket_encrypt(bucket, plain.text, export->path);
     else if (rc == 0)
         rc = skein_file_rename(plain.text, export->path);
@@ -120,7 +121,7 @@ tell(struct bucket *bucket, const char *operation, json_t *args, struct wire_wri
         {"skein", "cluster", operation, words[0]}, .output = &output, .errors = errors};
     size_t count = 1;
     /* A report must not hold up the next round. */
-    snprintf(words[0], sizeof *words, "--timeout-ms=%" PRIu32, bucket->loss_s * 400);
+    snprintf(words[0], sizeof *words, "--timeout-ms=%" PRIu32, bucket->settings.loss_s * 400);
     for (void *at = json_object_iter(args); at; at = json_object_iter_next(args, at)) {
         const char *name = json_object_iter_key(at);
         skein_assert(count < BASE_COUNT_OF(words));
@@ -134,7 +135,7 @@ tell(struct bucket *bucket, const char *operation, json_t *args, struct wire_wri
         count++;
     }
     errors->count = 0;
-    json_t *answer = tool_run(bucket, &tool) == 0 ? json_loads(tool_text(&output), 0, NULL) : NULL;
+    json_t *answer = tool_run(&tool) == 0 ? json_loads(tool_text(&output), 0, NULL) : NULL;
     errors->count = strcspn(tool_text(errors), "\n");
     wire_writer_deinit(&output);
     return answer;
@@ -145,15 +146,23 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
 {
     struct bucket *bucket = owner_of(cluster);
     struct wire_writer errors = {0};
-    json_t *args =
-        json_pack("{s:i,s:I,s:I,s:s,s:s}", "max_lag_seconds", 2 * (int)bucket->loss_s, "until_ms",
-                  (json_int_t)progress->until_ms, "gap_from_ms", (json_int_t)progress->gap_from_ms,
-                  "place", bucket->label, "timeline", progress->timeline);
+    json_t *args = json_pack(
+        "{s:i,s:I,s:I,s:s,s:s}", "max_lag_seconds", 2 * (int)bucket->settings.loss_s, "until_ms",
+        (json_int_t)progress->until_ms, "gap_from_ms", (json_int_t)progress->gap_from_ms, "place",
+        bucket->settings.label, "timeline", progress->timeline);
+    if (progress->orphans)
+        json_object_set_new(args, "orphans", json_string(progress->orphans));
     json_t *answer = tell(bucket, "record-shipping", args, &errors);
-    /* A node of version 0.5.0 knows neither argument. */
+    /* A node of version 0.6.0 does not know this argument. */
+    if (!answer && strstr(tool_text(&errors), "\"orphans\"")) {
+        json_object_del(args, "orphans");
+        answer = tell(bucket, "record-shipping", args, &errors);
+    }
+    /* A node of version 0.5.0 knows none of these. */
     if (!answer && strstr(tool_text(&errors), "\"place\"")) {
         json_object_del(args, "place");
         json_object_del(args, "timeline");
+        json_object_del(args, "orphans");
         answer = tell(bucket, "record-shipping", args, &errors);
     }
     if (!answer && !bucket->is_unheard)
@@ -178,9 +187,9 @@ tell_contents(struct ship_cluster *cluster, const struct ship_contents *contents
     static const char *const losses[] = {"none", "older", "newest"};
     struct bucket *bucket = owner_of(cluster);
     struct wire_writer errors = {0};
-    json_t *args = json_pack("{s:s,s:s,s:s,s:I,s:I,s:s}", "place", bucket->label, "timeline",
-                             contents->timeline, "missing", losses[contents->loss], "from_ms",
-                             (json_int_t)contents->from_ms, "expired_ms",
+    json_t *args = json_pack("{s:s,s:s,s:s,s:I,s:I,s:s}", "place", bucket->settings.label,
+                             "timeline", contents->timeline, "missing", losses[contents->loss],
+                             "from_ms", (json_int_t)contents->from_ms, "expired_ms",
                              (json_int_t)contents->expired_ms, "keys", contents->keys);
     json_decref(tell(bucket, "record-inventory", args, &errors));
     json_decref(args);
@@ -192,10 +201,10 @@ bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *restor
                       uint64_t seconds)
 {
     struct wire_writer errors = {0};
-    json_t *args = json_pack("{s:s,s:s,s:s,s:I,s:I,s:s}", "place", bucket->label, "outcome",
-                             is_ok ? "restored" : "failed", "source", restore->source, "moment_ms",
-                             (json_int_t)restore->time_ms, "seconds", (json_int_t)seconds, "keys",
-                             restore->keys);
+    json_t *args = json_pack("{s:s,s:s,s:s,s:I,s:I,s:s}", "place", bucket->settings.label,
+                             "outcome", is_ok ? "restored" : "failed", "source", restore->source,
+                             "moment_ms", (json_int_t)restore->time_ms, "seconds",
+                             (json_int_t)seconds, "keys", restore->keys);
     json_t *answer = tell(bucket, "record-rehearsal", args, &errors);
     if (!answer)
         place_say(&bucket->place, PLACE_WARNING, "the cluster was not told of the rehearsal: %s",
@@ -209,9 +218,8 @@ bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *restor
 void
 bucket_tell_backup(struct bucket *bucket, const char *name)
 {
-    const struct bucket_text age_s = bucket_text("%" PRIu32, bucket->age_hours_max * 3600);
-    if (tool_run(bucket, &(struct tool){{"skein", "cluster", "record-backup", name, age_s.text}}) !=
-        0)
+    const struct bucket_text age_s = bucket_text("%" PRIu32, bucket->settings.age_hours_max * 3600);
+    if (tool_run(&(struct tool){{"skein", "cluster", "record-backup", name, age_s.text}}) != 0)
         place_say(&bucket->place, PLACE_WARNING,
                   "the cluster was not told of %s, so it cannot report that backup's age", name);
 }
@@ -226,8 +234,47 @@ tell_backup(struct ship_cluster *cluster, const char *timeline, const struct shi
 }
 
 void
+bucket_tell_settings(struct bucket *bucket)
+{
+    struct wire_writer errors = {0};
+    json_t *args = backups_arguments(&bucket->settings);
+    json_decref(tell(bucket, "record-backup-files", args, &errors));
+    json_decref(args);
+    wire_writer_deinit(&errors);
+}
+
+/* ---- asking ---- */
+
+json_t *
+bucket_ask_cluster(void)
+{
+    struct wire_writer output = {0}, errors = {0};
+    const struct tool tool = {
+        {"skein", "history", "--json", "--timeout-ms=10s"}, .output = &output, .errors = &errors};
+    json_t *cluster = tool_run(&tool) == 0 ? json_loads(tool_text(&output), 0, NULL) : NULL;
+    /* The clocks are compared as of now, however long an upload then takes. */
+    json_object_set_new(cluster, "own_clock_ms",
+                        json_integer((json_int_t)(skein_wall_ns() / MS_NS)));
+    wire_writer_deinit(&output);
+    wire_writer_deinit(&errors);
+    return cluster;
+}
+
+/* A shipper has an admin's rights, so silence is an outage, and the next removal tries again. */
+static bool
+may_remove(struct ship_cluster *cluster)
+{
+    json_t *described = bucket_ask_cluster();
+    if (!described)
+        tool_error(0, "nothing old is removed while the cluster does not answer");
+    bool may = described && bucket_may_remove(owner_of(cluster), described);
+    json_decref(described);
+    return may;
+}
+
+void
 bucket_use_cluster(struct bucket *bucket)
 {
-    bucket->cluster =
-        (struct ship_cluster){export_piece, discard, tell_progress, tell_contents, tell_backup};
+    bucket->cluster = (struct ship_cluster){export_piece,  discard,     tell_progress,
+                                            tell_contents, tell_backup, may_remove};
 }

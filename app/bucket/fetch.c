@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "app/bucket/bucket.h"
+#include "app/manage/call.h"
 #include "cluster/history/archive.h"
 #include "skein/file.h"
 
@@ -44,7 +45,7 @@ read_inventory(struct bucket *bucket, struct ship_inventory *out_inventory)
         return false;
     if (out_inventory->count == 0)
         place_say(&bucket->place, PLACE_ERROR,
-                  "there is no history in BACKUP_TO; skein-backup ship stores it");
+                  "there is no history in BACKUP_TO; skein backup ship stores it");
     return out_inventory->count > 0;
 }
 
@@ -97,7 +98,7 @@ unpack(struct bucket *bucket, const struct ship_timeline *timeline, const struct
     if (!bucket_has_arrived(bucket, from.text, stored.text, piece->bytes))
         return NOT_ARRIVED;
     if (!piece->is_encrypted && bucket_is_folder(bucket))
-        return tool_run(bucket, &(struct tool){{"cp", from.text, to.text}}) == 0 ? 0 : NOT_ARRIVED;
+        return tool_run(&(struct tool){{"cp", from.text, to.text}}) == 0 ? 0 : NOT_ARRIVED;
     if (!piece->is_encrypted)
         return skein_file_rename(from.text, to.text) == 0 ? 0 : NOT_ARRIVED;
     if (bucket_decrypt(bucket, from.text, to.text)) {
@@ -175,19 +176,32 @@ choose_other_key(struct ship_choice *choice)
     return false;
 }
 
+/* The names have only promised the time. A replay proves that it has every write up to the end of
+ * its pieces, so this proves the rest. */
+static int
+check_reach(struct bucket *bucket, const struct bucket_restore *restore)
+{
+    struct archive archive;
+    char why[512] = "";
+    int rc = archive_open(&archive, pieces_folder(bucket).text, why);
+    uint64_t until_ms = archive.until_ms;
+    archive_close(&archive);
+    if (rc < 0)
+        return tool_error(rc == -SKEIN_ECORRUPT || rc == -SKEIN_EIDENTITY ? BUCKET_EXIT_DAMAGED : 1,
+                          "%s", why);
+    if (until_ms >= restore->time_ms)
+        return 0;
+    return tool_error(BUCKET_EXIT_DAMAGED,
+                      "the names of the pieces promise %s, but writes are missing: the latest time "
+                      "that can be restored from them is %s",
+                      ship_time(restore->time_ms).text, ship_time(until_ms).text);
+}
+
 static int
 hand_over(struct bucket *bucket, const struct bucket_restore *restore)
 {
     const struct bucket_text folder = pieces_folder(bucket);
-    struct archive archive;
-    char why[512] = "";
-    int rc = archive_open(&archive, folder.text, why);
-    archive_close(&archive);
-    if (rc < 0) {
-        place_say(&bucket->place, PLACE_ERROR, "%s", why);
-        return BUCKET_EXIT_DAMAGED;
-    }
-    if (tool_run(bucket, &(struct tool){{"mv", "-T", "--", folder.text, restore->into}}) != 0) {
+    if (tool_run(&(struct tool){{"mv", "-T", "--", folder.text, restore->into}}) != 0) {
         place_say(&bucket->place, PLACE_ERROR, "cannot create %s", restore->into);
         return 1;
     }
@@ -212,7 +226,7 @@ replay(struct bucket *bucket, const struct bucket_restore *restore, size_t piece
                                at.text, "--history", folder.text,
                                restore->program ? "--program" : NULL, restore->program},
                               .shares_output = !restore->to};
-    int status = tool_run(bucket, &tool);
+    int status = tool_run(&tool);
     (void)!skein_file_remove_tree(folder.text);
     return status < 0 ? 1 : status;
 }
@@ -223,6 +237,8 @@ fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
 {
     uint64_t time_ms =
         restore->moment.kind == MOMENT_LATEST ? SHIP_LATEST : restore->moment.time_ms;
+    if (time_ms == SHIP_LATEST && restore->end_ms > 0)
+        time_ms = restore->end_ms;
     struct ship_choice choice;
     char why[512];
     int rc = ship_choose(inventory, time_ms, restore->timeline, &choice, why);
@@ -235,7 +251,11 @@ fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
     const struct ship_timeline *timeline = choice.timeline;
     restore->time_ms = time_ms = choice.time_ms;
     snprintf(restore->source, sizeof restore->source, "timeline %.8s", timeline->id);
-    if (!restore->timeline[0] && !timeline->head.parent[0] && timeline > inventory->timelines)
+    memcpy(restore->chosen_timeline, timeline->id, sizeof timeline->id);
+    if (restore->moment.kind == MOMENT_LATEST && time_ms < timeline->until_ms)
+        restore->moment = (struct moment){MOMENT_TIME, time_ms};
+    if (!restore->timeline[0] && !timeline->head.parent[0] && timeline > inventory->timelines &&
+        !ship_inventory_descends(inventory, timeline->id, timeline[-1].id))
         place_say(&bucket->place, PLACE_WARNING,
                   "warning: timeline %.8s may have begun empty: it is not known to continue "
                   "timeline %.8s, which ends at %s",
@@ -253,6 +273,8 @@ fetch_from(struct bucket *bucket, const struct ship_inventory *inventory,
     } while (status == BASE_UNREADABLE && choose_other_key(&choice));
     if (status != 0)
         return status == BASE_UNREADABLE ? BUCKET_EXIT_DAMAGED : status;
+    if ((status = check_reach(bucket, restore)) != 0)
+        return status;
     return restore->into ? hand_over(bucket, restore) : replay(bucket, restore, count);
 }
 
@@ -276,11 +298,59 @@ bucket_fetch_history(struct bucket *bucket, struct bucket_restore *restore)
 bool
 bucket_has_history(struct bucket *bucket)
 {
-    struct place *place = &bucket->place;
     struct place_files folders = {0};
     /* After a failure there may be some, and the attempt to read it says more. */
-    bool has =
-        place->list(place, "history/", &folders, place_deadline(place, 0)) < 0 || folders.count > 0;
+    bool has = ship_list_timelines(&bucket->place, &folders) < 0 || folders.count > 0;
     place_files_deinit(&folders);
     return has;
+}
+
+/* ---- removing ---- */
+
+static int
+remove_timeline(struct bucket *bucket, const struct ship_inventory *inventory, const char *id,
+                bool is_confirmed)
+{
+    struct place_files paths = {0};
+    json_t *cluster = bucket_ask_cluster();
+    bool is_spare = cluster && strcmp(admin_text(cluster, "timeline"), id) != 0;
+    json_decref(cluster);
+    if (!is_spare)
+        return tool_error(
+            1, "timeline %.8s is removed only while the cluster answers, and has another", id);
+    for (size_t i = 0; i < inventory->count; i++) {
+        struct ship_timeline *part = &inventory->timelines[i];
+        if (strcmp(part->id, id) != 0)
+            continue;
+        (void)print_times(stdout, &(struct ship_inventory){part, 1});
+        for (size_t k = 0; k < part->piece_count; k++)
+            place_files_add(&paths, ship_piece_path(id, &part->pieces[k]).text, -1);
+    }
+    place_files_add(&paths, ship_path(id, "cursor").text, -1);
+    int status = bucket_remove(bucket, &paths, is_confirmed);
+    place_files_deinit(&paths);
+    return status;
+}
+
+int
+bucket_remove_timeline(struct bucket *bucket, const char *prefix, bool is_confirmed)
+{
+    struct ship_inventory inventory;
+    const char *id = NULL;
+    size_t count = 0;
+    int status = read_inventory(bucket, &inventory) ? 0 : 1;
+    for (size_t i = 0; i < inventory.count; i++) {
+        const struct ship_timeline *timeline = &inventory.timelines[i];
+        if (!timeline->is_superseded && strncmp(timeline->id, prefix, strlen(prefix)) == 0) {
+            id = timeline->id;
+            count++;
+        }
+    }
+    if (status == 0 && count != 1)
+        status =
+            tool_error(1, "%zu timelines begin with %s; see: skein backup list", count, prefix);
+    else if (status == 0)
+        status = remove_timeline(bucket, &inventory, id, is_confirmed);
+    ship_inventory_deinit(&inventory);
+    return status;
 }

@@ -11,7 +11,6 @@
 #include "skein/shard.h"
 
 #define SMALL_FILE_BYTES_MAX ((size_t)16 << 20)
-#define WORK_PREFIX ".skein-work."
 
 bool
 bucket_is_folder(const struct bucket *bucket)
@@ -62,8 +61,8 @@ list_folder(struct place *place, const char *folder, struct place_files *out_fil
     const struct bucket_text path = bucket_path(place, folder);
     struct skein_names names = {0};
     int rc = skein_file_list(path.text, &names);
-    if (rc == -ENOENT && folder[0])
-        return 0;
+    if (rc == -ENOENT)
+        return rc;
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         struct skein_stat stat;
         rc = skein_file_stat(bucket_text("%s%s", path.text, names.names[i]).text, &stat);
@@ -146,7 +145,7 @@ upload(struct place *place, const char *path, const char *name, uint64_t deadlin
     const struct bucket_text part = bucket_part_path(bucket, name);
     const struct tool copy = {{"cp", path, part.text}, .deadline_ns = deadline_ns};
     int rc = make_folders(bucket, name);
-    if (rc == 0 && file_link(path, part.text) < 0 && tool_run(bucket, &copy) != 0)
+    if (rc == 0 && file_link(path, part.text) < 0 && tool_run(&copy) != 0)
         rc = -EIO;
     if (rc == 0)
         rc = sync_file(part.text);

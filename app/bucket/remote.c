@@ -15,22 +15,24 @@ static int
 run(struct place *place, struct tool tool, uint64_t deadline_ns)
 {
     tool.deadline_ns = deadline_ns;
-    return tool_run(bucket_of(place), &tool) == 0 ? 0 : -EIO;
+    return tool_run(&tool) == 0 ? 0 : -EIO;
 }
 
-/* For a command to which a missing file or folder is no failure. */
+/* **Returns** -ENOENT, without a message, for "not found". Any HTTP status 404 gives that. */
 static int
 run_leniently(struct place *place, struct tool tool, uint64_t deadline_ns)
 {
     struct wire_writer errors = {0};
     tool.errors = &errors;
     tool.deadline_ns = deadline_ns;
-    int status = tool_run(bucket_of(place), &tool);
+    int status = tool_run(&tool);
     bool is_missing = status == NO_SUCH_FOLDER || status == NO_SUCH_FILE;
     if (!is_missing)
         fputs(tool_text(&errors), stderr);
     wire_writer_deinit(&errors);
-    return status == 0 || is_missing ? 0 : -EIO;
+    if (is_missing)
+        return -ENOENT;
+    return status == 0 ? 0 : -EIO;
 }
 
 static int
@@ -41,7 +43,7 @@ list_folder(struct place *place, const char *folder, struct place_files *out_fil
     struct wire_writer lines = {0};
     const struct tool tool = {{"rclone", "lsf", "--format", "sp", "--separator", " ", path.text},
                               .output = &lines};
-    int rc = folder[0] ? run_leniently(place, tool, deadline_ns) : run(place, tool, deadline_ns);
+    int rc = run_leniently(place, tool, deadline_ns);
     char *rest, *name;
     for (char *line = strtok_r(tool_text(&lines), "\n", &rest); rc == 0 && line;
          line = strtok_r(NULL, "\n", &rest)) {
@@ -57,8 +59,9 @@ static int
 read_file(struct place *place, const char *name, struct wire_writer *out, uint64_t deadline_ns)
 {
     const struct bucket_text path = bucket_path(place, name);
-    return run_leniently(place, (struct tool){{"rclone", "cat", path.text}, .output = out},
-                         deadline_ns);
+    int rc = run_leniently(place, (struct tool){{"rclone", "cat", path.text}, .output = out},
+                           deadline_ns);
+    return rc == -ENOENT ? 0 : rc;
 }
 
 static int

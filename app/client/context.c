@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The administrator's folder as a command's context: it supplies what no flag or variable says. */
+#include <dirent.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -14,7 +16,7 @@
 /* A process runs one command, and its options point into this. */
 static struct {
     struct folder folder;
-    struct folder_text authority, password;
+    struct folder_text authority, password, certificate, key;
 } context;
 
 /* Another user's files, as in /tmp, must not redirect a command unasked. */
@@ -79,6 +81,37 @@ supply_credentials(struct nodes *nodes)
     nodes->asks_members = nodes->is_default;
 }
 
+/* A folder of 0.6.0 has no certificate of its own, but any client's opens the port. */
+static struct folder_text
+find_certificate(const struct folder *folder)
+{
+    struct folder_text name = {"client-" FOLDER_CLIENT ".pem"};
+    if (folder_has(folder, name.text))
+        return name;
+    DIR *dir = folder_needs_certificate(folder) ? opendir(folder->dir) : NULL;
+    name.text[0] = '\0';
+    if (!dir)
+        return name;
+    for (const struct dirent *entry; (entry = readdir(dir));)
+        if (fnmatch("client-*.pem", entry->d_name, 0) == 0 && strcmp(entry->d_name, name.text) > 0)
+            name = folder_format("%s", entry->d_name);
+    closedir(dir);
+    return name;
+}
+
+static void
+supply_certificate(struct nodes_access *access)
+{
+    struct folder_text name = find_certificate(&context.folder);
+    if (!name.text[0] || access->tls_certificate_file || access->tls_key_file)
+        return;
+    context.certificate = folder_path(&context.folder, name.text);
+    context.key = folder_format("%.*skey", (int)(strlen(context.certificate.text) - strlen("pem")),
+                                context.certificate.text);
+    access->tls_certificate_file = context.certificate.text;
+    access->tls_key_file = context.key.text;
+}
+
 int
 nodes_use_context(const char *command, struct nodes *nodes)
 {
@@ -103,6 +136,8 @@ nodes_use_context(const char *command, struct nodes *nodes)
     nodes->folder = &context.folder;
     if (nodes->path != NODES_QUIC)
         supply_credentials(nodes);
+    if (nodes->path == NODES_RESP)
+        supply_certificate(&nodes->access);
     return 0;
 }
 

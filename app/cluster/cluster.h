@@ -44,6 +44,8 @@ struct cluster_options {
     const char *lost; /* restore and recover, as the next two */
     bool yes;
     uint32_t attempt;
+    bool removes_replaced; /* restore and set-aside */
+    uint64_t free_bytes;   /* set-aside */
 };
 
 struct cluster {
@@ -97,14 +99,30 @@ cluster_action_fn cluster_show_map, cluster_change_map, cluster_recover_all, clu
 cluster_action_fn cluster_show_settings, cluster_change_setting, cluster_verify;
 cluster_action_fn cluster_release_stop, cluster_restart;
 cluster_action_fn cluster_rebuild, cluster_inspect, cluster_set_aside; /* see rebuild.h */
+cluster_action_fn cluster_remove_replaced;
 
 /* cluster_make_parent - the directory above a new node's, if only that is missing. */
 void cluster_make_parent(const char *data_dir);
+
+/* A restore or a recovery from the folder gives this variable to its step on the founder. For a
+ * restore it has the mark that set-aside has written. */
+#define CLUSTER_REBUILD_VARIABLE "SKEIN_REBUILD"
+/* cluster_claim_directory - lock @dir, if it is still set aside for @mark, and note that it gets
+ * the backup. **Returns** a handle to close, or a negative code after printing why. */
+int cluster_claim_directory(const char *dir, const char *mark) SKEIN_MUST_CHECK;
 
 /* cluster_ask_can_stop - ask once for the node in `args`, and reserve if the options say so.
  * **Returns** 0 for yes, with the reason in cluster->note if that was to reserve and does not; with
  * cluster->note, -SKEIN_EAGAIN for no, or -SKEIN_EREFUSED if asking again is useless. */
 int cluster_ask_can_stop(struct cluster *cluster) SKEIN_MUST_CHECK;
+
+/* ---- spare.c; these block ---- */
+
+uint64_t cluster_free_bytes(const char *dir);
+/* cluster_spare_bytes - what deleting the older checkpoints and the history in @dir would free. */
+uint64_t cluster_spare_bytes(const char *dir);
+/* cluster_give_up_spare - delete those that were set aside, until @free_bytes are free. */
+void cluster_give_up_spare(const char *dir, uint64_t free_bytes);
 
 /* ---- names.c ---- */
 

@@ -70,12 +70,18 @@ static const struct flags_row rows[] = {
      "restore and recover: the machines that are permanently lost, separated by commas. All others "
      "must be reachable.",
      flags_parse_text, FLAGS_FIELD(struct cluster_options, lost)},
-    {"yes", NULL, NULL, "restore and recover: do not ask.", flags_parse_switch,
+    {"yes", NULL, NULL, "restore, recover and remove-replaced: do not ask.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, yes)},
     {"attempt", "N", "1",
      "restore: a repetition only finishes an earlier run. A higher number goes back to the same "
      "backup again.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, attempt), 1, 1000000},
+    {"remove-replaced", NULL, NULL,
+     "restore and set-aside: delete the old data instead of keeping it.", flags_parse_switch,
+     FLAGS_FIELD(struct cluster_options, removes_replaced)},
+    {"free-bytes", "BYTES", "0",
+     "set-aside: delete the old history and spare checkpoints until this much space is free.",
+     flags_parse_bytes, FLAGS_FIELD(struct cluster_options, free_bytes), 0, UINT64_C(1) << 60},
     {"valid-seconds", "N", "3600", "invite: the ticket expires after this time.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, valid_s), 1,
      REPLICA_TICKET_VALID_S_MAX},
@@ -161,6 +167,8 @@ static const struct flags_command cluster_command = {
         "put-back --data DIR          undo the quarantine of a stopped node's state\n"
         "restore FILE                 in a folder of skein setup: replace all data with a backup\n"
         "recover                      in such a folder: go on from the most advanced survivor\n"
+        "remove-replaced              delete the old files that these have kept: on all of the\n"
+        "                             folder's machines, or in --data DIR\n"
         "inspect --data DIR           their steps on a machine: describe a directory as JSON,\n"
         "set-aside [MARK] --data DIR  and move a stopped node's files into a folder in it\n"
         "recover --data DIR           after permanently losing a majority, create a new\n"
@@ -199,6 +207,7 @@ static const struct action {
     {"recover", NULL, cluster_recover, "no node"},
     {"put-back", NULL, cluster_put_back, "no node"},
     {"restore", NULL, cluster_rebuild, "a backup's file", 1, 1},
+    {"remove-replaced", NULL, cluster_remove_replaced, "no argument"},
     {"inspect", NULL, cluster_inspect, "no argument"},
     {"set-aside", NULL, cluster_set_aside, "at most a mark", 0, 1},
     {"verify", NULL, cluster_verify, "no argument"},
@@ -455,6 +464,8 @@ read_arguments(struct cluster *cluster, char **arguments, int count)
 static bool
 flags_fit(const struct cluster *cluster)
 {
+    if (strcmp(cluster->action, "remove-replaced") == 0) /* it has both forms */
+        return true;
     bool recovers = strcmp(cluster->action, "recover") == 0;
     /* The environment may name a directory for skein serve, which is no mistake. */
     bool needs_data = !cluster->operation;
@@ -546,7 +557,8 @@ run_job(struct job *job)
     }
     int status = nodes_run("cluster", &cluster->options.nodes, cluster_main, job);
     skein_signals_close(cluster->signals);
-    if (job->run == cluster_rebuild || job->run == cluster_inspect)
+    if (job->run == cluster_rebuild || job->run == cluster_inspect ||
+        job->run == cluster_remove_replaced)
         return status;
     if (!cluster->operation)
         return node_restore_owner("skein cluster", cluster->options.data_dir, status);
@@ -559,7 +571,8 @@ run_job(struct job *job)
 static bool
 apply_context(struct cluster_options *options, char **words, int count)
 {
-    static const char *const local[] = {"init", "recover", "inspect", "set-aside", "put-back"};
+    static const char *const local[] = {"init",      "recover",  "inspect",
+                                        "set-aside", "put-back", "remove-replaced"};
     struct nodes *nodes = &options->nodes;
     for (size_t i = 0; i < BASE_COUNT_OF(local); i++)
         nodes->has_sought_context |= options->data_dir && strcmp(words[0], local[i]) == 0;

@@ -2,12 +2,12 @@
 /* skein cluster inspect and set-aside: what a restore or a recovery does on each machine. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/statvfs.h>
 #include <time.h>
 
-#include "app/cluster/cluster.h"
+#include "app/cluster/rebuild.h"
 #include "app/folder/folder.h"
 #include "app/log/check.h"
+#include "cluster/admin/health/replaced.h"
 #include "cluster/partition/owner.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/membership/identity.h"
@@ -17,10 +17,11 @@
 #include "skein/shard.h"
 
 /* The old files stay inside the directory, which may be a disk of its own. */
-#define ASIDE_PREFIX "replaced-"
-#define ASIDE_UNFINISHED ASIDE_PREFIX "unfinished"
+#define ASIDE_UNFINISHED REPLACED_PREFIX "unfinished"
 /* Names the restore for which the directory was emptied. */
 #define MARK "restored-from"
+/* Exists in the one directory that has got the backup of that restore. */
+#define FOUNDER_MARK "restored-here"
 #define DIR_BYTES_MAX 400
 
 static struct folder_text
@@ -33,17 +34,18 @@ static int
 complain(const char *dir, int rc)
 {
     fprintf(stderr, "skein cluster: %s: %s\n", dir,
-            rc == -EWOULDBLOCK ? "a node runs on it; stop that first" : skein_error_text(rc));
+            rc == -EWOULDBLOCK ? "a node runs on it, or a restore; stop that first"
+                               : skein_error_text(rc));
     return 1;
 }
 
 /* **Returns** a handle to close; -ENOENT if no node has ever run; -EWOULDBLOCK while one does. */
 static int
-lock(const char *dir)
+lock(const char *dir, unsigned flags)
 {
     if (strlen(dir) > DIR_BYTES_MAX)
         return -ENAMETOOLONG;
-    int handle = skein_file_open(path_of(dir, "LOCK").text, SKEIN_FILE_RDWR, 0);
+    int handle = skein_file_open(path_of(dir, "LOCK").text, SKEIN_FILE_RDWR | flags, 0600);
     int rc = handle < 0 ? 0 : skein_file_lock(handle);
     if (rc < 0)
         skein_close(handle);
@@ -62,17 +64,45 @@ is_of_node(const char *dir)
     return false;
 }
 
+static bool
+stays(const char *name, bool rejoins)
+{
+    return strncmp(name, REPLACED_PREFIX, strlen(REPLACED_PREFIX)) == 0 || name[0] == '.' ||
+           strstr("/LOCK/lost+found/node.key/backups/", folder_format("/%s/", name).text) ||
+           (rejoins && (strcmp(name, PARTITION_FOLDER) == 0 || strcmp(name, MARK) == 0 ||
+                        strcmp(name, REBUILD_DONE) == 0));
+}
+
+static bool
+is_old(const char *name)
+{
+    return replaced_is_name(name) || !stays(name, false);
+}
+
 /* ---- inspect ---- */
 
-/* A new machine has no directory yet, so the nearest one above counts. */
-static json_int_t
-free_bytes_at(const char *dir)
+static void
+add_space(json_t *facts, const char *dir)
 {
-    struct folder_text path = folder_format("%s%s", dir[0] == '/' ? "/." : "./", dir);
-    struct statvfs disk = {0};
-    while (statvfs(path.text, &disk) < 0 && strrchr(path.text, '/'))
-        *strrchr(path.text, '/') = '\0';
-    return (json_int_t)disk.f_bavail * (json_int_t)disk.f_frsize;
+    json_object_update_new(facts, json_pack("{s:I,s:I,s:I}", "spare_bytes",
+                                            (json_int_t)cluster_spare_bytes(dir), "replaced_bytes",
+                                            (json_int_t)replaced_bytes(dir), "old_bytes",
+                                            (json_int_t)replaced_bytes_of(dir, is_old)));
+}
+
+static void
+add_restore(json_t *facts, const char *dir)
+{
+    struct skein_stat done;
+    struct lines mark;
+    if (lines_load(&mark, path_of(dir, MARK).text) == 0 && mark.count > 0)
+        json_object_set_new(facts, "restored_from", json_string(mark.list[0]));
+    lines_deinit(&mark);
+    json_object_set_new(facts, "restored_here", json_boolean(log_check_exists(dir, FOUNDER_MARK)));
+    if (skein_file_stat(path_of(dir, REBUILD_DONE).text, &done) == 0)
+        json_object_set_new(
+            facts, "restored_seconds_ago",
+            json_integer((int64_t)(skein_wall_ns() - done.modified_ns) / (int64_t)SECOND_NS));
 }
 
 /* With several Raft groups, these are sums. They are missing if the log cannot be read. */
@@ -118,25 +148,25 @@ cluster_inspect(struct cluster *cluster)
 {
     const char *dir = cluster->options.data_dir;
     struct identity identity;
-    struct lines mark;
     char why[512];
-    int handle = lock(dir);
+    int handle = lock(dir, 0);
     if (handle >= 0)
         skein_close(handle);
     else if (handle != -ENOENT && handle != -EWOULDBLOCK)
         return complain(dir, handle);
-    json_t *facts = json_pack(
-        "{s:b,s:b,s:b,s:I}", "running", handle == -EWOULDBLOCK, "used", is_of_node(dir),
-        "recovering", rescue_check(dir, why) == -SKEIN_EIDENTITY, "free_bytes", free_bytes_at(dir));
+    json_t *facts =
+        json_pack("{s:b,s:b,s:b,s:I}", "running", handle == -EWOULDBLOCK, "used", is_of_node(dir),
+                  "recovering", rescue_check(dir, why) == -SKEIN_EIDENTITY, "free_bytes",
+                  (json_int_t)cluster_free_bytes(dir));
     json_object_set_new(facts, "partitioned",
                         json_boolean(log_check_exists(dir, PARTITION_FOLDER)));
     if (identity_read(dir, &identity, why) == 0) {
         add_identity(facts, &identity);
         add_position(facts, dir);
     }
-    if (lines_load(&mark, path_of(dir, MARK).text) == 0 && mark.count > 0)
-        json_object_set_new(facts, "restored_from", json_string(mark.list[0]));
-    lines_deinit(&mark);
+    add_restore(facts, dir);
+    if (is_of_node(dir))
+        add_space(facts, dir);
     json_dumpf(facts, stdout, 0);
     putchar('\n');
     json_decref(facts);
@@ -144,14 +174,6 @@ cluster_inspect(struct cluster *cluster)
 }
 
 /* ---- set-aside ---- */
-
-static bool
-stays(const char *name, bool rejoins)
-{
-    return strncmp(name, ASIDE_PREFIX, strlen(ASIDE_PREFIX)) == 0 || name[0] == '.' ||
-           strstr("/LOCK/lost+found/node.key/backups/", folder_format("/%s/", name).text) ||
-           (rejoins && (strcmp(name, PARTITION_FOLDER) == 0 || strcmp(name, MARK) == 0));
-}
 
 /* A rename must never replace what an earlier run has kept. */
 static int
@@ -187,7 +209,7 @@ move_all(const char *dir, bool rejoins)
     skein_names_deinit(&names);
     if (rc < 0 || !log_check_exists(dir, ASIDE_UNFINISHED))
         return rc;
-    strftime(name, sizeof(name), ASIDE_PREFIX "%Y%m%dT%H%M%SZ",
+    strftime(name, sizeof(name), REPLACED_PREFIX "%Y%m%dT%H%M%SZ",
              gmtime_r(&(time_t){(time_t)(skein_wall_ns() / 1000000000)}, &now));
     rc = move_to_free_name(dir, ASIDE_UNFINISHED, name);
     if (rc == 0)
@@ -195,14 +217,34 @@ move_all(const char *dir, bool rejoins)
     return rc;
 }
 
+static int
+remove_replaced(const char *dir)
+{
+    struct skein_names names = {0};
+    uint64_t bytes = replaced_bytes(dir);
+    int rc = skein_file_list(dir, &names);
+    for (size_t i = 0; rc == 0 && i < names.count; i++)
+        if (replaced_is_name(names.names[i]))
+            rc = skein_file_remove_tree(path_of(dir, names.names[i]).text);
+    skein_names_deinit(&names);
+    if (rc == 0)
+        printf("deleted %" PRIu64 " MiB of old files in %s\n", bytes >> 20, dir);
+    return rc;
+}
+
 int
 cluster_set_aside(struct cluster *cluster)
 {
-    const char *dir = cluster->options.data_dir, *mark = cluster->argument;
-    int handle = lock(dir);
+    const struct cluster_options *options = &cluster->options;
+    const char *dir = options->data_dir, *mark = cluster->argument;
+    int handle = lock(dir, 0), rc = 0;
     if (handle < 0 && handle != -ENOENT)
         return complain(dir, handle);
-    int rc = is_of_node(dir) ? move_all(dir, !mark) : 0;
+    if (is_of_node(dir) && (rc = move_all(dir, !mark)) == 0) {
+        if (options->removes_replaced)
+            rc = remove_replaced(dir);
+        cluster_give_up_spare(dir, options->free_bytes);
+    }
     if (rc == 0 && mark) {
         cluster_make_parent(dir);
         rc = skein_file_mkdir(dir, 0700);
@@ -211,5 +253,53 @@ cluster_set_aside(struct cluster *cluster)
     }
     if (handle >= 0)
         skein_close(handle);
+    return rc < 0 ? complain(dir, rc) : 0;
+}
+
+/* The lock keeps another restore from changing the mark while this one's backup is written. */
+int
+cluster_claim_directory(const char *dir, const char *mark)
+{
+    struct lines stored = {0};
+    int handle = lock(dir, SKEIN_FILE_CREATE), rc = handle;
+    if (rc >= 0)
+        rc = lines_load(&stored, path_of(dir, MARK).text);
+    if (rc == 0 && (!lines_contain(&stored, mark) || log_check_exists(dir, "identity")))
+        rc = -EWOULDBLOCK;
+    if (rc == 0)
+        rc = skein_file_store(path_of(dir, FOUNDER_MARK).text, mark, strlen(mark), 0644);
+    lines_deinit(&stored);
+    if (rc == 0)
+        return handle;
+    if (handle >= 0)
+        skein_close(handle);
+    fprintf(stderr, "skein snapshot: %s: %s\n", dir,
+            rc == -EWOULDBLOCK
+                ? "ANOTHER RESTORE or a node has taken this directory meanwhile; find out "
+                  "who started it before you repeat yours"
+                : skein_error_text(rc));
+    return rc;
+}
+
+/* ---- remove-replaced ---- */
+
+int
+cluster_remove_replaced(struct cluster *cluster)
+{
+    const char *dir = cluster->options.data_dir;
+    char why[512];
+    if (!dir && cluster->options.nodes.folder)
+        return rebuild_remove_replaced(cluster);
+    if (!dir || strlen(dir) > DIR_BYTES_MAX || !is_of_node(dir)) {
+        fprintf(stderr,
+                "skein cluster: remove-replaced works in a folder of skein setup, or with a "
+                "node's directory in --data\n");
+        return FLAGS_EXIT_USAGE;
+    }
+    if (rescue_check(dir, why) == -SKEIN_EIDENTITY) { /* a recovery is still moving files there */
+        fprintf(stderr, "skein cluster: %s\n", why);
+        return 1;
+    }
+    int rc = remove_replaced(dir);
     return rc < 0 ? complain(dir, rc) : 0;
 }

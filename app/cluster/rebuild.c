@@ -72,12 +72,19 @@ set_aside(struct rebuild *rebuild)
     rebuild_for_each (site, rebuild)
         if (mark.text[0] && !strstr(mark.text, admin_text(site->facts, "cluster")))
             mark = folder_format("%s-%s", mark.text, admin_text(site->facts, "cluster"));
+    rebuild->mark = mark;
     rebuild_for_each (site, rebuild) {
         struct folder_text command = folder_format("skein cluster set-aside %s --data %s",
                                                    mark.text[0] ? remote_quote(mark.text).text : "",
                                                    remote_quote(site->dir.text).text);
         if (site->is_kept || (!rebuild->backup && (site == rebuild->founder || site->is_data_node)))
             continue;
+        uint64_t wanted_bytes = mark.text[0] ? rebuild_wanted_bytes(rebuild, site) : 0;
+        if (mark.text[0] && rebuild->cluster->options.removes_replaced)
+            command = folder_format("%s --remove-replaced", command.text);
+        else if (admin_integer(site->facts, "spare_bytes") > 0 &&
+                 admin_integer(site->facts, "free_bytes") < (int64_t)wanted_bytes)
+            command = folder_format("%s --free-bytes %" PRIu64, command.text, wanted_bytes);
         if (!site_run(rebuild, site, (struct shell){command.text}))
             return false;
     }
@@ -91,8 +98,11 @@ restore_founder(const struct rebuild *rebuild)
     const struct site *site = rebuild->founder;
     struct folder_text dir = remote_quote(site->dir.text);
     struct folder_list command = {""}, advice;
+    folder_append(
+        &command, "",
+        folder_format(CLUSTER_REBUILD_VARIABLE "=%s", remote_quote(rebuild->mark.text).text).text);
     /* The room was measured on the data's disk. */
-    folder_append(&command, "",
+    folder_append(&command, " ",
                   folder_format("TMPDIR=%s skein snapshot restore - --data %s --node %u", dir.text,
                                 dir.text, site->machine.node)
                       .text);
@@ -138,10 +148,10 @@ recover_founder(const struct rebuild *rebuild)
     const struct folder *folder = &rebuild->folder;
     const struct site *site = rebuild->founder;
     struct folder_text dir = remote_quote(site->dir.text);
-    struct folder_text command =
-        folder_format("skein cluster recover --data %s --accept-loss", dir.text);
-    printf("recovering on %s; this command also takes the steps that the report advises\n",
-           site->machine.host);
+    struct folder_text command = folder_format(
+        CLUSTER_REBUILD_VARIABLE "=recover skein cluster recover --data %s --accept-loss",
+        dir.text);
+    printf("recovering on %s\n", site->machine.host);
     if (folder->kind == FOLDER_STORE)
         return site_run(rebuild, site, (struct shell){command.text});
     /* A service's state machine may need its options, which it reads once it is given any. */
@@ -153,6 +163,8 @@ recover_founder(const struct rebuild *rebuild)
     struct folder_text input = folder_format("/proc/self/fd/%d", variables);
     bool ok = site_run(rebuild, site, (struct shell){command.text, input.text});
     close(variables);
+    if (ok)
+        printf("this command now takes those steps itself\n");
     return ok;
 }
 
@@ -229,6 +241,50 @@ founder_runs(struct rebuild *rebuild)
                        site->dir.text, site->machine.host));
 }
 
+/* Another operator's restore may have overtaken this one at any step. */
+static bool
+has_own_backup(struct rebuild *rebuild)
+{
+    if (!rebuild->backup)
+        return true;
+    rebuild_for_each (site, rebuild)
+        if (site != rebuild->founder && !site_survey(rebuild, site))
+            return false;
+    const struct site *restored = rebuild_find_restored(rebuild);
+    if (!restored || !cluster_field_is(restored->facts, "cluster",
+                                       admin_text(rebuild->founder->facts, "cluster")))
+        return folder_say(&rebuild->folder,
+                          "the cluster has the data of ANOTHER RESTORE; find out who "
+                          "started it before you repeat yours");
+    rebuild_for_each (site, rebuild) {
+        struct folder_text dir = remote_quote(site->dir.text);
+        struct folder_text command = folder_format("touch %s/" REBUILD_DONE, dir.text);
+        if (rebuild->source && admin_is_true(site->facts, "used") &&
+            !json_object_get(site->facts, "restored_seconds_ago") &&
+            !site_run(rebuild, site, (struct shell){command.text}))
+            return false;
+    }
+    return true;
+}
+
+static void
+print_next_steps(const struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    struct folder_text host = folder_bare_host(folder->backup_host);
+    if (rebuild->was_partitioned)
+        printf("To partition the cluster again, run skein cluster rebalance; then start and attach "
+               "any data nodes.\n");
+    if (folder_find_host(&folder->machines, folder->backup_host))
+        printf("If %s is a new machine, start shipping: ssh root@%s systemctl enable --now "
+               "skein-ship\n",
+               host.text, host.text);
+    else if (host.text[0])
+        printf("The backups, which %s took, need the present machines: run skein setup backups "
+               "again.\n",
+               host.text);
+}
+
 static bool
 run(struct rebuild *rebuild)
 {
@@ -244,31 +300,72 @@ run(struct rebuild *rebuild)
             folder,
             "no data was changed, but nodes may be stopped; start them, or repeat the command");
     if (!hand_out_files(rebuild) || !found(rebuild) || !start_and_admit(rebuild) ||
-        !founder_runs(rebuild))
+        !founder_runs(rebuild) || !has_own_backup(rebuild))
         return folder_say(folder, "not finished; remove the cause, and repeat the same command");
-    if (rebuild->backup && !was_founded)
-        printf("If the cluster had partitions, run skein cluster rebalance; then start and attach "
-               "any data nodes.\n");
-    if (folder->backup_host[0])
-        printf("If %s is new or lost, run skein setup backups again.\n", folder->backup_host);
+    print_next_steps(rebuild);
     printf("done: the cluster %s %s\n", was_founded ? "was already" : "is",
            rebuild->backup ? "restored" : "recovered");
     return true;
 }
 
-int
-cluster_rebuild(struct cluster *cluster)
+static bool
+remove_replaced(struct rebuild *rebuild)
+{
+    rebuild_list_sites(rebuild);
+    rebuild_for_each (site, rebuild) {
+        if (!site_survey(rebuild, site))
+            return false;
+        printf("%s keeps %.1f MiB of old files in %s\n", site->machine.host,
+               (double)admin_integer(site->facts, "replaced_bytes") / (1 << 20), site->dir.text);
+    }
+    printf("This DELETES the state from before every restore and recovery.\n");
+    if (!rebuild_is_confirmed(rebuild))
+        return false;
+    rebuild_for_each (site, rebuild) {
+        struct folder_text command = folder_format("skein cluster remove-replaced --data %s",
+                                                   remote_quote(site->dir.text).text);
+        if (admin_is_true(site->facts, "used") &&
+            !site_run(rebuild, site, (struct shell){command.text}))
+            return false;
+    }
+    return true;
+}
+
+static int
+run_locked(struct cluster *cluster, struct rebuild_source *source,
+           bool (*action)(struct rebuild *rebuild))
 {
     struct rebuild *rebuild = mem_zalloc(sizeof(*rebuild));
     rebuild->cluster = cluster;
     rebuild->folder = *cluster->options.nodes.folder;
     rebuild->backup = cluster->argument;
+    rebuild->source = source;
     int lock = folder_lock(&rebuild->folder);
-    bool ok = lock >= 0 && remote_load(&rebuild->remote, &rebuild->folder) && run(rebuild);
+    bool ok = lock >= 0 && remote_load(&rebuild->remote, &rebuild->folder) && action(rebuild);
     if (lock >= 0)
         close(lock);
     rebuild_for_each (site, rebuild)
         json_decref(site->facts);
+    json_decref(rebuild->view);
+    json_decref(rebuild->fingerprints);
     mem_free(rebuild);
     return !ok;
+}
+
+int
+rebuild_from(struct cluster *cluster, struct rebuild_source *source)
+{
+    return run_locked(cluster, source, run);
+}
+
+int
+cluster_rebuild(struct cluster *cluster)
+{
+    return rebuild_from(cluster, NULL);
+}
+
+int
+rebuild_remove_replaced(struct cluster *cluster)
+{
+    return run_locked(cluster, NULL, remove_replaced);
 }

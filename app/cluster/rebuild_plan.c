@@ -5,17 +5,12 @@
 #include <strings.h>
 
 #include "app/cluster/rebuild.h"
+#include "app/folder/backups.h"
 #include "app/folder/check.h"
 #include "app/folder/revision.h"
-#include "app/snapshot/origin.h"
-#include "app/snapshot/rdb.h"
-#include "base/mem.h"
 #include "skein/shard.h"
 
 #define ASK_NS (3000 * MS_NS)
-#define PIECE_BYTES ((size_t)1 << 20)
-/* The founder has the backup as it arrives, and its checkpoint. A table on disk needs as much. */
-#define ROOM_FACTOR 2
 
 /* ---- the machines ---- */
 
@@ -34,24 +29,43 @@ is_lost(const struct rebuild *rebuild, const char *host)
     return false;
 }
 
+void
+rebuild_list_sites(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    folder_for_each (machine, folder->machines) {
+        if (is_lost(rebuild, machine->host))
+            folder_append(&rebuild->lost, ", ", machine->host);
+        else
+            rebuild->sites[rebuild->count++] =
+                (struct site){*machine, remote_data_dir(&rebuild->remote, machine->node),
+                              folder_is_on(folder, machine->node, "data-node")};
+    }
+}
+
+static bool
+is_current(const struct rebuild *rebuild, const struct site *site, uint32_t node)
+{
+    return rebuild->cluster->options.force ||
+           !revision_is_lacking(&rebuild->folder, node, site_revision(rebuild, site, node).text) ||
+           revision_refuse(&rebuild->folder, node);
+}
+
 static bool
 find_sites(struct rebuild *rebuild)
 {
     const struct folder *folder = &rebuild->folder;
     bool is_forced = rebuild->cluster->options.force, ok = true;
-    folder_for_each (machine, folder->machines) {
-        if (is_lost(rebuild, machine->host)) {
-            folder_append(&rebuild->lost, ", ", machine->host);
-            continue;
-        }
-        struct site *site = &rebuild->sites[rebuild->count++];
-        *site = (struct site){*machine, remote_data_dir(&rebuild->remote, machine->node),
-                              folder_is_on(folder, machine->node, "data-node")};
-        if (!site_survey(rebuild, site) || (!check_files(folder, machine) && !is_forced))
+    rebuild_list_sites(rebuild);
+    rebuild_for_each (site, rebuild) {
+        bool backs_up = strcasecmp(site->machine.host, folder->backup_host) == 0;
+        if (!site_survey(rebuild, site) || (!check_files(folder, &site->machine) && !is_forced))
             ok = false;
-        else if (!is_forced &&
-                 revision_is_lacking(folder, machine->node, site_revision(rebuild, site).text))
-            return revision_refuse(folder, machine->node);
+        else if (!is_current(rebuild, site, site->machine.node) ||
+                 (backs_up && !is_current(rebuild, site, FOLDER_BACKUPS)))
+            return false;
+        if (backs_up) /* a mistake there is named, but must not hold up an emergency */
+            (void)backups_check(folder);
     }
     return ok;
 }
@@ -103,6 +117,11 @@ agrees_with_nodes(struct rebuild *rebuild)
                 site->serves |= proof && site->machine.node == admin_integer(view, "node");
                 site->has_new_key |= key[0] && strcmp(key, site->machine.key) != 0;
             }
+            if (proof && !rebuild->view)
+                rebuild->view = json_incref(view);
+            if (proof && !rebuild->fingerprints)
+                rebuild->fingerprints =
+                    manage_ask(at, "list-fingerprints", NULL, &result, skein_deadline_in(ASK_NS));
             json_decref(proof);
         }
         json_decref(view);
@@ -110,53 +129,12 @@ agrees_with_nodes(struct rebuild *rebuild)
     return ok;
 }
 
-/* ---- the backup ---- */
-
-/* Its name says nothing, so it is known by a chain of digests over its pieces. */
-static bool
-identify_backup(struct rebuild *rebuild)
-{
-    FILE *file = fopen(rebuild->backup, "re");
-    if (!file)
-        return folder_say(&rebuild->folder, "%s: %s", rebuild->backup, strerror(errno));
-    uint8_t *piece = mem_zalloc(DIGEST_BYTES + PIECE_BYTES), digest[DIGEST_BYTES] = {0};
-    for (size_t count; (count = fread(piece + DIGEST_BYTES, 1, PIECE_BYTES, file)) > 0;) {
-        digest_sha256(piece, DIGEST_BYTES + count, digest);
-        memcpy(piece, digest, DIGEST_BYTES);
-        rebuild->backup_bytes += count;
-    }
-    for (size_t i = 0; i < sizeof(rebuild->backup_id) / 2; i++)
-        snprintf(rebuild->backup_id + 2 * i, 3, "%02x", digest[i]);
-    bool ok = !ferror(file) && fseek(file, 0, SEEK_SET) == 0;
-    fclose(file);
-    mem_free(piece);
-    return ok || folder_say(&rebuild->folder, "%s must be a file that can be read more than once",
-                            rebuild->backup);
-}
-
-static bool
-check_backup(struct rebuild *rebuild)
-{
-    const struct folder *folder = &rebuild->folder;
-    if (!identify_backup(rebuild) ||
-        !rebuild_run_here(
-            rebuild, folder_format("snapshot verify %s", remote_quote(rebuild->backup).text).text))
-        return false;
-    struct snapshot_origin origin = snapshot_origin(rebuild->backup);
-    enum folder_kind kind = FOLDER_SERVICE;
-    if (origin.kind == SNAPSHOT_STORE || snapshot_is_rdb(rebuild->backup))
-        kind = FOLDER_STORE;
-    else if (strcmp(origin.machine, NODE_MACHINE_PREFIX "etcd") == 0)
-        kind = FOLDER_ETCD;
-    return kind == folder->kind ||
-           folder_say(folder, "%s is no backup of %s", rebuild->backup, folder->program);
-}
-
+/* A download may take hours, so the machines are checked before it. */
 bool
 rebuild_check(struct rebuild *rebuild)
 {
-    return (!rebuild->backup || check_backup(rebuild)) && find_sites(rebuild) &&
-           agrees_with_nodes(rebuild);
+    return find_sites(rebuild) && agrees_with_nodes(rebuild) &&
+           (!rebuild->backup || rebuild_check_backup(rebuild));
 }
 
 /* ---- choosing ---- */
@@ -176,42 +154,19 @@ refuse_two_clusters(const struct rebuild *rebuild, const struct site *site)
                       site->machine.host, rebuild->founder->machine.host);
 }
 
-/* The mark is BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace. */
-static unsigned long
-attempt_of(const struct rebuild *rebuild, const struct site *site)
-{
-    const char *mark = admin_text(site->facts, "restored_from");
-    size_t bytes = strlen(rebuild->backup_id);
-    return strncmp(mark, rebuild->backup_id, bytes) == 0 && mark[bytes]
-               ? strtoul(mark + bytes + 1, NULL, 10)
-               : 0;
-}
-
 static bool
 choose_for_restore(struct rebuild *rebuild)
 {
     const struct folder *folder = &rebuild->folder;
-    const struct cluster_options *options = &rebuild->cluster->options;
+    rebuild->founder = rebuild_find_restored(rebuild);
+    rebuild->is_founded = rebuild->founder != NULL;
+    if (rebuild->is_founded)
+        return true;
     rebuild_for_each (site, rebuild) {
-        bool is_marked = attempt_of(rebuild, site) >= options->attempt;
-        /* An emptied node that was started beside the old cluster has joined that again. */
-        if (is_marked && admin_is_true(site->facts, "admitted") &&
-            !strstr(admin_text(site->facts, "restored_from"), cluster_of(site))) {
-            rebuild->founder = site;
-            rebuild->is_founded = true;
-            return true;
-        }
-    }
-    rebuild_for_each (site, rebuild) {
-        uint64_t free_bytes = (uint64_t)admin_integer(site->facts, "free_bytes");
         if (site->is_data_node || folder_is_on(folder, site->machine.node, "witness"))
             continue;
-        if (free_bytes < ROOM_FACTOR * rebuild->backup_bytes && !options->force)
-            return folder_say(folder,
-                              "%s has %" PRIu64 " MiB free at %s, and needs %" PRIu64
-                              " MiB beside the old files; make room, or give --force",
-                              site->machine.host, free_bytes >> 20, site->dir.text,
-                              (ROOM_FACTOR * rebuild->backup_bytes >> 20) + 1);
+        if (!rebuild_check_space(rebuild, site))
+            return false;
         if (!rebuild->founder)
             rebuild->founder = site;
     }
@@ -315,7 +270,7 @@ choose_for_recovery(struct rebuild *rebuild)
             recovered = site;
     }
     if (!rebuild->founder)
-        return folder_say(folder, "no machine has any data; use: skein cluster restore FILE");
+        return folder_say(folder, "no machine has any data; use: skein backup restore");
     /* One that has run and has no majority now is recovered anew, with all that it has got since.
      */
     rebuild->is_founded =
@@ -371,7 +326,6 @@ fate_of(const struct rebuild *rebuild, const struct site *site)
 bool
 rebuild_ask(struct rebuild *rebuild)
 {
-    char answer[16] = "";
     printf("\n%-24s %-8s %9s %12s  %s\n", "HOST", "NODE", "LAST TERM", "LAST INDEX", "PLAN");
     rebuild_for_each (site, rebuild)
         printf("%-24s %-8s %9" PRId64 " %12" PRId64 "  %s\n", site->machine.host,
@@ -382,13 +336,21 @@ rebuild_ask(struct rebuild *rebuild)
         printf("Lost, and never to be started again: %s\n", rebuild->lost.text);
     if (rebuild->is_founded)
         printf("An earlier run has founded the new cluster. What was written since is kept.\n");
+    else if (rebuild->backup)
+        rebuild_print_backup(rebuild);
     else
-        printf("All nodes stop, and %s.\nThe old files stay in the data directories.\n",
-               rebuild->backup ? "THE BACKUP REPLACES ALL DATA"
-                               : "WRITES THAT ONLY THE LOST DISKS HELD ARE LOST");
+        printf("All nodes stop, and WRITES THAT ONLY THE LOST DISKS HELD ARE LOST.\n"
+               "The old files stay in the data directories.\n");
     if (rebuild->is_founded && rebuild->backup)
-        printf("To go back to this backup once more instead, give --attempt %lu.\n",
-               attempt_of(rebuild, rebuild->founder) + 1);
+        printf("To replace all data once more instead, give --attempt %lu.\n",
+               rebuild_attempt_of(rebuild, rebuild->founder) + 1);
+    return rebuild_is_confirmed(rebuild);
+}
+
+bool
+rebuild_is_confirmed(const struct rebuild *rebuild)
+{
+    char answer[16] = "";
     if (rebuild->cluster->options.yes)
         return true;
     printf("Type yes to go on: ");

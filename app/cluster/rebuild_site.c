@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "app/cluster/rebuild.h"
+#include "app/folder/revision.h"
 
 static bool
 run_for(const struct rebuild *rebuild, const struct site *site, struct shell shell,
@@ -56,13 +57,11 @@ site_survey(const struct rebuild *rebuild, struct site *site)
 }
 
 struct folder_text
-site_revision(const struct rebuild *rebuild, const struct site *site)
+site_revision(const struct rebuild *rebuild, const struct site *site, uint32_t node)
 {
-    struct folder_text name =
-        folder_format("%s=", folder_variable(&rebuild->folder, "files-revision").text);
-    struct folder_text command =
-        folder_format("grep -s '^%s' /etc/skein/%s || true", name.text,
-                      folder_file(&rebuild->folder, site->machine.node, "env").text);
+    struct folder_text name = folder_format("%s=", revision_variable(&rebuild->folder, node).text);
+    struct folder_text command = folder_format("grep -s '^%s' /etc/skein/%s || true", name.text,
+                                               folder_file(&rebuild->folder, node, "env").text);
     struct folder_list output = {""};
     (void)site_run(rebuild, site, (struct shell){command.text, .output = &output});
     const char *line = strstr(output.text, name.text);

@@ -86,18 +86,22 @@ print_done(const struct cluster *cluster, const struct rescue_report *report)
     char cluster_id[33];
     format_id(report->new_cluster, cluster_id);
     printf("\n%s: node %u is the only voter of cluster %s now; acknowledged writes that it did not "
-           "hold are lost.\n"
-           "Start it as before, and add the others, with emptied directories and --join: skein "
-           "cluster add\n"
-           "The former state is in %s/%s; remove it when nothing of it is missed.\n",
+           "hold are lost.\n",
            report->finished ? "finished what an earlier recovery had begun" : "recovered",
-           report->node, cluster_id, cluster->options.data_dir, report->former_dir);
+           report->node, cluster_id);
+    if (!getenv(CLUSTER_REBUILD_VARIABLE)) /* which takes these steps itself */
+        printf("Start it as before, and add the others, with emptied directories and --join: skein "
+               "cluster add\n");
+    printf("The former state is in %s/%s; remove it when nothing of it is missed.\n",
+           cluster->options.data_dir, report->former_dir);
 }
 
 /* The general advice to empty the other directories would destroy the partitions' replicas. */
 static void
 print_partitions(const struct rescue_report *report)
 {
+    if (getenv(CLUSTER_REBUILD_VARIABLE))
+        return;
     printf(
         "\nTHE CLUSTER IS PARTITIONED. This recovers only the partition map, as of epoch %u.\n"
         "  - When you empty another member's directory, KEEP ITS FOLDER \"partitions\", which has "

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "app/cluster/restart.h"
+#include "app/folder/backups.h"
 #include "app/folder/check.h"
 #include "app/folder/remote.h"
 #include "skein/shard.h"
@@ -80,7 +81,29 @@ restart_check_folder(struct restart *restart)
     if (!lacking || restart->cluster->options.force || !may_copy(restart))
         return true;
     revision_refuse(folder, lacking);
+    if (lacking == FOLDER_BACKUPS)
+        return restart_fail(restart, "this folder lacks a change of the backups' files");
     return restart_fail(restart, "this folder lacks a change of node %u", lacking);
+}
+
+static bool
+hands_out_backups(const struct restart *restart)
+{
+    const struct folder *folder = folder_of(restart);
+    const struct folder_machine *machine = folder_find_host(&folder->machines, folder->backup_host);
+    return machine && restart_wants(restart, machine->node);
+}
+
+static void
+show_differences(const struct restart *restart, uint32_t node, const char *host)
+{
+    struct lines differences = served_compare(folder_of(restart), node, restart->view);
+    for (size_t i = 0; i < differences.count; i++)
+        fprintf(output_of(restart), "%s: %s\n", host, differences.list[i]);
+    if (node == FOLDER_BACKUPS && differences.count > 0)
+        fprintf(output_of(restart), "%s: restart skein-ship afterwards, which then reads this\n",
+                host);
+    lines_deinit(&differences);
 }
 
 static bool
@@ -92,11 +115,12 @@ check_and_show_files(struct restart *restart)
         if (!served_node(restart->view, machine->node) || !restart_wants(restart, machine->node) ||
             !folder_has(folder, folder_file(folder, machine->node, "env").text))
             continue;
-        struct lines differences = served_compare(folder, machine->node, restart->view);
-        for (size_t i = 0; i < differences.count; i++)
-            fprintf(output_of(restart), "%s: %s\n", machine->host, differences.list[i]);
-        lines_deinit(&differences);
+        show_differences(restart, machine->node, machine->host);
         ok &= check_files(folder, machine);
+    }
+    if (hands_out_backups(restart)) {
+        show_differences(restart, FOLDER_BACKUPS, folder->backup_host);
+        ok &= backups_check(folder);
     }
     return ok || restart->cluster->options.force ||
            restart_fail(restart, "nothing was copied or restarted; correct the files, or if they "
@@ -118,6 +142,8 @@ record_revisions(struct restart *restart)
     bool ok = lock >= 0 && served_prepare(folder, restart->view);
     if (lock >= 0)
         close(lock);
+    if (ok && hands_out_backups(restart))
+        backups_record(folder);
     return ok || restart_fail(restart, "the folder cannot be written");
 }
 

@@ -195,10 +195,11 @@ may_issue(const struct authority *authority, const char *path)
         time_t from_s = gnutls_x509_crt_get_activation_time(authority->chain[i]);
         time_t until_s = gnutls_x509_crt_get_expiration_time(authority->chain[i]);
         if (now_s() < from_s || now_s() >= until_s)
-            return folder_say(authority->folder,
-                              "an authority in %s is valid only from %s to %s; renew it, or check "
-                              "this machine's clock",
-                              path, authority_day(from_s).text, authority_day(until_s).text);
+            return folder_say(
+                authority->folder,
+                "an authority in %s is valid only from %s to %s; check this machine's "
+                "clock, or renew it: skein setup renew --authority",
+                path, authority_day(from_s).text, authority_day(until_s).text);
     }
     return true;
 }
@@ -368,14 +369,42 @@ authority_add_issuer(const struct authority *authority, const char *name)
     return ok;
 }
 
+bool
+authority_is_listed(const struct authority *authority, const char *path)
+{
+    gnutls_x509_crt_t *list = NULL;
+    unsigned count = 0;
+    struct input input;
+    bool is_listed = false;
+    if (input_open(&input, path) < 0 ||
+        gnutls_x509_crt_list_import2(&list, &count, &input.data, input.format, 0) < 0)
+        count = 0;
+    for (unsigned i = 0; i < count; i++) {
+        is_listed |= has_key(list[i], authority->key);
+        gnutls_x509_crt_deinit(list[i]);
+    }
+    gnutls_free(list);
+    input_close(&input);
+    return is_listed;
+}
+
 /* ---- issuing ---- */
+
+static int
+set_serial(gnutls_x509_crt_t certificate)
+{
+    uint8_t serial[16];
+    int rc = gnutls_rnd(GNUTLS_RND_RANDOM, serial, sizeof(serial));
+    serial[0] = 1; /* positive, and without leading zeros */
+    return rc ? rc : gnutls_x509_crt_set_serial(certificate, serial, sizeof(serial));
+}
 
 /* A key of P-256, which every client supports, and what all our certificates have. */
 static int
 begin(gnutls_x509_crt_t *out_certificate, gnutls_x509_privkey_t *out_key, const char *name,
       time_t until_s)
 {
-    uint8_t serial[16], id[32];
+    uint8_t id[32];
     size_t id_bytes = sizeof(id);
     int rc = gnutls_x509_crt_init(out_certificate);
     gnutls_x509_crt_t crt = *out_certificate;
@@ -383,10 +412,8 @@ begin(gnutls_x509_crt_t *out_certificate, gnutls_x509_privkey_t *out_key, const 
     rc = rc ? rc
             : gnutls_x509_privkey_generate(*out_key, GNUTLS_PK_ECDSA,
                                            GNUTLS_CURVE_TO_BITS(GNUTLS_ECC_CURVE_SECP256R1), 0);
-    rc = rc ? rc : gnutls_rnd(GNUTLS_RND_RANDOM, serial, sizeof(serial));
-    serial[0] = 1; /* positive, and without leading zeros */
     rc = rc ? rc : gnutls_x509_crt_set_version(crt, 3);
-    rc = rc ? rc : gnutls_x509_crt_set_serial(crt, serial, sizeof(serial));
+    rc = rc ? rc : set_serial(crt);
     /* A machine whose clock is behind would otherwise refuse a new certificate. */
     rc = rc ? rc : gnutls_x509_crt_set_activation_time(crt, now_s() - DAY_S);
     rc = rc ? rc : gnutls_x509_crt_set_expiration_time(crt, until_s);
@@ -431,6 +458,37 @@ authority_create(struct authority *out_authority, const struct folder *folder)
     rc = rc ? rc : parse_again(&out_authority->chain[0]);
     return succeeds(folder, rc, FOLDER_AUTHORITY) && authority_write(out_authority) &&
            write_key(folder, out_authority->key, FOLDER_AUTHORITY_KEY);
+}
+
+static int
+extend_root(struct authority *authority)
+{
+    gnutls_x509_crt_t root = authority->chain[0];
+    int rc = set_serial(root);
+    rc = rc ? rc : gnutls_x509_crt_set_expiration_time(root, now_s() + ROOT_DAYS * DAY_S);
+    rc = rc ? rc : gnutls_x509_crt_sign2(root, root, authority->key, GNUTLS_DIG_UNKNOWN, 0);
+    return rc ? rc : parse_again(&authority->chain[0]);
+}
+
+bool
+authority_renew(const struct folder *folder)
+{
+    struct folder_text key_path = folder_path(folder, FOLDER_AUTHORITY_KEY);
+    struct authority authority = {folder, {authority_load_first(folder, FOLDER_AUTHORITY)}, 1};
+    struct input key;
+    bool ok = input_open(&key, key_path.text) == 0 && load_key(&authority, &key, NULL) &&
+              authority.chain[0] && is_root(authority.chain[0]) &&
+              has_key(authority.chain[0], authority.key);
+    if (!ok)
+        folder_say(folder,
+                   "only a root with its key in " FOLDER_AUTHORITY_KEY " is renewed here; put "
+                   "the new certificate of your own authority into " FOLDER_AUTHORITY
+                   ", and run skein setup renew");
+    ok = ok && succeeds(folder, extend_root(&authority), FOLDER_AUTHORITY) &&
+         authority_add_issuer(&authority, FOLDER_AUTHORITY);
+    input_close(&key);
+    authority_deinit(&authority);
+    return ok;
 }
 
 static void

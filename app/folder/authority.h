@@ -32,6 +32,9 @@ bool authority_create(struct authority *out_authority, const struct folder *fold
 /* authority_load - from PEM or DER files, which may be one. @password_path may be NULL. */
 bool authority_load(struct authority *out_authority, const struct folder *folder,
                     const char *certificate_path, const char *key_path, const char *password_path);
+/* authority_renew - give the folder's own root a new certificate, also after it has expired. The
+ * name and the key stay, so all that it has issued remains valid. */
+bool authority_renew(const struct folder *folder);
 void authority_deinit(struct authority *authority);
 
 /* authority_write - write the chain as FOLDER_AUTHORITY. */
@@ -39,6 +42,8 @@ bool authority_write(const struct authority *authority);
 /* authority_add_issuer - put the issuing certificate into the folder's list of authorities @name.
  * Its earlier certificates go, and so do expired ones. */
 bool authority_add_issuer(const struct authority *authority, const char *name);
+/* authority_is_listed - whether the file at @path has a certificate of the issuing authority. */
+bool authority_is_listed(const struct authority *authority, const char *path);
 /* authority_issue - write a new certificate, and last its key. */
 bool authority_issue(const struct authority *authority, const struct authority_request *request);
 

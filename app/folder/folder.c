@@ -73,6 +73,8 @@ program_name(const struct folder *folder)
 struct folder_text
 folder_file(const struct folder *folder, uint32_t node, const char *ending)
 {
+    if (node == FOLDER_BACKUPS)
+        return folder_format("snapshot.%s", ending);
     if (folder->kind == FOLDER_STORE)
         return folder_format("%u.%s", node, ending);
     return folder_format("%s-%u.%s", folder->kind == FOLDER_ETCD ? "etcd" : program_name(folder),
@@ -88,6 +90,8 @@ folder_secret(const struct folder *folder, uint32_t node, const char *name)
 struct folder_text
 folder_unit(const struct folder *folder, uint32_t node)
 {
+    if (node == FOLDER_BACKUPS)
+        return folder_format("skein-snapshot");
     return folder_format("%s%c%u", program_name(folder), folder->kind == FOLDER_SERVICE ? '-' : '@',
                          node);
 }
@@ -197,6 +201,16 @@ folder_is_on(const struct folder *folder, uint32_t node, const char *flag)
     bool is_on = false;
     return skein_option_switch(NULL, folder_setting(folder, node, flag).text, &is_on, why) == 0 &&
            is_on;
+}
+
+bool
+folder_needs_certificate(const struct folder *folder)
+{
+    folder_for_each (machine, folder->machines)
+        if (folder->kind == FOLDER_STORE &&
+            folder_setting(folder, machine->node, "tls-client-ca").text[0])
+            return true;
+    return false;
 }
 
 struct folder_text
@@ -392,6 +406,19 @@ folder_load(const struct folder *folder, const char *name, struct lines *out_lin
     return rc == 0 || folder_say(folder, "%s: %s", path.text,
                                  rc == -SKEIN_EFORMAT ? "it is UTF-16 or binary; save it as UTF-8"
                                                       : skein_error_text(rc));
+}
+
+bool
+folder_files_equal(const struct folder *folder, const char *a, const char *b)
+{
+    struct lines first = {0}, second = {0};
+    bool is_same = folder_load(folder, a, &first) && folder_load(folder, b, &second) &&
+                   first.count == second.count;
+    for (size_t i = 0; is_same && i < first.count; i++)
+        is_same = strcmp(first.list[i], second.list[i]) == 0;
+    lines_deinit(&first);
+    lines_deinit(&second);
+    return is_same;
 }
 
 static bool

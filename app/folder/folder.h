@@ -30,6 +30,10 @@
 #define FOLDER_REVOKED "crl.pem"
 #define FOLDER_BACKUP_ENV "snapshot.env"
 #define FOLDER_BACKUP_SECRETS "snapshot.secrets"
+/* In place of a node's number, this stands for the files of the machine that takes the backups. */
+#define FOLDER_BACKUPS 65536u
+/* The client whose certificate the folder's commands and the backups show to a store. */
+#define FOLDER_CLIENT "skein-admin"
 
 enum folder_kind { FOLDER_STORE, FOLDER_ETCD, FOLDER_SERVICE };
 
@@ -94,6 +98,8 @@ void folder_append(struct folder_list *list, const char *separator, const char *
 struct folder_text folder_path(const struct folder *folder, const char *name);
 bool folder_has(const struct folder *folder, const char *name);
 bool folder_load(const struct folder *folder, const char *name, struct lines *out_lines);
+/* folder_files_equal - whether both files can be read, and have the same lines. */
+bool folder_files_equal(const struct folder *folder, const char *a, const char *b);
 
 /* folder_file - the name of a node's file: "1.env" for @ending "env". */
 struct folder_text folder_file(const struct folder *folder, uint32_t node, const char *ending);
@@ -125,6 +131,8 @@ struct folder_text folder_data_dir(const struct folder *folder, uint32_t node);
 struct folder_text folder_setting(const struct folder *folder, uint32_t node, const char *flag);
 /* folder_is_on - the same for a switch. */
 bool folder_is_on(const struct folder *folder, uint32_t node, const char *flag);
+/* folder_needs_certificate - whether it is of a store that requires client certificates. */
+bool folder_needs_certificate(const struct folder *folder);
 /* folder_local_path - the path here of the secret that the node knows as @path, or "". */
 struct folder_text folder_local_path(const struct folder *folder, uint32_t node, const char *path);
 /* folder_path_for - the same for the file that @flag names. */
@@ -170,6 +178,8 @@ bool folder_public_key(const struct folder *folder, uint32_t node, const char *n
  */
 bool folder_ask(const struct folder *folder, bool tries_new_password, uint64_t timeout_ns,
                 struct folder_machines *out_members, json_t **out_view);
+/* folder_run - like nodes_run, with the folder's machines and its login. */
+int folder_run(const struct folder *folder, int (*main_fn)(void *arg), void *arg);
 /* folder_adopt - make @members, and the machines that are still awaited, the folder's list. */
 bool folder_adopt(struct folder *folder, const struct folder_machines *members);
 /* folder_save - write the settings, and the list wherever it stands. */

@@ -157,6 +157,25 @@ add_revoked(gnutls_x509_crl_t crl, const struct lines *list)
     return rc;
 }
 
+/* RFC 5280, section 5.2, requires both. The time in milliseconds serves as the number, because it
+ * rises across all copies of the folder. */
+static int
+add_extensions(gnutls_x509_crl_t crl, gnutls_x509_crt_t issuer)
+{
+    uint8_t number[6], id[64];
+    size_t id_bytes = sizeof(id);
+    uint64_t now_ms = skein_wall_ns() / MS_NS;
+    for (size_t i = sizeof(number); i-- > 0; now_ms >>= 8)
+        number[i] = (uint8_t)now_ms;
+    int rc = gnutls_x509_crt_get_subject_key_id(issuer, id, &id_bytes, NULL);
+    if (rc < 0) {
+        id_bytes = sizeof(id);
+        rc = gnutls_x509_crt_get_key_id(issuer, 0, id, &id_bytes);
+    }
+    rc = rc ? rc : gnutls_x509_crl_set_authority_key_id(crl, id, id_bytes);
+    return rc ? rc : gnutls_x509_crl_set_number(crl, number, sizeof(number));
+}
+
 /* A node refuses a list that is overdue, so this one ends only with the authority. */
 static bool
 write_revoked(const struct authority *authority, const struct lines *list)
@@ -169,6 +188,7 @@ write_revoked(const struct authority *authority, const struct lines *list)
     rc = rc ? rc : gnutls_x509_crl_set_this_update(crl, now_s() - DAY_S);
     rc =
         rc ? rc : gnutls_x509_crl_set_next_update(crl, gnutls_x509_crt_get_expiration_time(issuer));
+    rc = rc ? rc : add_extensions(crl, issuer);
     rc = rc ? rc : add_revoked(crl, list);
     rc = rc ? rc : gnutls_x509_crl_sign2(crl, issuer, authority->key, GNUTLS_DIG_UNKNOWN, 0);
     rc = rc ? rc : gnutls_x509_crl_export2(crl, GNUTLS_X509_FMT_PEM, &pem);

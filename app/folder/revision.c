@@ -4,12 +4,39 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "app/folder/backups.h"
 #include "base/mem.h"
 #include "node/files.h"
 #include "skein/file.h"
 
 #define HISTORY "revisions"
 #define FLAG "files-revision"
+
+struct folder_text
+revision_variable(const struct folder *folder, uint32_t node)
+{
+    return node == FOLDER_BACKUPS ? folder_format(BACKUPS_REVISION) : folder_variable(folder, FLAG);
+}
+
+static struct folder_text
+own_revision(const struct folder *folder, uint32_t node)
+{
+    struct backups backups;
+    if (node != FOLDER_BACKUPS)
+        return folder_setting(folder, node, FLAG);
+    return folder_format("%s", backups_of_folder(folder, &backups) ? backups.revision : "");
+}
+
+/* The backups have no private key, so they borrow that of the first machine. */
+static struct folder_text
+key_of(const struct folder *folder, uint32_t node)
+{
+    folder_for_each (machine, folder->machines)
+        if (node == FOLDER_BACKUPS &&
+            folder_has(folder, folder_secret(folder, machine->node, "node.key").text))
+            node = machine->node;
+    return folder_path(folder, folder_secret(folder, node, "node.key").text);
+}
 
 /* The peers and the end of a previous key follow the cluster in every copy, and so are no change.
  */
@@ -21,9 +48,13 @@ list_variables(const struct folder *folder, uint32_t node, struct lines *content
     if (lines_load(&env, folder_path(folder, folder_file(folder, node, "env").text).text) < 0)
         return;
     lines_unfold(&env);
-    lines_set(&env, folder_variable(folder, FLAG).text, NULL);
+    lines_set(&env, revision_variable(folder, node).text, NULL);
     lines_set(&env, folder_variable(folder, "peers").text, NULL);
     lines_set(&env, folder_variable(folder, "previous-key").text, NULL);
+    if (node == FOLDER_BACKUPS) {
+        lines_set(&env, "SKEIN_CONNECT", NULL);
+        lines_set(&env, "BACKUP_SETTINGS", NULL);
+    }
     for (size_t i = 0; i < env.count; i++)
         if (lines_parse(env.list[i], &variable))
             lines_set(contents, variable.name, variable.value);
@@ -36,7 +67,7 @@ static struct folder_text
 digest_of(const struct folder *folder, uint32_t node)
 {
     struct folder_text dir = folder_path(folder, folder_file(folder, node, "secrets").text);
-    struct folder_text key = folder_format("%s/node.key", dir.text), result = {""};
+    struct folder_text key = key_of(folder, node), result = {""};
     struct lines contents = {0};
     struct skein_names names = {0};
     uint8_t digest[DIGEST_BYTES];
@@ -90,7 +121,7 @@ load_history(const struct folder *folder, uint32_t node, struct lines *out_histo
     *out_history = (struct lines){0};
     if (folder_has(folder, HISTORY) && !folder_load(folder, HISTORY, out_history))
         return false;
-    remember(out_history, node, folder_setting(folder, node, FLAG).text);
+    remember(out_history, node, own_revision(folder, node).text);
     return true;
 }
 
@@ -110,8 +141,7 @@ bool
 revision_prepare(const struct folder *folder, uint32_t node, const char *running, bool differs)
 {
     struct folder_text digest = digest_of(folder, node), theirs = revision_in(running);
-    struct folder_text own = folder_setting(folder, node, FLAG),
-                       env = folder_file(folder, node, "env");
+    struct folder_text own = own_revision(folder, node), env = folder_file(folder, node, "env");
     struct lines history;
     if (!digest.text[0] || !folder_has(folder, env.text))
         return true;
@@ -127,7 +157,10 @@ revision_prepare(const struct folder *folder, uint32_t node, const char *running
     remember(&history, node, own.text);
     /* The history comes first, or a crash would forget the revision that is replaced. */
     bool ok = folder_write_lines(folder, HISTORY, &history) &&
-              folder_set(folder, env.text, folder_variable(folder, FLAG).text, own.text);
+              folder_set(folder, env.text, revision_variable(folder, node).text, own.text);
+    /* With this, a job that no unit of ours runs can check the file too. */
+    if (ok && node == FOLDER_BACKUPS)
+        ok = folder_set(folder, env.text, "BACKUP_SETTINGS", "/etc/skein/" FOLDER_BACKUP_ENV);
     lines_deinit(&history);
     return ok;
 }
@@ -138,29 +171,43 @@ revision_stamp(const struct folder *folder)
     folder_for_each (machine, folder->machines)
         if (!revision_prepare(folder, machine->node, "", false))
             return false;
-    return true;
+    return revision_prepare(folder, FOLDER_BACKUPS, "", false);
+}
+
+static bool
+has_had(const struct folder *folder, uint32_t node, const char *revision)
+{
+    struct lines history;
+    bool is_known = load_history(folder, node, &history) &&
+                    lines_contain(&history, folder_format("%u %s", node, revision).text);
+    lines_deinit(&history);
+    return is_known;
 }
 
 bool
 revision_is_lacking(const struct folder *folder, uint32_t node, const char *running)
 {
     struct folder_text theirs = revision_in(running);
-    struct lines history;
     /* A first revision is no change. Each copy of a folder from before revisions makes its own. */
-    if (strtoul(theirs.text, NULL, 10) <= 1 ||
-        has_digest(theirs.text, digest_of(folder, node).text))
-        return false;
-    bool is_known = load_history(folder, node, &history) &&
-                    lines_contain(&history, folder_format("%u %s", node, theirs.text).text);
-    lines_deinit(&history);
-    return !is_known;
+    return strtoul(theirs.text, NULL, 10) > 1 &&
+           !has_digest(theirs.text, digest_of(folder, node).text) &&
+           !has_had(folder, node, theirs.text);
+}
+
+bool
+revision_lacks_edit(const struct folder *folder, uint32_t node, const char *running)
+{
+    struct folder_text theirs = revision_in(running);
+    return !has_had(folder, node, theirs.text) ||
+           (strcmp(theirs.text, own_revision(folder, node).text) == 0 &&
+            has_digest(theirs.text, digest_of(folder, node).text));
 }
 
 bool
 revision_refuse(const struct folder *folder, uint32_t node)
 {
     const struct folder_machine *machine = folder_find_node(&folder->machines, node);
-    skein_assert(machine);
+    skein_assert(machine || node == FOLDER_BACKUPS);
     return folder_say(
         folder,
         "this folder is out of date: %s runs files that were changed in another copy of it.\n"
@@ -168,5 +215,5 @@ revision_refuse(const struct folder *folder, uint32_t node)
         "lists\n"
         "  what differs. If that copy is lost, see OUTDATED COPIES in man skein-setup.\n"
         "  In an emergency, --force goes on with the files here, which undoes the other changes.",
-        machine->host);
+        machine ? machine->host : "the backups' machine");
 }

@@ -11,6 +11,9 @@
  * variables, the node reports it, and the folder lists all that it has had. A revision that a node
  * runs and the folder has never had was made in another copy.
  *
+ * The files of the backups have revisions too, as the node FOLDER_BACKUPS. Their machine may run no
+ * node, so the cluster keeps a record of the newest.
+ *
  * @running is what a node reports (node/files.h), or "". Errors are reported as in folder.h, and
  * everything needs a fiber.
  */
@@ -23,6 +26,11 @@ bool revision_prepare(const struct folder *folder, uint32_t node, const char *ru
                       bool differs);
 /* revision_is_lacking - whether it is proven that the folder lacks a change of this node. */
 bool revision_is_lacking(const struct folder *folder, uint32_t node, const char *running);
+/* revision_lacks_edit - the same for files that are known to differ from the folder's. That is an
+ * edit by hand elsewhere, unless the folder has had their revision and has changed since. */
+bool revision_lacks_edit(const struct folder *folder, uint32_t node, const char *running);
+/* revision_variable - the name of the variable that has the revision. */
+struct folder_text revision_variable(const struct folder *folder, uint32_t node);
 /* revision_refuse - say so, and what to do. **Returns** false. */
 bool revision_refuse(const struct folder *folder, uint32_t node);
 
@@ -34,6 +42,8 @@ json_t *served_node(const json_t *view, int64_t node);
 int served_place(const struct nodes *nodes, const char *host);
 /* served_add_options - ask each node for its options and files, inside nodes_run. */
 void served_add_options(const struct nodes *nodes, json_t *view);
+/* served_lacks_backups - whether the folder lacks a change of the backups' files. */
+bool served_lacks_backups(const struct folder *folder, const json_t *view);
 /* served_find_lacking - a node of the folder for which revision_is_lacking, or 0. */
 uint32_t served_find_lacking(const struct folder *folder, const json_t *view);
 /* served_compare - a line for each difference, without secrets. **Ownership**: lines_deinit. */

@@ -3,6 +3,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "app/folder/backups.h"
 #include "app/folder/revision.h"
 #include "app/manage/call.h"
 #include "node/files.h"
@@ -32,6 +33,23 @@ served_place(const struct nodes *nodes, const char *host)
     return -1;
 }
 
+static void
+add_backup_files(json_t *view)
+{
+    struct manage_result result;
+    json_t *history = manage_get("describe-history", NULL, &result, skein_deadline_in(2 * ASK_NS));
+    json_object_set(view, "backup_files", json_object_get(history, "backup_files"));
+    json_decref(history);
+}
+
+static const char *
+running_files(const json_t *view, uint32_t node)
+{
+    if (node == FOLDER_BACKUPS)
+        return admin_text(json_object_get(view, "backup_files"), "revision");
+    return admin_text(served_node(view, node), "files");
+}
+
 void
 served_add_options(const struct nodes *nodes, json_t *view)
 {
@@ -55,16 +73,31 @@ served_add_options(const struct nodes *nodes, json_t *view)
         json_object_set(node, "certificates", json_object_get(self, "certificates"));
         json_decref(own);
     }
+    if (view)
+        add_backup_files(view);
+}
+
+/* A folder without such files hands none out. */
+bool
+served_lacks_backups(const struct folder *folder, const json_t *view)
+{
+    const char *running = running_files(view, FOLDER_BACKUPS);
+    struct lines differences = served_compare(folder, FOLDER_BACKUPS, view);
+    bool differs = differences.count > 0;
+    lines_deinit(&differences);
+    if (differs)
+        return revision_lacks_edit(folder, FOLDER_BACKUPS, running);
+    return folder_has(folder, FOLDER_BACKUP_ENV) &&
+           revision_is_lacking(folder, FOLDER_BACKUPS, running);
 }
 
 uint32_t
 served_find_lacking(const struct folder *folder, const json_t *view)
 {
     folder_for_each (machine, folder->machines)
-        if (revision_is_lacking(folder, machine->node,
-                                admin_text(served_node(view, machine->node), "files")))
+        if (revision_is_lacking(folder, machine->node, running_files(view, machine->node)))
             return machine->node;
-    return 0;
+    return served_lacks_backups(folder, view) ? FOLDER_BACKUPS : 0;
 }
 
 static void
@@ -112,6 +145,9 @@ served_compare(const struct folder *folder, uint32_t node, const json_t *view)
     struct lines differences = {0};
     if (!folder_has(folder, folder_file(folder, node, "env").text))
         return differences;
+    struct backups backups;
+    if (node == FOLDER_BACKUPS && backups_of_folder(folder, &backups))
+        backups_compare(json_object_get(view, "backup_files"), &backups, &differences);
     for (size_t i = 0; i < json_array_size(options); i++)
         compare_option(folder, node, json_array_get(options, i), &differences);
     for (char *rest = files.text, *tag; (tag = strsep(&rest, " "));) {
@@ -124,16 +160,20 @@ served_compare(const struct folder *folder, uint32_t node, const json_t *view)
     return differences;
 }
 
+static bool
+prepare(const struct folder *folder, uint32_t node, const json_t *view)
+{
+    struct lines differences = served_compare(folder, node, view);
+    bool ok = revision_prepare(folder, node, running_files(view, node), differences.count > 0);
+    lines_deinit(&differences);
+    return ok;
+}
+
 bool
 served_prepare(const struct folder *folder, const json_t *view)
 {
-    bool ok = true;
-    folder_for_each (machine, folder->machines) {
-        struct lines differences = served_compare(folder, machine->node, view);
-        ok = ok && revision_prepare(folder, machine->node,
-                                    admin_text(served_node(view, machine->node), "files"),
-                                    differences.count > 0);
-        lines_deinit(&differences);
-    }
-    return ok;
+    folder_for_each (machine, folder->machines)
+        if (!prepare(folder, machine->node, view))
+            return false;
+    return prepare(folder, FOLDER_BACKUPS, view);
 }

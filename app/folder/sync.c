@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
@@ -219,24 +220,43 @@ ask_main(void *arg)
     return 1;
 }
 
+/* No flag or variable chooses the nodes, so the answer is never that of another cluster. But they
+ * may trust another authority than the folder's for their clients. */
+static bool
+reach_own_cluster(const struct folder *folder, struct nodes *out_nodes)
+{
+    const char *certificate = getenv("SKEIN_CLIENT_TLS_CERT"),
+               *key = getenv("SKEIN_CLIENT_TLS_KEY");
+    *out_nodes = (struct nodes){.is_default = true, .access.context = folder->dir};
+    if (nodes_use_context(folder->command, out_nodes) != 0)
+        return false;
+    if (certificate && certificate[0] && key && key[0]) {
+        out_nodes->access.tls_certificate_file = certificate;
+        out_nodes->access.tls_key_file = key;
+    }
+    return true;
+}
+
 bool
 folder_ask(const struct folder *folder, bool tries_new_password, uint64_t timeout_ns,
            struct folder_machines *out_members, json_t **out_view)
 {
-    /* No flag or variable reaches these, so the answer is never that of another cluster. */
-    struct question question = {folder,
-                                {.is_default = true, .access.context = folder->dir},
-                                tries_new_password,
-                                timeout_ns,
-                                out_members,
-                                out_view};
+    struct question question = {folder, .tries_new_password = tries_new_password, timeout_ns,
+                                out_members, out_view};
     struct folder_text password = folder_path(folder, FOLDER_PASSWORD);
     out_members->count = 0;
-    if (nodes_use_context(folder->command, &question.nodes) != 0)
+    if (!reach_own_cluster(folder, &question.nodes))
         return false;
     if (tries_new_password)
         question.nodes.access.password_file = password.text;
     return nodes_run(folder->command, &question.nodes, ask_main, &question) == 0;
+}
+
+int
+folder_run(const struct folder *folder, int (*main_fn)(void *arg), void *arg)
+{
+    struct nodes nodes;
+    return reach_own_cluster(folder, &nodes) ? nodes_run(folder->command, &nodes, main_fn, arg) : 1;
 }
 
 /* ---- following ---- */

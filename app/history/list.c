@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "app/history/deletions.h"
 #include "app/history/history.h"
@@ -263,7 +264,8 @@ print_text(const struct lister *lister)
     }
     printf("%-29s  %-26s  %s\n", "TIME", "ID", "WRITE");
     if (lister->before.is_cut)
-        printf("... earlier ones: see --limit, --until and --key\n");
+        printf("... earlier ones: see %s--until and --key\n",
+               lister->listing->suspect ? "" : "--limit, ");
     for (size_t i = 0; i < lister->before.count; i++)
         print_row(&lister->before.list[i], NULL);
     for (size_t i = 0; i < lister->after.count; i++)
@@ -271,7 +273,32 @@ print_text(const struct lister *lister)
     if (lister->after.is_cut)
         printf("... later ones: see --limit\n");
     print_deletions(&lister->deletions);
-    printf("\nFor the state just before a write: skein snapshot save FILE --at \"before ID\"\n");
+    if (!lister->listing->suspect)
+        printf(
+            "\nFor the state just before a write: skein snapshot save FILE --at \"before ID\"\n");
+}
+
+/* An application deletes single keys all the time, so one of those must be asked for. */
+static void
+choose_suspect(const struct lister *lister, struct history_suspect *out_suspect)
+{
+    const struct history_listing *listing = lister->listing;
+    const struct bursts *large = &lister->deletions.large;
+    const struct burst *burst = NULL;
+    const struct row *row = NULL;
+    if (large->count > 0 && !listing->key) {
+        burst = &large->list[large->count - 1];
+        row = &burst->first;
+    } else if (lister->before.count > 0 && (listing->key || listing->pattern)) {
+        row = &lister->before.list[lister->before.count - 1];
+    }
+    if (!row || !row->name)
+        return;
+    moment_format_write(row->time_ms, &row->id, out_suspect->id);
+    if (strcasecmp(row->name, "flushdb") == 0 || (listing->key && row->key_count > 0))
+        out_suspect->db = row->db;
+    printf("\nGoing back to just before this write; --at \"before ID\" chooses another:\n");
+    print_row(row, burst);
 }
 
 /* ---- reading ---- */
@@ -323,6 +350,8 @@ history_list(const struct history_listing *listing)
                 rc < 0 ? "" : "writes may be missing: ", why[0] ? why : skein_error_text(rc));
     if (rc == 0)
         (listing->json ? print_json : print_text)(&lister);
+    if (rc == 0 && listing->suspect)
+        choose_suspect(&lister, listing->suspect);
     mem_free(lister.before.list);
     mem_free(lister.after.list);
     deletions_deinit(&lister.deletions);

@@ -30,14 +30,14 @@ print_place(const json_t *place)
         return;
     }
     if (strcmp(missing, "newest") == 0) {
-        puts(" has lost pieces, and cannot restore the present; see skein-backup times");
+        puts(" has lost pieces, and cannot restore the present; see skein backup list");
         return;
     }
     print_time(" can restore from ", place, "from_ms");
     print_time(" until ", place, "until_ms");
     if (strcmp(missing, "none") != 0 ||
         admin_integer(place, "gap_until_ms") > admin_integer(place, "from_ms"))
-        fputs(", with exceptions (see skein-backup times)", stdout);
+        fputs(", with exceptions (see skein backup list)", stdout);
     print_text(admin_text(place, "keys")[0] ? "; newest key: " : "; NOT encrypted", place, "keys");
     putchar('\n');
 }
@@ -65,5 +65,5 @@ history_print_places(const json_t *described)
     for (size_t i = 0; i < json_array_size(rehearsals); i++)
         print_rehearsal(json_array_get(rehearsals, i));
     if (json_array_size(places) > 0 && json_array_size(rehearsals) == 0)
-        puts("rehearsed: never; skein-backup rehearse tries a restore");
+        puts("rehearsed: never; skein backup rehearse tries a restore");
 }

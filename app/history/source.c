@@ -152,13 +152,13 @@ history_print_reach(const json_t *described)
         printf("history: unknown, because no node could list its own");
     else if (is_kept && json_array_size(json_object_get(described, "places")) > 0)
         printf("history: no undo on the nodes, where partition %" PRId64
-               " has no checkpoint to start from; use skein-backup fetch --at",
+               " has no checkpoint to start from; use skein undo --shipped",
                admin_integer(described, "partition"));
     else if (is_kept)
         printf(
             "history: none yet, so no undo; partition %" PRId64
             " has no checkpoint to start from (if that lasts, allow a disk of six times the data, "
-            "raise a lowered --history-disk-bytes, or run skein-backup ship, as LMDB above 1 GiB "
+            "raise a lowered --history-disk-bytes, or run skein backup ship, as LMDB above 1 GiB "
             "must)",
             admin_integer(described, "partition"));
     else

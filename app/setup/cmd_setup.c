@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "app/commands.h"
+#include "app/folder/backups.h"
 #include "app/folder/remote.h"
 #include "app/folder/revision.h"
 #include "app/setup/setup.h"
@@ -64,6 +66,12 @@ static const struct flags_row rows[] = {
      flags_parse_text, FIELD(env_prefix), .max = 60},
     {"finish", NULL, NULL, "passwords: end the old passwords, once every node has the new ones.",
      flags_parse_switch, FIELD(finish), .env = "setup-finish"},
+    {"authority", NULL, NULL, "renew: first extend the folder's own authority by ten years.",
+     flags_parse_switch, FIELD(renews_authority), .env = "setup-authority"},
+    {"tls-cert", "FILE", NULL, "Show this client certificate instead of the folder's own.",
+     flags_parse_text, FIELD(tls_certificate), .env = "client-tls-cert"},
+    {"tls-key", "FILE", NULL, "The private key of --tls-cert.", flags_parse_text, FIELD(tls_key),
+     .env = "client-tls-key"},
     {"force", NULL, NULL, "Go on although the cluster runs changes that this folder lacks.",
      flags_parse_switch, FIELD(force), .env = "setup-force"},
     {"offline", NULL, NULL, "Do not ask the cluster, but trust the folder's list of machines.",
@@ -154,11 +162,16 @@ find_mistake(const struct job *job)
         return "only new, add and replace take --set; edit the .env file of an existing machine";
     if (options->finish && job->action->run != setup_passwords)
         return "only passwords takes --finish";
+    if (options->renews_authority &&
+        (job->action->run != setup_renew || job->setup.argument_count > 0))
+        return "only renew takes --authority, and then for all machines";
+    if (!options->tls_certificate != !options->tls_key)
+        return "give both --tls-cert and --tls-key";
     return NULL;
 }
 
-static bool
-open_authority(struct setup *setup)
+bool
+setup_open_authority(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
     struct folder_text key = folder_path(folder, FOLDER_AUTHORITY_KEY);
@@ -192,7 +205,8 @@ setup_main(void *arg)
     bool writes = !(job->action->traits & KEEPS_MACHINES);
     setup_name_strays(&setup->folder);
     bool ok = (!writes || follow_cluster(setup)) &&
-              (!(job->action->traits & ISSUES) || open_authority(setup)) &&
+              (!setup->options.renews_authority || authority_renew(&setup->folder)) &&
+              (!(job->action->traits & ISSUES) || setup_open_authority(setup)) &&
               job->action->run(setup) && (!writes || revision_stamp(&setup->folder));
     authority_deinit(&setup->authority);
     json_decref(setup->view);
@@ -219,6 +233,13 @@ ask_cluster(struct job *job)
     return true;
 }
 
+static int
+record_backups(void *folder)
+{
+    backups_record(folder);
+    return 0;
+}
+
 /* The folder is locked. */
 static int
 run(struct job *job, const char *dir)
@@ -229,7 +250,15 @@ run(struct job *job, const char *dir)
     for (uint32_t i = 0; i < setup->options.settings.count; i++)
         if (!machine_check_setting(&setup->folder, setup->options.settings.list[i]))
             return FLAGS_EXIT_USAGE;
-    return ask_cluster(job) ? world_run("setup", setup_main, job) : 1;
+    if (setup->options.tls_certificate) {
+        setenv("SKEIN_CLIENT_TLS_CERT", setup->options.tls_certificate, 1);
+        setenv("SKEIN_CLIENT_TLS_KEY", setup->options.tls_key, 1);
+    }
+    int status = ask_cluster(job) ? world_run("setup", setup_main, job) : 1;
+    /* The operator copies these files by hand, so no later command could tell the cluster. */
+    if (status == 0 && job->action->run == setup_backups && setup->members.count > 0)
+        (void)folder_run(&setup->folder, record_backups, &setup->folder);
+    return status;
 }
 
 static int

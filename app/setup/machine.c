@@ -56,10 +56,12 @@ machine_issue(const struct setup *setup, const struct folder_machine *machine)
     const struct authority_request request = {machine->host, false, setup->options.days,
                                               certificate.text, key.text};
     struct folder_text trusted = folder_secret(&setup->folder, machine->node, FOLDER_AUTHORITY);
+    struct folder_text path = folder_path(&setup->folder, trusted.text);
     /* Clients are trusted by the issuer alone: a company's root vouches for many others too. */
     return authority_issue(&setup->authority, &request) &&
            machine_write_revoked(&setup->folder, machine->node) &&
-           (setup->folder.kind == FOLDER_STORE ||
+           ((setup->folder.kind == FOLDER_STORE &&
+             !authority_is_listed(&setup->authority, path.text)) ||
             authority_add_issuer(&setup->authority, trusted.text));
 }
 
@@ -174,6 +176,27 @@ generalize(const struct folder *folder, uint32_t node, struct lines *env)
     *env = general;
 }
 
+/* Spells each user in one way. A password may have spaces within it. */
+static void
+generalize_users(struct lines *users)
+{
+    struct lines general = {0};
+    for (size_t i = 0; i < users->count; i++) {
+        const char *line = users->list[i];
+        char name[KV_USER_NAME_BYTES_MAX + 1], rights[16];
+        int at = 0, end = (int)strlen(line);
+        while (end > 0 && strchr(" \t", line[end - 1]))
+            end--;
+        if (sscanf(line, "%64s %15s %n", name, rights, &at) == 2 && at < end &&
+            !strchr("#;", name[0]))
+            lines_add(&general, "%s %s %.*s", name, rights, end - at, line + at);
+        else
+            lines_add(&general, "%s", line);
+    }
+    lines_deinit(users);
+    *users = general;
+}
+
 /* The lines that stand in the file with @ending of every model that has one. */
 static bool
 find_shared(const struct folder *folder, const struct folder_machines *models, const char *ending,
@@ -190,6 +213,8 @@ find_shared(const struct folder *folder, const struct folder_machines *models, c
             return false;
         if (strcmp(ending, "env") == 0)
             generalize(folder, model->node, &own);
+        else
+            generalize_users(&own);
         if ((*out_count)++ == 0) {
             *out_shared = own;
             continue;
@@ -202,6 +227,54 @@ find_shared(const struct folder *folder, const struct folder_machines *models, c
     return true;
 }
 
+static void
+name_unshared_users(const struct folder *folder, const struct folder_machines *models,
+                    const struct lines *shared, uint32_t node)
+{
+    struct lines named = {0}, theirs;
+    lines_add(&named, "app");
+    lines_add(&named, KV_USER_DEFAULT);
+    folder_for_each (model, *models) {
+        struct folder_text file = folder_secret(folder, model->node, "users");
+        if (!folder_has(folder, file.text) || !folder_load(folder, file.text, &theirs))
+            continue;
+        generalize_users(&theirs);
+        for (size_t i = 0; i < theirs.count; i++) {
+            const char *line = lines_trim(theirs.list[i]);
+            struct folder_text user = folder_format("%.*s", (int)strcspn(line, " "), line);
+            if (!line[0] || lines_contain(shared, line) || lines_contain(&named, user.text))
+                continue;
+            folder_say(
+                folder,
+                "a line of the user %s is left out of %s, because the other machines differ in it",
+                user.text, folder_secret(folder, node, "users").text);
+            lines_add(&named, "%s", user.text);
+        }
+        lines_deinit(&theirs);
+    }
+    lines_deinit(&named);
+}
+
+/* The authorities for clients are the same everywhere, and are no secret. */
+static bool
+inherit_client_authority(const struct setup *setup, const struct folder_machines *models,
+                         uint32_t node)
+{
+    const struct folder *folder = &setup->folder;
+    struct folder_text path = folder_path_for(folder, node, "tls-client-ca");
+    const char *slash = strrchr(path.text, '/');
+    if (!slash || folder_has(folder, folder_secret(folder, node, slash + 1).text))
+        return true;
+    struct folder_text own = folder_secret(folder, node, slash + 1);
+    folder_for_each (model, *models) {
+        struct folder_text theirs = folder_secret(folder, model->node, slash + 1);
+        if (folder_has(folder, theirs.text))
+            return folder_copy(folder, theirs.text, own.text);
+    }
+    return strcmp(slash + 1, FOLDER_AUTHORITY) != 0 ||
+           authority_add_issuer(&setup->authority, own.text);
+}
+
 static bool
 inherit_users(const struct folder *folder, const struct folder_machines *models, uint32_t node)
 {
@@ -210,6 +283,8 @@ inherit_users(const struct folder *folder, const struct folder_machines *models,
     bool ok = find_shared(folder, models, "secrets/users", &users, &count) &&
               (users.count == 0 ||
                folder_write_lines(folder, folder_secret(folder, node, "users").text, &users));
+    if (ok)
+        name_unshared_users(folder, models, &users, node);
     lines_deinit(&users);
     return ok;
 }
@@ -398,7 +473,8 @@ write_env(const struct setup *setup, const struct folder_machines *models,
     if (says_data_node(folder, &env.lines)) /* it would refuse to start */
         lines_set(&env.lines, folder_variable(folder, "join").text, NULL);
     ok = ok &&
-         folder_write_lines(folder, folder_file(folder, machine->node, "env").text, &env.lines);
+         folder_write_lines(folder, folder_file(folder, machine->node, "env").text, &env.lines) &&
+         inherit_client_authority(setup, models, machine->node);
     if (ok) {
         name_unshared(&env, models);
         name_missing_secrets(&env);

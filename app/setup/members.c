@@ -41,10 +41,8 @@ setup_print_backup_steps(const struct folder *folder)
 {
     struct folder_text host = folder_bare_host(folder->backup_host);
     printf("  rsync -rc snapshot.* root@%s:/etc/skein/\n"
-           "  ssh root@%s systemctl enable --now skein-ship\n"
-           "  ssh root@%s systemctl enable --now skein-snapshot.timer\n"
-           "  ssh root@%s systemctl start skein-snapshot\n",
-           folder->backup_host, host.text, host.text, host.text);
+           "  ssh root@%s systemctl enable --now skein-ship\n",
+           folder->backup_host, host.text);
 }
 
 static void
@@ -162,7 +160,7 @@ fill(struct setup *setup)
            provide_authority(setup) && provide_password(folder, FOLDER_PASSWORD) &&
            (folder->kind != FOLDER_STORE || provide_password(folder, FOLDER_APP_PASSWORD)) &&
            (folder->kind != FOLDER_ETCD || setup_issue_client(setup, "root")) &&
-           plan_make(setup, &plan) && folder_save(folder);
+           plan_make(setup, &plan) && setup_issue_own(setup, false) && folder_save(folder);
 }
 
 static bool
@@ -238,24 +236,42 @@ bool
 setup_add(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
-    struct folder_list members = {""};
     struct plan plan;
     if (!plan_begin(setup, setup->arguments, setup->argument_count, &plan) ||
         !plan_make(setup, &plan) || !folder_save(folder))
         return false;
+    if (setup->options.offline) {
+        folder_for_each (machine, plan.machines)
+            printf("The files of %s: %s\n", machine->host,
+                   folder_file(folder, machine->node, "*").text);
+        setup_print_next(folder,
+                         "If the cluster is lost, this copies the files and starts the nodes");
+        printf("  skein backup restore --lost HOST,...\n"
+               "If some of its disks are left, use this instead:\n"
+               "  skein cluster recover --lost HOST,...\n"
+               "If it still has its majority, skein setup show prints the steps.\n");
+    } else {
+        setup_print_admission(folder, &plan.machines);
+    }
+    return plan_end(folder);
+}
+
+void
+setup_print_admission(const struct folder *folder, const struct folder_machines *machines)
+{
+    struct folder_list members = {""};
     setup_print_next(folder, "To start and admit what is new");
-    folder_for_each (machine, plan.machines) {
+    folder_for_each (machine, *machines) {
         print_copy(folder, machine);
         print_start(folder, machine);
     }
-    folder_for_each (machine, plan.machines)
+    folder_for_each (machine, *machines)
         if (folder_is_on(folder, machine->node, "data-node"))
             printf("  skein cluster attach %s\n", folder_bare_host(machine->host).text);
         else
             folder_append(&members, " ", folder_bare_host(machine->host).text);
     if (members.text[0])
         printf("  skein cluster add %s --wait\n", members.text);
-    return plan_end(folder);
 }
 
 bool

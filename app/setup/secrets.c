@@ -15,9 +15,7 @@
 #include "skein/file.h"
 
 #define CLIENT_PREFIX "client-"
-#define BACKUP_KEY "backup.key"
-#define RCLONE_CONFIG "rclone.conf"
-#define BACKUP_CREDENTIAL "/run/credentials/skein-snapshot.service/secret_"
+#define OWN_DAYS_MIN 365u
 
 static void
 print_rolling_restart(const struct folder *folder)
@@ -62,13 +60,6 @@ print_restart(const struct setup *setup)
                folder_bare_host(folder->backup_host).text);
 }
 
-static bool
-write_backup_authority(const struct folder *folder)
-{
-    return !folder_has(folder, FOLDER_BACKUP_SECRETS) ||
-           folder_copy(folder, FOLDER_AUTHORITY, FOLDER_BACKUP_SECRETS "/" FOLDER_AUTHORITY);
-}
-
 /* The machines that the arguments name, or else all that have files here. */
 static bool
 choose(const struct setup *setup, struct folder_machines *out_chosen)
@@ -89,20 +80,6 @@ choose(const struct setup *setup, struct folder_machines *out_chosen)
     return true;
 }
 
-/* Whether the folder's files @a and @b can be read, and have the same lines. */
-static bool
-are_equal(const struct folder *folder, const char *a, const char *b)
-{
-    struct lines first = {0}, second = {0};
-    bool is_same = folder_load(folder, a, &first) && folder_load(folder, b, &second) &&
-                   first.count == second.count;
-    for (size_t i = 0; is_same && i < first.count; i++)
-        is_same = strcmp(first.list[i], second.list[i]) == 0;
-    lines_deinit(&first);
-    lines_deinit(&second);
-    return is_same;
-}
-
 /* ---- certificates ---- */
 
 bool
@@ -113,6 +90,23 @@ setup_issue_client(const struct setup *setup, const char *name)
     const struct authority_request request = {name, true, setup->options.days, certificate.text,
                                               key.text};
     return authority_issue(&setup->authority, &request);
+}
+
+bool
+setup_issue_own(const struct setup *setup, bool is_due)
+{
+    const struct folder *folder = &setup->folder;
+    /* It must outlast the nodes' certificates, whatever --days says about one client's. */
+    const struct authority_request request = {
+        FOLDER_CLIENT, true,
+        setup->options.days > OWN_DAYS_MIN ? setup->options.days : OWN_DAYS_MIN, OWN_CERTIFICATE,
+        OWN_KEY};
+    if (folder->kind != FOLDER_STORE ||
+        !(is_due || (folder_needs_certificate(folder) && !folder_has(folder, OWN_KEY))))
+        return true;
+    printf("This folder and the backups show " OWN_CERTIFICATE
+           " to nodes that require a certificate.\n");
+    return authority_issue(&setup->authority, &request) && setup_write_backup_login(folder);
 }
 
 bool
@@ -127,7 +121,7 @@ setup_client(struct setup *setup)
         return folder_say(folder, "a client's name has up to 64 letters, digits and -_.:@");
     if (folder_has(folder, folder_format(CLIENT_PREFIX "%s.key", name).text))
         return folder_say(folder, "%s has a certificate, which skein setup renew replaces", name);
-    if (!setup_issue_client(setup, name))
+    if (!setup_issue_client(setup, name) || !setup_issue_own(setup, !folder_has(folder, OWN_KEY)))
         return false;
     printf("Give the client " CLIENT_PREFIX "%s.pem, " CLIENT_PREFIX "%s.key and " FOLDER_AUTHORITY
            ".\n",
@@ -168,6 +162,8 @@ setup_revoke(struct setup *setup)
     folder_for_each (machine, folder->machines)
         if (machine_has_files(folder, machine->node) && !hand_out_revoked(folder, machine->node))
             return false;
+    if (!setup_issue_own(setup, strcmp(name, FOLDER_CLIENT) == 0))
+        return false;
     printf("The certificates of %s that skein setup show lists are revoked. It lacks those that\n"
            "another copy of the folder has issued, or that release 0.5.0 has replaced.\n",
            name);
@@ -182,6 +178,8 @@ renew_clients(const struct setup *setup)
     bool ok = folder_list_files(&setup->folder, CLIENT_PREFIX, ".pem", &files);
     for (size_t i = 0; ok && i < files.count; i++) {
         const char *name = files.list[i] + strlen(CLIENT_PREFIX);
+        if (setup->folder.kind == FOLDER_STORE && strcmp(files.list[i], OWN_CERTIFICATE) == 0)
+            continue;
         if (issued_is_revoked(&setup->folder, files.list[i])) {
             printf("%s is revoked, and is not renewed; delete it and its key.\n", files.list[i]);
             continue;
@@ -208,7 +206,13 @@ setup_renew(struct setup *setup)
         printf("The certificate of %s is valid until %s.\n", machine->host,
                authority_expiry(folder, folder_secret(folder, machine->node, "tls.pem").text).text);
     }
-    if ((setup->argument_count == 0 && !renew_clients(setup)) || !write_backup_authority(folder))
+    if (!setup_issue_own(setup, folder_has(folder, OWN_CERTIFICATE)))
+        return false;
+    if (setup->options.renews_authority)
+        printf("The authority is valid until %s; give the new " FOLDER_AUTHORITY
+               " to all clients.\n",
+               authority_expiry(folder, FOLDER_AUTHORITY).text);
+    if ((setup->argument_count == 0 && !renew_clients(setup)) || !setup_write_backup_login(folder))
         return false;
     print_restart(setup);
     return true;
@@ -238,7 +242,8 @@ rotate(const struct folder *folder, uint32_t node)
            folder_set(folder, folder_file(folder, node, "env").text,
                       folder_variable(folder, "previous-key").text,
                       folder_credential(folder, node, "previous.key").text) &&
-           (!are_equal(folder, current.text, previous.text) || machine_write_key(folder, node));
+           (!folder_files_equal(folder, current.text, previous.text) ||
+            machine_write_key(folder, node));
 }
 
 bool
@@ -300,15 +305,7 @@ begin_change(const struct folder *folder, const char *name, const char *old)
 {
     return !folder_has(folder, name) ||
            ((folder_has(folder, old) || folder_copy(folder, name, old)) &&
-            (!are_equal(folder, name, old) || setup_make_password(folder, name)));
-}
-
-static bool
-write_backup_password(const struct folder *folder)
-{
-    return !folder_has(folder, FOLDER_BACKUP_SECRETS) ||
-           folder_copy(folder, folder_password_name(folder),
-                       FOLDER_BACKUP_SECRETS "/" FOLDER_PASSWORD);
+            (!folder_files_equal(folder, name, old) || setup_make_password(folder, name)));
 }
 
 bool
@@ -323,7 +320,7 @@ setup_passwords(struct setup *setup)
     folder_for_each (machine, folder->machines)
         if (ok && machine_has_files(folder, machine->node))
             ok = machine_write_passwords(folder, machine->node);
-    if (!ok || !write_backup_password(folder))
+    if (!ok || !setup_write_backup_login(folder))
         return false;
     if (setup->options.finish)
         printf("The machines' files have only the new passwords now.\n");
@@ -333,76 +330,5 @@ setup_passwords(struct setup *setup)
     if (!setup->options.finish)
         printf("Then move your applications to the new ones, and run: skein setup passwords "
                "--finish\n");
-    return true;
-}
-
-/* ---- backups ---- */
-
-/* age-keygen writes the public key into a comment. */
-static bool
-read_recipient(const struct folder *folder, struct folder_text *out_recipient)
-{
-    struct lines lines = {0};
-    out_recipient->text[0] = '\0';
-    if (folder_has(folder, BACKUP_KEY) && !folder_load(folder, BACKUP_KEY, &lines))
-        return false;
-    for (size_t i = 0; i < lines.count; i++) {
-        char key[201];
-        if (sscanf(lines.list[i], " # public key: %200[a-z0-9]", key) == 1)
-            *out_recipient = folder_format("%s", key);
-    }
-    lines_deinit(&lines);
-    return out_recipient->text[0] ||
-           folder_say(folder, "backups are encrypted with a key that age-keygen has written; make "
-                              "it in the folder with: age-keygen -o " BACKUP_KEY);
-}
-
-static bool
-write_backup_env(const struct folder *folder, const char *place, const char *recipient)
-{
-    struct lines env = {0};
-    struct lines_variable old;
-    bool ok =
-        !folder_has(folder, FOLDER_BACKUP_ENV) || folder_load(folder, FOLDER_BACKUP_ENV, &env);
-    lines_set(&env, "SKEIN_CONNECT", folder_connect(folder, false).text);
-    lines_set(&env, "SKEIN_TLS_CA", BACKUP_CREDENTIAL FOLDER_AUTHORITY);
-    lines_set(&env, "SKEIN_PASSWORD_FILE", BACKUP_CREDENTIAL FOLDER_PASSWORD);
-    if (folder_has(folder, RCLONE_CONFIG))
-        lines_set(&env, "RCLONE_CONFIG", BACKUP_CREDENTIAL RCLONE_CONFIG);
-    lines_set(&env, "BACKUP_TO", place);
-    /* The operator may have added further recipients. */
-    if (!lines_get(&env, "BACKUP_RECIPIENTS", &old) || !strstr(old.value, recipient))
-        lines_set(&env, "BACKUP_RECIPIENTS", recipient);
-    ok = ok && folder_write_lines(folder, FOLDER_BACKUP_ENV, &env);
-    lines_deinit(&env);
-    return ok;
-}
-
-bool
-setup_backups(struct setup *setup)
-{
-    struct folder *folder = &setup->folder;
-    const char *host = setup->arguments[0], *place = setup->arguments[1];
-    struct folder_text recipient, dir = folder_path(folder, FOLDER_BACKUP_SECRETS);
-    if (!folder_parse_host(host, strlen(host), folder->backup_host))
-        return folder_say(folder, "\"%.64s\" is no host name or IP address", host);
-    if ((place[0] != '/' && !strchr(place, ':')) || strstr(place, "://") ||
-        strpbrk(place, "'\n\r") || strlen(place) > 1000)
-        return folder_say(folder, "backups go to REMOTE:PATH of rclone, or to an absolute folder");
-    if (place[0] != '/' && place[0] != ':' && !folder_has(folder, RCLONE_CONFIG))
-        return folder_say(folder, "set up the remote in the folder first, with: rclone config "
-                                  "--config " RCLONE_CONFIG);
-    if (!read_recipient(folder, &recipient))
-        return false;
-    int rc = skein_file_make_path(dir.text, 0700);
-    if (rc < 0)
-        return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));
-    if (!write_backup_password(folder) || !write_backup_authority(folder) ||
-        (folder_has(folder, RCLONE_CONFIG) &&
-         !folder_copy(folder, RCLONE_CONFIG, FOLDER_BACKUP_SECRETS "/" RCLONE_CONFIG)) ||
-        !write_backup_env(folder, place, recipient.text) || !folder_save(folder))
-        return false;
-    setup_print_next(folder, "To ship the history, and back up now and nightly");
-    setup_print_backup_steps(folder);
     return true;
 }

@@ -9,6 +9,8 @@
 #define SETUP_SETTINGS_MAX 64
 /* A value of --set that begins so names a file of the machine's secrets. */
 #define SETUP_SECRET "secret:"
+#define OWN_CERTIFICATE "client-" FOLDER_CLIENT ".pem"
+#define OWN_KEY "client-" FOLDER_CLIENT ".key"
 
 struct setup_settings {
     const char *list[SETUP_SETTINGS_MAX]; /* NAME=VALUE */
@@ -19,9 +21,10 @@ struct setup_settings {
 struct setup_options {
     const char *context, *program, *env_prefix, *names;
     const char *ca_certificate, *ca_key, *ca_password_file;
+    const char *tls_certificate, *tls_key; /* for logging in */
     uint32_t client_port, peer_port, http_port, days;
     struct setup_settings settings;
-    bool offline, finish, force;
+    bool offline, finish, force, renews_authority;
     uint64_t timeout_ns;
 };
 
@@ -76,17 +79,27 @@ bool plan_end(const struct folder *folder);
 typedef bool setup_action_fn(struct setup *setup);
 setup_action_fn setup_new, setup_add, setup_replace, setup_remove; /* members.c */
 setup_action_fn setup_show, setup_commands;                        /* show.c */
-setup_action_fn setup_renew, setup_keys, setup_passwords, setup_client, setup_revoke,
-    setup_backups; /* secrets.c */
+setup_action_fn setup_renew, setup_keys, setup_passwords, setup_client,
+    setup_revoke;              /* secrets.c */
+setup_action_fn setup_backups; /* backups.c */
 
 /* setup_name_strays - warn of files that look like passwords, but that nothing reads. */
 void setup_name_strays(const struct folder *folder);
 bool setup_make_password(const struct folder *folder, const char *name);
 bool setup_issue_client(const struct setup *setup, const char *name);
+/* setup_issue_own - issue the folder's own client certificate if it @is_due, or is needed and
+ * missing. */
+bool setup_issue_own(const struct setup *setup, bool is_due);
+/* setup_write_backup_login - give the backups, if there are any, the folder's present credentials.
+ */
+bool setup_write_backup_login(const struct folder *folder);
+/* setup_open_authority - for an action that does not always issue certificates. */
+bool setup_open_authority(struct setup *setup);
 /* setup_find_host - the machine that an argument names. */
 const struct folder_machine *setup_find_host(const struct setup *setup, const char *host);
 /* setup_print_next - announce commands for the operator, who has to be in the folder for them. */
 void setup_print_next(const struct folder *folder, const char *purpose);
+void setup_print_admission(const struct folder *folder, const struct folder_machines *machines);
 void setup_print_backup_steps(const struct folder *folder);
 
 #endif

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "app/folder/backups.h"
 #include "app/folder/check.h"
 #include "app/folder/remote.h"
 #include "app/folder/revision.h"
@@ -67,6 +68,34 @@ print_comparison(const struct setup *setup, const struct folder_machine *machine
     lines_deinit(&differences);
 }
 
+static void
+print_backups(const struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    struct lines differences = served_compare(folder, FOLDER_BACKUPS, setup->view);
+    if (served_lacks_backups(folder, setup->view))
+        printf("The backups have changes that THIS FOLDER LACKS; get the newer copy\n");
+    else if (differences.count > 0)
+        printf("The backups differ from this folder until: skein setup backups\n");
+    for (size_t i = 0; i < differences.count; i++)
+        printf("  %s\n", differences.list[i]);
+    lines_deinit(&differences);
+    (void)backups_check(folder);
+}
+
+static void
+print_awaited(const struct setup *setup)
+{
+    struct folder_machines awaited = {.count = 0};
+    if (!setup->view && !setup->options.offline) /* the cluster may be lost */
+        return;
+    folder_for_each (machine, setup->folder.machines)
+        if (machine->is_awaited && !served_node(setup->view, machine->node))
+            awaited.list[awaited.count++] = *machine;
+    if (awaited.count > 0)
+        setup_print_admission(&setup->folder, &awaited);
+}
+
 bool
 setup_show(struct setup *setup)
 {
@@ -93,6 +122,8 @@ setup_show(struct setup *setup)
             print_comparison(setup, machine);
         (void)check_files(folder, machine);
     }
+    print_backups(setup);
+    print_awaited(setup);
     return ok;
 }
 

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "app/client/tour.h"
+#include "app/cluster/cluster.h"
 #include "app/commands.h"
 #include "app/flags.h"
 #include "app/history/history.h"
@@ -29,6 +30,8 @@
 #include "kv/settings.h"
 #include "net/addr.h"
 #include "node/owner.h"
+#include "replica/driver/offline.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/membership/witness.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/snapshot/backup.h"
@@ -257,9 +260,10 @@ print_info(const struct snapshot_options *options, const struct checkpoint_info 
            uint32_t group_count)
 {
     struct skein_stat stat = {0};
-    char cluster[33];
-    for (int i = 0; i < 16; i++)
-        snprintf(cluster + 2 * i, 3, "%02x", info->cluster[i]);
+    uint8_t origin[CLUSTER_ID_BYTES];
+    char cluster[CLUSTER_ID_TEXT_BYTES];
+    offline_origin(info, origin);
+    cluster_id_format(origin, cluster);
     (void)!skein_file_stat(options->path, &stat);
     printf(options->json ? "{\"index\":%" PRIu64 ",\"term\":%" PRIu64 ",\"time_ms\":%" PRIu64
                            ",\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"groups\":%" PRIu32 "}\n"
@@ -471,7 +475,7 @@ report_restored(void *bar, const char *what, uint64_t done_bytes, uint64_t all_b
 }
 
 static int
-restore(const struct snapshot_options *options)
+make_directory(const struct snapshot_options *options)
 {
     struct checkpoint_info info = {0};
     uint32_t group_count = 0;
@@ -508,6 +512,21 @@ restore(const struct snapshot_options *options)
     else
         snapshot_print_start(&origin, &target, info.snapshot.index, group_count);
     return 0;
+}
+
+static int
+restore(const struct snapshot_options *options)
+{
+    const char *mark = getenv(CLUSTER_REBUILD_VARIABLE);
+    cluster_make_parent(options->data_dir);
+    if (!mark)
+        return make_directory(options);
+    int lock = cluster_claim_directory(options->data_dir, mark);
+    if (lock < 0)
+        return 1;
+    int status = make_directory(options);
+    skein_close(lock);
+    return status;
 }
 
 /* **Ownership**: mem_free. */

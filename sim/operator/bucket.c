@@ -7,7 +7,9 @@
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
-enum fate { SUCCEEDS, FAILS, LOSES_REPLY, HANGS, ARRIVES_LATE, FATE_COUNT };
+enum fate { SUCCEEDS, FAILS, LOSES_REPLY, HANGS, ARRIVES_LATE, NOT_FOUND, FATE_COUNT };
+
+#define NOT_FOUND_CALLS_MAX 5u
 
 static struct sim_bucket *
 bucket_of(struct place *place)
@@ -37,6 +39,8 @@ sim_bucket_drop(struct sim_bucket *bucket, const char *name)
 static void
 put(struct sim_bucket *bucket, struct sim_object object)
 {
+    const struct sim_object *replaced = sim_bucket_find(bucket, object.name);
+    object.created_ns = replaced ? replaced->created_ns : skein_now_ns();
     if (object.due_ns == 0)
         sim_bucket_drop(bucket, object.name);
     mem_grow(&bucket->objects, &bucket->capacity, bucket->count, sizeof object);
@@ -65,12 +69,20 @@ travel(const struct place *place)
 static enum fate
 begin_call(struct place *place)
 {
+    struct sim_bucket *bucket = bucket_of(place);
     if (travel(place) < 0)
         return FAILS;
-    deliver_late_writes(bucket_of(place));
-    if (skein_random() % 1000 >= bucket_of(place)->fault_per_mille)
+    deliver_late_writes(bucket);
+    if (bucket->not_found_count > 0) {
+        bucket->not_found_count--;
+        return NOT_FOUND;
+    }
+    if (skein_random() % 1000 >= bucket->fault_per_mille)
         return SUCCEEDS;
-    return (enum fate)(FAILS + skein_random() % (FATE_COUNT - FAILS));
+    enum fate fate = (enum fate)(FAILS + skein_random() % (FATE_COUNT - FAILS));
+    if (fate == NOT_FOUND)
+        bucket->not_found_count = (uint32_t)(skein_random() % NOT_FOUND_CALLS_MAX);
+    return fate;
 }
 
 static int
@@ -82,21 +94,31 @@ end_call(struct place *place, enum fate fate, uint64_t deadline_ns)
     return travel(place) == 0 && fate == SUCCEEDS ? 0 : -EIO;
 }
 
-static int
-list_truly(struct place *truth, const char *folder, struct place_files *out_files,
-           uint64_t deadline_ns)
+static void
+list_objects(struct sim_bucket *bucket, const char *folder, uint64_t age_ns_min,
+             struct place_files *out_files)
 {
-    const struct sim_bucket *bucket = BASE_CONTAINER_OF(truth, struct sim_bucket, truth);
     for (size_t i = 0; i < bucket->count; i++) {
         struct sim_object object = bucket->objects[i];
         if (object.due_ns != 0 || strncmp(object.name, folder, strlen(folder)) != 0)
             continue;
+        if (object.created_ns + age_ns_min > skein_now_ns()) {
+            bucket->hidden_count++;
+            continue;
+        }
         char *name = object.name + strlen(folder), *slash = strchr(name, '/');
         if (slash)
             slash[1] = '\0';
         if (!slash || !place_files_find(out_files, name))
             place_files_add(out_files, name, (int64_t)object.content.count);
     }
+}
+
+static int
+list_truly(struct place *truth, const char *folder, struct place_files *out_files,
+           uint64_t deadline_ns)
+{
+    list_objects(BASE_CONTAINER_OF(truth, struct sim_bucket, truth), folder, 0, out_files);
     return 0;
 }
 
@@ -116,7 +138,12 @@ list_folder(struct place *place, const char *folder, struct place_files *out_fil
             uint64_t deadline_ns)
 {
     enum fate fate = begin_call(place);
-    (void)list_truly(&bucket_of(place)->truth, folder, out_files, deadline_ns);
+    bool is_late = fate == ARRIVES_LATE && bucket_of(place)->lists_late;
+    if (fate == NOT_FOUND)
+        return -ENOENT;
+    list_objects(bucket_of(place), folder, is_late ? place->patience_ns : 0, out_files);
+    if (is_late)
+        fate = SUCCEEDS;
     for (size_t half = out_files->count / 2; fate != SUCCEEDS && out_files->count > half;)
         mem_free(out_files->list[--out_files->count].name);
     return end_call(place, fate, deadline_ns);
@@ -129,14 +156,14 @@ read_file(struct place *place, const char *name, struct wire_writer *out, uint64
     enum fate fate = begin_call(place);
     if (fate == SUCCEEDS)
         (void)read_truly(&bucket_of(place)->truth, name, out, deadline_ns);
-    return end_call(place, fate == LOSES_REPLY ? SUCCEEDS : fate, deadline_ns);
+    return end_call(place, fate == LOSES_REPLY || fate == NOT_FOUND ? SUCCEEDS : fate, deadline_ns);
 }
 
 static int
 write_file(struct place *place, const char *name, struct bytes content, uint64_t deadline_ns)
 {
     enum fate fate = begin_call(place);
-    if (fate != FAILS && fate != HANGS) {
+    if (fate != FAILS && fate != HANGS && fate != NOT_FOUND) {
         struct sim_object object = {.content = bytes_copy(content.data, content.count)};
         snprintf(object.name, sizeof object.name, "%s", name);
         if (fate == ARRIVES_LATE)
@@ -159,7 +186,7 @@ static int
 remove_files(struct place *place, const struct place_files *files, uint64_t deadline_ns)
 {
     enum fate fate = begin_call(place);
-    for (size_t i = 0; fate != FAILS && i < files->count; i++)
+    for (size_t i = 0; fate != FAILS && fate != NOT_FOUND && i < files->count; i++)
         if (fate == SUCCEEDS || fate == LOSES_REPLY || skein_random() % 2 == 0)
             sim_bucket_drop(bucket_of(place), files->list[i].name);
     return end_call(place, fate, deadline_ns);

@@ -7,13 +7,15 @@
 /*
  * An object store in memory. Each call takes some time. A faulty one fails, loses its reply, or
  * hangs until its deadline; and a write that has hung may take effect much later, after newer ones.
+ * It may also answer "not found" for a while, like a gateway whose store is down, and list late.
  * A fiber that is cancelled stands for a killed process: it begins nothing more.
  */
 
 struct sim_object {
     char name[PLACE_PATH_BYTES];
     struct bytes content;
-    uint64_t due_ns; /* of a write that is still on its way; 0 once it is stored */
+    uint64_t due_ns;     /* of a write that is still on its way; 0 once it is stored */
+    uint64_t created_ns; /* when its name first appeared */
 };
 
 struct sim_bucket {
@@ -22,6 +24,9 @@ struct sim_bucket {
     /* The content of a local file. **Ownership**: the caller's. */
     struct bytes (*load)(const char *path);
     uint32_t fault_per_mille;
+    bool lists_late;          /* a faulty listing may succeed without the newest files */
+    uint32_t hidden_count;    /* files that such listings have left out; the owner may reset it */
+    uint32_t not_found_count; /* of the next calls, which the gateway answers by itself */
     struct sim_object *objects;
     size_t count, capacity;
 };

@@ -35,6 +35,7 @@ static struct {
     struct content reported[4096];
     size_t reported_count;
     uint8_t timeline;
+    uint8_t empty_timeline; /* the last one that was not restored from the one before it */
     uint64_t founded_ms, down_until_ms, absent_until_ms;
     uint64_t ahead_ms; /* the clock of the node that has the bases */
     bool may_begin, is_damaged;
@@ -61,7 +62,7 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
     const struct history_cursor *after = export->after;
     if (!sleep_ms(1 + skein_random() % 2000) || now_ms() < world.down_until_ms)
         return -SKEIN_ETIMEDOUT;
-    EXPECT(after || world.may_begin);
+    EXPECT(after || world.may_begin || world.bucket.hidden_count > 0);
     if (after && after->timeline[0] != world.timeline)
         return -SKEIN_EIDENTITY;
     if (after && after->until_ms + WINDOW_MS < now_ms()) {
@@ -103,6 +104,9 @@ load(const char *path)
 static int
 tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
 {
+    if (world.timeline > world.empty_timeline &&
+        strcmp(progress->timeline, id_of(world.timeline).text) == 0)
+        memcpy(progress->parent, id_of(world.timeline - 1).text, sizeof progress->parent);
     if (progress->until_ms == 0 || progress->gap_from_ms > 0)
         return 0;
     EXPECT(progress->until_ms == world.files[0].until_ms);
@@ -115,7 +119,7 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
 static void
 tell_contents(struct ship_cluster *cluster, const struct ship_contents *contents)
 {
-    EXPECT(contents->loss == SHIP_LOST_NONE || world.is_damaged);
+    EXPECT(contents->loss == SHIP_LOST_NONE || world.is_damaged || world.bucket.hidden_count > 0);
     world.contents = *contents;
 }
 
@@ -176,6 +180,7 @@ audit(bool loses_backup)
         if (time_ms + KEEP_MS >= now_ms())
             EXPECT(restores(&inventory, piece->timeline, time_ms, NULL) || world.is_damaged);
     }
+    (void)restores(&inventory, world.timeline, SHIP_LATEST, NULL);
     for (size_t i = 0; clock_cases.check.failed_count > failed_count && i < world.bucket.count; i++)
         say(NULL, PLACE_INFO, world.bucket.objects[i].name);
     const struct ship_timeline *own = ship_inventory_find(&inventory, id_of(world.timeline).text);
@@ -195,6 +200,8 @@ static void
 found_cluster(void)
 {
     world.timeline++;
+    if (world.timeline == 1 || skein_random() % 2 == 0)
+        world.empty_timeline = world.timeline;
     world.founded_ms = now_ms();
     world.may_begin = true;
 }
@@ -203,6 +210,7 @@ static void
 live(uint64_t life_ms, bool has_faults)
 {
     struct skein_scope scope;
+    world.bucket.hidden_count = 0;
     skein_scope_init(&scope);
     EXPECT(skein_spawn(&scope, "ship", ship_main, NULL, SKEIN_STACK_LARGE) == 0);
     sleep_ms(life_ms / 2);
@@ -233,9 +241,48 @@ check_end(void)
     /* All that the faults have left behind goes in time. */
     live(2 * KEEP_MS, false);
     EXPECT(ship_inventory_read(&world.bucket.truth, false, &inventory) == 0);
-    EXPECT(inventory.count == 1 && inventory.timelines[0].from_ms + 2 * KEEP_MS > now_ms());
+    for (size_t i = 0; i < inventory.count; i++)
+        if (ship_inventory_descends(&inventory, id_of(world.timeline).text,
+                                    inventory.timelines[i].id))
+            EXPECT(inventory.timelines[i].from_ms + 2 * KEEP_MS > now_ms());
+    /* But the end of a lost cluster stays, if an empty one has taken its place. */
+    for (size_t i = world.reported_count; i-- > 0;) {
+        const struct content *piece = &world.reported[i];
+        if (piece->timeline + 1 != world.empty_timeline)
+            continue;
+        EXPECT(restores(&inventory, piece->timeline, piece->until_ms, NULL) || world.is_damaged);
+        break;
+    }
     EXPECT(world.contents.loss == SHIP_LOST_NONE);
     ship_inventory_deinit(&inventory);
+}
+
+/* A shipper sees an empty bucket, as 0.6.0 did after "not found", and then the files are back. */
+static void
+check_restarted_numbering(void)
+{
+    struct sim_bucket *bucket = &world.bucket;
+    struct ship_inventory inventory;
+    const struct ship_text cursor = ship_path(id_of(world.timeline).text, "cursor");
+    sim_bucket_drop(bucket, cursor.text);
+    for (size_t i = 0; i < bucket->count; i++)
+        bucket->objects[i].due_ns = SKEIN_NEVER;
+    world.may_begin = true;
+    world.is_damaged = false;
+    world.reported_count = 0;
+    uint64_t before_ms = now_ms() - 10 * MINUTE_MS;
+    live(MINUTE_MS + skein_random() % (15 * MINUTE_MS), false);
+    for (size_t i = 0; i < bucket->count; i++)
+        bucket->objects[i].due_ns = 0;
+    audit(false);
+    live(5 * MINUTE_MS, false);
+    EXPECT(ship_inventory_read(&bucket->truth, false, &inventory) == 0);
+    EXPECT(restores(&inventory, world.timeline, before_ms, NULL));
+    const struct ship_timeline *own = ship_inventory_find(&inventory, id_of(world.timeline).text);
+    const struct ship_range *present = ship_timeline_present(own);
+    EXPECT(own->reused_number > 0 && present && present->base.number > own->reused_number);
+    ship_inventory_deinit(&inventory);
+    check_end();
 }
 
 /* The first backup begins after its piece ends. No shipper may report a time before that. */
@@ -268,6 +315,7 @@ run_seed(uint64_t seed)
     world.bucket.place.say = say;
     world.bucket.place.patience_ns = 2 * MINUTE_MS * MS_NS;
     world.bucket.fault_per_mille = fault_rates[seed % BASE_COUNT_OF(fault_rates)];
+    world.bucket.lists_late = seed % 2 == 1;
     world.options = (struct ship_options){
         &world.bucket.place, &cluster, "0", "1", keys[0], MINUTE_MS, 12 * MINUTE_MS, KEEP_MS,
         skein_random() % 3};
@@ -284,6 +332,7 @@ run_seed(uint64_t seed)
     world.options.is_once = false;
     live(10 * MINUTE_MS, false);
     check_end();
+    check_restarted_numbering();
     check_late_backup();
     sim_bucket_deinit(&world.bucket);
 }

@@ -6,6 +6,7 @@
  */
 #include <stdio.h>
 
+#include "cluster/history/archive.h"
 #include "cluster/shipping/shipper.h"
 #include "sim/operator/bucket.h"
 #include "sim/operator/operator.h"
@@ -79,7 +80,7 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
 static void
 tell_contents(struct ship_cluster *cluster, const struct ship_contents *contents)
 {
-    if (contents->loss == SHIP_LOST_NEWEST)
+    if (contents->loss == SHIP_LOST_NEWEST && shipping_of(cluster)->bucket.hidden_count == 0)
         sim_violation(shipping_of(cluster)->admin->cluster, SIM_SAFETY,
                       "the shipper misses pieces, and nobody else has removed any");
 }
@@ -110,6 +111,13 @@ restore(struct shipping *shipping, const struct ship_choice *choice)
         rc = skein_file_store(path, object->content.data, object->content.count, 0600);
     }
     skein_assert(rc == 0);
+    struct archive archive;
+    char why[512];
+    if (archive_open(&archive, FETCHED_PATH, why) == 0 && archive.until_ms < choice->time_ms)
+        sim_violation(shipping->admin->cluster, SIM_SAFETY,
+                      "the bucket promises %s, but its pieces reach only %s",
+                      ship_time(choice->time_ms).text, ship_time(archive.until_ms).text);
+    archive_close(&archive);
     operator_undo_from(shipping->admin, FETCHED_PATH, choice->time_ms);
     (void)!skein_file_remove_tree(FETCHED_PATH);
     mem_free(pieces);
@@ -159,6 +167,7 @@ operator_shipping_open(struct sim_operator *admin)
     bucket->place.say = say;
     bucket->place.patience_ns = 500 * MS_NS;
     bucket->fault_per_mille = (uint32_t)(skein_random() % 150);
+    bucket->lists_late = bucket->fault_per_mille % 2 == 1;
     shipping->options = (struct ship_options){.place = &bucket->place,
                                               .cluster = &shipping->cluster,
                                               .piece_path = "/shipped-piece",
@@ -174,6 +183,7 @@ void
 operator_ship(struct shipping *shipping)
 {
     struct skein_scope scope;
+    shipping->bucket.hidden_count = 0;
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "ship", ship_main, &shipping->options, SKEIN_STACK_LARGE);
     skein_assert(rc == 0);

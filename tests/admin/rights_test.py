@@ -61,6 +61,7 @@ FORMS = [
     ("browse-keys", {}, "SCAN 0"),
     ("browse-value", {"key": "k"}, "GETRANGE k 0 1"),
     ("get-access", {}, "ACL LIST"),
+    ("list-fingerprints", {}, "ACL LIST"),
     ("set-anonymous", {"role": "admin"}, "ACL SETUSER u"),
     ("grant-role", {"key": "ab" * 32, "role": "observer"}, "ACL SETUSER u"),
     ("revoke-grant", {"key": "ab" * 32}, "ACL SETUSER u"),
@@ -70,7 +71,7 @@ FORMS = [
 # No command does what these do, so the role alone decides (roles_test.py).
 BY_ROLE = """check-live check-ready get-openapi who-am-i get-cluster get-history list-slow-commands
     list-contended-keys get-health list-events get-metrics scrape get-log get-snapshot list-backups
-    list-entries record-backup delete-backup publish-event list-audit verify get-verification
+    list-entries record-backup record-backup-files delete-backup publish-event list-audit verify get-verification
     list-fatal-entries retry-entry describe-history record-shipping record-inventory record-rehearsal""".split()
 
 

@@ -32,9 +32,10 @@ text=$(sed -e "s/%i/$instance/g; s|@BINDIR@/||" \\
     "$TOP/packaging/$(echo "$unit" | sed 's/@.*/@/').service.in")
 field() { echo "$text" | sed -n "s/^$1=-\\?//p"; }
 mkdir -p "/run/credentials/$unit.service" "/var/lib/$(field StateDirectory)"
-for file in "$(field LoadCredential | cut -d: -f2)"/*; do
+for file in "$(field LoadCredential | sed -n s/^secret://p)"/*; do
     cp "$file" "/run/credentials/$unit.service/secret_${file##*/}"
 done
+for file in $(field LoadCredential | sed -n s/^settings://p); do cp "$file" "/run/credentials/$unit.service/settings"; done
 set -a
 . "$(field EnvironmentFile)"
 STATE_DIRECTORY=/var/lib/$(field StateDirectory) CREDENTIALS_DIRECTORY=/run/credentials/$unit.service

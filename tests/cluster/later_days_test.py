@@ -3,7 +3,7 @@
 """Goal: the mistakes of a cluster's later days do no harm. Outdated copies of the folder and bad files
 reach no node, and a restore or a recovery that is repeated keeps what was written since.
 
-    later_days_test.py SKEIN copies|restore|recover|overtaken|revoked|guards
+    later_days_test.py SKEIN copies|restore|recover|overtaken|revoked|guards|files|certificates|bucket|race
 
 The machines are loopback addresses, and procedures_test.py has the ordinary course of events.
 """
@@ -113,11 +113,14 @@ def test_copies():
 
 def test_restore():
     found()
-    sh("skein set greeting hello; skein snapshot save ../backup; skein set greeting mistake")
+    token = sh("skein api create-token name=leaked role=admin --field id").strip()
+    sh("skein set greeting hello; skein backup save ../backup; skein set greeting mistake")
+    sh(f"skein api revoke-token id={token}; skein cluster set clients-max 321")
     sh("skein setup keys; cp -r . ../copy")  # a rotation that no restart has finished
     restore = "skein cluster restore ../backup"
     refused("head -c 100 ../backup >../torn; skein cluster restore ../torn --yes", "nothing was changed")
-    refused(f"echo no | {restore}", "REPLACES ALL DATA", "not confirmed")
+    refused(f"echo no | {restore}", "REPLACES ALL DATA", "not confirmed", "its last write was at",
+            f"leaked ({token}) RETURNS", "clients-max is not in the backup")
     refused(f"touch ../fail-run-3; {restore} --yes", "--lost 127.0.0.3")
     refused(f"rm ../fail-run-3; {restore} --yes --lost 127.0.0.3", "its node answers")
     refused(f"cp -r . ../bad; cd ../bad; skein setup commands stop=true; {restore} --yes", "still runs")
@@ -129,6 +132,10 @@ def test_restore():
     assert "--attempt 2" in sh(f"{restore} --yes")
     assert sh("skein get greeting; skein get later") == "hello\n1\n"
     assert len(list(pathlib.Path().glob("data?/replaced-*/identity"))) == 3
+    until(lambda: "skein cluster remove-replaced" in sh("skein status", None), "status names the old files")
+    refused("skein cluster remove-replaced", "not confirmed")
+    sh("skein cluster remove-replaced --yes")
+    assert not list(pathlib.Path().glob("data?/replaced-*"))
 
     unit("stop", 1)
     sh(f"touch ../fail-run-1; skein setup add --offline 127.0.0.4; {restore} --yes --attempt 2 --lost 127.0.0.1")
@@ -214,6 +221,112 @@ def test_revoked():
     serials = {line.split()[3]: bytes.fromhex(line.split()[1]) for line in sh("cat issued").splitlines()}
     assert {name for name, serial in serials.items() if serial in served} == {"bob", "eve", "late"}
     assert "move it away" in sh("cat crl.pem >>etcd-1.secrets/crl.pem; skein setup revoke ann --offline", 1)
+
+
+def set_up_backups():
+    if not shutil.which("age"):
+        sys.exit(77)
+    return sh("mkdir -p ../bucket; [ -e backup.key ] || age-keygen -o backup.key; skein setup backups 127.0.0.1 $TOP/bucket")
+
+
+def job(folder="admin", status=0):
+    """The nightly job, with the files of that folder."""
+    return sh(f"""sed 's|/run/credentials/[^/]*/secret_|{folder}/snapshot.secrets/|; s|/etc/skein|{folder}|' \\
+                  {folder}/snapshot.env >job.env; set -a; . ./job.env; skein backup save""", status, ".")
+
+
+def test_files():
+    """The backups' files have the guards of the nodes' files."""
+    found(1)
+    sh("cp -r . ../early")
+    set_up_backups()
+    former = sh("cp -r . ../copy; age-keygen -y backup.key; rm backup.key; echo KEEP_DAYS=9000 >>snapshot.env").strip()
+    output = set_up_backups()
+    assert f"{former} CAN NO LONGER READ" in output and "KEEP_DAYS: 14 -> 9000" in output, output
+    assert "THIS FOLDER LACKS" in sh("skein setup show", cwd="copy") and "LACKS" not in sh("skein setup show")
+    refused("skein cluster restart", "out of date", cwd="copy")
+    for folder in "early", "copy":
+        refused("skein setup backups 127.0.0.1 /elsewhere", "out of date", cwd=folder)
+    sh("for day in 1 2 3 4; do echo planted >../bucket/2020-01-0${day}T000000Z.snap; done")
+    output = job("copy", 3)
+    assert "KEEP_DAYS=9000" in output and "BACKUP_RECIPIENTS" in output, output
+
+    # An edit that was copied by hand counts once the job has run with it.
+    sh("rm -r ../copy; cp -r . ../copy; echo KEEP_COUNT=30 >>snapshot.env")
+    job()
+    assert len(list(pathlib.Path("bucket").glob("2020*"))) == 4
+    refused("skein cluster restart", "out of date", cwd="copy")
+    refused("echo 'KEEP_COUNT=40 # more' >>snapshot.env; skein cluster restart", "KEEP_COUNT must be")
+    assert "export KEEP_DAYS: systemd ignores" in sh("sed -i '$s/.*/export KEEP_DAYS=1/' snapshot.env; skein setup show")
+    key = "age1pq1" + "q" * 1952
+    sh(f"echo '# public key: {key}' >backup.key; skein setup backups 127.0.0.1 /far; grep {key} snapshot.env")
+
+    # A restore that needs space keeps the last state.
+    sh("skein set greeting hello; skein api take-snapshot")
+    unit("stop", 1)
+    *_, newest = sorted(pathlib.Path("data1").glob("checkpoint-*.skc"))
+    shutil.copy(newest, newest.with_name(f"checkpoint-{1:020}.skc"))
+    sh("skein cluster set-aside mark --data ../data1 --free-bytes 1000T")
+    assert [file.name for file in pathlib.Path("data1").glob("replaced-*/checkpoint-*")] == [newest.name]
+    assert not list(pathlib.Path("data1").glob("replaced-*/history/*"))
+    sh("mv ../data1/replaced-*/* ../data1")
+    unit("start", 1)
+    await_value("greeting", "hello")
+
+
+def test_certificates():
+    """The folder and the backups keep working when the store requires client certificates."""
+    found()
+    set_up_backups()
+    sh("""skein setup client ann; skein setup client bob; echo 'local admin a-long-password' >>1.secrets/users
+          for n in 1 2 3; do
+              cp ca.pem $n.secrets; printf "reports%${n}sread-only a-long-password\\n" '' >>$n.secrets/users
+              echo "SKEIN_TLS_CLIENT_CA=/run/credentials/skein@$n.service/secret_ca.pem" >>$n.env
+          done
+          skein setup revoke bob; cp client-ann.* ca.pem ..; skein setup renew --authority; skein setup revoke ann
+          skein cluster restart""")
+    sh("skein set greeting hello --tls-ca ../ca.pem; ! cmp ca.pem ../ca.pem && cmp ca.pem 1.secrets/ca.pem")
+    sh("skein get greeting --password-file admin.password --tls-cert ../client-ann.pem --tls-key ../client-ann.key", 1)
+    job()
+    assert "user local is left out" in sh("skein setup add 127.0.0.4; grep ^reports 4.secrets/users; ls 4.secrets/ca.pem")
+    if shutil.which("openssl"):
+        text = sh("openssl verify -CAfile ca.pem ../client-ann.pem; openssl crl -in crl.pem -CAfile ca.pem -text")
+        assert all(part in text for part in ("CRL Number", "Authority Key Identifier", "verify OK")), text
+
+
+def test_bucket():
+    """A lost cluster returns onto new machines with two commands, and a repetition keeps its choice."""
+    found(1)
+    set_up_backups()
+    sh("skein set greeting nightly; skein backup save; skein set greeting hello; skein backup ship once")
+    sh("cp -r ../bucket ../earlier; skein set greeting late; skein backup ship once; mv ../bucket ../later; mv ../earlier ../bucket")
+    unit("stop -9", 1)
+    assert "cluster add" not in sh("skein setup add --offline 127.0.0.2 127.0.0.3 127.0.0.4")
+    restore = "skein backup restore --lost 127.0.0.1 --yes"
+    sh("""cp -r . ../bad; cd ../bad
+          skein setup commands run='case $COMMAND in *"snapshot restore"*) exit 1; esac; sh ../unit.sh run'""")
+    assert "repeat the same" in sh(restore, 1, "bad")
+    assert "an earlier run has chosen" in sh(f"rm -r ../bucket; mv ../later ../bucket; {restore}")
+    assert sh("skein get greeting") == "hello\n"
+    assert "was already" in sh(f"skein set greeting shipped; skein backup ship once; skein set greeting kept; {restore}")
+    assert sh("skein get greeting") == "kept\n"
+
+    # On a later day, the same command is a new restore.
+    assert "OLD DATA IS DELETED" in sh(f"touch -d yesterday ../data?/restore-done; {restore} --remove-replaced")
+    assert sh("skein get greeting") == "shipped\n" and not list(pathlib.Path().glob("data?/replaced-*"))
+
+
+def test_race():
+    """A second restore runs in the middle of the first, which then must not claim to be done."""
+    found(1)
+    sh("for who in a b; do skein set who $who; skein backup save ../$who.snap; done; cp -r . ../copy")
+    other = "(cd ../copy; skein backup restore ../b.snap --yes)"
+    for before_start, before_backup in ((":", f"touch ../fail-start-1; {other}; rm ../fail-start-1"), (other, ":")):
+        sh(f"""skein setup commands start='{before_start}; sh ../unit.sh start || :' \\
+               run='case $COMMAND in *"snapshot restore"*) {before_backup}; esac; sh ../unit.sh run'""")
+        assert "ANOTHER RESTORE" in sh("skein backup restore ../a.snap --yes", 1)
+        sh(other)
+        await_value("who", "b")
 
 
 def full_member_returns_as_witness():

@@ -32,6 +32,7 @@ if have_tls and have_quic
       suite: ['program'] + tiers, timeout: 600)
   endforeach
   foreach case, tier : {'copies': 'long', 'restore': 'long', 'recover': 'full', 'guards': 'full',
+                        'bucket': 'full', 'certificates': 'full', 'race': 'full', 'files': 'long',
       'overtaken': 'full', 'revoked': 'long'}
     test('cluster/later_days_' + case, find_program('later_days_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
@@ -140,9 +141,10 @@ if jansson.found() and have_quic
       suite: ['program', case in ['pipes', 'recipe'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables', 'successor',
-                  'keys', 'health', 'damage', 'split', 'downloads', 'outage']
+                  'keys', 'health', 'damage', 'split', 'downloads', 'outage', 'promise',
+                  'not_found', 'renumbered', 'slips', 'lost_base', 'undo']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
-      suite: ['program', case in ['pieces', 'keys', 'health'] ? 'long' : 'full'], timeout: 600)
+      suite: ['program', case in ['pieces', 'keys', 'health', 'promise', 'undo'] ? 'long' : 'full'], timeout: 600)
   endforeach
   foreach kind : ['memory', 'lmdb']
     test('partition/directory_' + kind, find_program('directory_test.py'),

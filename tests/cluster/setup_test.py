@@ -174,11 +174,13 @@ def data_node():
     skein("setup", "new", "db1", "db2", "--context", "data")
     assert "cannot replace" in skein("setup", "replace", "db1", "db3", "--set", "data-node=yes", "--offline", cwd="data",
                                      status=1)
-    output = skein("setup", "add", "100=db3", "db4", "--set", "data_node=on", "--offline", cwd="data")
+    skein("setup", "add", "100=db3", "db4", "--set", "data_node=on", "--offline", cwd="data")
+    output = skein("setup", "show", "--offline", cwd="data")
     assert output.endswith("  skein cluster attach db3\n  skein cluster attach db4\n"), output
     assert "JOIN" not in read("data/100.env")
     assert skein("setup", "show", "--offline", cwd="data").count("data node") == 2
-    assert "cluster add db5 --wait" in skein("setup", "add", "3=db5", "--offline", cwd="data")
+    assert "cluster add" not in skein("setup", "add", "3=db5", "--offline", cwd="data")
+    assert "cluster add db5 --wait" in skein("setup", "show", "--offline", cwd="data")
     assert "SKEIN_JOIN=yes" in read("data/3.env")
 
 

@@ -39,6 +39,15 @@ def state_at(place, moment, *options):
     return value.decode()
 
 
+def skein(place, *words, status=0, says="", answer=""):
+    done = subprocess.run([SKEIN, *words], env=place.variables, input=answer, capture_output=True, text=True,
+                          check=False, timeout=200)
+    output = done.stdout + done.stderr
+    assert done.returncode == status and says in output, (words, done.returncode, output)
+    assert not list(place.temporary.iterdir())
+    return output
+
+
 def age(place, days):
     """Makes all stored pieces older, as far as their names tell."""
     def earlier(match):
@@ -129,13 +138,24 @@ def case_timelines():
         shutil.copy(second, first[1])
         place.refuses(mistake, 2, first[1].name, "--timeline", first[0].parent.name)
 
-        # The timeline that has ended goes as a whole, but not while it has one of the newest backups.
+        # A timeline from which the cluster does not descend stays, however old it is.
         age(place, 15)
-        (second.parent / "cursor").unlink()
-        place.run("ship", "once", KEEP_COUNT="2")
-        assert second.parent.exists()
         place.run("ship", "once", KEEP_COUNT="1")
-        assert not second.parent.exists()
+        assert len(list(second.parent.glob("0*"))) == 2
+
+        # An ancestor goes as a whole, but not while it has one of the newest backups.
+        (store.dir / "backup").write_bytes(place.run("fetch", "--at=latest", "--timeline", first[0].parent.name))
+        store.kill(1)
+        shutil.rmtree(store.dir / "1")
+        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
+        store.start(1)
+        store.await_ready(1)
+        age(place, 15)
+        (first[0].parent / "cursor").unlink()
+        place.run("ship", "once", KEEP_COUNT="2")
+        assert first[0].parent.exists()
+        place.run("ship", "once", KEEP_COUNT="1")
+        assert not first[0].parent.exists() and second.parent.exists()
 
 
 def case_retention():
@@ -201,7 +221,7 @@ def case_two():
                 value = f"value-{len(moments):03}"
                 moments[value] = mark(store, value)
                 place.run("ship", "once")
-                return "another skein-backup ship" in store.log("ship")
+                return "another skein backup ship" in store.log("ship")
             until(is_noticed, "the second shipper is noticed")
             moments["value-end"] = mark(store, "value-end")
             place.await_time(moments["value-end"])
@@ -241,14 +261,28 @@ def case_successor():
         store.await_ready(1)
         place.run("ship", "once", says=f"not known to continue timeline {lost}")
         place.refuses("latest", 1, lost)
-        place.run("rehearse", status=1, says="--timeline")
-        assert not store.api(1, "GET", "history")["rehearsals"]
+        own = store.api(1, "GET", "history")["timeline"][:8]
+        place.run("rehearse", says=f"has restored timeline {own}")
+        assert store.api(1, "GET", "history")["rehearsals"]
+        skein(place, "backup", "verify", status=1, says="--timeline")
         assert state_at(place, "latest", "--timeline", lost) == "value-old"
         too_late = mark(store, "value-new")
         place.run("ship", "once")
         place.run("fetch", "--at", too_late, says=f"not known to continue timeline {lost}")
         place.run()
         place.run("fetch", says="2020-01-01T000000Z.snap.age has")
+
+        # Nothing of the lost cluster expires, until the operator removes it.
+        place.run("ship", "once", KEEP_DAYS="0", KEEP_COUNT="0")
+        place.run(says="2020-01-01T000000Z.snap.age stays", KEEP_COUNT="1")
+        assert state_at(place, "latest", "--timeline", lost) == "value-old"
+        assert re.search(f"timeline {lost}\n.*skein backup remove", skein(place, "status"))
+        skein(place, "backup", "remove", "--timeline", own, "--yes", status=1, says="has another")
+        skein(place, "backup", "remove", "--timeline", lost, status=1, says="not confirmed")
+        for target in (f"--timeline={lost}", "2020-01-01T000000Z.snap.age"):
+            skein(place, "backup", "remove", target, answer="yes")
+        place.run("ship", "once")
+        assert not re.search(f"{lost}|2020-", skein(place, "status") + skein(place, "backup", "list"))
 
 
 def on_terminal(command, env):
@@ -346,6 +380,20 @@ def case_damage():
         assert "history: unknown" in store.run("status", "--connect", store.address(), check=False).stdout
 
 
+def case_lost_base():
+    """If the node's stored base fails while it is copied, the present state is streamed instead."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        mark(store, "value-one")
+        skein(place, "history", "erase", "--yes")
+        for base in until(lambda: list((store.dir / "1/history").glob("*.base")), "there is a base"):
+            content = bytes(base.stat().st_size)
+            base.unlink()  # it is a link to the checkpoint
+            base.write_bytes(content)
+        place.run("ship", "once")
+        assert state_at(place, "latest") == "value-one"
+
+
 def case_split():
     """The times after a split are claimed only if the nodes had room for the new partition's base."""
     for budget, has_gap in (("1M", True), ("100M", False)):
@@ -397,6 +445,122 @@ def case_outage():
             store.processes[1].send_signal(signal.SIGCONT)
             place.await_time(mark(store, "value-end"))
         assert sum(".start" in piece.name for piece in place.pieces()) == 1
+
+
+def case_promise():
+    """A bucket that has less than its names or the cluster's record promise does not pass."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        place.run("rehearse", status=1, says="no history")
+        assert problems_of(store) == {"rehearsal_failed": "warning"}
+        place.run("ship", "once")
+        mark(store, "value-one")
+        place.run("ship", "once")
+        shutil.copytree(place.folder, store.dir / "earlier")
+        mark(store, "value-two")
+        place.run("ship", "once")
+        assert store.api(1, "GET", "history")["timeline"] in skein(place, "backup", "rehearse")
+        *_, before, last = place.pieces()
+        shutil.copy(before, last)
+        reached = re.sub(r"T(..)(..)", r"T\1:\2:", before.name.split("_")[2])
+        for options in ([], ["--into", store.dir / "pieces"]):
+            place.refuses("latest", 2, f"from them is {reached}", *options)
+        shutil.rmtree(place.folder)
+        (store.dir / "earlier").rename(place.folder)
+        assert state_at(place, "latest") == "value-one"
+        place.run("rehearse", status=2, says=f"can be restored is {reached}")
+        assert problems_of(store) == {"rehearsal_failed": "warning"}
+
+
+def case_not_found():
+    """rclone reports any 404 as a missing folder, which must not pass for an empty one."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_TO=f":local:{store.dir}/place", BACKUP_RECIPIENTS="")
+        place.folder.rmdir()
+        place.run("ship", "once", says="shipping timeline")
+        assert os.listdir(place.folder) == ["history"]
+        (store.dir / "rclone").write_text(
+            f'#!/bin/sh\ncase "$*" in lsf*$HIDDEN*|cat*$HIDDEN*) exit 3; esac; exec {shutil.which("rclone")} "$@"\n')
+        (store.dir / "rclone").chmod(0o755)
+        path, stored = f"{store.dir}:{place.variables['PATH']}", place.pieces()
+        for hidden in ("place/", "history/", stored[0].parent.name):
+            for words in (["ship", "once"], ["fetch", "--at=latest"], ["rehearse"]):
+                assert not place.run(*words, status=1, says="not found", PATH=path, HIDDEN=hidden)
+        assert place.pieces() == stored
+
+
+def case_renumbered():
+    """A shipper has begun again with number 1 beside pieces that it could not see."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        for _ in range(4):
+            early = mark(store, "value-old")
+            place.run("ship", "once")
+        hidden = place.pieces()[0].parent.rename(store.dir / "hidden")
+        for _ in range(2):
+            mark(store, "value-new")
+            place.run("ship", "once")
+        for piece in hidden.glob("0*"):
+            piece.rename(place.pieces()[0].parent / piece.name)
+        place.run("times", says="began again")
+        assert [state_at(place, one) for one in (early, "latest")] == ["value-old", "value-new"]
+        mark(store, "value-end")
+        place.run("ship", "once", says="a new backup follows")
+        assert any(piece.match("0000000005_*.base") for piece in place.pieces())
+        assert [state_at(place, one) for one in (early, "latest")] == ["value-old", "value-end"]
+        place.run("rehearse")
+
+
+def case_slips():
+    """Neither a line without effect nor a wrong clock removes a backup, or hides the newest."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        settings = store.dir / "snapshot.env"
+        place = Place(store, BACKUP_RECIPIENTS="", KEEP_COUNT="1", BACKUP_SETTINGS=settings)
+        old, future = (place.folder / f"{year}-01-01T000000Z.snap" for year in (2020, 2090))
+        for file in (old, future):
+            file.write_text("planted")
+        for text in ("export KEEP_DAYS=90", "KEEP_DAYS: 90", "KEPP_DAYS=90", "keep_days=90", "KEEP_DAYS=",
+                     "\ufeffKEEP_DAYS=90", "KEEP_DAYS=90\nKEEP_DAYS=9", "NOTE='open\nKEEP_DAYS=90"):
+            settings.write_text(text)
+            place.run(status=3, says="snapshot.env:1:")
+        settings.write_text("export BACKUP_RECIPIENTS=age1key")
+        place.run(status=64, says="nothing is stored")
+        settings.write_text('# A comment.\r\n\r\nHTTPS_PROXY=\r\nKEEP_DAYS=7\r\n KEEP_DAYS = "14"\r\n')
+        place.run(status=3, says="KEEP_DAY is ignored", KEEP_DAY="90")
+        for library in pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"):
+            mark(store, "value-old")
+            place.run(status=3, says="clock differs", LD_PRELOAD=library, FAKETIME="+365d",
+                      FAKETIME_DONT_FAKE_MONOTONIC="1", ASAN_OPTIONS="verify_asan_link_order=0")
+        assert old.exists()
+        mark(store, "value-new")
+        place.run(says=f"removed {old.name}")
+        assert b"value-new" in place.run("fetch", says=f"{future.name} is dated in the future")
+
+
+def case_undo():
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        place.run("ship", "once")
+        store.pipeline(1, ["MSET a* 1 ab 2 count 3 gone 4", "DEL gone"])
+
+        def values():
+            return store.pipeline(1, [f"GET {key}" for key in ("a*", "ab", "count", "gone")])
+        skein(place, "undo", "--keep", "--replace", status=64)
+        skein(place, "undo", "--keep", "--yes", status=1, says="no write stands out")
+        assert store.api(1, "GET", "history")["nodes"][0]["held_until_ms"]
+        store.pipeline(1, ["FLUSHALL", "SET count 0"])
+        assert "FLUSHALL" in skein(place, "undo", "--keep", "--dry-run", "--yes", says="would add 2")
+        skein(place, "undo", "--keep", answer="no", status=1, says="not confirmed")
+        skein(place, "undo", "--yes", status=1, says="give --replace")
+        assert values() == ["$-1", "$-1", "0", "$-1"]
+        skein(place, "undo", answer="keep")
+        assert values() == ["1", "2", "0", "$-1"]
+        store.pipeline(1, ["MSET a* wrong ab right"])
+        skein(place, "undo", "--key", "a*", "--replace", "--yes")
+        place.run("ship", "once")
+        skein(place, "history", "erase", "--yes")
+        skein(place, "undo", "--shipped", "--match", "c*", "--replace", answer="yes")
+        assert values() == ["1", "right", "3", "$-1"]
 
 
 if not shutil.which("rclone") or not shutil.which("age"):

@@ -371,7 +371,7 @@ def case_large_table():
         skein(store, "history", "erase", "--yes")
         store.pipeline(1, ["SET key second"])
         save(store, now(), status=1, says="see: skein history")
-        skein(store, "history", says="skein-backup ship")
+        skein(store, "history", says="skein backup ship")
         pieces = store.dir / "pieces"
         pieces.mkdir()
         skein(store, "history", "export", pieces / "1")

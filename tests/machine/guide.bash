@@ -48,6 +48,9 @@ guide_set_up() {
     step Back && step Monitor && printed skein_kv_tls_certificate_expiry_seconds
     until session 'skein status' && grep -q 'can restore from' session.out; do sleep 0.2; done
     step Back 2 && printed 'which restored timeline'
+    # The guide of earlier releases also had the nightly job.
+    must "ssh root@db3 'systemctl enable --now skein-snapshot.timer && systemctl start skein-snapshot'"
+    must 'skein-backup fetch | skein snapshot verify -'
     session 'redis-cli -h db1 -p 7001 PING'
     printed 'requires TLS'
     must 'redis-cli -h db1 -p 7001 --tls --cacert ca.pem GET greeting' && printed NOAUTH
@@ -95,7 +98,7 @@ guide_machines() {
 }
 
 guide_disasters() {
-    must 'skein set greeting mistake'
+    must 'ssh root@db3 systemctl stop skein-ship; skein set greeting mistake'
     answer=yes step Restore && printed '^hello$'
     say "ok the cluster was restored from the remote"
     must 'skein set greeting later; skein cluster can-stop 2 --wait'
@@ -127,7 +130,7 @@ guide_etcd_disasters() {
     local node root='--cert client-root.pem --key client-root.key'
     must 'cat client-kubernetes.* >first.pem; skein setup renew; cat client-kubernetes.* >second.pem'
     must "$get --cert first.pem && skein setup revoke kubernetes"
-    must 'skein-backup fetch >restore.snap && skein cluster restore restore.snap --yes'
+    must 'skein backup restore --yes'
     must "$get $root" && printed aGVsbG8=
     ! session "$get --cert first.pem || $get --cert second.pem" || fail "a revoked certificate works"
     for node in 1 2; do

@@ -12,6 +12,7 @@ admin_sources = admin_role_sources + files(
   'handlers/op_partitions.c', 'handlers/op_settings.c', 'handlers/op_storage.c', 'health/health.c',
   'health/health_backup.c', 'health/health_discovery.c', 'health/health_groups.c',
   'health/health_history.c', 'health/health_nodes.c', 'health/health_shipping.c',
+  'fingerprints.c', 'health/replaced.c',
   'health/storage_risk.c', 'transport/client.c', 'transport/command.c', 'transport/command_text.c',
   'transport/command_words.c', 'transport/http.c', 'transport/http_origin.c',
   'transport/http_stream.c', 'transport/quic.c', 'verify/verify.c', 'verify/verify_compare.c',

@@ -182,15 +182,18 @@ static const struct {
      "name:string time_ms:integer max_age_seconds:integer"},
     {"KeptHistory",
      "Every moment since `from_ms` can be restored, and `partition` is what limits that. A restore "
-     "or a recovery begins another `timeline`.",
+     "or a recovery begins another `timeline`. `now_ms` is the median of the nodes' clocks.",
      "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
-     "rehearsals:Rehearsal[]"},
+     "rehearsals:Rehearsal[] now_ms:integer last_backup_ms:integer backup_files:BackupFiles"},
+    {"BackupFiles", "The newest settings of the backups. What is unknown is 0 or empty.",
+     "place:string revision:string keep_days:integer keep_count:integer keys:string"},
     {"Place",
      "What a bucket or folder can restore. `missing` is none, older or newest as of `listed_ms`, "
      "or "
      "unknown. The newest time needs `keys`. What is unknown is 0 or empty.",
      "place:string timeline:string from_ms:integer until_ms:integer keys:string missing:string "
-     "listed_ms:integer max_lag_seconds:integer gap_from_ms:integer gap_until_ms:integer"},
+     "listed_ms:integer max_lag_seconds:integer gap_from_ms:integer gap_until_ms:integer "
+     "orphans:string"},
     {"Inventory",
      "The last listing of a place. At `shrunk_ms`, unless 0, its oldest pieces had gone.",
      "place:string timeline:string missing:string from_ms:integer keys:string shrunk_ms:integer "
@@ -211,6 +214,8 @@ static const struct {
      "cursor:string time_ms:integer type:string node:integer message:string data:object"},
     {"Caller", "Whom the node takes the caller for.", "name:string role:string"},
     {"Access", "Who has which role.", "anonymous:string grants:Grant[] tokens:Token[]"},
+    {"Fingerprints", "For each record's description, a text that changes whenever the record does.",
+     "records:object"},
     {"Grant", "The role of a key.", "key:string name:string role:string created:integer"},
     {"Token", "Times are seconds since 1970.", TOKEN},
     {"NewToken", "`token` is the secret.", TOKEN " token:string"},

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/admin/internal.h"
+#include "cluster/admin/places.h"
 #include "cluster/partition/operator.h"
 #include "replica/reconfig/invite.h"
 
@@ -247,7 +247,15 @@ const struct admin_operation admin_operations[] = {
        "Where it ends, in Unix time. By default as before, or now if there is no record.", 1,
        INT64_C(1) << 52},
       {"gap_from_ms", ADMIN_INTEGER, false, "The history from here to until_ms is lost.", 1,
-       INT64_C(1) << 52}, PLACE(false), TIMELINE}},
+       INT64_C(1) << 52}, PLACE(false), TIMELINE,
+      {"orphans", ADMIN_TEXT, false, "Timelines there from which this one does not descend.", 1,
+       80}}},
+    {"record-backup-files", "PUT", V1 "/backup-files", ADMIN, 200, "BackupFiles",
+     admin_record_backup_files, "Note the newest settings that the backups have been given.",
+     ADMIN_SELF_AUDITED,
+     {PLACE(true), {"revision", ADMIN_TEXT, true, "That of the files from skein setup.", 1, 64},
+      {"keep_days", ADMIN_INTEGER, false, "Their KEEP_DAYS.", 0, INT32_MAX},
+      {"keep_count", ADMIN_INTEGER, false, "Their KEEP_COUNT.", 0, INT32_MAX}, AGE_KEYS}},
     {"record-inventory", "PUT", V1 "/inventory", ADMIN, 200, "Inventory", admin_record_inventory,
      "Note what a listing of the shipped history has shown.", ADMIN_ROUTINE,
      {PLACE(true), {"missing", ADMIN_CHOICE, true, "The times that need pieces which have gone.",
@@ -326,6 +334,10 @@ const struct admin_operation admin_operations[] = {
     {"get-access", "GET", V1 "/access", ADMIN, 200, "Access", admin_get_access,
      "List the tokens, the grants and the anonymous role.", LOCAL,
      .same_as = "ACL LIST"},
+    {"list-fingerprints", "GET", V1 "/access/fingerprints", ADMIN, 200, "Fingerprints",
+     admin_list_fingerprints,
+     "List the users, tokens, grants and settings that a restore replaces.",
+     LOCAL, .same_as = "ACL LIST"},
     {"set-anonymous", "PUT", V1 "/access/anonymous", ADMIN, 204, NULL, admin_set_anonymous,
      "Limit clients without credentials, on every node and path.", LOCAL | ADMIN_SELF_AUDITED,
        {ROLE("none ")}},

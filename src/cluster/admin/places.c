@@ -12,6 +12,7 @@
 #define SHIPPING "shipping"
 #define INVENTORY "inventory"
 #define REHEARSAL "rehearsal"
+#define BACKUP_FILES "backup-files" /* one for the cluster */
 #define PLACE_COUNT_MAX 16u
 
 struct record_name {
@@ -182,6 +183,8 @@ next_progress(const json_t *old, const json_t *args, const char *timeline)
         json_object_update_new(record,
                                json_pack("{s:s,s:s,s:s}", "place", admin_text(args, "place"),
                                          "timeline", timeline, "parent_timeline", parent));
+    if (admin_text(args, "orphans")[0])
+        json_object_set(record, "orphans", json_object_get(args, "orphans"));
     return record;
 }
 
@@ -284,7 +287,39 @@ admin_record_rehearsal(struct admin_call *call)
     json_decref(record);
 }
 
+static json_t *
+describe_backup_files(const json_t *facts)
+{
+    return json_pack("{s:s,s:s,s:I,s:I,s:s}", "place", admin_text(facts, "place"), "revision",
+                     admin_text(facts, "revision"), "keep_days", count_of(facts, "keep_days"),
+                     "keep_count", count_of(facts, "keep_count"), "keys",
+                     admin_text(facts, "keys"));
+}
+
+void
+admin_record_backup_files(struct admin_call *call)
+{
+    char timeline[HISTORY_LINEAGE_TEXT_BYTES];
+    json_t *record = describe_backup_files(call->args);
+    history_lineage_format(history_chain_of(call->admin->replica).lineage, timeline);
+    json_object_set_new(record, "timeline", json_string(timeline));
+    if (write_record(call, name_of(BACKUP_FILES, ""), record, true))
+        admin_reply(call, describe_backup_files(record));
+    json_decref(record);
+}
+
 /* ---- describing ---- */
+
+/* A restored backup may come from a cluster with another administrator's folder. */
+json_t *
+admin_backup_files(const struct skein_admin *admin, const char *timeline)
+{
+    json_t *record = read_record(admin, BACKUP_FILES, "");
+    bool is_own = strcmp(admin_text(record, "timeline"), timeline) == 0;
+    json_t *files = describe_backup_files(is_own ? record : NULL);
+    json_decref(record);
+    return files;
+}
 
 json_t *
 admin_rehearsals(const struct skein_admin *admin)
@@ -314,6 +349,7 @@ describe_place(const struct skein_admin *admin, const json_t *progress, json_int
         "listed_ms", count_of(inventory, "time_ms"), "max_lag_seconds",
         count_of(progress, "max_lag_seconds"), "gap_from_ms", count_of(progress, "gap_from_ms"),
         "gap_until_ms", count_of(progress, "gap_until_ms"));
+    json_object_set_new(place, "orphans", json_string(admin_text(progress, "orphans")));
     json_decref(stored);
     return place;
 }

@@ -15,6 +15,13 @@
 /* admin_places, admin_rehearsals - new arrays of the schemas Place and Rehearsal. */
 json_t *admin_places(const struct skein_admin *admin);
 json_t *admin_rehearsals(const struct skein_admin *admin);
+/* admin_backup_files - a new object of the schema BackupFiles. */
+json_t *admin_backup_files(const struct skein_admin *admin, const char *timeline);
+/* admin_last_backup_ms - when a backup was last recorded, or 0. */
+json_int_t admin_last_backup_ms(const struct skein_admin *admin);
+
+admin_handler admin_record_backup_files;
+admin_handler admin_list_fingerprints; /* fingerprints.c */
 
 /* health_history.c: the same for the node's own history. */
 void admin_report_history(struct skein_admin *admin, json_t *report);

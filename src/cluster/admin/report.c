@@ -10,6 +10,7 @@
 #include "cluster/admin/footprint.h"
 #include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
+#include "cluster/admin/health/replaced.h"
 #include "cluster/admin/health/storage_risk.h"
 #include "core/io/space.h"
 #include "core/process/headroom.h"
@@ -29,6 +30,7 @@
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105
 #define RESOURCES_NS (2 * SECOND_NS)
+#define REPLACED_NS (5 * SECOND_NS)
 #define MEASURE_NS (200 * MS_NS)
 
 const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
@@ -44,6 +46,8 @@ struct admin_meter {
     bool is_fragmented;
     bool has_judged_storage;
     const struct storage_risk *storage_risk;
+    int64_t replaced_bytes;
+    uint64_t replaced_ns; /* when that is measured next */
     struct skein_scope measuring;
     struct skein_waitq measured;
 };
@@ -202,6 +206,22 @@ trim_heap(void *arg)
     return 0;
 }
 
+static int64_t
+measure_replaced(void *resources)
+{
+    return (int64_t)replaced_bytes(((const struct admin_resources *)resources)->data_dir);
+}
+
+/* Files are set aside only while the node is stopped, so once they are gone they stay gone. */
+static void
+update_replaced(struct admin_meter *meter)
+{
+    if (skein_shard_backend()->ops->virtual_time || skein_now_ns() < meter->replaced_ns)
+        return;
+    meter->replaced_bytes = skein_work(measure_replaced, &meter->resources);
+    meter->replaced_ns = meter->replaced_bytes == 0 ? SKEIN_NEVER : skein_deadline_in(REPLACED_NS);
+}
+
 static void
 measure_main(void *arg)
 {
@@ -217,6 +237,7 @@ measure_main(void *arg)
     meter->resources = resources;
     judge_storage_once(meter);
     meter->is_fragmented = footprint_stays_high(&meter->footprint, &resources, skein_now_ns());
+    update_replaced(meter);
     skein_wake_all(&meter->measured);
     if (!skein_shard_backend()->ops->virtual_time)
         (void)!skein_work(trim_heap, meter);
@@ -395,6 +416,8 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
                             json_pack("{s:I,s:I}", "resident_mib",
                                       (json_int_t)(resources->anonymous_bytes >> 20), "used_mib",
                                       (json_int_t)(resources->table_bytes >> 20)));
+    if (meter->replaced_bytes > 0)
+        json_object_set_new(report, "replaced_bytes", json_integer(meter->replaced_bytes));
     if (meter->storage_risk)
         json_object_set_new(report, "storage_risk",
                             json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",

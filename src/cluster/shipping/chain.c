@@ -7,9 +7,11 @@
  * - A log begins no later than the pieces with the number before it end.
  * - The cursor moves only after its piece is stored, so a crash at worst stores some writes twice.
  * - A piece is replaced only by one that has all its entries, and never once a backup follows it.
+ * - A number comes from a listing that has succeeded, and never from the answer "not found".
  * - A chain ends only when a partition has a leader, and all nodes that answer lack its next entry.
  *   No failure or silence of the cluster or the place ends it, however long that lasts.
  */
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/mutation.h"
@@ -193,6 +195,28 @@ continue_chain(struct shipper *shipper, uint64_t number)
 
 /* ---- beginning ---- */
 
+/* A new destination is not found, but neither is one whose store is down. Once a file has been
+ * stored there, a listing must succeed. */
+static int
+read_inventory(struct place *place, struct ship_inventory *out_inventory)
+{
+    static const char name[] = SHIP_PART_PREFIX "probe";
+    struct place_files probe = {0};
+    int rc = ship_inventory_read(place, false, out_inventory);
+    if (rc != -ENOENT)
+        return rc;
+    place_say(place, PLACE_INFO, "trying to create BACKUP_TO");
+    rc = place->write(place, name, bytes_borrow("\n", 1), place_deadline(place, 0));
+    if (rc < 0)
+        return rc;
+    ship_inventory_deinit(out_inventory);
+    rc = ship_inventory_read(place, false, out_inventory);
+    place_files_add(&probe, name, -1);
+    (void)place->remove(place, &probe, place_deadline(place, 0));
+    place_files_deinit(&probe);
+    return rc;
+}
+
 static void
 adopt(struct ship_chain *chain, struct ship_timeline *timeline)
 {
@@ -216,7 +240,9 @@ store_start(struct shipper *shipper, struct history_export *export)
     char id[SHIP_TIMELINE_BYTES];
     struct ship_progress progress = {history_lineage_format(export->cursor.timeline, id)};
     /* The export may have taken hours, so the number comes from a new listing. */
-    int rc = ship_inventory_read(shipper->place, false, &inventory);
+    int rc = read_inventory(shipper->place, &inventory);
+    if (rc == 0)
+        rc = ship_inventory_seek(shipper->place, id, &inventory);
     struct ship_timeline *earlier = ship_inventory_find(&inventory, id);
     if (earlier)
         adopt(chain, earlier);
@@ -224,7 +250,7 @@ store_start(struct shipper *shipper, struct history_export *export)
         progress.parent[0])
         memcpy(chain->head.parent, progress.parent, sizeof progress.parent);
     if (rc == 0)
-        rc = append(shipper, export, SHIP_START, earlier ? earlier->last_number + 1 : 1);
+        rc = append(shipper, export, SHIP_START, earlier ? ship_timeline_next_number(earlier) : 1);
     if (rc == 0)
         place_say(shipper->place, PLACE_INFO, "shipping timeline %.8s from %s", id,
                   ship_time(export->from_ms).text);
@@ -234,8 +260,8 @@ store_start(struct shipper *shipper, struct history_export *export)
                   ship_time(earlier->until_ms).text);
     if (rc == 0 && !earlier && inventory.count > 0 && !chain->head.parent[0])
         place_say(shipper->place, PLACE_WARNING,
-                  "warning: this cluster is not known to continue timeline %.8s; if that has lost "
-                  "its disks, restore it before KEEP_DAYS have passed",
+                  "warning: this cluster is not known to continue timeline %.8s, so that history "
+                  "stays until you restore or remove it",
                   inventory.timelines[inventory.count - 1].id);
     ship_inventory_deinit(&inventory);
     return rc;
@@ -263,7 +289,7 @@ resume(struct shipper *shipper)
     struct ship_inventory inventory;
     ship_chain_deinit(chain);
     shipper->maintenance.gap_until_ms = 0; /* it may be another timeline's */
-    int rc = ship_inventory_read(shipper->place, false, &inventory);
+    int rc = read_inventory(shipper->place, &inventory);
     if (rc == 0)
         rc = -SKEIN_EIDENTITY;
     else
@@ -275,7 +301,7 @@ resume(struct shipper *shipper)
         adopt(chain, timeline);
         /* A write that arrived late may have put an old cursor back. Going on with its number
          * would give new entries to logs that a later backup is taken to cover. */
-        rc = continue_chain(shipper, timeline->last_number + 1);
+        rc = continue_chain(shipper, ship_timeline_next_number(timeline));
         if (rc == 0 && skein_now_ns() >= chain->warned_until_ns)
             place_say(shipper->place, PLACE_INFO, "continuing timeline %.8s from %s, %s%s",
                       timeline->id, ship_time(timeline->head.last.until_ms).text,
@@ -309,7 +335,7 @@ check_stored_head(struct shipper *shipper)
         return;
     if (skein_now_ns() >= chain->warned_until_ns) {
         place_say(place, PLACE_WARNING,
-                  "another skein-backup ship has stored this history in BACKUP_TO; run only one");
+                  "another skein backup ship has stored this history in BACKUP_TO; run only one");
         chain->warned_until_ns = skein_deadline_in(HOUR_MS * MS_NS);
     }
     end_idleness(chain);
@@ -324,6 +350,9 @@ ship_chain_extend(struct shipper *shipper)
     int rc = -SKEIN_EIDENTITY;
     if (chain->timeline[0])
         check_stored_head(shipper);
+    if (chain->timeline[0] && chain->must_relist)
+        ship_chain_deinit(chain);
+    chain->must_relist = false;
     if (chain->is_idle && replace_idle_piece(shipper))
         return 0;
     if (chain->timeline[0])

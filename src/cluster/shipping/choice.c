@@ -17,12 +17,8 @@ static bool
 succeeds(const struct ship_inventory *inventory, const struct ship_timeline *newer,
          const struct ship_timeline *older)
 {
-    if (older->until_ms >= newer->begun_ms)
-        return false;
-    /* The count ends a cycle in cursors that were tampered with. */
-    for (size_t i = 0; i < inventory->count && newer && newer != older; i++)
-        newer = ship_inventory_find(inventory, newer->head.parent);
-    return newer == older;
+    return older->until_ms < newer->begun_ms &&
+           ship_inventory_descends(inventory, newer->id, older->id);
 }
 
 /* Being newer is not enough, because nodes that have lost their disks found an empty cluster. */
@@ -51,7 +47,8 @@ choose_timeline(const struct ship_inventory *inventory, const char *prefix,
         bool fits = timeline->from_ms <= time_ms && time_ms <= timeline->until_ms;
         if (time_ms == SHIP_LATEST)
             fits = may_be_latest(inventory, timeline, prefix);
-        if (fits && choice->timeline) {
+        /* Where two numberings of one timeline overlap, either has the same writes. */
+        if (fits && choice->timeline && strcmp(choice->timeline->id, timeline->id) != 0) {
             snprintf(out_why, 512, "timelines %.8s and %.8s %s; choose one with --timeline",
                      choice->timeline->id, timeline->id,
                      time_ms == SHIP_LATEST
@@ -103,12 +100,18 @@ ship_choose(const struct ship_inventory *inventory, uint64_t time_ms, const char
     size_t count;
     struct ship_period *periods = ship_periods(out_choice->timeline, &count);
     bool is_missing = false;
+    uint64_t reached_ms = 0;
+    for (size_t i = 0; i < count; i++)
+        if (periods[i].kind == SHIP_RESTORABLE && periods[i].until_ms <= time_ms)
+            reached_ms = periods[i].until_ms;
     for (size_t i = 0; i < count; i++)
         is_missing |= periods[i].kind == SHIP_MISSING && periods[i].from_ms <= time_ms &&
                       time_ms <= periods[i].until_ms;
     mem_free(periods);
-    snprintf(out_why, 512, "%s %s", ship_time(time_ms).text,
-             is_missing ? "needs pieces that are missing" : "lies in a gap");
+    snprintf(out_why, 512, "%s %s%s%s", ship_time(time_ms).text,
+             is_missing ? "needs pieces that are missing" : "lies in a gap",
+             reached_ms ? "; the latest earlier time that can be restored is " : "",
+             reached_ms ? ship_time(reached_ms).text : "");
     return is_missing ? -SKEIN_ECORRUPT : -SKEIN_ENOTFOUND;
 }
 

@@ -5,6 +5,8 @@
  * Invariants:
  * - A time from `oldest_ms` on that could be restored before can still be restored.
  * - The newest `count_min` backups stay, and at least one.
+ * - A timeline stays whole unless the current cluster descends from it. It may be all that is left
+ *   of a lost cluster, whose nodes have founded an empty one.
  * - A file whose name is not ours stays.
  */
 #include <stdlib.h>
@@ -40,14 +42,27 @@ first_kept(const struct ship_inventory *inventory, const struct ship_timeline *t
     return is_current || timeline->until_ms >= retention.oldest_ms ? number : UINT64_MAX;
 }
 
+/* The same with regard to the other timelines and numberings. */
+static uint64_t
+choose_first_kept(const struct ship_inventory *inventory, const char *id, const char *current,
+                  struct ship_retention retention)
+{
+    const struct ship_timeline *timeline = ship_inventory_find(inventory, id);
+    skein_assert(timeline);
+    if (!ship_inventory_descends(inventory, current, id))
+        return 0;
+    uint64_t first = first_kept(inventory, timeline, strcmp(id, current) == 0, retention);
+    /* Numberings can be told apart only while the first piece of each is there. */
+    return first > timeline->reused_number ? first : 0;
+}
+
 void
 ship_expire(struct ship_inventory *inventory, const char *current, struct ship_retention retention,
             struct place_files *out_paths)
 {
     for (size_t i = 0; i < inventory->count; i++) {
         struct ship_timeline *timeline = &inventory->timelines[i];
-        uint64_t first =
-            first_kept(inventory, timeline, strcmp(timeline->id, current) == 0, retention);
+        uint64_t first = choose_first_kept(inventory, timeline->id, current, retention);
         size_t kept_count = 0;
         for (size_t k = 0; k < timeline->piece_count; k++) {
             const struct ship_piece piece = timeline->pieces[k];
@@ -85,18 +100,30 @@ ship_select_backups(const struct place_files *files, struct place_files *out_bac
         qsort(out_backups->list, out_backups->count, sizeof *out_backups->list, compare_names);
 }
 
+/* The names do not tell the cluster, so only the size can hint at one that began again empty. */
+bool
+ship_has_shrunk(const struct place_file *earlier, const struct place_file *later)
+{
+    return later->bytes >= 0 && later->bytes <= earlier->bytes / 2;
+}
+
 void
 ship_expire_backups(const struct place_files *files, const char *stored,
-                    struct ship_retention retention, struct place_files *out_paths)
+                    struct ship_retention retention, struct place_files *out_paths,
+                    struct place_files *out_spared)
 {
     struct place_files backups;
     uint64_t time_ms;
     ship_select_backups(files, &backups);
-    for (size_t i = 0; i + retention.count_min < backups.count; i++) {
-        const struct place_file *backup = &backups.list[i];
-        if (ship_backup_parse(backup->name, &time_ms) && time_ms < retention.oldest_ms &&
-            strcmp(backup->name, stored) != 0)
-            place_files_add(out_paths, backup->name, backup->bytes);
+    /* Those with later names come from a wrong clock, and do not count among the newest. */
+    const struct place_file *newest = place_files_find(&backups, stored);
+    skein_assert(newest);
+    for (const struct place_file *backup = backups.list; backup < newest; backup++) {
+        if ((size_t)(newest - backup) < retention.count_min ||
+            !ship_backup_parse(backup->name, &time_ms) || time_ms >= retention.oldest_ms)
+            continue;
+        bool is_spared = ship_has_shrunk(backup, backup + 1) && ship_has_shrunk(backup, newest);
+        place_files_add(is_spared ? out_spared : out_paths, backup->name, backup->bytes);
     }
     place_files_deinit(&backups);
 }

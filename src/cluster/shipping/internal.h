@@ -16,6 +16,7 @@ struct ship_chain {
     /* Where the last piece begins, while that has no writes and may be replaced. */
     struct history_cursor before;
     bool is_idle, is_replacing;
+    bool must_relist;          /* it uses numbers that an earlier numbering has too */
     uint64_t lacking_since_ns; /* the nodes that answer have lacked the next entry; 0: not now */
     uint64_t warned_until_ns;  /* of a second shipper */
     /* Of the last export. */
@@ -30,6 +31,8 @@ struct ship_maintenance {
     uint64_t doubted_ms;                /* as in struct ship_progress */
     uint64_t cured_ms;                  /* the last such time after which a backup was stored */
     uint64_t gap_from_ms, gap_until_ms; /* the last gap */
+    char orphans[SHIP_ORPHANS_BYTES];   /* as in struct ship_progress */
+    bool has_untold_orphans;
 };
 
 struct shipper {

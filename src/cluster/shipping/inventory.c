@@ -4,7 +4,14 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/amount.h"
+#include "base/units.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
+
 #define FOREIGN_COUNT_MAX 20u
+/* A late listing gets this part of a call's time to catch up, and at most a second. */
+#define PAUSES_PER_PATIENCE 16u
 
 /* ---- judging ---- */
 
@@ -47,6 +54,10 @@ follow(struct walk *walk, const struct ship_piece *piece)
     bool is_link = piece->kind != SHIP_BASE;
     uint64_t needed = piece->number - is_link;
     bool has_hole = needed > timeline->last_number;
+    /* A new numbering skips the rest of the old one as soon as a shipper has listed both. */
+    if (is_link && needed == timeline->reused_number &&
+        (piece->kind == SHIP_START || piece->from_ms <= walk->reach_ms))
+        has_hole = false;
     if (has_hole || piece->kind == SHIP_START)
         end_chain(walk);
     if (has_hole)
@@ -230,30 +241,102 @@ timeline_deinit(struct ship_timeline *timeline)
     mem_free(timeline->holes);
 }
 
+/* The end of the newest first piece, if other pieces are older than that; otherwise 0. */
+static uint64_t
+find_restart_ms(const struct ship_timeline *timeline)
+{
+    uint64_t restart_ms = 0;
+    for (size_t i = 0; i < timeline->piece_count; i++) {
+        const struct ship_piece *piece = &timeline->pieces[i];
+        if (piece->number == 1 && piece->kind == SHIP_START) /* these come first, by their ends */
+            restart_ms = piece->until_ms;
+        else if (piece->until_ms < restart_ms)
+            return restart_ms;
+    }
+    return 0;
+}
+
+/* Takes @timeline, and adds an entry for each of its numberings. */
+static void
+add_numberings(struct ship_inventory *inventory, struct ship_timeline timeline)
+{
+    for (;;) {
+        struct ship_timeline earlier = {.is_superseded = true};
+        uint64_t restart_ms = find_restart_ms(&timeline);
+        size_t kept_count = 0;
+        memcpy(earlier.id, timeline.id, sizeof earlier.id);
+        for (size_t i = 0; i < timeline.piece_count; i++) {
+            const struct ship_piece piece = timeline.pieces[i];
+            if (piece.until_ms >= restart_ms) {
+                timeline.pieces[kept_count++] = piece;
+                continue;
+            }
+            mem_grow(&earlier.pieces, &earlier.piece_capacity, earlier.piece_count, sizeof piece);
+            earlier.pieces[earlier.piece_count++] = piece;
+            timeline.reused_number = piece.number;
+        }
+        timeline.piece_count = kept_count;
+        ship_timeline_judge(&timeline);
+        mem_grow(&inventory->timelines, &inventory->capacity, inventory->count, sizeof timeline);
+        inventory->timelines[inventory->count++] = timeline;
+        if (earlier.piece_count == 0)
+            return;
+        skein_assert(kept_count > 0);
+        timeline = earlier;
+    }
+}
+
 static int
-add_timeline(struct place *place, bool warns, const char *folder, struct ship_inventory *inventory)
+add_timeline(struct place *place, bool warns, const char *id, struct ship_inventory *inventory)
 {
     struct ship_timeline timeline = {0};
-    size_t digit_count = strspn(folder, "0123456789abcdef");
-    if (digit_count != SHIP_TIMELINE_BYTES - 1 || strcmp(folder + digit_count, "/") != 0)
-        return 0;
-    memcpy(timeline.id, folder, digit_count);
+    uint64_t pause_ns = amount_min(place->patience_ns / PAUSES_PER_PATIENCE, SECOND_NS);
+    memcpy(timeline.id, id, sizeof timeline.id - 1);
     int rc = read_timeline(place, warns, &timeline);
     /* A listing is no snapshot, so a shipper that is at work can make something seem lost. */
-    if (rc == -ENODATA || (rc == 0 && timeline.hole_count > 0))
+    if (rc == -ENODATA || rc == -ENOENT || (rc == 0 && timeline.hole_count > 0)) {
+        if (pause_ns > 0)
+            (void)skein_sleep(skein_deadline_in(pause_ns));
         rc = read_timeline(place, false, &timeline);
+    }
     if (rc == -ENODATA)
         place_say(
             place, PLACE_ERROR,
             "history/%s/cursor is listed, but cannot be read; check the right to read objects",
             timeline.id);
+    if (rc == -ENOENT) {
+        place_say(place, PLACE_ERROR, "history/%s exists, but the store answers \"not found\"",
+                  timeline.id);
+        rc = -EIO;
+    }
     if (rc < 0 || timeline.last_number == 0) {
         timeline_deinit(&timeline);
         return rc;
     }
-    mem_grow(&inventory->timelines, &inventory->capacity, inventory->count, sizeof timeline);
-    inventory->timelines[inventory->count++] = timeline;
+    if (warns && find_restart_ms(&timeline) > 0)
+        place_say(
+            place, PLACE_WARNING,
+            "the numbering of timeline %.8s began again at %s, so its parts are read separately",
+            timeline.id, ship_time(find_restart_ms(&timeline)).text);
+    add_numberings(inventory, timeline);
+    qsort(inventory->timelines, inventory->count, sizeof *inventory->timelines, compare_timelines);
     return 0;
+}
+
+/* Only a listing of the folder above proves that there is no history. */
+int
+ship_list_timelines(struct place *place, struct place_files *out_folders)
+{
+    struct place_files top = {0};
+    int rc = place->list(place, "history/", out_folders, place_deadline(place, 0));
+    if (rc != -ENOENT)
+        return rc;
+    skein_assert(out_folders->count == 0);
+    rc = place->list(place, "", &top, place_long_deadline(place));
+    if (rc == 0 && place_files_find(&top, "history/"))
+        rc = place->list(place, "history/", out_folders, place_deadline(place, 0));
+    place_files_deinit(&top);
+    return rc;
 }
 
 int
@@ -261,23 +344,57 @@ ship_inventory_read(struct place *place, bool warns, struct ship_inventory *out_
 {
     struct place_files folders = {0};
     *out_inventory = (struct ship_inventory){0};
-    int rc = place->list(place, "history/", &folders, place_deadline(place, 0));
-    for (size_t i = 0; rc == 0 && i < folders.count; i++)
-        rc = add_timeline(place, warns, folders.list[i].name, out_inventory);
+    int rc = ship_list_timelines(place, &folders);
+    for (size_t i = 0; rc == 0 && i < folders.count; i++) {
+        const char *name = folders.list[i].name;
+        size_t digit_count = strspn(name, "0123456789abcdef");
+        if (digit_count == SHIP_TIMELINE_BYTES - 1 && strcmp(name + digit_count, "/") == 0)
+            rc = add_timeline(place, warns, name, out_inventory);
+    }
     place_files_deinit(&folders);
-    if (out_inventory->count > 0)
-        qsort(out_inventory->timelines, out_inventory->count, sizeof *out_inventory->timelines,
-              compare_timelines);
     if (rc < 0)
-        place_say(place, PLACE_ERROR, "cannot list BACKUP_TO");
+        place_say_unlisted(place, rc);
     return rc;
+}
+
+int
+ship_inventory_seek(struct place *place, const char *id, struct ship_inventory *inventory)
+{
+    struct wire_writer text = {0};
+    if (ship_inventory_find(inventory, id))
+        return 0;
+    int rc = place->read(place, ship_path(id, "cursor").text, &text, place_deadline(place, 0));
+    if (rc == 0 && text.count > 0)
+        rc = add_timeline(place, false, id, inventory);
+    wire_writer_deinit(&text);
+    return rc;
+}
+
+bool
+ship_inventory_descends(const struct ship_inventory *inventory, const char *id,
+                        const char *ancestor)
+{
+    /* The count ends a cycle in cursors that were tampered with. */
+    for (size_t i = 0; i < inventory->count && strcmp(id, ancestor) != 0; i++) {
+        const struct ship_timeline *timeline = ship_inventory_find(inventory, id);
+        if (!timeline)
+            return false;
+        id = timeline->head.parent;
+    }
+    return strcmp(id, ancestor) == 0;
+}
+
+uint64_t
+ship_timeline_next_number(const struct ship_timeline *timeline)
+{
+    return amount_max(timeline->last_number, timeline->reused_number) + 1;
 }
 
 struct ship_timeline *
 ship_inventory_find(const struct ship_inventory *inventory, const char *id)
 {
     for (size_t i = 0; i < inventory->count; i++)
-        if (strcmp(inventory->timelines[i].id, id) == 0)
+        if (strcmp(inventory->timelines[i].id, id) == 0 && !inventory->timelines[i].is_superseded)
             return &inventory->timelines[i];
     return NULL;
 }

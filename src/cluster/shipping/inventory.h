@@ -6,7 +6,10 @@
 
 /*
  * What the shipped history can restore. It is judged by the files' names and the cursors alone,
- * because the shipper has no private key. Only ship_inventory_read suspends.
+ * because the shipper has no private key. Only the functions that take a place suspend.
+ *
+ * A shipper of 0.6.0 that could not see the stored pieces began again with number 1. The inventory
+ * then has one entry for each numbering, all with the same id, and only the last has the cursor.
  */
 
 #define SHIP_KEYS_BYTES 256u
@@ -28,7 +31,9 @@ struct ship_timeline {
     struct ship_head head;
     struct ship_piece *pieces; /* by number, kind and time */
     size_t piece_count, piece_capacity;
-    bool has_parts; /* of interrupted uploads */
+    bool has_parts;         /* of interrupted uploads */
+    bool is_superseded;     /* by a later numbering */
+    uint64_t reused_number; /* the highest of the earlier numberings; 0 if there was none */
 
     /* ship_timeline_judge derives the rest. */
     struct ship_range *ranges;
@@ -46,9 +51,19 @@ struct ship_inventory {
 };
 
 /* ship_inventory_read - with @warns, it names foreign files and damaged cursors. Call deinit in
- * either case. */
+ * either case. **Returns** 0; -ENOENT if the destination itself is not found; another error. */
 int ship_inventory_read(struct place *place, bool warns,
                         struct ship_inventory *out_inventory) SKEIN_MUST_CHECK;
+/* ship_list_timelines - only their folders. **Returns** the same, but does not explain -ENOENT. */
+int ship_list_timelines(struct place *place, struct place_files *out_folders) SKEIN_MUST_CHECK;
+/* ship_inventory_seek - add the timeline @id if it has a cursor that no listing has shown yet. */
+int ship_inventory_seek(struct place *place, const char *id,
+                        struct ship_inventory *inventory) SKEIN_MUST_CHECK;
+/* ship_inventory_descends - whether @id is @ancestor, or was restored or recovered from it. */
+bool ship_inventory_descends(const struct ship_inventory *inventory, const char *id,
+                             const char *ancestor);
+/* ship_timeline_next_number - a number that no piece has. */
+uint64_t ship_timeline_next_number(const struct ship_timeline *timeline);
 /* ship_inventory_find - NULL if it has no such timeline. */
 struct ship_timeline *ship_inventory_find(const struct ship_inventory *inventory, const char *id);
 void ship_inventory_deinit(struct ship_inventory *inventory);
@@ -99,13 +114,17 @@ struct ship_retention {
 };
 
 /* ship_expire - take what is no longer needed out of @inventory, and add it to @out_paths. The
- * timeline @current always stays. */
+ * timeline @current always stays, and only that one and its ancestors lose pieces. */
 void ship_expire(struct ship_inventory *inventory, const char *current,
                  struct ship_retention retention, struct place_files *out_paths);
 /* ship_select_backups - the nightly backups among @files, the oldest first. */
 void ship_select_backups(const struct place_files *files, struct place_files *out_backups);
-/* ship_expire_backups - the nightly backups to remove, now that @stored is among @files. */
+/* ship_has_shrunk - whether @later is known to have at most half the size of @earlier. */
+bool ship_has_shrunk(const struct place_file *earlier, const struct place_file *later);
+/* ship_expire_backups - the nightly backups to remove, now that @stored is among @files. An old
+ * backup that may be the last of a lost cluster goes to @out_spared instead. */
 void ship_expire_backups(const struct place_files *files, const char *stored,
-                         struct ship_retention retention, struct place_files *out_paths);
+                         struct ship_retention retention, struct place_files *out_paths,
+                         struct place_files *out_spared);
 
 #endif

@@ -3,6 +3,8 @@
  * Looks at what the place really has, stores backups beside the chain, and removes what is old. It
  * runs in a fiber of its own, so that a long upload does not hold up the chain.
  */
+#include <stdio.h>
+
 #include "cluster/shipping/internal.h"
 
 /* Beyond both, replaying the logs would take much longer than reading a backup. */
@@ -35,13 +37,38 @@ note_last_gap(struct ship_maintenance *maintenance, const struct ship_timeline *
 }
 
 static void
+note_orphans(struct ship_maintenance *maintenance, const struct look *look)
+{
+    char *text = maintenance->orphans;
+    text[0] = '\0';
+    for (size_t i = 0; i < look->inventory.count; i++) {
+        const struct ship_timeline *timeline = &look->inventory.timelines[i];
+        size_t at = strlen(text);
+        if (!timeline->is_superseded &&
+            !ship_inventory_descends(&look->inventory, look->id, timeline->id))
+            snprintf(text + at, SHIP_ORPHANS_BYTES - at, "%s%.8s", at ? " " : "", timeline->id);
+    }
+    maintenance->has_untold_orphans = text[0] != '\0';
+}
+
+static uint64_t
+earliest_ms(const struct look *look)
+{
+    uint64_t from_ms = 0;
+    for (size_t i = 0; i < look->inventory.count; i++) {
+        const struct ship_timeline *part = &look->inventory.timelines[i];
+        for (size_t k = 0; strcmp(part->id, look->id) == 0 && k < part->range_count; k++)
+            if (from_ms == 0 || part->ranges[k].base.from_ms < from_ms)
+                from_ms = part->ranges[k].base.from_ms;
+    }
+    return from_ms;
+}
+
+static void
 tell_contents(struct shipper *shipper, const struct look *look, uint64_t expired_ms)
 {
     const struct ship_timeline *timeline = look->timeline;
-    struct ship_contents contents = {look->id, 0, expired_ms, SHIP_LOST_NEWEST};
-    for (size_t i = 0; timeline && i < timeline->range_count; i++)
-        if (i == 0 || timeline->ranges[i].base.from_ms < contents.from_ms)
-            contents.from_ms = timeline->ranges[i].base.from_ms;
+    struct ship_contents contents = {look->id, earliest_ms(look), expired_ms, SHIP_LOST_NEWEST};
     if (timeline && look->present) {
         contents.loss = timeline->hole_count > 0 ? SHIP_LOST_OLDER : SHIP_LOST_NONE;
         ship_range_keys(timeline, look->present, UINT64_MAX, contents.keys);
@@ -70,8 +97,11 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
     memcpy(look->id, shipper->chain.timeline, sizeof look->id);
     look->until_ms = last.until_ms;
     int rc = ship_inventory_read(shipper->place, warns, &look->inventory);
+    if (rc == 0)
+        rc = ship_inventory_seek(shipper->place, look->id, &look->inventory);
     if (rc < 0)
         return rc;
+    note_orphans(&shipper->maintenance, look);
     /* Neither this machine's clock nor the cluster's can remove anything alone. */
     uint64_t now_ms = skein_wall_ns() / MS_NS;
     if (last.until_ms < now_ms)
@@ -82,6 +112,8 @@ take_look(struct shipper *shipper, bool warns, struct look *look)
     look->timeline = ship_inventory_find(&look->inventory, look->id);
     if (look->timeline && look->timeline->last_number >= last.number)
         look->present = ship_timeline_present(look->timeline);
+    if (look->timeline && last.number <= look->timeline->reused_number)
+        shipper->chain.must_relist = true;
     tell_contents(shipper, look, retention.oldest_ms);
     return 0;
 }
@@ -114,6 +146,11 @@ is_base_due(const struct shipper *shipper, const struct look *look)
         return true;
     }
     const struct ship_piece *base = &look->present->base;
+    if (base->number <= timeline->reused_number &&
+        timeline->reused_number < timeline->last_number) {
+        place_say(place, PLACE_WARNING, "the numbering had begun again, so a new backup follows");
+        return true;
+    }
     if (needs_other_key(shipper, look)) {
         place_say(place, PLACE_WARNING,
                   "the last backup is not known to be for these BACKUP_RECIPIENTS, so a new backup "
@@ -176,6 +213,8 @@ remove_expired(struct shipper *shipper, const struct look *look)
                         place_long_deadline(place));
     if (look->expired.count == 0)
         return SHIP_DONE;
+    if (shipper->cluster->may_remove && !shipper->cluster->may_remove(shipper->cluster))
+        return SHIP_NOT_REMOVED;
     if (place->remove(place, &look->expired, place_long_deadline(place)) < 0) {
         place_say(place, PLACE_ERROR, "old history could not be removed");
         return SHIP_NOT_REMOVED;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/shipping/place.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -38,6 +39,14 @@ place_say(struct place *place, enum place_priority priority, const char *format,
         if ((unsigned char)*at < ' ' || *at == '\x7f')
             *at = '?';
     place->say(place, priority, text);
+}
+
+void
+place_say_unlisted(struct place *place, int rc)
+{
+    place_say(place, PLACE_ERROR, "cannot list BACKUP_TO%s",
+              rc == -ENOENT ? ": it is not found, so either it does not exist or its store is down"
+                            : "");
 }
 
 void

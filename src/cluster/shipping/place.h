@@ -30,7 +30,9 @@ struct place_files {
 };
 
 struct place {
-    /* @folder is empty, or ends with a slash. One that does not exist has no files. */
+    /* @folder is empty, or ends with a slash. The answer "not found" is -ENOENT, and is not
+     * explained. It proves nothing, because a gateway whose store is down gives it too. A listing
+     * may lack the files of the last moments. */
     int (*list)(struct place *place, const char *folder, struct place_files *out_files,
                 uint64_t deadline_ns);
     /* A file that does not exist is empty. With some stores, so is one that cannot be read. */
@@ -56,6 +58,8 @@ uint64_t place_long_deadline(const struct place *place);
 
 void place_say(struct place *place, enum place_priority priority, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* place_say_unlisted - say that a listing has failed with @rc. */
+void place_say_unlisted(struct place *place, int rc);
 
 void place_files_add(struct place_files *files, const char *name, int64_t bytes);
 /* place_files_find - NULL if there is no such file. */

@@ -27,13 +27,15 @@ tell_progress(struct shipper *shipper)
     struct ship_chain *chain = &shipper->chain;
     struct ship_progress gap = {chain->timeline, maintenance->gap_until_ms,
                                 maintenance->gap_from_ms};
-    struct ship_progress progress = {chain->timeline, chain->head.last.until_ms};
+    struct ship_progress progress = {chain->timeline, chain->head.last.until_ms,
+                                     .orphans = maintenance->orphans};
     if (progress.until_ms < chain->from_ms)
         progress.until_ms = 0; /* nothing can be restored yet */
     if (has_untold_gap(shipper) && cluster->tell_progress(cluster, &gap) == 0)
         shipper->told_gap_ms = gap.until_ms;
     if (cluster->tell_progress(cluster, &progress) < 0)
         return;
+    maintenance->has_untold_orphans = false;
     maintenance->doubted_ms = progress.doubted_ms;
     if (chain->timeline[0] && progress.parent[0])
         memcpy(chain->head.parent, progress.parent, sizeof progress.parent);
@@ -68,7 +70,7 @@ ship_once(struct shipper *shipper)
     place_say(shipper->place, PLACE_INFO, "the history is shipped up to %s",
               ship_time(chain->head.last.until_ms).text);
     enum ship_outcome outcome = ship_maintain(shipper);
-    if (has_untold_gap(shipper))
+    if (has_untold_gap(shipper) || shipper->maintenance.has_untold_orphans)
         tell_progress(shipper);
     return outcome;
 }

@@ -11,10 +11,14 @@
  * simulator runs all its decisions. It may be killed at any moment.
  */
 
+#define SHIP_ORPHANS_BYTES 72u /* for eight of them */
+
 struct ship_progress {
     const char *timeline; /* may be empty */
     uint64_t until_ms;    /* 0: the shipper merely runs */
     uint64_t gap_from_ms; /* if not 0, the times from here to `until_ms` were not shipped */
+    /* The stored timelines from which the cluster does not descend, abbreviated; may be NULL. */
+    const char *orphans;
 
     /* The cluster's answer. */
     char parent[SHIP_TIMELINE_BYTES];
@@ -42,6 +46,8 @@ struct ship_cluster {
     /* A piece with a backup is stored. */
     void (*tell_backup)(struct ship_cluster *cluster, const char *timeline,
                         const struct ship_piece *piece);
+    /* Whether the settings and the clock can be trusted to remove old pieces. May be NULL. */
+    bool (*may_remove)(struct ship_cluster *cluster);
 };
 
 struct ship_options {

@@ -276,7 +276,7 @@ groups:
           summary: "{{ $value | humanizeDuration }} of {{ $labels.job }} cannot be restored"
           description: >-
             The nodes dropped some history before it was shipped, and shipping began again from a
-            new backup. `skein-backup times` lists what can be restored. If the upload is too slow
+            new backup. `skein backup list` lists what can be restored. If the upload is too slow
             or often stalls, let the nodes keep more history. This alert ends after a day.
 
       - alert: SkeinShippingDamaged
@@ -286,7 +286,7 @@ groups:
           summary: "Pieces of the shipped history of {{ $labels.job }} have gone"
           description: >-
             Something other than the shipper has removed files, usually a lifecycle rule of the
-            bucket. `skein status` names the place, and `skein-backup times` lists what can still be
+            bucket. `skein status` names the place, and `skein backup list` lists what can still be
             restored. The shipper stores a new backup if the present needs one.
 
       - alert: SkeinRehearsalFailed
@@ -295,7 +295,7 @@ groups:
         annotations:
           summary: "A trial restore of {{ $labels.job }} has failed"
           description: >-
-            A real restore would fail in the same way. Run `skein-backup rehearse`, which names the
+            A real restore would fail in the same way. Run `skein backup rehearse`, which names the
             file or the key, and correct that. This alert ends when a rehearsal succeeds.
 
       - alert: SkeinHistoryStopped
@@ -317,7 +317,7 @@ groups:
           summary: "{{ $labels.instance }} could not undo a mistake"
           description: >-
             The node cannot keep an earlier checkpoint, and the history is not shipped. `skein
-            status` says how much room it needs. Provide that, or run `skein-backup ship`.
+            status` says how much room it needs. Provide that, or run `skein backup ship`.
 
       - alert: SkeinNeverBackedUp
         expr: |-
@@ -328,7 +328,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has recorded no backup"
           description: >-
-            Replication does not protect against a wrong FLUSHALL. Set up skein-backup, or read its
+            Replication does not protect against a wrong FLUSHALL. Set up skein backup, or read its
             log if you have done so. A script of your own must end with `skein cluster
             record-backup`. Disable this alert if the data needs no backup.
 

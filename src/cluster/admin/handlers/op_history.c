@@ -45,6 +45,26 @@ describe_node(const struct history_node *node)
         admin_json_count(node->held_until_ms ? (int64_t)node->held_until_ms : -1));
 }
 
+/* Of two middle clocks it is the earlier, by which less would be removed. */
+static json_int_t
+median_clock_ms(const struct history_survey *survey)
+{
+    for (size_t i = 0; i < survey->node_count; i++) {
+        const struct history_node *node = &survey->nodes[i];
+        size_t count = 0, earlier_count = 0, later_count = 0;
+        for (size_t k = 0; k < survey->node_count; k++) {
+            if (survey->nodes[k].status != 0)
+                continue;
+            count++;
+            earlier_count += survey->nodes[k].now_ms < node->now_ms;
+            later_count += survey->nodes[k].now_ms > node->now_ms;
+        }
+        if (node->status == 0 && 2 * earlier_count < count && 2 * later_count <= count)
+            return (json_int_t)node->now_ms;
+    }
+    return 0;
+}
+
 static void
 reply_with_survey(struct admin_call *call, const struct history_request *request)
 {
@@ -59,12 +79,15 @@ reply_with_survey(struct admin_call *call, const struct history_request *request
         json_t *nodes = json_array();
         for (size_t i = 0; i < survey.node_count; i++)
             json_array_append_new(nodes, describe_node(&survey.nodes[i]));
+        history_lineage_format(survey.timeline, timeline);
         admin_reply(call,
-                    json_pack("{s:s,s:o,s:i,s:o,s:o,s:o}", "timeline",
-                              history_lineage_format(survey.timeline, timeline), "from_ms",
-                              admin_json_count(reaches ? (int64_t)from_ms : -1), "partition",
-                              (int)partition, "nodes", nodes, "places", admin_places(call->admin),
-                              "rehearsals", admin_rehearsals(call->admin)));
+                    json_pack("{s:s,s:o,s:i,s:o,s:o,s:o,s:I,s:I,s:o}", "timeline", timeline,
+                              "from_ms", admin_json_count(reaches ? (int64_t)from_ms : -1),
+                              "partition", (int)partition, "nodes", nodes, "places",
+                              admin_places(call->admin), "rehearsals",
+                              admin_rehearsals(call->admin), "now_ms", median_clock_ms(&survey),
+                              "last_backup_ms", admin_last_backup_ms(call->admin), "backup_files",
+                              admin_backup_files(call->admin, timeline)));
     }
     history_survey_deinit(&survey);
     wire_writer_deinit(&reply);

@@ -6,7 +6,7 @@
  */
 #include <inttypes.h>
 
-#include "cluster/admin/internal.h"
+#include "cluster/admin/places.h"
 #include "skein/metrics.h"
 
 #define RECORD_NAME "backup"
@@ -68,6 +68,15 @@ read_record(const struct skein_admin *admin, struct health_backup *out_backup)
         *out_backup = (struct health_backup){imaxabs(now_ms() - time_ms) / 1000,
                                              admin_integer(record, "max_age_seconds")};
     return record;
+}
+
+json_int_t
+admin_last_backup_ms(const struct skein_admin *admin)
+{
+    json_t *record = read_record(admin, &(struct health_backup){0});
+    json_int_t time_ms = admin_integer(record, "time_ms");
+    json_decref(record);
+    return time_ms;
 }
 
 void

@@ -73,22 +73,37 @@ judge_node(struct health *health, const struct health_node *node)
                                     "a hold with skein history release"};
         health_add(health, problem, "node %u has no room to record its history", node->number);
     } else if (strcmp(trouble, "table") == 0) {
-        problem.fix = "run skein-backup ship";
+        problem.fix = "run skein backup ship";
         health_add(health, problem, "node %u has no undo, because its LMDB table is too large",
                    node->number);
     } else if (trouble[0]) {
-        problem.fix = "enlarge its disk, or run skein-backup ship";
+        problem.fix = "enlarge its disk, or run skein backup ship";
         if (strcmp(trouble, "budget") == 0)
-            problem.fix = "raise --history-disk-bytes, or run skein-backup ship";
+            problem.fix = "raise --history-disk-bytes, or run skein backup ship";
         health_add(health, problem,
                    "node %u has no undo, because its history needs %" PRId64 " MiB", node->number,
                    admin_integer(node->report, "history_wanted_mib"));
     }
 }
 
+static void
+judge_old_files(struct health *health, const struct health_node *node)
+{
+    int64_t bytes = admin_integer(node->report, "replaced_bytes");
+    if (bytes > 0)
+        health_add(
+            health,
+            (struct health_problem){PROBLEM_OLD_FILES, node->number,
+                                    "once you miss nothing, run skein cluster remove-replaced"},
+            "node %u keeps %" PRId64 " MiB of its former state in replaced-* or before-*",
+            node->number, (bytes >> 20) + 1);
+}
+
 void
 health_judge_history(struct health *health)
 {
-    for (uint32_t i = 0; i < health->node_count; i++)
+    for (uint32_t i = 0; i < health->node_count; i++) {
         judge_node(health, &health->nodes[i]);
+        judge_old_files(health, &health->nodes[i]);
+    }
 }

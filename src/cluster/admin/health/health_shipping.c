@@ -6,7 +6,7 @@
 #include "skein/metrics.h"
 
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_shipping, member)
-#define TIMES "skein-backup times lists what can be restored"
+#define TIMES "skein backup list lists what can be restored"
 
 /* Each has the value of the worst place. */
 static const struct skein_metric metrics[] = {
@@ -65,7 +65,7 @@ judge_place(struct health *health, const json_t *place)
     if (figures.lag_s > figures.lag_s_max)
         health_add(health,
                    (struct health_problem){PROBLEM_SHIPPING_LAG, 0,
-                                           "read the log of skein-backup ship; if you have given "
+                                           "read the log of skein backup ship; if you have given "
                                            "the place up, run skein cluster record-shipping 0"},
                    "the history of the last %" PRId64 " min %" PRId64 " s has not been shipped%s%s",
                    figures.lag_s / 60, figures.lag_s % 60, to, name);
@@ -73,10 +73,17 @@ judge_place(struct health *health, const json_t *place)
         health_add(health, (struct health_problem){PROBLEM_SHIPPING_GAP, 0, TIMES},
                    "the shipped history%s%s has a gap of %" PRId64 " min %" PRId64 " s",
                    name[0] ? " in " : "", name, figures.gap_s / 60, figures.gap_s % 60);
+    if (admin_text(place, "orphans")[0])
+        health_add(health,
+                   (struct health_problem){PROBLEM_ORPHANED_HISTORY, 0,
+                                           "restore it with skein backup restore --timeline ID, or "
+                                           "delete it with skein backup remove --timeline ID"},
+                   "%s keeps the history of another cluster, which never expires: timeline %s",
+                   name, admin_text(place, "orphans"));
     if (says(place, "missing", "newest"))
         health_add(health,
                    (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
-                                           "skein-backup ship stores a new backup; read its log"},
+                                           "skein backup ship stores a new backup; read its log"},
                    "%s has lost pieces of the history, and cannot restore the present", name);
     else if (figures.damaged_count > 0)
         health_add(health,
@@ -97,7 +104,7 @@ health_judge_shipping(struct health *health)
             health_add(
                 health,
                 (struct health_problem){PROBLEM_REHEARSAL_FAILED, 0,
-                                        "correct what skein-backup rehearse names, and run "
+                                        "correct what skein backup rehearse names, and run "
                                         "it again; skein cluster record-shipping 0 forgets it"},
                 "the last rehearsal of a restore from %s has failed",
                 admin_text(admin_json_at(rehearsals, i), "place"));

@@ -82,6 +82,10 @@ ROW(SHIPPING_DAMAGED, "shipping_damaged", WARNING, "history.md#when-shipping-is-
     "still be restored.")
 ROW(REHEARSAL_FAILED, "rehearsal_failed", WARNING, "backups.md#rehearse-a-restore",
     "The last rehearsal of a restore has failed.")
+ROW(ORPHANED_HISTORY, "orphaned_history", NOTICE, "history.md#the-bucket",
+    "A bucket or folder has the history of a cluster from which this one was not restored.")
+ROW(OLD_FILES, "old_files", NOTICE, "lost-cluster.md#disk-space",
+    "A node keeps the files that a restore or a recovery has set aside.")
 ROW(HISTORY_STOPPED, "history_stopped", WARNING, "history.md#what-is-kept",
     "A node should record its history, but cannot write it or has no room.")
 ROW(NO_UNDO, "no_undo", NOTICE, "sizing.md#disk",

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_BUCKET_TOOL_H
+#define APP_BUCKET_TOOL_H
+
+#include "app/client/nodes.h"
+#include "cluster/shipping/place.h"
+
+/* For skein backup and skein undo, which do their work by running other commands. */
+
+struct bucket_text {
+    char text[4096];
+};
+struct bucket_text bucket_text(const char *format, ...) __attribute__((format(printf, 1, 2)));
+
+/* ---- tool.c ---- */
+
+/* tool_parse_nodes - nodes_parse, for a command whose children need its --connect. */
+flags_parse_fn tool_parse_nodes;
+/* tool_begin - after flags_parse: set the @name with which messages begin, and pass the flags for
+ * connecting on to all children. They go in variables, which other users cannot see. */
+void tool_begin(const char *name, const struct nodes *nodes, uint64_t timeout_ns);
+/* tool_say - the `say` of a place, which may be NULL. */
+void tool_say(struct place *place, enum place_priority priority, const char *text);
+/* tool_error - say that as an error. **Returns** @status. */
+int tool_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* tool_ask - the operator's answer in lower case; empty at the end of the input. */
+struct bucket_text tool_ask(const char *question);
+/* tool_is_installed - whether PATH has @program. */
+bool tool_is_installed(const char *program);
+
+struct tool {
+    const char *argv[24]; /* "skein" is this very program */
+    struct bytes input;
+    struct wire_writer *output; /* gets standard output */
+    bool shares_output;         /* with neither, standard output is dropped */
+    struct wire_writer *errors; /* likewise; NULL: it shares ours */
+    uint64_t deadline_ns;       /* 0: none */
+};
+
+/* tool_add - append @flag and @value, unless @value is NULL. @flag may be NULL. */
+void tool_add(struct tool *tool, const char *flag, const char *value);
+/* tool_run - **Returns** the exit status; or, after saying why, a negative code. */
+int tool_run(const struct tool *tool);
+/* tool_become - replace this process with its `argv`. **Returns** the exit status of a failure. */
+int tool_become(const struct tool *tool);
+/* tool_text - what tool_run has collected. */
+char *tool_text(struct wire_writer *collected);
+
+/* ---- work.c ---- */
+
+#define WORK_PREFIX ".skein-work."
+
+/* work_run - call @run in a child process with a private folder in @parent, or with NULL in TMPDIR.
+ * The folder is removed however the child ends. No shard may run yet. **Returns** the exit status,
+ * in both processes. */
+int work_run(const char *parent, int (*run)(void *arg, const char *folder), void *arg);
+
+#endif

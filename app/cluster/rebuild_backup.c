@@ -1,0 +1,342 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a restore knows about its backup: which it is, whether it fits, and what it changes. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "app/cluster/rebuild.h"
+#include "app/folder/revision.h"
+#include "app/snapshot/origin.h"
+#include "app/snapshot/rdb.h"
+#include "base/mem.h"
+#include "cluster/admin/fingerprints.h"
+#include "cluster/history/moment.h"
+#include "skein/file.h"
+
+#define PIECE_BYTES ((size_t)1 << 20)
+/* The backup's temporary copy shrinks in steps while it is restored (app/snapshot/pipe.c). */
+#define LOAD_SLACK_BYTES (UINT64_C(8) << 20)
+/* A node has its last checkpoint, the one being written, and a log that may be as large. The last
+ * part covers the reserve below which it refuses writes. */
+#define RUNNING_FACTOR 4u
+/* For so long after its end, the same command is taken for a repetition, and not for a new restore.
+ */
+#define REPETITION_SECONDS 3600
+
+/* ---- the marks: BACKUP-ATTEMPT, and then the ids of the clusters that it was to replace ---- */
+
+static const char *
+mark_of(const struct site *site)
+{
+    return admin_text(site->facts, "restored_from");
+}
+
+unsigned long
+rebuild_attempt_of(const struct rebuild *rebuild, const struct site *site)
+{
+    size_t bytes = strlen(rebuild->backup_id);
+    if (strncmp(mark_of(site), rebuild->backup_id, bytes) != 0 || !mark_of(site)[bytes])
+        return 0;
+    return strtoul(mark_of(site) + bytes + 1, NULL, 10);
+}
+
+static bool
+is_marked(const struct rebuild *rebuild, const struct site *site)
+{
+    return rebuild_attempt_of(rebuild, site) >= rebuild->cluster->options.attempt;
+}
+
+/* An emptied node joins whichever cluster it meets: the old one, or that of another restore. */
+static bool
+has_strayed(struct rebuild *rebuild, const struct site *site)
+{
+    const char *cluster = admin_text(site->facts, "cluster");
+    if (!admin_is_true(site->facts, "admitted"))
+        return false;
+    rebuild_for_each (other, rebuild)
+        if (admin_is_true(other->facts, "restored_here") && !is_marked(rebuild, other) &&
+            cluster_field_is(other->facts, "cluster", cluster))
+            return true;
+    return strstr(mark_of(site), cluster) != NULL;
+}
+
+struct site *
+rebuild_find_restored(struct rebuild *rebuild)
+{
+    rebuild_for_each (site, rebuild)
+        if (is_marked(rebuild, site) && admin_is_true(site->facts, "admitted") &&
+            !has_strayed(rebuild, site))
+            return site;
+    return NULL;
+}
+
+/* Months after a restore, its marks are still there, and must not bring back that old state. */
+static bool
+is_over(struct rebuild *rebuild)
+{
+    rebuild_for_each (site, rebuild) {
+        const json_t *age_s = json_object_get(site->facts, "restored_seconds_ago");
+        if (!is_marked(rebuild, site))
+            continue;
+        if (has_strayed(rebuild, site) ||
+            (age_s && (!rebuild->has_majority || json_integer_value(age_s) > REPETITION_SECONDS)))
+            return true;
+    }
+    return false;
+}
+
+/* Sets the backup's id if this run repeats an earlier one. */
+static bool
+recall_choice(struct rebuild *rebuild)
+{
+    const char *request = rebuild->source->request;
+    rebuild_for_each (site, rebuild) {
+        snprintf(rebuild->backup_id, sizeof rebuild->backup_id, "%s", mark_of(site));
+        if (strncmp(rebuild->backup_id, request, strlen(request)) == 0 &&
+            is_marked(rebuild, site) && !is_over(rebuild))
+            return true;
+    }
+    rebuild->backup_id[0] = '\0';
+    return false;
+}
+
+/* ---- the file ---- */
+
+/* Its name says nothing, so it is known by a chain of digests over its pieces. */
+static bool
+identify_backup(struct rebuild *rebuild)
+{
+    FILE *file = fopen(rebuild->backup, "re");
+    if (!file)
+        return folder_say(&rebuild->folder, "%s: %s", rebuild->backup, strerror(errno));
+    uint8_t *piece = mem_zalloc(DIGEST_BYTES + PIECE_BYTES), digest[DIGEST_BYTES] = {0};
+    for (size_t count; (count = fread(piece + DIGEST_BYTES, 1, PIECE_BYTES, file)) > 0;) {
+        digest_sha256(piece, DIGEST_BYTES + count, digest);
+        memcpy(piece, digest, DIGEST_BYTES);
+        rebuild->backup_bytes += count;
+    }
+    bool has_id = rebuild->backup_id[0];
+    for (size_t i = 0; !has_id && i < sizeof(rebuild->backup_id) / 2; i++)
+        snprintf(rebuild->backup_id + 2 * i, 3, "%02x", digest[i]);
+    bool ok = !ferror(file) && fseek(file, 0, SEEK_SET) == 0;
+    fclose(file);
+    mem_free(piece);
+    return ok || folder_say(&rebuild->folder, "%s must be a file that can be read more than once",
+                            rebuild->backup);
+}
+
+static bool
+check_file(struct rebuild *rebuild)
+{
+    const struct folder *folder = &rebuild->folder;
+    if (!identify_backup(rebuild) ||
+        !rebuild_run_here(
+            rebuild, folder_format("snapshot verify %s", remote_quote(rebuild->backup).text).text))
+        return false;
+    struct snapshot_origin origin = snapshot_origin(rebuild->backup);
+    enum folder_kind kind = FOLDER_SERVICE;
+    rebuild->is_rdb = snapshot_is_rdb(rebuild->backup);
+    if (origin.kind == SNAPSHOT_STORE || rebuild->is_rdb)
+        kind = FOLDER_STORE;
+    else if (strcmp(origin.machine, NODE_MACHINE_PREFIX "etcd") == 0)
+        kind = FOLDER_ETCD;
+    return kind == folder->kind ||
+           folder_say(folder, "%s is no backup of %s", rebuild->backup, folder->program);
+}
+
+bool
+rebuild_check_backup(struct rebuild *rebuild)
+{
+    struct rebuild_source *source = rebuild->source;
+    if (source && recall_choice(rebuild) && rebuild_find_restored(rebuild))
+        return true; /* the founder has it already */
+    return (!source || source->provide(source, rebuild)) && check_file(rebuild);
+}
+
+/* ---- disk space ---- */
+
+static uint64_t
+fact_bytes(const struct site *site, const char *fact)
+{
+    return (uint64_t)admin_integer(site->facts, fact);
+}
+
+static uint64_t
+available_bytes(const struct rebuild *rebuild, const struct site *site)
+{
+    bool removes = rebuild->cluster->options.removes_replaced;
+    return fact_bytes(site, "free_bytes") + fact_bytes(site, removes ? "old_bytes" : "spare_bytes");
+}
+
+/* Only a checkpoint takes the place of its copy byte for byte. */
+static uint64_t
+loading_bytes(const struct rebuild *rebuild, const struct site *site)
+{
+    struct folder_text store = folder_setting(&rebuild->folder, site->machine.node, "store");
+    if (rebuild->is_rdb || strcasecmp(store.text, "lmdb") == 0 ||
+        rebuild->backup_bytes < LOAD_SLACK_BYTES)
+        return 2 * rebuild->backup_bytes;
+    return rebuild->backup_bytes + LOAD_SLACK_BYTES;
+}
+
+uint64_t
+rebuild_wanted_bytes(const struct rebuild *rebuild, const struct site *site)
+{
+    if (site->is_data_node || folder_is_on(&rebuild->folder, site->machine.node, "witness"))
+        return 0;
+    return RUNNING_FACTOR * rebuild->backup_bytes;
+}
+
+bool
+rebuild_check_space(const struct rebuild *rebuild, const struct site *site)
+{
+    uint64_t needed_bytes = loading_bytes(rebuild, site);
+    if (available_bytes(rebuild, site) >= needed_bytes || rebuild->cluster->options.force)
+        return true;
+    bool removal_helps =
+        fact_bytes(site, "free_bytes") + fact_bytes(site, "old_bytes") >= needed_bytes;
+    return folder_say(&rebuild->folder,
+                      "%s can free %" PRIu64 " MiB at %s, and needs %" PRIu64
+                      " MiB to load the backup; enlarge the disk, or give %s",
+                      site->machine.host, available_bytes(rebuild, site) >> 20, site->dir.text,
+                      (needed_bytes >> 20) + 1,
+                      removal_helps ? "--remove-replaced to delete the old data"
+                                    : "--force to try anyway");
+}
+
+static void
+print_space(struct rebuild *rebuild)
+{
+    bool removes = rebuild->cluster->options.removes_replaced, has_old_files = false;
+    rebuild_for_each (site, rebuild)
+        has_old_files |= admin_is_true(site->facts, "used");
+    if (removes)
+        printf("THE OLD DATA IS DELETED on every machine, before the backup is loaded.\n");
+    else if (has_old_files)
+        printf("The old files stay in the data directories. If a disk lacks space, their spare\n"
+               "checkpoints and their history are deleted, but never their last state.\n");
+    rebuild_for_each (site, rebuild) {
+        uint64_t wanted_bytes = rebuild_wanted_bytes(rebuild, site);
+        if (!removes && fact_bytes(site, "free_bytes") < wanted_bytes &&
+            fact_bytes(site, "spare_bytes") > 0)
+            printf("%s gives up as much as %" PRIu64 " MiB of those.\n", site->machine.host,
+                   (fact_bytes(site, "spare_bytes") >> 20) + 1);
+        if (available_bytes(rebuild, site) < wanted_bytes)
+            printf("warning: %s has %" PRIu64
+                   " MiB for the restored node, which may refuse writes with "
+                   "less than %" PRIu64 " MiB; %s\n",
+                   site->machine.host, available_bytes(rebuild, site) >> 20,
+                   (wanted_bytes >> 20) + 1,
+                   removes || !has_old_files
+                       ? "enlarge the disk"
+                       : "skein cluster remove-replaced frees the rest afterwards");
+    }
+}
+
+/* ---- what will differ ---- */
+
+struct contents {
+    json_t *fingerprints; /* NULL if they cannot be read */
+    uint64_t last_write_ms;
+    uint32_t partition_count;
+};
+
+static void
+take_registry(void *contents, const struct checkpoint_info *info, struct store_table *registry)
+{
+    *(struct contents *)contents = (struct contents){admin_fingerprints(registry), info->time_ms};
+}
+
+static struct contents
+read_contents(const struct rebuild *rebuild)
+{
+    struct contents contents = {0};
+    struct kv_import import = {0};
+    struct kv_import_visitor visitor = {.yield = snapshot_yield};
+    char why[512];
+    if (!rebuild->is_rdb)
+        (void)!backup_read_registry(rebuild->backup, take_registry, &contents, why);
+    else if (snapshot_read_rdb(rebuild->backup, 1, &visitor, &import, why) == 0)
+        contents =
+            (struct contents){admin_fingerprints(import.registry), 0, import.partition_count};
+    kv_import_close(&import);
+    return contents;
+}
+
+static void
+print_date(const struct rebuild *rebuild, const struct contents *contents)
+{
+    char text[MOMENT_TEXT_BYTES];
+    struct skein_stat file = {0};
+    printf("The backup has %.1f MiB (%" PRIu64 " bytes), and ",
+           (double)rebuild->backup_bytes / (1 << 20), rebuild->backup_bytes);
+    (void)!skein_file_stat(rebuild->backup, &file);
+    if (rebuild->backup_ms > 0)
+        printf("is the state as of %s.\n", moment_format_time(rebuild->backup_ms, text));
+    else if (contents->last_write_ms > 0)
+        printf("its last write was at %s.\n", moment_format_time(contents->last_write_ms, text));
+    else
+        printf("its file is dated %s.\n", moment_format_time(file.modified_ns / MS_NS, text));
+}
+
+/* @present is NULL if the cluster has not told its own. */
+static void
+compare_records(json_t *restored, json_t *present, struct lines *differences)
+{
+    for (void *at = json_object_iter(restored); at; at = json_object_iter_next(restored, at)) {
+        const char *label = json_object_iter_key(at);
+        if (!present)
+            lines_add(differences, "%s is as in the backup", label);
+        else if (!json_object_get(present, label))
+            lines_add(differences, "%s RETURNS, which has been deleted since", label);
+        else if (!json_equal(json_object_get(present, label), json_object_iter_value(at)))
+            lines_add(differences, "%s has changed since, and GOES BACK to how it was", label);
+    }
+    for (void *at = json_object_iter(present); at; at = json_object_iter_next(present, at))
+        if (!json_object_get(restored, json_object_iter_key(at)))
+            lines_add(differences, "%s is not in the backup, and is lost",
+                      json_object_iter_key(at));
+    lines_sort(differences);
+}
+
+static void
+compare_topology(struct rebuild *rebuild, const struct contents *contents,
+                 struct lines *differences)
+{
+    rebuild->was_partitioned = contents->partition_count > 0;
+    rebuild_for_each (site, rebuild) {
+        rebuild->was_partitioned |= admin_is_true(site->facts, "partitioned");
+        if (cluster_field_is(served_node(rebuild->view, site->machine.node), "role", "learner"))
+            lines_add(differences, "the learner on %s becomes a voter", site->machine.host);
+    }
+    if (rebuild->was_partitioned)
+        lines_add(differences, "every member has all keys, until the cluster is partitioned again");
+}
+
+void
+rebuild_print_backup(struct rebuild *rebuild)
+{
+    struct contents contents = read_contents(rebuild);
+    json_t *present = json_object_get(rebuild->fingerprints, "records");
+    struct lines differences = {0};
+    print_date(rebuild, &contents);
+    printf("All nodes stop, and THE BACKUP REPLACES ALL DATA%s.\n",
+           rebuild->folder.kind == FOLDER_STORE ? ", functions included" : "");
+    if (contents.fingerprints)
+        compare_records(contents.fingerprints, present, &differences);
+    if (!present || !contents.fingerprints)
+        printf(
+            "Users, tokens and settings cannot be compared with a running cluster. Any that you\n"
+            "have deleted or changed since the backup come back as they were.\n");
+    else if (differences.count == 0)
+        printf("Its access rights and settings are the same as the running cluster's.\n");
+    compare_topology(rebuild, &contents, &differences);
+    for (size_t i = 0; i < differences.count; i++) {
+        printf("%s  - ", i == 0 ? "After the restore:\n" : "");
+        manage_print_text(differences.list[i], 0);
+        putchar('\n');
+    }
+    print_space(rebuild);
+    lines_deinit(&differences);
+    json_decref(contents.fingerprints);
+}
