@@ -15,6 +15,7 @@
 #include "obs/log.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
+#include "store/compactor.h"
 
 #define MIB (UINT64_C(1) << 20)
 /* A follower sees writes only as they are applied, so it must look often when little room is left.
@@ -317,12 +318,14 @@ measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *st
         return 0;
     enum memory_use use =
         shortage->policy == KV_EVICT_NONE ? MEMORY_FOR_SMALL_WRITE : MEMORY_FOR_CACHE;
-    const struct kv_capacity_sample sample = {.data_bytes = shortage->memory_bytes,
-                                              .available_bytes = kv_room_available(room, use),
-                                              .reserve_bytes = room->reserve_bytes,
-                                              .is_pinned = stats->table.snapshot_count > 0 ||
-                                                           stats->table.memory_bytes >
-                                                               shortage->memory_bytes};
+    /* No key is evicted for gaps that compaction is about to close. */
+    int64_t gap_bytes = (int64_t)store_memory().reclaimable_bytes;
+    const struct kv_capacity_sample sample = {
+        .data_bytes = shortage->memory_bytes,
+        .available_bytes = kv_room_available(room, use) + gap_bytes,
+        .reserve_bytes = room->reserve_bytes,
+        .is_pinned =
+            stats->table.snapshot_count > 0 || stats->table.memory_bytes > shortage->memory_bytes};
     kv_capacity_step(&shortage->memory.capacity, &sample, skein_now_ns());
     return amount_max(shortage->memory.capacity.bytes, capacity_bytes_min(shortage));
 }
@@ -337,11 +340,13 @@ static uint64_t
 reclaimable_in_process(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
     const struct kv_room_watch *memory = &shortage->memory;
+    const struct store_memory gaps = store_memory();
+    uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
     uint64_t bytes = 0;
     if (shortage->capacity_bytes && !memory->capacity.is_stuck)
         bytes = amount_less(evictable_bytes(shortage), capacity_bytes_min(shortage));
     if (bytes > 0 || skein_now_ns() - memory->exhausted_ns < PATIENCE_NS)
-        bytes += stats->table.memory_bytes - shortage->memory_bytes;
+        bytes += held_bytes + gaps.reclaimable_bytes + gaps.delayed_bytes;
     return bytes;
 }
 
@@ -536,7 +541,7 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
     shortage->resources.trim_heap();
 }
 
-/* A cgroup counts the pages of free blocks until they are given back. */
+/* The kernel counts the tables' gaps and malloc's free blocks until they are given back. */
 static void
 release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
 {
@@ -544,6 +549,7 @@ release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
     if (!memory->room || !memory->room->process_bytes_max || !shortage->resources.trim_heap ||
         now_ns < memory->next_release_ns || kv_room_admits(memory->room, MEMORY_FOR_SPLIT, 1))
         return;
+    store_compactor_hurry();
     shortage->resources.trim_heap();
     memory->next_release_ns =
         now_ns + amount_max(RELEASE_GAP_NS, RELEASE_TIME_SHARE * (skein_now_ns() - now_ns));
