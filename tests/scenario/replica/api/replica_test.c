@@ -483,7 +483,7 @@ HOST_SCENARIO(tickets)
     }
     REFUSED(-SKEIN_EINVALID, "too long", .ticket = fixture_text(5000));
     REFUSED(-SKEIN_EINVALID, "characters that do not belong", .ticket = "skein-*");
-    texts[2][7] = 'g'; /* version 2 */
+    texts[2][7] = 'w'; /* version 3 */
     REFUSED(-SKEIN_EINVALID, "newer version", .ticket = texts[2]);
 }
 
