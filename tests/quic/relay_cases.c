@@ -150,6 +150,29 @@ a_return_to_the_relay_overtakes_a_new_port(struct check *check)
     relayed_close(&r);
 }
 
+/* The new port answers a short challenge, and never gets the full one (net/quic/compat.h). */
+static void
+a_former_port_returns_during_a_validation(struct check *check)
+{
+    struct relayed r;
+    struct quic_wire direct, moved;
+    relayed_open(&r, true, NULL);
+    quic_wire_open(&direct, &r.pair.nodes[1].addr);
+    quic_wire_open(&moved, &r.pair.nodes[1].addr);
+    direct.reply_bytes_max = 1200; /* so that there is a larger size left to discover */
+    moved.reply_bytes_max = 1000;
+    quic_pair_connect(&r.pair, &direct.addr);
+    CHECK(check, talks(&r, 10) && !skein_sleep(skein_deadline_in(SECOND_NS)));
+    direct.server = moved.addr;
+    CHECK(check, quic_test_transfer(r.ends[0], r.ends[1], 10));
+    skein_sleep(skein_deadline_in(10 * MS_NS));
+    direct.server = r.pair.nodes[1].addr;
+    CHECK(check, talks(&r, 10) && !is_relayed(&r));
+    quic_wire_close(&moved);
+    quic_wire_close(&direct);
+    relayed_close(&r);
+}
+
 static void
 a_path_is_kept_if_the_relay_has_no_other(struct check *check)
 {
@@ -300,6 +323,7 @@ const struct quic_case relay_cases[] = {
     QUIC_CASE(a_failed_direct_path_returns_to_the_relay, IN_SIMULATOR),
     QUIC_CASE(a_dialer_that_only_receives_returns_to_the_relay, IN_SIMULATOR),
     QUIC_CASE(a_return_to_the_relay_overtakes_a_new_port, IN_SIMULATOR),
+    QUIC_CASE(a_former_port_returns_during_a_validation, IN_SIMULATOR),
     QUIC_CASE(a_path_is_kept_if_the_relay_has_no_other, IN_SIMULATOR),
     QUIC_CASE(the_relay_limits_each_key, IN_SIMULATOR),
     QUIC_CASE(clients_survive_a_restart_of_the_relay, IN_SIMULATOR),

@@ -217,6 +217,8 @@ run_wire(void *arg)
             continue;
         if (from_server && wire->drops_replies)
             continue;
+        if (from_server && wire->reply_bytes_max && message.bytes > wire->reply_bytes_max)
+            continue;
         wire->largest_bytes = MAX(wire->largest_bytes, message.bytes);
         wire->secret_count +=
             wire->secret && memmem(iov.iov_base, message.bytes, wire->secret, strlen(wire->secret));

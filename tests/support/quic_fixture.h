@@ -54,7 +54,8 @@ struct quic_wire {
     struct skein_addr addr; /* dial this */
     unsigned loss_percent, reorder_percent, duplicate_percent, corrupt_percent;
     bool drops_replies;
-    const char *secret; /* counted in secret_count whenever a packet contains it */
+    size_t reply_bytes_max; /* larger replies are dropped; 0: no limit */
+    const char *secret;     /* counted in secret_count whenever a packet contains it */
     uint64_t passed_count, lost_count, reordered_count, secret_count;
     size_t largest_bytes;
 

@@ -13,6 +13,7 @@
 #define COMPAT_TOKEN(header) ((header)->token)
 #define COMPAT_TOKEN_BYTES(header) ((header)->tokenlen)
 #define COMPAT_MARK_PRESENT(params, field) ((params)->field##_present = 1)
+#define COMPAT_DISCOVERS_EARLY 0
 
 static inline void
 compat_set_retry_token(ngtcp2_settings *settings, const ngtcp2_pkt_hd *header)
@@ -33,6 +34,7 @@ compat_peer_close_error(ngtcp2_conn *conn, ngtcp2_ccerr *out_error)
 #define COMPAT_TOKEN(header) ((header)->token.base)
 #define COMPAT_TOKEN_BYTES(header) ((header)->token.len)
 #define COMPAT_MARK_PRESENT(params, field) ((void)0)
+#define COMPAT_DISCOVERS_EARLY 1 /* see compat_read_without_discovery */
 
 #define NGTCP2_CCERR_TYPE_APPLICATION NGTCP2_CONNECTION_CLOSE_ERROR_CODE_TYPE_APPLICATION
 #define ngtcp2_ccerr ngtcp2_connection_close_error
@@ -67,6 +69,26 @@ compat_tolerate_retired_ids(ngtcp2_conn *conn)
 {
     const ngtcp2_transport_params *announced = ngtcp2_conn_get_local_transport_params(conn);
     ((ngtcp2_transport_params *)(uintptr_t)announced)->active_connection_id_limit = 6;
+}
+
+/*
+ * If the amplification limit has cut a server's PATH_CHALLENGE short, 0.12.1 validates the path a
+ * second time, but starts MTU discovery after the first. Should the peer then return to its former
+ * path, an assertion that no discovery runs ends the process. So while the answer to such a
+ * challenge may arrive, the peer seems to take only the smallest packets, which leaves nothing to
+ * discover. The second validation starts the discovery.
+ */
+static inline int
+compat_read_without_discovery(ngtcp2_conn *conn, const ngtcp2_path *path, const uint8_t *data,
+                              size_t count, ngtcp2_tstamp now)
+{
+    ngtcp2_transport_params *peer =
+        (ngtcp2_transport_params *)(uintptr_t)ngtcp2_conn_get_remote_transport_params(conn);
+    uint64_t announced = peer->max_udp_payload_size;
+    peer->max_udp_payload_size = NGTCP2_MAX_UDP_PAYLOAD_SIZE;
+    int rc = ngtcp2_conn_read_pkt(conn, path, NULL, data, count, now);
+    peer->max_udp_payload_size = announced;
+    return rc;
 }
 
 #endif

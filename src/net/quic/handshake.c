@@ -145,9 +145,21 @@ on_random(uint8_t *out, size_t count, const ngtcp2_rand_ctx *context)
 static int
 on_path_challenge(ngtcp2_conn *ng, uint8_t *out, void *arg)
 {
+    struct skein_quic_conn *conn = arg;
     skein_entropy(out, NGTCP2_PATH_CHALLENGE_DATALEN);
+    conn->writes_challenge = COMPAT_DISCOVERS_EARLY && !conn->dialed;
     return 0;
 }
+
+#if COMPAT_DISCOVERS_EARLY
+static int
+on_validation_ended(ngtcp2_conn *ng, uint32_t flags, const ngtcp2_path *path,
+                    ngtcp2_path_validation_result result, void *conn)
+{
+    ((struct skein_quic_conn *)conn)->has_short_challenge = false;
+    return 0;
+}
+#endif
 
 static int
 on_new_id(ngtcp2_conn *ng, ngtcp2_cid *out_id, uint8_t *out_token, size_t bytes, void *arg)
@@ -212,6 +224,9 @@ static const ngtcp2_callbacks callbacks = {
     .remove_connection_id = on_retired_id,
     .dcid_status = on_peer_id,
     .recv_datagram = quic_on_datagram,
+#if COMPAT_DISCOVERS_EARLY
+    .path_validation = on_validation_ended,
+#endif
 };
 
 static void

@@ -164,6 +164,8 @@ struct skein_quic_conn {
     struct skein_list link;      /* in conns, and then in farewells */
     struct skein_list wait_link; /* in handshakes, and then in a listener's conns */
     struct skein_list ids;
+    /* The packet being written has a PATH_CHALLENGE; one of this validation was cut short. */
+    bool writes_challenge, has_short_challenge;
 
     struct skein_list due_link;
     struct skein_timer timer;

@@ -68,7 +68,9 @@ quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *from, c
     ngtcp2_path_storage path;
     quic_route_to_path(&route, &path);
     conn->delivered = false;
-    int rc = ngtcp2_conn_read_pkt(conn->ng, &path.path, NULL, data, count, quic->now_ns);
+    int rc = conn->has_short_challenge
+                 ? compat_read_without_discovery(conn->ng, &path.path, data, count, quic->now_ns)
+                 : ngtcp2_conn_read_pkt(conn->ng, &path.path, NULL, data, count, quic->now_ns);
     if (rc == NGTCP2_ERR_RETRY)
         quic_send_retry(quic, &route, data, count);
     if (rc < 0) {

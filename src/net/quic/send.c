@@ -206,6 +206,8 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
             break;
         }
         ngtcp2_ssize bytes = quic_conn_fill(conn, &path.path, batch->data + batch->bytes, room);
+        conn->has_short_challenge |= conn->writes_challenge && bytes < QUIC_PACKET_BYTES_MIN;
+        conn->writes_challenge = false;
         if (bytes < 0)
             return bytes;
         if (bytes == 0)
