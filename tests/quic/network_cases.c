@@ -182,12 +182,40 @@ wildcard_replies_from_the_dialed_address(struct check *check)
     }
 }
 
+/* The peer's pings keep a connection open even if it can send nothing any more. So after an outage,
+ * it must either deliver again or end. */
+static void
+a_whole_window_of_datagrams_is_lost(struct check *check)
+{
+    const struct skein_quic_options options = {.packet_bytes = 1200,
+                                               .idle_timeout_ns = 5 * SECOND_NS};
+    struct quic_pair pair;
+    struct quic_wire wire;
+    char data[1000] = {0};
+    quic_node_open(&pair.nodes[0], options);
+    quic_node_open(&pair.nodes[1], options);
+    quic_wire_open(&wire, &pair.nodes[1].addr);
+    quic_pair_connect(&pair, &wire.addr);
+    skein_sleep(skein_deadline_in(500 * MS_NS));
+    wire.loss_percent = 100;
+    for (int i = 0; i < 50; i++)
+        CHECK(check, skein_quic_datagram_send(pair.conns[0], data, sizeof(data)) == 0);
+    skein_sleep(skein_deadline_in(500 * MS_NS));
+    wire.loss_percent = 0;
+    ssize_t count = skein_quic_datagram_recv(pair.conns[1], data, sizeof(data),
+                                             skein_deadline_in(10 * SECOND_NS));
+    CHECK(check, count != -SKEIN_ETIMEDOUT);
+    quic_wire_close(&wire);
+    quic_pair_close(&pair);
+}
+
 const struct quic_case network_cases[] = {
     QUIC_CASE(loss_and_reordering, ANYWHERE),
     QUIC_CASE(loss_and_reordering_of_large_packets, IN_SIMULATOR),
     QUIC_CASE(a_thousand_streams_under_loss, IN_SIMULATOR),
     QUIC_CASE(migration_loses_nothing, ANYWHERE),
     QUIC_CASE(a_nat_changes_the_port, IN_SIMULATOR),
+    QUIC_CASE(a_whole_window_of_datagrams_is_lost, IN_SIMULATOR),
     QUIC_CASE(wildcard_replies_from_the_dialed_address, ON_KERNEL),
     {0},
 };

@@ -29,6 +29,12 @@ compat_peer_close_error(ngtcp2_conn *conn, ngtcp2_ccerr *out_error)
     *out_error = *ngtcp2_conn_get_ccerr(conn);
 }
 
+static inline int
+compat_is_stuck(ngtcp2_conn *conn)
+{
+    return 0;
+}
+
 #else
 
 #define COMPAT_TOKEN(header) ((header)->token.base)
@@ -57,6 +63,18 @@ static inline void
 compat_set_retry_token(ngtcp2_settings *settings, const ngtcp2_pkt_hd *header)
 {
     settings->token = header->token;
+}
+
+/* 0.12.1 sets no probe timer for packets that hold only datagrams. If those fill the congestion
+ * window and are all lost, it never sends anything but acknowledgements again. */
+static inline int
+compat_is_stuck(ngtcp2_conn *conn)
+{
+    ngtcp2_conn_stat stat;
+    if (ngtcp2_conn_get_cwnd_left(conn) > 0)
+        return 0;
+    ngtcp2_conn_get_conn_stat(conn, &stat);
+    return stat.loss_detection_timer == UINT64_MAX;
 }
 
 #endif

@@ -169,8 +169,9 @@ struct skein_quic_conn {
 
     struct skein_list due_link;
     struct skein_timer timer;
-    uint64_t expiry_ns;   /* ngtcp2's next timer, as of the last visit */
-    uint64_t deadline_ns; /* of the handshake, or of finishing */
+    uint64_t stuck_end_ns; /* when it ends unless it can send again; 0: it is not stuck */
+    uint64_t expiry_ns;    /* ngtcp2's next timer, as of the last visit */
+    uint64_t deadline_ns;  /* of the handshake, or of finishing */
     uint64_t idle_timeout_ns, keep_alive_ns;
     /* Received since the last visit; see receive.c. */
     size_t held_bytes, held_count;

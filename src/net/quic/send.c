@@ -13,6 +13,7 @@
 /* With their headers, so many relayed packets still fit into one message. */
 #define VISIT_RELAYED_COUNT_MAX (GSO_BYTES_MAX / (QUIC_CHANNEL_HEADER_BYTES + RELAY_BODY_BYTES_MAX))
 #define LOOSE_BYTES_MAX ((size_t)1 << 20)
+#define STUCK_NS_MIN (500 * MS_NS)
 #define SOCKET_FULL_WAIT_NS (100 * MS_NS)
 
 struct batch {
@@ -230,7 +231,23 @@ arm_timer(struct skein_quic_conn *conn, bool has_sent)
     /* After every packet ngtcp2 asks for a pacing timer, which is useless with nothing to send. */
     if (conn->established && !quic_conn_has_sendable(conn))
         expiry_ns = MAX(expiry_ns, conn->quic->now_ns + QUIC_ACK_HOLD_NS);
+    if (conn->stuck_end_ns)
+        at_ns = MIN(at_ns, conn->stuck_end_ns);
     skein_timer_arm(&conn->timer, MIN(MIN(at_ns, expiry_ns), conn->deadline_ns));
+}
+
+/* The peer's pings would keep a stuck connection open forever, so it is ended, and its owner dials
+ * again. The time runs from our first acknowledgement, which shows that the peer is running and
+ * could have acknowledged our packets too. */
+static bool
+stays_stuck(struct skein_quic_conn *conn, bool is_stuck, bool has_sent)
+{
+    if (!is_stuck)
+        conn->stuck_end_ns = 0;
+    else if (has_sent && conn->stuck_end_ns == 0)
+        conn->stuck_end_ns =
+            conn->quic->now_ns + MAX(3 * ngtcp2_conn_get_pto(conn->ng), STUCK_NS_MIN);
+    return conn->stuck_end_ns != 0 && conn->stuck_end_ns <= conn->quic->now_ns;
 }
 
 static void
@@ -242,6 +259,7 @@ visit(struct batch *batch, struct skein_quic_conn *conn)
         rc = NGTCP2_ERR_HANDSHAKE_TIMEOUT;
     else if (conn->expiry_ns <= now_ns)
         rc = ngtcp2_conn_handle_expiry(conn->ng, now_ns);
+    bool is_stuck = rc == 0 && conn->established && compat_is_stuck(conn->ng);
     if (rc == 0) {
         conn->held_bytes = conn->held_count = 0;
         note_path(conn);
@@ -250,7 +268,8 @@ visit(struct batch *batch, struct skein_quic_conn *conn)
     }
     if (rc < 0)
         quic_conn_fail(conn, (int)rc);
-    else if (conn->finishing && (conn->deadline_ns <= now_ns || quic_conn_is_drained(conn)))
+    else if (stays_stuck(conn, is_stuck, rc > 0) ||
+             (conn->finishing && (conn->deadline_ns <= now_ns || quic_conn_is_drained(conn))))
         skein_quic_conn_abort(conn, 0);
     else
         arm_timer(conn, rc > 0);
