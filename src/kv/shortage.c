@@ -33,6 +33,8 @@
 #define RELEASE_TIME_SHARE 20u
 /* The data may take this part of the process's limit, however much else the process needs. */
 #define DATA_DIVISOR_MAX 8u
+/* Less than this is no copy of a partition, but an empty table. */
+#define SPLIT_BYTES_MIN MIB
 /* Writes wait this long for memory that only a snapshot or a compaction can free. */
 #define PATIENCE_NS (2 * SECOND_NS)
 /* Health reports an eviction for the process's limit for this long. */
@@ -310,6 +312,17 @@ capacity_bytes_min(const struct kv_shortage *shortage)
     return shortage->memory.limits.bound_bytes / DATA_DIVISOR_MAX;
 }
 
+static bool
+is_settled(const struct kv_shortage *shortage)
+{
+    struct partition_shard *partitions =
+        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
+    const struct partition_map *map = partitions ? partition_shard_map(partitions) : NULL;
+    return !map || partition_map_is_settled(map);
+}
+
+/* No key is evicted for memory that comes back by itself. With partitions some snapshot is nearly
+ * always open, so the capacity cannot wait for their end, as it does for a split's. */
 static uint64_t
 measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
@@ -318,14 +331,14 @@ measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *st
         return 0;
     enum memory_use use =
         shortage->policy == KV_EVICT_NONE ? MEMORY_FOR_SMALL_WRITE : MEMORY_FOR_CACHE;
-    /* No key is evicted for gaps that compaction is about to close. */
-    int64_t gap_bytes = (int64_t)store_memory().reclaimable_bytes;
+    const struct store_memory gaps = store_memory();
+    uint64_t gap_bytes = stats->table.snapshot_count > 0 ? gaps.free_bytes : gaps.reclaimable_bytes;
+    uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
     const struct kv_capacity_sample sample = {
         .data_bytes = shortage->memory_bytes,
-        .available_bytes = kv_room_available(room, use) + gap_bytes,
+        .available_bytes = kv_room_available(room, use) + (int64_t)(gap_bytes + held_bytes),
         .reserve_bytes = room->reserve_bytes,
-        .is_pinned =
-            stats->table.snapshot_count > 0 || stats->table.memory_bytes > shortage->memory_bytes};
+        .is_pinned = held_bytes >= SPLIT_BYTES_MIN && !is_settled(shortage)};
     kv_capacity_step(&shortage->memory.capacity, &sample, skein_now_ns());
     return amount_max(shortage->memory.capacity.bytes, capacity_bytes_min(shortage));
 }
@@ -513,18 +526,9 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
         replica_want_checkpoint(replica_group(shortage->replica, i));
 }
 
-/* Until then, the next split or move would use the memory again. */
-static bool
-is_settled(const struct kv_shortage *shortage)
-{
-    struct partition_shard *partitions =
-        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
-    const struct partition_map *map = partitions ? partition_shard_map(partitions) : NULL;
-    return !map || partition_map_is_settled(map);
-}
-
 /* After the checkpoint that the loss has caused, so that the log's memory is free too. It stops the
- * node for a while. */
+ * node for a while, and waits for a settled map, because a split or move would use the memory
+ * again. */
 static void
 trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
 {

@@ -20,6 +20,10 @@
 #include "skein/shard.h"
 
 #define READ_LIMITS_NS SECOND_NS
+/* A cgroup kills without warning, and one small write can touch a new huge page in each of several
+ * heaps. So this much of its limit, but at most this part, always counts as used. */
+#define UNSEEN_BYTES_MAX (UINT64_C(8) << 20)
+#define UNSEEN_DIVISOR 16u
 /* It stands for no limit, and is never the lowest. */
 #define NO_LIMIT (2 * HEADROOM_UNLIMITED)
 /* Requests up to this size are admitted without a check of their own. */
@@ -143,7 +147,8 @@ read_limits(void)
     if (limits_cgroup_read("", &cgroup)) {
         cgroup_bytes_max = cgroup.max_bytes ? cgroup.max_bytes : NO_LIMIT;
         high_bytes_max = cgroup.high_bytes ? cgroup.high_bytes : NO_LIMIT;
-        kernel_bytes = cgroup.kernel_bytes;
+        kernel_bytes =
+            cgroup.kernel_bytes + amount_min(UNSEEN_BYTES_MAX, cgroup.max_bytes / UNSEEN_DIVISOR);
     }
     data_bytes_max = resource_limit(RLIMIT_DATA);
     mapped_bytes_max = resource_limit(RLIMIT_AS);
