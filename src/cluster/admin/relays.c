@@ -70,18 +70,28 @@ admin_report_relays(struct skein_admin *admin, json_t *report)
     json_object_set_new(report, "relays", list);
 }
 
-/* What @from reports of its link with @to. NULL if it does not tell, or needs none. */
+/* What @from reports of its link with @to, or NULL. */
 static const char *
 reported_path(const struct health_node *from, const struct health_node *to)
 {
-    const json_t *paths = json_object_get(from->report, "paths");
     char name[12];
     snprintf(name, sizeof(name), "%u", to->number);
-    const char *path = json_string_value(json_object_get(paths, name));
-    if (!paths || (!path && !(from->is_member && to->is_member)))
-        return NULL;
+    return json_string_value(json_object_get(json_object_get(from->report, "paths"), name));
+}
+
+/* NULL if neither tells, or if the two need no link. */
+static const char *
+path_between(const struct health_node *a, const struct health_node *b)
+{
+    /* One report may be from before the connection. */
+    const char *path = reported_path(a, b);
+    if (!path)
+        path = reported_path(b, a);
     /* A connection outlives a killed node by some seconds. */
-    return path && (to->is_reachable || to->is_loading) ? path : "down";
+    if (path && (a->is_reachable || a->is_loading) && (b->is_reachable || b->is_loading))
+        return path;
+    bool tells = json_object_get(a->report, "paths") || json_object_get(b->report, "paths");
+    return path || (tells && a->is_member && b->is_member) ? "down" : NULL;
 }
 
 json_t *
@@ -91,9 +101,7 @@ admin_describe_links(struct health *health)
     for (uint32_t i = 0; i < health->node_count; i++) {
         for (uint32_t k = i + 1; k < health->node_count; k++) {
             const struct health_node *a = &health->nodes[i], *b = &health->nodes[k];
-            const char *path = a->is_reachable ? reported_path(a, b) : NULL;
-            if (!path)
-                path = reported_path(b, a);
+            const char *path = path_between(a, b);
             if (path)
                 json_array_append_new(links, json_pack("{s:i,s:i,s:s}", "from", (int)a->number,
                                                        "to", (int)b->number, "path", path));
