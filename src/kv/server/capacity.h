@@ -11,7 +11,8 @@
  * capacity rises at once but falls only by these rules:
  *
  * 1. Memory must be missing for a whole period. A brief peak, such as a long reply, evicts nothing.
- * 2. Time under a snapshot or a split does not count, because their memory comes back by itself.
+ * 2. What a snapshot holds counts as available, and time under a split does not count at all,
+ *    because their memory comes back by itself.
  * 3. It falls at most an eighth below the data. It falls further only if that step has made memory
  *    available, or if much more has gone missing. Freed memory may be too scattered to be of use.
  */
@@ -22,7 +23,7 @@ struct kv_capacity_sample {
     uint64_t data_bytes;
     int64_t available_bytes; /* negative if memory is missing */
     uint64_t reserve_bytes;  /* of the process */
-    bool is_pinned;          /* a snapshot or a split holds memory */
+    bool is_pinned;          /* a split holds memory */
 };
 
 /* Zeroed before the first sample. */

@@ -32,7 +32,7 @@ run(struct cache *cache, int64_t available_bytes, uint64_t ms)
 }
 
 static void
-a_peak_or_a_snapshot_evicts_nothing(void **state)
+a_peak_or_a_split_evicts_nothing(void **state)
 {
     struct cache cache = {.sample = {.data_bytes = 8000, .reserve_bytes = 2000}};
     for (int i = 0; i < 20; i++) {
@@ -70,7 +70,7 @@ it_stops_if_eviction_frees_nothing(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(a_peak_or_a_snapshot_evicts_nothing),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(a_peak_or_a_split_evicts_nothing),
                                        cmocka_unit_test(it_evicts_what_is_missing_and_grows_back),
                                        cmocka_unit_test(it_stops_if_eviction_frees_nothing)};
     return cmocka_run_group_tests(tests, NULL, NULL);
