@@ -34,7 +34,7 @@ with Cluster(BLOCKING, 1, "--log-format", "json", "--shutdown-timeout-ms", "1000
     request(box.logged("http", LISTENING)[1], "/")
     request(next(match[1] for line in flood.stderr if (match := re.search(LISTENING, line))), "/flood")
 
-    assert json.loads(box.logged(1, ".*a shard is blocked.*waiter.*\n")[0])["fiber"] == "waiter"
+    assert json.loads(box.logged(1, ".*a shard is blocked.*waiter.*\n")[0])["fields"]["fiber"] == "waiter"
     box.logged("http", '"a shard is blocked" .* fiber="waiter"')
     box.logged("own", '"a shard is blocked" .* fiber="main"')
     for process in box.processes.values():
