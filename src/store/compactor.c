@@ -50,7 +50,8 @@ struct compactor {
     struct heap *heap;
     struct skein_timer timer;
     bool is_simulated;
-    bool is_working; /* its last step had something to do */
+    bool is_working;        /* its last step had something to do */
+    bool has_outgrown_gaps; /* since the last step, the heap has grown while its gaps were large */
     struct store_memory published;
     /* The gaps that no pass has tried to close yet. Others may be too small for any block. */
     uint64_t untried_bytes;
@@ -155,7 +156,7 @@ consider_pass(struct compactor *compactor, uint64_t now_ns)
 {
     const struct heap *heap = compactor->heap;
     bool is_large = excess_bytes(compactor, LARGE_DIVISOR) > 0;
-    bool is_urgent = is_large && heap->segment_total != compactor->seen.segment_total;
+    bool is_urgent = is_large && compactor->has_outgrown_gaps;
     bool wants_tight =
         now_ns < compactor->hurry_until_ns || now_ns - compactor->changed_ns >= QUIET_FOR_NS;
     if (!is_large)
@@ -278,7 +279,7 @@ on_timer(void *arg)
     note_changes(compactor, now_ns);
     consider_pass(compactor, now_ns);
     set_working(compactor, step(compactor, now_ns));
-    compactor->seen.segment_total = compactor->heap->segment_total;
+    compactor->has_outgrown_gaps = false; /* what the step itself has added does not count */
     update_figures(compactor);
     uint64_t next_ns = next_look_ns(compactor, now_ns);
     compactor->table->wakes_keeper = next_ns == SKEIN_NEVER;
@@ -295,6 +296,9 @@ on_change(void *arg)
 {
     struct compactor *compactor = arg;
     update_figures(compactor);
+    if (compactor->seen.segment_total != compactor->heap->segment_total)
+        compactor->has_outgrown_gaps |= excess_bytes(compactor, LARGE_DIVISOR) > 0;
+    compactor->seen.segment_total = compactor->heap->segment_total;
     if (skein_shard_current() != compactor->table->shard)
         return;
     compactor->table->wakes_keeper = false;

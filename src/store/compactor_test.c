@@ -126,6 +126,21 @@ a_busy_table_waits_unless_it_is_hurried(void)
 }
 
 static void
+growing_values_use_the_memory_of_smaller_ones(void)
+{
+    fill(20000, 1000);
+    uint64_t full_bytes = heap()->used_bytes + heap()->free_bytes;
+    for (uint32_t i = 0; i < 20000; i++) {
+        if (i % 10)
+            set_row(i, i % 50 == 1 ? 40000 : 0);
+        if (i % 50 == 0 && sleep_ms(2) &&
+            !EXPECT(heap()->used_bytes + heap()->free_bytes < full_bytes / 4 * 5))
+            return;
+    }
+    expect_rows(20000);
+}
+
+static void
 nothing_moves_under_a_snapshot(void)
 {
     struct skein_bytes key, value;
@@ -208,7 +223,9 @@ main(void)
 {
     clock_case_fn *cases[] = {an_idle_table_shrinks_at_every_size,
                               a_busy_table_waits_unless_it_is_hurried,
-                              nothing_moves_under_a_snapshot, readers_keep_their_values,
+                              growing_values_use_the_memory_of_smaller_ones,
+                              nothing_moves_under_a_snapshot,
+                              readers_keep_their_values,
                               changes_between_the_steps_agree_with_a_model};
     for (size_t i = 0; i < sizeof(text); i++)
         text[i] = (uint8_t)(1 + draw(255));

@@ -23,14 +23,14 @@ from harness.store import Store
 
 MIB = 1 << 20
 SIZES = 150, 1500, 20000, 300000
-STEP_BYTES, STEP_KEYS_MAX = 300000, 200
+STEP_KEYS_MAX = 400
 # A figure may rise by this share, plus this amount.
-TOLERANCES = {"memory": (0.05, 6), "descriptors": (0, 6), "files": (0.15, 6), "disk": (0.2, 8), "series": (0.02, 0)}
+TOLERANCES = {"memory": (0.05, 6), "descriptors": (0, 4), "files": (0.15, 6), "disk": (0.2, 8), "series": (0.02, 0)}
 
-Form = collections.namedtuple("Form", "cycles steps_per_size step_seconds limit_bytes flags")
-SHORT = Form(12, 2, 0, None, ("--maxmemory", "3M", "--checkpoint-log-bytes", "1M", "--keep-log-bytes", "256K",
-                              "--history-ms", 0))
-HOUR = Form(12, 150, 0.5, 256 * MIB, ("--segment-bytes", "8M", "--history-ms", 200000))
+Form = collections.namedtuple("Form", "cycles steps_per_size step_bytes step_seconds limit_bytes flags")
+SHORT = Form(12, 1, 600_000, 0, None,
+             ("--maxmemory", "3M", "--checkpoint-log-bytes", "1M", "--keep-log-bytes", "256K", "--history-ms", 0))
+HOUR = Form(12, 25, 1_500_000, 3, 256 * MIB, ("--segment-bytes", "8M", "--history-ms", 200000))
 
 
 def own_cgroup():
@@ -75,13 +75,13 @@ class Nodes(Store):
 
 
 class Load:
-    def __init__(self, nodes, popular_count):
-        self.nodes, self.random = nodes, random.Random(1)
+    def __init__(self, nodes, form):
+        self.nodes, self.form, self.random = nodes, form, random.Random(1)
         self.step_count = self.key_count = self.command_count = 0
         self.writers = [nodes.client(node) for node in nodes.founders()]
         self.visitors = collections.deque()
         # One key in twenty stays in use, and so outlives its neighbours in memory.
-        self.popular = collections.deque(maxlen=popular_count)
+        self.popular = collections.deque(maxlen=45 * form.steps_per_size)
 
     def run(self, client, *commands):
         errors = [reply for reply in client.pipeline(commands) if isinstance(reply, Error)]
@@ -89,13 +89,13 @@ class Load:
         self.command_count += len(commands)
 
     def cache(self, client, size):
-        numbers = range(self.key_count, self.key_count + min(STEP_BYTES // size, STEP_KEYS_MAX))
+        numbers = range(self.key_count, self.key_count + min(self.form.step_bytes // size, STEP_KEYS_MAX))
         self.key_count = numbers.stop
         self.popular.extend(n for n in numbers if n % 20 == 0)
         self.run(client, *(["SET", f"page:{n}", self.random.randbytes(int(size * self.random.uniform(0.7, 1.3))),
                             *(["EX", 20] if n % 10 == 5 else [])] for n in numbers),
                  *(["DEL", f"page:{n - 500}"] for n in numbers if n % 10 == 3))
-        self.run(client, *(["STRLEN", f"page:{n}"] for n in self.random.choices(self.popular, k=30)))
+        self.run(client, *(["STRLEN", f"page:{n}"] for n in self.random.choices(self.popular, k=100)))
 
     def work(self, client, size):
         n, text = self.step_count, "x" * min(size // 10, 1000)
@@ -119,7 +119,7 @@ class Load:
         else:
             self.run(client, ["WATCH", f"cart:{n}"], ["MULTI"], ["SET", f"cart:{n}", "x" * 10000])
         self.visitors.append(client)
-        if len(self.visitors) > 24:
+        if len(self.visitors) > 13:
             self.visitors.popleft().close()
 
     def step(self, size):
@@ -141,7 +141,7 @@ def growth(cycles):
 
 
 def endure(nodes, form):
-    load, begun = Load(nodes, 15 * form.steps_per_size), time.monotonic()
+    load, begun = Load(nodes, form), time.monotonic()
     cycles = {node: [] for node in nodes.founders()}
     for cycle in range(1, form.cycles + 1):
         samples = {node: [] for node in cycles}
@@ -149,7 +149,7 @@ def endure(nodes, form):
             for _ in range(form.steps_per_size):
                 load.step(size)
                 time.sleep(max(0, begun + load.step_count * form.step_seconds - time.monotonic()))
-                if load.step_count % min(2 * form.steps_per_size, 15) == 0:
+                if load.step_count % min(2 * form.steps_per_size, 4) == 0:
                     for node, own in samples.items():
                         own.append(nodes.measure(node))
         for node, own in samples.items():

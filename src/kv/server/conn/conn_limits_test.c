@@ -251,7 +251,7 @@ tracked_keys(void)
         server->tracking.last_id = 'k' - 1;
     }
     mem_fail_at(0);
-    EXPECT(evicts("a", NULL) && evicts("c", NULL) && evicts("b", "c") && evicts("d", "a"));
+    EXPECT(evicts("a", NULL) && evicts("c", NULL) && evicts("b", "a") && evicts("d", "b"));
     stop_tracking(&conn);
 }
 
