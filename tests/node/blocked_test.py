@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the log names the fiber that blocks a shard, and SIGTERM still ends a node or a server, even
-if the log itself is what blocks. Another program's calls and signals are left alone.
+if the log itself is what blocks. Another program's calls and signals are left alone, and so is
+a shutdown that computes for long.
 
     blocked_test.py BLOCKING
 """
@@ -10,6 +11,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import subprocess
 import sys
 
@@ -27,6 +29,11 @@ def request(address, path):
 
 
 with Cluster(BLOCKING, 1, "--log-format", "json", "--shutdown-timeout-ms", "1000", started=False) as box:
+    # This one stops first, so its timeout has passed by the time that the others have been ended.
+    slow = box.spawn("slow", [BLOCKING, "slow"], stdin=subprocess.PIPE)
+    box.logged("slow", LISTENING)
+    slow.terminate()
+    box.spawn("bare", [BLOCKING, "bare"])
     box.start(1, program=[BLOCKING, "node"])
     own = box.spawn("own", [BLOCKING, "own"], stdin=subprocess.PIPE)
     box.spawn("http", [BLOCKING, "http"])
@@ -37,8 +44,12 @@ with Cluster(BLOCKING, 1, "--log-format", "json", "--shutdown-timeout-ms", "1000
     assert json.loads(box.logged(1, ".*a shard is blocked.*waiter.*\n")[0])["fields"]["fiber"] == "waiter"
     box.logged("http", '"a shard is blocked" .* fiber="waiter"')
     box.logged("own", '"a shard is blocked" .* fiber="main"')
+    if os.path.exists("/proc/self/wchan"):
+        box.logged("bare", '"a shard is blocked" .* fiber="waiter"')
     for process in box.processes.values():
-        process.terminate()
+        if process is not slow:
+            process.terminate()
+    box.await_exit("bare", -signal.SIGTERM)
     for name in (1, "http"):
         box.await_exit(name, 1)
         assert "a blocked shard cannot shut down" in box.log(name)
@@ -46,3 +57,5 @@ with Cluster(BLOCKING, 1, "--log-format", "json", "--shutdown-timeout-ms", "1000
     assert own.poll() is None, "a program with its own signals was ended, or its poll interrupted"
     own.stdin.close()
     box.await_exit("own")
+    slow.stdin.close()
+    box.await_exit("slow")

@@ -3,8 +3,10 @@
  * Programs whose shard blocks, for blocked_test.py.
  *
  *     blocking node FLAG...   a node with a fiber that deadlocks
- *     blocking http           a server that deadlocks after a request, or fills its log after
- * /flood blocking own            its own runtime, sink and signals; it polls for its standard input
+ *     blocking http           a server that deadlocks after a request; /flood fills its log
+ *     blocking slow           a server whose stop hook computes until its standard input ends
+ *     blocking own            its own runtime, sink and signals; it polls for its standard input
+ *     blocking bare           its own runtime without a sink, which deadlocks
  */
 #include <poll.h>
 #include <pthread.h>
@@ -117,6 +119,19 @@ run_own(void)
     return result;
 }
 
+static int
+deadlock_and_wait(void *unused)
+{
+    return deadlock() < 0 ? 1 : skein_sleep(SKEIN_NEVER);
+}
+
+static void
+compute(void *state, void *unused)
+{
+    while (poll(&(struct pollfd){.events = POLLIN}, 1, 0) != 1)
+        continue;
+}
+
 int
 main(int argc, char **argv)
 {
@@ -126,11 +141,18 @@ main(int argc, char **argv)
         const struct skein_node_options options = {.machine = &machine, .start = start_node};
         return skein_node_main(&options, argc - 1, argv + 1);
     }
-    if (strcmp(argv[1], "http") == 0) {
+    if (strcmp(argv[1], "bare") == 0) {
+        const struct skein_runtime_options options = {.shard_count = 1};
+        char why[SKEIN_WHY_BYTES];
+        int result;
+        return skein_runtime_run(&options, deadlock_and_wait, NULL, &result, why) < 0;
+    }
+    if (strcmp(argv[1], "http") == 0 || strcmp(argv[1], "slow") == 0) {
         struct skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
         options.server.listen = "127.0.0.1:0";
         options.server.handler = handle;
         options.drain_ns = SECOND_NS;
+        options.stop = strcmp(argv[1], "slow") == 0 ? compute : NULL;
         return skein_http_main_with(&options);
     }
     return run_own();

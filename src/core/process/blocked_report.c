@@ -53,7 +53,9 @@ choose_sink(struct blocked_report *report, const int pipe_ends[2], const void *v
     struct skein_log_sink copy;
     const struct skein_log_sink *sink = load_pointer(pipe_ends, variable);
     if (!sink) {
-        report->sink.write = NULL;
+        /* A tool without a log may well wait for its terminal or a pipe, but not for a lock. */
+        if (!strstr(report->wait, "futex"))
+            report->sink.write = NULL;
         return;
     }
     if (!copy_safely(pipe_ends, &copy, sink, offsetof(struct skein_log_sink, counts)) ||
@@ -75,18 +77,23 @@ read_thread_file(long thread_id, const char *name, char *out, size_t out_bytes)
         close(fd);
 }
 
+bool
+blocked_report_is_runnable(long thread_id)
+{
+    char status[64];
+    read_thread_file(thread_id, "stat", status, sizeof(status));
+    const char *state = strrchr(status, ')');
+    return state && strncmp(state, ") R", 3) == 0;
+}
+
 void
 blocked_report_init(struct blocked_report *report, const struct watchdog_entry *entry)
 {
-    char status[64];
     int pipe_ends[2];
     *report = (struct blocked_report){.sink = skein_log_stderr(SKEIN_LOG_WARN),
                                       .fiber = "unknown",
                                       .thread_id = entry->thread_id,
                                       .stuck_ns = entry->stuck_ns};
-    read_thread_file(entry->thread_id, "stat", status, sizeof(status));
-    const char *state = strrchr(status, ')');
-    report->is_runnable = state && strncmp(state, ") R", 3) == 0;
     read_thread_file(entry->thread_id, "wchan", report->wait, sizeof(report->wait));
     if (strlen(report->wait) <= 1)
         snprintf(report->wait, sizeof(report->wait), "unknown");

@@ -7,14 +7,16 @@
 
 /* What the watchdog can learn about a shard from outside, and the log line for it. */
 struct blocked_report {
-    struct skein_log_sink sink; /* `write` is NULL if the shard has no log */
+    struct skein_log_sink sink; /* `write` is NULL if no line is to be written */
     char fiber[64];
     char wait[64]; /* the kernel function in which the thread sleeps */
     long thread_id;
     uint64_t stuck_ns;
-    bool is_runnable; /* the thread computes, or waits for a processor */
     bool ends_process;
 };
+
+/* blocked_report_is_runnable - whether the thread computes, or waits for a processor. */
+bool blocked_report_is_runnable(long thread_id);
 
 /* blocked_report_init - inspect the shard of @entry. It takes no lock and allocates nothing,
  * because the shard may hold any lock. */

@@ -88,8 +88,7 @@ report(const struct watchdog_entry *entry, bool ends_process)
         return false;
     blocked_report_init(&watchdog.report, entry);
     watchdog.report.ends_process = ends_process;
-    /* The stall detector reports a shard that computes, with a backtrace. */
-    if (!ends_process && (watchdog.report.is_runnable || entry->turn_ns != entry->seen_turn_ns))
+    if (!ends_process && entry->turn_ns != entry->seen_turn_ns)
         return false;
     if (watchdog.has_reporter)
         pthread_join(watchdog.reporter, NULL);
@@ -116,22 +115,39 @@ end_process(const struct watchdog_entry *entry)
     _exit(1);
 }
 
+/* A turn that began after the signal may be the shutdown's own work. A healthy node frees its
+ * tables in one turn, whose length grows with the data, so only sleeping counts against such a
+ * turn. */
+static bool
+prevents_shutdown(const struct watchdog_entry *entry, uint64_t timeout_ns)
+{
+    if (timeout_ns == 0 || watchdog.stopping_ns < timeout_ns)
+        return false;
+    if (entry->stuck_ns >= watchdog.stopping_ns)
+        return true;
+    return entry->slept_ns >= timeout_ns && entry->slept_ns >= STALL_LOST_NS;
+}
+
 static void
 check(struct watchdog_entry *entry, uint64_t timeout_ns)
 {
     uint64_t turn_ns = entry->turn_ns;
     if (turn_ns == 0 || turn_ns != entry->seen_turn_ns) {
         entry->seen_turn_ns = turn_ns;
-        entry->stuck_ns = 0;
+        entry->stuck_ns = entry->slept_ns = 0;
         entry->report_ns = STALL_LOST_NS;
         return;
     }
+    bool is_runnable = blocked_report_is_runnable(entry->thread_id);
     entry->stuck_ns += TICK_NS;
+    if (!is_runnable)
+        entry->slept_ns += TICK_NS;
     if (entry->stuck_ns < STALL_LOST_NS)
         return;
-    if (timeout_ns > 0 && watchdog.stopping_ns >= timeout_ns && entry->stuck_ns >= timeout_ns)
+    if (prevents_shutdown(entry, timeout_ns))
         end_process(entry);
-    if (entry->stuck_ns >= entry->report_ns && report(entry, false))
+    /* The stall detector reports a shard that computes, with a backtrace. */
+    if (!is_runnable && entry->stuck_ns >= entry->report_ns && report(entry, false))
         entry->report_ns = entry->stuck_ns + STALL_PERIOD_NS;
 }
 

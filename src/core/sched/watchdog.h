@@ -31,6 +31,7 @@ struct watchdog_entry {
     struct skein_list link;
     uint64_t seen_turn_ns;
     uint64_t stuck_ns;  /* for how long the watchdog has seen that same turn */
+    uint64_t slept_ns;  /* the part of that in which the thread was not runnable */
     uint64_t report_ns; /* the value of `stuck_ns` at which the next report is due */
 };
 
@@ -39,7 +40,8 @@ void watchdog_add(struct watchdog_entry *entry, const struct skein_shard *shard)
 void watchdog_remove(struct watchdog_entry *entry);
 
 /* watchdog_limit_shutdown - for a program whose signals Skein handles: once SIGTERM or SIGINT has
- * arrived, end the process if a shard stays in one turn for @timeout_ns. 0 turns that off. */
+ * arrived, end the process if a shard stays in one turn for @timeout_ns. In a turn that began after
+ * the signal, only sleeping counts. 0 turns that off. */
 void watchdog_limit_shutdown(uint64_t timeout_ns);
 /* watchdog_note_signal - tell the watchdog of a signal that is no longer pending for the process. A
  * signal handler may call this. */
