@@ -19,9 +19,15 @@ static const char *const code_names[] = {
     "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
     "DataLoss", "Unauthenticated"};
 
+struct status_metrics {
+    uint64_t count;
+    struct skein_histogram *durations; /* NULL if there was no memory for it */
+};
+
 /* A series appears with its first call, because most methods and codes never have one. */
 struct rpc_method_metrics {
-    uint64_t started_count, handled_counts[BASE_COUNT_OF(code_names)];
+    uint64_t started_count;
+    struct status_metrics statuses[BASE_COUNT_OF(code_names)];
     struct skein_histogram *durations; /* NULL if there was no memory for it */
     enum rpc_side side;
     const char *type;
@@ -38,6 +44,7 @@ struct rpc_metrics {
 };
 
 static const struct skein_rpc_method other_method = {.path = "/other/other"};
+static const struct skein_histogram_options range = {10000, 60 * SECOND_NS, 1};
 
 static const struct skein_metric server_rows[] = {
     {"grpc_server_started_total", "Calls that servers have begun.", SKEIN_COUNTER,
@@ -51,11 +58,18 @@ static const struct skein_metric client_rows[] = {
     {"grpc_client_handling_seconds", "The duration of calls on channels.", SKEIN_HISTOGRAM,
      SKEIN_FIELD(struct rpc_method_metrics, durations), .decimals = 9},
 };
-static const struct skein_metric handled_rows[] = {
-    [RPC_SERVER] = {"grpc_server_handled_total", "Calls that have ended on servers, by status.",
-                    SKEIN_COUNTER, 0, sizeof(uint64_t)},
-    [RPC_CLIENT] = {"grpc_client_handled_total", "Calls that have ended on channels, by status.",
-                    SKEIN_COUNTER, 0, sizeof(uint64_t)},
+/* The histogram by status has a name of its own, because etcd's handling_seconds has no status. */
+static const struct skein_metric status_rows[][2] = {
+    [RPC_SERVER] = {{"grpc_server_handled_total", "Calls that have ended on servers, by status.",
+                     SKEIN_COUNTER, SKEIN_FIELD(struct status_metrics, count)},
+                    {"grpc_server_handled_seconds", "The duration of calls on servers, by status.",
+                     SKEIN_HISTOGRAM, SKEIN_FIELD(struct status_metrics, durations),
+                     .decimals = 9}},
+    [RPC_CLIENT] = {{"grpc_client_handled_total", "Calls that have ended on channels, by status.",
+                     SKEIN_COUNTER, SKEIN_FIELD(struct status_metrics, count)},
+                    {"grpc_client_handled_seconds", "The duration of calls on channels, by status.",
+                     SKEIN_HISTOGRAM, SKEIN_FIELD(struct status_metrics, durations),
+                     .decimals = 9}},
 };
 
 /* @code may be NULL. A full registry counts the refusal itself. */
@@ -80,7 +94,6 @@ open_method(enum rpc_side side, const struct skein_rpc_method *method)
 {
     static const char *const types[2][2] = {{"unary", "server_stream"},
                                             {"client_stream", "bidi_stream"}};
-    static const struct skein_histogram_options range = {10000, 60 * SECOND_NS, 1};
     struct rpc_method_metrics *metrics = mem_zalloc(sizeof(*metrics));
     metrics->side = side;
     metrics->type = types[method->client_streams][method->server_streams];
@@ -99,6 +112,8 @@ close_all(struct rpc_metrics *all)
         for (size_t i = 0; i < all->sides[side].count; i++) {
             struct rpc_method_metrics *metrics = all->sides[side].sorted[i];
             skein_histogram_close(metrics->durations);
+            for (size_t code = 0; code < BASE_COUNT_OF(code_names); code++)
+                skein_histogram_close(metrics->statuses[code].durations);
             mem_free(metrics->path);
             mem_free(metrics);
         }
@@ -148,9 +163,14 @@ rpc_metrics_end(struct rpc_method_metrics *metrics, int code, uint64_t took_ns)
 {
     if ((unsigned)code >= BASE_COUNT_OF(code_names))
         code = SKEIN_RPC_UNKNOWN;
-    if (metrics->handled_counts[code]++ == 0)
-        add_series(metrics, code_names[code], &metrics->handled_counts[code],
-                   &handled_rows[metrics->side], 1);
+    struct status_metrics *status = &metrics->statuses[code];
+    if (status->count++ == 0) {
+        (void)!skein_histogram_open(&status->durations, &range);
+        add_series(metrics, code_names[code], status, status_rows[metrics->side],
+                   BASE_COUNT_OF(status_rows[0]));
+    }
+    if (status->durations)
+        skein_histogram_record(status->durations, took_ns);
     if (metrics->durations)
         skein_histogram_record(metrics->durations, took_ns);
 }

@@ -467,6 +467,10 @@ calls_are_visible(void)
     EXPECT(has_metric("grpc_client_handled_total{grpc_code=\"NotFound\"," LABELS("Back") "1\n"));
     EXPECT(has_metric("grpc_server_handling_seconds_count{" LABELS("Back") "2\n"));
     EXPECT(has_metric("grpc_client_handling_seconds_count{" LABELS("Back") "2\n"));
+    EXPECT(has_metric(
+        "grpc_server_handled_seconds_count{grpc_code=\"NotFound\"," LABELS("Back") "1\n"));
+    EXPECT(has_metric(
+        "grpc_client_handled_seconds_count{grpc_code=\"NotFound\"," LABELS("Back") "1\n"));
     EXPECT(skein_rpc_measure(&back_method, serve_gateway, NULL) == SKEIN_RPC_ABORTED);
     EXPECT(has_metric("grpc_server_handled_total{grpc_code=\"Aborted\"," LABELS("Back") "1\n"));
     for (unsigned i = 0; i < 300; i++) {
