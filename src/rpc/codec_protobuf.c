@@ -3,6 +3,7 @@
  * The checks that come before protobuf-c decodes a message. That library recurses into nested
  * messages without a limit, and stores a string without its length, so a NUL byte would shorten it.
  */
+#include "core/failure.h"
 #include "core/fiber/deep_stack.h"
 #include "core/why.h"
 #include "rpc/protobuf.h"
@@ -91,5 +92,7 @@ skein_rpc_decode_protobuf(const void *type, const void *data, size_t count,
         skein_rpc_run_deep(run_decoder, &job);
     else if (depth >= 0)
         run_decoder(&job);
+    else /* why_fail has blamed this program, but the bytes are a peer's */
+        failure_forget(depth);
     return job.message;
 }

@@ -122,6 +122,7 @@ with serving(sys.argv[1], "127.0.0.1:0") as address, \
     fill_in = channel.unary_unary("/mirror.Mirror/Delete", Sample.SerializeToString, Sample.FromString)
     assert fill_in(Sample()) == Sample(base=-1, shade=0)
     assert fill_in(Sample(errno=0)) == Sample(shade=0)
+    assert fill_in(Sample(requires=True)).HasField("restrict"), "a copied empty string is absent"
     reflect = channel.stream_stream("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
     [described] = reflect(iter([b"\x22\x0dmirror.Mirror"]))
     assert len(FILES) == 5 and all(file.SerializeToString() in described for file in FILES)

@@ -17,6 +17,10 @@ fill_in(struct skein_rpc_call *call, Mirror__Sample *request, void *arg)
     answer.base_ = request->_errno_case ? request->errno_ : -1;
     answer.weight = 2;                                 /* without its presence */
     answer._shade_case = MIRROR__SAMPLE___SHADE_SHADE; /* present, although it is zero */
+    if (request->_requires_case) {
+        answer.restrict_ = request->text;
+        answer._restrict_case = MIRROR__SAMPLE___RESTRICT_RESTRICT_;
+    }
     return skein_rpc_send(call, &answer);
 }
 

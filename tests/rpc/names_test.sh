@@ -39,6 +39,7 @@ message Order_Item {
   optional bool has_size = 2;
   optional int32 base = 3;
   optional string base_ = 4;
+  reserved "has_size_";
   optional int32 myName = 5;
   optional int32 myname = 6;
   optional double low = 7 [default = -inf];

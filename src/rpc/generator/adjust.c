@@ -6,6 +6,7 @@
  *   ordinary member of that oneof, which has the same presence and the same encoding.
  * - A field or a oneof whose C names are reserved or taken gets another name.
  * - Extensions are left out. protobuf-c keeps their values as unknown fields in any case.
+ * - A message's `reserved` names are left out, because a field's new name could be among them.
  *
  * The last value of a field in an encoded message wins, so a change is appended to a copy.
  */
@@ -13,6 +14,7 @@
 
 enum { LABEL_OPTIONAL = 1, LABEL_REPEATED = 3 };
 enum { TYPE_STRING = 9, TYPE_GROUP = 10, TYPE_MESSAGE = 11 };
+enum { MESSAGE_RESERVED_NAME = 10 };
 
 struct message {
     const struct proto_file *file;
@@ -163,7 +165,8 @@ adjust_message(const struct proto_file *file, const struct proto_scope *outer,
             adjust_message(file, message.type, part, adjusted);
         else if (part.number == PB_MESSAGE_ENUM)
             adjust_enum(message.type, part, adjusted);
-        else if (part.number != PB_MESSAGE_ONEOF && part.number != PB_MESSAGE_EXTENSION)
+        else if (part.number != PB_MESSAGE_ONEOF && part.number != PB_MESSAGE_EXTENSION &&
+                 part.number != MESSAGE_RESERVED_NAME)
             wire_put_raw(adjusted, part.record.data, part.record.count);
     }
     adjust_oneofs(&message);
@@ -183,8 +186,9 @@ adjust_service(const struct proto_file *file, struct pb_bytes service, struct wi
     const char *path = text_of("%s.%s", file->package.c_path, text_of_field(service, PB_NAME));
     const char *prefix = spell(path, SPELL_LOWER);
     bool compiles = names_claim(file, "",
-                                text_of("%s_Service %s__descriptor %s__init %s__method_descriptors",
-                                        spell(path, SPELL_TYPE), prefix, prefix, prefix));
+                                text_of("%s_Service %s__descriptor %s__init %s__method_descriptors "
+                                        "%s__method_indices_by_name",
+                                        spell(path, SPELL_TYPE), prefix, prefix, prefix, prefix));
     struct wire_writer adjusted = {0};
     struct pb_field method;
     pb_put_bytes(&adjusted, PB_NAME, pb_get(service, PB_NAME).bytes);

@@ -84,6 +84,18 @@ begins_with(const char *line, const char *text)
     return strncmp(line + strspn(line, " "), text, strlen(text)) == 0;
 }
 
+/* Whether @line of a field's descriptor is the default of a string in a oneof; its flags begin
+ * @rest. protobuf-c does not send such a string if it has the address of its default, and every
+ * empty string of a received message has that address. A copy of one would thus lose its presence.
+ */
+static bool
+is_default_in_oneof(const char *line, const char *rest)
+{
+    static const char flag[] = "PROTOBUF_C_FIELD_FLAG_ONEOF";
+    return rest && begins_with(line, "&protobuf_c_empty_string,") &&
+           memmem(rest, strcspn(rest, "\n"), flag, strlen(flag));
+}
+
 /* Initial values stand in the macro that follows each struct, and in the constants of defaults. */
 static const char *
 with_valid_defaults(char *source)
@@ -101,6 +113,8 @@ with_valid_defaults(char *source)
             begins_with(line, "static const float ")) {
             print_values(&out, line, wire_reader_of(unions.data, unions.count));
             unions.count = 0;
+        } else if (is_default_in_oneof(line, source)) {
+            print(&out, "    NULL,\n");
         } else {
             print(&out, "%s\n", line);
         }
