@@ -169,11 +169,13 @@ template <class F> int guard(const char *place, F &&fn) noexcept
 }
 
 // The same within an RPC handler, where an exception becomes INTERNAL. Its text is only logged,
-// because it may reveal what the client must not see.
+// because it may reveal what the client must not see. The same holds if fn returns the result of a
+// fiber that has thrown.
 template <class F> int guard(skein_rpc_call *call, F &&fn) noexcept
 {
     int result = 0;
-    if (detail::attempt(skein_rpc_call_method(call)->path, fn, result))
+    if (detail::attempt(skein_rpc_call_method(call)->path, fn, result) &&
+        result != -ENOTRECOVERABLE)
         return result;
     return skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "the handler has failed; see the server's log");
 }
@@ -197,6 +199,26 @@ template <class F> int run(F fn, const skein_runtime_options &options = SKEIN_RU
     return result;
 }
 
+// skein_spawn with fn(), which the fiber owns, in a scope of the C library. Its result is dropped.
+// `name` is borrowed, so it is usually a literal.
+template <class F>
+int spawn(skein_scope *where, const char *name, F fn, skein_stack_class stack = SKEIN_STACK_LARGE)
+{
+    struct job {
+        const char *name;
+        F fn;
+    };
+    auto start = [](void *arg) {
+        std::unique_ptr<job> own(static_cast<job *>(arg));
+        guard(own->name, own->fn);
+    };
+    job *pending = new job{name, std::move(fn)};
+    int rc = skein_spawn(where, name, start, pending, stack);
+    if (rc < 0)
+        delete pending;
+    return rc;
+}
+
 // The destructor cancels the fibers that still run and waits for them, so declare a scope after the
 // variables that they use.
 class scope : detail::immovable {
@@ -208,23 +230,12 @@ public:
         skein_scope_join(&scope_);
     }
 
-    // skein_spawn with fn(), which the fiber owns. A failure to start also shows in join().
+    // skein::spawn in this scope. The result of fn(), or a failure to start, shows in join().
     template <class F>
     int spawn(const char *name, F fn, skein_stack_class stack = SKEIN_STACK_LARGE)
     {
-        struct job {
-            scope *owner;
-            const char *name;
-            F fn;
-        };
-        auto start = [](void *arg) {
-            std::unique_ptr<job> own(static_cast<job *>(arg));
-            own->owner->note(guard(own->name, own->fn));
-        };
-        job *pending = new job{this, name, std::move(fn)};
-        int rc = skein_spawn(&scope_, name, start, pending, stack);
-        if (rc < 0)
-            delete pending;
+        auto noted = [this, name, body = std::move(fn)]() mutable { note(guard(name, body)); };
+        int rc = skein::spawn(&scope_, name, std::move(noted), stack);
         note(rc);
         return rc;
     }
@@ -534,7 +545,7 @@ public:
         described_.push_back(file);
         for (int i = 0; i < file->dependency_count(); i++)
             describe(file->dependency(i));
-        Proto proto;
+        Proto proto; // if this type is incomplete, include <google/protobuf/descriptor.pb.h>
         file->CopyTo(&proto);
         file->CopyJsonNameTo(&proto);
         const std::string *bytes = kept_.keep(proto.SerializeAsString());
@@ -549,6 +560,31 @@ private:
 };
 
 // ---- HTTP ----
+
+// The key of a T that middleware or an interceptor attaches to a request, which then owns it.
+template <class T> class request_value : detail::immovable {
+public:
+    void set(skein_http_exchange *x, T value) const
+    {
+        skein_http_set_value(x, &key_, new T(std::move(value)));
+    }
+    void set(skein_rpc_call *call, T value) const
+    {
+        skein_rpc_set_value(call, &key_, new T(std::move(value)));
+    }
+    // These return nullptr if the request has no value.
+    T *get(const skein_http_exchange *x) const
+    {
+        return static_cast<T *>(skein_http_value(x, &key_));
+    }
+    T *get(const skein_rpc_call *call) const
+    {
+        return static_cast<T *>(skein_rpc_value(call, &key_));
+    }
+
+private:
+    skein_local key_{[](void *value) { delete static_cast<T *>(value); }};
+};
 
 // A router, which owns its handlers. Each is fn(skein_http_exchange *), and all shards call it at
 // once. A malformed or repeated pattern throws std::invalid_argument.
@@ -611,15 +647,33 @@ private:
 
 // skein_http_main_with, where each shard has a State(args...). That is constructed and destroyed in
 // a fiber of its shard, so it may wait and own handles. If a constructor throws, the program does
-// not start. It sets `state_bytes`, `start`, `stop` and `arg` of the options.
+// not start. It sets `state_bytes`, `start` and `stop` of the options.
+//
+// The constructor may take a skein_scope * before `args`. The fibers that it spawns there end
+// before the State of any shard is destroyed. Spawn them last, when nothing can wait or throw.
 template <class State, class... Args> int http_main(skein_http_main_options options, Args &&...args)
 {
-    auto create = [&] { return new State(args...); };
+    auto create = [&]([[maybe_unused]] skein_scope *background) {
+        if constexpr (std::is_constructible_v<State, Args &...>)
+            return new State(args...);
+        else
+            return new State(background, args...);
+    };
+    struct hooks {
+        decltype(create) &create_state;
+        void (*reload)(void *arg);
+        void *reload_arg;
+    } own{create, options.reload, options.arg};
     options.state_bytes = sizeof(State *);
-    options.arg = &create;
-    options.start = [](void *slot, skein_scope *, void *arg, char *out_why) {
+    options.arg = &own;
+    if (options.reload)
+        options.reload = [](void *arg) {
+            auto *given = static_cast<hooks *>(arg);
+            guard("reload", [&] { given->reload(given->reload_arg); });
+        };
+    options.start = [](void *slot, skein_scope *background, void *arg, char *out_why) {
         int rc = guard("start", [&] {
-            *static_cast<State **>(slot) = (*static_cast<decltype(create) *>(arg))();
+            *static_cast<State **>(slot) = static_cast<hooks *>(arg)->create_state(background);
         });
         if (rc < 0)
             std::snprintf(out_why, SKEIN_WHY_BYTES_MAX, "its state has thrown; see the log");

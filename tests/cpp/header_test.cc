@@ -3,8 +3,10 @@
 // thrown, and Google's messages arrive whole through every kind of method.
 #include "skein/skein.hpp"
 
+#include <csignal>
 #include <cstdio>
 #include <mutex>
+#include <unistd.h>
 
 #include <google/protobuf/struct.pb.h>
 
@@ -20,6 +22,8 @@ const skein::method<ListValue, skein::streamed<Value>> split{"/test.Values/Split
 const skein::method<skein::streamed<Value>, ListValue> gather{"/test.Values/Gather"};
 const skein::method<Value, Value> typed_bytes{"/test.Values/Bytes"};
 const skein_rpc_method bytes{typed_bytes.path, &skein_rpc_bytes_codec, {}, {}, false, false, false};
+const skein::method<Value, Value> fan_out{"/test.Values/FanOut"};
+const skein::request_value<std::string> user, trail;
 
 int failure_count;
 std::string log_text; // only one shard logs at a time
@@ -129,7 +133,19 @@ void add_handlers(skein::router &router, skein::rpc_server &services)
         EXPECT(skein_rpc_send(call, request) == 0);
         throw 7;
     });
+    services.add(fan_out, [](auto &call, Value &) {
+        EXPECT(*user.get(call.get()) == "ada" && *trail.get(call.get()) == "intercepted");
+        skein::scope scope;
+        scope.spawn("part", [] { throw 7; });
+        return scope.join();
+    });
+    router.use("/", [](skein_http_exchange *x) {
+        EXPECT(!user.get(x));
+        user.set(x, "ada");
+        return skein_http_next(x);
+    });
     services.intercept([](skein_rpc_call *call) {
+        trail.set(call, "intercepted");
         return skein_rpc_call_method(call) == &denied ? std::stoi("x") : skein_rpc_next(call);
     });
     router.mount(services);
@@ -181,6 +197,7 @@ void call_methods(const std::string &address)
         return call.status();
     };
     EXPECT(status_of(denied, {}) == SKEIN_RPC_INTERNAL);
+    EXPECT(status_of(fan_out, {}) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(typed_bytes, {}) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(echo, nested_lists(51)) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(echo, nested_lists(50)) == SKEIN_RPC_OK);
@@ -257,6 +274,42 @@ void a_failed_start_destroys_the_states()
     EXPECT(logged("start", "std::runtime_error", "no database"));
 }
 
+// Its fiber asks for a reload, and still finds the other shard's state while it is being stopped.
+struct visiting_state {
+    visiting_state(skein_scope *background, int &out_found)
+    {
+        if (skein_shard_index() > 0)
+            return;
+        skein::spawn(background, "visitor", [&out_found] {
+            kill(getpid(), SIGHUP);
+            EXPECT(skein_sleep(SKEIN_NEVER) == -SKEIN_ECANCELED);
+            skein_shield(true);
+            auto read_mark = [] { return skein::shard_state<visiting_state>().mark; };
+            out_found = skein::on_shard(1, read_mark);
+            skein_shield(false);
+        });
+    }
+
+    int mark = 5;
+};
+
+void hooks_work_beside_the_states()
+{
+    int found = 0, reload_count = 0;
+    skein::router router;
+    skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
+    options.server = router.options("127.0.0.1:0");
+    options.shard_count = 2;
+    options.arg = &reload_count;
+    options.reload = [](void *count) {
+        ++*static_cast<int *>(count);
+        kill(getpid(), SIGTERM);
+        throw 7;
+    };
+    EXPECT(skein::http_main<visiting_state>(options, found) == 0);
+    EXPECT(found == 5 && reload_count == 1 && logged("reload", "int"));
+}
+
 } // namespace
 
 int main()
@@ -271,6 +324,7 @@ int main()
     EXPECT(skein::run([] { throw 7; }, options) == -ENOTRECOVERABLE);
     EXPECT(skein::run(run_cases, options) == 0);
     a_failed_start_destroys_the_states();
+    hooks_work_beside_the_states();
     if (failure_count > 0)
         std::fputs(log_text.c_str(), stdout);
     return failure_count > 0;
