@@ -22,6 +22,20 @@ next_item(const char **at)
     return bytes;
 }
 
+/* Whether a list is written as in a file, ["a"] or [a, b], or has kept the quotes of "a,b". Its
+ * first and last items would silently include those signs. [::1],[::2] is an ordinary list. */
+static bool
+is_enclosed(const char *text)
+{
+    size_t first_bytes = next_item(&text);
+    if (first_bytes == 0 || !strchr("[\"'", text[0]))
+        return false;
+    if (text[0] == '[' && (text[1] == '"' || text[1] == '\''))
+        return true;
+    int closing = text[0] == '[' ? ']' : text[0];
+    return !memchr(text + 1, closing, first_bytes - 1) && strchr(text + first_bytes, closing);
+}
+
 int
 skein_option_list(const struct skein_option *option, const char *text, void *field,
                   char out_why[256])
@@ -39,6 +53,10 @@ skein_option_list(const struct skein_option *option, const char *text, void *fie
         used_bytes = list->used_bytes;
     }
     text += utf8_mark_bytes(text, strlen(text));
+    if (is_enclosed(text)) {
+        snprintf(out_why, 256, "a list such as a,b,c, without brackets or quotes around it");
+        return -SKEIN_EINVALID;
+    }
 
     /* Measure first, because a refused value must leave the list as it was. */
     for (const char *at = text; (bytes = next_item(&at)) > 0; at += bytes) {

@@ -374,6 +374,9 @@ bad_lists_choices_and_fractions_say_what_is_accepted(void **state)
     static const char *const cases[][2] = {
         {"hosts: a,b,c,d", "a list of 0 to 3 items"},
         {"hosts: ['a,b']", "contains a comma"},
+        {"hosts: '[\"a\"]'", "without brackets"},
+        {"hosts: '[a, b]'", "without brackets"},
+        {"hosts: '\"a,b\"'", "or quotes"},
         {"mode: fas", "is not fast, safe or 1.0"},
         {"mode: fast|safe", "is not fast,"},
         {"share: 25", "a number from 0 to 1"},
@@ -389,6 +392,7 @@ bad_lists_choices_and_fractions_say_what_is_accepted(void **state)
         assert_int_equal(load("a.yaml", cases[i][0], NULL), -SKEIN_EINVALID);
         assert_non_null(strstr(skein_config_problem(config, 0), cases[i][1]));
     }
+    assert_int_equal(load("a.yaml", "hosts: '[::1],[::2]'", NULL), 0);
     char large[SKEIN_TEXT_LIST_BYTES_MAX + 8] = "hosts: ";
     memset(large + 7, 'a', SKEIN_TEXT_LIST_BYTES_MAX);
     assert_int_equal(load("a.yaml", large, NULL), -SKEIN_EINVALID);
