@@ -167,9 +167,14 @@ skein_http_reply_json(struct skein_http_exchange *x, int status, struct json_t *
 {
     OBJECT_CHECK(x);
     if (!value && !request_is_utf8(x))
-        return -SKEIN_EINVALID;
+        return http_blame_peer(x, -SKEIN_EINVALID, NULL);
+    /* The code alone would give 503, but a retry repeats the handler's work and fails again. */
+    if (!value)
+        return failure_record(-SKEIN_ENOMEM, FAILURE_MAY_HAVE_ACTED,
+                              "the JSON reply is NULL; jansson refuses NaN, infinity, a NULL "
+                              "string, and text that is not UTF-8");
     struct dump dump = {x->budget};
-    int rc = value ? http_json_dump(value, put, &dump) : -1;
+    int rc = http_json_dump(value, put, &dump);
     json_decref(value);
     rc = rc < 0 ? -SKEIN_ENOMEM
                 : skein_http_reply(x, status, "application/json", dump.text.data, dump.text.end);

@@ -176,6 +176,39 @@ nothing_outlives(void)
     WAIT_UNTIL(rig.done_count == rig.count - 1);
 }
 
+/* Closing a group that still has fibers is a usage error, which ends the test. */
+static void
+connections_leave_the_group(void)
+{
+    struct skein_group *group;
+    rig_start();
+    REQUIRE(skein_group_open(&group,
+                             &(struct skein_group_options){.name = "batch", .shares = 100}) == 0);
+    struct skein_group *own = skein_group_switch(group);
+    FINISH(GET("/", NULL), 200, NULL);
+    EXPECT(skein_group_switch(own) == group);
+    skein_group_close(group);
+    FINISH(GET("/", NULL), 200, NULL);
+}
+
+#ifdef HAVE_JANSSON
+static int
+reply_with_null(struct skein_http_exchange *x, void *arg)
+{
+    return skein_http_reply_json(x, 200, NULL);
+}
+
+static void
+failed_json_invites_no_retry(void)
+{
+    rig_route("GET", "/null", reply_with_null);
+    start_watched();
+    FINISH(GET("/null", NULL), 500, NULL);
+    EXPECT(strstr(seen.log, "NaN") != NULL);
+    stop_watched();
+}
+#endif
+
 /* ---- the calls that a handler makes ---- */
 
 /* A back end that sends its text to whoever has sent something, and then hangs up. */
@@ -654,6 +687,10 @@ main(int argc, char **argv)
 {
     static const struct rig_case cases[] = {
         {"nothing_outlives", nothing_outlives, 0},
+        {"connections_leave_the_group", connections_leave_the_group, 0},
+#ifdef HAVE_JANSSON
+        {"failed_json_invites_no_retry", failed_json_invites_no_retry, ON_KERNEL},
+#endif
         {"authentication", authentication, 0},
         {"failing_calls", failing_calls, ON_KERNEL},
         {"same_code_from_client", same_code_from_client, ONLY_H1},

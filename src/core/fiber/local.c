@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
+#include "core/fiber/home_group.h"
 #include "core/fiber/request.h"
 #include "core/fiber/running.h"
 #include "core/sched/internal.h"
@@ -69,17 +70,21 @@ fiber_locals_borrow(const struct skein_fiber *owner)
     fiber->locals = fiber->outer_locals = owner->locals;
 }
 
-/* While the fiber was elsewhere, its scheduling group may have been closed or become a parent. */
-static void
-return_to_group(struct skein_shard *shard, struct skein_group *group)
+struct skein_group *
+fiber_current_group(void)
 {
+    return fiber_is_running() ? fiber_self()->group : NULL;
+}
+
+struct skein_group *
+fiber_home_group(struct skein_group *group)
+{
+    struct skein_shard *shard = shard_self();
     list_for_each (link, &shard->sched.groups) {
-        if (LIST_ENTRY(link, struct skein_group, link) == group && group->child_count == 0) {
-            skein_group_switch(group);
-            return;
-        }
+        if (LIST_ENTRY(link, struct skein_group, link) == group && group->child_count == 0)
+            return group;
     }
-    skein_group_switch(shard->sched.normal);
+    return shard->sched.normal;
 }
 
 void
@@ -93,7 +98,7 @@ fiber_request_undo(const struct fiber_request *request)
         fiber->deadline_ns = request->deadline_ns;
     }
     if (fiber->group != request->group)
-        return_to_group(fiber->shard, request->group);
+        skein_group_switch(fiber_home_group(request->group));
 }
 
 bool

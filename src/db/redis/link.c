@@ -4,6 +4,7 @@
  * the writer. The writer runs after every fiber that was ready, so one write takes all their
  * commands. The reader hands the replies out in order.
  */
+#include "core/fiber/home_group.h"
 #include "db/redis/internal.h"
 #include "skein/timer.h"
 
@@ -160,9 +161,12 @@ redis_link_open(struct redis_link **out_link, struct skein_redis *redis, struct 
     int rc = redis_wire_open(&link->wire, redis, node, reply, deadline_ns);
     redis_node_dialed(node, rc, link->wire.replica);
     if (rc == 0) {
-        rc = skein_spawn(&link->fibers, "redis-read", read_replies, link, SKEIN_STACK_SMALL);
+        struct skein_group *group = fiber_home_group(redis->group);
+        rc = skein_spawn_in(group, &link->fibers, "redis-read", read_replies, link,
+                            SKEIN_STACK_SMALL);
         if (rc == 0)
-            rc = skein_spawn(&link->fibers, "redis-write", write_commands, link, SKEIN_STACK_SMALL);
+            rc = skein_spawn_in(group, &link->fibers, "redis-write", write_commands, link,
+                                SKEIN_STACK_SMALL);
         if (rc < 0)
             redis_fail(reply, rc, "cannot start a fiber: %s", skein_error_text(rc));
     }

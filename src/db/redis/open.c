@@ -5,6 +5,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/failure.h"
+#include "core/fiber/home_group.h"
 #include "db/number.h"
 #include "db/redis/internal.h"
 #include "skein/dns.h"
@@ -121,6 +122,7 @@ redis_new(const struct skein_redis_options *options)
     struct skein_redis *redis = mem_zalloc(sizeof(*redis));
     OBJECT_OPEN(redis);
     redis->shard = skein_shard_current();
+    redis->group = fiber_current_group();
     redis->options = redis_options_complete(options);
     redis->dns = redis->options.dns;
     redis->session =

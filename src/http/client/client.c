@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/options.h"
+#include "core/fiber/home_group.h"
 #include "core/owner.h"
 #include "core/why.h"
 #include "http/h2/h2.h"
@@ -105,6 +106,7 @@ skein_http_client_open(struct skein_http_client **out_client,
     if (!h2_available)
         client->options.protocol = SKEIN_HTTP_1;
     client->shard = skein_shard_current();
+    client->group = fiber_current_group();
     owner_hold_acquire(&client->hold, "skein_http_client_close");
     client->dns = options->dns;
     skein_budget_init(&client->budget, NULL, UINT64_MAX);
@@ -207,8 +209,12 @@ origin_open(struct skein_http_client *client, const struct http_url *url, bool h
     skein_waitq_init(&origin->refreshed);
     http_sessions_init(&origin->sessions);
     int rc = skein_retry_init(&origin->retry, &client->options.pool.retry);
-    if (rc == 0 && !client->options.connect)
+    if (rc == 0 && !client->options.connect) {
+        /* The pool spawns a fiber that lives as long as the origin. */
+        struct skein_group *own = skein_group_switch(fiber_home_group(client->group));
         rc = http_origin_open_pool(origin);
+        skein_group_switch(own);
+    }
     if (rc < 0) {
         mem_free(origin);
         return rc;

@@ -19,6 +19,7 @@ struct skein_http_client {
     uint64_t magic; /* base/usage.h */
     struct skein_http_client_options options;
     struct skein_shard *shard;
+    struct skein_group *group; /* core/fiber/home_group.h */
     struct owner_hold hold;
     struct skein_budget budget;
     struct http_backend *backends;

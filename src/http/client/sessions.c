@@ -8,6 +8,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "core/fiber/home_group.h"
 #include "http/client/client.h"
 #include "http/h2/h2.h"
 #include "net/pool/pool_internal.h"
@@ -117,7 +118,8 @@ share(struct http_origin *origin, struct skein_pool_conn *conn)
     shared->stream = origin->pool ? pool_take(origin->pool, conn) : conn->stream;
     shared->session =
         h2_client_open(shared->stream, &origin->client->budget, &limits, &sessions->changed);
-    int rc = skein_spawn(&sessions->fibers, "http2-reader", shared_main, shared, SKEIN_STACK_SMALL);
+    int rc = skein_spawn_in(fiber_home_group(origin->client->group), &sessions->fibers,
+                            "http2-reader", shared_main, shared, SKEIN_STACK_SMALL);
     if (rc < 0) {
         h2_client_release(shared->session);
         mem_free(shared);
