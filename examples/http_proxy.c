@@ -19,7 +19,6 @@ main(int argc, char **argv)
     struct skein_http_client_options backends = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
     backends.backends = (const char *const *)argv + 2;
     backends.backend_count = (uint32_t)argc - 2;
-    backends.pool.conn_count_max = 1024;
 
     struct skein_http_proxy_options route = SKEIN_HTTP_PROXY_OPTIONS_INIT;
     route.url = "http://backend"; /* with `backends`, this name is never looked up */

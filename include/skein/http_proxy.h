@@ -36,8 +36,12 @@ struct skein_http_proxy_options {
     uint64_t timeout_ns; /* for each wait for the backend; 0: 60 s */
     uint64_t idle_ns;    /* a WebSocket or an event stream may be silent this long; 0: 1 hour */
     /* For TLS, HTTP/2, Unix sockets, several backends and the pool's limits. Redirects are never
-     * followed, and bodies never decoded. NULL: the defaults, with 1,024 connections per shard. */
+     * followed, and bodies never decoded. A `pool.conn_count_max` that is left at its default
+     * becomes 1,024. May be NULL. */
     const struct skein_http_client_options *client;
+    /* The backend serves gRPC, whose streams may be long and silent. This selects HTTP/2, lifts the
+     * server's limits on the bodies of calls, and makes `idle_ns` the default of `timeout_ns`. */
+    bool grpc;
 };
 
 #define SKEIN_HTTP_PROXY_OPTIONS_INIT SKEIN_ZEROED
@@ -57,7 +61,8 @@ void skein_http_proxy_close(struct skein_http_proxy *proxy);
 /*
  * skein_http_proxy_pass - a handler that forwards the request through @proxy. If the backend fails,
  * it logs the cause and answers 502, or 504 after a timeout. It answers 503 only if the request was
- * not sent, and aborts a response that has begun. The server's limits on request bodies apply.
+ * not sent, and aborts a response that has begun. A gRPC call gets a gRPC status instead.
+ * The server's limits on request bodies apply.
  */
 int skein_http_proxy_pass(struct skein_http_exchange *x, void *proxy);
 

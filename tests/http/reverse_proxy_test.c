@@ -62,6 +62,15 @@ serve_backend(struct skein_http_exchange *x, void *arg)
 {
     const char *body;
     rig.count++;
+    if (skein_http_query(x, "retire") && rig.count == 1) {
+        skein_http_abort(x, SKEIN_HTTP_RESET_REFUSED_STREAM);
+        return 0;
+    }
+    if (skein_http_query(x, "long")) {
+        skein_http_limit_body(x, UINT64_MAX, SKEIN_NEVER);
+        EXPECT(skein_http_body(x, &body, NULL, SKEIN_NEVER) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(100 * SECOND_NS)) == 0);
+    }
     if (skein_http_query(x, "h"))
         return show_header(x);
     if (skein_http_query(x, "stream"))
@@ -73,6 +82,7 @@ serve_backend(struct skein_http_exchange *x, void *arg)
     if (skein_http_query(x, "events"))
         EXPECT(skein_http_send_event(x, NULL, NULL, "a", soon()) == 0);
     if (skein_http_query(x, "hang")) {
+        EXPECT(skein_http_body(x, &body, NULL, soon()) == 0);
         EXPECT(skein_http_wait_gone(x, skein_deadline_in(600 * SECOND_NS)) != -SKEIN_ETIMEDOUT);
         rig.done_count++;
     }
@@ -114,7 +124,8 @@ start(const char *path, struct skein_http_proxy_options options)
              path);
     static const struct skein_http_client_options http2 = {.protocol = SKEIN_HTTP_2};
     options.url = url;
-    options.client = rig.version == 20 ? &http2 : NULL;
+    if (rig.version == 20 && !options.grpc)
+        options.client = &http2;
     REQUIRE(skein_http_proxy_open(&proxy, &options, NULL) == 0);
     REQUIRE(skein_http_route(rig.router, NULL, "/api/*", skein_http_proxy_pass, proxy) == 0);
     rig_route(NULL, "/user", pass_as_user);
@@ -285,6 +296,73 @@ failures(void)
     stop();
 }
 
+static void
+refused_request_is_sent_again(void)
+{
+    start("", (struct skein_http_proxy_options){0});
+    struct skein_http_exchange *x = rig_begin("POST", "/api/?retire");
+    skein_http_set_header(x, "Content-Length", "2");
+    EXPECT(skein_http_write(x, "a", 1, soon()) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(SECOND_NS)) == 0);
+    EXPECT(skein_http_end(x, "b", 1, soon()) == 0);
+    FINISH(x, 302, "ab");
+    stop();
+}
+
+static void
+many_event_streams(void)
+{
+    static const struct skein_http_client_options client = SKEIN_HTTP_CLIENT_OPTIONS_INIT;
+    struct skein_http_exchange *open[70];
+    rig.client_options.pool.conn_count_max = BASE_COUNT_OF(open);
+    start("", (struct skein_http_proxy_options){.client = &client});
+    for (size_t i = 0; i < BASE_COUNT_OF(open); i++) {
+        open[i] = GET("/api/?events&hang", NULL);
+        REQUIRE(open[i] && skein_http_status(open[i]) == 200);
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(open); i++)
+        skein_http_close(open[i]);
+    stop();
+}
+
+static void
+expect_grpc_status(const char *target, const char *status)
+{
+    struct skein_http_exchange *x =
+        rig_fetch("POST", target, HEADERS("Content-Type", "application/grpc+proto"), "call");
+    EXPECT_TEXT(skein_http_header(x, "grpc-status"), status);
+    FINISH(x, 200, "");
+}
+
+static void
+grpc_failures(void)
+{
+    start("", (struct skein_http_proxy_options){.timeout_ns = 2 * SECOND_NS, .grpc = true});
+    expect_grpc_status("/api/?die", "13");
+    expect_grpc_status("/api/?hang", "4");
+    skein_http_server_stop(backend, 0);
+    backend = NULL;
+    FINISH(GET("/api/", NULL), 502, NULL);
+    expect_grpc_status("/api/", "14");
+    stop();
+}
+
+static void
+long_grpc_stream(void)
+{
+    rig.server_options.body_bytes_max = 8;
+    start("", (struct skein_http_proxy_options){.grpc = true});
+    FINISH(rig_fetch("POST", "/api/", NULL, "more than eight"), 413, NULL);
+    struct skein_http_exchange *x = rig_begin("POST", "/api/?long");
+    skein_http_set_header(x, "Content-Type", "application/grpc");
+    EXPECT(skein_http_write(x, "more than ", 10, soon()) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(100 * SECOND_NS)) == 0);
+    EXPECT(skein_http_end(x, "eight", 5, soon()) == 0);
+    EXPECT(skein_http_await(x, SKEIN_NEVER) == 302);
+    FINISH(x, 302, "more than eight");
+    stop();
+}
+
 static struct skein_ws *
 open_websocket(void)
 {
@@ -335,6 +413,10 @@ main(int argc, char **argv)
         {"one_traceparent", one_traceparent, 0},
         {"streams", streams, ALL_TRANSPORTS},
         {"failures", failures, IN_SIMULATOR},
+        {"refused_request_is_sent_again", refused_request_is_sent_again, IN_SIMULATOR | ONLY_H2},
+        {"many_event_streams", many_event_streams, IN_SIMULATOR | ONLY_H1},
+        {"grpc_failures", grpc_failures, IN_SIMULATOR | ONLY_H2},
+        {"long_grpc_stream", long_grpc_stream, IN_SIMULATOR | ONLY_H2},
         {"websockets", websockets, ALL_TRANSPORTS},
         {"idle_websocket", idle_websocket, IN_SIMULATOR},
     };

@@ -13,6 +13,7 @@
 #include "core/owner.h"
 #include "http/blame.h"
 #include "http/proxy/proxy.h"
+#include "http/trace.h"
 
 struct pass {
     struct skein_http_exchange *x, *upstream;
@@ -36,10 +37,10 @@ next_deadline(const struct pass *pass)
 
 /* Returns -SKEIN_ETIMEDOUT if nothing has arrived, which is not held against the sender. */
 static ssize_t
-read_without_waiting(struct skein_http_exchange *from, char *piece)
+read_without_waiting(struct skein_http_exchange *from, char *piece, size_t count)
 {
     struct failures *paused = failure_pause();
-    ssize_t n = skein_http_read(from, piece, PROXY_PIECE_BYTES, 0);
+    ssize_t n = skein_http_read(from, piece, count, 0);
     failure_resume(paused);
     if (n == -SKEIN_ETIMEDOUT) {
         from->in.timed_out = false;
@@ -48,17 +49,52 @@ read_without_waiting(struct skein_http_exchange *from, char *piece)
     return n;
 }
 
+static bool
+is_grpc_call(const struct skein_http_exchange *x)
+{
+    const char *type = skein_http_header(x, "content-type");
+    const char *rest = type ? http_skip_prefix(type, "application/grpc") : NULL;
+    return x->version == 20 && rest && (*rest == '\0' || *rest == '+' || *rest == ';');
+}
+
 /* ---- failures ---- */
+
+/* A gRPC client reads 502 and 504 as UNAVAILABLE, and would repeat a call that may have run. */
+static int
+reply_grpc_error(struct skein_http_exchange *x, int status, bool may_have_acted)
+{
+    const char *code = "13";
+    x->rpc_status = "INTERNAL";
+    if (status != 500 && !may_have_acted) {
+        code = "14";
+        x->rpc_status = "UNAVAILABLE";
+    } else if (status == 504) {
+        code = "4";
+        x->rpc_status = "DEADLINE_EXCEEDED";
+    }
+    if (x->span)
+        trace_fail(x->span, x->rpc_status);
+    skein_http_set_header(x, "grpc-status", code);
+    skein_http_set_header(x, "grpc-message",
+                          "the backend has failed; the proxy's log has the cause");
+    return skein_http_reply(x, 200, "application/grpc", NULL, 0);
+}
 
 static int
 fail_with(struct pass *pass, int status, int rc)
 {
     struct skein_http_exchange *x = pass->x;
     const char *why = pass->why[0] ? pass->why : skein_error_text(rc);
+    const struct failure *failure = failure_find(rc);
+    bool may_have_acted = !failure || (failure->flags & FAILURE_MAY_HAVE_ACTED);
     failure_record(rc, FAILURE_UPSTREAM | FAILURE_MAY_HAVE_ACTED, "proxying to %.80s: %s",
                    pass->options->url, why);
     http_blame_server(x, rc);
-    return x->out.head_sent ? rc : skein_http_reply_error(x, status);
+    if (x->out.head_sent)
+        return rc;
+    if (is_grpc_call(x))
+        return reply_grpc_error(x, status, may_have_acted);
+    return skein_http_reply_error(x, status);
 }
 
 /* An error of the client's body aborts the backend's exchange, so it is the cause if it is set. */
@@ -88,6 +124,8 @@ abandon(struct pass *pass, int client_rc)
 
 /* ---- the request ---- */
 
+/* A request that is held whole can be sent again if the backend refuses it unprocessed, as HTTP/2
+ * servers do whenever they retire a connection. So a body that is known to be short is awaited. */
 static int
 take_arrived_body(struct pass *pass)
 {
@@ -98,11 +136,22 @@ take_arrived_body(struct pass *pass)
         return 0;
     }
     pass->request_length = x->in.coding ? HTTP_LENGTH_UNKNOWN : x->in.length;
-    ssize_t n = read_without_waiting(x, pass->request_piece);
-    if (n < 0 && n != -SKEIN_ETIMEDOUT)
+    bool is_short = pass->request_length < PROXY_PIECE_BYTES;
+    size_t bytes = 0;
+    ssize_t n;
+    do {
+        char *rest = pass->request_piece + bytes;
+        if (is_short)
+            n = skein_http_read(x, rest, PROXY_PIECE_BYTES - bytes, SKEIN_NEVER);
+        else
+            n = read_without_waiting(x, rest, PROXY_PIECE_BYTES - bytes);
+        if (n > 0)
+            bytes += (size_t)n;
+    } while (n > 0 && bytes < PROXY_PIECE_BYTES);
+    if (n < 0 && (is_short || n != -SKEIN_ETIMEDOUT))
         return pass->client_failure = (int)n;
     pass->request.body = pass->request_piece;
-    pass->request.body_bytes = n > 0 ? (size_t)n : 0;
+    pass->request.body_bytes = bytes;
     pass->is_uploading = n != 0 || x->in.trailers.count > 0;
     return 0;
 }
@@ -160,6 +209,9 @@ send_and_await(struct pass *pass, struct skein_http_client *client)
     do
         rc = skein_http_await(pass->upstream, deadline_ns);
     while (rc == -SKEIN_ETIMEDOUT && extend_for_upload(pass, &deadline_ns));
+    if (rc == -SKEIN_EAGAIN)
+        snprintf(pass->why, sizeof(pass->why),
+                 "the backend has not processed the request, and a streamed body cannot be resent");
     return rc;
 }
 
@@ -192,7 +244,7 @@ copy_response(struct pass *pass)
     uint64_t wait_ns = pass->options->timeout_ns;
     /* The head of a stream must not wait for the body. An empty response must be one frame of
      * HTTP/2, because that is how gRPC reports an early error. */
-    ssize_t n = read_without_waiting(upstream, pass->response_piece);
+    ssize_t n = read_without_waiting(upstream, pass->response_piece, PROXY_PIECE_BYTES);
     if (n < 0 && n != -SKEIN_ETIMEDOUT)
         return fail(pass, (int)n);
     skein_http_set_status(x, upstream->status);
@@ -242,6 +294,8 @@ forward(struct pass *pass, const struct skein_http_proxy *proxy)
                  "the handler has consumed the request's body; read it with skein_http_body");
         return fail_with(pass, 500, -SKEIN_EINVALID);
     }
+    if (pass->options->grpc && is_grpc_call(pass->x))
+        skein_http_limit_body(pass->x, UINT64_MAX, SKEIN_NEVER);
     int rc = proxy_client(pass->x, proxy, &client, pass->why);
     if (rc < 0)
         return fail_with(pass, 500, rc);

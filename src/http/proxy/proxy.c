@@ -9,6 +9,7 @@
 #include "http/client/client.h"
 #include "http/form/remote.h"
 #include "http/front/front.h"
+#include "skein/group.h"
 
 #define TIMEOUT_NS (60 * SECOND_NS)
 #define IDLE_NS (3600 * SECOND_NS)
@@ -44,15 +45,18 @@ skein_http_proxy_open(struct skein_http_proxy **out_proxy,
     OBJECT_OPEN(proxy);
     proxy->options = *options;
     proxy->has_path = url.target_bytes > 0;
-    if (options->timeout_ns == 0)
-        proxy->options.timeout_ns = TIMEOUT_NS;
     if (options->idle_ns == 0)
         proxy->options.idle_ns = IDLE_NS;
+    if (options->timeout_ns == 0)
+        proxy->options.timeout_ns = options->grpc ? proxy->options.idle_ns : TIMEOUT_NS;
     proxy->client = http_client_options_complete(options->client);
-    if (!options->client) {
+    /* Each download and event stream holds a connection, so a client's default is too small. */
+    if (proxy->client.pool.conn_count_max == http_client_options_complete(NULL).pool.conn_count_max)
         proxy->client.pool.conn_count_max = CONNECTION_COUNT_MAX;
+    if (!options->client)
         proxy->client.pool.name = "proxy";
-    }
+    if (options->grpc)
+        proxy->client.protocol = SKEIN_HTTP_2;
     proxy->client.redirect_count_max = 0;
     proxy->client.decompress = false;
     proxy->client.user_agent = "";
@@ -96,6 +100,8 @@ proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy
         skein_http_client_close(opened);
         return 0;
     }
+    /* The client serves all requests, whichever group the first one runs in. */
+    opened->group = skein_group_preset(SKEIN_PRIORITY_NORMAL);
     struct http_proxy_client *entry = mem_alloc(sizeof(*entry));
     *entry = (struct http_proxy_client){front->proxy_clients, proxy, opened};
     front->proxy_clients = entry;
