@@ -23,6 +23,7 @@
 #include "kv/rdb/rdb.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
+#include "store/memtable.h"
 #include "tests/support/kv_machine_fixture.h"
 
 #define SIZE 300u
@@ -272,18 +273,29 @@ static const struct row {
 
 static struct {
     struct mem_arena *arena;
+    struct store_table *table;
     struct store_ops ops;
     const struct store_ops *real;
     uint64_t bytes;
     size_t peak_bytes;
 } meter;
 
+/* The free part of the table's heap would hide a copy, and its growth would look like one. */
+static size_t
+memory_in_use(void)
+{
+    const struct heap *heap = NULL;
+    if (!meter.table->ops->disk)
+        heap = BASE_CONTAINER_OF(meter.table, struct memtable, base)->slabs.heap;
+    return arena_used_bytes(meter.arena) - (heap ? heap->free_bytes : 0);
+}
+
 /* A large value is shared, not copied, so reading or storing it costs no more than a page. Copies
  * of it show as memory. */
 static void
 count(size_t value_bytes)
 {
-    size_t used = arena_used_bytes(meter.arena);
+    size_t used = memory_in_use();
     meter.bytes += ROW_BYTES + (value_bytes < TREE_PAGE_BYTES ? value_bytes : TREE_PAGE_BYTES);
     meter.peak_bytes = used > meter.peak_bytes ? used : meter.peak_bytes;
 }
@@ -371,7 +383,8 @@ attach_meter(struct store_table *table)
     meter.ops.cursor_next = counted_next;
     table->ops = &meter.ops;
     meter.bytes = 0;
-    meter.peak_bytes = arena_used_bytes(meter.arena);
+    meter.table = table;
+    meter.peak_bytes = memory_in_use();
 }
 
 /* ---- data ---- */
@@ -526,13 +539,15 @@ measure(const char *line, enum way way, unsigned size)
     struct bench bench = open_bench(way == ON_DISK);
     struct store_table *table = kv_machine_keys(bench.machine)->table;
     struct wire_writer batch = {0};
+    bench.limits.value_bytes_max = 16 * HEAP_BLOCK_BYTES_MAX;
     fill(&bench, line, size);
     write_to_disk(&bench);
     wire_writer_deinit(&bench.reply);
     build(&bench, "dbsize", IN_SCRIPT, &batch);
     resolve(&bench, &batch); /* this opens Lua */
     uint32_t checksum = kv_machine_checksum(bench.machine);
-    size_t used_bytes = arena_used_bytes(meter.arena);
+    meter.table = table;
+    size_t used_bytes = memory_in_use();
     build(&bench, line, way, &batch);
     attach_meter(table);
     if (way == IN_SCRIPT) {
@@ -569,8 +584,12 @@ costs_grow_as_documented(void **state)
         bool has_string = names(row->line, 'b') || names(row->line, 'e');
         enum way last = row->growth == CONSTANT && !has_string ? ON_DISK : IN_SCRIPT;
         for (enum way way = ALONE; way <= last; way++) {
-            struct cost small = measure(row->line, way, SIZE);
-            struct cost large = measure(row->line, way, 10 * SIZE);
+            /* A string that fits the table's heap is copied to its new name. */
+            unsigned size = SIZE;
+            if (row->growth == MOVES && way != IN_SCRIPT)
+                size = HEAP_BLOCK_BYTES_MAX / STRING_BYTES_PER_ELEMENT + 1;
+            struct cost small = measure(row->line, way, size);
+            struct cost large = measure(row->line, way, 10 * size);
             bool is_linear = row->growth == LINEAR || (row->growth == MOVES && way == IN_SCRIPT);
             if (is_within(small.bytes, large.bytes, is_linear) &&
                 is_within(small.memory_bytes, large.memory_bytes, is_linear))
