@@ -13,13 +13,15 @@ from typing import Any
 
 from .replication import NODES, on_ethernet
 from .servers import Server, peers, shape
-from .session import Failed, Run, Session, Skipped, estimate, mean, ratios
+from .session import ROOT, Failed, Run, Session, Skipped, estimate, mean, output, ratios
 
 nats: Any = importlib.import_module("harness.nats")
 
 CLONE_NEWNS = 0x20000
 PLAIN, PUNCHED, RELAYED = "forwarded ports", "punched", "relayed"
-PATHS = {PLAIN: [], PUNCHED: ["direct"] * 3, RELAYED: ["relayed"] * 3}
+RELEASE = "0.6.0"
+RELEASED = f"{PLAIN}, Skein {RELEASE}"
+PATHS = {PLAIN: [], PUNCHED: ["direct"] * 3, RELAYED: ["relayed"] * 3, RELEASED: []}
 WORDS = ("SET", "key:{key}", "{body}", "--size=256", "--keys=10000", *shape(50, 16))
 
 
@@ -40,18 +42,21 @@ class BehindNats(Server):
 
 @contextmanager
 def cluster(session: Session, name: str, hosts: dict[int, Any]) -> Iterator[BehindNats]:
-    with peers.Measured(session.program("skein"), 0, "--shards=1", "--allow-unauthenticated") as group:
+    skein = str(session.program("skein"))
+    if name == RELEASED:
+        skein = output(ROOT / "tools/build-release", RELEASE, *["optimized"] * session.form.is_real).strip() + "/bin/skein"
+    with peers.Measured(skein, 0, "--shards=1", "--allow-unauthenticated") as group:
         group.host = nats.PUBLIC
         ports = {node: group.base + 100 + node for node in NODES}
         members = {node: f"{node}={group.key(node)}" for node in NODES}
         flags = []
-        if name != PLAIN:
+        if PATHS[name]:
             flags = ["--relay", f"{group.key('relay')}@{nats.PUBLIC}:{group.base}"]
             group.spawn("relay", [group.skein, "relay", "--listen", f"{nats.PUBLIC}:{group.base}",
                                   "--key", group.key_file("relay"), "--allow-any-key", "--rate=256M"])
         for node, host in hosts.items():
             host.expose(group.base + node)
-            if name == PLAIN:
+            if not PATHS[name]:
                 host.forward(ports[node])
                 members[node] += f"@{host.router.address}:{ports[node]}"
             elif name == RELAYED:
