@@ -237,8 +237,10 @@ the_limit_of_the_address_space_counts(void **state)
         skip();
     assert_int_equal(setrlimit(RLIMIT_AS, &(struct rlimit){limit_bytes, before.rlim_max}), 0);
     uint64_t found_bytes = skein_memory_limit_bytes();
+    uint64_t current_bytes = skein_memory_current_limit_bytes();
     assert_int_equal(setrlimit(RLIMIT_AS, &before), 0);
     assert_in_range(found_bytes, 1, limit_bytes);
+    assert_in_range(current_bytes, 1, found_bytes);
 }
 
 static void
