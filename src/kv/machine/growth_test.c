@@ -23,8 +23,8 @@
 #include "kv/rdb/rdb.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
-#include "store/memtable.h"
 #include "tests/support/kv_machine_fixture.h"
+#include "tests/support/table_heap.h"
 
 #define SIZE 300u
 #define STRING_BYTES_PER_ELEMENT 200u
@@ -280,22 +280,12 @@ static struct {
     size_t peak_bytes;
 } meter;
 
-/* The free part of the table's heap would hide a copy, and its growth would look like one. */
-static size_t
-memory_in_use(void)
-{
-    const struct heap *heap = NULL;
-    if (!meter.table->ops->disk)
-        heap = BASE_CONTAINER_OF(meter.table, struct memtable, base)->slabs.heap;
-    return arena_used_bytes(meter.arena) - (heap ? heap->free_bytes : 0);
-}
-
 /* A large value is shared, not copied, so reading or storing it costs no more than a page. Copies
  * of it show as memory. */
 static void
 count(size_t value_bytes)
 {
-    size_t used = memory_in_use();
+    size_t used = memory_in_use(meter.arena, meter.table);
     meter.bytes += ROW_BYTES + (value_bytes < TREE_PAGE_BYTES ? value_bytes : TREE_PAGE_BYTES);
     meter.peak_bytes = used > meter.peak_bytes ? used : meter.peak_bytes;
 }
@@ -384,7 +374,7 @@ attach_meter(struct store_table *table)
     table->ops = &meter.ops;
     meter.bytes = 0;
     meter.table = table;
-    meter.peak_bytes = memory_in_use();
+    meter.peak_bytes = memory_in_use(meter.arena, meter.table);
 }
 
 /* ---- data ---- */
@@ -546,8 +536,7 @@ measure(const char *line, enum way way, unsigned size)
     build(&bench, "dbsize", IN_SCRIPT, &batch);
     resolve(&bench, &batch); /* this opens Lua */
     uint32_t checksum = kv_machine_checksum(bench.machine);
-    meter.table = table;
-    size_t used_bytes = memory_in_use();
+    size_t used_bytes = memory_in_use(meter.arena, table);
     build(&bench, line, way, &batch);
     attach_meter(table);
     if (way == IN_SCRIPT) {
