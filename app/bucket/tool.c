@@ -13,6 +13,7 @@
 
 #include "app/folder/lines.h"
 #include "base/units.h"
+#include "replica/membership/peers.h"
 #include "skein/process.h"
 
 #define READ_BYTES ((size_t)16 << 10)
@@ -62,14 +63,28 @@ is_journal(int file)
                0;
 }
 
+static struct bucket_text
+relays_text(const struct replica_relays *relays)
+{
+    struct bucket_text list = {""};
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], address[REPLICA_PLACE_BYTES];
+    for (uint32_t i = 0; i < relays->count; i++)
+        list = bucket_text("%s%s%s@%s", list.text, i > 0 ? "," : "",
+                           skein_public_key_format(&relays->list[i].key, key),
+                           replica_place_format(&relays->list[i], address));
+    return list;
+}
+
 void
 tool_begin(const char *name, const struct nodes *nodes, uint64_t timeout_ns)
 {
     const struct nodes_access *access = &nodes->access;
     const struct bucket_text timeout = bucket_text("%" PRIu64, timeout_ns / MS_NS);
+    const struct bucket_text relays = relays_text(&access->relays);
     const char *const variables[][2] = {
         {"SKEIN_CONNECT", nodes->is_default ? NULL : own.connect.text},
         {"SKEIN_TIMEOUT_MS", flags_was_given("timeout-ms") ? timeout.text : NULL},
+        {"SKEIN_RELAY", relays.text[0] ? relays.text : NULL},
         {"SKEIN_CONTEXT", access->context},
         {"SKEIN_USER", access->user},
         {"SKEIN_PASSWORD", access->password},

@@ -87,7 +87,7 @@ def survive_faults(c, writer, relayed):
     c.check_keys(4, large)
     # The tool has the key of a running node, and must not take that node's place at the relay.
     registered_count = c.log(4).count("relay registered")
-    c.tool("snapshot", "save", c.dir / "backup", key=4, to=4)
+    c.tool("backup", "save", c.dir / "backup", key=4, to=4)
     c.run("snapshot", "verify", c.dir / "backup")
     assert c.log(4).count("relay registered") == registered_count > 0
 
