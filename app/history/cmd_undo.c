@@ -19,11 +19,12 @@
 struct undo {
     struct nodes nodes;
     struct history_listing listing;
-    const char *at, *until, *prefix;
+    const char *at, *until, *prefix, *timeline;
     uint32_t db, target_db; /* KV_DB_COUNT: not given */
     bool keep, replace, dry_run, lists_kept, shipped, yes;
 
     struct bucket_text moment, pieces, backup;
+    char earlier_id[MOMENT_TEXT_BYTES];
 };
 
 #define FIELD(member) FLAGS_FIELD(struct undo, member)
@@ -47,6 +48,9 @@ static const struct flags_row rows[] = {
     {"shipped", NULL, NULL,
      "Use the bucket's history, from the last backup before --at or --until, and not the nodes'.",
      flags_parse_switch, FIELD(shipped)},
+    {"timeline", "ID", NULL,
+     "With --shipped, use this cluster's history if the bucket has several.", flags_parse_text,
+     FIELD(timeline), .env = "undo-timeline"},
     {"db", "N", NULL, "Put back only the keys of this database.", flags_parse_number, FIELD(db), 0,
      KV_DB_COUNT - 1},
     {"prefix", "TEXT", NULL, "Put this before the name of each key.", flags_parse_text,
@@ -116,6 +120,7 @@ fetch_shipped(struct undo *undo)
     if (!undo->shipped)
         return 0;
     tool_add(&tool, "--at", undo->at ? undo->moment.text : undo->until);
+    tool_add(&tool, "--timeline", undo->timeline);
     undo->listing.history = undo->pieces.text;
     return tool_run(&tool);
 }
@@ -123,7 +128,7 @@ fetch_shipped(struct undo *undo)
 static int
 find_write(struct undo *undo)
 {
-    struct history_suspect suspect = {.db = -1};
+    struct history_suspect suspect = {.db = undo->db < KV_DB_COUNT ? (int)undo->db : -1};
     struct history_listing listing = undo->listing;
     if (undo->at)
         return 0;
@@ -142,6 +147,7 @@ find_write(struct undo *undo)
             undo->shipped ? ", and --until looks at an earlier day"
                           : ", and --shipped looks further back");
     undo->moment = bucket_text("before %s", suspect.id);
+    memcpy(undo->earlier_id, suspect.earlier_id, sizeof undo->earlier_id);
     /* Elsewhere, the load would bring back keys that were rightly deleted since. */
     if (suspect.db >= 0 && undo->db == KV_DB_COUNT)
         undo->db = (uint32_t)suspect.db;
@@ -198,7 +204,11 @@ load(const struct undo *undo, bool is_preview)
 static int
 preview(struct undo *undo)
 {
-    return load(undo, true);
+    int status = load(undo, true);
+    if (undo->earlier_id[0])
+        printf("An EARLIER large deletion is not undone; for that, give --at \"before %s\".\n",
+               undo->earlier_id);
+    return status;
 }
 
 /* Without either choice, the load refuses if the cluster has another value for any key. */
@@ -283,6 +293,8 @@ find_mistake(const struct undo *undo, int argument_count)
         return "give either --keep or --replace";
     if (undo->listing.key && undo->listing.pattern)
         return "give either --key or --match";
+    if (undo->timeline && !undo->shipped)
+        return "--timeline needs --shipped";
     if (undo->lists_kept && !undo->keep)
         return "--list-kept needs --keep";
     if (undo->nodes.path != NODES_RESP)

@@ -52,8 +52,9 @@ int history_save(const struct history_save *save, char out_why[512]) SKEIN_MUST_
 
 /* The write that was most likely a mistake. */
 struct history_suspect {
-    char id[MOMENT_TEXT_BYTES]; /* empty if there is none */
-    int db;                     /* the only database that it has changed, or -1 */
+    char id[MOMENT_TEXT_BYTES];         /* empty if there is none */
+    char earlier_id[MOMENT_TEXT_BYTES]; /* of the large deletion before it; likewise */
+    int db; /* the only database to search, and then the only one that it has changed; or -1 */
 };
 
 struct history_listing {

@@ -34,6 +34,7 @@ struct lister {
     struct rows before, after;
     uint64_t found_count;
     struct deletions deletions;
+    uint64_t flushed_ms[KV_DB_COUNT]; /* when each database was last emptied */
 };
 
 /* ---- collecting ---- */
@@ -95,6 +96,21 @@ is_wanted_key(const struct history_listing *listing, struct kv_arg key)
            kv_glob_match(listing->pattern, strlen(listing->pattern), key.data, key.count);
 }
 
+static bool
+is_named(const char *name, const char *command)
+{
+    return name && strcasecmp(name, command) == 0;
+}
+
+static bool
+may_change_db(const struct write *write, int db)
+{
+    if (db < 0 || (int)write->db == db || is_named(write->name, "copy") ||
+        is_named(write->name, "move"))
+        return true;
+    return write->affects_all_keys && !is_named(write->name, "flushdb");
+}
+
 static void
 visit_write(void *arg, const struct write *write)
 {
@@ -106,6 +122,11 @@ visit_write(void *arg, const struct write *write)
     deletions_see(&lister->deletions, write->time_ms);
     if (listing->only_deletions && !deletes)
         return;
+    if (listing->suspect && !may_change_db(write, listing->suspect->db))
+        return;
+    for (int db = 0; write->flushes && db < (int)KV_DB_COUNT; db++)
+        if (may_change_db(write, db) && lister->flushed_ms[db] < write->time_ms)
+            lister->flushed_ms[db] = write->time_ms;
     uint32_t key_count = kv_key_count(write->keys), at = 0;
     while (at < key_count && !is_wanted_key(listing, write->argv[kv_key_at(write->keys, at)]))
         at++;
@@ -278,7 +299,18 @@ print_text(const struct lister *lister)
             "\nFor the state just before a write: skein snapshot save FILE --at \"before ID\"\n");
 }
 
-/* An application deletes single keys all the time, so one of those must be asked for. */
+/* Flushes in quick succession count as one deletion, and @row is only the first of them. */
+static bool
+flushes_one_db(const struct lister *lister, const struct row *row)
+{
+    for (uint32_t db = 0; db < KV_DB_COUNT; db++)
+        if (db != row->db && lister->flushed_ms[db] >= row->time_ms)
+            return false;
+    return is_named(row->name, "flushdb");
+}
+
+/* An application deletes single keys all the time, so one of those must be asked for. Among several
+ * small writes that match a pattern, nothing tells where the mistake began. */
 static void
 choose_suspect(const struct lister *lister, struct history_suspect *out_suspect)
 {
@@ -289,14 +321,17 @@ choose_suspect(const struct lister *lister, struct history_suspect *out_suspect)
     if (large->count > 0 && !listing->key) {
         burst = &large->list[large->count - 1];
         row = &burst->first;
-    } else if (lister->before.count > 0 && (listing->key || listing->pattern)) {
+    } else if ((listing->key && lister->before.count > 0) ||
+               (listing->pattern && lister->before.count == 1)) {
         row = &lister->before.list[lister->before.count - 1];
     }
     if (!row || !row->name)
         return;
     moment_format_write(row->time_ms, &row->id, out_suspect->id);
-    if (strcasecmp(row->name, "flushdb") == 0 || (listing->key && row->key_count > 0))
+    if (flushes_one_db(lister, row) || (listing->key && row->key_count > 0))
         out_suspect->db = row->db;
+    if (burst && burst > large->list)
+        moment_format_write(burst[-1].first.time_ms, &burst[-1].first.id, out_suspect->earlier_id);
     printf("\nGoing back to just before this write; --at \"before ID\" chooses another:\n");
     print_row(row, burst);
 }
