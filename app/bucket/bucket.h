@@ -99,8 +99,9 @@ void bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *r
 
 /* bucket_clock_error_ms - by how much the nodes are ahead of this machine; 0 if it is little. */
 int64_t bucket_clock_error_ms(const json_t *cluster);
-/* bucket_may_remove - whether old files may expire. If not, it says why. */
-bool bucket_may_remove(struct bucket *bucket, const json_t *cluster);
+/* bucket_may_remove - whether old files may expire. If not, it says why. @gap_ms is the longest
+ * recent time without a backup, which counts if the cluster does not tell its own. */
+bool bucket_may_remove(struct bucket *bucket, const json_t *cluster, uint64_t gap_ms);
 /* bucket_announce_settings - say how they differ from the cluster's record, and update that. */
 void bucket_announce_settings(struct bucket *bucket, const json_t *cluster);
 

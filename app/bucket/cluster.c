@@ -267,7 +267,7 @@ may_remove(struct ship_cluster *cluster)
     json_t *described = bucket_ask_cluster();
     if (!described)
         tool_error(0, "nothing old is removed while the cluster does not answer");
-    bool may = described && bucket_may_remove(owner_of(cluster), described);
+    bool may = described && bucket_may_remove(owner_of(cluster), described, 0);
     json_decref(described);
     return may;
 }

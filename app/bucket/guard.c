@@ -17,16 +17,6 @@ bucket_clock_error_ms(const json_t *cluster)
                                                                              : 0;
 }
 
-/* The job's files come from an older copy of the folder, or it has not been restarted with the new.
- */
-static bool
-is_outdated(const struct backups *settings, const json_t *recorded)
-{
-    const char *theirs = admin_text(recorded, "revision");
-    return theirs[0] && strcmp(theirs, settings->revision) != 0 &&
-           strtoul(theirs, NULL, 10) >= strtoul(settings->revision, NULL, 10);
-}
-
 static bool
 removes_more(const struct backups *settings, const json_t *recorded)
 {
@@ -35,25 +25,47 @@ removes_more(const struct backups *settings, const json_t *recorded)
             settings->keep_count < admin_integer(recorded, "keep_count"));
 }
 
+/* An edit that was copied by hand leaves the revision as it was, so only the missing line shows an
+ * older copy. */
+static bool
+lacks_line(const struct backups *settings, const json_t *recorded)
+{
+    return (!getenv("KEEP_DAYS") && settings->keep_days < admin_integer(recorded, "keep_days")) ||
+           (!getenv("KEEP_COUNT") && settings->keep_count < admin_integer(recorded, "keep_count"));
+}
+
+/* The job has the files of an older copy of the folder, or has not been restarted with the new. */
+static bool
+is_outdated(const struct backups *settings, const json_t *recorded)
+{
+    const char *theirs = admin_text(recorded, "revision");
+    if (!theirs[0])
+        return false;
+    if (strcmp(theirs, settings->revision) == 0)
+        return lacks_line(settings, recorded);
+    return strtoul(theirs, NULL, 10) >= strtoul(settings->revision, NULL, 10);
+}
+
 /* The nodes may share a wrong clock with this machine. That looks like a long time without backups.
  */
 static bool
-has_time_leapt(const struct backups *settings, const json_t *cluster)
+has_time_leapt(const struct backups *settings, uint64_t gap_ms)
 {
-    int64_t last_ms = admin_integer(cluster, "last_backup_ms");
     uint64_t usual_ms = 2 * DAY_MS + settings->age_hours_max * HOUR_MS;
     /* A job that runs this rarely must still get to remove something. */
     if (usual_ms < settings->keep_days * DAY_MS)
         usual_ms = settings->keep_days * DAY_MS;
-    return last_ms > 0 && admin_integer(cluster, "now_ms") - last_ms > (int64_t)usual_ms;
+    return gap_ms > usual_ms;
 }
 
 bool
-bucket_may_remove(struct bucket *bucket, const json_t *cluster)
+bucket_may_remove(struct bucket *bucket, const json_t *cluster, uint64_t gap_ms)
 {
     const json_t *recorded = json_object_get(cluster, "backup_files");
     const struct backups *settings = &bucket->settings;
     struct bucket_text why;
+    if (admin_integer(cluster, "now_ms") > 0)
+        gap_ms = (uint64_t)admin_integer(cluster, "backup_gap_ms");
     if (bucket->ignored.count > 0)
         why = bucket_text("until you correct this: %s", bucket->ignored.list[0]);
     else if (bucket_clock_error_ms(cluster) != 0)
@@ -65,10 +77,11 @@ bucket_may_remove(struct bucket *bucket, const json_t *cluster)
                           "; copy snapshot.* from the current folder, and restart the job",
                           admin_integer(recorded, "keep_days"),
                           admin_integer(recorded, "keep_count"));
-    else if (has_time_leapt(settings, cluster))
-        why =
-            bucket_text("this time, because the last backup is so long ago that the clocks may be "
-                        "wrong; if that interval is usual, raise BACKUP_MAX_AGE_HOURS");
+    else if (has_time_leapt(settings, gap_ms))
+        why = bucket_text("for three days after %" PRIu64
+                          " days without a backup, because the clocks may be "
+                          "wrong; if that interval is usual, raise BACKUP_MAX_AGE_HOURS",
+                          gap_ms / DAY_MS);
     else
         return true;
     place_say(&bucket->place, PLACE_ERROR, "nothing old is removed %s", why.text);

@@ -7,6 +7,8 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
+#define GAP_REMEMBERED_MS (3 * DAY_MS) /* as in the cluster's record */
+
 static bool
 list_files(struct place *place, struct place_files *out_files)
 {
@@ -58,6 +60,22 @@ bucket_remove_backup(struct bucket *bucket, const char *name, bool is_confirmed)
     return status;
 }
 
+/* The longest time between two backups that has ended recently. */
+static uint64_t
+find_gap_ms(const struct place_files *files, uint64_t now_ms)
+{
+    struct place_files backups;
+    uint64_t gap_ms = 0, from_ms, until_ms;
+    ship_select_backups(files, &backups);
+    for (size_t i = 1; i < backups.count; i++)
+        if (ship_backup_parse(backups.list[i - 1].name, &from_ms) &&
+            ship_backup_parse(backups.list[i].name, &until_ms) && until_ms <= now_ms &&
+            now_ms < until_ms + GAP_REMEMBERED_MS && from_ms + gap_ms < until_ms)
+            gap_ms = until_ms - from_ms;
+    place_files_deinit(&backups);
+    return gap_ms;
+}
+
 static bool
 remove_old(struct bucket *bucket, const char *stored, const json_t *cluster)
 {
@@ -80,7 +98,7 @@ remove_old(struct bucket *bucket, const char *stored, const json_t *cluster)
             "%s stays, because later backups have at most half its size, as after the loss of "
             "a cluster; skein backup remove deletes it",
             spared.list[i].name);
-    if (old.count > 0 && !bucket_may_remove(bucket, cluster))
+    if (old.count > 0 && !bucket_may_remove(bucket, cluster, find_gap_ms(&files, now_ms)))
         is_done = false;
     for (size_t i = 0; is_done && i < old.count; i++) {
         const struct place_files one = {&old.list[i], 1};

@@ -186,6 +186,10 @@ judge_line(const struct lines *env, const char *line)
     value += strspn(value, " \t");
     if ((value[0] == '"' || value[0] == '\'') && !strchr(value + 1, value[0]))
         return "its quote is not closed, so systemd takes the following lines for its value";
+    if (strstr(value, "BACKUP_RECIPIENTS="))
+        return "BACKUP_RECIPIENTS is part of this value, and needs a line of its own";
+    if (strstr(value, "KEEP_DAYS=") || strstr(value, "KEEP_COUNT="))
+        return "KEEP_DAYS or KEEP_COUNT is part of this value, and needs a line of its own";
     if (is_misspelt(variable.name, true))
         return "there is no such setting";
     if (strncmp(variable.name, "KEEP_", strlen("KEEP_")) == 0 && !variable.value[0])

@@ -254,6 +254,9 @@ def test_files():
     # An edit that was copied by hand counts once the job has run with it.
     sh("rm -r ../copy; cp -r . ../copy; echo KEEP_COUNT=30 >>snapshot.env")
     job()
+    assert "out of date, and undo KEEP_COUNT: 30" in job("copy")
+    sh("cp -r ../copy ../cut; sed -i /^KEEP_/d ../cut/snapshot.env")
+    assert "KEEP_COUNT=30" in job("cut", 3)
     assert len(list(pathlib.Path("bucket").glob("2020*"))) == 4
     refused("skein cluster restart", "out of date", cwd="copy")
     refused("echo 'KEEP_COUNT=40 # more' >>snapshot.env; skein cluster restart", "KEEP_COUNT must be")

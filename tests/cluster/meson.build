@@ -142,7 +142,7 @@ if jansson.found() and have_quic
   endforeach
   foreach case : ['pieces', 'timelines', 'retention', 'stall', 'two', 'rclone_variables', 'successor',
                   'keys', 'health', 'damage', 'split', 'downloads', 'outage', 'promise',
-                  'not_found', 'renumbered', 'slips', 'lost_base', 'undo']
+                  'not_found', 'renumbered', 'slips', 'leap', 'lost_base', 'undo', 'undo_choice']
     test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
       suite: ['program', case in ['pieces', 'keys', 'health', 'promise', 'undo'] ? 'long' : 'full'], timeout: 600)
   endforeach

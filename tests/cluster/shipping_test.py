@@ -520,7 +520,8 @@ def case_slips():
         for file in (old, future):
             file.write_text("planted")
         for text in ("export KEEP_DAYS=90", "KEEP_DAYS: 90", "KEPP_DAYS=90", "keep_days=90", "KEEP_DAYS=",
-                     "\ufeffKEEP_DAYS=90", "KEEP_DAYS=90\nKEEP_DAYS=9", "NOTE='open\nKEEP_DAYS=90"):
+                     "\ufeffKEEP_DAYS=90", "KEEP_DAYS=90\nKEEP_DAYS=9", "NOTE='open\nKEEP_DAYS=90",
+                     "TZ=UTC KEEP_DAYS=90", "TZ=UTC \\\nKEEP_COUNT=90"):
             settings.write_text(text)
             place.run(status=3, says="snapshot.env:1:")
         settings.write_text("export BACKUP_RECIPIENTS=age1key")
@@ -535,6 +536,49 @@ def case_slips():
         mark(store, "value-new")
         place.run(says=f"removed {old.name}")
         assert b"value-new" in place.run("fetch", says=f"{future.name} is dated in the future")
+
+
+def case_leap():
+    """The node and the jobs share a clock that jumps ahead, and the jobs run more than once."""
+    library = next(pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None) or sys.exit(77)
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="", KEEP_COUNT="1")
+        place.run("ship", "once")
+        place.run()
+        stored = [*place.pieces(), *place.folder.glob("*.snap")]
+
+        def restart(days):
+            clock = {"LD_PRELOAD": str(library), "FAKETIME": f"+{days}d", "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+                     "ASAN_OPTIONS": "verify_asan_link_order=0"}
+            store.kill(1)
+            store.start(1, env=os.environ | clock)
+            store.await_ready(1)
+            place.variables |= clock
+        restart(365)
+        skein(place, "backup", "ship", "once", status=3, says="365 days without a backup")
+        for _ in range(2):
+            skein(place, "backup", "save", status=3, says="365 days without a backup")
+        assert all(file.exists() for file in stored)
+        restart(369)
+        skein(place, "backup", "save", says=f"removed {stored[-1].name}")
+
+
+def case_undo_choice():
+    """Undo does not pass off a part of a mistake as all of it."""
+    with Store(SKEIN, 1, *SMALL) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        store.pipeline(1, ["MSET a1 1 a2 2 b 3", "DEL a1", "DEL a2", "SELECT 1", "SET c 4"])
+        skein(place, "undo", "--match", "a*", "--keep", "--yes", status=1, says="no write stands out")
+        store.pipeline(1, ["MULTI", "SELECT 0", "FLUSHDB", "SELECT 1", "FLUSHDB", "EXEC"])
+        flushed = time.time()
+        skein(place, "undo", "--keep", "--dry-run", says="would add 2")
+        until(lambda: time.time() > flushed + 4, "another flush counts as a deletion of its own")
+        store.pipeline(1, ["SELECT 2", "SET d 5", "FLUSHDB"])
+        skein(place, "undo", "--keep", "--dry-run", says="An EARLIER large deletion")
+        skein(place, "undo", "--keep", "--db", "1", "--yes", says="added 1")
+        assert store.pipeline(1, ["SELECT 1", "GET c"]) == ["+OK", "4"]
+        place.run("ship", "once")
+        skein(place, "undo", "--shipped", "--timeline", "0" * 32, status=1, says="there is no timeline")
 
 
 def case_undo():

@@ -182,9 +182,11 @@ static const struct {
      "name:string time_ms:integer max_age_seconds:integer"},
     {"KeptHistory",
      "Every moment since `from_ms` can be restored, and `partition` is what limits that. A restore "
-     "or a recovery begins another `timeline`. `now_ms` is the median of the nodes' clocks.",
+     "or a recovery begins another `timeline`. `now_ms` is the median of the nodes' clocks. "
+     "`backup_gap_ms` is the time since the last backup, but for three days after a gap of over "
+     "two days it is that gap's length.",
      "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
-     "rehearsals:Rehearsal[] now_ms:integer last_backup_ms:integer backup_files:BackupFiles"},
+     "rehearsals:Rehearsal[] now_ms:integer backup_gap_ms:integer backup_files:BackupFiles"},
     {"BackupFiles", "The newest settings of the backups. What is unknown is 0 or empty.",
      "place:string revision:string keep_days:integer keep_count:integer keys:string"},
     {"Place",

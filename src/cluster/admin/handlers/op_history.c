@@ -86,7 +86,7 @@ reply_with_survey(struct admin_call *call, const struct history_request *request
                               "partition", (int)partition, "nodes", nodes, "places",
                               admin_places(call->admin), "rehearsals",
                               admin_rehearsals(call->admin), "now_ms", median_clock_ms(&survey),
-                              "last_backup_ms", admin_last_backup_ms(call->admin), "backup_files",
+                              "backup_gap_ms", admin_backup_gap_ms(call->admin), "backup_files",
                               admin_backup_files(call->admin, timeline)));
     }
     history_survey_deinit(&survey);

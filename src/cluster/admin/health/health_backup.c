@@ -6,10 +6,15 @@
  */
 #include <inttypes.h>
 
+#include "base/units.h"
 #include "cluster/admin/places.h"
 #include "skein/metrics.h"
 
 #define RECORD_NAME "backup"
+/* A long time between two backups may be a jump of all clocks. The record keeps it for as long as
+ * an operator may need to notice that. */
+#define GAP_MS_MIN ((int64_t)(2 * DAY_MS))
+#define GAP_REMEMBERED_MS ((int64_t)(3 * DAY_MS))
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_backup, member)
 
 static const struct skein_metric metrics[] = {
@@ -23,32 +28,6 @@ static int64_t
 now_ms(void)
 {
     return (int64_t)(skein_wall_ns() / MS_NS);
-}
-
-void
-admin_record_backup(struct admin_call *call)
-{
-    json_int_t age_s_max = admin_integer(call->args, "max_age_seconds");
-    json_t *record = json_pack("{s:s,s:I,s:I}", "name", admin_text(call->args, "name"), "time_ms",
-                               (json_int_t)now_ms(), "max_age_seconds", age_s_max);
-    struct wire_writer value = {0};
-    if (age_s_max > 0)
-        admin_json_put(&value, record);
-    struct registry_update update = {.action = age_s_max > 0 ? REGISTRY_PUT : REGISTRY_DELETE,
-                                     .name = bytes_borrow(RECORD_NAME, strlen(RECORD_NAME)),
-                                     .value = bytes_borrow(value.data, value.count),
-                                     .journal = ADMIN_JOURNAL_AUDIT};
-    int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
-    wire_writer_deinit(&value);
-    if (rc == -SKEIN_EAGAIN)
-        admin_fail(call, 409, "refused",
-                   "the cluster has %u tokens, grants, users and settings; remove some",
-                   REGISTRY_RECORD_COUNT_MAX);
-    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* so that a removal can be repeated */
-        admin_fail_with(call, rc, "");
-    else
-        admin_reply(call, json_incref(record));
-    json_decref(record);
 }
 
 /* **Returns** the record, which the caller owns, or NULL. */
@@ -70,13 +49,67 @@ read_record(const struct skein_admin *admin, struct health_backup *out_backup)
     return record;
 }
 
-json_int_t
-admin_last_backup_ms(const struct skein_admin *admin)
+struct gap {
+    json_int_t length_ms, end_ms;
+};
+
+/* The time since the last backup, or a longer gap that has ended recently. */
+static struct gap
+find_gap(const struct skein_admin *admin)
 {
     json_t *record = read_record(admin, &(struct health_backup){0});
-    json_int_t time_ms = admin_integer(record, "time_ms");
+    const struct gap stored = {admin_integer(record, "gap_ms"),
+                               admin_integer(record, "gap_end_ms")};
+    struct gap open = {0, now_ms()};
+    json_int_t last_ms = admin_integer(record, "time_ms");
     json_decref(record);
-    return time_ms;
+    if (last_ms > 0 && last_ms < open.end_ms)
+        open.length_ms = open.end_ms - last_ms;
+    bool is_recent = stored.end_ms > 0 && imaxabs(open.end_ms - stored.end_ms) < GAP_REMEMBERED_MS;
+    return is_recent && stored.length_ms > open.length_ms ? stored : open;
+}
+
+json_int_t
+admin_backup_gap_ms(const struct skein_admin *admin)
+{
+    return find_gap(admin).length_ms;
+}
+
+static void
+put_with_gap(struct wire_writer *out, json_t *record, struct gap gap)
+{
+    json_t *stored = json_copy(record);
+    if (gap.length_ms > GAP_MS_MIN)
+        json_object_update_new(
+            stored, json_pack("{s:I,s:I}", "gap_ms", gap.length_ms, "gap_end_ms", gap.end_ms));
+    admin_json_put(out, stored);
+    json_decref(stored);
+}
+
+void
+admin_record_backup(struct admin_call *call)
+{
+    json_int_t age_s_max = admin_integer(call->args, "max_age_seconds");
+    json_t *record = json_pack("{s:s,s:I,s:I}", "name", admin_text(call->args, "name"), "time_ms",
+                               (json_int_t)now_ms(), "max_age_seconds", age_s_max);
+    struct wire_writer value = {0};
+    if (age_s_max > 0)
+        put_with_gap(&value, record, find_gap(call->admin));
+    struct registry_update update = {.action = age_s_max > 0 ? REGISTRY_PUT : REGISTRY_DELETE,
+                                     .name = bytes_borrow(RECORD_NAME, strlen(RECORD_NAME)),
+                                     .value = bytes_borrow(value.data, value.count),
+                                     .journal = ADMIN_JOURNAL_AUDIT};
+    int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
+    wire_writer_deinit(&value);
+    if (rc == -SKEIN_EAGAIN)
+        admin_fail(call, 409, "refused",
+                   "the cluster has %u tokens, grants, users and settings; remove some",
+                   REGISTRY_RECORD_COUNT_MAX);
+    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* so that a removal can be repeated */
+        admin_fail_with(call, rc, "");
+    else
+        admin_reply(call, json_incref(record));
+    json_decref(record);
 }
 
 void
