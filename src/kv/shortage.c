@@ -12,6 +12,7 @@
 #include "disk/account.h"
 #include "kv/group/group_stats.h"
 #include "kv/partition/shards.h"
+#include "kv/server/conn/evict.h"
 #include "obs/log.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
@@ -321,6 +322,13 @@ is_settled(const struct kv_shortage *shortage)
     return !map || partition_map_is_settled(map);
 }
 
+static uint64_t
+kept_room_bytes(const struct kv_shortage *shortage)
+{
+    const struct kv_server *server = shortage->shards ? shortage->shards->of[0]->server : NULL;
+    return server && shortage->policy != KV_EVICT_NONE ? kv_server_kept_room_bytes(server) : 0;
+}
+
 /* No key is evicted for memory that comes back by itself. With partitions some snapshot is nearly
  * always open, so the capacity cannot wait for their end, as it does for a split's. */
 static uint64_t
@@ -336,7 +344,8 @@ measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *st
     uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
     const struct kv_capacity_sample sample = {
         .data_bytes = shortage->memory_bytes,
-        .available_bytes = kv_room_available(room, use) + (int64_t)(gap_bytes + held_bytes),
+        .available_bytes = kv_room_available(room, use) + (int64_t)(gap_bytes + held_bytes) -
+                           (int64_t)kept_room_bytes(shortage),
         .reserve_bytes = room->reserve_bytes,
         .is_pinned = held_bytes >= SPLIT_BYTES_MIN && !is_settled(shortage)};
     kv_capacity_step(&shortage->memory.capacity, &sample, skein_now_ns());
@@ -551,7 +560,8 @@ release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
 {
     struct kv_room_watch *memory = &shortage->memory;
     if (!memory->room || !memory->room->process_bytes_max || !shortage->resources.trim_heap ||
-        now_ns < memory->next_release_ns || kv_room_admits(memory->room, MEMORY_FOR_SPLIT, 1))
+        now_ns < memory->next_release_ns ||
+        kv_room_admits(memory->room, MEMORY_FOR_SPLIT, 1 + kept_room_bytes(shortage)))
         return;
     store_compactor_hurry();
     shortage->resources.trim_heap();

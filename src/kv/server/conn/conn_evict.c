@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A client that wants to add data first makes room for it, if the policy allows eviction
  * (kv/machine/evict.h). It begins below the limit, so that no node has to refuse a write. */
+#include "base/amount.h"
 #include "base/units.h"
 #include "kv/compat/features.h"
 #include "kv/machine/evict.h"
@@ -15,11 +16,15 @@
 #define ROUNDS_MAX 4
 #define NEXT_AFTER_BYTES (UINT64_C(32) << 10)
 #define POLL_NS (2 * MS_NS)
+/* Large writes get at most this part of the limit, which the default --maxmemory leaves too. */
+#define KEPT_ROOM_DIVISOR 3u
+#define KEPT_ROOM_NS (60 * SECOND_NS)
 
 /* One client evicts or polls, and the others wait for its result. */
 struct kv_eviction {
     bool is_running, has_freed, is_polling;
     struct skein_waitq ended, polled;
+    uint64_t kept_bytes, kept_until_ns; /* the room for large writes */
 };
 
 /* Of several partitions, the highest counts. */
@@ -186,4 +191,51 @@ kv_server_admit(struct kv_server *server)
     /* The write that asks was not counted. Without an allowance the next one measures again. */
     shortage->allowance_bytes /= 2;
     return kv_shortage_admission(shortage);
+}
+
+/* ---- large writes ---- */
+
+uint64_t
+kv_server_kept_room_bytes(const struct kv_server *server)
+{
+    const struct kv_eviction *eviction = server->eviction;
+    return eviction && skein_now_ns() < eviction->kept_until_ns ? eviction->kept_bytes : 0;
+}
+
+/* The capacity in force is above the estimate once it has reached its minimum. */
+static bool
+can_capacity_fall(const struct kv_shortage *shortage)
+{
+    const struct kv_capacity *capacity = &shortage->memory.capacity;
+    return shortage->evicts && !shortage->has_no_victims && !capacity->is_stuck &&
+           shortage->capacity_bytes > 0 && shortage->capacity_bytes == capacity->bytes;
+}
+
+/* It only lowers the capacity, so the rules of kv/server/capacity.h bound what is evicted. */
+void
+kv_server_keep_room(struct kv_server *server, uint64_t bytes_min, uint64_t bytes)
+{
+    struct kv_shortage *shortage = server->options.shortage;
+    struct kv_room *room = server->options.room;
+    skein_assert(bytes_min <= bytes);
+    if (!shortage || !shortage->shards || !shortage->evicts || !shortage->capacity_bytes)
+        return;
+    /* The voter with the least room gains what this node evicts, but reports it late. So its lack
+     * counts only for a write that would otherwise be refused. */
+    bool must_wait = kv_room_least(room) < bytes_min;
+    uint64_t surplus_bytes = must_wait ? atomic_load(&room->surplus_bytes) : 0;
+    uint64_t kept_bytes_max = shortage->memory.limits.bound_bytes / KEPT_ROOM_DIVISOR;
+    bytes = amount_min(bytes, amount_less(kept_bytes_max, surplus_bytes));
+    if (bytes < bytes_min)
+        return;
+    if (bytes + surplus_bytes >= kv_server_kept_room_bytes(server)) {
+        eviction_of(server)->kept_bytes = bytes + surplus_bytes;
+        eviction_of(server)->kept_until_ns = skein_deadline_in(KEPT_ROOM_NS);
+    }
+    if (!must_wait)
+        return;
+    uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
+    while (kv_room_least(room) < bytes && can_capacity_fall(shortage) && !server->stopping &&
+           skein_now_ns() < deadline_ns && await_measurement(server, deadline_ns) == 0)
+        evict_until(server, deadline_ns);
 }

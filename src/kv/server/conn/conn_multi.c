@@ -10,6 +10,7 @@
 #include "kv/lua/vm.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
+#include "kv/server/conn/evict.h"
 #include "kv/server/conn/moves.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
@@ -402,6 +403,8 @@ kv_conn_exec_reply(struct kv_conn *conn, uint32_t count, struct bytes replies)
 static bool
 refuse_growth(struct kv_conn *conn)
 {
+    if (conn->multi.grows)
+        kv_conn_keep_room(conn, conn->multi.batch.count, conn->multi.count);
     if (kv_conn_is_too_large(conn, conn->multi.batch.count, conn->multi.count)) {
         kv_reply_error(conn_buffer_out(conn), KV_EXECABORT KV_REPLY_NO_ROOM);
         return true;

@@ -12,6 +12,8 @@
 /* What the log and the table add to a command. */
 #define OVERHEAD_BYTES 128u
 #define COPY_COUNT 4u
+/* With the leader's trial, a large write needs up to so many times the room for those copies. */
+#define TRIAL_FACTOR 2u
 /* Assumed for a result of unknown size. More would make every such command measure the room. */
 #define AMPLIFIED_BYTES (UINT64_C(16) << 20)
 /* A pipelined command draws at most this part of the allowance for what it might make. */
@@ -55,24 +57,54 @@ amplified_bytes(const struct kv_command *command, const struct kv_arg *argv, uin
 
 /* Commands are copied into a batch, a message and a log entry before the leader can judge them, and
  * each may be answered with an error. */
+static uint64_t
+copies_bytes(uint64_t bytes, uint32_t command_count)
+{
+    return COPY_COUNT * bytes + (uint64_t)command_count * OVERHEAD_BYTES;
+}
+
 bool
 kv_conn_is_too_large(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
 {
     struct kv_room *room = conn->server->options.room;
     return bytes > KV_ROOM_SMALL_BYTES && kv_room_is_limited(room) &&
-           COPY_COUNT * bytes + (uint64_t)command_count * OVERHEAD_BYTES > kv_room_least(room);
+           copies_bytes(bytes, command_count) > kv_room_least(room);
+}
+
+static bool
+wants_more_room(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
+{
+    return bytes > KV_ROOM_SMALL_BYTES &&
+           kv_conn_is_too_large(conn, TRIAL_FACTOR * bytes, command_count);
+}
+
+void
+kv_conn_keep_room(struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
+{
+    uint64_t bytes_min = copies_bytes(bytes, command_count);
+    if (!conn->migration.current && wants_more_room(conn, bytes, command_count))
+        kv_server_keep_room(conn->server, bytes_min, TRIAL_FACTOR * bytes_min);
 }
 
 /* A session's command is among the parser's arguments too. */
-static __attribute__((noinline)) bool
-is_too_large(const struct kv_conn *conn)
+static uint64_t
+request_bytes(const struct kv_conn *conn)
 {
     uint64_t bytes = 0;
-    if (!kv_room_is_limited(conn->server->options.room))
-        return false;
     for (uint32_t i = 0; i < conn->parser.argc; i++)
         bytes += conn->parser.argv[i].count + sizeof(struct kv_arg);
-    return kv_conn_is_too_large(conn, bytes, 1);
+    return bytes;
+}
+
+static __attribute__((noinline)) bool
+is_large_for_room(const struct kv_conn *conn, const struct kv_command *command,
+                  const struct kv_arg *argv)
+{
+    if (!kv_room_is_limited(conn->server->options.room))
+        return false;
+    if (command->kind == KV_WRITE && kv_command_may_grow(command, argv))
+        return wants_more_room(conn, request_bytes(conn), 1);
+    return kv_conn_is_too_large(conn, request_bytes(conn), 1);
 }
 
 /* Only the leader can tell whether a command really makes a large value. Its trial of the batch
@@ -115,7 +147,7 @@ bool
 kv_conn_has_room(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                  const struct kv_arg *argv, uint32_t argc)
 {
-    if (conn->input.capacity > KV_ROOM_SMALL_BYTES / 4 && is_too_large(conn))
+    if (conn->input.capacity > KV_ROOM_SMALL_BYTES / 4 && is_large_for_room(conn, command, argv))
         return false;
     return kv_conn_draw_allowance(conn, turn, command, argv, argc);
 }
@@ -174,9 +206,10 @@ bool
 kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
+    kv_conn_keep_room(conn, request_bytes(conn), 1);
     if (kv_server_admit(conn->server) == ADMISSION_WAIT)
         return refuse(conn, KV_REPLY_RECLAIMING);
-    if (is_too_large(conn))
+    if (kv_conn_is_too_large(conn, request_bytes(conn), 1))
         return refuse(conn, KV_REPLY_NO_ROOM);
     uint8_t lack = shortage->own ? shortage->own : shortage->peers;
     if (!lack)
