@@ -23,6 +23,7 @@
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "replica/inspect.h"
+#include "replica/membership/relays.h"
 #include "replica/membership/roster.h"
 #include "skein/file.h"
 
@@ -287,6 +288,22 @@ edit_described(struct partition_map *map, void *arg)
     return 1;
 }
 
+/* Release 0.6.0 cannot read a map in which a node has no address. So the first such node comes only
+ * by an operation that has asked every node, and until then a data node keeps its listed address.
+ */
+static void
+keep_needed_address(const struct partition_map *map, const struct replica_peer *listed,
+                    struct replica_peer *said)
+{
+    if (!replica_peer_needs_relay(said))
+        return;
+    for (uint32_t i = 0; i < map->node_count; i++)
+        if (replica_peer_needs_relay(&map->nodes[i].peer))
+            return;
+    said->addr = listed->addr;
+    memcpy(said->host, listed->host, sizeof said->host);
+}
+
 /* The root is asked for its current map only if this member's own needs the edit. */
 static int
 record_description(struct partition_shard *shard, struct description *description,
@@ -298,6 +315,7 @@ record_description(struct partition_shard *shard, struct description *descriptio
     struct partition_map one = {.epoch = shard->map->epoch, .node_count = 1, .nodes = &copy};
     const struct partition_options *options = &shard->host->options;
     description->admitted_key = copy.peer.key;
+    keep_needed_address(shard->map, &copy.peer, &description->said.peer);
     /* An outdated map admits a node that was detached since, and its poll must not attach it. */
     description->may_join = !listed && options->hooks->admit;
     int rc = listed ? edit_described(&one, description) : 1;
