@@ -4,19 +4,74 @@
 #include <stdio.h>
 
 #include "app/cluster/cluster.h"
+#include "replica/membership/relays.h"
 #include "skein/shard.h"
 
 #define ASK_NS (2000 * MS_NS)
 /* Over HTTP and QUIC, the node itself waits for the leader, and for a removal to end. */
 #define FORWARD_NS (15000 * MS_NS)
 
+static uint64_t
+deadline_in(const struct cluster *cluster, uint64_t timeout_ns)
+{
+    uint64_t deadline_ns = skein_deadline_in(timeout_ns);
+    return deadline_ns < cluster->deadline_ns ? deadline_ns : cluster->deadline_ns;
+}
+
+/* Whether @view is a follower's, in a cluster that has a member without an address. */
+static bool
+follows_across_nats(const json_t *view)
+{
+    int64_t leader = admin_integer(view, "leader");
+    if (leader == 0 || leader == admin_integer(view, "node"))
+        return false;
+    cluster_for_each (member, view, "members")
+        if (cluster_field_is(member, "address", REPLICA_PLACE_RELAY))
+            return true;
+    return false;
+}
+
+/* A node runs a SKEIN command itself, and leaves it to the tool to find the leader. Across NATs the
+ * tool cannot reach the leader's client port, so it repeats the request as SKEIN API, which the
+ * follower forwards. */
+static bool
+needs_forwarding(struct cluster *cluster, uint32_t at, const char *operation, const json_t *answer,
+                 const struct manage_result *result)
+{
+    struct manage_result ignored;
+    if (cluster->options.nodes.path != NODES_RESP)
+        return false;
+    if (strcmp(operation, "list-members") == 0)
+        return follows_across_nats(answer);
+    if (strcmp(result->code, "not_leader") != 0)
+        return false;
+    json_t *view = manage_ask(at, "list-members", NULL, &ignored, deadline_in(cluster, ASK_NS));
+    bool follows = follows_across_nats(view);
+    json_decref(view);
+    return follows;
+}
+
 json_t *
 cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
             struct manage_result *out_result, uint64_t timeout_ns)
 {
-    uint64_t deadline_ns = skein_deadline_in(timeout_ns ? timeout_ns : ASK_NS);
-    return manage_ask(at, operation, args, out_result,
-                      deadline_ns < cluster->deadline_ns ? deadline_ns : cluster->deadline_ns);
+    uint64_t deadline_ns = deadline_in(cluster, timeout_ns ? timeout_ns : ASK_NS);
+    json_t *own = manage_ask(at, operation, args, out_result, deadline_ns);
+    if (!needs_forwarding(cluster, at, operation, own, out_result))
+        return own;
+    const struct admin_request request = {admin_operation_find(operation), args};
+    struct manage_result result;
+    deadline_ns = deadline_in(cluster, own ? ASK_NS : FORWARD_NS);
+    manage_send_to(at, &request, &result, deadline_ns);
+    json_t *forwarded = manage_take_json(&result, deadline_ns);
+    /* A user who may not run SKEIN API can still reach a leader that --connect lists. */
+    if (!forwarded && (own || result.status == 403))
+        return own;
+    json_decref(own);
+    if (result.status == -SKEIN_EUNKNOWN) /* as manage_ask reports it */
+        result.status = -SKEIN_ETIMEDOUT;
+    *out_result = result;
+    return forwarded;
 }
 
 bool

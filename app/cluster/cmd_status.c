@@ -55,7 +55,9 @@ static const struct flags_command status_command = {
         "CURRENT counts the node's replicas that have every acknowledged write, of all that it\n"
         "should have, and LAG the log entries that the others lack.\n\nExit status: 0 a listed "
         "node leads; 1 none leads, none answers, some keys are\n"
-        "unavailable, or the nodes belong to different clusters.",
+        "unavailable, or the nodes belong to different clusters. With relays, the leader need not "
+        "be\n"
+        "listed.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -395,6 +397,9 @@ look(struct status *status, json_t *nodes, int results[NODES_MAX])
     if (informant < NODES_MAX && !status->split)
         status->verdict = manage_ask(informant, "get-cluster", NULL, &result,
                                      skein_deadline_in(status->options.timeout_ns + VERDICT_NS));
+    /* Only a cluster with relays lists its links. Its leader's client port may be behind a NAT. */
+    if (json_array_size(json_object_get(status->verdict, "links")) > 0)
+        status->has_leader |= admin_integer(status->verdict, "leader") != 0;
     if (status->verdict && !is_unavailable(status))
         status->history = manage_ask(informant, "describe-history", NULL, &result,
                                      skein_deadline_in(status->options.timeout_ns));

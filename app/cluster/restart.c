@@ -18,6 +18,7 @@
 #include "app/cluster/restart.h"
 #include "app/folder/remote.h"
 #include "base/units.h"
+#include "replica/membership/relays.h"
 #include "skein/shard.h"
 
 #define PAUSE_NS (200 * MS_NS)
@@ -160,9 +161,10 @@ list_remaining(const struct restart *restart)
     return remaining;
 }
 
-/* The host of the node's peer address. Only the partition map has that of a data node. */
-static struct folder_text
-host_of(struct restart *restart)
+/* The host of the node's peer address, which is empty behind a relay. Only the partition map has
+ * that of a data node. **Returns** whether the command can run with it. */
+static bool
+find_host(struct restart *restart, struct folder_text *out_host)
 {
     const char *address = admin_text(served_node(restart->view, restart->node), "address");
     json_t *map = NULL;
@@ -171,9 +173,12 @@ host_of(struct restart *restart)
             if (admin_integer(host, "node") == restart->node)
                 address = admin_text(host, "address");
     const char *colon = strrchr(address, ':');
-    struct folder_text host = folder_format("%.*s", colon ? (int)(colon - address) : 0, address);
+    *out_host = folder_format("%.*s", colon ? (int)(colon - address) : 0, address);
+    /* A folder's own command logs in to the host, while the user's may need only $NODE. */
+    bool needs_no_host =
+        strcmp(address, REPLICA_PLACE_RELAY) == 0 && !restart->checks.command.text[0];
     json_decref(map);
-    return host;
+    return out_host->text[0] || needs_no_host;
 }
 
 /* ---- one node ---- */
@@ -314,18 +319,19 @@ static bool
 restart_node(struct restart *restart, size_t remaining_count)
 {
     struct cluster *cluster = restart->cluster;
-    struct folder_text host = host_of(restart);
+    struct folder_text host;
+    bool can_run = find_host(restart, &host);
     size_t done_count = json_array_size(restart->done);
     bool leads = restart->node == admin_integer(restart->view, "leader");
     if (!cluster->options.json) {
-        printf("restarting node %" PRId64 " on ", restart->node);
+        printf("restarting node %" PRId64 "%s", restart->node, host.text[0] ? " on " : "");
         manage_print_text(host.text, 0);
         printf("%s (%zu of %zu)\n", leads ? ", the leader" : "", done_count + 1,
                done_count + remaining_count);
     }
     fflush(stdout);
     restart->begun_ns = skein_now_ns();
-    bool has_run = host.text[0]
+    bool has_run = can_run
                        ? run_command(restart, host.text)
                        : restart_fail(restart, "node %" PRId64 " has no address", restart->node);
     uint64_t linger_until_ns = skein_deadline_in(LINGER_NS);

@@ -50,13 +50,15 @@ look_at(const json_t *members, uint32_t at, const struct goal *goal, struct view
     view->groups = (uint64_t)admin_integer(members, "groups");
     view->groups += view->groups == 0;
     view->reached = true;
+    /* Several followers may have passed on the leader's answer, and one order is enough. */
+    bool is_repeated = node && node == view->leader;
     if (node && node == (uint64_t)admin_integer(members, "leader"))
         view->leader = node;
     bool fulfilled =
         goal->all ? led_by_node == view->groups : led_by_node == 0 && led == view->groups;
     view->fulfilled |= fulfilled;
     view->denied |= node == goal->node && (goal->all ? !fulfilled : own > 0);
-    if (own > 0 && (node == goal->node) != goal->all)
+    if (own > 0 && !is_repeated && (node == goal->node) != goal->all)
         view->leading[view->leading_count++] = at;
 }
 

@@ -10,6 +10,7 @@ import json
 import pathlib
 import shutil
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from harness import PATIENCE, Cluster, Writer, enter_namespaces, need, run, run_cases, skip, until
@@ -92,6 +93,24 @@ def survive_faults(c, writer, relayed):
     assert c.log(4).count("relay registered") == registered_count > 0
 
 
+def manage_through_the_public_node(c):
+    """An operator reaches no other client port, and another node leads."""
+    at = c.address(1)
+    c.lead(4)
+    until(lambda: c.run("status", "--connect", at, check=False).returncode == 0, "the status is good")
+    c.ctl("transfer", 3, "--wait", at=at)
+    assert c.ctl("invite", at=at).stdout.startswith("skein-")
+    c.ctl("demote", 2, "--wait", at=at)
+    assert 2 not in c.voters(at)
+    c.ctl("promote", 2, "--wait", at=at)
+    with ThreadPoolExecutor() as pool:
+        rolling = pool.submit(c.ctl, "restart", f"touch {c.dir}/restart-$NODE$HOST", 2, at=at)
+        until(lambda: (c.dir / "restart-2").exists() or rolling.done(), "the command has run")
+        c.stop(2)
+        c.launch(2)
+        rolling.result()
+
+
 def member():
     """Node 1 is public and is the relay. The others join by tickets, and node 4's NAT is symmetric."""
     relayed = (2, 4), (3, 4)
@@ -107,6 +126,8 @@ def member():
             c.launch(node)
             until(lambda: node in c.voters(), f"node {node} votes", pause_max=0.5)
             c.lead(node)  # so the next ticket is issued and redeemed behind a NAT
+        c.await_paths(*relayed)
+        manage_through_the_public_node(c)
         c.await_paths(*relayed)
         c.key("stranger")
         assert "admits only" in c.tool("get", "key", key="stranger", to=4, status=None).output
