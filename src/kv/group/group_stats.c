@@ -20,6 +20,7 @@ kv_stats_add(struct kv_machine_stats *to, const struct kv_machine_stats *from)
     to->table.memory_bytes += from->table.memory_bytes;
     to->table.current_bytes += from->table.current_bytes;
     to->table.snapshot_count += from->table.snapshot_count;
+    to->table.change_count += from->table.change_count;
     to->on_disk |= from->on_disk;
     to->disk.active_bytes += from->disk.active_bytes;
     to->disk.frozen_bytes += from->disk.frozen_bytes;
