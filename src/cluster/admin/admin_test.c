@@ -255,17 +255,17 @@ shows_its_resources(struct service *service)
     return used > 256 << 10 && used < total && has_disk;
 }
 
-/* Whether the file from which the memory is read is still open. */
-static bool
-has_statm_open(void)
+/* How often the file from which the memory is read is open. */
+static unsigned
+count_open_statm(void)
 {
     struct skein_names names;
-    bool found = false;
+    unsigned found = 0;
     skein_assert(skein_file_list("/proc/self/fd", &names) == 0);
     for (size_t i = 0; i < names.count; i++) {
         char path[64], target[256] = "";
         snprintf(path, sizeof(path), "/proc/self/fd/%.20s", names.names[i]);
-        found |= readlink(path, target, sizeof(target) - 1) > 0 && strstr(target, "/statm");
+        found += readlink(path, target, sizeof(target) - 1) > 0 && strstr(target, "/statm");
     }
     skein_names_deinit(&names);
     return found;
@@ -318,7 +318,8 @@ service_main(void *dir)
     AWAIT(&service, "list-events", 200, "\"data\":{\"rows\":[42]}");
     skein_assert(propose(&service, NULL, 8) == 6 && query_count == 0);
     service_close(&service);
-    skein_assert(!has_statm_open());
+    /* The process keeps one descriptor for its memory limit, and the two services leave none. */
+    skein_assert(count_open_statm() == 1);
     return skein_file_remove_tree(dir);
 }
 
