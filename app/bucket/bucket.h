@@ -28,8 +28,9 @@ struct bucket {
     bool is_unheard; /* the cluster could not be told, and that has been said */
 
     struct backups settings;
-    struct lines ignored; /* a message for each setting that has no effect */
-    bool is_by_hand;      /* the settings are the folder's, and not those of the service */
+    struct backups in_file; /* without what a unit or a shell overrides; zero if it is unknown */
+    struct lines ignored;   /* a message for each setting that has no effect */
+    bool is_by_hand;        /* the settings are the folder's, and not those of the service */
     struct lines recipients;
     struct wire_writer identity; /* as a file for age */
 };
@@ -77,6 +78,9 @@ void bucket_tell_settings(struct bucket *bucket);
 /* bucket_ask_cluster - a new result of describe-history, or NULL if the cluster does not give it.
  */
 json_t *bucket_ask_cluster(void);
+/* bucket_recorded_backup_ms - the time in the name of the last backup that @cluster was told of, or
+ * 0 unless that is a nightly backup of this destination. */
+uint64_t bucket_recorded_backup_ms(const struct bucket *bucket, const json_t *cluster);
 
 struct bucket_restore {
     const char *name;                /* of a nightly backup; NULL: the newest, unless `at` is set */
@@ -129,7 +133,8 @@ int bucket_remove_timeline(struct bucket *bucket, const char *prefix, bool is_co
 int bucket_remove_backup(struct bucket *bucket, const char *name, bool is_confirmed);
 /* bucket_list_backups - the oldest first. **Returns** false after saying why it cannot. */
 bool bucket_list_backups(struct bucket *bucket, struct place_files *out_backups);
-/* bucket_newest_backup - the newest that no wrong clock has dated, or NULL if there is none. */
+/* bucket_newest_backup - the newest that no wrong clock has dated, of at least one.
+ * **Returns** NULL, after saying why, if it cannot tell which clock is wrong. */
 const struct place_file *bucket_newest_backup(struct bucket *bucket,
                                               const struct place_files *backups);
 /* bucket_has_shrunk - whether an earlier backup has twice the size of @newest, which it then says.

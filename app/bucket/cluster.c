@@ -219,7 +219,17 @@ void
 bucket_tell_backup(struct bucket *bucket, const char *name)
 {
     const struct bucket_text age_s = bucket_text("%" PRIu32, bucket->settings.age_hours_max * 3600);
-    if (tool_run(&(struct tool){{"skein", "cluster", "record-backup", name, age_s.text}}) != 0)
+    const struct bucket_text place = bucket_text("place=%s", bucket->settings.label);
+    struct wire_writer errors = {0};
+    int status = tool_run(&(struct tool){
+        {"skein", "cluster", "record-backup", name, age_s.text, place.text}, .errors = &errors});
+    /* A node of version 0.6.0 does not know this argument. */
+    if (status != 0 && strstr(tool_text(&errors), "\"place\""))
+        status = tool_run(&(struct tool){{"skein", "cluster", "record-backup", name, age_s.text}});
+    else
+        fputs(tool_text(&errors), stderr);
+    wire_writer_deinit(&errors);
+    if (status != 0)
         place_say(&bucket->place, PLACE_WARNING,
                   "the cluster was not told of %s, so it cannot report that backup's age", name);
 }
@@ -258,6 +268,14 @@ bucket_ask_cluster(void)
     wire_writer_deinit(&output);
     wire_writer_deinit(&errors);
     return cluster;
+}
+
+uint64_t
+bucket_recorded_backup_ms(const struct bucket *bucket, const json_t *cluster)
+{
+    uint64_t time_ms;
+    bool is_here = strcmp(admin_text(cluster, "backup_place"), bucket->settings.label) == 0;
+    return is_here && ship_backup_parse(admin_text(cluster, "backup_name"), &time_ms) ? time_ms : 0;
 }
 
 /* A shipper has an admin's rights, so silence is an outage, and the next removal tries again. */

@@ -300,6 +300,10 @@ find_mistake(const struct job *job)
         return "ship takes no other argument than once";
     if (job->stale && !saves_file)
         return "only save FILE takes --stale";
+    if (action->run != restore &&
+        (job->cluster.options.lost || job->cluster.options.removes_replaced ||
+         job->cluster.options.attempt > 1))
+        return "only restore takes --lost, --remove-replaced and --attempt";
     if (wanted->at && !saves_file && !(action->traits & FETCHES))
         return "only save FILE, verify, rehearse, restore and fetch take --at";
     if (wanted->timeline[0] && !(action->traits & FETCHES) && action->run != remove_stored)

@@ -18,31 +18,32 @@ bucket_clock_error_ms(const json_t *cluster)
 }
 
 static bool
+keeps_less(const struct backups *settings, const json_t *recorded)
+{
+    return settings->keep_days < admin_integer(recorded, "keep_days") ||
+           settings->keep_count < admin_integer(recorded, "keep_count");
+}
+
+static bool
 removes_more(const struct backups *settings, const json_t *recorded)
 {
     return strcmp(admin_text(recorded, "place"), settings->label) == 0 &&
-           (settings->keep_days < admin_integer(recorded, "keep_days") ||
-            settings->keep_count < admin_integer(recorded, "keep_count"));
-}
-
-/* An edit that was copied by hand leaves the revision as it was, so only the missing line shows an
- * older copy. */
-static bool
-lacks_line(const struct backups *settings, const json_t *recorded)
-{
-    return (!getenv("KEEP_DAYS") && settings->keep_days < admin_integer(recorded, "keep_days")) ||
-           (!getenv("KEEP_COUNT") && settings->keep_count < admin_integer(recorded, "keep_count"));
+           keeps_less(settings, recorded);
 }
 
 /* The job has the files of an older copy of the folder, or has not been restarted with the new. */
 static bool
-is_outdated(const struct backups *settings, const json_t *recorded)
+is_outdated(const struct bucket *bucket, const json_t *recorded)
 {
+    const struct backups *settings = &bucket->settings;
     const char *theirs = admin_text(recorded, "revision");
     if (!theirs[0])
         return false;
+    /* An edit that was copied by hand leaves the revision as it was, so nothing tells it from an
+     * older copy. A file that keeps less therefore needs a new revision, unlike a unit's override.
+     */
     if (strcmp(theirs, settings->revision) == 0)
-        return lacks_line(settings, recorded);
+        return keeps_less(settings, recorded) && keeps_less(&bucket->in_file, recorded);
     return strtoul(theirs, NULL, 10) >= strtoul(settings->revision, NULL, 10);
 }
 
@@ -71,12 +72,12 @@ bucket_may_remove(struct bucket *bucket, const json_t *cluster, uint64_t gap_ms)
     else if (bucket_clock_error_ms(cluster) != 0)
         why = bucket_text("while this machine's clock differs from the nodes' by %jd min",
                           imaxabs(bucket_clock_error_ms(cluster)) / (int64_t)MINUTE_MS);
-    else if (is_outdated(settings, recorded) && removes_more(settings, recorded))
-        why = bucket_text("with these settings, because newer ones have KEEP_DAYS=%" PRId64
-                          " and KEEP_COUNT=%" PRId64
-                          "; copy snapshot.* from the current folder, and restart the job",
-                          admin_integer(recorded, "keep_days"),
-                          admin_integer(recorded, "keep_count"));
+    else if (is_outdated(bucket, recorded) && removes_more(settings, recorded))
+        why = bucket_text(
+            "with these settings, because the cluster has recorded KEEP_DAYS=%" PRId64
+            " and KEEP_COUNT=%" PRId64 "; copy snapshot.* from the current folder, and restart the "
+            "job. To keep less, run skein setup backups there first",
+            admin_integer(recorded, "keep_days"), admin_integer(recorded, "keep_count"));
     else if (has_time_leapt(settings, gap_ms))
         why = bucket_text("for three days after %" PRIu64
                           " days without a backup, because the clocks may be "
@@ -96,7 +97,7 @@ bucket_announce_settings(struct bucket *bucket, const json_t *cluster)
     struct lines differences = {0};
     if (!recorded || !settings->revision[0])
         return;
-    bool is_old = is_outdated(settings, recorded);
+    bool is_old = is_outdated(bucket, recorded);
     backups_compare(recorded, settings, &differences);
     for (size_t i = 0; i < differences.count; i++)
         place_say(&bucket->place, PLACE_WARNING, "warning: %s %s",

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "app/bucket/bucket.h"
+#include "app/manage/call.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
@@ -246,25 +247,43 @@ bucket_has_shrunk(struct bucket *bucket, const struct place_files *backups,
     return false;
 }
 
-const struct place_file *
-bucket_newest_backup(struct bucket *bucket, const struct place_files *backups)
+static size_t
+count_until(const struct place_files *backups, uint64_t limit_ms)
 {
-    uint64_t limit_ms = skein_wall_ns() / MS_NS + HOUR_MS, time_ms;
     size_t count = backups->count;
+    uint64_t time_ms;
     while (count > 0 && ship_backup_parse(backups->list[count - 1].name, &time_ms) &&
            time_ms > limit_ms)
         count--;
-    if (count == backups->count)
-        return count > 0 ? &backups->list[count - 1] : NULL;
-    /* This machine's clock may be the wrong one, which the nodes can tell. */
+    return count;
+}
+
+const struct place_file *
+bucket_newest_backup(struct bucket *bucket, const struct place_files *backups)
+{
+    skein_assert(backups->count > 0);
+    const struct place_file *last = &backups->list[backups->count - 1];
+    uint64_t limit_ms = skein_wall_ns() / MS_NS + HOUR_MS;
+    if (count_until(backups, limit_ms) == backups->count)
+        return last;
+    /* This machine's clock may be the wrong one. Only the nodes can tell, and not even they if
+     * their own last backup lies in their future. */
     json_t *cluster = bucket_ask_cluster();
     limit_ms += (uint64_t)bucket_clock_error_ms(cluster);
+    bool is_confirmed = admin_integer(cluster, "now_ms") > 0 &&
+                        bucket_recorded_backup_ms(bucket, cluster) <= limit_ms;
     json_decref(cluster);
-    while (count < backups->count && ship_backup_parse(backups->list[count].name, &time_ms) &&
-           time_ms <= limit_ms)
-        count++;
-    if (count == 0)
-        count = backups->count;
+    size_t count = count_until(backups, limit_ms);
+    if (count == 0 || count == backups->count)
+        return last;
+    if (!is_confirmed) {
+        place_say(&bucket->place, PLACE_ERROR,
+                  "%s is dated in the future, and no cluster confirms this machine's time, %s; "
+                  "correct the clock, or name that backup or an earlier one, such as %s",
+                  last->name, ship_time(skein_wall_ns() / MS_NS).text,
+                  backups->list[count - 1].name);
+        return NULL;
+    }
     for (size_t i = count; i < backups->count; i++)
         place_say(
             &bucket->place, PLACE_WARNING,
@@ -290,6 +309,8 @@ fetch_newest(struct bucket *bucket, const struct place_files *backups,
         place_say(&bucket->place, PLACE_WARNING,
                   "the shipped history may be newer than this backup; see fetch --at latest");
     const struct place_file *newest = bucket_newest_backup(bucket, backups);
+    if (!newest)
+        return 1;
     (void)bucket_has_shrunk(bucket, backups, newest);
     return fetch_file(bucket, newest, restore);
 }

@@ -49,16 +49,27 @@ fetch_latest(struct bucket *bucket, struct bucket_restore *restore)
     return bucket_fetch_history(bucket, restore);
 }
 
+static bool
+is_after(const struct place_file *backup, uint64_t time_ms)
+{
+    uint64_t backup_ms;
+    return ship_backup_parse(backup->name, &backup_ms) && backup_ms > time_ms;
+}
+
 /* The shipper may have stopped long before the nightly job did. */
 static int
 fetch_newest(struct bucket *bucket, struct bucket_restore *restore,
              const struct place_files *backups)
 {
-    const struct place_file *newest = bucket_newest_backup(bucket, backups);
-    uint64_t backup_ms, history_ms = find_history_end_ms(bucket);
-    if (!newest && history_ms == 0)
+    uint64_t history_ms = find_history_end_ms(bucket);
+    if (backups->count == 0 && history_ms == 0)
         return tool_error(1, "there is neither a backup nor history in BACKUP_TO");
-    if (!newest || !ship_backup_parse(newest->name, &backup_ms) || backup_ms <= history_ms)
+    if (backups->count == 0 || !is_after(&backups->list[backups->count - 1], history_ms))
+        return fetch_latest(bucket, restore);
+    const struct place_file *newest = bucket_newest_backup(bucket, backups);
+    if (!newest)
+        return history_ms > 0 ? tool_error(1, "--at latest takes the shipped history instead") : 1;
+    if (!is_after(newest, history_ms))
         return fetch_latest(bucket, restore);
     if (history_ms > 0)
         place_say(&bucket->place, PLACE_WARNING,
@@ -150,21 +161,31 @@ fetch_own_state(struct bucket *bucket, struct bucket_restore *restore, const jso
     return fetch_latest(bucket, restore);
 }
 
-/* A bucket that has lost its newest pieces together with its cursor looks whole. */
+/* A bucket that has lost its newest backups, or its newest pieces together with its cursor, looks
+ * whole. @wants_backups: a newer nightly backup would have been taken. */
 static int
 compare_with_record(struct bucket *bucket, const struct bucket_restore *restore,
-                    const json_t *cluster)
+                    const json_t *cluster, bool wants_backups)
 {
     const json_t *record = find_record(bucket, cluster);
-    uint64_t recorded_ms = (uint64_t)admin_integer(record, "until_ms");
-    if (restore->moment.kind != MOMENT_LATEST || restore->time_ms >= recorded_ms ||
-        !cluster_field_is(record, "timeline", restore->chosen_timeline))
+    uint64_t shipped_ms = (uint64_t)admin_integer(record, "until_ms");
+    struct bucket_text recorded;
+    if (restore->name || restore->moment.kind != MOMENT_LATEST)
+        return 0;
+    if (restore->timeline[0] && !cluster_field_is(record, "timeline", restore->chosen_timeline))
+        return 0;
+    if (restore->time_ms < shipped_ms)
+        recorded = bucket_text("its history as shipped up to %s", ship_time(shipped_ms).text);
+    else if (wants_backups && restore->time_ms < bucket_recorded_backup_ms(bucket, cluster))
+        recorded = bucket_text("the backup %s as stored", admin_text(cluster, "backup_name"));
+    else
         return 0;
     return tool_error(
         BUCKET_EXIT_DAMAGED,
-        "the cluster has recorded its history as shipped up to %s, but the latest time "
-        "that can be restored is %s",
-        ship_time(recorded_ms).text, ship_time(restore->time_ms).text);
+        "the cluster has recorded %s, but the latest time that can be restored is %s; "
+        "to take that state anyway, give %s",
+        recorded.text, ship_time(restore->time_ms).text,
+        restore->chosen_timeline[0] ? "that time with --at" : restore->source);
 }
 
 /* The steps of a real restore, up to the data directory from which a node would start. */
@@ -182,9 +203,9 @@ bucket_rehearse(struct bucket *bucket, struct bucket_restore *restore)
             "warning: the cluster does not answer, so the result is not compared with its record");
     uint64_t begun_ns = skein_now_ns();
     int status = fetch_own_state(bucket, restore, cluster);
-    restore->timeline = "";
     if (status == 0)
-        status = compare_with_record(bucket, restore, cluster);
+        status = compare_with_record(bucket, restore, cluster, !restore->chosen_timeline[0]);
+    restore->timeline = "";
     json_decref(cluster);
     /* A mistyped request says nothing about the bucket. */
     if (status == FLAGS_EXIT_USAGE || !(wants_present || restore->is_attempted))
@@ -238,9 +259,17 @@ provide(struct rebuild_source *base, struct rebuild *rebuild)
 {
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
     struct bucket_restore *restore = &source->restore;
+    bool wants_backups = names_nothing(restore);
+    json_t *cluster = NULL;
     if (rebuild->backup_id[0])
         adopt_choice(source, rebuild->backup_id);
-    if ((source->status = bucket_fetch(source->bucket, restore)) != 0)
+    else if (rebuild->has_majority)
+        cluster = bucket_ask_cluster();
+    source->status = bucket_fetch(source->bucket, restore);
+    if (source->status == 0)
+        source->status = compare_with_record(source->bucket, restore, cluster, wants_backups);
+    json_decref(cluster);
+    if (source->status != 0)
         return false;
     rebuild->backup_ms = restore->time_ms;
     if (!restore->name)

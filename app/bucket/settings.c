@@ -160,7 +160,7 @@ choose_destination(struct bucket *bucket)
 /* Only the file shows the lines that systemd has dropped. It belongs to root, so the units pass a
  * copy among their credentials. */
 static void
-find_ignored(struct bucket *bucket)
+read_file(struct bucket *bucket)
 {
     struct bucket_text path = bucket_text("%s/settings", variable("CREDENTIALS_DIRECTORY"));
     if (bucket->is_by_hand)
@@ -170,6 +170,12 @@ find_ignored(struct bucket *bucket)
     backups_find_ignored(path.text, &bucket->ignored);
     if (bucket->ignored.count == 0)
         backups_find_ignored(NULL, &bucket->ignored);
+    struct lines env = {0};
+    if (lines_load(&env, path.text) == 0) {
+        lines_unfold(&env);
+        (void)backups_read(&env, &bucket->in_file, &(struct folder_text){""});
+    }
+    lines_deinit(&env);
 }
 
 static int
@@ -180,7 +186,7 @@ prepare_storing(struct bucket *bucket)
     if (bucket_is_folder(bucket) && access(bucket->root, W_OK) < 0)
         return tool_error(1, "%s is no folder that this user can write to", bucket->root);
     bucket->recipients = backups_recipients(variable("BACKUP_RECIPIENTS"));
-    find_ignored(bucket);
+    read_file(bucket);
     for (size_t i = 0; i < bucket->ignored.count; i++) {
         const char *message = bucket->ignored.list[i];
         place_say(&bucket->place, PLACE_WARNING, "warning: %s", message);

@@ -341,22 +341,22 @@ find_backup_action(struct cluster *cluster, char **words, int count)
     cluster->action = words[0];
     cluster->operation = admin_operation_find(words[0]);
     bool is_backup = strcmp(words[0], "record-backup") == 0;
-    bool fits = is_backup ? count == 3 : count >= 2 && count <= 1 + ADMIN_PARAM_COUNT_MAX;
+    bool fits = count >= (is_backup ? 3 : 2) && count <= 1 + ADMIN_PARAM_COUNT_MAX;
     for (int i = 1; fits && i < count; i++) {
         const struct admin_param *param = &cluster->operation->params[i - 1];
-        char *equals = is_backup ? NULL : strchr(words[i], '=');
+        char *equals = is_backup && i < 3 ? NULL : strchr(words[i], '=');
         if (equals) {
             *equals = '\0';
             param = admin_param_find(cluster->operation, words[i]);
         }
-        fits = param && param->name;
+        fits = param && param->name && (equals || !is_backup || i < 3);
         if (fits)
             json_object_set_new(cluster->args, param->name,
                                 admin_argument_of_text(param, equals ? equals + 1 : words[i]));
     }
     if (fits && admin_arguments_check(cluster->operation, cluster->args, why))
         return is_backup ? run_plainly : record_shipping;
-    const char *form = is_backup ? "NAME SECONDS" : "NAME=VALUE...";
+    const char *form = is_backup ? "NAME SECONDS [place=PLACE]" : "NAME=VALUE...";
     if (strcmp(words[0], "record-shipping") == 0)
         form = "SECONDS [UNTIL_MS [GAP_FROM_MS]] [place=PLACE]";
     fprintf(stderr, "skein cluster: %s takes %s; %s\n", words[0], form, why);

@@ -257,10 +257,17 @@ def test_files():
     assert "out of date, and undo KEEP_COUNT: 30" in job("copy")
     sh("cp -r ../copy ../cut; sed -i /^KEEP_/d ../cut/snapshot.env")
     assert "KEEP_COUNT=30" in job("cut", 3)
+    sh("printf 'KEEP_DAYS=7\\nKEEP_COUNT=1\\n' >>../cut/snapshot.env")
+    for _ in range(2):
+        assert "KEEP_DAYS=9000" in job("cut", 3)
     assert len(list(pathlib.Path("bucket").glob("2020*"))) == 4
     refused("skein cluster restart", "out of date", cwd="copy")
     refused("echo 'KEEP_COUNT=40 # more' >>snapshot.env; skein cluster restart", "KEEP_COUNT must be")
     assert "export KEEP_DAYS: systemd ignores" in sh("sed -i '$s/.*/export KEEP_DAYS=1/' snapshot.env; skein setup show")
+    sh("sed -i /KEEP_/d snapshot.env; echo KEEP_COUNT=1 >>snapshot.env")
+    set_up_backups()  # a new revision may keep less
+    assert "removed 2020" in job()
+    assert "removed 2021" in sh("echo planted >../bucket/2021-01-01T000000Z.snap; KEEP_DAYS=1 skein backup save")
     key = "age1pq1" + "q" * 1952
     sh(f"echo '# public key: {key}' >backup.key; skein setup backups 127.0.0.1 /far; grep {key} snapshot.env")
 
@@ -303,6 +310,9 @@ def test_bucket():
     set_up_backups()
     sh("skein set greeting nightly; skein backup save; skein set greeting hello; skein backup ship once")
     sh("cp -r ../bucket ../earlier; skein set greeting late; skein backup ship once; mv ../bucket ../later; mv ../earlier ../bucket")
+    assert "as shipped up to" in sh("skein backup restore --yes", 2)
+    assert "as shipped up to" in sh("mv ../bucket/history ..; skein backup restore --yes", 2)
+    assert sh("mv ../history ../bucket; skein get greeting") == "late\n"
     unit("stop -9", 1)
     assert "cluster add" not in sh("skein setup add --offline 127.0.0.2 127.0.0.3 127.0.0.4")
     restore = "skein backup restore --lost 127.0.0.1 --yes"

@@ -471,6 +471,20 @@ def case_promise():
         place.run("rehearse", status=2, says=f"can be restored is {reached}")
         assert problems_of(store) == {"rehearsal_failed": "warning"}
 
+        # The same holds for nightly backups, but not for those of another destination.
+        place.variables["BACKUP_TO"] = nightly = store.dir / "nightly"
+        nightly.mkdir()
+        place.run()
+        place.run("rehearse")
+        [newest] = nightly.glob("*.snap")
+        older = newest.rename(nightly / "2020-01-01T000000Z.snap")
+        place.run("rehearse", status=2, says=f"recorded the backup {newest.name}")
+        place.run("rehearse", older.name)
+        place.run(BACKUP_TO=place.folder)
+        place.run("rehearse")
+        for words in (["save", "--lost=db1"], ["rehearse", "--remove-replaced"], ["list", "--attempt=2"]):
+            skein(place, "backup", *words, status=64, says="only restore takes")
+
 
 def case_not_found():
     """rclone reports any 404 as a missing folder, which must not pass for an empty one."""
@@ -536,6 +550,13 @@ def case_slips():
         mark(store, "value-new")
         place.run(says=f"removed {old.name}")
         assert b"value-new" in place.run("fetch", says=f"{future.name} is dated in the future")
+
+        # Without the cluster, this machine's clock may as well be slow.
+        future.write_bytes(place.run("fetch"))
+        store.kill(1)
+        assert not place.run("fetch", status=1, says="correct the clock")
+        skein(place, "backup", "verify", status=1, says="correct the clock")
+        skein(place, "backup", "verify", future.name)
 
 
 def case_leap():

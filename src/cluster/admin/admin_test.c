@@ -8,8 +8,10 @@
 
 #include "base/wire.h"
 #include "cluster/admin/access.h"
+#include "cluster/admin/places.h"
 #include "cluster/admin/transport/client.h"
 #include "net/addr.h"
+#include "replica/driver/offline.h"
 #include "skein/file.h"
 #include "skein/health.h"
 #include "skein/runtime.h"
@@ -78,6 +80,22 @@ reads_the_stored_formats(void **state)
     assert_string_equal(metadata.correlation_id, "r7");
     for (size_t count = 0; count < sizeof(stored_tagged) - 4; count++)
         assert_false(control_untag(bytes_borrow(stored_tagged, count), &metadata, &value));
+}
+
+/* A replayed backup has the inverted id, and incarnation 2 of node 1 as its only member. */
+static void
+reads_the_id_of_a_replayed_backup(void **state)
+{
+    static const char stored[] = "\xcf\xce\xcd\xcc\xcb\xca\xc9\xc8\xc7\xc6\x9e\x9d\x9c\x9b\x9a\x99";
+    struct checkpoint_info info = {
+        .snapshot.config = {.count = 1, .ids = {UINT64_C(0x0001000000000002)}}};
+    uint8_t origin[16];
+    memcpy(info.cluster, stored, sizeof info.cluster);
+    offline_origin(&info, origin);
+    assert_memory_equal(origin, "0123456789abcdef", sizeof origin);
+    info.snapshot.config.ids[0] = UINT64_C(0x0001000000000001);
+    offline_origin(&info, origin);
+    assert_memory_equal(origin, stored, sizeof origin);
 }
 
 static void
@@ -285,6 +303,41 @@ propose(struct service *service, const char *origin, ssize_t expected)
     return sum;
 }
 
+static void
+put_record(struct service *service, const char *name, const char *value)
+{
+    const struct registry_update put = {REGISTRY_PUT, bytes_borrow(name, strlen(name)),
+                                        .value = bytes_borrow(value, strlen(value))};
+    skein_assert(root_access_update(service->admin->root, &put, skein_deadline_in(PATIENCE_NS)) ==
+                 0);
+}
+
+/* These records are in logs and backups, so never change them. */
+static void
+check_backup_records(struct service *service)
+{
+    char backup[256];
+    unsigned long long now_ms = skein_wall_ns() / 1000000; /* only a recent gap is reported */
+    snprintf(backup, sizeof backup,
+             "{\"name\":\"monday\",\"time_ms\":%llu,\"max_age_seconds\":93600,"
+             "\"place\":\"far:bucket\",\"gap_ms\":864000000,\"gap_end_ms\":%llu}",
+             now_ms, now_ms);
+    put_record(service, "backup-files",
+               "{\"place\":\"far:bucket\",\"revision\":\"2-ab\",\"keep_days\":90,\"keep_count\":5,"
+               "\"keys\":\"age1key\",\"timeline\":\"0123456789abcdef0123456789abcdef\"}");
+    put_record(service, "backup", backup);
+    json_t *fields = admin_last_backup(service->admin);
+    json_object_update_new(fields,
+                           admin_backup_files(service->admin, "0123456789abcdef0123456789abcdef"));
+    json_t *expected =
+        json_pack("{s:s,s:s,s:i,s:s,s:s,s:i,s:i,s:s}", "backup_name", "monday", "backup_place",
+                  "far:bucket", "backup_gap_ms", 864000000, "place", "far:bucket", "revision",
+                  "2-ab", "keep_days", 90, "keep_count", 5, "keys", "age1key");
+    skein_assert(json_equal(fields, expected));
+    json_decref(expected);
+    json_decref(fields);
+}
+
 static int
 service_main(void *dir)
 {
@@ -317,6 +370,7 @@ service_main(void *dir)
     service_open(&service, dir);
     AWAIT(&service, "list-events", 200, "\"data\":{\"rows\":[42]}");
     skein_assert(propose(&service, NULL, 8) == 6 && query_count == 0);
+    check_backup_records(&service);
     service_close(&service);
     /* The process keeps one descriptor for its memory limit, and the two services leave none. */
     skein_assert(count_open_statm() == 1);
@@ -339,6 +393,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(reads_the_stored_formats),
+                                       cmocka_unit_test(reads_the_id_of_a_replayed_backup),
                                        cmocka_unit_test(the_registry_is_bounded),
                                        cmocka_unit_test(a_service_gets_the_api)};
     return cmocka_run_group_tests(tests, NULL, NULL);

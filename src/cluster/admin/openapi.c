@@ -184,9 +184,11 @@ static const struct {
      "Every moment since `from_ms` can be restored, and `partition` is what limits that. A restore "
      "or a recovery begins another `timeline`. `now_ms` is the median of the nodes' clocks. "
      "`backup_gap_ms` is the time since the last backup, but for three days after a gap of over "
-     "two days it is that gap's length.",
+     "two days it is that gap's length. `backup_name` and `backup_place` are as last given to "
+     "record-backup, or empty.",
      "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
-     "rehearsals:Rehearsal[] now_ms:integer backup_gap_ms:integer backup_files:BackupFiles"},
+     "rehearsals:Rehearsal[] now_ms:integer backup_gap_ms:integer backup_files:BackupFiles "
+     "backup_name:string backup_place:string"},
     {"BackupFiles", "The newest settings of the backups. What is unknown is 0 or empty.",
      "place:string revision:string keep_days:integer keep_count:integer keys:string"},
     {"Place",

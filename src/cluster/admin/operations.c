@@ -237,7 +237,7 @@ const struct admin_operation admin_operations[] = {
      "Note that a backup has just been stored in a safe place.", LOCAL | ADMIN_SELF_AUDITED,
      {BACKUP(true, ""), {"max_age_seconds", ADMIN_INTEGER, true,
        "Report a problem if no backup follows within this time. 0 removes the record.", 0,
-       INT64_C(3650) * 86400}}},
+       INT64_C(3650) * 86400}, PLACE(false)}},
     {"record-shipping", "PUT", V1 "/shipping", ADMIN, 200, "Shipping", admin_record_shipping,
      "Note how far the history has been stored in a safe place.", ADMIN_ROUTINE,
      {{"max_lag_seconds", ADMIN_INTEGER, true,

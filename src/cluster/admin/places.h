@@ -17,8 +17,8 @@ json_t *admin_places(const struct skein_admin *admin);
 json_t *admin_rehearsals(const struct skein_admin *admin);
 /* admin_backup_files - a new object of the schema BackupFiles. */
 json_t *admin_backup_files(const struct skein_admin *admin, const char *timeline);
-/* admin_backup_gap_ms - `backup_gap_ms` of describe-history; 0 if no backup is recorded. */
-json_int_t admin_backup_gap_ms(const struct skein_admin *admin);
+/* admin_last_backup - a new object with the fields of KeptHistory that describe the last backup. */
+json_t *admin_last_backup(const struct skein_admin *admin);
 
 admin_handler admin_record_backup_files;
 admin_handler admin_list_fingerprints; /* fingerprints.c */

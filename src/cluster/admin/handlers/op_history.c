@@ -80,14 +80,14 @@ reply_with_survey(struct admin_call *call, const struct history_request *request
         for (size_t i = 0; i < survey.node_count; i++)
             json_array_append_new(nodes, describe_node(&survey.nodes[i]));
         history_lineage_format(survey.timeline, timeline);
-        admin_reply(call,
-                    json_pack("{s:s,s:o,s:i,s:o,s:o,s:o,s:I,s:I,s:o}", "timeline", timeline,
-                              "from_ms", admin_json_count(reaches ? (int64_t)from_ms : -1),
-                              "partition", (int)partition, "nodes", nodes, "places",
-                              admin_places(call->admin), "rehearsals",
-                              admin_rehearsals(call->admin), "now_ms", median_clock_ms(&survey),
-                              "backup_gap_ms", admin_backup_gap_ms(call->admin), "backup_files",
-                              admin_backup_files(call->admin, timeline)));
+        json_t *history = json_pack(
+            "{s:s,s:o,s:i,s:o,s:o,s:o,s:I,s:o}", "timeline", timeline, "from_ms",
+            admin_json_count(reaches ? (int64_t)from_ms : -1), "partition", (int)partition, "nodes",
+            nodes, "places", admin_places(call->admin), "rehearsals", admin_rehearsals(call->admin),
+            "now_ms", median_clock_ms(&survey), "backup_files",
+            admin_backup_files(call->admin, timeline));
+        json_object_update_new(history, admin_last_backup(call->admin));
+        admin_reply(call, history);
     }
     history_survey_deinit(&survey);
     wire_writer_deinit(&reply);

@@ -69,16 +69,23 @@ find_gap(const struct skein_admin *admin)
     return is_recent && stored.length_ms > open.length_ms ? stored : open;
 }
 
-json_int_t
-admin_backup_gap_ms(const struct skein_admin *admin)
+json_t *
+admin_last_backup(const struct skein_admin *admin)
 {
-    return find_gap(admin).length_ms;
+    json_t *record = read_record(admin, &(struct health_backup){0});
+    json_t *fields =
+        json_pack("{s:s,s:s,s:I}", "backup_name", admin_text(record, "name"), "backup_place",
+                  admin_text(record, "place"), "backup_gap_ms", find_gap(admin).length_ms);
+    json_decref(record);
+    return fields;
 }
 
 static void
-put_with_gap(struct wire_writer *out, json_t *record, struct gap gap)
+put_record(struct wire_writer *out, json_t *record, const char *place, struct gap gap)
 {
     json_t *stored = json_copy(record);
+    if (place[0])
+        json_object_set_new(stored, "place", json_string(place));
     if (gap.length_ms > GAP_MS_MIN)
         json_object_update_new(
             stored, json_pack("{s:I,s:I}", "gap_ms", gap.length_ms, "gap_end_ms", gap.end_ms));
@@ -94,7 +101,7 @@ admin_record_backup(struct admin_call *call)
                                (json_int_t)now_ms(), "max_age_seconds", age_s_max);
     struct wire_writer value = {0};
     if (age_s_max > 0)
-        put_with_gap(&value, record, find_gap(call->admin));
+        put_record(&value, record, admin_text(call->args, "place"), find_gap(call->admin));
     struct registry_update update = {.action = age_s_max > 0 ? REGISTRY_PUT : REGISTRY_DELETE,
                                      .name = bytes_borrow(RECORD_NAME, strlen(RECORD_NAME)),
                                      .value = bytes_borrow(value.data, value.count),
