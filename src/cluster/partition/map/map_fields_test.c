@@ -85,6 +85,31 @@ a_demoted_holder_and_spare_copies_are_stored(void **state)
 }
 
 static void
+a_stored_node_without_an_address_is_read(void **state)
+{
+    static const char stored[] =
+        "\1\7\0\0\0\0\0\0\0\2\0\0\0\0\0"           /* version, id, epoch, scheme, flags */
+        "\3\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"         /* the policy's counts */
+        "\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"         /* its rate and time */
+        "\0\4\0\0\1\0\0\0\1\0\0\0"                 /* count_max, home_count, next_id */
+        "\1\0\5\0\0\5relay"                        /* one node */
+        "0123456789abcdefghijklmnopqrstuv\4home\0" /* its key, zone and client address */
+        "\1\0\0\0\0\0\1\0\0\0\0\0\0"               /* one partition */
+        "\10\0\0\0\0\0\0\0\0\0";                   /* its start, and no holders */
+    struct partition_map *map = partition_map_decode(bytes_borrow(stored, sizeof stored - 1));
+    struct wire_writer out = {0};
+    assert_non_null(map);
+    const struct replica_peer *peer = &map->nodes[0].peer;
+    assert_true(peer->node == 5 && peer->addr.port == 0 && peer->host[0] == '\0');
+    assert_memory_equal(peer->key.bytes, "0123456789abcdefghijklmnopqrstuv", 32);
+    partition_map_encode(&out, map);
+    assert_int_equal(out.count, sizeof stored - 1);
+    assert_memory_equal(out.data, stored, out.count);
+    wire_writer_deinit(&out);
+    partition_map_unref(map);
+}
+
+static void
 both_halves_of_a_split_drop_the_keys_of_the_other(void **state)
 {
     for (uint64_t slot = 0; slot <= 4096; slot += 4096) {
@@ -242,6 +267,7 @@ main(void)
         cmocka_unit_test(an_empty_recovery_is_stored),
         cmocka_unit_test(every_flag_and_key_is_stored),
         cmocka_unit_test(a_demoted_holder_and_spare_copies_are_stored),
+        cmocka_unit_test(a_stored_node_without_an_address_is_read),
         cmocka_unit_test(both_halves_of_a_split_drop_the_keys_of_the_other),
         cmocka_unit_test(a_stored_split_into_several_parts_commits),
         cmocka_unit_test(key_ranges_have_equal_shares),
