@@ -18,6 +18,7 @@
 #include "cluster/partition/internal.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "replica/link/link_relay.h"
 #include "replica/membership/roster.h"
 #include "replica/peer/claim.h"
 #include "skein/file.h"
@@ -171,6 +172,30 @@ yield(struct partition_host *host)
     end(host, -SKEIN_EIDENTITY, why);
 }
 
+static int
+explain_twin(const struct partition_host *host, const char *where, char out_why[512])
+{
+    snprintf(out_why, 512,
+             "%.200s is a copy: node %u is running %s. Stop that process to "
+             "move the node; to add a node, give it another number and an empty directory",
+             host->root_dir, host->options.replica.node, where);
+    return -SKEIN_EIDENTITY;
+}
+
+/* The two processes could not reach each other when the second one started. */
+static void
+end_as_twin(void *arg)
+{
+    struct partition_host *host = arg;
+    char why[512];
+    snprintf(why, sizeof why,
+             "another process uses the relay with the key of node %u: one of their data "
+             "directories is a copy of the other, or two nodes were given one key. Keep only the "
+             "process that has served last",
+             host->options.replica.node);
+    end(host, -SKEIN_EIDENTITY, why);
+}
+
 int
 admission_check(struct partition_host *host, const struct partition_map *map, char out_why[512])
 {
@@ -178,14 +203,16 @@ admission_check(struct partition_host *host, const struct partition_map *map, ch
     uint8_t id[CLUSTER_ID_BYTES];
     id_of(map, id);
     int rc = foreign_cluster_check_yield(host->root_dir, id, out_why);
-    if (rc < 0 || !self || roster_same_place(&self->peer, &host->options.self.peer) ||
-        !mesh_finds_twin(host->shards[0], &self->peer, map->id))
+    if (rc < 0 || !self)
         return rc;
-    snprintf(out_why, 512,
-             "%.200s is a copy: node %u is running at its former address. Stop that process to "
-             "move the node; to add a node, give it another number and an empty directory",
-             host->root_dir, self->peer.node);
-    return -SKEIN_EIDENTITY;
+    const struct replica_peer *given = &host->options.self.peer;
+    if (!roster_same_place(&self->peer, given) &&
+        mesh_finds_twin(host->shards[0], &self->peer, map->id))
+        return explain_twin(host, "at its former address", out_why);
+    if ((replica_peer_needs_relay(&self->peer) || replica_peer_needs_relay(given)) &&
+        link_relay_finds_twin(host->options.link, host->options.key))
+        return explain_twin(host, "elsewhere, and answers through a relay", out_why);
+    return 0;
 }
 
 /* ---- removal and confirmation ---- */
@@ -245,6 +272,8 @@ admission_main(void *arg)
     struct node_admission *admission = &host->admission;
     uint64_t until_ns = skein_deadline_in(CONFIRM_NS);
     uint32_t refusal_count = 0;
+    if (!host->options.root)
+        link_relay_watch_twin(host->options.link, end_as_twin, host);
     while (!skein_cancelled()) {
         struct partition_map *map = NULL;
         if (admission->yields) {

@@ -24,6 +24,9 @@ struct quic_relay_use {
     void (*credential)(void *owner, const struct skein_public_key *relay, struct wire_writer *out);
     void (*on_refused)(void *owner, const struct skein_public_key *relay, uint8_t reason);
     void *owner;
+    /* Another endpoint with this key keeps taking the registration back. Returns whether to leave
+     * it to that endpoint for good. May be NULL, and must not suspend. */
+    bool (*on_twin)(void *owner);
 };
 
 /* quic_relay_add - register in the background, and stay registered until the endpoint closes.
@@ -59,6 +62,8 @@ struct quic_relay_grant {
     uint64_t bytes_per_second; /* 0 refuses the key */
     bool is_guest;             /* only a limited number of guests is admitted */
     uint8_t reason;            /* of a refusal, for the client's on_refused */
+    bool is_undecided;         /* the refusal only means that the judge cannot tell yet */
+    uint16_t party;            /* unless it is 0, only a few guests may have the same */
 };
 
 /* Called when a key registers, and then each second. Must not suspend. */

@@ -9,6 +9,7 @@
 /* A judge's relay takes handshakes from any key, and shares its endpoint with other protocols. */
 #define APPLICANT_COUNT_MAX 32
 #define GUEST_COUNT_MAX 64
+#define PARTY_GUEST_COUNT_MAX 2
 #define TAGGED_COUNT_MAX 16 /* of one key */
 #define JUDGE_INTERVAL_NS SECOND_NS
 /* A node that was removed stays for so many checks, in which its peers can tell it. */
@@ -70,6 +71,7 @@ apply_grant(struct relay_client *client, const struct quic_relay_grant *grant)
         (uint64_t)MIN((double)MAX(burst, BURST_BYTES_MIN) * account->ns_per_byte, 1e18);
     relay->guest_count = relay->guest_count - client->is_guest + grant->is_guest;
     client->is_guest = grant->is_guest;
+    client->party = grant->party;
 }
 
 /* A key that has restarted must not wait for its old connection to time out. */
@@ -85,6 +87,37 @@ replace_older(struct relay_account *account, uint32_t tag)
     }
 }
 
+/* A connection that @client would replace does not count. */
+static size_t
+count_party(const struct relay_client *client, uint16_t party)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < RELAY_BUCKET_COUNT; i++) {
+        list_for_each (at, &client->relay->buckets[i]) {
+            const struct relay_account *account = LIST_ENTRY(at, struct relay_account, link);
+            bool is_own = skein_public_key_equal(&account->key, &client->key);
+            list_for_each (link, &account->clients) {
+                const struct relay_client *other = LIST_ENTRY(link, struct relay_client, link);
+                count += other->party == party && !(is_own && other->tag == client->tag);
+            }
+        }
+    }
+    return count;
+}
+
+/* **Returns** the code with which @client is turned away, or 0. */
+static uint64_t
+refusal_of(const struct relay_client *client, const struct quic_relay_grant *grant)
+{
+    if (grant->bytes_per_second == 0)
+        return grant->is_undecided ? RELAY_CLOSE_NOT_READY : RELAY_CLOSE_REFUSED + grant->reason;
+    if (grant->is_guest && client->relay->guest_count >= GUEST_COUNT_MAX)
+        return RELAY_CLOSE_BUSY;
+    if (grant->party && count_party(client, grant->party) >= PARTY_GUEST_COUNT_MAX)
+        return RELAY_CLOSE_BUSY;
+    return 0;
+}
+
 static int
 register_client(struct relay_client *client)
 {
@@ -92,12 +125,12 @@ register_client(struct relay_client *client)
     const struct quic_relay_grant grant = judge(client);
     char addr[NET_ADDR_TEXT_BYTES];
     net_addr_format(&client->conn->route.remote, addr);
-    if (grant.bytes_per_second == 0 || (grant.is_guest && relay->guest_count >= GUEST_COUNT_MAX)) {
+    uint64_t refusal = refusal_of(client, &grant);
+    if (refusal) {
         skein_log(SKEIN_LOG_INFO, "relay", "client refused", "key=%s address=%s",
                   client->conn->identity.name, addr);
         relay->quic->stats.refused_count++;
-        evict(client,
-              grant.bytes_per_second ? RELAY_CLOSE_BUSY : RELAY_CLOSE_REFUSED + grant.reason);
+        evict(client, refusal);
         return -SKEIN_EIDENTITY;
     }
     list_remove(&client->link);

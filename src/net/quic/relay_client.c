@@ -18,6 +18,8 @@
 #define IDLE_NS_MIN (5 * SECOND_NS)
 #define INSIDE_REFRESH_NS (2 * SECOND_NS)
 #define FLUSH_NS (100 * MS_NS)
+/* A single replacement may come from a delayed hello of this endpoint or of its predecessor. */
+#define REPLACED_COUNT_MAX 2u
 
 struct quic_relay_client {
     struct skein_quic *quic;
@@ -29,6 +31,8 @@ struct quic_relay_client {
     struct skein_addr inside;     /* from where this host reaches the relay; port 0: unknown */
     struct quic_channel channel;
     struct skein_scope scope;
+    unsigned replaced_count; /* brief registrations in a row that the relay gave to another */
+    bool has_lasted;         /* any registration */
     /* The outcome of the last attempt. */
     bool tried;
     int result;
@@ -177,6 +181,12 @@ say_hello(struct quic_relay_client *relay, struct skein_quic_conn *conn,
         quic_channel_open(conn, channel);
         return 0;
     }
+    if (conn->close_code == RELAY_CLOSE_NOT_READY) {
+        *out_error = (struct skein_tls_error){
+            SKEIN_TLS_OVERLOAD,
+            "its node is loading its data or stopping, and cannot check this key now"};
+        return -SKEIN_EAGAIN;
+    }
     if (conn->close_code < RELAY_CLOSE_REFUSED) {
         *out_error = (struct skein_tls_error){SKEIN_TLS_OVERLOAD, "it is busy, or has stopped"};
         return -ECONNREFUSED;
@@ -235,6 +245,22 @@ log_attempt(const struct quic_relay_client *relay, int rc, const struct skein_tl
                   skein_log_quote(why, sizeof(why), error->text, strlen(error->text)));
 }
 
+/*
+ * Two endpoints with one key replace each other in turns, and the one that came later reaches the
+ * limit first. After a restart of the relay either may come first, so an endpoint that has had a
+ * lasting registration gets one more turn. In version 1 a tool replaces a node too.
+ */
+static bool
+yields_to_twin(struct quic_relay_client *relay, const struct skein_quic_conn *conn, bool lasted)
+{
+    bool is_replaced = conn->close_code == RELAY_CLOSE_REPLACED &&
+                       strcmp(conn->protocol, RELAY_PROTOCOL_HELLO) == 0;
+    relay->has_lasted |= lasted;
+    relay->replaced_count = is_replaced && !lasted ? relay->replaced_count + 1 : 0;
+    return relay->replaced_count >= REPLACED_COUNT_MAX + relay->has_lasted && relay->use.on_twin &&
+           relay->use.on_twin(relay->use.owner);
+}
+
 static void
 stay_registered(void *arg)
 {
@@ -256,10 +282,13 @@ stay_registered(void *arg)
             serve(relay);
             relay->conn = NULL;
         }
+        bool lasted = skein_now_ns() - begun_ns > INTERVAL_NS;
+        bool yields = rc == 0 && yields_to_twin(relay, conn, lasted);
         if (conn)
             skein_quic_conn_abort(conn, 0);
         skein_quic_conn_close(conn);
-        bool lasted = skein_now_ns() - begun_ns > INTERVAL_NS;
+        if (yields)
+            return;
         pause_ns = lasted ? RECONNECT_NS_MIN : backoff_doubled(pause_ns, 1, interval_ns);
     } while (skein_sleep(skein_deadline_in(pause_ns / 2 + skein_random() % pause_ns)) == 0);
 }

@@ -29,6 +29,7 @@ struct relay_client {
     struct bytes credential;
     uint32_t tag;
     bool is_guest;
+    uint16_t party; /* of its grant */
 };
 
 struct skein_quic_relay {

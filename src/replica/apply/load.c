@@ -19,6 +19,7 @@
 #include "replica/compat/edition_raise.h"
 #include "replica/digest/internal.h"
 #include "replica/inspect.h"
+#include "replica/link/link_relay.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
 #include "replica/snapshot/persist.h"
@@ -67,6 +68,14 @@ read_source(struct replica_source *base, void *data, size_t count)
     return checkpoint_read(source->reader, data, count);
 }
 
+static void
+tell_relay(const struct replica *replica, const struct roster *roster)
+{
+    struct host *host = replica->host;
+    if (link_relays(host->link) && !host->link_started && replica == host->groups[0])
+        link_relay_admit_stored(host->link, roster);
+}
+
 /* Loads the machine and the sessions, and closes @reader, whose header is in @out_loaded. It does
  * not change the applied index. With @file_bytes 0, the caller reports the progress. */
 static int
@@ -88,6 +97,7 @@ read_state(struct replica *replica, struct checkpoint_reader *reader, const char
         checkpoint_close(source.reader);
         return -SKEIN_ECORRUPT;
     }
+    tell_relay(replica, &out_loaded->roster);
     if (file_bytes > 0)
         replica_progress_begin(replica, &source.task, PROGRESS_LOAD, 0);
     progress_phase(&source.task, "loading a checkpoint", file_bytes);
@@ -159,6 +169,7 @@ void
 load_stand_at(struct replica *replica, const struct checkpoint_info *info,
               const struct roster *roster)
 {
+    tell_relay(replica, roster);
     take_over(replica, info, roster);
     note_checkpoint(replica, info->snapshot.index);
 }

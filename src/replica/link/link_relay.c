@@ -6,6 +6,7 @@
 #include "net/quic/relay.h"
 #include "obs/log.h"
 #include "replica/link/link_tcp_internal.h"
+#include "replica/membership/roster.h"
 #include "skein/group.h"
 #include "skein/shard.h"
 
@@ -13,6 +14,8 @@
  * or the holder of a ticket only sends requests. */
 #define NODE_BYTES_PER_SECOND (UINT64_C(256) << 20)
 #define GUEST_BYTES_PER_SECOND (UINT64_C(8) << 20)
+/* For the relays to answer a search for a twin, and again for the twin. */
+#define TWIN_NS UINT64_C(2000000000)
 
 _Static_assert(REPLICA_RELAYS_MAX <= QUIC_RELAY_COUNT_MAX, "an endpoint takes them all");
 _Static_assert(LINK_KEYED_HELLO_BYTES_MAX <= QUIC_RELAY_CREDENTIAL_BYTES_MAX,
@@ -82,7 +85,102 @@ link_relay_use_for_tool(struct skein_quic *quic, const struct replica_relays *re
     return rc;
 }
 
+/* ---- other processes with this node's key ---- */
+
+struct twin_search {
+    const struct replica_relays *relays;
+    const struct skein_key *key;
+};
+
+/* The link's endpoint would take the twin's registration away, so this dials as a tool does. */
+static int
+dial_twin(void *arg)
+{
+    static const char *const protocols[] = {LINK_PROTOCOL};
+    static const struct skein_addr any = {0}, any_ipv4 = {.ip = {[10] = 0xff, 0xff}};
+    const struct twin_search *search = arg;
+    const struct skein_tls_options tls_options = {
+        .key = search->key, .protocols = protocols, .protocol_count = 1};
+    const struct skein_quic_peer twin = {.key = &search->key->public_key};
+    struct skein_tls *tls = NULL;
+    struct skein_quic *quic = NULL;
+    struct skein_quic_conn *conn = NULL;
+    int rc = skein_tls_open(&tls, &tls_options, NULL);
+    const struct skein_quic_options options = {.tls = tls};
+    if (rc == 0 && skein_quic_open(&quic, &any, &options) < 0) /* a host without IPv6 */
+        rc = skein_quic_open(&quic, &any_ipv4, &options);
+    if (rc == 0)
+        rc = link_relay_use_for_tool(quic, search->relays);
+    if (rc == 0)
+        rc = quic_relay_await(quic, skein_deadline_in(TWIN_NS));
+    if (rc == 0)
+        rc =
+            skein_quic_connect(quic, &twin, LINK_PROTOCOL, &conn, NULL, skein_deadline_in(TWIN_NS));
+    if (rc == 0)
+        skein_quic_conn_close(conn);
+    skein_quic_close(quic, skein_deadline_in(TWIN_NS / 10));
+    skein_tls_close(tls);
+    return rc;
+}
+
+bool
+link_relay_finds_twin(const struct replica_link *link, const struct skein_key *key)
+{
+    struct twin_search search = {link_relays(link), key};
+    struct skein_scope scope;
+    struct skein_task task;
+    if (!search.relays || !key)
+        return false;
+    skein_assert(!link_tcp_of(link)->listens); /* it would find itself */
+    skein_scope_init(&scope);
+    int rc = skein_task_spawn(&task, &scope, "link-twin", dial_twin, &search, SKEIN_STACK_LARGE);
+    skein_scope_join(&scope);
+    return rc == 0 && task.result == 0;
+}
+
+void
+link_relay_watch_twin(struct replica_link *link, void (*on_twin)(void *arg), void *arg)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    if (!tcp)
+        return;
+    tcp->relaying.on_twin = on_twin;
+    tcp->relaying.twin_arg = arg;
+}
+
+/* A member has no watcher, because its peers tell it which process must end (peer/twin.h). */
+static bool
+report_twin(void *owner)
+{
+    const struct link_tcp *tcp = owner;
+    if (!tcp->relaying.on_twin || tcp->stopping)
+        return false;
+    tcp->relaying.on_twin(tcp->relaying.twin_arg);
+    return true;
+}
+
 /* ---- being a relay ---- */
+
+void
+link_relay_admit_stored(struct replica_link *link, const struct roster *roster)
+{
+    struct link_tcp *tcp = link_tcp_of(link);
+    if (!tcp)
+        return;
+    skein_assert(roster->count <= REPLICA_NODES_MAX);
+    tcp->relaying.stored_count = roster->count;
+    for (uint32_t i = 0; i < roster->count; i++)
+        tcp->relaying.stored_keys[i] = roster->peers[i].key;
+}
+
+static bool
+is_stored(const struct link_relaying *relaying, const struct skein_public_key *key)
+{
+    for (uint32_t i = 0; i < relaying->stored_count; i++)
+        if (replica_key_is_set(key) && skein_public_key_equal(&relaying->stored_keys[i], key))
+            return true;
+    return false;
+}
 
 static struct quic_relay_grant
 judge(void *owner, const struct skein_public_key *key, struct bytes credential)
@@ -90,15 +188,19 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
     struct link_tcp *tcp = owner;
     const struct link_relaying *relaying = &tcp->relaying;
     enum link_verdict verdict = LINK_NOT_YET;
-    if (link_tcp_knows_key(tcp, key))
+    if (link_tcp_knows_key(tcp, key) || (!tcp->handler && is_stored(relaying, key)))
         return (struct quic_relay_grant){NODE_BYTES_PER_SECOND};
     if (relaying->has_role && relaying->has_role(relaying->role_arg, key))
-        verdict = LINK_WELCOME;
-    else if (tcp->handler && !tcp->stopping)
-        verdict = tcp->handler->admit(tcp->handler->owner, LINK_RELAY_APPLICANT, key, credential);
-    if (verdict == LINK_WELCOME)
         return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true};
-    return (struct quic_relay_grant){.reason = (uint8_t)verdict};
+    if (tcp->handler && !tcp->stopping)
+        verdict = tcp->handler->admit(tcp->handler->owner, LINK_RELAY_APPLICANT, key, credential);
+    if (verdict != LINK_WELCOME)
+        return (struct quic_relay_grant){.reason = (uint8_t)verdict,
+                                         .is_undecided = verdict == LINK_NOT_YET};
+    /* A ticket fits any number of keys, but only the one node number that precedes it. */
+    struct wire_reader in = wire_reader_of(credential.data, credential.count);
+    return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true,
+                                     .party = wire_get_u16(&in)};
 }
 
 void
@@ -117,7 +219,8 @@ link_relay_admit_keys(struct replica_link *link,
 static int
 start_one(struct link_tcp *tcp, struct skein_quic *quic, const struct replica_peer *relay)
 {
-    const struct quic_relay_use use = {relay->key, resolve, relay, put_credential, on_refused, tcp};
+    const struct quic_relay_use use = {relay->key, resolve, relay,      put_credential,
+                                       on_refused, tcp,     report_twin};
     if (!skein_public_key_equal(&relay->key, &tcp->base.keys->key))
         return quic_relay_add(quic, &use);
     obs_log(OBS_INFO, "link", "serving as a relay", "node=%u port=%u", tcp->node,

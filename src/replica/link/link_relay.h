@@ -15,6 +15,7 @@
 #define LINK_RELAY_APPLICANT 0u
 
 struct replica;
+struct roster;
 struct skein_quic;
 
 /* replica_link_of - the link of a replica's node. */
@@ -29,6 +30,9 @@ const char *link_relay_trouble(const struct replica_link *link, uint32_t index);
 void link_relay_admit_keys(struct replica_link *link,
                            bool (*has_role)(void *arg, const struct skein_public_key *key),
                            void *arg);
+/* link_relay_admit_stored - if this node is a relay, it also admits the members of @roster until
+ * the link starts. They would otherwise be cut off for as long as the node loads its data. */
+void link_relay_admit_stored(struct replica_link *link, const struct roster *roster);
 
 struct link_path {
     enum { LINK_PATH_NONE, LINK_PATH_DIRECT, LINK_PATH_RELAYED } kind;
@@ -42,6 +46,13 @@ struct link_path link_path_to(const struct replica_link *link, const struct skei
  * node. Suspends, and needs a large stack. **Returns** 0; as skein_quic_pool_stream. */
 int link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
                     struct skein_stream **out_stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* link_relay_finds_twin - whether a node with @key, which is the link's own, answers through a
+ * relay. It precedes the link's start, and suspends for a few seconds. */
+bool link_relay_finds_twin(const struct replica_link *link, const struct skein_key *key);
+/* link_relay_watch_twin - call @on_twin, and give up the registration, if another process with the
+ * link's key turns out to have been at a relay first. @arg must outlive the link. */
+void link_relay_watch_twin(struct replica_link *link, void (*on_twin)(void *arg), void *arg);
 
 /* link_relay_use_for_tool - let a new endpoint that is no node's dial through @relays, which it
  * borrows. **Returns** as quic_relay_add. */

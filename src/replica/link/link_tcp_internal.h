@@ -98,6 +98,10 @@ struct link_relaying {
     struct skein_quic_relay *server; /* if this node is one of the relays */
     bool (*has_role)(void *arg, const struct skein_public_key *key);
     void *role_arg;
+    struct skein_public_key stored_keys[REPLICA_NODES_MAX]; /* link_relay_admit_stored */
+    uint32_t stored_count;
+    void (*on_twin)(void *arg);
+    void *twin_arg;
 };
 
 struct link_tcp {
