@@ -13,6 +13,7 @@
 #include "skein/fiber.h"
 #include "store/compactor.h"
 #include "store/lmdb/lmdb_table.h"
+#include "store/memtable.h"
 
 /* NOLINTBEGIN(misc-redundant-expression) */
 _Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == STORE_KEY_BYTES_MAX, "one limit");
@@ -176,8 +177,11 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     if (is_refused(table, key ? key : "", key_bytes))
         return -SKEIN_EINVALID;
     table->version++;
-    return note_failure(
-        table, table->store->ops->put(table->store, key, key_bytes, bytes_of_public(value)));
+    struct store_table *store = table->store;
+    if (store->ops->put == memtable_put)
+        return note_failure(table,
+                            memtable_put_shared(store, key, key_bytes, bytes_of_public(value)));
+    return note_failure(table, store->ops->put(store, key, key_bytes, bytes_of_public(value)));
 }
 
 int

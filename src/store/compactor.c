@@ -326,6 +326,7 @@ start(struct memtable *table)
         return;
     struct compactor *compactor = mem_zalloc(sizeof(*compactor));
     compactor->table = table;
+    list_init(&table->shared);
     compactor->is_simulated = skein_shard_backend()->ops->virtual_time;
     compactor->changed_ns = compactor->not_large_ns = skein_now_ns();
     compactor->seen.hurry_count = process.hurry_count;

@@ -181,6 +181,36 @@ readers_keep_their_values(void)
     expect_value(held[0], 4000, lengths[4000]);
 }
 
+static void
+values_are_shared_while_others_hold_them(void)
+{
+    enum { FIRST = 1024, COUNT = 1024, BYTES = 10000 };
+    struct bytes values[256];
+    fill(FIRST, 1000);
+    for (uint32_t i = 0; i < 256; i++)
+        values[i] = bytes_copy(text + i, BYTES);
+    for (uint32_t i = FIRST; i < FIRST + COUNT; i++) {
+        uint64_t key = __builtin_bswap64(i);
+        EXPECT(skein_table_put(table, &key, 8, bytes_to_public(values[i % 256])) == 0);
+        lengths[i] = BYTES;
+    }
+    for (uint32_t i = 0; i < 256; i++)
+        bytes_unref(&(struct bytes){.buf = values[i].buf});
+    fill(FIRST, 1000);
+    sleep_ms(10000);
+    for (uint32_t i = FIRST; i < FIRST + COUNT; i++) {
+        struct skein_bytes value = get_row(table, i);
+        EXPECT(value.data == values[i % 256].data);
+        expect_value(value, i, BYTES);
+    }
+    /* A value that is left with one row joins the heap. */
+    for (uint32_t i = FIRST + 256; i < FIRST + COUNT; i++)
+        set_row(i, 0);
+    fill(FIRST, 1000);
+    EXPECT(heap()->used_bytes > (uint64_t)256 * BYTES);
+    expect_rows(FIRST + COUNT);
+}
+
 /* Peeking gives the rows shortcuts, which must follow them. */
 static void
 changes_between_the_steps_agree_with_a_model(void)
@@ -226,6 +256,7 @@ main(void)
                               growing_values_use_the_memory_of_smaller_ones,
                               nothing_moves_under_a_snapshot,
                               readers_keep_their_values,
+                              values_are_shared_while_others_hold_them,
                               changes_between_the_steps_agree_with_a_model};
     for (size_t i = 0; i < sizeof(text); i++)
         text[i] = (uint8_t)(1 + draw(255));

@@ -72,6 +72,7 @@ struct memtable {
     const struct memtable_keeper *keeper; /* may be NULL */
     struct skein_shard *shard;            /* the keeper's */
     bool wakes_keeper;                    /* it rests, and must hear when something is dropped */
+    struct skein_list shared;             /* of struct record_listing; valid once there is a heap */
     struct memtable_shortcuts shortcuts;
     struct slabs slabs;
 };
@@ -124,6 +125,10 @@ memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_by
 /* memtable_own - the node behind @slot, which is cloned if another version shares it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
 int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
+/* memtable_put_shared - as memtable_put, but a table with a heap also shares a large value. Later
+ * calls copy it into the heap once nobody else holds it. */
+int memtable_put_shared(struct store_table *base, const void *key, size_t key_bytes,
+                        struct bytes value);
 int memtable_append(struct store_table *base, const void *key, size_t key_bytes,
                     struct bytes value);
 int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,

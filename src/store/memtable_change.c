@@ -326,6 +326,48 @@ memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct
     return 0;
 }
 
+/* Looks at the next shared value in turn, and moves it into the heap if only its row holds it. */
+static void
+absorb_next_shared(struct memtable *table)
+{
+    if (list_is_empty(&table->shared) || !memtable_has_one_version(table))
+        return;
+    struct skein_list *link = list_pop_front(&table->shared);
+    list_push_back(&table->shared, link);
+    const struct record_listing *listing = LIST_ENTRY(link, struct record_listing, link);
+    const struct record *old = listing->record;
+    struct memtable_place place;
+    if (listing->value.buf->refs > 1 ||
+        find_owned(table, record_key(old), record_key_bytes(old), &place) != old)
+        return;
+    struct record *copy = record_copy(&table->slabs, old, listing->value.count);
+    if (copy)
+        install(table, &place, copy);
+}
+
+int
+memtable_put_shared(struct store_table *base, const void *key, size_t key_bytes, struct bytes value)
+{
+    struct memtable *table = memtable_of(base);
+    struct memtable_place place;
+    if (!record_copies_for_heap(&table->slabs, key_bytes, value))
+        return memtable_put(base, key, key_bytes, value);
+    memtable_reclaim_step(table);
+    table->version++;
+    struct record *record = record_new_listed(&table->shared, key, key_bytes, value);
+    if (!record)
+        return -SKEIN_ENOMEM;
+    const struct record *old = find_owned(table, key, key_bytes, &place);
+    size_t old_bytes = old ? key_bytes + record_value_bytes(old) : 0;
+    install(table, &place, record);
+    table->key_count += !place.found;
+    table->data_bytes += key_bytes + value.count - old_bytes;
+    /* Two for each new one, so that a backlog shrinks. */
+    absorb_next_shared(table);
+    absorb_next_shared(table);
+    return 0;
+}
+
 /* The owned place behind the last key. */
 static inline struct memtable_place
 find_end(struct memtable *table)

@@ -17,11 +17,22 @@ fits_heap(const struct slabs *slabs, size_t data_bytes)
 
 /* A referenced buffer can never move, and may be this much larger than the part that is wanted. */
 static bool
-is_worth_referencing(const struct slabs *slabs, size_t key_bytes, struct bytes value)
+is_shareable(struct bytes value)
 {
     return value.buf && value.count > RECORD_INLINE_MAX &&
-           value.buf->capacity_bytes <= 2 * value.count + 64 &&
-           !fits_heap(slabs, key_bytes + value.count);
+           value.buf->capacity_bytes <= 2 * value.count + 64;
+}
+
+static bool
+is_worth_referencing(const struct slabs *slabs, size_t key_bytes, struct bytes value)
+{
+    return is_shareable(value) && !fits_heap(slabs, key_bytes + value.count);
+}
+
+bool
+record_copies_for_heap(const struct slabs *slabs, size_t key_bytes, struct bytes value)
+{
+    return is_shareable(value) && fits_heap(slabs, key_bytes + value.count);
 }
 
 static bool
@@ -58,7 +69,7 @@ set_packed_value(struct record *record, struct bytes value, size_t zero_bytes)
 
 /* If the heap cannot grow, malloc may still have a free block. */
 static struct bytes_buf *
-new_buffer(struct slabs *slabs, size_t data_bytes)
+new_buffer(const struct slabs *slabs, size_t data_bytes)
 {
     size_t bytes = sizeof(struct large_record) + data_bytes;
     if (!fits_heap(slabs, data_bytes))
@@ -73,7 +84,7 @@ new_buffer(struct slabs *slabs, size_t data_bytes)
 }
 
 static struct large_record *
-new_large(struct slabs *slabs, const void *key, size_t key_bytes, size_t data_bytes)
+new_large(const struct slabs *slabs, const void *key, size_t key_bytes, size_t data_bytes)
 {
     struct bytes_buf *buf = new_buffer(slabs, data_bytes);
     if (!buf)
@@ -117,6 +128,29 @@ record_new(struct slabs *slabs, const void *key, size_t key_bytes, struct bytes 
         *record_external(&large->head) = bytes_ref(value);
     else
         mem_copy(large->data + key_bytes, value.data, value.count);
+    return &large->head;
+}
+
+static struct record_listing *
+listing_of(const struct record *record)
+{
+    return BASE_CONTAINER_OF(record_external(record), struct record_listing, value);
+}
+
+struct record *
+record_new_listed(struct skein_list *list, const void *key, size_t key_bytes, struct bytes value)
+{
+    static const struct slabs without_heap;
+    struct large_record *large =
+        new_large(&without_heap, key, key_bytes,
+                  record_external_offset(key_bytes) + sizeof(struct record_listing));
+    if (!large)
+        return NULL;
+    large->is_listed = true;
+    large->value_bytes = RECORD_EXTERNAL;
+    struct record_listing *listing = listing_of(&large->head);
+    *listing = (struct record_listing){.value = bytes_ref(value), .record = &large->head};
+    list_push_back(list, &listing->link);
     return &large->head;
 }
 
@@ -239,6 +273,8 @@ record_free(struct slabs *slabs, struct record *record)
         return;
     }
     struct bytes *external = record_external(record);
+    if (external && record_large(record)->is_listed)
+        list_remove(&listing_of(record)->link);
     if (external)
         bytes_unref(external);
     struct bytes own = {.buf = record_buf(record)};

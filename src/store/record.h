@@ -9,6 +9,7 @@
 
 #include "base/bytes.h"
 #include "base/copy.h"
+#include "base/list.h"
 #include "base/mem.h"
 
 /*
@@ -47,11 +48,19 @@ struct large_record {
     struct record head;
     bool has_shortcut; /* it may be in the table's shortcuts */
     bool was_lent;     /* in a table that has a lender, it is the lender's (store/lend.h) */
+    bool is_listed;    /* it is from record_new_listed */
     uint32_t key_bytes;
     uint32_t value_bytes; /* RECORD_EXTERNAL: the key is followed by an aligned struct bytes */
     _Alignas(struct bytes) uint8_t data[];
 };
 #define RECORD_EXTERNAL UINT32_MAX
+
+/* What follows the key of a listed record. */
+struct record_listing {
+    struct bytes value; /* as in any record with RECORD_EXTERNAL */
+    struct skein_list link;
+    struct record *record;
+};
 
 struct slabs;
 
@@ -143,6 +152,13 @@ record_prefetch(const struct record *record)
  * does not go to a heap, and fills most of its buffer. NULL: no memory. */
 struct record *record_new(struct slabs *slabs, const void *key, size_t key_bytes,
                           struct bytes value) SKEIN_MUST_CHECK;
+/* record_copies_for_heap - whether record_new would reference @value if there were no heap, but
+ * copies it because there is one. */
+bool record_copies_for_heap(const struct slabs *slabs, size_t key_bytes, struct bytes value);
+/* record_new_listed - a record that references @value, never moves, and is in @list until it is
+ * freed. NULL: no memory. */
+struct record *record_new_listed(struct skein_list *list, const void *key, size_t key_bytes,
+                                 struct bytes value) SKEIN_MUST_CHECK;
 /* record_overwrite - put @value in place of the record's; false: it does not fit or somebody else
  * reads it. */
 bool record_overwrite(const struct slabs *slabs, struct record *record, struct bytes value);
