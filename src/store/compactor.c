@@ -69,7 +69,7 @@ struct compactor {
 };
 
 static struct {
-    _Atomic uint64_t used_bytes, free_bytes, reclaimable_bytes, delayed_bytes;
+    _Atomic uint64_t used_bytes, free_bytes, reclaimable_bytes, delayed_bytes, turnover_bytes;
     _Atomic uint64_t hurry_count;
     _Atomic uint32_t huge_heap_count, working_count;
 } process;
@@ -78,7 +78,7 @@ struct store_memory
 store_memory(void)
 {
     return (struct store_memory){process.used_bytes, process.free_bytes, process.reclaimable_bytes,
-                                 process.delayed_bytes};
+                                 process.delayed_bytes, process.turnover_bytes};
 }
 
 void
@@ -113,6 +113,19 @@ is_held(const struct memtable *table)
     return table->snapshot_count > 0 || table->cursor_count > 0;
 }
 
+/* A full cache removes as much as it adds, so under a snapshot it grows by all that is written. */
+static uint64_t
+turnover_bytes(const struct compactor *compactor)
+{
+    const struct memtable *table = compactor->table;
+    const struct heap *heap = compactor->heap;
+    uint64_t had_bytes = table->last_snapshot.heap_bytes;
+    if (!is_held(table) || table->last_snapshot.removed_bytes < had_bytes / LARGE_DIVISOR)
+        return 0;
+    return amount_less(heap->used_bytes + heap->free_bytes,
+                       had_bytes + amount_max(had_bytes / SMALL_DIVISOR, HEAP_HUGE_PAGE_BYTES));
+}
+
 static void
 publish(struct compactor *compactor, struct store_memory now)
 {
@@ -121,6 +134,7 @@ publish(struct compactor *compactor, struct store_memory now)
         process.free_bytes += now.free_bytes - compactor->published.free_bytes;
         process.reclaimable_bytes += now.reclaimable_bytes - compactor->published.reclaimable_bytes;
         process.delayed_bytes += now.delayed_bytes - compactor->published.delayed_bytes;
+        process.turnover_bytes += now.turnover_bytes - compactor->published.turnover_bytes;
     }
     compactor->published = now;
 }
@@ -145,6 +159,7 @@ update_figures(struct compactor *compactor)
         memory.reclaimable_bytes = excess_bytes(compactor, SMALL_DIVISOR);
     else if (compactor->pass.is_urgent)
         memory.delayed_bytes = excess_bytes(compactor, LARGE_DIVISOR);
+    memory.turnover_bytes = turnover_bytes(compactor);
     publish(compactor, memory);
     compactor->heap->notify_at = compactor->heap->released_total + PUBLISH_BYTES;
 }

@@ -22,6 +22,7 @@ struct store_memory {
     uint64_t free_bytes;        /* gaps in the heaps, which only their own tables can fill */
     uint64_t reclaimable_bytes; /* of those, what compaction can return now; a snapshot delays it */
     uint64_t delayed_bytes; /* of those, the large gaps of growing heaps that wait for a snapshot */
+    uint64_t turnover_bytes; /* large growth because a snapshot keeps removed rows in their place */
 };
 
 /* These two run on any thread, take constant time and do not suspend. */

@@ -185,6 +185,9 @@ memtable_snapshot_take(struct store_table *base)
     *snapshot =
         (struct store_snapshot){.table = table, .root = table->root, .key_count = table->key_count};
     table->snapshot_count++;
+    const struct heap *heap = table->slabs.heap;
+    table->last_snapshot.heap_bytes = heap ? heap->used_bytes + heap->free_bytes : 0;
+    table->last_snapshot.removed_bytes = 0;
     memtable_reclaim(table, 1);
     return snapshot;
 }

@@ -72,7 +72,11 @@ struct memtable {
     const struct memtable_keeper *keeper; /* may be NULL */
     struct skein_shard *shard;            /* the keeper's */
     bool wakes_keeper;                    /* it rests, and must hear when something is dropped */
-    struct skein_list shared;             /* of struct record_listing; valid once there is a heap */
+    struct {
+        uint64_t heap_bytes;    /* its size then */
+        uint64_t removed_bytes; /* since then; overwritten rows do not count */
+    } last_snapshot;
+    struct skein_list shared; /* of struct record_listing; valid once there is a heap */
     struct memtable_shortcuts shortcuts;
     struct slabs slabs;
 };

@@ -509,7 +509,9 @@ memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
     struct node *leaf = is_plain ? *place.leaf : way.nodes[way.depth];
     struct record *record = node_records(leaf)[place.at];
     table->data_bytes -= key_bytes + record_value_bytes(record);
-    table->record_bytes -= record_memory_bytes(record);
+    size_t bytes = record_memory_bytes(record);
+    table->record_bytes -= bytes;
+    table->last_snapshot.removed_bytes += bytes;
     table->key_count--;
     node_erase(leaf, place.at);
     memtable_record_drop(table, record);
