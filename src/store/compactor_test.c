@@ -3,6 +3,7 @@
  * idle, and never disturbs a reader or a snapshot. */
 #include "store/compactor.h"
 
+#include "skein/runtime.h"
 #include "store/api.h"
 #include "store/memtable.h"
 #include "tests/support/clock_cases.h"
@@ -240,12 +241,40 @@ changes_between_the_steps_agree_with_a_model(void)
 }
 
 static void
+only_turnover_under_a_snapshot_is_reported(void)
+{
+    const struct skein_bytes value = skein_bytes_static(text, 10000);
+    fill(1000, 10000);
+    struct skein_table *snapshot = skein_table_snapshot(table);
+    for (uint64_t i = 0; i < 500; i++)
+        EXPECT(skein_table_put(table, &(uint64_t){__builtin_bswap64(i)}, 8, value) == 0);
+    EXPECT(store_memory().turnover_bytes == 0);
+    for (uint64_t i = 500; i < 1000; i++) {
+        set_row((uint32_t)i, 0);
+        EXPECT(skein_table_put(table, &i, 8, value) == 0);
+    }
+    EXPECT(store_memory().turnover_bytes > 0);
+    skein_table_close(snapshot);
+    for (int i = 0; i < 3000 && store_memory().turnover_bytes > 0; i++)
+        sleep_ms(10);
+    EXPECT(store_memory().turnover_bytes == 0);
+}
+
+static void
 around(clock_case_fn *body)
 {
     memset(lengths, 0, sizeof(lengths));
     EXPECT(skein_table_open(&table, NULL, NULL) == 0);
     body();
     skein_table_close(table);
+}
+
+/* A simulated table publishes no figures. */
+static int
+run_in_real_time(void *arg)
+{
+    around(only_turnover_under_a_snapshot_is_reported);
+    return 0;
 }
 
 int
@@ -260,5 +289,12 @@ main(void)
                               changes_between_the_steps_agree_with_a_model};
     for (size_t i = 0; i < sizeof(text); i++)
         text[i] = (uint8_t)(1 + draw(255));
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    char why[SKEIN_WHY_BYTES];
+    int result;
+    options.shard_count = 1;
+    options.pin = false;
+    options.stall_ns = SKEIN_NEVER;
+    EXPECT(skein_runtime_run(&options, run_in_real_time, NULL, &result, why) == 0);
     return CLOCK_CASES_RUN(cases, around);
 }
