@@ -112,8 +112,8 @@ static int64_t
 resolve(void *arg)
 {
     struct report *report = arg;
-    symbol_list(report->stall.frames, report->stall.frame_count, report->text,
-                sizeof(report->text));
+    symbol_list_within_limits(report->stall.frames, report->stall.frame_count, report->text,
+                              sizeof(report->text));
     return 0;
 }
 

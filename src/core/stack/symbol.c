@@ -7,12 +7,16 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 #ifdef SKEIN_LIBDW
 #include <elfutils/libdwfl.h>
 #endif
 
 #include "base/assert.h"
+
+/* Above this limit, the reserve of a node is many times the size of its program. */
+#define AMPLE_LIMIT_BYTES (UINT64_C(2) << 30)
 
 static const char *
 base_name(const char *path)
@@ -104,14 +108,15 @@ describe(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
 }
 #endif
 
-void
-symbol_list(void *const *frames, size_t frame_count, char *out, size_t out_bytes)
+static void
+list_frames(void *const *frames, size_t frame_count, bool may_map_files, char *out,
+            size_t out_bytes)
 {
     size_t at = 0;
     skein_assert(out_bytes > 0);
     out[0] = '\0';
 #ifdef SKEIN_LIBDW
-    Dwfl *dwfl = session_open();
+    Dwfl *dwfl = may_map_files ? session_open() : NULL;
 #endif
     for (size_t i = 0; i < frame_count; i++) {
         char one[256];
@@ -131,4 +136,23 @@ symbol_list(void *const *frames, size_t frame_count, char *out, size_t out_bytes
     if (dwfl)
         dw.dwfl_end(dwfl);
 #endif
+}
+
+void
+symbol_list(void *const *frames, size_t frame_count, char *out, size_t out_bytes)
+{
+    list_frames(frames, frame_count, true, out, out_bytes);
+}
+
+static bool
+is_ample(int resource)
+{
+    struct rlimit limit;
+    return getrlimit(resource, &limit) != 0 || (uint64_t)limit.rlim_cur >= AMPLE_LIMIT_BYTES;
+}
+
+void
+symbol_list_within_limits(void *const *frames, size_t frame_count, char *out, size_t out_bytes)
+{
+    list_frames(frames, frame_count, is_ample(RLIMIT_DATA) && is_ample(RLIMIT_AS), out, out_bytes);
 }

@@ -13,5 +13,9 @@
 
 /* symbol_list - "a (x.c:1) < b (y.c:2)", the innermost first, cut to fit @out. */
 void symbol_list(void *const *frames, size_t frame_count, char *out, size_t out_bytes);
+/* symbol_list_within_limits - the same, but only with offsets under a low RLIMIT_DATA or RLIMIT_AS.
+ * libdw maps the whole program as writable, which would take memory that requests need. */
+void symbol_list_within_limits(void *const *frames, size_t frame_count, char *out,
+                               size_t out_bytes);
 
 #endif
