@@ -90,7 +90,7 @@ sim_routers_open(struct sim_cluster *cluster)
     if (routers->has_member_relay)
         routers->relays.list[routers->relays.count++] = (struct replica_peer){
             .addr = sim_host_addr(1, SIM_PEER_PORT), .key = cluster->nodes[0].key};
-    /* An operator may take node 1 away for good. */
+    /* An operator may remove node 1 permanently. */
     if (plan->seed % 3 != 1 || plan->members || sim_plan_has_operator(plan))
         add_separate_relay(cluster, routers);
     for (uint32_t number = 1; number <= plan->node_count; number++) {
