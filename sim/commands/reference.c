@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "core/sched/internal.h"
 #include "db/redis/reply.h"
 #include "kv/command/command.h"
 #include "kv/command/room.h"
@@ -208,7 +209,10 @@ copy_machine(struct sim_reference *reference, const struct keyspace *from, uint6
         lone = at->used_ns < lone->used_ns ? at : lone;
     kv_machine_ops.close(lone->machine);
     *lone = (struct lone_machine){NULL, history, reference->cluster->world.now_ns};
+    /* The machine outlives this node, so the node's shard must not compact its table. */
+    struct skein_shard *shard = shard_set_current(NULL);
     int rc = kv_machine_ops.open(&lone->machine, "", NULL);
+    shard_set_current(shard);
     skein_assert(rc == 0);
     struct keyspace *to = kv_machine_keys(lone->machine);
     struct store_table *table = to->table;
