@@ -89,14 +89,17 @@ def summary(headlines: list[dict[str, Any]]) -> str:
 
 def write(results: dict[str, Result], source: Path, target: Path) -> None:
     """`source` is the top of a tree. A section without a result keeps its figures, and their origin."""
-    machine = Counter(result.machine for result in results.values()).most_common(1)[0][0]
     pages = {name: (source / name).read_text() for name in (*PAGES, "README.md")}
     blocks = {name: body for page in PAGES for name, body in BLOCK.findall(pages[page])}
     if missing := set(results) - set(blocks):
         raise Failed(f"the pages have no block for {', '.join(missing)}")
     earlier = " ".join(blocks["machine"].split()).removeprefix(THIS_RUN)
-    for name, body in blocks.items():
-        if "|---" in body and ANOTHER_RUN.strip() not in body and earlier != machine:
+    kept = [name for name, body in blocks.items()
+            if name not in results and "|---" in body and ANOTHER_RUN.strip() not in body]
+    origins = [result.machine for result in results.values()] + [earlier] * len(kept)
+    machine = Counter(origins).most_common(1)[0][0]
+    if earlier != machine:
+        for name in kept:
             blocks[name] += "\n\n" + wrapped(ANOTHER_RUN + earlier)
     blocks |= {name: block(name, result, machine) for name, result in results.items()}
     bars = [json.loads(bar) for bar in re.findall(r"^<!-- plot: (.*) -->$", "\n".join(blocks.values()), re.MULTILINE)]

@@ -145,7 +145,7 @@ def measure_calls(session: Session, program: object, method: str, message: bytes
 def grpc(session: Session) -> None:
     """`h2load` has one core and 16 connections, and the server has the other core. Each message has
     64 bytes of text. A connection carries 32 unary calls at once, or 4 calls in which the server
-    streams 100 messages. gRPC C++ is Debian's, with one thread on a completion queue."""
+    streams 100 messages. gRPC C++ is Debian's, with one thread on a completion queue and no buffer hints."""
     if not shutil.which("grpc_cpp_plugin"):
         raise Skipped("gRPC C++ is not installed")
     programs = {"Skein": session.program("examples/grpc/grpc_server"),
