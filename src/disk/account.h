@@ -33,6 +33,7 @@ enum account_item {
     ACCOUNT_REUSABLE, /* free pages in tables, beyond what their flushes need */
     ACCOUNT_HISTORY,  /* what deleting the history would free */
     ACCOUNT_HELD_LOG, /* log that only other members need */
+    ACCOUNT_WASTED,   /* free pages in tables that are mostly free, and cannot shrink */
     ACCOUNT_ITEM_COUNT
 };
 

@@ -50,6 +50,12 @@ struct store_disk_stats {
     uint64_t slow_read_total; /* reads that held the shard up */
 };
 
+/* What becomes of the free pages in a table's file. */
+struct store_waste {
+    bool wants_persist;   /* which would give them back */
+    uint64_t stuck_bytes; /* they are most of the file, and the table cannot give them back */
+};
+
 /* What a table that keeps itself on disk can do in addition. Each suspends the fiber, unless it
  * says that it does not. */
 struct store_disk_ops {
@@ -86,6 +92,8 @@ struct store_disk_ops {
     int (*note)(struct store_table *table, struct bytes *out_note);
     /* stats - does not suspend. */
     void (*stats)(struct store_table *table, struct store_disk_stats *out_stats);
+    /* waste - @stats are the present ones. Does not suspend. NULL: the file never shrinks. */
+    struct store_waste (*waste)(struct store_table *table, const struct store_disk_stats *stats);
 };
 
 struct store_ops {
