@@ -2,7 +2,6 @@
 #include "app/serve/resources.h"
 
 #include <inttypes.h>
-#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,18 +10,11 @@
 #include <unistd.h>
 
 #include "app/serve/headroom.h"
-#include "base/mem_cache.h"
+#include "base/mem_trim.h"
 #include "core/process/limits.h"
 #include "obs/log.h"
 #include "skein/call.h"
 #include "skein/shard.h"
-
-static void
-trim_heap(void)
-{
-    mem_cache_flush();
-    (void)malloc_trim(0);
-}
 
 static uint64_t
 resident_pages(void)
@@ -73,7 +65,7 @@ serve_resources_find(struct kv_node_options *options)
     struct kv_resources *resources = &options->resources;
     uint32_t groups = options->replica.group_count ? options->replica.group_count : 1;
     resources->is_watched = true;
-    resources->trim_heap = trim_heap;
+    resources->trim_heap = mem_trim;
     resources->measure_process = measure_process;
     resources->measure_idle_us = measure_idle_us;
     resources->process_bytes_max = limits_memory();

@@ -9,8 +9,9 @@
 #include "base/arena.h"
 #include "base/have.h"
 #include "base/mem_cache.h"
+#include "base/mem_trim.h"
 
-#if HAVE_HUGE_PAGES && HAVE_MALLOPT
+#if (HAVE_HUGE_PAGES && HAVE_MALLOPT) || defined(__GLIBC__)
 #include <malloc.h>
 #endif
 
@@ -62,7 +63,7 @@ mem_exhausted(const char *text)
 /* What has been advised of the C library's main heap; 0 without mem_prefer_huge_pages. */
 static __thread uintptr_t heap_begin, heap_end;
 #if HAVE_HUGE_PAGES && HAVE_MALLOPT
-static bool prefers_huge_pages; /* set before other threads start */
+static uintptr_t main_heap_begin; /* the same for all threads; set before others start */
 #endif
 
 void
@@ -74,7 +75,7 @@ mem_prefer_huge_pages(void)
     if (mallopt(M_TOP_PAD, HEAP_STEP_BYTES) && mallopt(M_MMAP_THRESHOLD, HEAP_STEP_BYTES) &&
         mallopt(M_TRIM_THRESHOLD, 2 * HEAP_STEP_BYTES))
         heap_begin = ((uintptr_t)sbrk(0) | (HUGE_PAGE_BYTES - 1)) + 1;
-    prefers_huge_pages = heap_begin != 0;
+    main_heap_begin = heap_begin;
 #endif
 }
 
@@ -89,6 +90,26 @@ follow_heap(void)
     heap_end = end;
 #else
     (void)heap_end;
+#endif
+}
+
+void
+mem_set_idle(bool is_idle)
+{
+#if HAVE_HUGE_PAGES && HAVE_MALLOPT
+    uintptr_t end = (uintptr_t)sbrk(0);
+    if (main_heap_begin && end > main_heap_begin)
+        (void)madvise((void *)main_heap_begin, end - main_heap_begin,
+                      is_idle ? MADV_NOHUGEPAGE : MADV_HUGEPAGE);
+#endif
+}
+
+void
+mem_trim(void)
+{
+    mem_cache_flush();
+#ifdef __GLIBC__
+    (void)malloc_trim(0);
 #endif
 }
 
@@ -146,7 +167,7 @@ static void *
 resize_in_own_heap(void *p, size_t bytes)
 {
 #if HAVE_HUGE_PAGES && HAVE_MALLOPT
-    if (p && !heap_begin && prefers_huge_pages && (uintptr_t)p < (uintptr_t)sbrk(0)) {
+    if (p && !heap_begin && main_heap_begin && (uintptr_t)p < (uintptr_t)sbrk(0)) {
         size_t had = malloc_usable_size(p);
         void *moved = malloc(bytes);
         if (moved) {

@@ -26,6 +26,7 @@
 #include "base/have.h"
 #include "base/mem.h"
 #include "base/mem_cache.h"
+#include "base/mem_trim.h"
 #include "base/spare.h"
 
 static void
@@ -154,6 +155,10 @@ huge_pages_follow_the_heap_down_and_up(void **state)
         for (int i = 0; i < COUNT; i++)
             blocks[i] = mem_alloc(64 << 10);
         bool grown = sbrk(0) != end, advised = is_advised(blocks[COUNT - 2]);
+        mem_set_idle(true);
+        assert_false(grown && is_advised(blocks[COUNT - 2]));
+        mem_set_idle(false);
+        assert_int_equal(is_advised(blocks[COUNT - 2]), advised);
         for (int i = 0; i < COUNT; i++)
             mem_free(blocks[i]);
         if (!grown)

@@ -2,17 +2,15 @@
 #include "cluster/admin/footprint.h"
 
 #include <time.h>
-#ifdef __GLIBC__
-#include <malloc.h>
-#endif
 
 #include "base/amount.h"
-#include "base/mem_cache.h"
+#include "base/mem_trim.h"
 #include "base/units.h"
 
 #define MIB (UINT64_C(1) << 20)
-/* A busy process would soon touch the same pages again. */
-#define TRIM_QUIET_NS (4 * SECOND_NS)
+/* A busy process would soon touch the same pages again, and so would one between two bursts. */
+#define IDLE_AFTER_NS (5 * SECOND_NS)
+#define TRIM_IDLE_NS (4 * SECOND_NS)
 #define TRIM_BUSY_NS (60 * SECOND_NS)
 #define QUIET_CPU_DIVISOR 10u
 #define TRIM_TIME_DIVISOR 500u
@@ -33,26 +31,35 @@ clock_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
 }
 
+static void
+update_idle(struct footprint *footprint, uint64_t now_ns)
+{
+    uint64_t cpu_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
+    if (footprint->looked_ns == 0)
+        footprint->trimmed_ns = footprint->busy_ns = now_ns;
+    if (cpu_ns - footprint->looked_cpu_ns >= (now_ns - footprint->looked_ns) / QUIET_CPU_DIVISOR)
+        footprint->busy_ns = now_ns;
+    footprint->looked_ns = now_ns;
+    footprint->looked_cpu_ns = cpu_ns;
+    bool was_idle = footprint->is_idle;
+    footprint->is_idle = now_ns - footprint->busy_ns >= IDLE_AFTER_NS;
+    /* This is repeated while the process is idle, because a growing heap renews the advice. */
+    if (was_idle || footprint->is_idle)
+        mem_set_idle(footprint->is_idle);
+}
+
 void
 footprint_trim(struct footprint *footprint, const struct admin_resources *resources)
 {
-    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC), cpu_ns = clock_ns(CLOCK_PROCESS_CPUTIME_ID);
-    bool is_quiet =
-        cpu_ns - footprint->looked_cpu_ns < (now_ns - footprint->looked_ns) / QUIET_CPU_DIVISOR;
-    uint64_t pause_ns = amount_max(is_quiet ? TRIM_QUIET_NS : TRIM_BUSY_NS,
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+    update_idle(footprint, now_ns);
+    uint64_t pause_ns = amount_max(footprint->is_idle ? TRIM_IDLE_NS : TRIM_BUSY_NS,
                                    TRIM_TIME_DIVISOR * footprint->trim_took_ns);
-    if (footprint->looked_ns == 0)
-        footprint->trimmed_ns = now_ns;
-    footprint->looked_ns = now_ns;
-    footprint->looked_cpu_ns = cpu_ns;
     if (now_ns - footprint->trimmed_ns < pause_ns ||
         resources->anonymous_bytes > resources->table_bytes + resources->gap_bytes + TRIM_BYTES_MAX)
         return;
     uint64_t begun_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
-    mem_cache_flush();
-#ifdef __GLIBC__
-    (void)malloc_trim(0);
-#endif
+    mem_trim();
     footprint->trimmed_ns = now_ns;
     footprint->trim_took_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - begun_ns;
 }

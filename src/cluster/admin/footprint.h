@@ -16,6 +16,8 @@
 struct footprint { /* zeroed at first */
     uint64_t trimmed_ns, trim_took_ns;
     uint64_t looked_ns, looked_cpu_ns;
+    uint64_t busy_ns; /* when the process was last found busy */
+    bool is_idle;
     uint64_t high_since_ns; /* 0: the ratio is not high */
 };
 
