@@ -72,8 +72,12 @@ class Router:
 
     def use_new_ports(self):
         self.first_port += 1000
-        self.nft('flush chain ip router source; add rule ip router source oifname "wan" meta l4proto udp '
-                 f'masquerade to :{self.first_port}-{self.first_port + 999} {"fully-random" * self.symmetric}')
+        first, rule = self.first_port, 'add rule ip router source oifname "wan" meta l4proto udp'
+        # The ranges are disjoint. Otherwise a peer could by chance get the port that the relay has
+        # seen, and with it a direct path.
+        to_peers = f"{rule} ip daddr != {PUBLIC} masquerade to :{first + 500}-{first + 999} fully-random;"
+        self.nft(f"flush chain ip router source; {to_peers * self.symmetric} "
+                 f'{rule} masquerade to :{first}-{first + 499} {"fully-random" * self.symmetric}')
 
     def flush(self):
         """Forgets every mapping, as in a reboot. The new ones get other ports."""
