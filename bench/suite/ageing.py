@@ -83,7 +83,8 @@ def writes(session: Session, release: str) -> None:
             setups = {"ours": ours, "release": old}
             for server in setups.values():
                 server.load(*words, seconds=2 * session.form.seconds)
-            runs = session.turns(list(setups), lambda name: setups[name].load(*words))
+            # A turn must be long enough to include a checkpoint, or its rate depends on whether it meets one.
+            runs = session.turns(list(setups), lambda name: setups[name].load(*words, seconds=4 * session.form.seconds))
         rates = ratios(runs["ours"], runs["release"])
         rows.append([f"{size:,} bytes", median(runs["ours"]), median(runs["release"]), spread(rates),
                      spread(ratios(runs["ours"], runs["release"], "cpu_us"))])
