@@ -4,7 +4,8 @@
  * the slots, and publishes its value. For as long as a subscriber stays connected, it must get each
  * counter's values in order, each once and each after its event, whatever happens to the cluster.
  * Once all is healed it must get the last value or be closed, also on a node that was removed.
- * Other keys are set and expire, and no expiry may be reported twice.
+ * It has one pattern, or adds and drops channels or shard channels, which changes its node's
+ * filter. Other keys are set and expire, and no expiry may be reported twice.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,10 +23,14 @@
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 
 static const char script[] = "local n = redis.call('INCR', KEYS[1]) "
-                             "redis.call('PUBLISH', KEYS[1], n) return n";
+                             "redis.call('PUBLISH', KEYS[1], n) "
+                             "redis.call('SPUBLISH', KEYS[1], n) return n";
+
+enum style { BY_PATTERN, BY_CHANNEL, BY_SHARD_CHANNEL, STYLE_COUNT };
 
 struct heard {
-    uint64_t first_max, last, event_count;
+    uint64_t first_max; /* UINT64_MAX without a subscription */
+    uint64_t last, event_count;
     bool has_expired;
 };
 
@@ -33,6 +38,7 @@ struct subscriber {
     struct sim_cluster *cluster;
     struct kv_client *connection;
     uint32_t node;
+    enum style style;
     bool has_events;
     struct heard channels[SIM_CHANNELS];
 };
@@ -98,8 +104,8 @@ static void
 take_message(struct subscriber *subscriber, const struct kv_reply *message)
 {
     char name[TEXT_BYTES], text[TEXT_BYTES];
-    text_of(&message->elements[2], name);
-    text_of(&message->elements[3], text);
+    text_of(&message->elements[message->element_count - 2], name);
+    text_of(&message->elements[message->element_count - 1], text);
     const char *key = strstr(name, "feed:");
     unsigned number = key ? (unsigned)(key[6] - '0') : SIM_CHANNELS;
     skein_assert(number < SIM_CHANNELS);
@@ -129,7 +135,9 @@ ask(struct subscriber *subscriber, const struct kv_arg *argv, uint32_t argc)
         is_open =
             kv_client_receive(subscriber->connection, &reply, skein_deadline_in(ANSWER_NS)) == 0 &&
             reply.type != KV_REPLY_ERROR;
-        if ((is_message = is_open && reply.element_count == 4))
+        is_message =
+            is_open && reply.element_count >= 3 && reply.elements[2].type != KV_REPLY_INTEGER;
+        if (is_message)
             take_message(subscriber, &reply);
         kv_reply_deinit(&reply);
     }
@@ -148,18 +156,53 @@ has_all(const struct subscriber *subscriber)
     return true;
 }
 
+/* Subscribes to a channel, or unsubscribes from it. False if the connection has ended. */
+static bool
+toggle(struct subscriber *subscriber, unsigned number)
+{
+    struct heard *channel = &subscriber->channels[number];
+    bool joins = channel->first_max == UINT64_MAX;
+    char name[TEXT_BYTES];
+    struct kv_arg argv[] = {
+        joins ? ARG("SUBSCRIBE") : ARG("UNSUBSCRIBE"),
+        {(const uint8_t *)name, (size_t)snprintf(name, sizeof name, "feed:c%u", number)}};
+    if (subscriber->style == BY_SHARD_CHANNEL)
+        argv[0] = joins ? ARG("SSUBSCRIBE") : ARG("SUNSUBSCRIBE");
+    if (!ask(subscriber, argv, 2))
+        return false;
+    *channel =
+        (struct heard){joins ? subscriber->cluster->channels[number].possible + 1 : UINT64_MAX};
+    return true;
+}
+
+static bool
+subscribe(struct subscriber *subscriber)
+{
+    if (subscriber->style != BY_PATTERN) {
+        for (unsigned i = 0; i < SIM_CHANNELS; i++)
+            subscriber->channels[i].first_max = UINT64_MAX;
+        return toggle(subscriber, (unsigned)(skein_random() % SIM_CHANNELS));
+    }
+    if (!ask(subscriber, (const struct kv_arg[]){ARG("PSUBSCRIBE"), ARG("*feed:[bc]?")}, 2))
+        return false;
+    for (unsigned i = 0; i < SIM_CHANNELS; i++)
+        subscriber->channels[i].first_max = subscriber->cluster->channels[i].possible + 1;
+    return true;
+}
+
 static void
 listen_until_closed(struct subscriber *subscriber)
 {
     struct sim_cluster *cluster = subscriber->cluster;
     uint64_t until_ns = SKEIN_NEVER;
-    if (!ask(subscriber, (const struct kv_arg[]){ARG("PSUBSCRIBE"), ARG("*feed:[bc]?")}, 2))
+    if (!subscribe(subscriber))
         return;
-    for (unsigned i = 0; i < SIM_CHANNELS; i++)
-        subscriber->channels[i].first_max = cluster->channels[i].possible + 1;
     while (skein_sleep(skein_deadline_in(PING_NS)) == 0 && ask(subscriber, &ARG("PING"), 1)) {
         /* Now and then it moves, so that subscriptions begin under all circumstances too. */
         if (!cluster->workload_stopping && skein_random() % 16 == 0)
+            return;
+        if (subscriber->style != BY_PATTERN && !cluster->workload_stopping &&
+            !toggle(subscriber, (unsigned)(skein_random() % SIM_CHANNELS)))
             return;
         if (!cluster->workload_stopping)
             continue;
@@ -194,8 +237,10 @@ workload_pubsub_listen(void *arg)
     struct sim_cluster *cluster = arg;
     while (!cluster->workload_stopping && skein_sleep(skein_deadline_in(100 * MS_NS)) == 0) {
         uint32_t node = 1 + (uint32_t)(skein_random() % cluster->plan.node_count);
-        struct subscriber subscriber = {cluster, .node = node,
-                                        .has_events = sim_node_sends_events(&cluster->plan, node)};
+        enum style style = (enum style)(skein_random() % STYLE_COUNT);
+        struct subscriber subscriber = {cluster, .node = node, .style = style,
+                                        .has_events = style == BY_PATTERN &&
+                                                      sim_node_sends_events(&cluster->plan, node)};
         struct skein_addr addr = sim_group_addr(cluster, node, 0);
         if (sim_node_is_witness(&cluster->nodes[node - 1]) ||
             kv_client_connect(&subscriber.connection, &addr, skein_deadline_in(400 * MS_NS)) < 0)

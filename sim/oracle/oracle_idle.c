@@ -3,6 +3,7 @@
  * A node keeps many running totals, which decide what it admits and when it waits. One that drifts
  * does harm only after hours. But each must be back at zero once the clients have gone.
  */
+#include "kv/server/feed/follower.h"
 #include "replica/inspect.h"
 #include "sim/oracle/oracle.h"
 
@@ -51,7 +52,7 @@ look_at_server(struct finding *finding, const struct kv_server *server)
     EXPECT_ZERO(kv_server_is_evicting(server));
     EXPECT_ZERO(server->access.leaving_count);
     EXPECT_ZERO(server->pause.held_count);
-    EXPECT_ZERO(server->follower.joining_count);
+    EXPECT_ZERO(kv_follower_waiter_count(server));
     EXPECT_ZERO(server->txn.paused_count);
     EXPECT_ZERO(server->pubsub.client_count);
     EXPECT_ZERO(server->pubsub.outbox_bytes);

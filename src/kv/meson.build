@@ -37,7 +37,8 @@ kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'pa
 kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'compat/server/server_edition.c', 'compat/server/edition_wait.c',
   'compat/server/anonymous_role.c', 'compat/server/key_versions.c', 'compat/server/scan_groups.c',
   'server/local/local_monitor.c', 'server/local/local_running.c', 'server/local/local_sentinel.c',
-  'server/local/local_tracking.c', 'server/tracking.c', 'server/feed_follow.c')
+  'server/local/local_tracking.c', 'server/tracking.c', 'server/feed/catch_up.c', 'server/feed/fetch.c',
+  'server/feed/filter.c', 'server/feed/follower.c', 'server/feed/stream.c', 'partition/feed_shared.c')
 kv_server_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
 kv_server_sources += files('fanout_link.c', 'server/fanout.c', 'server/local/local_fanout.c', 'server/pubsub_remote.c')
 if not have_redis # caller.c needs the client even if the library leaves it out
@@ -108,7 +109,7 @@ if build_tests
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
-    '../compat/server/server_edition', 'fanout', 'feed_follow', 'functions', 'acl_cache', 'conn/turn_order', 'txn/attempt', 'wait']
+    '../compat/server/server_edition', 'fanout', 'feed/filter', 'feed/follower', 'functions', 'acl_cache', 'conn/turn_order', 'txn/attempt', 'wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')

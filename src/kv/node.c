@@ -14,6 +14,7 @@
 #include "kv/fanout_link.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/server.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"

@@ -209,6 +209,7 @@ struct partition_call {
     /* Before a cluster has a map, the root's Raft groups are its partitions. On their shard, name
      * the group here: nobody else is asked, and the call needs no `shard`. */
     struct replica *home;
+    bool fails_fast; /* it ends with its first attempt, because the caller has another way */
 };
 
 /*

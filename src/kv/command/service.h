@@ -8,7 +8,8 @@ enum kv_service {
     KV_SERVE_ROLE,
     KV_SERVE_EXPORT,
     KV_SERVE_FEED,
-    KV_SERVE_TRANSACTION
+    KV_SERVE_TRANSACTION,
+    KV_SERVE_FEEDS
 };
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/spare.h"
 #include "kv/compat/features.h"
 #include "kv/partition/shards.h"
+#include "kv/server/feed/filter.h"
 #include "replica/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
@@ -113,9 +114,20 @@ add_chunk(struct kv_shard *shard, struct kv_feed *feed)
         wire_put_space(&chunk->records, has_long_entries ? 2 * CHUNK_BYTES : CHUNK_BYTES);
         chunk->records.count = 0;
         shard->feed_bytes += chunk->records.capacity;
+        shard->readers.recorded_bytes += chunk->records.capacity;
+        kv_feed_readers_wake(&shard->readers);
     }
     list_push_back(&feed->chunks, &chunk->link);
     return chunk;
+}
+
+static void
+wake_polls(struct kv_part_replica *part_replica, bool concerns_all)
+{
+    for (unsigned i = concerns_all ? 0 : 1; i < 2; i++) {
+        skein_wake_all(&part_replica->feed.grown[i]);
+        skein_wake_all(&part_replica->shard->readers.grown[i]);
+    }
 }
 
 static void
@@ -130,20 +142,19 @@ append(struct kv_part_replica *part_replica, const struct kv_feed_record *record
         chunk = add_chunk(shard, feed);
     else if (begins_entry)
         list_remove(&chunk->shard_link);
-    shard->feed_bytes -= chunk->records.capacity;
+    size_t old_capacity = chunk->records.capacity;
     if (begins_entry) {
         list_push_back(&shard->chunks, &chunk->shard_link);
         chunk->last = (struct kv_feed_position){fence_generation(part_replica->replica), index};
         put_entry(&chunk->records, chunk->last);
     }
     put_record(&chunk->records, record);
-    shard->feed_bytes += chunk->records.capacity;
+    shard->feed_bytes += chunk->records.capacity - old_capacity;
+    shard->readers.recorded_bytes += chunk->records.capacity - old_capacity;
     enum kv_feed_class class = class_of(record->kind);
     if (chunk->last_of[class].index != index) {
         chunk->last_of[class] = chunk->last;
-        if (class == KV_FEED_OF_MESSAGES)
-            skein_wake_all(&feed->grown[0]);
-        skein_wake_all(&feed->grown[1]);
+        wake_polls(part_replica, class == KV_FEED_OF_MESSAGES);
         make_room(shard);
     }
 }
@@ -162,8 +173,7 @@ leave_out(struct kv_part_replica *part_replica, const struct kv_feed_record *rec
     struct kv_feed *feed = &part_replica->feed;
     feed->lacked[class_of(record->kind)] = (struct kv_feed_position){
         fence_generation(part_replica->replica), replica_applied_index(part_replica->replica) + 1};
-    skein_wake_all(&feed->grown[0]);
-    skein_wake_all(&feed->grown[1]);
+    wake_polls(part_replica, true);
 }
 
 static void
@@ -283,15 +293,8 @@ kv_feed_attach(struct kv_part_replica *part_replica)
 
 /* ---- serving ---- */
 
-struct request {
-    uint8_t flags;
-    uint32_t event_mask;
-    struct kv_feed_position position;
-    uint32_t reply_bytes;
-};
-
 static bool
-is_wanted(const struct request *request, uint8_t kind)
+is_wanted(const struct kv_feed_request *request, uint8_t kind)
 {
     if (class_of(kind) == KV_FEED_OF_EVENTS)
         return request->event_mask && kv_events_include(request->event_mask, (char)kind);
@@ -302,7 +305,7 @@ is_wanted(const struct request *request, uint8_t kind)
 /* Appends what is wanted up to @end, and moves the request's position there. Returns false if the
  * reply is full before that. */
 static bool
-collect(const struct kv_feed *feed, struct request *request, struct kv_feed_position end,
+collect(const struct kv_feed *feed, struct kv_feed_request *request, struct kv_feed_position end,
         struct wire_writer *out)
 {
     const struct skein_list *link = &feed->chunks;
@@ -314,13 +317,17 @@ collect(const struct kv_feed *feed, struct request *request, struct kv_feed_posi
         struct wire_reader in = wire_reader_of(chunk->records.data, chunk->records.count);
         struct kv_feed_position at = {0}, marked = {0};
         struct kv_feed_record record;
-        if (!spare_reserve(out, chunk->records.count))
+        if (out->count >= request->reply_bytes || !spare_reserve(out, chunk->records.count))
             return false;
         /* The last entry may still be half applied. */
         while (kv_feed_next(&in, &record, &at) && at.index <= end.index) {
             if (record.kind == KV_FEED_ENTRY || !kv_feed_precedes(request->position, at) ||
                 !is_wanted(request, record.kind))
                 continue;
+            if (request->filter && !kv_feed_filter_passes(request->filter, &record)) {
+                request->has_filtered = true;
+                continue;
+            }
             if (marked.index != at.index)
                 put_entry(out, marked = at);
             put_record(out, &record);
@@ -334,7 +341,7 @@ collect(const struct kv_feed *feed, struct request *request, struct kv_feed_posi
 }
 
 static bool
-lacks_wanted(const struct kv_feed *feed, const struct request *request)
+lacks_wanted(const struct kv_feed *feed, const struct kv_feed_request *request)
 {
     const bool wants[KV_FEED_CLASSES] = {request->flags & KV_FEED_SUBSCRIBED, request->event_mask,
                                          request->flags & KV_FEED_CHANGES};
@@ -344,9 +351,15 @@ lacks_wanted(const struct kv_feed *feed, const struct request *request)
     return false;
 }
 
-/* Returns whether the reply is worth sending before the wait is over. */
-static bool
-make_reply(struct kv_part_replica *part_replica, struct request *request, struct wire_writer *reply)
+bool
+kv_feed_is_readable(const struct kv_part_replica *part_replica)
+{
+    return part_replica->feed.is_attached && replica_machine_is_whole(part_replica->replica);
+}
+
+bool
+kv_feed_read(struct kv_part_replica *part_replica, struct kv_feed_request *request,
+             struct wire_writer *out)
 {
     struct kv_feed *feed = &part_replica->feed;
     struct kv_feed_position end = position_of(part_replica->replica), asked = request->position;
@@ -357,17 +370,20 @@ make_reply(struct kv_part_replica *part_replica, struct request *request, struct
     }
     bool has_gap = lacks_wanted(feed, request);
     const size_t head_bytes = 1 + (1 + KV_FEED_CLASSES) * KV_FEED_POSITION_BYTES;
-    reply->count = 0;
-    wire_put_space(reply, head_bytes);
-    bool is_whole = !kv_feed_precedes(asked, end) || collect(feed, request, end, reply);
-    reply->data[0] =
+    size_t begin = out->count;
+    wire_put_space(out, head_bytes);
+    bool is_whole = !kv_feed_precedes(asked, end) || collect(feed, request, end, out);
+    uint8_t *head = out->data + begin;
+    head[0] =
         (is_whole ? 0 : KV_FEED_MORE) | (is_relayed(part_replica->replica) ? KV_FEED_RELAYED : 0);
-    kv_feed_store_position(reply->data + 1, is_whole ? end : request->position);
+    if (replica_leads(part_replica->replica) && !feed->is_closing)
+        head[0] |= KV_FEED_LEADS;
+    kv_feed_store_position(head + 1, is_whole ? end : request->position);
     /* What an earlier turn of the wait has passed over is no loss. */
     for (size_t i = 0; i < KV_FEED_CLASSES; i++)
-        kv_feed_store_position(reply->data + 1 + (1 + i) * KV_FEED_POSITION_BYTES,
+        kv_feed_store_position(head + 1 + (1 + i) * KV_FEED_POSITION_BYTES,
                                has_gap ? feed->lacked[i] : (struct kv_feed_position){0});
-    return has_gap || reply->count > head_bytes || end.generation > asked.generation ||
+    return has_gap || out->count > begin + head_bytes || end.generation > asked.generation ||
            asked.generation == UINT32_MAX;
 }
 
@@ -375,7 +391,7 @@ int
 kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
               struct wire_writer *reply, uint64_t deadline_ns)
 {
-    struct request request = {.flags = wire_get_u8(in)};
+    struct kv_feed_request request = {.flags = wire_get_u8(in)};
     request.event_mask = wire_get_u32(in);
     request.position = kv_feed_get_position(in);
     request.reply_bytes = wire_left(in) > 0 ? wire_get_u32(in) : KV_FEED_REPLY_BYTES_MIN;
@@ -393,9 +409,11 @@ kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
     until_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
     bool wants_more = request.event_mask || request.flags & KV_FEED_CHANGES;
     while (rc == 0 || (rc == -SKEIN_ETIMEDOUT && !is_barrier)) {
-        if (!part_replica->feed.is_attached || !replica_machine_is_whole(part_replica->replica))
+        if (!kv_feed_is_readable(part_replica))
             return -SKEIN_ENOTLEADER;
-        if (make_reply(part_replica, &request, reply) || skein_now_ns() >= until_ns)
+        reply->count = 0;
+        if (kv_feed_read(part_replica, &request, reply) || skein_now_ns() >= until_ns ||
+            (request.flags & KV_FEED_SEEKS_LEADER && reply->data[0] & KV_FEED_LEADS))
             return 0;
         rc = skein_wait(&part_replica->feed.grown[wants_more], until_ns);
     }

@@ -61,11 +61,14 @@ add_part_replica(struct kv_shard *shard, uint32_t id, struct replica *replica)
 static void
 remove_part_replica(struct kv_part_replica *part_replica)
 {
+    kv_feed_release(part_replica);
     void *machine = replica_machine(part_replica->replica);
     kv_machine_place(machine, kv_part_replica_slots(part_replica), skein_now_ns);
     kv_machine_keys(machine)->listener = (struct keyspace_listener){0};
     kv_feed_clear(part_replica);
     list_remove(&part_replica->link);
+    if (list_is_empty(&part_replica->shard->part_replicas))
+        kv_feed_readers_clear(&part_replica->shard->readers);
     mem_free(part_replica);
 }
 

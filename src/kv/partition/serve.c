@@ -31,6 +31,8 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
                               bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
     case KV_SERVE_FEED:
         return kv_feed_serve(kv_part_replica_of(shard, replica), &in, reply, deadline_ns);
+    case KV_SERVE_FEEDS:
+        return kv_feed_serve_shared(shard, &in, reply, deadline_ns);
     case KV_SERVE_TRANSACTION:
         return kv_txn_serve(shard->server, &in, reply, deadline_ns);
     default:

@@ -151,6 +151,7 @@ open_shard(void *arg)
     shard->shards = shards;
     list_init(&shard->part_replicas);
     list_init(&shard->chunks);
+    kv_feed_readers_init(&shard->readers);
     kv_long_reads_init(&shard->long_reads);
     transfer_sources_init(&shard->sources, &kv_source_ops);
     return 0;

@@ -7,6 +7,7 @@
 #include "kv/command/service.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
+#include "kv/partition/feed.h"
 #include "kv/server/server.h"
 #include "kv/server/node_options.h"
 #include "kv/server/shortage.h"
@@ -19,17 +20,10 @@
  *   shards.c   opening and stopping, and the library's hooks
  *   part_replica.c     the machine of one partition on this node
  *   feed.c     what its latest entries have caused, for subscribers and caches on any node
+ *   feed_shared.c      one request for the feeds of many partitions
  *   relay.c    shortages, between nodes
  *   serve.c    requests that need a partition's replica, but are no commands
  */
-
-struct kv_feed {
-    bool is_attached; /* a group of the root has no feed before there is a map */
-    struct skein_list chunks;
-    struct kv_feed_position lacked[KV_FEED_CLASSES]; /* it has every record after these */
-    uint64_t asked_ns;           /* for changed keys; 0: they are not recorded */
-    struct skein_waitq grown[2]; /* by a message, and by anything */
-};
 
 /* A replica on this shard, either of a partition or of one of the root's Raft groups. */
 struct kv_part_replica {
@@ -53,6 +47,7 @@ struct kv_shard {
     struct skein_list part_replicas;
     struct skein_list chunks; /* of their feeds, the least recently written first */
     uint64_t feed_bytes;
+    struct kv_feed_readers readers;
     bool is_alone;                 /* its map has one node */
     struct kv_machine_stats stats; /* of its partition replicas, by the last survey */
     struct kv_surplus surplus;
@@ -154,17 +149,6 @@ int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t genera
                           uint64_t deadline_ns);
 /* kv_part_replica_slots - those that it certainly owns as of its last applied entry. */
 struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
-
-/* ---- feed.c ---- */
-
-/* kv_feed_attach - record what the partition replica's machine reports from now on. */
-void kv_feed_attach(struct kv_part_replica *part_replica);
-void kv_feed_clear(struct kv_part_replica *part_replica);
-/* kv_feed_expect_subscribers - from now on, record events even if this is the only node. */
-void kv_feed_expect_subscribers(void *shards);
-/* kv_feed_serve - answer a KV_SERVE_FEED. @in is past the first byte. Suspends. */
-int kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
-                  struct wire_writer *reply, uint64_t deadline_ns);
 
 /* ---- relay.c, relay_old.c ---- */
 

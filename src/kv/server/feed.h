@@ -4,13 +4,12 @@
 
 #include "base/wire.h"
 #include "resp/arg.h"
-#include "skein/fiber.h"
 
 /*
  * With a partition map a node does not apply every log. So each replica keeps a feed of what its
  * latest entries have caused: messages, keyspace events and changed keys (kv/partition/feed.c). A
- * node with subscribers or caching clients follows every partition's feed from a position, which
- * means the same on all replicas (feed_follow.c; docs/design/0044-lua-and-pubsub.md).
+ * node with subscribers or caching clients follows the feeds that they need from a position, which
+ * means the same on all replicas (feed/follower.h; docs/design/0100-feeds.md).
  *
  *   request   u8 KV_SERVE_FEED | u8 KV_FEED_ bits | u32 event mask | position |
  *             u32 bytes at which the reply is cut short, from release 0.5.0 on
@@ -18,6 +17,17 @@
  *             the replica lacks | records
  *   position  u32 generation | u64 log index
  *   record    u8 kind | u8 database | u32 bytes of name | u32 bytes of text | name | text
+ *
+ * From release 0.7.0 on, one shared request covers all the partitions that a shard leads. It is
+ * addressed to any one of them.
+ *
+ *   request   u8 KV_SERVE_FEEDS | u8 KV_FEED_ bits | u32 event mask | u32 bytes of the reply |
+ *             u64 reader | update of the reader's filter (feed/filter.h) |
+ *             (u32 partition | position) ...
+ *   reply     u8 KV_FEED_MORE or 0 | (u32 place in the request | u32 bytes | reply as above) ...
+ *
+ * A partition with no bytes must be asked alone. The reply to a poll leaves out those that have not
+ * advanced, and the reader's next poll ends it. -SKEIN_ENOTFOUND asks for the whole filter.
  */
 
 /* How long a replica holds a request for which it has nothing. It is less than a replica that is
@@ -29,12 +39,14 @@
 #define KV_FEED_REPLY_BYTES_MAX (8u << 20)
 
 /* Of a request. */
-#define KV_FEED_CHANGES 1u    /* include changed keys */
-#define KV_FEED_SUBSCRIBED 2u /* include messages, and the events of the mask */
-#define KV_FEED_BARRIER 4u    /* catch up with the leader first, and then do not wait */
+#define KV_FEED_CHANGES 1u      /* include changed keys */
+#define KV_FEED_SUBSCRIBED 2u   /* include messages, and the events of the mask */
+#define KV_FEED_BARRIER 4u      /* catch up with the leader first, and then do not wait */
+#define KV_FEED_SEEKS_LEADER 8u /* a leader is not to wait, so that a shared request can follow */
 /* Of a reply. */
 #define KV_FEED_MORE 1u    /* it was cut short */
 #define KV_FEED_RELAYED 2u /* messages and events still travel as notes (compat/server) */
+#define KV_FEED_LEADS 4u   /* the replica leads, and its node takes shared requests */
 
 /* Any other kind is the letter of a keyspace event, whose name and key follow. */
 enum kv_feed_kind {
@@ -97,33 +109,5 @@ kv_feed_next(struct wire_reader *in, struct kv_feed_record *out, struct kv_feed_
     }
     return !in->failed;
 }
-
-/* ---- following, on shard 0 (feed_follow.c) ---- */
-
-struct kv_layout;
-struct kv_server;
-
-struct kv_follower {
-    bool is_running;
-    struct kv_stream **streams; /* by partition number; NULL where there is none */
-    uint32_t stream_count;
-    uint32_t joining_count;   /* clients that are about to subscribe */
-    struct skein_scope polls; /* a fiber for each stream */
-    uint64_t polled_interest; /* what all of them have asked for */
-    /* Rounds, each of which learns of all writes that were acknowledged before it. */
-    uint64_t begun_count, ended_count, wanted_count;
-    struct skein_waitq wanted, ended;
-};
-
-/* kv_follower_start - start following, unless that is in progress, and notice a change of what is
- * wanted. It ends by itself when nothing is. False: there is no memory. Does not suspend. */
-bool kv_follower_start(struct kv_server *server);
-/* kv_follower_on_map - the server has a new layout in place of @old. Does not suspend. */
-void kv_follower_on_map(struct kv_server *server, const struct kv_layout *old);
-/* kv_follower_catch_up - wait, for a second at most, until the messages, events and invalidations
- * of all acknowledged writes are queued. */
-void kv_follower_catch_up(struct kv_server *server);
-/* kv_follower_join - the same before a subscription, which the caller adds before it suspends. */
-void kv_follower_join(struct kv_server *server);
 
 #endif

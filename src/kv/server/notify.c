@@ -7,6 +7,7 @@
 
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
+#include "kv/server/feed.h"
 #include "kv/server/server.h"
 
 /* A letter's bit is its place here. "A" stands for the first ALL_COUNT. */

@@ -5,6 +5,7 @@
 
 #include "kv/command/glob.h"
 #include "kv/server/conn.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/pubsub_remote.h"
 #include "obs/log.h"
 #include "store/table.h"
@@ -168,6 +169,7 @@ kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg na
     conn->subscriber->counts[kind]--;
     pubsub->client_count -= kv_conn_subscriptions(conn) == 0;
     kv_pubsub_announce(conn->server, kind, name, -1);
+    kv_follower_on_leave(conn->server);
 }
 
 bool
@@ -315,9 +317,30 @@ kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
     return count + deliver_matching(pubsub, channel, message);
 }
 
-/* A client that only takes invalidations stays, because it is told to drop its whole cache. */
+static bool
+has_shard_channel_in(struct kv_conn *conn, uint32_t first_slot, uint32_t last_slot)
+{
+    bool has_one = false;
+    client_key(conn, KV_SHARD_CHANNEL, (struct kv_arg){0});
+    struct walk walk = walk_open(&conn->server->pubsub);
+    while (!has_one && walk_next(&walk)) {
+        uint32_t slot = kv_slot(
+            (struct kv_arg){walk.key.data + CLIENT_HEAD_BYTES, walk.key.count - CLIENT_HEAD_BYTES});
+        has_one = first_slot <= slot && slot <= last_slot;
+    }
+    walk_close(&walk);
+    return has_one;
+}
+
 void
 kv_pubsub_report_gap(struct kv_server *server)
+{
+    kv_pubsub_report_gap_in(server, 0, KV_SLOT_COUNT - 1);
+}
+
+/* A client that only takes invalidations stays, because it is told to drop its whole cache. */
+void
+kv_pubsub_report_gap_in(struct kv_server *server, uint32_t first_slot, uint32_t last_slot)
 {
     uint32_t count = 0;
     if (server->pubsub.client_count == 0)
@@ -325,7 +348,11 @@ kv_pubsub_report_gap(struct kv_server *server)
     list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         bool takes_invalidations = is_subscribed(conn, KV_CHANNEL, text_arg(KV_TRACKING_CHANNEL));
-        if (kv_conn_subscriptions(conn) > takes_invalidations && !conn->subscriber->dropped) {
+        if (kv_conn_subscriptions(conn) == 0 || conn->subscriber->dropped)
+            continue;
+        const uint64_t *counts = conn->subscriber->counts;
+        if (counts[KV_CHANNEL] + counts[KV_PATTERN] > takes_invalidations ||
+            has_shard_channel_in(conn, first_slot, last_slot)) {
             kv_conn_push_drop(conn);
             count++;
         }

@@ -80,6 +80,9 @@ uint64_t kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg
                            const struct kv_arg *message);
 /* kv_pubsub_report_gap - this node has missed messages, so close its subscribers. */
 void kv_pubsub_report_gap(struct kv_server *server);
+/* kv_pubsub_report_gap_in - the same for the messages of the partition with these slots. It spares
+ * the clients that have only shard channels of other slots. */
+void kv_pubsub_report_gap_in(struct kv_server *server, uint32_t first_slot, uint32_t last_slot);
 
 /* ---- one connection (conn_push.c) ---- */
 

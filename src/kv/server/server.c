@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/command/budget.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/server.h"
 
 #include <errno.h>
@@ -312,9 +313,6 @@ kv_server_create(const struct kv_server_options *options)
     skein_waitq_init(&server->clients.reaper_q);
     skein_waitq_init(&server->clients.empty_q);
     skein_waitq_init(&server->pause.ended);
-    skein_waitq_init(&server->follower.wanted);
-    skein_waitq_init(&server->follower.ended);
-    skein_scope_init(&server->follower.polls);
     list_init(&server->clients.open);
     list_init(&server->clients.done);
     poll_set_init(&server->clients.parked, &server->clients.reaper_q);
@@ -338,8 +336,7 @@ kv_server_free(struct kv_server *server)
                  server->pubsub.outbox_bytes == 0);
     skein_assert(server->clients.waiting_count == 0 && server->blocked.count == 0 &&
                  server->clients.api_call_count == 0);
-    skein_assert(!server->follower.is_running && !server->follower.streams &&
-                 !server->tracking.table);
+    skein_assert(!server->follower && !server->tracking.table);
     skein_assert(server->ports.acceptor.live_count == 0 &&
                  server->ports.tls_acceptor.live_count == 0);
     kv_barrier_deinit(&server->barrier);

@@ -22,7 +22,6 @@
 #include "kv/server/conn/download.h"
 #include "kv/server/conn/script.h"
 #include "kv/server/conn/turn.h"
-#include "kv/server/feed.h"
 #include "kv/server/pause.h"
 #include "kv/server/pubsub.h"
 #include "kv/server/sentinel.h"
@@ -144,7 +143,7 @@ struct kv_server {
     struct kv_server_scripts scripts;
     struct kv_pubsub pubsub;
     struct kv_tracking tracking;
-    struct kv_follower follower;
+    struct kv_follower *follower; /* NULL while no client listens */
     struct kv_pause pause;
     struct kv_downloads downloads;
     struct kv_sentinel *sentinel;

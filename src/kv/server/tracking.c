@@ -8,6 +8,7 @@
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
+#include "kv/server/feed/follower.h"
 #include "skein/shard.h"
 #include "store/compactor.h"
 #include "store/table.h"
@@ -154,6 +155,7 @@ kv_tracking_stop(struct kv_conn *conn)
     remove_row(tracking, row, sizeof row);
     list_remove(&tracker->link);
     wire_writer_deinit(&tracker->prefixes);
+    wire_writer_deinit(&tracker->written);
     tracking->dead_bytes += tracker->bytes;
     plan_sweep(tracking);
     mem_free(tracker);
@@ -295,6 +297,12 @@ has_prefix_of(const struct kv_tracker *tracker, struct kv_arg key)
             (prefix.count == 0 || memcmp(prefix.data, key.data, prefix.count) == 0))
             return true;
     return false;
+}
+
+void
+kv_tracking_flush(struct kv_tracker *tracker)
+{
+    send_invalidation(tracker, NULL);
 }
 
 /* Rows stay, because the reply to a read may still be on its way to a client. */
@@ -453,6 +461,44 @@ remember(struct kv_tracker *tracker, struct kv_arg key)
     make_room(tracking, row->count + ROW_BYTES, bytes_max(tracker->conn->server));
 }
 
+static void
+note_slots(struct kv_tracker *tracker, struct kv_slots slots)
+{
+    struct wire_writer *written = &tracker->written;
+    struct kv_slots last = KV_SLOTS_NONE;
+    if (written->count > 0)
+        memcpy(&last, written->data + written->count - sizeof(last), sizeof(last));
+    if (kv_slots_cover(last, slots))
+        return;
+    if (written->count == KV_SLOT_COUNT * sizeof(slots)) {
+        written->count = 0;
+        slots = KV_SLOTS_ALL;
+    }
+    wire_put_raw(written, &slots, sizeof(slots));
+}
+
+static void
+note_write(struct kv_tracker *tracker, const struct kv_command *command, const struct kv_arg *argv,
+           uint32_t argc)
+{
+    struct kv_key_range keys = kv_command_keys(command, argv, argc);
+    tracker->has_written = true;
+    tracker->has_run_script |= command->script;
+    if (kv_key_count(keys) == 0 && !command->publishes)
+        note_slots(tracker, KV_SLOTS_ALL);
+    for (uint32_t n = 0; n < kv_key_count(keys); n++)
+        note_slots(tracker, kv_slots_of(argv[kv_key_at(keys, n)]));
+}
+
+/* A script may write keys that it has not declared. Only across partitions can those lie outside
+ * the partition of its declared ones. */
+void
+kv_tracking_note_spanning(struct kv_conn *conn)
+{
+    if (conn->tracker && conn->tracker->has_run_script)
+        note_slots(conn->tracker, KV_SLOTS_ALL);
+}
+
 /* Only the leader sees what a script reads, so its declared keys count as read. */
 void
 kv_tracking_note(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
@@ -460,7 +506,8 @@ kv_tracking_note(struct kv_conn *conn, const struct kv_command *command, const s
 {
     struct kv_tracker *tracker = conn->tracker;
     const struct kv_tracking_mode *mode = &tracker->mode;
-    tracker->has_written |= command->kind == KV_WRITE;
+    if (command->kind == KV_WRITE)
+        note_write(tracker, command, argv, argc);
     if ((command->kind != KV_READ && !command->script) || mode->broadcasts ||
         (mode->opts_in && !tracker->has_chosen) || (mode->opts_out && tracker->has_chosen))
         return;

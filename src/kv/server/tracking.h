@@ -12,7 +12,7 @@
  * own clients, and nothing of it is replicated.
  *
  *   tracking.c          who has read which key, and the invalidations
- *   feed_follow.c       how this node hears of every change
+ *   feed/               how this node hears of every change
  *   local_tracking.c    the subcommands of CLIENT
  *
  * A key is remembered before it is read, and a connection's pushes wait for its replies. So the
@@ -42,6 +42,8 @@ struct kv_tracker {
     bool is_ready;               /* CLIENT TRACKING has been answered */
     bool has_chosen;             /* CLIENT CACHING, for the next command or transaction */
     bool has_written;            /* since its last replies */
+    bool has_run_script;         /* likewise */
+    struct wire_writer written;  /* an array of struct kv_slots, which covers those writes */
     struct wire_writer prefixes; /* each is u32 bytes | bytes */
     uint32_t prefix_count;
     uint64_t bytes; /* of its rows */
@@ -78,6 +80,10 @@ void kv_tracking_close(struct kv_conn *conn);
 void kv_tracking_note(struct kv_conn *conn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
 void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
+/* kv_tracking_note_spanning - @conn, which may have no tracker, runs commands across partitions. */
+void kv_tracking_note_spanning(struct kv_conn *conn);
+/* kv_tracking_flush - tell one client to drop its whole cache. */
+void kv_tracking_flush(struct kv_tracker *tracker);
 /* kv_tracking_mark - with NOLOOP, add the client's id to a batch that writes. */
 void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
 /* kv_tracking_invalidate - as keyspace_listener.changed. */

@@ -576,7 +576,7 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
     int status = call->status;
     /* A late reply to anything but a read would be taken for the reply to the next attempt. */
     skein_assert(!pending_is_open(&attempt->pending) || takes_late_replies(attempt->call));
-    if (status == 0 || attempt->call->home) {
+    if (status == 0 || attempt->call->home || attempt->call->fails_fast) {
         attempt->state = ATTEMPT_FINAL;
         return;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/fiber/admission.h"
 #include "kv/server/conn/moves.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/functions.h"
 #include "kv/server/conn.h"
 
@@ -208,6 +209,24 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     return kv_turn_send_if_long(conn, turn);
 }
 
+static void
+await_invalidations(struct kv_conn *conn, const struct kv_slots *ranges, size_t count)
+{
+    if (!kv_follower_catch_up(conn->server, ranges, count))
+        kv_tracking_flush(conn->tracker);
+}
+
+/* A client that has written must not find the old value in its cache afterwards. */
+static void
+await_own_invalidations(struct kv_conn *conn)
+{
+    struct wire_writer *written = &conn->tracker->written;
+    conn->tracker->has_written = conn->tracker->has_run_script = false;
+    await_invalidations(conn, (const void *)written->data,
+                        written->count / sizeof(struct kv_slots));
+    wire_writer_deinit(written);
+}
+
 /* A PING of a tracking client waits for its invalidations. */
 static bool
 is_passive(const struct kv_conn *conn, const struct kv_command *command)
@@ -262,7 +281,7 @@ handle_other(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command
         if (skein_should_yield())
             skein_yield();
         if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
-            kv_follower_catch_up(conn->server);
+            await_invalidations(conn, &KV_SLOTS_ALL, 1);
         if (arity_ok && command->local == kv_local_unsubscribe && !conn->multi.open)
             kv_conn_await_messages(conn);
         kv_conn_push_flush(conn);
@@ -546,11 +565,8 @@ execute_input(struct kv_conn *conn)
     if (rc == 0 && !conn->closing &&
         (conn->unauthenticated.until_ns || conn->info.command_count == 0))
         kv_conn_check_input(conn);
-    /* A client that has written must not find the old value in its cache afterwards. */
-    if (conn->tracker && conn->tracker->has_written) {
-        conn->tracker->has_written = false;
-        kv_follower_catch_up(conn->server);
-    }
+    if (conn->tracker && conn->tracker->has_written)
+        await_own_invalidations(conn);
     skein_assert(conn->executing && !conn->receiving && !conn->block);
     conn->executing = false;
     kv_conn_push_flush(conn);

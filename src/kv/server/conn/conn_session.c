@@ -229,6 +229,8 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
         (!kv_conn_has_room(conn, NULL, command, argv, argc) && kv_conn_refuse_growth(conn, false)))
         return;
     kv_server_metrics_command(conn->server, command);
+    if (conn->tracker)
+        kv_tracking_note(conn, command, argv, argc);
     if (!submit_once(conn, kv_route(command, argv, argc), id, (uint64_t)sequence, argv, argc))
         kv_conn_scatter(conn, id, (uint64_t)sequence, command, argv, argc);
 }

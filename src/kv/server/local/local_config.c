@@ -11,6 +11,7 @@
 #include <strings.h>
 
 #include "kv/command/glob.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/local.h"
 #include "kv/server/shortage.h"
 #include "obs/log.h"
@@ -354,7 +355,7 @@ apply_changes(struct kv_local *local, struct changes *changes, const struct kv_a
     char text[SKEIN_LOG_LEVELS_BYTES];
     /* Earlier writes send the events of the earlier setting. */
     if (changes->event_mask != server->pubsub.event_mask && server->pubsub.client_count)
-        kv_follower_catch_up(server);
+        (void)kv_follower_catch_up(server, &KV_SLOTS_ALL, 1);
     if (changes->option_count && skein_config_set(server->options.config, changes->options,
                                                   changes->option_count, changes->why) < 0) {
         refuse(local, first_name, changes->why);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "kv/command/glob.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/local.h"
 #include "kv/server/pubsub_remote.h"
 
@@ -47,7 +48,7 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
         return;
     }
     /* A node that lags would deliver messages that were published before the subscription. */
-    kv_follower_join(local->server);
+    kv_follower_join(local->server, kind, argv + 1, argc - 1);
     bool ok = kv_conn_push_open(local->conn) == 0;
     for (uint32_t i = 1; i < argc && ok; i++) {
         ok = kv_pubsub_add(local->conn, kind, argv[i]);
@@ -56,16 +57,20 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
         if (ok)
             confirm(local, command, kind, &argv[i]);
     }
-    if (!ok)
+    if (!ok) {
+        kv_follower_on_leave(local->server);
         kv_reply_error(local->out, "ERR the memory of this node for subscriptions is used up");
+    }
     kv_pubsub_await_announced(local->server);
 }
 
 void
 kv_conn_await_messages(struct kv_conn *conn)
 {
+    const struct kv_arg *argv = conn->parser.argv;
     if (conn->subscriber && kv_conn_subscriptions(conn))
-        kv_follower_catch_up(conn->server);
+        kv_follower_drain(conn->server, kind_of(kv_command_find(argv[0])), argv + 1,
+                          conn->parser.argc - 1);
 }
 
 void

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "kv/compat/features.h"
+#include "kv/server/feed/follower.h"
 #include "kv/server/local.h"
 
 #define FIRST_OPTION 3u
@@ -101,6 +102,21 @@ check(const struct request *request, const struct kv_tracker *tracker)
     return NULL;
 }
 
+/* Earlier writes, and the first look at each partition, should invalidate nothing of a new
+ * client's. Libraries turn tracking on whenever they connect, so a client asks no partition if
+ * another has had that first look, and if it hears only of the keys that it reads from now on. */
+static bool
+must_catch_up(const struct kv_server *server, const struct kv_tracker *tracker)
+{
+    if (server->layout->epoch == 0 || tracker->mode.broadcasts ||
+        server->tracking.flushed_count > 0)
+        return true;
+    list_for_each (link, &server->tracking.trackers)
+        if (LIST_ENTRY(link, struct kv_tracker, link)->is_ready)
+            return false;
+    return true;
+}
+
 static const char *
 turn_on(struct kv_conn *conn, struct request *request)
 {
@@ -116,8 +132,8 @@ turn_on(struct kv_conn *conn, struct request *request)
     tracker->prefixes = request->prefixes;
     tracker->prefix_count = request->prefix_count;
     request->prefixes = old;
-    /* Earlier writes, and the first look at each partition, invalidate nothing of this client's. */
-    kv_follower_catch_up(conn->server);
+    if (must_catch_up(conn->server, tracker))
+        (void)kv_follower_catch_up(conn->server, &KV_SLOTS_ALL, 1);
     tracker->is_ready = true;
     return NULL;
 }

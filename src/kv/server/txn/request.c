@@ -517,6 +517,7 @@ static int
 submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
        const struct kv_txn_bulk *bulk, uint64_t deadline_ns)
 {
+    kv_tracking_note_spanning(conn);
     struct txn_stats *stats = &conn->server->txn.coordinator.stats;
     struct kv_txn_request request = {conn, call, deadline_ns, bulk};
     skein_assert(!call->reply.buf && call->reply.count == 0);

@@ -265,9 +265,22 @@ follow_events(void)
     s.event_mask = 0;
 }
 
+/* All of these end before the first partition's position does. */
+static void
+refuse_short_shared_requests(void)
+{
+    static const uint8_t zeros[44];
+    for (size_t count = 0; count <= sizeof zeros; count++) {
+        struct wire_reader in = wire_reader_of(zeros, count);
+        struct wire_writer reply = {0};
+        EXPECT(kv_feed_serve_shared(s.shards->of[0], &in, &reply, in_ms(100)) == -SKEIN_EINVALID);
+    }
+}
+
 PARTITION_SCENARIO(follow_the_feed, {0})
 {
     open_store();
+    refuse_short_shared_requests();
     follow_events();
     follow_messages();
     follow_changes();

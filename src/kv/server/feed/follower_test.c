@@ -4,206 +4,10 @@
  * reports a gap exactly when it has missed something, and asks no more often than it must. The
  * partitions and the clients are fakes.
  */
-#include <string.h>
-
-#include "cluster/partition/node.h"
-#include "kv/server/server.h"
-#include "replica/control.h"
-#include "replica/fence.h"
-#include "tests/support/clock_cases.h"
+#include "tests/support/feed_fake.h"
 
 #define ALL_NODES 0xffu
 #define TIMEOUT_MS 2000
-
-/* What the replicas of one partition answer. The masks have a bit for each node, and bit 0 stands
- * for the leader. */
-struct feed {
-    struct {
-        struct kv_feed_position position;
-        uint8_t kind;
-        const char *name, *text;
-    } records[16];
-    uint32_t count;
-    struct kv_feed_position end, lacks[KV_FEED_CLASSES];
-    uint8_t flags, lacking_mask, down_mask;
-    bool is_older;
-    bool is_narrow;   /* a reply has one record */
-    bool holds_polls; /* only rounds are answered */
-    uint32_t poll_counts[8], round_count;
-    uint64_t polled_interest;
-};
-
-static struct {
-    struct kv_server server;
-    struct partition_map *map;
-    struct feed feeds[2];
-    char heard[256];
-    bool is_removed;
-    uint32_t leader;
-    enum replica_phase phase; /* of the root, which serves only while it is running */
-} fake;
-
-static struct kv_server *const server = &fake.server;
-static struct feed *const parent = &fake.feeds[0], *const child = &fake.feeds[1];
-
-/* ---- the clients ---- */
-
-static void
-note(const void *text, size_t count)
-{
-    size_t at = strlen(fake.heard);
-    snprintf(fake.heard + at, sizeof(fake.heard) - at, "%s%.*s", at ? " " : "", (int)count,
-             (const char *)text);
-}
-
-void
-kv_notify_deliver(struct kv_server *own, const struct kv_feed_record *record)
-{
-    struct kv_arg text = record->kind == KV_FEED_MESSAGE ? record->text : record->name;
-    note(text.data, text.count);
-}
-
-void
-kv_pubsub_report_gap(struct kv_server *own)
-{
-    if (own->pubsub.client_count > 0)
-        note("GAP", 3);
-    own->pubsub.client_count = 0;
-}
-
-void
-kv_tracking_invalidate(struct kv_server *own, const struct kv_arg *key, uint64_t origin)
-{
-    if (own->tracking.tracker_count > 0 && !strstr(fake.heard, "FLUSH"))
-        note("FLUSH", 5);
-}
-
-/* ---- the root ---- */
-
-int
-kv_server_catch_up(const struct kv_server *own, uint64_t timeout_ns)
-{
-    return sleep_ms(1) && fake.phase == REPLICA_RUNNING ? 0 : -SKEIN_ENOLEADER;
-}
-
-void
-replica_status(struct replica *replica, struct replica_status *out_status)
-{
-    *out_status = (struct replica_status){.phase = fake.phase, .leader_node = fake.leader};
-}
-
-bool
-replica_leads(const struct replica *replica)
-{
-    return false;
-}
-
-uint32_t
-fence_generation(const struct replica *replica)
-{
-    return 0;
-}
-
-struct control_figures
-control_figures(const struct replica *replica)
-{
-    return (struct control_figures){.applied_index = 1};
-}
-
-/* ---- the partitions ---- */
-
-struct partition_map *
-partition_shard_map(struct partition_shard *shard)
-{
-    return fake.map;
-}
-
-bool
-partition_is_removed(const struct partition_shard *shard)
-{
-    return fake.is_removed;
-}
-
-static void
-put_record(struct wire_writer *out, uint8_t kind, const void *name, size_t name_bytes,
-           const char *text)
-{
-    wire_put_u8(out, kind);
-    wire_put_u8(out, 0);
-    wire_put_u32(out, (uint32_t)name_bytes);
-    wire_put_u32(out, (uint32_t)strlen(text));
-    wire_put_raw(out, name, name_bytes);
-    wire_put_raw(out, text, strlen(text));
-}
-
-static struct bytes
-reply_of(const struct feed *feed, uint32_t node, struct kv_feed_position from)
-{
-    struct wire_writer out = {0};
-    bool lacks = feed->lacking_mask >> node & 1;
-    uint8_t *head = wire_put_space(&out, 1 + (1 + KV_FEED_CLASSES) * KV_FEED_POSITION_BYTES);
-    memset(head, 0, out.count);
-    head[0] = feed->flags;
-    kv_feed_store_position(head + 1, feed->end);
-    for (size_t i = 0; lacks && i < KV_FEED_CLASSES; i++)
-        kv_feed_store_position(head + 1 + (1 + i) * KV_FEED_POSITION_BYTES, feed->lacks[i]);
-    for (uint32_t i = 0; i < feed->count; i++) {
-        uint8_t position[KV_FEED_POSITION_BYTES];
-        if (!kv_feed_precedes(from, feed->records[i].position))
-            continue;
-        kv_feed_store_position(position, feed->records[i].position);
-        put_record(&out, KV_FEED_ENTRY, position, sizeof(position), "");
-        put_record(&out, feed->records[i].kind, feed->records[i].name,
-                   strlen(feed->records[i].name), feed->records[i].text);
-        if (feed->is_narrow && i + 1 < feed->count) {
-            out.data[0] |= KV_FEED_MORE;
-            memcpy(out.data + 1, position, sizeof(position));
-            break;
-        }
-    }
-    struct bytes reply = bytes_copy(out.data, out.count);
-    wire_writer_deinit(&out);
-    return reply;
-}
-
-static int
-status_of(const struct feed *feed, uint32_t node)
-{
-    return feed->down_mask >> node & 1 ? -SKEIN_ENOLEADER : feed->is_older ? -SKEIN_EPROTO : 0;
-}
-
-static void
-serve(struct partition_call *call)
-{
-    struct feed *feed = &fake.feeds[call->partition];
-    struct wire_reader in = wire_reader_of(call->call.command.data + 6, KV_FEED_POSITION_BYTES);
-    struct kv_feed_position from = kv_feed_get_position(&in);
-    uint64_t interest = wire_load(call->call.command.data + 1, 5);
-    uint64_t until_ns = skein_deadline_in(KV_FEED_WAIT_NS);
-    if (interest & KV_FEED_BARRIER) {
-        feed->round_count++;
-    } else {
-        feed->poll_counts[call->node]++;
-        feed->polled_interest = interest;
-        while (feed->holds_polls ||
-               (status_of(feed, call->node) == 0 && skein_now_ns() < until_ns &&
-                from.generation != UINT32_MAX && !kv_feed_precedes(from, feed->end)))
-            if (!sleep_ms(1))
-                break;
-    }
-    call->call.status = status_of(feed, call->node);
-    if (call->call.status == 0)
-        call->call.reply = reply_of(feed, call->node, from);
-}
-
-void
-partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
-                   uint64_t deadline_ns)
-{
-    sleep_ms(1);
-    for (uint32_t i = 0; i < count; i++)
-        serve(&calls[i]);
-}
 
 /* ---- steps ---- */
 
@@ -268,7 +72,7 @@ split_at(uint64_t slot)
 static void
 subscribe(void)
 {
-    kv_follower_join(server);
+    kv_follower_join(server, KV_CHANNEL, &ARG("news"), 1);
     server->pubsub.client_count = 1;
 }
 
@@ -291,7 +95,7 @@ static uint64_t
 catch_up_ms(void)
 {
     lap_ms();
-    kv_follower_catch_up(server);
+    (void)kv_follower_catch_up(server, &KV_SLOTS_ALL, 1);
     return lap_ms();
 }
 
@@ -312,8 +116,8 @@ idle_costs(void)
 
     /* A poll asks for new events also if they became wanted during a round. */
     server->tracking.tracker_count = 0;
-    server->follower.wanted_count = server->follower.begun_count + 1;
-    EXPECT(kv_follower_start(server));
+    sleep_ms(300);
+    track();
     skein_yield();
     server->pubsub.event_mask = 1;
     EXPECT(kv_follower_start(server) && hears(10, "") && parent->polled_interest >> 8 == 1);
@@ -432,6 +236,7 @@ late_position(void)
 {
     subscribe_without_position();
     track();
+    EXPECT(hears(0, "FLUSH"));
     parent->down_mask = 0;
     EXPECT(hears(30, "GAP FLUSH"));
 }
@@ -519,8 +324,6 @@ relaying_partition(void)
 static void
 gaps(void)
 {
-    for (uint32_t node = 1; node <= 4; node++)
-        partition_map_add_node(fake.map, node)->flags = node < 4 ? PARTITION_NODE_ROOT : 0;
     begin();
     publish(parent, "kept");
     drop_entry(parent, KV_FEED_OF_MESSAGES, ALL_NODES & ~(1u << 2));
@@ -612,8 +415,157 @@ data_node_without_map(void)
 {
     server->layout->parts->replica = NULL;
     subscribe();
-    EXPECT(lap_ms() / 100 == TIMEOUT_MS / 100 && server->follower.is_running);
-    EXPECT(catch_up_ms() > 0 && hears(6000, ""));
+    EXPECT(lap_ms() / 100 == TIMEOUT_MS / 100 && server->follower);
+    EXPECT(catch_up_ms() == 0 && hears(6000, ""));
+}
+
+/* ---- a partition that is down ---- */
+
+static void
+only_the_first_client_waits(void)
+{
+    const struct kv_slots foo = kv_slots_of(ARG("foo"));
+    split_at(8000);
+    begin();
+    parent->down_mask = ALL_NODES;
+    lap_ms();
+    EXPECT(kv_follower_catch_up(server, &foo, 1) && lap_ms() < 10);
+    EXPECT(catch_up_ms() / 100 == 10);
+    child->holds_polls = true;
+    publish(child, "live");
+    EXPECT(!kv_follower_catch_up(server, &KV_SLOTS_ALL, 1) && lap_ms() < 10 && hears(0, "live"));
+    parent->down_mask = 0;
+    sleep_ms(20);
+    EXPECT(kv_follower_catch_up(server, &KV_SLOTS_ALL, 1));
+}
+
+static void
+dead_nodes_are_evidence(void)
+{
+    learn_map();
+    parent->down_mask = fake.dead_mask = ALL_NODES;
+    subscribe();
+    EXPECT(lap_ms() < 150);
+    parent->down_mask = 0;
+    EXPECT(hears(30, "GAP") && kv_follower_catch_up(server, &KV_SLOTS_ALL, 1));
+}
+
+/* ---- shard channels ---- */
+
+static void
+subscribe_to_foo(void)
+{
+    learn_map();
+    kv_follower_join(server, KV_SHARD_CHANNEL, &ARG("foo"), 1);
+    server->pubsub.client_count = 1;
+}
+
+static void
+shard_channel_needs_one_partition(void)
+{
+    split_at(8000);
+    subscribe_to_foo();
+    EXPECT(hears(3000, "") && parent->poll_counts[0] == 0 && parent->round_count == 0);
+
+    /* The other partition shows that the node is not cut off. */
+    child->down_mask = ALL_NODES;
+    EXPECT(hears(60000, ""));
+}
+
+static void
+shard_channel_through_a_split(void)
+{
+    subscribe_to_foo();
+    append(parent, KV_FEED_SHARD_MESSAGE, "before", "");
+    split_at(8000);
+    append(child, KV_FEED_SHARD_MESSAGE, "after", "");
+    learn_map();
+    EXPECT(hears(30, "before after"));
+    parent->poll_counts[0] = 0;
+    EXPECT(hears(3000, "") && parent->poll_counts[0] == 0);
+
+    /* The parent is followed again, and a replica that lags gives it a position. */
+    struct kv_feed_position end = parent->end;
+    parent->end = (struct kv_feed_position){0};
+    subscribe();
+    parent->end = end;
+    EXPECT(hears(1000, ""));
+}
+
+/* ---- shared requests ---- */
+
+static void
+begin_shared(void)
+{
+    fake.source.node = 1;
+    split_at(8000);
+    begin();
+}
+
+static void
+partitions_share_requests(void)
+{
+    begin_shared();
+    fake.source.request_count = 0;
+    EXPECT(catch_up_ms() < 10 && fake.source.request_count == 1 && fake.source.alone_count == 0);
+    append(parent, KV_FEED_MESSAGE, "other", "unwanted");
+    publish(child, "a");
+    EXPECT(hears(10, "a"));
+
+    /* The node has forgotten the filter. */
+    kv_feed_filter_deinit(&fake.source.filter);
+    EXPECT(catch_up_ms() < 10 && fake.source.alone_count == 0);
+
+    /* A partition is asked alone only during its trouble. */
+    parent->down_mask = ALL_NODES;
+    publish(parent, "b");
+    publish(child, "c");
+    EXPECT(hears(100, "c"));
+    parent->down_mask = 0;
+    EXPECT(hears(100, "b"));
+    fake.source.alone_count = 0;
+    EXPECT(hears(3000, "") && fake.source.alone_count == 0);
+}
+
+/* The subscription is confirmed while only a poll with the old filter has reached the leader. */
+static void
+outdated_filter_skips_nothing(void)
+{
+    fake.source.node = 1;
+    begin();
+    fake.source.holds_requests = true;
+    fake.dead_mask = ALL_NODES;
+    EXPECT(catch_up_ms() < 150);
+    kv_follower_join(server, KV_CHANNEL, &ARG("other"), 1);
+    append(parent, KV_FEED_MESSAGE, "other", "a");
+    EXPECT(hears(10, ""));
+    fake.source.holds_requests = false;
+    EXPECT(hears(10, "a"));
+
+    kv_follower_on_leave(server);
+    sleep_ms(1500);
+    append(parent, KV_FEED_MESSAGE, "other", "b");
+    publish(parent, "c");
+    EXPECT(hears(10, "c"));
+}
+
+static void
+node_without_shared_requests(void)
+{
+    fake.source.is_older = true;
+    begin_shared();
+    fake.source.request_count = 0;
+    publish(child, "a");
+    EXPECT(catch_up_ms() < 10 && hears(3000, "a") && fake.source.request_count == 0);
+    fake.source.is_older = false;
+    EXPECT(hears(1000, "") && fake.source.request_count > 0);
+}
+
+static void
+shared_split(void)
+{
+    fake.source.node = 1;
+    slow_parent();
 }
 
 static void
@@ -627,12 +579,12 @@ with_server(clock_case_fn *body)
     server->layout = kv_layout_of_groups(1);
     server->layout->parts->replica = (struct replica *)&fake;
     skein_scope_init(&server->scope);
-    skein_scope_init(&server->follower.polls);
-    skein_waitq_init(&server->follower.wanted);
-    skein_waitq_init(&server->follower.ended);
+    for (uint32_t node = 1; node <= 4; node++)
+        partition_map_add_node(fake.map, node)->flags = node < 4 ? PARTITION_NODE_ROOT : 0;
     body();
     skein_scope_cancel(&server->scope);
     skein_scope_join(&server->scope);
+    kv_feed_filter_deinit(&fake.source.filter);
     kv_layout_unref(server->layout);
     partition_map_unref(fake.map);
 }
@@ -661,6 +613,14 @@ main(void)
                                      without_admission,
                                      long_without_leader,
                                      long_without_any_partition,
-                                     data_node_without_map};
+                                     data_node_without_map,
+                                     only_the_first_client_waits,
+                                     dead_nodes_are_evidence,
+                                     shard_channel_needs_one_partition,
+                                     shard_channel_through_a_split,
+                                     partitions_share_requests,
+                                     outdated_filter_skips_nothing,
+                                     node_without_shared_requests,
+                                     shared_split};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -1,0 +1,311 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The fiber that runs while a node has subscribers or caching clients, and what those want. */
+#include <string.h>
+
+#include "base/amount.h"
+#include "base/sometimes.h"
+#include "kv/server/feed/internal.h"
+#include "replica/control.h"
+#include "replica/fence.h"
+
+/* The pause between two checks grows with the partitions, so that their cost is bounded. */
+#define CHECK_NS (200 * MS_NS)
+#define CHECK_NS_PER_PART (MS_NS / 2)
+/* Likewise the pause before the filter is built anew, which walks over all subscriptions. */
+#define NARROW_NS (200 * MS_NS)
+#define NARROW_NS_PER_SUBSCRIPTION (MS_NS / 4)
+#define FLUSH_HOLD_NS (100 * MS_NS)
+#define IDLE_NS (5000 * MS_NS)
+#define CUT_OFF_NS (30000 * MS_NS)
+
+/* ---- what is wanted ---- */
+
+uint64_t
+feed_interest(const struct kv_server *server)
+{
+    bool is_subscribed = server->pubsub.client_count ||
+                         (server->follower && !list_is_empty(&server->follower->joiners));
+    return (server->tracking.tracker_count ? KV_FEED_CHANGES : 0) |
+           (is_subscribed ? KV_FEED_SUBSCRIBED | (uint64_t)server->pubsub.event_mask << 8 : 0);
+}
+
+struct topics {
+    struct kv_follower *follower;
+    enum kv_topic_kind kind;
+};
+
+static void
+want_topic(void *arg, struct kv_arg name, uint32_t subscriber_count)
+{
+    const struct topics *topics = arg;
+    kv_feed_filter_add(&topics->follower->filter, topics->kind, name);
+    if (topics->kind != KV_SHARD_CHANNEL) {
+        topics->follower->wants_all_slots = true;
+        return;
+    }
+    uint32_t slot = kv_slot(name);
+    topics->follower->wanted_slots[slot / 64] |= UINT64_C(1) << slot % 64;
+}
+
+void
+feed_want_topics(struct kv_follower *follower, const struct feed_joiner *joiner)
+{
+    for (uint32_t i = 0; i < joiner->count; i++)
+        want_topic(&(struct topics){follower, joiner->kind}, joiner->names[i], 1);
+}
+
+static uint64_t
+subscription_count(const struct kv_server *server)
+{
+    const uint64_t *counts = server->pubsub.counts;
+    return counts[KV_CHANNEL] + counts[KV_PATTERN] + counts[KV_SHARD_CHANNEL];
+}
+
+/* Makes the filter and the slots those of the present clients. */
+static void
+narrow(struct kv_follower *follower)
+{
+    follower->narrow_ns = SKEIN_NEVER;
+    /* So long a walk would hold up the shard, and would probably give the same filter. */
+    if (follower->filter.passes_all &&
+        subscription_count(follower->server) > KV_FEED_FILTER_CHANNELS_MAX)
+        return;
+    kv_feed_filter_reset(&follower->filter);
+    follower->wants_all_slots = false;
+    memset(follower->wanted_slots, 0, sizeof(follower->wanted_slots));
+    for (enum kv_topic_kind kind = 0; kind < KV_TOPIC_KINDS; kind++)
+        kv_pubsub_each_topic(&follower->server->pubsub, kind, want_topic,
+                             &(struct topics){follower, kind});
+    list_for_each (link, &follower->joiners)
+        feed_want_topics(follower, LIST_ENTRY(link, struct feed_joiner, link));
+}
+
+void
+kv_follower_on_leave(struct kv_server *server)
+{
+    struct kv_follower *follower = server->follower;
+    if (!follower || follower->stream_count == 0 || follower->narrow_ns != SKEIN_NEVER)
+        return;
+    follower->narrow_ns =
+        skein_deadline_in(NARROW_NS + subscription_count(server) * NARROW_NS_PER_SUBSCRIPTION);
+    skein_wake_one(&follower->wake);
+}
+
+bool
+feed_is_wanted(const struct feed_stream *stream)
+{
+    const struct kv_follower *follower = stream->follower;
+    struct kv_slots slots = feed_stream_slots(stream);
+    if (kv_slots_is_empty(slots))
+        return false;
+    if (follower->wants_all_slots || follower->wants_changes)
+        return true;
+    for (uint32_t slot = slots.first; slot <= slots.last; slot = (slot | 63) + 1) {
+        uint64_t bits = follower->wanted_slots[slot / 64] >> slot % 64;
+        if (bits != 0)
+            return slot + (uint32_t)__builtin_ctzll(bits) <= slots.last;
+    }
+    return false;
+}
+
+/* ---- watching ---- */
+
+/* A leader that was deposed unawares still answers polls, so only a barrier shows that the caches
+ * are current. While one fails, they are emptied about once a second. */
+static void
+check_caches(struct kv_follower *follower)
+{
+    struct kv_server *server = follower->server;
+    uint64_t ticket = ++follower->ticket, now_ns = skein_now_ns();
+    bool is_overdue = false;
+    if (server->layout->parts->replica)
+        feed_tickets_want(follower, &follower->fixed, ticket);
+    for (uint32_t id = 0; id < follower->stream_count; id++) {
+        struct feed_stream *stream = follower->streams[id];
+        if (!stream || !feed_is_wanted(stream))
+            continue;
+        feed_tickets_want(follower, &stream->tickets, ticket);
+        is_overdue |= now_ns >= stream->tickets.since_ns + FEED_BARRIER_NS;
+    }
+    if (is_overdue && now_ns >= follower->flushed_ns + FEED_BARRIER_NS) {
+        follower->flushed_ns = now_ns;
+        kv_tracking_invalidate(server, NULL, 0);
+    }
+    kv_tracking_release_flush(server, FLUSH_HOLD_NS);
+}
+
+static void
+plan_check(struct kv_follower *follower)
+{
+    uint64_t pause_ns = CHECK_NS + follower->server->layout->count * CHECK_NS_PER_PART;
+    follower->check_ns = skein_deadline_in(follower->wants_changes ? pause_ns : IDLE_NS);
+}
+
+/* A node that lags still forwards reads, so each failure counts. Suspends. */
+static void
+catch_up_fixed(struct kv_follower *follower)
+{
+    struct kv_server *server = follower->server;
+    uint64_t ticket = follower->ticket;
+    if (server->layout->parts->replica && kv_server_catch_up(server, FEED_BARRIER_NS) < 0 &&
+        !skein_cancelled())
+        kv_tracking_invalidate(server, NULL, 0);
+    kv_tracking_release_flush(server, FLUSH_HOLD_NS);
+    feed_tickets_serve(&follower->fixed, ticket);
+    plan_check(follower);
+}
+
+/* A node cannot tell a long outage from a removal that it has missed, after which its subscribers
+ * would wait for ever. One partition that answers suffices, so that the outage of another does not
+ * disturb all subscribers. */
+static void
+close_if_cut_off(struct kv_follower *follower, bool was_idle)
+{
+    struct kv_server *server = follower->server;
+    struct replica_status own = {.phase = REPLICA_RUNNING};
+    if (server->layout->parts->replica)
+        replica_status(server->layout->parts->replica, &own);
+    uint64_t now_ns = skein_now_ns(), silent_ns = now_ns - follower->in_touch_ns;
+    if (own.leader_node != 0 || server->pubsub.client_count == 0) {
+        follower->in_touch_ns = now_ns;
+    } else if (silent_ns >= CUT_OFF_NS) {
+        sometimes("pubsub.closed_when_cut_off");
+        kv_pubsub_report_gap(server);
+        follower->in_touch_ns = now_ns;
+    } else if (silent_ns >= CUT_OFF_NS / 2 && !follower->wants_all_slots) {
+        /* Perhaps only the partitions of its shard channels are down, so it tries the others. */
+        follower->wants_all_slots = true;
+        follower->narrow_ns = follower->stream_count ? now_ns + IDLE_NS : SKEIN_NEVER;
+    }
+    /* It may never be admitted, and its subscribers should go to a node that is. */
+    if (was_idle && server->pubsub.client_count &&
+        (own.phase == REPLICA_JOINING || own.phase == REPLICA_FORMING))
+        kv_pubsub_report_gap(server);
+}
+
+/* ---- the fiber ---- */
+
+/* It suspends only after it has left the server, which may start another follower meanwhile. */
+static void
+finish(struct kv_follower *follower)
+{
+    follower->server->follower = NULL;
+    follower->is_ending = true;
+    skein_wake_all(&follower->fixed.changed);
+    feed_fetch_stop(follower);
+    skein_shield(true);
+    while (follower->waiter_count > 0)
+        (void)!skein_wait(&follower->wake, SKEIN_NEVER);
+    skein_shield(false);
+    skein_assert(list_is_empty(&follower->joiners));
+    for (uint32_t id = 0; id < follower->stream_count; id++)
+        mem_free(follower->streams[id]);
+    mem_free(follower->streams);
+    kv_feed_filter_deinit(&follower->filter);
+    mem_free(follower);
+}
+
+static void
+follower_main(void *arg)
+{
+    struct kv_follower *follower = arg;
+    struct kv_server *server = follower->server;
+    while (!skein_cancelled()) {
+        bool is_due = skein_now_ns() >= follower->check_ns;
+        if (is_due && !feed_interest(server) && follower->waiter_count == 0)
+            break;
+        close_if_cut_off(follower, is_due);
+        if (is_due) {
+            follower->wants_changes = server->tracking.tracker_count > 0;
+            plan_check(follower);
+            if (follower->wants_changes)
+                check_caches(follower);
+        }
+        if (feed_tickets_are_open(&follower->fixed)) {
+            catch_up_fixed(follower);
+            continue;
+        }
+        /* Without any client it keeps its positions, for one that comes back before it ends. */
+        if (feed_interest(server) && skein_now_ns() >= follower->narrow_ns)
+            narrow(follower);
+        uint64_t until_ns = follower->check_ns;
+        if (feed_interest(server))
+            until_ns = amount_min(until_ns, follower->narrow_ns);
+        if (!feed_fetch_tend(follower))
+            until_ns = skein_deadline_in(FEED_RETRY_NS);
+        (void)!skein_wait(&follower->wake, until_ns);
+    }
+    finish(follower);
+}
+
+static struct kv_follower *
+spawn(struct kv_server *server)
+{
+    if (server->follower || server->stopping)
+        return server->follower;
+    struct kv_follower *follower = mem_zalloc(sizeof(*follower));
+    follower->server = server;
+    follower->narrow_ns = SKEIN_NEVER;
+    follower->in_touch_ns = skein_now_ns();
+    list_init(&follower->sources);
+    list_init(&follower->joiners);
+    skein_scope_init(&follower->fetches);
+    skein_waitq_init(&follower->wake);
+    skein_waitq_init(&follower->fixed.changed);
+    if (skein_spawn(&server->scope, "follower", follower_main, follower, SKEIN_STACK_SMALL) < 0) {
+        mem_free(follower);
+        return NULL;
+    }
+    return server->follower = follower;
+}
+
+struct kv_follower *
+feed_open(struct kv_server *server)
+{
+    struct kv_follower *follower = spawn(server);
+    if (!follower)
+        return NULL;
+    if (follower->stream_count == 0 && server->layout->epoch) {
+        narrow(follower);
+        feed_adopt_map(follower);
+    }
+    if (!follower->wants_changes) {
+        follower->wants_changes = server->tracking.tracker_count > 0;
+        plan_check(follower);
+        if (follower->wants_changes)
+            check_caches(follower);
+    }
+    skein_wake_one(&follower->wake);
+    return follower;
+}
+
+bool
+kv_follower_start(struct kv_server *server)
+{
+    return (server->follower || feed_interest(server)) && feed_open(server);
+}
+
+void
+kv_follower_on_map(struct kv_server *server, const struct kv_layout *old)
+{
+    if (old->epoch == 0 && feed_interest(server) && !spawn(server))
+        feed_lose_all(server);
+    struct kv_follower *follower = server->follower;
+    if (!follower)
+        return;
+    if (follower->stream_count == 0)
+        narrow(follower);
+    /* Until this moment these replicas have reported at once, so their feeds go on from there. */
+    for (const struct kv_part *part = old->parts; part < old->parts + old->count; part++)
+        if (part->replica && partition_map_find(partition_shard_map(server->partitions), part->id))
+            feed_stream_add(follower, part->id, part->slots)->position = (struct kv_feed_position){
+                fence_generation(part->replica), control_figures(part->replica).applied_index};
+    feed_adopt_map(follower);
+    /* A fence does not end a poll, and a child waits until its parent has reported it. */
+    for (uint32_t id = 0; id < follower->stream_count; id++) {
+        struct feed_stream *stream = follower->streams[id];
+        if (stream && stream->position.generation < stream->last_split)
+            feed_tickets_want(follower, &stream->tickets, ++follower->ticket);
+    }
+    skein_wake_one(&follower->wake);
+}

@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_FEED_INTERNAL_H
+#define KV_FEED_INTERNAL_H
+
+#include "base/link_window.h"
+#include "base/units.h"
+#include "cluster/partition/node.h"
+#include "kv/server/feed.h"
+#include "kv/server/feed/filter.h"
+#include "kv/server/feed/follower.h"
+#include "kv/server/server.h"
+#include "skein/shard.h"
+
+/*
+ * A partition whose replica is in the layout reports each entry at once (notify.c). Any other has a
+ * stream. A poll waits at the leader for the stream's next records, and a barrier fetches those of
+ * all writes that were acknowledged before it.
+ *
+ * - Requests overlap, and none is ever withdrawn. A stream's position decides which records are
+ * new.
+ * - A position advances only by a reply that has everything that a confirmed client wants.
+ * - A stream awaits one barrier at a time, and never waits for another stream, except that the
+ *   child of a split waits for its parent.
+ */
+
+#define FEED_BARRIER_NS SECOND_NS
+#define FEED_RETRY_NS (10 * MS_NS)
+#define FEED_UNKNOWN UINT32_MAX /* as the generation of a position, which no record follows */
+
+/* Whoever needs a barrier draws a ticket. A barrier serves all that were drawn before it began. */
+struct feed_tickets {
+    uint64_t wanted, served;
+    uint64_t since_ns; /* while one is open: since when none has been served */
+    struct skein_waitq changed;
+};
+
+struct feed_stream {
+    struct kv_follower *follower;
+    uint32_t id, first_slot;
+    uint32_t generation;                  /* by this shard's map */
+    struct kv_slots slots, earlier_slots; /* from that generation on, and before it */
+    /* The stream that it was split from, and the generation of that fence. */
+    const struct feed_stream *parent;
+    uint32_t birth;
+    uint32_t last_split; /* the generation of the last fence that gave or took slots */
+    /* Every child that it has had since this generation names it as its parent. */
+    uint32_t traced_since;
+    struct kv_feed_position position; /* everything up to here is delivered */
+    bool is_relayed;                  /* as KV_FEED_RELAYED, so a gap loses no message */
+    bool has_subscribers;             /* a subscription that depends on it has been confirmed */
+    /* Versions of the filter: what the next barrier puts in force, and what a reply must have. */
+    uint64_t next_version, version_min;
+    struct feed_tickets tickets;
+
+    struct feed_route { /* fetch.c */
+        bool is_open;
+        bool has_failed;            /* its last barrier */
+        struct feed_source *source; /* NULL: it is asked alone */
+        uint64_t share_ns;          /* when it may get a source again */
+        struct feed_fetch *poll, *barrier;
+        struct link_window window; /* the size of a reply while it is alone */
+    } route;
+};
+
+/* A client that is about to subscribe. */
+struct feed_joiner {
+    struct skein_list link;
+    enum kv_topic_kind kind;
+    const struct kv_arg *names;
+    uint32_t count;
+};
+
+struct kv_follower {
+    struct kv_server *server;
+    struct feed_stream **streams; /* by partition number; NULL where there is none */
+    uint32_t stream_count;
+    struct skein_list sources, joiners;
+    struct skein_scope fetches;
+    uint64_t ticket;           /* the last one drawn */
+    struct feed_tickets fixed; /* for all the Raft groups of a fixed layout */
+    uint32_t waiter_count;
+
+    /* What is wanted. It grows at once, and shrinks at `narrow_ns`. */
+    struct kv_feed_filter filter;
+    bool wants_all_slots, wants_changes;
+    uint64_t wanted_slots[KV_SLOT_COUNT / 64];
+    uint64_t narrow_ns;
+
+    struct skein_waitq wake;
+    bool is_ending;
+    uint64_t check_ns, flushed_ns;
+    uint64_t in_touch_ns; /* when it last had no reason to doubt that it is in the cluster */
+};
+
+/* ---- follower.c ---- */
+
+/* feed_open - as kv_follower_start, even if nothing is wanted yet. **Returns** NULL on failure. */
+struct kv_follower *feed_open(struct kv_server *server);
+/* feed_interest - the bits of a request, with the event mask above them. */
+uint64_t feed_interest(const struct kv_server *server);
+void feed_want_topics(struct kv_follower *follower, const struct feed_joiner *joiner);
+/* feed_is_wanted - whether a client may need any further record of @stream. */
+bool feed_is_wanted(const struct feed_stream *stream);
+
+/* ---- catch_up.c ---- */
+
+void feed_tickets_want(struct kv_follower *follower, struct feed_tickets *tickets, uint64_t ticket);
+void feed_tickets_serve(struct feed_tickets *tickets, uint64_t ticket);
+
+static inline bool
+feed_tickets_are_open(const struct feed_tickets *tickets)
+{
+    return tickets->wanted > tickets->served;
+}
+
+/* ---- stream.c ---- */
+
+enum feed_outcome {
+    FEED_CURRENT,
+    FEED_BEHIND, /* ask again at once */
+    FEED_HELD,   /* the rest must wait for a newer map, or for the parent */
+    FEED_GAP,    /* that replica lacks messages */
+    FEED_OLDER,  /* that node has no feeds */
+    FEED_FAILED
+};
+
+/* A partition's reply, and what it was asked. */
+struct feed_reply {
+    uint64_t interest, version;
+    struct kv_feed_position asked;
+    int status;
+    struct bytes body;
+};
+
+struct feed_stream *feed_stream_add(struct kv_follower *follower, uint32_t id,
+                                    struct kv_slots slots);
+/* feed_adopt_map - give each partition of this shard's map a stream. */
+void feed_adopt_map(struct kv_follower *follower);
+/* feed_stream_slots - those that its further records can concern. */
+struct kv_slots feed_stream_slots(const struct feed_stream *stream);
+bool feed_stream_awaits_parent(const struct feed_stream *stream);
+/* feed_stream_take - deliver what is new. With @accepts_gap, a gap closes the subscribers. */
+enum feed_outcome feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply,
+                                   bool accepts_gap);
+/* feed_lose_all - close all subscribers, and empty all caches. */
+void feed_lose_all(struct kv_server *server);
+
+/* ---- fetch.c ---- */
+
+/* feed_fetch_tend - begin the polls and barriers that are due. False: some have got no fiber. */
+bool feed_fetch_tend(struct kv_follower *follower);
+/* feed_fetch_stop - end all requests. Suspends. */
+void feed_fetch_stop(struct kv_follower *follower);
+
+#endif
