@@ -118,7 +118,6 @@ sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *link)
     if (!cluster->routers || node->host->number > cluster->plan.node_count)
         return;
     link->relays = &cluster->routers->relays;
-    link->election_ns = cluster->plan.election_ticks * cluster->plan.tick_ns;
     link->listen = &cluster->routers->listen[node->host->number - 1];
     link->over_tcp = false;
 }

@@ -42,6 +42,13 @@ cut(struct transcript *transcript, const struct transcript_words *words)
 }
 
 static void
+cut_one_way(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_net_block(transcript->world->net, host_of(transcript, words, 1)->number,
+                  host_of(transcript, words, 2)->number, true);
+}
+
+static void
 reset(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_net_reset(transcript->world->net, host_of(transcript, words, 1)->number,
@@ -319,6 +326,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"fibers", 3, leave_fibers},
                                                            {"cramp", 2, cramp},
                                                            {"cut", 3, cut},
+                                                           {"mute", 3, cut_one_way},
                                                            {"reset", 3, reset},
                                                            {"firewall", 3, firewall},
                                                            {"heal", 1, heal},

@@ -76,6 +76,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_QUARANTINE_UNPROVEN] = "quarantine-unproven",
     [MUTATION_ACK_OF_LAST_INDEX] = "ack-of-last-index",
     [MUTATION_FAILOVER_BREAKS_LEASE] = "failover-breaks-lease",
+    [MUTATION_SILENCE_IS_PROOF] = "silence-is-proof",
     [MUTATION_UNDO_LATE_IS_LOST] = "undo-late-is-lost",
     [MUTATION_SHIP_UPLOAD_UNCHECKED] = "ship-upload-unchecked",
     [MUTATION_SHIP_EXPIRES_NEEDED] = "ship-expires-needed",

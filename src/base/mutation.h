@@ -83,6 +83,7 @@ enum mutation {
     MUTATION_QUARANTINE_UNPROVEN,   /* a damaged replica is quarantined without a barrier */
     MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
     MUTATION_FAILOVER_BREAKS_LEASE, /* a closed connection ends a voter's promise to its leader */
+    MUTATION_SILENCE_IS_PROOF,      /* one follower that finds its leader silent takes over */
     MUTATION_UNDO_LATE_IS_LOST,     /* undo takes a recovered partition's late part as lost */
     MUTATION_SHIP_UPLOAD_UNCHECKED, /* the cursor moves past a piece whose upload has failed */
     MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup that leads to the oldest kept time is removed */

@@ -12,7 +12,7 @@ backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend
   'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c',
   features.get('HAVE_INOTIFY') == 1 ? 'io/io_file_watch.c' : 'io/io_file_poll.c',
   'io/io_file_whole.c', 'io/io_file_writer.c', 'io/poll_set.c',
-  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'backend/thread.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c')
+  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'backend/thread.c', 'io/echo.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c')
 if liburing.found()
   backend_sources += files('backend/uring.c', 'backend/uring_buffers.c', 'backend/uring_gather.c',
     'backend/uring_prepare.c', 'backend/uring_stream.c')

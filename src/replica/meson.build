@@ -8,7 +8,7 @@ replica_lib = static_library('skein_replica',
   'keys/join.c', 'keys/ticket.c',
   'wire/edition.c', 'wire/entry.c', 'wire/envelope.c', 'wire/link_frame.c',
   'link/link_secure.c', 'link/link_tcp.c', 'link/link_tcp_conn.c', 'link/link_tcp_in.c',
-  'link/link_tcp_out.c', 'link/link_tcp_write.c',
+  'link/link_tcp_out.c', 'link/link_tcp_write.c', 'link/pulse.c', 'link/pulse_meter.c', 'link/pulse_ping.c',
   'locks/locks.c', 'locks/locks_stream.c', 'locks/protocol.c',
   'session/control_command.c', 'session/fence_record.c', 'session/registry.c', 'session/sessions.c',
   'session/sessions_record.c', 'session/sessions_stream.c',
@@ -33,7 +33,7 @@ replica_lib = static_library('skein_replica',
   'reconfig/guard.c', 'reconfig/reservations.c', 'state/reach.c',
   'reconfig/member_change_begin.c', 'reconfig/member_change_groups.c',
   'reconfig/member_change_peers.c', 'reconfig/steer.c', 'reconfig/roles.c', 'reconfig/pending_change.c',
-  'peer/loading.c', 'peer/slow_disk.c',
+  'peer/loading.c', 'peer/sickness.c', 'peer/silence.c',
   'peer/balance.c', 'peer/status_msg.c', 'peer/former.c', 'peer/foreign_cluster.c', 'peer/twin.c',
   'propose/propose.c', 'propose/resolve.c',
   'snapshot/backup.c', 'snapshot/backup_groups.c', 'snapshot/backup_partition.c', 'snapshot/backup_restore.c', 'snapshot/backup_save.c',
@@ -55,7 +55,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

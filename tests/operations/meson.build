@@ -56,6 +56,11 @@ endforeach
 test('operations/extremes_cgroup_soak', extremes_test, args: [skein_exe, 'cgroup'],
   env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
 
+foreach mode : ['busy', 'quota']
+  test('operations/false_elections_' + mode, find_program('false_elections_test.py'), args: [skein_exe, mode],
+    suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
+endforeach
+
 full_size_test = find_program('full_size_test.py')
 foreach store_kind, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G', '--memory', '512M']}
   test('operations/full_size_' + store_kind, full_size_test, args: [skein_exe, '--store', store_kind, sizes],

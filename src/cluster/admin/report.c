@@ -20,7 +20,8 @@
 #include "replica/apply/shortfall.h"
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
-#include "replica/peer/slow_disk.h"
+#include "replica/link/pulse.h"
+#include "replica/peer/sickness.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/metrics.h"
@@ -383,6 +384,22 @@ add_sync_speed(json_t *report, const struct skein_admin *admin)
 }
 
 static void
+add_unreliability(json_t *report, const struct skein_admin *admin)
+{
+    const struct pulse *pulse = NULL;
+    if (admin->replica)
+        pulse = replica_pulse(admin->replica);
+    else if (admin->partitions)
+        pulse = link_pulse(partition_shard_options(admin->partitions)->link);
+    uint64_t until_ns = pulse_declines_until_ns(pulse), now_ns = skein_now_ns();
+    if (pulse_has_just_declined(pulse))
+        json_object_set_new(report, "is_unreliable", json_true());
+    if (now_ns < until_ns)
+        json_object_set_new(report, "unreliable_seconds",
+                            json_integer((json_int_t)((until_ns - now_ns) / SECOND_NS) + 1));
+}
+
+static void
 add_memory_limit(json_t *report)
 {
     uint64_t limit_bytes = fixed_resources ? 0 : headroom_limits().limit_bytes;
@@ -410,6 +427,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         silent_members(admin));
     add_troubles(report, admin, meter);
     add_sync_speed(report, admin);
+    add_unreliability(report, admin);
     add_memory_limit(report);
     if (meter->is_fragmented)
         json_object_set_new(report, "fragmented",

@@ -17,7 +17,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
-#include "replica/peer/slow_disk.h"
+#include "replica/peer/sickness.h"
 #include "replica/reconfig/steer.h"
 
 #define BARRIER_NS (500 * MS_NS)

@@ -6,7 +6,7 @@
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
-#include "replica/peer/slow_disk.h"
+#include "replica/peer/sickness.h"
 #include "replica/reconfig/steer.h"
 
 #define STEP_NS (2 * SECOND_NS)

@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
+#include "replica/link/pulse.h"
 #include "replica/state/replica.h"
 #include "skein/group.h"
 #include "skein/shard.h"
@@ -20,6 +21,12 @@ replica_driver_open(void)
     list_init(&driver->held);
     wave_init(&driver->wave);
     return driver;
+}
+
+void
+replica_driver_use_pulse(struct driver *driver, struct pulse *pulse)
+{
+    driver->pulse = pulse;
 }
 
 void

@@ -10,6 +10,7 @@
 #include "replica/driver/inbox.h"
 #include "replica/driver/ready.h"
 #include "replica/driver/round.h"
+#include "replica/peer/silence.h"
 #include "replica/peer/status_msg.h"
 #include "replica/peer/former.h"
 #include "replica/reconfig/hint.h"
@@ -181,11 +182,12 @@ own_entries(struct raft_message *message)
 static void
 note_leader(struct replica *replica, uint32_t from, const struct raft_message *message)
 {
-    const struct peer *peer = host_peer(replica->host, from);
+    struct peer *peer = host_peer(replica->host, from);
     bool as_leader = message->type == RAFT_APPEND || message->type == RAFT_HEARTBEAT;
     if (!peer || !as_leader || message->from != raft_leader(replica->raft))
         return;
     replica->leader_heard_ns = peer->heard_ns;
+    silence_on_leader(replica, peer);
     replica->removal.replaced_ns = 0;
 }
 
@@ -211,8 +213,10 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         deferred_append_on_accepted(replica, from, message.index);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && replica->hold.transfer_count > 0)
         snapshot_send_on_response(replica, from, &message);
-    if (genuine && message.type == RAFT_PRE_VOTE)
+    if (genuine && message.type == RAFT_PRE_VOTE) {
         beat_probe_leader(replica);
+        silence_on_pre_vote(replica);
+    }
     if (audit_is_on())
         audit_note(replica, AUDIT_STEP, type == RAFT_HEARTBEAT);
     if (genuine && may_step(replica, &message)) {

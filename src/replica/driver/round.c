@@ -14,6 +14,7 @@
 #include "replica/driver/view.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/loading.h"
+#include "replica/peer/silence.h"
 #include "replica/propose/propose.h"
 #include "replica/propose/resolve.h"
 #include "replica/propose/write_limit.h"
@@ -70,6 +71,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         if (replica->host->options.lease_drift_ppm)
             raft_clock(replica->raft, skein_boot_ns());
         beat_tick_group(replica, now_ns);
+        silence_tick_group(replica, now_ns);
         state_copy_tick(replica, now_ns);
         /* A follower whose machine is being loaded could not serve: it leaves the next election to
          * others until then. */
@@ -287,6 +289,9 @@ next_deadline_ns(const struct host *host)
         due_ns = schedule->batch_end_ns;
     if (appends_ns < due_ns)
         due_ns = appends_ns;
+    uint64_t silence_ns = silence_due_ns(host);
+    if (silence_ns < due_ns)
+        due_ns = silence_ns;
     return host->next_gossip_ns < due_ns ? host->next_gossip_ns : due_ns;
 }
 
@@ -317,6 +322,7 @@ step(struct host *host, uint64_t now_ns)
     membership_turn(host, now_ns);
     inbox_process(host);
     report_lost(host);
+    silence_turn(host, now_ns);
     wave_turn(&host->driver->wave, now_ns);
     take_turns(host);
     outbox_flush(host);

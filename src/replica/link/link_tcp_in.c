@@ -11,6 +11,7 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "obs/log.h"
+#include "replica/link/pulse_internal.h"
 #include "skein/error.h"
 
 void
@@ -125,6 +126,10 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
         in->is_socket ? !replica_key_is_set(&conn->key) : link_relays(&conn->tcp->base) != NULL;
     if (!may_be_guest || payload.count < 8 || wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
         return false;
+    if (in->is_socket && payload.count > 8 && payload.data[8] == PULSE_PROTOCOL) {
+        pulse_accept(conn->tcp->pulse, socket_stream_take(in->innermost), payload);
+        return true;
+    }
     /* The port opens before the other protocol starts, and closes after it, so this is no warning.
      */
     if (!guest) {

@@ -76,6 +76,7 @@ struct link_tcp_outbound {
     struct link_tcp_lane main;                /* by the connection that carries */
     struct link_tcp_lane ahead;               /* past it, by the one that stands by */
     struct skein_waitq idle;                  /* a writer has stopped writing on a connection */
+    struct skein_addr dialled_addr;           /* of the last attempt */
     int last_error;                           /* logged when it changes */
     int lookup_error;                         /* of its name; logged when it changes */
     bool dials_given;     /* the last attempt went to the address in the options */
@@ -116,6 +117,7 @@ struct link_tcp {
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
     struct link_guest *guest;
+    struct pulse *pulse; /* may be NULL */
     struct link_relaying relaying;
     bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
     struct skein_scope scope;

@@ -12,6 +12,7 @@
 #include "net/addr.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
+#include "replica/link/pulse.h"
 #include "replica/outage.h"
 #include "skein/error.h"
 
@@ -232,6 +233,8 @@ serve(struct link_tcp_outbound *out, struct skein_stream *stream,
     if (rc == 0 && out->channel <= LINK_CONTROL)
         obs_log(OBS_INFO, "link", "connected", "node=%u to=%u over=%s", out->tcp->node,
                 out->peer.node, transport_name(out));
+    if (rc == 0 && out->channel <= LINK_CONTROL)
+        pulse_meet(out->tcp->pulse, out->peer.node, &out->dialled_addr);
     while (rc == 0 && !dialled.done)
         rc = skein_wait(&dialled.over, SKEIN_NEVER);
     skein_scope_cancel(&scope);
@@ -320,10 +323,11 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
         return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EAGAIN; /* reported already */
     if (tcp->locate)
         tcp->locate(tcp->locate_arg, &peer->key, &addresses.list[0]);
+    out->dialled_addr = addresses.list[over_quic ? 0 : attempt % addresses.count];
     if (over_quic)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
                                 out_stream, deadline_ns);
-    const struct skein_endpoint endpoint = {.addr = addresses.list[attempt % addresses.count]};
+    const struct skein_endpoint endpoint = {.addr = out->dialled_addr};
     rc = skein_stream_connect(out_stream, &endpoint, NULL, deadline_ns);
     if (rc < 0 || out->channel == LINK_PLAIN)
         return rc;

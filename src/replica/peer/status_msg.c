@@ -5,11 +5,12 @@
 #include <string.h>
 
 #include "replica/compat/edition_raise.h"
+#include "replica/link/pulse.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/foreign_cluster.h"
-#include "replica/peer/slow_disk.h"
+#include "replica/peer/sickness.h"
 #include "replica/send/outbox.h"
 #include "replica/state/log.h"
 #include "replica/state/reach.h"
@@ -42,7 +43,8 @@ tell(struct host *host, const struct peer *peer)
     memcpy(status_msg.client_host, host->status_msg.client_host, sizeof status_msg.client_host);
     status_msg.write_rate = host->room.own_rate;
     status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
-    status_msg.declines = skein_now_ns() < host->slow_disk.declines_until_ns;
+    status_msg.declines = sickness_declines(host);
+    status_msg.complains = pulse_is_unreliable(host->driver->pulse, peer->node);
     status_msg.reach = reach_describe(host);
     twin_tell(host, peer, &status_msg);
     foreign_cluster_claim(host, &status_msg.claim);
@@ -74,7 +76,7 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         (void)trusted_own_ms(&host->steady_clock); /* an idle node must notice jumps too */
         balance_measure(host, now_ns);
         balance_turn(host, now_ns);
-        slow_disk_turn(host, now_ns);
+        sickness_turn(host, now_ns);
     }
     for (uint32_t i = 0; i < host->peer_count; i++) {
         uint32_t node = peer_at(host, i)->node;
@@ -109,6 +111,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->rank = status_msg.rank;
     peer->sync_us = status_msg.sync_us;
     peer->declines = status_msg.declines;
+    peer->complains = status_msg.complains;
     peer->takes_timing = status_msg.takes_timing;
     peer->takes_pieces = status_msg.takes_pieces;
     peer->takes_streams = status_msg.takes_streams;
@@ -125,6 +128,8 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->load = status_msg.load;
     peer->status_msg_ns = skein_now_ns();
     reach_note_met(host, peer);
+    if (peer->complains)
+        sickness_on_complaint(host, peer->status_msg_ns);
 }
 
 struct skein_addr

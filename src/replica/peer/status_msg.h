@@ -13,7 +13,7 @@
  * replicated state, but nodes do act on it:
  *
  * - The client address is reported to clients as the leader's (docs/design/0024-leaders.md).
- * - The election rank, the load and the disk's speed can cause a leadership transfer.
+ * - The election rank, the load, the disk's speed and a complaint can cause a leadership transfer.
  * - The edition tells the leader when it may raise the cluster's edition, which cannot be undone
  *   (replica/edition.h).
  * - The clock bounds log time (trusted_time.h), and a shortage makes nodes refuse growing writes.

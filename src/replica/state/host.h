@@ -58,6 +58,7 @@ struct peer {
     bool pauses;             /* and that work can be interrupted (replica/send/pause.h) */
     bool lost;
     bool is_down;            /* the link has reported that, and no message has arrived since */
+    bool is_silent;          /* it answers no ping (replica/link/pulse.h) */
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
@@ -94,8 +95,9 @@ struct peer {
     struct session sessions[REPLICA_SESSIONS]; /* as a leader */
 
     struct peer_loading loading;
-    uint32_t sync_us; /* as it last reported: peer/slow_disk.h */
-    bool declines;
+    uint32_t sync_us; /* as it last reported: peer/sickness.h */
+    bool declines, complains;
+    struct peer_silence silence;
     uint64_t refused_witness; /* the last Raft id of this node that was logged as one */
 };
 
@@ -146,7 +148,7 @@ struct host {
     struct replica_view_watch *view_watch; /* driver/view.h; may be NULL */
     struct host_status_msg status_msg;
     struct host_balance balance;
-    struct host_slow_disk slow_disk;
+    struct host_sickness sickness;
     struct busy busy;
     struct pause pause;
     struct foreign_cluster_watch foreign_cluster;

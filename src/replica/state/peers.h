@@ -81,12 +81,20 @@ struct replica_replay {
     uint64_t first_index, last_index, entry_bytes; /* the last is 0 without a task */
 };
 
-/* ---- peer/slow_disk.h ---- */
+/* ---- peer/sickness.h ---- */
 
-struct host_slow_disk {
-    uint64_t next_turn_ns, declines_until_ns;
+struct host_sickness {
+    uint64_t next_turn_ns, declines_until_ns, handed_over_ns;
     uint32_t turn_count; /* in a row, in which a peer was much faster */
     uint32_t doubling_count;
+};
+
+/* ---- peer/silence.h ---- */
+
+struct peer_silence {
+    uint64_t led_ns, gap_ns; /* its last message as a leader, and the average gap between those */
+    uint64_t overdue_ns;     /* when it is pinged unless another arrives; 0: none is expected */
+    uint64_t missed_ns;      /* when its status message was last found overdue */
 };
 
 /* ---- peer/former.h ---- */

@@ -15,7 +15,8 @@
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
 #define STATUS_MSG_VERSION_WRITE_RATE 10
-#define STATUS_MSG_VERSION 11
+#define STATUS_MSG_VERSION 12
+#define STATUS_MSG_VERSION_COMPLAINT 12
 #define STATUS_MSG_VERSION_SYNC 11
 #define STATUS_MSG_VERSION_STREAMS 9
 #define STATUS_MSG_VERSION_ROOM 8
@@ -399,6 +400,7 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     wire_put_u64(out, status_msg->write_rate);
     wire_put_u32(out, status_msg->sync_us);
     wire_put_u8(out, status_msg->declines);
+    wire_put_u8(out, status_msg->complains);
 }
 
 int
@@ -447,6 +449,8 @@ envelope_get_status_msg(struct bytes frame, struct envelope_status_msg *out_stat
         status_msg.sync_us = wire_get_u32(&in);
         status_msg.declines = wire_get_u8(&in) != 0;
     }
+    if (version >= STATUS_MSG_VERSION_COMPLAINT)
+        status_msg.complains = wire_get_u8(&in) != 0;
     bool whole = version > STATUS_MSG_VERSION ? !in.failed : wire_done(&in);
     if (!whole || version == 0 || status_msg.rank > RAFT_RANK_MAX || status_msg.edition.log == 0 ||
         status_msg.edition.machine == 0)

@@ -221,9 +221,10 @@ struct envelope_status_msg {
     struct link_claim claim;              /* from version 6 on */
     struct envelope_reach reach;
     uint64_t room_bytes; /* from version 8 on: replica_report_room; 0: no limit */
-    /* From version 11 on: replica/peer/slow_disk.h */
+    /* From version 11 on: replica/peer/sickness.h */
     uint32_t sync_us;
     bool declines;
+    bool complains; /* from version 12 on: the sender finds the addressee unreliable */
 };
 void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
 int envelope_get_status_msg(struct bytes frame,

@@ -192,7 +192,7 @@ test_status_msg(void **state)
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.data[1] = 1; /* the first one ends with the port */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 82; /* the third one with the edition */
+    out.count -= 83; /* the third one with the edition */
     out.data[1] = 3;
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);
@@ -259,9 +259,13 @@ test_status_msg_sample(void **state)
     out.data[1] = 11; /* version 11 adds the disk's speed */
     wire_put_raw(&out, "\x03\x02\0\0\x01", 5);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_true(status_msg.sync_us == 515 && status_msg.declines);
+    assert_true(status_msg.sync_us == 515 && status_msg.declines && !status_msg.complains);
+    out.data[1] = 12; /* version 12 adds the complaint */
+    wire_put_raw(&out, "\x01", 1);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_true(status_msg.complains);
     out.data[1] = 7;
-    out.count -= 21;
+    out.count -= 22;
     check_whole(&out);
     out.data[out.count - 26] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);

@@ -94,6 +94,17 @@ judge_own_words(struct health *health, const struct health_node *node)
                    problem_of(node, PROBLEM_DISK_HUNG, "repair the disk, or replace the node"),
                    "node %u: its disk has completed no write for %" PRId64 " s", node->number,
                    admin_integer(node->report, "disk_stall_seconds"));
+    int64_t declines_s = admin_integer(node->report, "unreliable_seconds");
+    if (declines_s > 0) {
+        struct health_problem problem =
+            problem_of(node, PROBLEM_UNRELIABLE,
+                       "check its machine for swapping, CPU limits and lost packets");
+        problem.is_mild = !admin_is_true(node->report, "is_unreliable");
+        health_add(health, problem,
+                   "node %u has repeatedly stopped answering, and declines to lead for %" PRId64
+                   " s",
+                   node->number, declines_s);
+    }
     for (size_t i = 0; i < json_array_size(troubles); i++)
         if (json_is_string(admin_json_at(troubles, i)))
             health_add(health, problem_of(node, PROBLEM_NODE_CHECK, NULL), "node %u: %s",

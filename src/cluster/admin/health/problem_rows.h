@@ -21,6 +21,9 @@ ROW(NODE_DOWN, "node_down", WARNING, "recovery.md#a-node-is-down",
     "A node has been silent for 3 s.")
 ROW(LINK_DOWN, "link_down", WARNING, "recovery.md#a-node-is-down",
     "A node is up, but another has not heard it for 3 s.")
+ROW(UNRELIABLE, "unreliable", WARNING, "health.md#an-unreliable-node",
+    "A node keeps hanging, is starved of CPU or loses packets, so it declines to lead. It is a "
+    "notice once that has stopped.")
 ROW(RELAY_DOWN, "relay_down", WARNING, "relays.md#when-a-relay-is-down",
     "A node is registered with no relay. It is a notice if the node has another relay.")
 ROW(LOADING, "loading", WARNING, "health.md#a-node-that-is-loading",

@@ -21,6 +21,7 @@
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "replica/link/link_relay.h"
+#include "replica/link/pulse.h"
 #include "replica/reconfig/steer.h"
 #include "skein/call.h"
 #include "skein/dial.h"
@@ -368,10 +369,21 @@ write_frames(struct mesh_queue *queue)
 }
 
 static void
+tell_detector(const struct mesh_queue *queue)
+{
+    struct pulse *pulse = link_pulse(queue->shard->host->options.link);
+    struct skein_endpoint remote;
+    int handle = skein_stream_socket(queue->stream);
+    if (pulse && handle >= 0 && skein_net_peer(handle, &remote) == 0)
+        pulse_meet(pulse, queue->target, &remote.addr);
+}
+
+static void
 use_stream(struct mesh_queue *queue)
 {
     struct partition_shard *shard = queue->shard;
     struct skein_scope watcher;
+    tell_detector(queue);
     skein_scope_init(&watcher);
     queue->up = skein_spawn(&watcher, "mesh-watch", await_end, queue, SKEIN_STACK_LARGE) == 0;
     if (queue == &mesh_peer(shard, queue->target)->queues[0] &&

@@ -7,7 +7,9 @@
  * So a node that has been quiet is probed when it is about to be called. Any message of it counts
  * as the answer. A busy or an idle cluster therefore sends no probes.
  */
+#include "base/amount.h"
 #include "cluster/partition/internal.h"
+#include "replica/link/pulse.h"
 #include "skein/timer.h"
 
 /* A probe is a call for a partition that no node has, which every version answers at once. */
@@ -41,6 +43,9 @@ mesh_reach(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
 {
     if (node == shard->node)
         return MESH_HEARD;
+    struct pulse *pulse = link_pulse(shard->host->options.link);
+    if (pulse_is_silent(pulse, node))
+        return MESH_SILENT;
     struct mesh_peer *peer = mesh_peer(shard, node);
     if (peer->heard_ns && now_ns < peer->heard_ns + timeout_ns(shard))
         return MESH_HEARD;
@@ -61,11 +66,14 @@ int
 mesh_await_answer(struct partition_shard *shard, uint32_t node, uint64_t deadline_ns)
 {
     const struct mesh_peer *peer = mesh_peer(shard, node);
-    uint64_t until_ns = peer->asked_ns + patience_ns(shard);
+    uint64_t until_ns = amount_min(peer->asked_ns + patience_ns(shard), deadline_ns);
+    struct pulse *pulse = link_pulse(shard->host->options.link);
     int rc = 0;
     skein_hurry(true);
-    while (rc == 0 && peer->asked_ns)
-        rc = skein_wait(&shard->mesh.answered, until_ns < deadline_ns ? until_ns : deadline_ns);
+    while (rc != -SKEIN_ECANCELED && peer->asked_ns && !pulse_is_silent(pulse, node) &&
+           skein_now_ns() < until_ns)
+        rc = skein_wait(&shard->mesh.answered,
+                        amount_min(until_ns, pulse_await(pulse, node, peer->asked_ns)));
     skein_hurry(false);
     return rc == -SKEIN_ECANCELED ? rc : 0;
 }
@@ -77,6 +85,7 @@ mesh_on_heard(struct partition_shard *shard, uint32_t node)
         return;
     struct mesh_peer *peer = mesh_peer(shard, node);
     peer->heard_ns = skein_coarse_now_ns();
+    pulse_note_heard(link_pulse(shard->host->options.link), node, peer->heard_ns);
     if (peer->asked_ns)
         skein_wake_all(&shard->mesh.answered);
     peer->asked_ns = 0;

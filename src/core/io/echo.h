@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_ECHO_H
+#define CORE_ECHO_H
+
+#include <stdint.h>
+
+/*
+ * A thread that returns the few bytes which arrive on some sockets. It shows peers that this
+ * process runs, however busy its shards are. In the simulator, fibers take its place.
+ */
+
+struct echo;
+
+/* echo_open - the thread starts with the first socket. */
+struct echo *echo_open(void);
+/* echo_adopt - take over @handle and greet its peer with one byte, or close it if resources are
+ * short. The thread keeps only the newest socket of each @key. Suspends. */
+void echo_adopt(struct echo *echo, uint32_t key, int handle);
+/* echo_close - close all sockets. Suspends. */
+void echo_close(struct echo *echo);
+
+#endif

@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/link/pulse_meter.h"
+
+#include "base/amount.h"
+#include "base/units.h"
+
+#define WINDOW_NS (300 * SECOND_NS)
+/* The least threshold is this fraction of the election timeout. */
+#define THRESHOLD_DIVISOR 5u
+#define PEAK_FACTOR 4u
+/* A peer may be out for this fraction of the time without ever becoming unreliable. */
+#define LEAK_DIVISOR 50u
+/* In election timeouts: the bucket holds three long outages, and two stay below its limit. */
+#define BUCKET_TIMEOUTS 6u
+#define LIMIT_TIMEOUTS 5u
+#define UNRELIABLE_TIMEOUTS 10u
+
+static void
+advance_window(struct pulse_meter *meter, uint64_t now_ns)
+{
+    uint64_t window = now_ns / WINDOW_NS;
+    if (window == meter->window)
+        return;
+    meter->peak_ns[1] = window == meter->window + 1 ? meter->peak_ns[0] : 0;
+    meter->peak_ns[0] = 0;
+    meter->window = window;
+}
+
+/* The lower of two samples, because either may include a stall. */
+static uint64_t
+distance_ns(const struct pulse_meter *meter)
+{
+    return amount_min(meter->round_trip_ns[0], meter->round_trip_ns[1]);
+}
+
+uint64_t
+pulse_meter_threshold_ns(struct pulse_meter *meter, uint64_t now_ns)
+{
+    advance_window(meter, now_ns);
+    uint64_t peak_ns = amount_max(meter->peak_ns[0], meter->peak_ns[1]);
+    uint64_t adapted_ns = PEAK_FACTOR * amount_max(peak_ns, distance_ns(meter));
+    return amount_min(amount_max(adapted_ns, meter->timeout_ns / THRESHOLD_DIVISOR),
+                      PULSE_TIMEOUTS_MAX * meter->timeout_ns);
+}
+
+static void
+add_outage(struct pulse_meter *meter, uint64_t added_ns, uint64_t now_ns)
+{
+    meter->bucket_ns -= amount_min(meter->bucket_ns, (now_ns - meter->outage_ns) / LEAK_DIVISOR);
+    meter->bucket_ns = amount_min(meter->bucket_ns + added_ns, BUCKET_TIMEOUTS * meter->timeout_ns);
+    meter->counted_ns += added_ns;
+    meter->outage_ns = now_ns;
+}
+
+/* The adapted threshold plays no part here, or a starved peer would soon look normal. */
+void
+pulse_meter_on_wait(struct pulse_meter *meter, uint64_t waited_ns, uint64_t now_ns)
+{
+    waited_ns = amount_min(waited_ns, PULSE_TIMEOUTS_MAX * meter->timeout_ns);
+    if (waited_ns > meter->counted_ns &&
+        waited_ns >= meter->timeout_ns / THRESHOLD_DIVISOR + 2 * distance_ns(meter))
+        add_outage(meter, waited_ns - meter->counted_ns, now_ns);
+}
+
+void
+pulse_meter_on_answer(struct pulse_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
+                      uint64_t now_ns)
+{
+    advance_window(meter, now_ns);
+    if (waited_ns < meter->timeout_ns)
+        meter->peak_ns[0] = amount_max(meter->peak_ns[0], waited_ns);
+    meter->round_trip_ns[1] = meter->round_trip_ns[0];
+    meter->round_trip_ns[0] = round_trip_ns;
+    if (meter->counted_ns > 0)
+        add_outage(meter, 0, now_ns);
+    meter->counted_ns = 0;
+}
+
+uint64_t
+pulse_meter_unreliable_until_ns(const struct pulse_meter *meter)
+{
+    if (meter->bucket_ns < LIMIT_TIMEOUTS * meter->timeout_ns)
+        return 0;
+    return meter->outage_ns + UNRELIABLE_TIMEOUTS * meter->timeout_ns;
+}

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/silence.h"
+
+#include "base/amount.h"
+#include "base/mutation.h"
+#include "base/sometimes.h"
+#include "base/units.h"
+#include "replica/link/pulse.h"
+#include "replica/membership/indexes.h"
+#include "replica/request/request.h"
+#include "skein/shard.h"
+
+/* The longest gap between a leader's messages fades by this fraction with each message. */
+#define GAP_DECAY_DIVISOR 32u
+
+static uint64_t
+heartbeat_patience_ns(const struct host *host)
+{
+    return host->options.tick_ns * 5 / 4;
+}
+
+static struct peer *
+leader_of(struct replica *replica)
+{
+    return host_peer(replica->host, replica_raft_node(raft_leader(replica->raft)));
+}
+
+static void
+depose(struct replica *replica, const struct peer *leader)
+{
+    struct raft *raft = replica->raft;
+    /* A replica that could not serve leaves elections to the others. */
+    if (replica->load || quarantine_is_unfit(replica) || skein_now_ns() < leader->busy_until_ns)
+        return;
+    if (mutation_on(MUTATION_SILENCE_IS_PROOF)) {
+        (void)!raft_step(raft, &(struct raft_message){.type = RAFT_TIMEOUT_NOW,
+                                                      .from = raft_leader(raft),
+                                                      .to = replica->host->raft_id,
+                                                      .term = raft_term(raft)});
+    } else if (replica->host->options.lease_drift_ppm == 0) {
+        sometimes("silence.leader_suspected");
+        raft_report_down(raft, raft_leader(raft));
+    }
+    replica_signal(replica);
+}
+
+static uint64_t
+patience_ns(const struct host *host, const struct peer_silence *silence)
+{
+    return amount_min(amount_max(silence->gap_ns * 3 / 2, host->options.tick_ns / 5),
+                      heartbeat_patience_ns(host));
+}
+
+void
+silence_on_leader(struct replica *replica, struct peer *peer)
+{
+    const struct host *host = replica->host;
+    struct peer_silence *silence = &peer->silence;
+    uint64_t gap_ns = amount_min(peer->heard_ns - silence->led_ns, host->options.tick_ns);
+    if (gap_ns > 0)
+        silence->gap_ns = amount_max(gap_ns, silence->gap_ns - silence->gap_ns / GAP_DECAY_DIVISOR);
+    silence->led_ns = peer->heard_ns;
+    silence->overdue_ns =
+        raft_asleep(replica->raft) ? 0 : peer->heard_ns + patience_ns(host, silence);
+}
+
+/* A node that is heard for other partitions needs no ping. After two ticks,
+ * silence_tick_group takes over. */
+static bool
+misses_leader(const struct host *host, struct peer *peer, uint64_t now_ns)
+{
+    struct peer_silence *silence = &peer->silence;
+    if (silence->overdue_ns == 0 || now_ns < silence->overdue_ns)
+        return false;
+    uint64_t due_ns = pulse_heard_ns(host->driver->pulse, peer->node) + patience_ns(host, silence);
+    bool waits_on = now_ns < due_ns && now_ns < silence->led_ns + 2 * host->options.tick_ns;
+    silence->overdue_ns = waits_on ? due_ns : 0;
+    return now_ns >= due_ns;
+}
+
+/* A leader that can send but not receive wins its followers back with each heartbeat. They must
+ * give it up at the same time to elect another. */
+void
+silence_on_pre_vote(struct replica *replica)
+{
+    struct pulse *pulse = replica->host->driver->pulse;
+    const struct peer *leader = leader_of(replica);
+    if (!leader)
+        return;
+    pulse_ask(pulse, leader->node);
+    if (pulse_is_silent(pulse, leader->node))
+        depose(replica, leader);
+}
+
+void
+silence_tick_group(struct replica *replica, uint64_t now_ns)
+{
+    const struct host *host = replica->host;
+    struct pulse *pulse = host->driver->pulse;
+    if (!pulse)
+        return;
+    if (!list_is_empty(&replica->forwarded)) {
+        const struct request *oldest = LIST_ENTRY(replica->forwarded.next, struct request, link);
+        (void)pulse_await(pulse, oldest->target, oldest->timing.sent_ns);
+    }
+    const struct peer *leader = leader_of(replica);
+    if (!leader || raft_asleep(replica->raft) ||
+        now_ns < replica->leader_heard_ns + heartbeat_patience_ns(host))
+        return;
+    if (now_ns >= pulse_heard_ns(pulse, leader->node) + host->options.tick_ns / 2)
+        pulse_ask(pulse, leader->node);
+    if (pulse_is_silent(pulse, leader->node))
+        depose(replica, leader);
+}
+
+/* Sleeping groups elect too, so that their next request finds a leader. */
+static void
+on_silent(struct host *host, const struct peer *peer)
+{
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        struct replica *replica = host->groups[i];
+        if (replica->raft && leader_of(replica) == peer)
+            depose(replica, peer);
+        if (replica->awake)
+            replica_signal(replica);
+    }
+}
+
+/* Members send a status message each second, which lets a sick one be found before it leads. */
+static bool
+misses_status(struct host *host, struct peer *peer, uint64_t now_ns)
+{
+    uint64_t last_ns = amount_max(peer->heard_ns, peer->silence.missed_ns);
+    if (host->options.driver || now_ns < last_ns + SECOND_NS + 2 * host->options.tick_ns)
+        return false;
+    peer->silence.missed_ns = now_ns;
+    return host->link->ops->connected(host->link, peer->node);
+}
+
+void
+silence_turn(struct host *host, uint64_t now_ns)
+{
+    struct pulse *pulse = host->driver->pulse;
+    for (uint32_t i = 0; pulse && i < host->peer_count; i++) {
+        struct peer *peer = peer_at(host, i);
+        if (peer->gone)
+            continue;
+        if (misses_leader(host, peer, now_ns) || misses_status(host, peer, now_ns))
+            pulse_ask(pulse, peer->node);
+        bool was_silent = peer->is_silent;
+        peer->is_silent = pulse_is_silent(pulse, peer->node);
+        if (peer->is_silent && !was_silent)
+            on_silent(host, peer);
+    }
+}
+
+uint64_t
+silence_due_ns(const struct host *host)
+{
+    const struct pulse *pulse = host->driver->pulse;
+    uint64_t due_ns = SKEIN_NEVER;
+    for (uint32_t i = 0; pulse && !host->schedule.is_dormant && i < host->peer_count; i++) {
+        const struct peer *peer = peer_at(host, i);
+        if (peer->gone)
+            continue;
+        if (peer->silence.overdue_ns != 0)
+            due_ns = amount_min(due_ns, peer->silence.overdue_ns);
+        due_ns = amount_min(due_ns, pulse_verdict_ns(pulse, peer->node));
+    }
+    return due_ns;
+}

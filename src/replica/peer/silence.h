@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_PEER_SILENCE_H
+#define REPLICA_PEER_SILENCE_H
+
+#include "replica/state/replica.h"
+
+/*
+ * A host's use of the node's failure detector (replica/link/pulse.h). It has a peer pinged when a
+ * message is overdue, keeps `is_silent` of each peer, and starts elections.
+ */
+
+/* silence_on_leader - @peer has sent an append or a heartbeat as the leader of @replica. */
+void silence_on_leader(struct replica *replica, struct peer *peer);
+/* silence_on_pre_vote - call it before the request is stepped. */
+void silence_on_pre_vote(struct replica *replica);
+/* silence_tick_group - at each tick of a Raft group that is awake. */
+void silence_tick_group(struct replica *replica, uint64_t now_ns);
+/* silence_turn - in each round, after its messages. */
+void silence_turn(struct host *host, uint64_t now_ns);
+/* silence_due_ns - when the host needs its next round for this, or SKEIN_NEVER. */
+uint64_t silence_due_ns(const struct host *host);
+
+#endif
