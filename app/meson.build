@@ -30,7 +30,7 @@ app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_
   'local/cmd_key.c', 'local/cmd_version.c')
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c', 'sim/cmd_sim_hunt.c')
 app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/download.c', 'snapshot/fit.c', 'snapshot/load.c',
-  'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c',
+  'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c', 'snapshot/room.c',
   'snapshot/rdb.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')

@@ -21,6 +21,7 @@
 #include "app/snapshot/origin.h"
 #include "app/snapshot/pipe.h"
 #include "app/snapshot/rdb.h"
+#include "app/snapshot/room.h"
 #include "app/world.h"
 #include "base/escape.h"
 #include "base/mem.h"
@@ -488,9 +489,12 @@ make_directory(const struct snapshot_options *options)
     table_ops.open = kv_scratch_open_machine;
     if (options->store == KV_STORE_LMDB)
         target.table_ops = &table_ops;
-    if (snapshot_is_rdb(options->path))
+    if (snapshot_is_rdb(options->path)) {
+        if (!options->without_keys && !snapshot_has_room(&target, &progress))
+            return 1;
         return snapshot_import_rdb(&target, options->group_count, options->without_keys,
                                    skipper_of(options), options->json);
+    }
     if (options->without_keys)
         return refuse_checkpoint(options, "--without-keys");
     struct snapshot_origin origin = snapshot_origin(options->path);
@@ -499,6 +503,8 @@ make_directory(const struct snapshot_options *options)
     else /* only its own program can build a service's table */
         target.table_ops = NULL;
     int rc = backup_check_unpartitioned(options->path, why);
+    if (rc == 0 && !snapshot_has_room(&target, &progress))
+        return 1;
     if (rc == 0)
         rc = backup_restore(&target, &info, &group_count, why);
     progress_bar_clear(&progress);

@@ -117,6 +117,14 @@ snapshot_pipe_discard(uint64_t bytes)
 }
 
 bool
+snapshot_pipe_shares_disk(const char *dir)
+{
+    struct stat copy, other;
+    return is_stdin_a_copy && fstat(STDIN_FILENO, &copy) == 0 && stat(dir, &other) == 0 &&
+           copy.st_dev == other.st_dev;
+}
+
+bool
 snapshot_pipe_open(struct snapshot_pipe *out_pipe)
 {
     if (isatty(STDOUT_FILENO)) {

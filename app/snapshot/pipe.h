@@ -26,6 +26,8 @@ const char *snapshot_pipe_read(const char *path);
 
 /* snapshot_pipe_discard - free the room of the first @bytes of that copy, if there is one. */
 void snapshot_pipe_discard(uint64_t bytes);
+/* snapshot_pipe_shares_disk - whether there is such a copy on the file system of @dir. */
+bool snapshot_pipe_shares_disk(const char *dir);
 
 /* snapshot_pipe_open - reserve standard output for the backup. From now on, what is printed there
  * goes to standard error. */

@@ -54,3 +54,10 @@ disk_explain(int code, const char *what, const char *path, char out_why[512])
     snprintf(out_why, 512, "%s %.300s: %s (%s)", what, path, text, skein_error_name(code));
     return code;
 }
+
+bool
+disk_is_environment_error(int code)
+{
+    return code == -ENOSPC || code == -EDQUOT || code == -EFBIG || code == -EROFS || code == -EIO ||
+           code == -EMFILE || code == -ENFILE || code == -ENOMEM || code == -SKEIN_ENOMEM;
+}

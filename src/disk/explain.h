@@ -2,6 +2,8 @@
 #ifndef DISK_EXPLAIN_H
 #define DISK_EXPLAIN_H
 
+#include <stdbool.h>
+
 #include <errno.h>
 #include <stdbool.h>
 
@@ -19,5 +21,9 @@ disk_is_full(int code)
 {
     return code == -ENOSPC || code == -EDQUOT;
 }
+
+/* disk_is_environment_error - whether @code blames the machine, such as its disk or its memory, and
+ * says nothing about the data that was being loaded. */
+bool disk_is_environment_error(int code);
 
 #endif

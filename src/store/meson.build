@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 store_lib = static_library('skein_store',
-  'api.c', 'api_wrap.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c',
+  'api.c', 'api_wrap.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c', 'disk_size.c',
   'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
   'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c', 'watch.c',
   include_directories: inc, c_args: libraries_only ? [] : ['-DHAVE_LMDB'])
@@ -13,7 +13,7 @@ endif
 lmdb = libs['lmdb']
 store_lmdb_lib = static_library('skein_store_lmdb',
   'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_format.c', 'lmdb/lmdb_length.c',
-  'lmdb/lmdb_shrink.c',
+  'lmdb/lmdb_shrink.c', 'lmdb/lmdb_waste.c',
   'lmdb/lmdb_level.c', 'lmdb/lmdb_simulated.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
   'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c', 'lmdb/lmdb_journal.c', 'lmdb/lmdb_prefetch.c',
   'lmdb/lmdb_write.c', 'lmdb/lmdb_large.c',
@@ -34,6 +34,8 @@ if build_tests
     dependencies: [store_lmdb, cmocka]), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 120)
   test('store/lmdb_write', executable('store_lmdb_write_test', 'lmdb/lmdb_write_test.c',
     dependencies: store_lmdb), args: files('lmdb/journal_sample.mdb.xz'), suite: 'unit', timeout: 120)
+  test('store/lmdb_shrink', executable('store_lmdb_shrink_test', 'lmdb/lmdb_shrink_test.c',
+    dependencies: store_lmdb), suite: 'unit', timeout: 120)
   test('store/lmdb_crash', executable('store_lmdb_crash_test', 'lmdb/lmdb_crash_test.c',
     dependencies: store_lmdb), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 120)
 endif

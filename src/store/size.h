@@ -17,6 +17,7 @@ struct store_size {
     uint64_t file_bytes, tree_bytes;
     uint64_t unused_bytes; /* free pages, and those that only snapshots need */
     uint64_t flush_count;
+    struct store_waste waste;
 };
 
 #define STORE_SIZE_BYTES_PER_KEY 16u
@@ -28,6 +29,13 @@ static inline uint64_t
 store_standing_bytes(uint64_t tree_bytes)
 {
     return amount_min(2 * tree_bytes, amount_max(tree_bytes / 8, STORE_STANDING_BYTES_MIN));
+}
+
+/* store_pins_much - whether the old pages of snapshots are many beside @used_bytes of pages. */
+static inline bool
+store_pins_much(uint64_t pinned_bytes, uint64_t used_bytes)
+{
+    return pinned_bytes >= amount_max(used_bytes / 4, STORE_STANDING_BYTES_MIN);
 }
 
 static inline void
@@ -48,6 +56,12 @@ store_size_add(struct store_size *size, struct store_table *table)
     size->tree_bytes += disk.tree_bytes;
     size->unused_bytes += amount_less(disk.file_bytes, disk.used_bytes);
     size->flush_count += disk.flush_total;
+    if (table->ops->disk && table->ops->disk->waste) {
+        const struct store_waste waste = table->ops->disk->waste(table, &disk);
+        size->waste.wants_persist |= waste.wants_persist;
+        size->waste.keeps_old_file |= waste.keeps_old_file;
+        size->waste.stuck_bytes += waste.stuck_bytes;
+    }
 }
 
 #endif

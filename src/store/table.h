@@ -53,6 +53,7 @@ struct store_disk_stats {
 /* What becomes of the free pages in a table's file. */
 struct store_waste {
     bool wants_persist;   /* which would give them back */
+    bool keeps_old_file;  /* the file has shrunk, but a snapshot still reads the larger one */
     uint64_t stuck_bytes; /* they are most of the file, and the table cannot give them back */
 };
 

@@ -23,6 +23,9 @@ operations_cases = {
               'soak': ['takes_values_as_typed']},
   'progress': {'long': ['a_loading_node_is_shown_and_passed_over'],
                'soak': ['tools_outlast_their_default_timeouts', 'a_wait_without_progress_ends']},
+  'table_file': {'long': ['an_idle_file_shrinks_or_is_named', 'a_restore_names_its_room'],
+                 'full': ['a_backup_hurries_and_leaves_no_waste', 'partitions_shrink_and_are_measured']},
+  'cold_data': {'full': []},
   'batching': {'long': []},
   'libraries': {'soak': []},
 }

@@ -14,6 +14,7 @@
 #include "cluster/admin/health/storage_risk.h"
 #include "core/io/space.h"
 #include "core/process/headroom.h"
+#include "disk/account.h"
 #include "obs/log.h"
 #include "obs/metric.h"
 #include "replica/api/adapter.h"
@@ -400,6 +401,16 @@ add_unreliability(json_t *report, const struct skein_admin *admin)
 }
 
 static void
+add_waste(json_t *report, const struct skein_admin *admin)
+{
+    const struct account *account =
+        admin->partitions ? partition_shard_options(admin->partitions)->replica.account : NULL;
+    uint64_t bytes = account_disk(account).items[ACCOUNT_WASTED];
+    if (bytes > 0)
+        json_object_set_new(report, "wasted_mib", json_integer((json_int_t)(bytes >> 20)));
+}
+
+static void
 add_memory_limit(json_t *report)
 {
     uint64_t limit_bytes = fixed_resources ? 0 : headroom_limits().limit_bytes;
@@ -429,6 +440,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     add_sync_speed(report, admin);
     add_unreliability(report, admin);
     add_memory_limit(report);
+    add_waste(report, admin);
     if (meter->is_fragmented)
         json_object_set_new(report, "fragmented",
                             json_pack("{s:I,s:I}", "resident_mib",

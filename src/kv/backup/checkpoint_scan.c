@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint.h"
+#include "disk/explain.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine.h"
@@ -46,7 +47,7 @@ load_part(struct scan *scan, const char *path, struct checkpoint_part part, void
         rc = sessions_load(sessions, &kv_machine_ops, machine, &scan->source);
     if (rc == 0)
         rc = checkpoint_finish(scan->reader);
-    if (rc == -ENOSPC || rc == -EIO)
+    if (disk_is_environment_error(rc))
         snprintf(out_why, 512,
                  "%.300s: cannot copy its keys to a temporary table (%s); set TMPDIR to a folder "
                  "with room for twice the backup",

@@ -11,6 +11,7 @@
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "disk/explain.h"
 #include "raft/inspect.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
@@ -114,6 +115,8 @@ read_state(struct replica *replica, struct checkpoint_reader *reader, const char
     const char *why = checkpoint_reader_why(source.reader);
     if (rc < 0 && why[0])
         snprintf(out_why, 512, "%s (the machine's state, %s)", why, skein_error_name(rc));
+    else if (disk_is_environment_error(rc))
+        disk_explain(rc, "cannot store the state that is being loaded in", replica->dir, out_why);
     else if (rc < 0)
         snprintf(out_why, 512,
                  "%.280s: the state machine does not take its state (%s): it may be another "

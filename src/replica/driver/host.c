@@ -18,6 +18,7 @@
 #include "replica/request/request.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/transfer.h"
+#include "replica/snapshot/waste.h"
 #include "replica/state/host.h"
 
 #include <errno.h>
@@ -336,6 +337,8 @@ start_fibers(struct host *host, char out_why[512])
     if (host->options.machine_ops->timer && rc == 0)
         rc = skein_spawn(&host->scope, "timer", log_timer_run_machine, host->groups[0],
                          SKEIN_STACK_LARGE);
+    if (host->options.machine_ops->persist && host->options.machine_ops->measure && rc == 0)
+        rc = skein_spawn(&host->scope, "waste", waste_run, host, SKEIN_STACK_LARGE);
     if (host->options.scrub_period_ns > 0 && rc == 0)
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &host->scope, "scrub", scrub_run, host,
                             SKEIN_STACK_LARGE);

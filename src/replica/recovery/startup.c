@@ -13,6 +13,7 @@
 #include "replica/recovery/put_back.h"
 #include "replica/recovery/scrub.h"
 #include "replica/recovery/startup.h"
+#include "replica/snapshot/backup_size.h"
 #include "replica/snapshot/log_hold.h"
 #include "replica/snapshot/persist.h"
 #include "replica/state/audit_raft.h"
@@ -25,6 +26,7 @@
 #include "raft/inspect.h"
 #include "replica/recovery/log_repair.h"
 #include "skein/error.h"
+#include "store/disk_size.h"
 #include "store/size.h"
 
 #include <errno.h>
@@ -59,28 +61,52 @@ judge_failed_load(const struct replica *replica, const char *path, int code, cha
     return -SKEIN_EFORMAT;
 }
 
-/* The first start after a restore fills a table on disk from the file at @path, which stays until
- * the table is durable. That may take an hour, so a load that cannot fit does not begin. */
-static int
-check_room_for_table(const struct replica *replica, const char *path, char out_why[512])
+/* By how much the tables grow when the restored files are loaded. Without @reads it is only an
+ * upper bound. */
+static uint64_t
+table_growth(const struct host *host, bool reads)
 {
-    const struct host *host = replica->host;
-    struct store_size size;
-    struct skein_stat stat;
+    uint64_t all_bytes = 0;
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        const struct replica *replica = host->groups[i];
+        struct store_size size;
+        struct skein_stat stat;
+        char path[4096];
+        if (!room_measure(replica, &size) ||
+            checkpoint_find(replica->dir, path, sizeof path, &(uint64_t){0}) < 0 ||
+            skein_file_stat(path, &stat) < 0)
+            continue;
+        uint64_t bytes =
+            reads ? backup_table_bytes(path, NULL) : STORE_DISK_SIZE_FACTOR_MAX * stat.size_bytes;
+        /* The pages of an interrupted load are reused. */
+        all_bytes += amount_less(bytes, size.file_bytes);
+    }
+    return all_bytes;
+}
+
+/* The first start after a restore fills tables on disk from files, which stay until the log has
+ * begun. That may take an hour, so a load that cannot fit does not begin. */
+static int
+check_room_for_tables(const struct host *host, char out_why[512])
+{
     struct backend_space space;
-    if (host->identity.log_begun || host->options.is_partition || !persist_is_machines(replica) ||
-        !room_measure(replica, &size) || skein_file_stat(path, &stat) < 0 ||
-        file_space(replica->dir, &space) < 0 || space.total_bytes == 0)
+    if (host->identity.log_begun || host->options.is_partition ||
+        !persist_is_machines(host->groups[0]))
         return 0;
-    /* The pages of an interrupted load are reused. */
-    uint64_t missing_bytes = amount_less(stat.size_bytes, space.free_bytes + size.file_bytes);
-    if (missing_bytes == 0)
+    uint64_t bytes = table_growth(host, false), log_bytes = host->options.segment_bytes;
+    if (bytes == 0 || file_space(host->data_dir, &space) < 0 || space.total_bytes == 0 ||
+        bytes + log_bytes <= space.free_bytes)
+        return 0;
+    bytes = table_growth(host, true);
+    if (bytes == 0 || bytes + log_bytes <= space.free_bytes)
         return 0;
     snprintf(out_why, 512,
-             "%.250s: the disk lacks at least %" PRIu64
-             " MiB to build the table beside the restored file; "
-             "enlarge it or free some space, and start again",
-             replica->dir, (missing_bytes >> 20) + 1);
+             "%.200s: the disk lacks at least %" PRIu64
+             " MiB to build the table beside the restored file: the table needs %" PRIu64
+             " MiB and the log %" PRIu64 " MiB, and %" PRIu64
+             " MiB are free; enlarge the disk or free some space, and start again",
+             host->data_dir, ((bytes + log_bytes - space.free_bytes) >> 20) + 1, (bytes >> 20) + 1,
+             log_bytes >> 20, space.free_bytes >> 20);
     return -ENOSPC;
 }
 
@@ -113,9 +139,6 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
         snprintf(out_why, 512, "%.400s: cannot be listed (%s)", replica->dir, skein_error_name(rc));
         return rc;
     }
-    rc = check_room_for_table(replica, path, out_why);
-    if (rc < 0)
-        return rc;
     rc = load_at_start(replica, path, &info, out_why);
     if (rc < 0)
         return judge_failed_load(replica, path, rc, out_why);
@@ -414,7 +437,7 @@ recover_start(struct host *host, char out_why[512])
     struct wal_recovery recovery = {0};
     struct raft_snapshot *snapshots = mem_zalloc(host->group_count * sizeof *snapshots);
     host->raft_id = bootstrap_raft_id(host->options.node, host->identity.incarnation);
-    int rc = 0;
+    int rc = check_room_for_tables(host, out_why);
     for (uint32_t i = 0; i < host->group_count && rc == 0; i++)
         rc = recover_checkpoint(host->groups[i], &snapshots[i], out_why);
     if (rc == 0)

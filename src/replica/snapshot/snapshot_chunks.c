@@ -47,17 +47,31 @@ put_chunk(struct snapshot_send *send, const uint8_t *data, size_t count)
     return rc == 0;
 }
 
+/* The transfers of a host share their rate, so they also hurry together. */
+static bool
+must_hurry(const struct host *host)
+{
+    list_for_each (link, &host->room.pins) {
+        const struct replica_pin *pin = LIST_ENTRY(link, struct replica_pin, link);
+        if (!pin->is_optional && !pin->is_checkpoint && pin->inflates_file)
+            return true;
+    }
+    return false;
+}
+
 int
 snapshot_throttle(struct host *host, uint64_t count)
 {
-    uint64_t wait_ns = throttle_take(&host->snapshot_throttle, count, skein_now_ns());
     host->counters.snapshot_bytes_sent += count;
+    if (must_hurry(host))
+        return 0;
+    uint64_t wait_ns = throttle_take(&host->snapshot_throttle, count, skein_now_ns());
     uint64_t rate = host->snapshot_throttle.bytes_per_second, until_ns = skein_deadline_in(wait_ns);
     int rc = 0;
     /* At a low rate one chunk takes minutes, and an operator who raises the rate expects an effect.
      */
     while (wait_ns && rc == 0 && rate == host->snapshot_throttle.bytes_per_second &&
-           skein_now_ns() < until_ns) {
+           skein_now_ns() < until_ns && !must_hurry(host)) {
         uint64_t look_ns = skein_deadline_in(RATE_LOOK_NS);
         rc = skein_sleep(look_ns < until_ns ? look_ns : until_ns);
     }

@@ -6,6 +6,7 @@
  *   pinned, of that:  0 ---------- 1/4 ----------- 1/3 ---------------------- 1
  *                      work pauses     it hurries      writes are slowed down   it fails
  *
+ * It also hurries, however much room there is, once it makes a table's file a quarter larger.
  * Tables say what they keep. Any other machine is charged with all room that is lost meanwhile.
  */
 #include <errno.h>
@@ -90,6 +91,7 @@ table_usage(struct replica_pin *pin, const struct store_size *size, const struct
         return usage_of(amount_less(pin->begun.freeable_bytes, disk->freeable_bytes), room_bytes);
     pin->reusable_bytes =
         amount_less(pin->reusable_bytes, (size->flush_count - pin->flush_count) * pin->flush_bytes);
+    pin->reusable_bytes = amount_min(pin->reusable_bytes, size->unused_bytes); /* it may shrink */
     pin->flush_count = size->flush_count;
     pin->flush_bytes = amount_max(
         pin->flush_bytes, size->changed_bytes + amount_min(size->tree_bytes, size->page_bytes));
@@ -127,6 +129,9 @@ pin_look(struct replica_pin *pin, uint64_t done_bytes)
         pin->replica->room.page_bytes == 0)
         return;
     (void)room_measure(pin->replica, &size);
+    pin->inflates_file = size.waste.keeps_old_file ||
+                         store_pins_much(amount_less(size.unused_bytes, pin->begun.unused_bytes),
+                                         amount_less(size.file_bytes, size.unused_bytes));
     const struct usage memory = memory_usage(pin, &size), disk = disk_usage(pin, &size);
     pin->is_of_disk = fraction_of(disk) > fraction_of(memory);
     const struct usage *scarcer = pin->is_of_disk ? &disk : &memory;
@@ -137,7 +142,7 @@ pin_look(struct replica_pin *pin, uint64_t done_bytes)
 bool
 pin_is_urgent(const struct replica_pin *pin)
 {
-    return pin->pinned_bytes > pin->allowed_bytes / 4;
+    return pin->pinned_bytes > pin->allowed_bytes / 4 || pin->inflates_file;
 }
 
 /* How many times as much work is left as is done. One that has hardly begun tells little. */

@@ -36,6 +36,7 @@ struct replica_pin {
     /* As of the last look, for the resource that is scarcer. */
     uint64_t pinned_bytes, allowed_bytes;
     bool is_of_disk, is_too_much;
+    bool inflates_file; /* it keeps many pages of a table on disk, beside the table's size */
 };
 
 #define PIN_CHECK_NS UINT64_C(100000000)
@@ -48,7 +49,8 @@ void pin_begin(struct replica_pin *pin, struct replica *replica, const char *wha
  * @out_why, which may be NULL, names the missing room. */
 int pin_check(struct replica_pin *pin, uint64_t done_bytes, char *out_why,
               size_t why_bytes) SKEIN_MUST_CHECK;
-/* pin_is_urgent - whether writes may be slowed down for it, so that it should make no pauses. */
+/* pin_is_urgent - whether it should make no pauses, because writes may be slowed down for it or
+ * because it inflates a file. */
 bool pin_is_urgent(const struct replica_pin *pin);
 /* pin_end - once the state is released. A pin that is zeroed or has ended stays as it is. */
 void pin_end(struct replica_pin *pin);

@@ -126,6 +126,8 @@ close_env(struct lmdb_table *table)
 void
 lmdb_env_close(struct lmdb_table *table)
 {
+    if (table->replaced_env)
+        mdb_env_close(table->replaced_env);
     if (table->env)
         close_env(table);
     if (table->lock_file >= 0)

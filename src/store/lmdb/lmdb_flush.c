@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* When the active level is frozen and written, and how writers are held back meanwhile. */
+#include "base/amount.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 #include "store/lmdb/lmdb_int.h"
@@ -23,6 +24,24 @@ swap(struct lmdb_table *table, uint64_t root)
 }
 
 static int
+write_frozen(struct lmdb_table *table, const struct bytes *note)
+{
+    struct store_disk_stats before;
+    uint64_t root = 0, added_bytes = amount_less(table->data_bytes, table->flushed.data_bytes);
+    table->flushed = (struct lmdb_rows){table->key_count, table->data_bytes};
+    table->base.ops->disk->stats(&table->base, &before);
+    int rc = note ? lmdb_shrink(table, *note, &root) : 0;
+    if (rc == 0)
+        rc = lmdb_write(table, note, added_bytes, &root);
+    if (rc < 0 || (rc = swap(table, root)) < 0)
+        return rc;
+    if (note)
+        table->persisted_root = root;
+    lmdb_waste_note_flush(table, &before);
+    return 0;
+}
+
+static int
 write_active(struct lmdb_table *table, const struct bytes *note)
 {
     if (table->failure)
@@ -34,16 +53,9 @@ write_active(struct lmdb_table *table, const struct bytes *note)
         table->version++;
     }
     table->writing = true;
-    uint64_t root = 0;
     int rc = lmdb_env_begin_writing(table);
     if (rc == 0)
-        rc = lmdb_write(table, note, &root);
-    if (rc == 0)
-        rc = swap(table, root);
-    if (rc == 0 && note) {
-        table->persisted_root = root;
-        rc = lmdb_shrink(table, *note);
-    }
+        rc = write_frozen(table, note);
     if (rc < 0)
         table->failure = rc;
     else
@@ -68,6 +80,7 @@ lmdb_persist(struct store_table *base, struct bytes note)
         skein_wake_all(&table->written); /* nobody runs before what is there now is frozen */
     table->persist_waits = false;
     int rc = write_active(table, &note);
+    lmdb_shrink_release(table);
     skein_shield(false);
     return rc;
 }

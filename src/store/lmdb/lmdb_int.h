@@ -147,6 +147,30 @@ struct lmdb_record {
     uint64_t data_bytes;
 };
 
+struct lmdb_rows {
+    uint64_t key_count, data_bytes;
+};
+
+enum lmdb_copy_outcome {
+    LMDB_COPY_DONE,
+    LMDB_COPY_FAILED,
+    LMDB_COPY_NO_ROOM,
+    LMDB_COPY_AFTER_SNAPSHOTS
+};
+
+/* What lmdb_waste.c remembers. */
+struct lmdb_waste {
+    uint64_t base_bytes, note_bytes; /* the rows that the file holds, and its note */
+    uint64_t pinned_bytes;           /* free pages by which snapshots have made it grow */
+    bool is_pinned;                  /* the running flush has met such a snapshot */
+    /* The free pages that flushes cycle through, when a flush last did, and how long it counts. */
+    uint64_t working_bytes, working_ns, working_until_ns;
+    /* The last copy: its rows, its time, and the pause after it. */
+    uint64_t copied_bytes, copied_ns, pause_ns;
+    uint64_t retry_ns;
+    enum lmdb_copy_outcome outcome; /* of the last attempt */
+};
+
 struct lmdb_table {
     struct store_table base;
     char *dir;
@@ -170,8 +194,10 @@ struct lmdb_table {
     uint64_t view_count;
     uint64_t key_count, data_bytes; /* of the current version */
     uint64_t change_count;
-    uint64_t persisted_root; /* the record's; another than the view's: a load is in progress */
-    uint64_t peak_row_bytes; /* the most that a persist has left in the file; UINT64_MAX: unknown */
+    uint64_t persisted_root;  /* the record's; another than the view's: a load is in progress */
+    struct lmdb_rows flushed; /* the counts of the running flush, or else of the base */
+    struct lmdb_waste waste;
+    MDB_env *replaced_env; /* of the file before it shrank, while views may read it; or NULL */
 
     bool writing;
     double progress;    /* of that, from 0 to 1; 1 if it is one transaction */
@@ -282,9 +308,10 @@ int lmdb_journal_drop(MDB_cursor *cursor, uint64_t space, uint64_t first,
 int lmdb_journal_replay(struct lmdb_table *table, uint64_t space) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_write.c ---- */
-/* lmdb_write - write the frozen level, if any, with the present counts. Without a @note, it is part
- * of a load. *@out_root is the space that has it. Suspends. */
-int lmdb_write(struct lmdb_table *table, const struct bytes *note,
+/* lmdb_write - write the frozen level, if any, with `flushed` as counts. Without a @note, it is
+ * part of a load. It makes the data grow by @added_bytes. *@out_root is the space that has it.
+ * Suspends. */
+int lmdb_write(struct lmdb_table *table, const struct bytes *note, uint64_t added_bytes,
                uint64_t *out_root) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_flush.c ---- */
@@ -320,10 +347,35 @@ struct bytes lmdb_large_lend(struct lmdb_table *table, struct lmdb_view *view, s
 /* The pages that one step of a flush copies. */
 #define LMDB_STEP_BYTES_MAX ((uint64_t)8 << 20)
 
-/* ---- lmdb_shrink.c; both suspend ---- */
-/* lmdb_shrink - at the end of a persist with @note. A copy that fails is only given up.
- * **Returns** 0, or an error after which the table must not be written. */
-int lmdb_shrink(struct lmdb_table *table, struct bytes note) SKEIN_MUST_CHECK;
+/* ---- lmdb_waste.c ---- */
+/* A smaller gain is not worth a copy. */
+#define LMDB_GAIN_BYTES_MIN (UINT64_C(16) << 20)
+/* The most data for which the file shrinks, because the copy takes the place of one flush. */
+#define LMDB_COPY_BYTES_MAX (UINT64_C(512) << 20)
+/* The pages that so many transactions free are waiting to be reused. */
+#define LMDB_REUSE_STEPS 3u
+void lmdb_waste_init(struct lmdb_table *table);
+struct store_waste lmdb_waste(struct store_table *base, const struct store_disk_stats *stats);
+/* lmdb_waste_is_due - whether the persist that has just begun is to shrink the file. If so,
+ * *@out_bytes is about the size of the new one. */
+bool lmdb_waste_is_due(struct lmdb_table *table, uint64_t *out_bytes);
+/* lmdb_waste_note_plan - flushes like the one that begins need @bytes of free pages. */
+void lmdb_waste_note_plan(struct lmdb_table *table, uint64_t bytes);
+/* lmdb_waste_note_step - a transaction of a flush begins. */
+void lmdb_waste_note_step(struct lmdb_table *table);
+/* lmdb_waste_note_flush - a flush has ended. @before are the table's figures from its start. */
+void lmdb_waste_note_flush(struct lmdb_table *table, const struct store_disk_stats *before);
+void lmdb_waste_note_copy(struct lmdb_table *table, enum lmdb_copy_outcome outcome);
+
+/* ---- lmdb_shrink.c; all but the second suspend ---- */
+/* lmdb_shrink - in place of lmdb_write, if that is due: persist into a new file, which becomes the
+ * table's. **Returns** 1; 0 if nothing was changed; or an error after which the table must not be
+ * written. */
+int lmdb_shrink(struct lmdb_table *table, struct bytes note, uint64_t *out_root) SKEIN_MUST_CHECK;
+/* lmdb_shrink_can_release - whether there is a replaced file that no view reads any more. */
+bool lmdb_shrink_can_release(const struct lmdb_table *table);
+/* lmdb_shrink_release - free it, if so. */
+void lmdb_shrink_release(struct lmdb_table *table);
 /* lmdb_shrink_clean - delete what a crash has left of a copy. */
 void lmdb_shrink_clean(struct lmdb_table *table);
 

@@ -111,17 +111,29 @@ lmdb_link_check(MDB_val key, MDB_val stored, uint64_t *out_space)
     return *out_space < SPACE_FIRST ? -SKEIN_ECORRUPT : 0;
 }
 
-int
-lmdb_entry_write(MDB_cursor *cursor, MDB_val at, struct bytes key, struct bytes value)
+/* Appending leaves full pages behind. An ordinary split moves the last row along, which with two
+ * rows to a page doubles the file. */
+static int
+write_entry(MDB_cursor *cursor, MDB_val at, struct bytes key, struct bytes value, bool may_be_last)
 {
     MDB_val room = {ENTRY_CRC_BYTES + value.count, NULL};
-    int rc = mdb_cursor_put(cursor, &at, &room, MDB_RESERVE);
+    int rc = MDB_KEYEXIST;
+    if (may_be_last)
+        rc = mdb_cursor_put(cursor, &at, &room, MDB_RESERVE | MDB_APPEND);
+    if (rc == MDB_KEYEXIST)
+        rc = mdb_cursor_put(cursor, &at, &room, MDB_RESERVE);
     if (rc)
         return lmdb_code(rc);
     wire_store(room.mv_data, sum(key, value.data, value.count), ENTRY_CRC_BYTES);
     if (value.count)
         memcpy((uint8_t *)room.mv_data + ENTRY_CRC_BYTES, value.data, value.count);
     return 0;
+}
+
+int
+lmdb_entry_write(MDB_cursor *cursor, MDB_val at, struct bytes key, struct bytes value)
+{
+    return write_entry(cursor, at, key, value, false);
 }
 
 /* The first @count bytes of @key are behind: the rest. */
@@ -197,8 +209,8 @@ lmdb_put(MDB_cursor *cursor, uint64_t root, struct bytes key, struct bytes value
         space = child;
         rest = rest_of(rest, SEGMENT_BYTES);
     }
-    return lmdb_entry_write(cursor, lmdb_key_of(&buffer, space, rest.data, rest.count, false), key,
-                            value);
+    return write_entry(cursor, lmdb_key_of(&buffer, space, rest.data, rest.count, false), key,
+                       value, next_space && space + 1 == *next_space);
 }
 
 /* Whether @space has no entry. 1: yes. */

@@ -329,6 +329,7 @@ static const struct store_disk_ops lmdb_disk_ops = {
     .warm_from = lmdb_warm_from,
     .note = lmdb_note,
     .stats = lmdb_disk_stats,
+    .waste = lmdb_waste,
 };
 
 static const struct store_ops lmdb_ops = {
@@ -359,7 +360,6 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
     table->locks = options->locks;
     table->lends = options->lends;
     table->lock_file = -1;
-    table->peak_row_bytes = UINT64_MAX;
     table->base.ops = &lmdb_ops;
     table->dir = mem_strdup(options->dir);
     table->map_bytes = options->map_bytes;
@@ -375,6 +375,7 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
         lmdb_table_close(&table->base);
         return rc;
     }
+    lmdb_waste_init(table);
     lmdb_shrink_clean(table);
     *out_table = &table->base;
     return 0;

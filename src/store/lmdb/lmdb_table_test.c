@@ -273,9 +273,10 @@ test_cleared_room_keeps_pace(void **state)
         table->ops->clear(table);
         fill(table, 0, 280000);
         assert_int_equal(persist(table, "full"), 0);
-        table->ops->disk->stats(table, round < 3 ? &first : &last);
+        table->ops->disk->stats(table, round == 0 ? &first : &last);
     }
-    assert_true(last.file_bytes <= first.file_bytes * 11 / 10);
+    /* The pages of a round are reused in the third one after it. */
+    assert_true(last.file_bytes <= 3 * first.file_bytes * 11 / 10);
     table->ops->close(table);
 }
 
@@ -354,15 +355,15 @@ test_map_grows(void **state)
     new_dir(dir);
     struct store_table *table = open_with(dir, 16 * MIB);
     struct store_disk_stats stats;
-    fill(table, 0, 120000);
+    fill(table, 0, 130000);
     assert_int_equal(persist(table, "n"), 0);
     table->ops->disk->stats(table, &stats);
     assert_true(stats.file_bytes > 16 * MIB);
-    assert_int_equal(walk(table), 120000);
+    assert_int_equal(walk(table), 130000);
 
     /* It cannot while a snapshot is held: that is said, and holds. What was acknowledged stays. */
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
-    fill(table, 120000, 400000);
+    fill(table, 130000, 400000);
     assert_int_equal(persist(table, "m"), -ENOSPC);
     assert_int_equal(key_count(table), 400000);
     assert_int_equal(walk(table), 400000);
@@ -371,7 +372,7 @@ test_map_grows(void **state)
     table->ops->close(table);
     table = open_with(dir, 0);
     expect_note(table, "n");
-    assert_int_equal(walk(table), 120000);
+    assert_int_equal(walk(table), 130000);
     table->ops->close(table);
 }
 

@@ -20,6 +20,7 @@
 #include <errno.h>
 #include <sys/statvfs.h>
 
+#include "base/amount.h"
 #include "base/sometimes.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -231,7 +232,7 @@ step_work(void *arg)
 
 /* Chooses one of the three ways at the top of this file. */
 static void
-plan(struct flush *flush, struct lmdb_table *table)
+plan(struct flush *flush, struct lmdb_table *table, uint64_t added_bytes)
 {
     const struct lmdb_level *level = table->frozen;
     struct store_stats puts, removed;
@@ -259,10 +260,15 @@ plan(struct flush *flush, struct lmdb_table *table)
         return;
     /* Large values cause few copies, and are not worth writing twice. */
     skein_assert(flush->note);
-    if (copied > flush->step_bytes && copied > puts.data_bytes / 4)
+    if (copied > flush->step_bytes && copied > puts.data_bytes / 4) {
         flush->at.phase = PHASE_JOURNAL;
-    else
+        lmdb_waste_note_plan(table, puts.data_bytes + removed.data_bytes +
+                                        LMDB_REUSE_STEPS * flush->step_bytes);
+    } else {
         flush->step_bytes = UINT64_MAX;
+        lmdb_waste_note_plan(table, LMDB_REUSE_STEPS *
+                                        (copied + amount_less(puts.data_bytes, added_bytes)));
+    }
 }
 
 static void
@@ -278,6 +284,7 @@ static int
 run_step(struct flush *flush, struct lmdb_table *table)
 {
     const struct position before = flush->at;
+    lmdb_waste_note_step(table);
     for (bool seeks = before.done_count == 0;; seeks = true) {
         if (seeks && table->frozen && before.phase != PHASE_DROP) {
             seek(&flush->changes, table->frozen, before.done_count);
@@ -307,17 +314,18 @@ progress_of(const struct flush *flush)
 }
 
 int
-lmdb_write(struct lmdb_table *table, const struct bytes *note, uint64_t *out_root)
+lmdb_write(struct lmdb_table *table, const struct bytes *note, uint64_t added_bytes,
+           uint64_t *out_root)
 {
     struct flush flush = {.env = table->env,
                           .dbi = table->dbi,
                           .note = note,
-                          .key_count = table->key_count,
-                          .data_bytes = table->data_bytes,
+                          .key_count = table->flushed.key_count,
+                          .data_bytes = table->flushed.data_bytes,
                           .at = {.phase = PHASE_APPLY, .root = table->view->root},
                           .is_cold = lmdb_is_cold(&table->base)};
     if (table->frozen)
-        plan(&flush, table);
+        plan(&flush, table, added_bytes);
     table->progress = flush.step_bytes == UINT64_MAX ? 1 : 0;
     int rc;
     while ((rc = run_step(&flush, table)) == 0 && flush.at.phase != PHASE_DONE) {

@@ -257,7 +257,7 @@ check_shrinking(bool saves_memory)
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
     skein_assert(table->ops->remove(table, "k", 1) == 0);
     run_round(table, 2);
-    skein_assert(file_bytes_of("data.mdb") > sizeof(large));
+    skein_assert(!saves_memory || file_bytes_of("data.mdb") > sizeof(large));
     table->ops->snapshot_release(snapshot);
     run_round(table, 3);
     skein_assert(file_bytes_of("data.mdb") < 1 << 20 && check_round(table) == 3);

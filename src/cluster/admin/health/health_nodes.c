@@ -157,6 +157,15 @@ judge_resources(struct health *health, const struct health_node *node)
                    "node %u keeps %" PRId64 " MiB resident for %" PRId64 " MiB of data",
                    node->number, admin_integer(fragmented, "resident_mib"),
                    admin_integer(fragmented, "used_mib"));
+    int64_t wasted_mib = admin_integer(report, "wasted_mib");
+    if (wasted_mib > 0)
+        health_add(health,
+                   problem_of(node, PROBLEM_DISK_WASTED,
+                              "new data reuses them; to get the space back, if skein cluster "
+                              "can-stop allows, stop the node, empty its data directory and start "
+                              "it; a single node needs a backup and a restore"),
+                   "node %u wastes %" PRId64 " MiB on free pages in LMDB files that cannot shrink",
+                   node->number, wasted_mib);
     int64_t missing_mib = admin_integer(report, "snapshot_missing_mib");
     if (missing_mib > 0)
         health_add(

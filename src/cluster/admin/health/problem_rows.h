@@ -55,6 +55,8 @@ ROW(SNAPSHOT_SPACE, "snapshot_space", WARNING, "recovery.md#a-node-stays-behind"
     "A member stays behind, because its disk has no room for the snapshot that it needs.")
 ROW(MEMORY_FRAGMENTED, "memory_fragmented", NOTICE, "limits.md#returning-memory",
     "For five minutes, a node's resident memory has been over twice its data plus 256 MiB.")
+ROW(DISK_WASTED, "disk_wasted", NOTICE, "lmdb.md#the-size-of-the-file",
+    "An LMDB file is mostly free pages, and has too much data or too little disk space to shrink.")
 ROW(NOT_DURABLE, "not_durable", NOTICE, "sizing.md#disk",
     "A data directory is on tmpfs, ramfs, a RAM disk or a container's overlayfs, or is mounted "
     "with `nobarrier`. The node also logs that at its start.")

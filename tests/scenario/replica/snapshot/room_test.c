@@ -126,6 +126,28 @@ REPLICA_SCENARIO(a_pin_leaves_room_for_the_next_flush, 1)
     end(cluster);
 }
 
+REPLICA_SCENARIO(a_backup_that_inflates_the_file_only_hurries, 1)
+{
+    struct replica_pin pin;
+    cluster->persists = true;
+    cluster->snapshot_bytes_per_second = MEGA;
+    struct replica *replica = begin(cluster);
+    set_free(100 * MEGA, 100000 * MEGA);
+    pin_begin(&pin, replica, "backup");
+    test_write_ids(cluster, 1, 5, 10);
+    for (uint64_t mib = 20; mib < 1000; mib *= 2) {
+        tables.unused_bytes = mib * MEGA;
+        tables.file_bytes = (100 + mib) * MEGA;
+        uint64_t begun_ns = skein_now_ns();
+        EXPECT(pin_check(&pin, 0, NULL, 0) == 0 && pin_write_rate(&pin, begun_ns) == 0);
+        EXPECT(replica_backup_pause(replica, 3 * MEGA) == 0);
+        EXPECT(pin_is_urgent(&pin) == (mib > 25));
+        EXPECT((skein_now_ns() - begun_ns < SECOND_NS) == (mib > 25));
+    }
+    pin_end(&pin);
+    end(cluster);
+}
+
 REPLICA_SCENARIO(a_held_log_gives_way_before_writes_do, 1)
 {
     struct replica *replica = begin(cluster);

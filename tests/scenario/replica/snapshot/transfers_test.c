@@ -588,7 +588,7 @@ REPLICA_SCENARIO(load_fails, 3)
     start_follower(cluster);
     cluster->machine_ops[t.follower - 1].snapshot_load = load_never;
     EXPECT_IN(fixture_await(cluster, fixture_has_failed, t.follower), 0, FIXTURE_TICK_MS);
-    EXPECT_HAS(fixture_why, "does not take its state (ENOMEM)");
+    EXPECT_HAS(fixture_why, "out of memory: give the machine or the container more (ENOMEM)");
     EXPECT(test_write(cluster, t.follower, 1) == -SKEIN_ELATCHED);
 }
 
