@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The LMDB store beside Kvrocks, which keeps Redis' data in RocksDB."""
 
+import importlib
 import math
 import os
 import sys
@@ -8,9 +9,12 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 
 from .servers import peers
 from .session import ROOT, Failed, Run, Session, Skipped, cpu_seconds, median, output, ratios, spread
+
+cold: Any = importlib.import_module("harness.cold")
 
 KVROCKS_PACKAGE = "kvrocks=2.14"
 VALUE_BYTES = 1000
@@ -27,19 +31,9 @@ FIGURES = {
 def memory_limit(limit_bytes: int) -> Iterator[list[str]]:
     """Yields the words that run a command in a new cgroup below this process's own, or none if the
     machine does not allow that."""
-    own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
-    if "memory" in own:
-        parent, limit = "/sys/fs/cgroup/memory" + own["memory"], "memory.limit_in_bytes"
-    else:
-        parent, limit = "/sys/fs/cgroup" + own.get("", ""), "memory.max"
-    group = Path(parent) / f"skein-bench-{os.getpid()}"
     with ExitStack() as stack:
         try:
-            group.mkdir()
-            stack.callback(group.rmdir)
-            with (group / limit).open("r+") as file:
-                file.write(str(limit_bytes))
-            words = ["sh", "-c", 'echo $$ >"$0" && exec "$@"', str(group / "cgroup.procs")]
+            words = stack.enter_context(cold.cgroup("bench", limit_bytes))
         except OSError as error:
             print(f"not measuring with limited memory: {error}", file=sys.stderr)
             words = []
@@ -127,6 +121,13 @@ def measure(name: str, program: str, sets: int, limit_bytes: int) -> Run:
         return run
 
 
+def both_programs(session: Session) -> dict[str, str]:
+    folder = output(ROOT / "tools/conda-env", KVROCKS_PACKAGE, statuses=(0, 1, 77)).strip()
+    if not folder:
+        raise Skipped(f"tools/conda-env cannot install {KVROCKS_PACKAGE}")
+    return {"Skein": session.program("skein"), "Kvrocks": f"{folder}/kvrocks"}
+
+
 def kvrocks(session: Session) -> None:
     """One node with `--store lmdb`, which syncs its log, runs beside Kvrocks 2.14, which does not, for
     {turns}. 50 clients with 16 outstanding commands each send {sets:,} SETs of 1,000 bytes, at
@@ -134,10 +135,7 @@ def kvrocks(session: Session) -> None:
     the page cache, and 50 clients send 40,000 GETs. For the "limited" rows it restarts so again, in a
     cgroup that gives it and its page cache {limit} MiB, a tenth of its data, and also gets {more:,}
     SETs."""
-    folder = output(ROOT / "tools/conda-env", KVROCKS_PACKAGE, statuses=(0, 1, 77)).strip()
-    if not folder:
-        raise Skipped(f"tools/conda-env cannot install {KVROCKS_PACKAGE}")
-    programs = {"Skein": session.program("skein"), "Kvrocks": f"{folder}/kvrocks"}
+    programs = both_programs(session)
     sets = 3_000_000 if session.form.is_real else 20_000
     limit_bytes = max(LIMIT_BYTES_MIN, int(sets * (1 - 1 / math.e)) * VALUE_BYTES // 10)
     # A turn takes minutes, so only the full form repeats it.
