@@ -70,7 +70,7 @@ class Contender:
         elections = self.highest("term") - self.first_term
         logs = "".join((self.cluster.dir / f"{node}.log").read_text() for node in (1, 2, 3))
         print(f"{self.name}: {elections} elections, {logs.count('peer is silent')} suspicions, "
-              f"{self.highest('applied_index')} entries, {sum(map(throttled_periods, self.groups))} throttled periods")
+              f"{self.highest('applied')} entries, {sum(map(throttled_periods, self.groups))} throttled periods")
         assert self.cluster.ask(1, "DBSIZE") > 1000, "the load did not run"
         assert "declines to lead" not in logs, "a node was found unreliable, although all are equally starved"
         return elections

@@ -5,7 +5,12 @@
 #include <poll.h>
 #include <stdatomic.h>
 #include <unistd.h>
+#ifdef __linux__
+#include <netinet/in.h>
+#include <linux/tcp.h>
+#endif
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "core/backend.h"
 #include "core/backend/descriptor.h"
@@ -171,4 +176,21 @@ echo_close(struct echo *echo)
         close(echo->pipe[1]);
     }
     mem_free(echo);
+}
+
+/* Retransmissions alone would mislead, because a paused peer acknowledges late and so causes
+ * needless ones. The peer reports those (RFC 2883). Its own losses arrive here as gaps. */
+uint32_t
+echo_loss_count(int handle)
+{
+#ifdef __linux__
+    struct tcp_info info = {0};
+    socklen_t bytes = sizeof info;
+    if (!skein_shard_backend()->ops->virtual_time &&
+        getsockopt(handle, IPPROTO_TCP, TCP_INFO, &info, &bytes) == 0 &&
+        bytes > offsetof(struct tcp_info, tcpi_rcv_ooopack) && (info.tcpi_options & TCPI_OPT_SACK))
+        return (uint32_t)amount_less(info.tcpi_total_retrans, info.tcpi_dsack_dups) +
+               info.tcpi_rcv_ooopack;
+#endif
+    return 0;
 }

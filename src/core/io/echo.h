@@ -19,4 +19,8 @@ void echo_adopt(struct echo *echo, uint32_t key, int handle);
 /* echo_close - close all sockets. Suspends. */
 void echo_close(struct echo *echo);
 
+/* echo_loss_count - for the other end of such a socket: about how many packets have been lost in
+ * both directions. It is 0 where the system does not tell. */
+uint32_t echo_loss_count(int handle);
+
 #endif

@@ -62,6 +62,14 @@ pulse_meter_on_wait(struct pulse_meter *meter, uint64_t waited_ns, uint64_t now_
         add_outage(meter, waited_ns - meter->counted_ns, now_ns);
 }
 
+/* Further pings repair a loss quickly, but a lone request would have waited for TCP's timeout. */
+void
+pulse_meter_on_loss(struct pulse_meter *meter, uint64_t now_ns)
+{
+    if (meter->counted_ns == 0)
+        add_outage(meter, meter->timeout_ns / THRESHOLD_DIVISOR, now_ns);
+}
+
 void
 pulse_meter_on_answer(struct pulse_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
                       uint64_t now_ns)

@@ -27,6 +27,8 @@ struct pulse_meter {
 uint64_t pulse_meter_threshold_ns(struct pulse_meter *meter, uint64_t now_ns);
 /* pulse_meter_on_wait - a ping has gone unanswered for @waited_ns so far. */
 void pulse_meter_on_wait(struct pulse_meter *meter, uint64_t waited_ns, uint64_t now_ns);
+/* pulse_meter_on_loss - a packet was lost during the current wait. */
+void pulse_meter_on_loss(struct pulse_meter *meter, uint64_t now_ns);
 /* pulse_meter_on_answer - the wait has ended. @round_trip_ns is that of the newest ping answered.
  */
 void pulse_meter_on_answer(struct pulse_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,

@@ -11,6 +11,7 @@
 #include "base/amount.h"
 #include "base/sometimes.h"
 #include "base/units.h"
+#include "core/io/echo.h"
 #include "obs/log.h"
 #include "skein/shard.h"
 
@@ -28,6 +29,7 @@
 struct line {
     struct pulse_peer *peer;
     int handle;
+    uint32_t loss_count;
     uint64_t sent_count, echoed_count;
     uint64_t waited_ns; /* for the current answer, while this shard was running */
 };
@@ -47,6 +49,15 @@ note_answer(struct pulse_peer *peer, uint64_t waited_ns, uint64_t round_trip_ns)
     if (atomic_exchange(&peer->is_silent, false))
         obs_log(OBS_INFO, "link", "peer answers again", "node=%u peer=%u", peer->pulse->node,
                 peer->node);
+}
+
+static void
+note_losses(struct line *line)
+{
+    uint32_t count = echo_loss_count(line->handle);
+    if (count > line->loss_count)
+        pulse_meter_on_loss(&line->peer->meter, skein_now_ns());
+    line->loss_count = count;
 }
 
 /* **Returns** 0 once @count pings have been answered; -SKEIN_ETIMEDOUT; the connection's error. */
@@ -119,6 +130,8 @@ ping_until_answered(struct line *line)
     uint64_t waited_ns = line->waited_ns;
     rc = await_echoes(line, line->sent_count, LAST_LOOK_NS);
     uint64_t stalled_ns = amount_min(waited_ns, (line->echoed_count - first) * pulse->period_ns);
+    if (line->sent_count > first)
+        note_losses(line);
     note_answer(peer, waited_ns, waited_ns - stalled_ns);
     return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
 }

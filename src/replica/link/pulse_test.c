@@ -74,6 +74,21 @@ test_unreliable(void **state)
     }
 }
 
+static void
+test_losses(void **state)
+{
+    struct pulse_meter meter = {.timeout_ns = TIMEOUT_NS};
+    for (int i = 0; i < 1000; i++) {
+        pulse_meter_on_loss(&meter, now_ns += 6 * SECOND_NS);
+        assert_false(ping(&meter, 0, 21, 1));
+    }
+    for (int i = 0; i < 30; i++) {
+        pulse_meter_on_loss(&meter, now_ns += SECOND_NS / 2);
+        ping(&meter, 0, 21, 1);
+    }
+    assert_true(ping(&meter, 0, 1, 1));
+}
+
 /* **Returns** a blocking socket whose other end has been offered to @pulse. */
 static int
 offer(struct pulse *pulse, int listener, const char *hello, size_t count)
@@ -167,8 +182,8 @@ test_answers_beside_a_blocked_shard(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_threshold),
-                                       cmocka_unit_test(test_unreliable),
-                                       cmocka_unit_test(test_answers_beside_a_blocked_shard)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_threshold), cmocka_unit_test(test_unreliable),
+        cmocka_unit_test(test_losses), cmocka_unit_test(test_answers_beside_a_blocked_shard)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
