@@ -70,8 +70,9 @@ etcd_handle_range(struct etcd_call *call, void *message)
                                 ETCD_KEYS_OF(request), &store);
     if (error || (error = etcd_check_revision(store, request->revision)))
         return error;
-    /* One key is one piece, which is complete before the fiber suspends. */
-    if (etcd_keys_is_single(ETCD_KEYS_OF(request)))
+    /* One key is one piece, which is complete before the fiber suspends. Only a snapshot can wait
+     * for the disk. */
+    if (etcd_keys_is_single(ETCD_KEYS_OF(request)) && !store->is_on_disk)
         return send_range(call, store, request);
     etcd_store_snapshot(store, &snapshot);
     error = send_range(call, &snapshot, request);

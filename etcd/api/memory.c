@@ -146,7 +146,7 @@ etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node, struct
 }
 
 static struct etcd_cost
-cost_of(const struct etcd_context *context, enum etcd_command kind, const void *message,
+cost_of(struct etcd_context *context, enum etcd_command kind, const void *message,
         size_t command_bytes, struct etcd_cost max)
 {
     Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT;
@@ -169,13 +169,21 @@ cost_of(const struct etcd_context *context, enum etcd_command kind, const void *
     default:
         return (struct etcd_cost){0};
     }
-    return etcd_cost_of(context, &op, max);
+    if (!context->store->is_on_disk)
+        return etcd_cost_of(context, &op, max);
+    /* Only a snapshot can wait for the disk. */
+    struct etcd_store *store = context->store, snapshot;
+    etcd_store_snapshot(store, &snapshot);
+    context->store = &snapshot;
+    struct etcd_cost cost = etcd_cost_of(context, &op, max);
+    context->store = store;
+    etcd_store_close(&snapshot);
+    return cost;
 }
 
 enum etcd_error
-etcd_memory_admit(struct etcd_memory *memory, const struct etcd_context *context,
-                  enum etcd_command kind, const void *message, size_t command_bytes,
-                  struct etcd_grant *out_grant)
+etcd_memory_admit(struct etcd_memory *memory, struct etcd_context *context, enum etcd_command kind,
+                  const void *message, size_t command_bytes, struct etcd_grant *out_grant)
 {
     assert(etcd_memory_is_limited(memory));
     /* JSON adds a third to a response. The other nodes admit writes at the same time, so each has

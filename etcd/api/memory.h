@@ -51,7 +51,7 @@ etcd_memory_is_limited(const struct etcd_memory *memory)
 
 /* etcd_memory_admit - grant a write of @command_bytes its memory, until etcd_memory_release.
  * Returns ETCD_OK, ETCD_TOO_COSTLY, ETCD_NO_SPACE or ETCD_TOO_MANY_REQUESTS. */
-enum etcd_error etcd_memory_admit(struct etcd_memory *memory, const struct etcd_context *context,
+enum etcd_error etcd_memory_admit(struct etcd_memory *memory, struct etcd_context *context,
                                   enum etcd_command kind, const void *message, size_t command_bytes,
                                   struct etcd_grant *out_grant);
 void etcd_memory_release(struct etcd_memory *memory, struct etcd_grant *grant);

@@ -4,6 +4,7 @@
 #include <assert.h>
 
 #include "etcd/state/history.h"
+#include "skein/memory.h"
 
 /* A slice ends with the revision in which it reaches one of these. */
 #define SLICE_BYTES ((size_t)60 << 10)
@@ -143,6 +144,70 @@ etcd_slices_init(struct etcd_slices *slices, struct etcd_pool *pool,
     etcd_index_init(&slices->index, index_bytes_max);
 }
 
+static struct etcd_slice *
+slot_of(struct etcd_slices *slices, const struct etcd_interest *interest, unsigned flags,
+        int64_t first)
+{
+    uint64_t hash =
+        (interest->id * 1021 + (uint64_t)first * 16 + flags) * UINT64_C(0x9e3779b97f4a7c15);
+    return &slices->recent[(hash >> 48) % ETCD_COUNT_OF(slices->recent)];
+}
+
+/* A rehearsal suspends, so it must not use the shared index. */
+struct rehearsal {
+    struct etcd_slice empty;
+    struct etcd_keys keys;
+    bool is_indexed;
+    struct etcd_buffer positions; /* that the index has selected */
+    size_t index_bytes_max;
+};
+
+static void
+rehearse_fill(struct etcd_store *scratch, const void *arg, size_t unused)
+{
+    const struct rehearsal *rehearsal = arg;
+    struct etcd_slice slice = rehearsal->empty;
+    struct etcd_index *index;
+    if (rehearsal->is_indexed) {
+        (void)add_events_at(&slice, scratch, &rehearsal->positions, slice.last);
+    } else if ((index = skein_alloc(sizeof(*index)))) {
+        etcd_index_init(index, rehearsal->index_bytes_max);
+        fill(&slice, index, scratch, rehearsal->keys);
+        etcd_index_clear(index);
+        skein_free(index);
+    }
+    etcd_buffer_deinit(&slice.events);
+}
+
+void
+etcd_slice_read_ahead(struct etcd_slices *slices, struct etcd_store *store,
+                      const struct etcd_interest *interest, unsigned flags, int64_t first,
+                      int64_t last)
+{
+    const struct etcd_slice *cached = slot_of(slices, interest, flags, first);
+    if (first > last || last > store->meta.revision || first < store->meta.floor ||
+        first <= store->meta.origin ||
+        (cached->interest_id == interest->id && cached->flags == flags && cached->first == first))
+        return;
+    struct rehearsal rehearsal = {
+        .empty = {.flags = flags, .first = first, .last = last, .events.pool = slices->pool},
+        .keys = interest->keys,
+        .index_bytes_max = slices->index.bytes_max};
+    struct etcd_buffer selected = {0};
+    const struct etcd_block *block;
+    while (first <= last &&
+           rehearsal.positions.count < SLICE_CHANGE_COUNT * sizeof(struct etcd_position) &&
+           (block = etcd_index_find(&slices->index, first)) &&
+           etcd_block_select(block, interest->keys, first, &selected)) {
+        etcd_put_raw(&rehearsal.positions, selected.data, selected.count);
+        rehearsal.is_indexed = true;
+        first = block->last + 1;
+    }
+    etcd_buffer_deinit(&selected);
+    etcd_store_rehearse(store, rehearse_fill, &rehearsal, 1);
+    etcd_buffer_deinit(&rehearsal.positions);
+}
+
 const struct etcd_slice *
 etcd_slice_get(struct etcd_slices *slices, struct etcd_store *store,
                const struct etcd_interest *interest, unsigned flags, int64_t first, int64_t last)
@@ -154,9 +219,7 @@ etcd_slice_get(struct etcd_slices *slices, struct etcd_store *store,
         etcd_slices_clear(slices);
         etcd_index_clear(&slices->index);
     }
-    uint64_t hash =
-        (interest->id * 1021 + (uint64_t)first * 16 + flags) * UINT64_C(0x9e3779b97f4a7c15);
-    struct etcd_slice *slice = &slices->recent[(hash >> 48) % ETCD_COUNT_OF(slices->recent)];
+    struct etcd_slice *slice = slot_of(slices, interest, flags, first);
     if (slice->interest_id == interest->id && slice->flags == flags && slice->first == first &&
         slice->last <= last && !slice->events.is_short)
         return slice;

@@ -44,5 +44,9 @@ const struct etcd_slice *etcd_slice_get(struct etcd_slices *slices, struct etcd_
 
 /* etcd_slices_clear - free all slices. */
 void etcd_slices_clear(struct etcd_slices *slices);
+/* etcd_slice_read_ahead - bring into memory what etcd_slice_get would read. It may suspend. */
+void etcd_slice_read_ahead(struct etcd_slices *slices, struct etcd_store *store,
+                           const struct etcd_interest *interest, unsigned flags, int64_t first,
+                           int64_t last);
 
 #endif

@@ -247,16 +247,31 @@ check_permission(struct stream *stream, struct etcd_store *store, struct watch *
 
 /* ---- events and progress ---- */
 
+static unsigned
+slice_flags(const struct watch *watch, const struct etcd_meta *meta)
+{
+    if (watch->next == meta->floor || watch->next == watch->compacted)
+        return watch->flags | ETCD_FIRST_IS_COMPACTED;
+    return watch->flags;
+}
+
 /* Sends one slice, up to @ceiling at most, and puts the watch to sleep or to the queue's end. */
 static enum etcd_error
 serve(struct stream *stream, struct watch *watch, int64_t ceiling)
 {
     struct etcd_store *store;
     enum etcd_error error = etcd_server_store(stream->server, ETCD_ANY_AGE, &store);
+    const struct etcd_interest *interest = watch->subscriber.interest;
+    if (!error && store->is_on_disk) {
+        etcd_slice_read_ahead(
+            &stream->server->slices, store, interest, slice_flags(watch, &store->meta), watch->next,
+            interest->last_revision < store->meta.revision ? interest->last_revision
+                                                           : store->meta.revision);
+        error = etcd_server_store(stream->server, ETCD_ANY_AGE, &store);
+    }
     if (error)
         return error;
     const struct etcd_meta *meta = &store->meta;
-    const struct etcd_interest *interest = watch->subscriber.interest;
     const struct etcd_slice *slice = NULL;
     if (watch->auth_epoch != auth_epoch(meta) && (error = check_permission(stream, store, watch)))
         return end_watch(stream, watch, 0, reason_for(error));
@@ -270,9 +285,7 @@ serve(struct stream *stream, struct watch *watch, int64_t ceiling)
         }
         if (watch->next < last)
             SKEIN_SOMETIMES("watch.catches_up");
-        unsigned flags = watch->flags;
-        if (watch->next == meta->floor || watch->next == watch->compacted)
-            flags |= ETCD_FIRST_IS_COMPACTED;
+        unsigned flags = slice_flags(watch, meta);
         slice = etcd_slice_get(&stream->server->slices, store, interest, flags, watch->next, last);
         if ((error = etcd_store_error(store, ETCD_OK)))
             return error;

@@ -132,9 +132,25 @@ void
 etcd_put_stored_pair(struct etcd_buffer *out, unsigned field, struct etcd_store *store,
                      struct etcd_position at)
 {
+    if (store->failure)
+        return;
     struct etcd_record record = etcd_record_get(store, at);
     etcd_put_bytes(out, field, record.pair);
     etcd_record_release(&record);
+    etcd_store_skip_miss(store);
+}
+
+void
+etcd_records_warm(struct etcd_store *store, const struct etcd_position *positions, size_t count)
+{
+    struct etcd_row rows[ETCD_WARM_COUNT];
+    struct skein_bytes keys[ETCD_WARM_COUNT] = {0};
+    assert(store->is_snapshot && count <= ETCD_WARM_COUNT);
+    for (size_t i = 0; i < count; i++) {
+        rows[i] = history_row(positions[i]);
+        keys[i] = skein_bytes_static(rows[i].head, rows[i].head_bytes);
+    }
+    skein_table_warm(store->table, keys, count);
 }
 
 /* Goes back to the key's last change up to @revision. If that is gone, it was a deletion. */
@@ -376,6 +392,7 @@ etcd_history_sweep(struct etcd_store *store, size_t count)
         if (etcd_history_next(&rows, &record) && record.change.at.revision <= meta->floor) {
             sweep_change(store, etcd_store_copy(store, &key, etcd_record_key(&record)),
                          &record.change);
+            etcd_store_skip_miss(store);
             next = (struct etcd_position){record.change.at.revision, record.change.at.step + 1};
         } else {
             next = (struct etcd_position){meta->floor + 1, 0};

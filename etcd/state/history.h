@@ -59,6 +59,11 @@ void etcd_record_release(struct etcd_record *record);
 struct etcd_span etcd_record_key(const struct etcd_record *record);
 struct etcd_span etcd_record_value(const struct etcd_record *record);
 
+/* etcd_records_warm - in a snapshot, fetch these changes from the disk together. */
+#define ETCD_WARM_COUNT 64u
+void etcd_records_warm(struct etcd_store *store, const struct etcd_position *positions,
+                       size_t count);
+
 /* etcd_put_stored_pair - append the pair of the change at @at as @field. */
 void etcd_put_stored_pair(struct etcd_buffer *out, unsigned field, struct etcd_store *store,
                           struct etcd_position at);

@@ -64,6 +64,33 @@ etcd_lease_first_due(struct etcd_store *store)
     return id;
 }
 
+/* A revocation cannot go on after a miss, so a rehearsal first asks for all its rows. */
+static void
+read_rows_of(struct etcd_store *store, int64_t id)
+{
+    struct etcd_rows rows;
+    (void)etcd_lease_get(store, id, &(struct etcd_lease){0});
+    etcd_store_skip_miss(store);
+    etcd_rows_open(&rows, store, etcd_row_numbered(ETCD_ROW_LEASED_KEY, id));
+    while (etcd_rows_next(&rows)) {
+        (void)etcd_key_get(store, rows.key, &(struct etcd_change){0});
+        etcd_store_skip_miss(store);
+    }
+    etcd_rows_close(&rows);
+    etcd_store_skip_miss(store);
+}
+
+void
+etcd_lease_read_due(struct etcd_store *store, size_t count_max)
+{
+    struct etcd_rows rows;
+    etcd_rows_open(&rows, store, etcd_row(ETCD_ROW_DEADLINE));
+    while (count_max-- > 0 && etcd_rows_next(&rows) &&
+           etcd_row_take_number(store, &rows.key) <= store->meta.clock_ms)
+        read_rows_of(store, etcd_row_take_number(store, &rows.key));
+    etcd_rows_close(&rows);
+}
+
 bool
 etcd_lease_revoke(struct etcd_store *store, int64_t id)
 {
@@ -122,6 +149,8 @@ etcd_apply_revoke(struct etcd_context *context, const void *message)
     const Etcdserverpb__LeaseRevokeRequest *request = message;
     if (!etcd_may_use_lease(context, ETCD_WRITE, request->id))
         return ETCD_PERMISSION_DENIED;
+    if (context->store->is_rehearsal && !context->store->failure)
+        read_rows_of(context->store, request->id);
     return etcd_lease_revoke(context->store, request->id) ? ETCD_OK : ETCD_LEASE_NOT_FOUND;
 }
 

@@ -198,6 +198,7 @@ open_store(void **out_machine, const char *dir, void *arg)
     struct etcd_store *store = skein_zalloc(sizeof(*store));
     if (!store)
         return -SKEIN_ENOMEM;
+    store->is_on_disk = dir != NULL;
     store->failure = skein_table_open(&store->table, &options, why);
     if (store->failure)
         skein_log(SKEIN_LOG_ERROR, "etcd", "cannot open the table", "why=%s",
@@ -252,10 +253,34 @@ get_position(void *machine, struct skein_bytes *out_position)
     return skein_table_note(((struct etcd_store *)machine)->table, out_position);
 }
 
+struct upcoming {
+    const struct skein_command *commands;
+    size_t reply_bytes_max;
+};
+
+/* A reply reads rows too, and any node may be the one that builds it. */
+static void
+rehearse_command(struct etcd_store *scratch, const void *arg, size_t index)
+{
+    const struct upcoming *upcoming = arg;
+    const struct skein_command *command = &upcoming->commands[index];
+    scratch->replies.bytes_max = upcoming->reply_bytes_max;
+    struct etcd_pool pool = pool_for_reply(scratch, command->index);
+    struct etcd_buffer out = {.pool = &pool};
+    (void)etcd_command_apply(scratch, (struct etcd_span){command->data, command->count},
+                             (int64_t)command->time_ms, &out);
+    etcd_buffer_deinit(&out);
+}
+
 static int
 throttle(void *machine)
 {
-    return skein_table_throttle(((struct etcd_store *)machine)->table);
+    struct etcd_store *store = machine;
+    struct upcoming upcoming = {.reply_bytes_max = store->replies.bytes_max};
+    int rc = skein_table_throttle(store->table);
+    size_t count = skein_command_upcoming(&upcoming.commands);
+    etcd_store_rehearse(store, rehearse_command, &upcoming, count);
+    return rc;
 }
 
 static bool

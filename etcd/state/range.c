@@ -236,6 +236,33 @@ write_scanned(struct etcd_range *range, struct etcd_buffer *out)
     etcd_store_fail(range->store, -SKEIN_ECORRUPT); /* the first pass found more */
 }
 
+/* The values lie in the order of their revisions, so a range finds them all over the disk. */
+static void
+warm_next(struct etcd_range *range)
+{
+    struct etcd_position positions[ETCD_WARM_COUNT];
+    size_t count = 0, count_max = range->pair_count - range->written_count;
+    if (!range->store->is_on_disk || (range->request->keys_only && !range->picked.data))
+        return;
+    if (count_max > ETCD_WARM_COUNT)
+        count_max = ETCD_WARM_COUNT;
+    if (range->picked.data) {
+        for (; count < count_max; count++)
+            positions[count] = picks_of(range)[range->written_count + count].at;
+    } else {
+        struct etcd_scan ahead;
+        etcd_scan_open(&ahead, range->store,
+                       (struct etcd_keys){range->scan.key, range->scan.keys.end},
+                       range->scan.revision);
+        (void)etcd_scan_next(&ahead); /* the pair that was just written */
+        while (count < count_max && etcd_scan_next(&ahead))
+            if (passes_filters(range->request, &ahead.change))
+                positions[count++] = ahead.change.at;
+        etcd_scan_close(&ahead);
+    }
+    etcd_records_warm(range->store, positions, count);
+}
+
 void
 etcd_range_write(struct etcd_range *range, struct etcd_buffer *out, size_t bytes)
 {
@@ -245,6 +272,9 @@ etcd_range_write(struct etcd_range *range, struct etcd_buffer *out, size_t bytes
         out->is_short = range->picked.is_short;
     }
     while (range->written_count < range->pair_count && out->count < bytes && !out->failed) {
+        if (range->written_count % ETCD_WARM_COUNT == 1 && range->store->is_snapshot &&
+            !range->store->failure)
+            warm_next(range);
         if (range->picked.data)
             write_picked(range, out);
         else

@@ -175,6 +175,7 @@ check_put(struct run *run, const Etcdserverpb__PutRequest *put)
     if (put->lease != 0 && !etcd_lease_get(run->store, put->lease, &lease))
         return ETCD_LEASE_NOT_FOUND;
     bool exists = etcd_key_get(run->store, etcd_span_of(put->key), &old);
+    etcd_store_skip_miss(run->store); /* the keys of a transaction are fetched together */
     if (!exists && (put->ignore_value || put->ignore_lease))
         return ETCD_KEY_NOT_FOUND;
     /* With the old numbers, a value of the same length is no growth, and passes a full quota. */

@@ -147,6 +147,15 @@ struct skein_bytes skein_command_keep(const void *data, size_t count);
  */
 uint16_t skein_command_edition(void);
 
+/*
+ * skein_command_upcoming - in `throttle`, get the commands that `apply` is about to get, in order
+ * to read ahead with skein_table_warm or skein_table_rehearse. Those may take long here, because
+ * the node tells its peers that it is busy meanwhile. The commands are borrowed for the call of
+ * `throttle`. They are a hint: a retry among them may be skipped, and some may be queries.
+ * **Returns** their number, which is 0 anywhere else.
+ */
+size_t skein_command_upcoming(const struct skein_command **out_commands);
+
 /* skein_sink_edition - get the edition of the state that is being saved. The program of that
  * edition may load the snapshot, so write a format that it can read. */
 uint16_t skein_sink_edition(const struct skein_sink *sink);

@@ -149,6 +149,8 @@ void skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key,
 /*
  * skein_table_cursor_next - get the next entry in ascending order. The views hold no reference, and
  * last until the cursor is next used or invalidated. Copy them before passing them to a change.
+ * @out_value may be NULL, and a large value is then neither read from the disk nor checked. On disk
+ * a cursor reads ahead, the more the further it goes.
  * **Returns** 0; -SKEIN_ENOTFOUND at the end; a storage error.
  */
 int skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *out_key,
@@ -209,9 +211,29 @@ bool skein_table_is_full(struct skein_table *table);
 
 /*
  * skein_table_warm - read these keys ahead on helper threads, so that using them next does not
- * block the shard on the disk. It suspends only if recent reads had to wait for the disk.
+ * block the shard on the disk. It suspends only if some of them are not in memory.
  */
 void skein_table_warm(struct skein_table *table, const struct skein_bytes *keys, size_t key_count);
+
+/*
+ * skein_table_allow_waits - from now on, reads of this snapshot and of its cursors suspend while a
+ * helper thread reads the disk, and do not block the shard. They ignore cancellation. The snapshot
+ * is then of no use in apply or query.
+ */
+void skein_table_allow_waits(struct skein_table *snapshot);
+
+/*
+ * skein_table_rehearse - read ahead for work that must not suspend, and whose keys are not known.
+ * Unless the table seems to be all in memory, this calls @step for each index below @count, in one
+ * or more passes. Each pass has a fresh copy of the table as @scratch, which takes no snapshots,
+ * and whose changes are dropped. @step must have no other effects, and must close its cursors.
+ *
+ * Calls on @scratch may suspend, or fail with -SKEIN_EAGAIN or -SKEIN_ECANCELED. After a failure
+ * the step's changes are taken back, and what all steps have missed is fetched together. Suspends.
+ */
+void skein_table_rehearse(struct skein_table *table,
+                          void (*step)(void *arg, struct skein_table *scratch, size_t index),
+                          void *arg, size_t count);
 
 /* ---- a table of your own ---- */
 

@@ -9,6 +9,7 @@
 #include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
+#include "sim/cold.h"
 #include "sim/transactions/transactions.h"
 
 /* More than there are Raft groups and partitions; the least recently used one is closed. */
@@ -116,12 +117,14 @@ sim_state_checksum(const struct keyspace *keys)
             sum = crc32c(sum, (const uint64_t[]){db->space, db->key_count, db->expiring_count}, 24);
     }
     struct store_table *table = keys->table;
+    sim_cold_excuse(true);
     struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes key, value;
     while (table->ops->cursor_next(cursor, &key, &value) == 0)
         sum =
             crc32c(crc32c(sum + (uint32_t)key.count, key.data, key.count), value.data, value.count);
     table->ops->cursor_close(cursor);
+    sim_cold_excuse(false);
     return sum;
 }
 
@@ -221,6 +224,7 @@ copy_machine(struct sim_reference *reference, const struct keyspace *from, uint6
     memcpy(to, from, offsetof(struct keyspace, loading));
     to->table = table;
     to->scratch = scratch;
+    sim_cold_excuse(true);
     struct store_cursor *cursor = from->table->ops->cursor_open(from->table, NULL, "", 0);
     struct bytes key, value;
     while (from->table->ops->cursor_next(cursor, &key, &value) == 0) {
@@ -230,6 +234,7 @@ copy_machine(struct sim_reference *reference, const struct keyspace *from, uint6
         bytes_unref(&copy);
     }
     from->table->ops->cursor_close(cursor);
+    sim_cold_excuse(false);
 }
 
 /* **Returns** the hash of the reply. */

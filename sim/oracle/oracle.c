@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/cold.h"
 #include "sim/oracle/oracle.h"
 
 #include "cluster/partition/map/map.h"
@@ -396,6 +397,7 @@ sim_oracle_close(struct sim_cluster *cluster)
     if (!cluster->oracle)
         return;
     sim_event_cancel(&cluster->world, &cluster->sample_event);
+    sim_cold_stop();
     sim_judge_stop(&cluster->oracle->judge);
     for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
         oracle_group_deinit(&cluster->oracle->groups[group]);

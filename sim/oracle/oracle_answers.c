@@ -3,9 +3,10 @@
 #include <string.h>
 
 #include "kv/machine/noop.h"
-#include "kv/machine/overlay.h"
+#include "sim/cold.h"
 #include "sim/oracle/oracle.h"
 #include "sim/world/raft_judge.h"
+#include "store/overlay.h"
 
 static void
 on_violation(void *owner, const char *why)
@@ -36,14 +37,16 @@ on_shortcut(void *owner, const void *shortcut)
     copy->observer = NULL;
     copy->usage = NULL;
     copy->expires_soon = NULL;
-    if (kv_overlay_open(&copy->table, keys->table) == 0) {
+    if (store_overlay_open(&copy->table, keys->table) == 0) {
         struct kv_exec exec = {.keys = copy,
                                .limits = skipped->exec->limits,
                                .edition = skipped->exec->edition,
                                .out = &reply,
                                .out_bytes_max = skipped->exec->limits->reply_bytes_max};
         kv_keyspace_advance(copy, keys->query_ms);
+        sim_cold_excuse(true);
         kv_exec_run(&exec, skipped->command, skipped->argv, skipped->argc);
+        sim_cold_excuse(false);
         if (!copy->failure && (reply.count != 4 || memcmp(reply.data, ":0\r\n", 4) != 0))
             sim_violation(owner, SIM_SAFETY,
                           "%s was answered with 0 without the log, which would have replied %.*s",
@@ -62,4 +65,5 @@ oracle_answers_start(struct sim_cluster *cluster, struct sim_judge *judge)
                                 on_shortcut};
     sim_judge_start(judge, cluster->plan.seed);
     sim_raft_judge_start(judge);
+    sim_cold_start(on_violation, cluster);
 }

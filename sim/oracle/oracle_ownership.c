@@ -2,6 +2,7 @@
 #include "cluster/partition/map/map.h"
 #include "kv/group/layout.h"
 #include "kv/machine/keyspace/keyspace.h"
+#include "sim/cold.h"
 #include "sim/oracle/oracle.h"
 
 void
@@ -12,6 +13,7 @@ oracle_ownership(const struct oracle_view *view, struct kv_slots slots)
     struct keyspace_item item;
     uint8_t db = keys->db;
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        sim_cold_excuse(true);
         kv_keyspace_cursor_open(keys, &cursor, 0);
         while (kv_keyspace_cursor_next(&cursor, &item))
             if (!kv_slots_cover(slots, kv_slots_of(item.key)))
@@ -19,6 +21,7 @@ oracle_ownership(const struct oracle_view *view, struct kv_slots slots)
                                  view->number, (int)(item.key.count < 40 ? item.key.count : 40),
                                  (const char *)item.key.data, kv_slot(item.key));
         kv_keyspace_cursor_close(&cursor);
+        sim_cold_excuse(false);
     }
     keys->db = db;
 }

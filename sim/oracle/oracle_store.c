@@ -4,6 +4,7 @@
  * checks one keyspace by itself, as fsck does a file system: a restart would accept its rows, its
  * counters add up, and every page is either in one collection's tree or marked as garbage.
  */
+#include "sim/cold.h"
 #include "sim/oracle/oracle.h"
 
 #include "kv/machine/types/page.h"
@@ -119,6 +120,7 @@ oracle_store_fault(struct keyspace *keys)
 {
     struct check check = {.keys = keys};
     struct store_table *table = keys->table;
+    sim_cold_excuse(true);
     struct store_cursor *cursor = table->ops->cursor_open(table, NULL, "", 0);
     struct bytes row, value;
     uint8_t selected = keys->db;
@@ -131,6 +133,7 @@ oracle_store_fault(struct keyspace *keys)
             check_row_of_space(&check, row, value);
     }
     table->ops->cursor_close(cursor);
+    sim_cold_excuse(false);
     keys->db = selected;
     check_totals(&check);
     return keys->failure ? NULL : check.fault;

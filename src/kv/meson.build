@@ -49,7 +49,7 @@ endif
 kv_server_sources += files('admin/browse.c', 'admin/report.c')
 kv_server_sources += files('admin/admin.c', 'server/local/local_manage.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
-  'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
+  'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/rehearsal.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
   'lua/lib_struct.c', 'lua/library.c', 'lua/pattern.c', 'lua/reply.c', 'lua/sandbox.c', 'lua/vm.c',
   'rdb/crc64.c', 'rdb/import.c', 'rdb/input.c', 'rdb/packed.c', 'rdb/read_file.c', 'rdb/read_value.c', 'rdb/stream_read.c',

@@ -11,9 +11,11 @@
 #include "core/process/plugin.h"
 #include "core/why.h"
 #include "skein/fiber.h"
+#include "store/cold.h"
 #include "store/compactor.h"
 #include "store/lmdb/lmdb_table.h"
 #include "store/memtable.h"
+#include "store/overlay.h"
 
 /* NOLINTBEGIN(misc-redundant-expression) */
 _Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == STORE_KEY_BYTES_MAX, "one limit");
@@ -26,6 +28,7 @@ struct skein_table_cursor {
     struct skein_table *table;
     struct store_cursor *inner;
     uint64_t version;
+    bool skips_values;
 };
 
 static const struct skein_local collector;
@@ -235,6 +238,8 @@ skein_table_snapshot(struct skein_table *table)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
+    USAGE_REQUIRE(table->store->ops->snapshot_take,
+                  "the table is the scratch copy of a rehearsal; use its cursors instead");
     struct skein_table *snapshot = store_publish(table->store);
     snapshot->origin = table;
     snapshot->snapshot = table->store->ops->snapshot_take(table->store);
@@ -249,6 +254,7 @@ place(struct skein_table_cursor *cursor, const void *key, size_t key_bytes)
     const struct skein_table *table = cursor->table;
     cursor->inner = table->store->ops->cursor_open(table->store, table->snapshot, key, key_bytes);
     cursor->version = table->version;
+    cursor->skips_values = false;
 }
 
 struct skein_table_cursor *
@@ -284,10 +290,15 @@ skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *o
     USAGE_REQUIRE(cursor->version == cursor->table->version,
                   "the table was changed or persisted; seek again, or use a snapshot's cursor");
     struct bytes key, value;
+    if (cursor->skips_values != !out_value) {
+        cursor->skips_values = !out_value;
+        (void)store_cursor_skip_values(cursor->table->store, cursor->inner, cursor->skips_values);
+    }
     int rc = cursor->table->store->ops->cursor_next(cursor->inner, &key, &value);
     if (rc == 0) {
         *out_key = bytes_to_public(key);
-        *out_value = bytes_to_public(value);
+        if (out_value)
+            *out_value = bytes_to_public(value);
     }
     return note_failure(cursor->table, rc);
 }
@@ -372,5 +383,58 @@ skein_table_warm(struct skein_table *table, const struct skein_bytes *keys, size
         ops->disk->warm(table->store, (const struct bytes *)keys, key_count);
     else if (ops->prefetch)
         ops->prefetch(table->store, (const struct bytes *)keys, key_count);
+    table->user_count--;
+}
+
+void
+skein_table_allow_waits(struct skein_table *snapshot)
+{
+    struct skein_table *table = snapshot;
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    USAGE_REQUIRE(table->origin, "the table is no snapshot; take one with skein_table_snapshot");
+    store_snapshot_may_wait(table->store, table->snapshot);
+}
+
+struct steps {
+    void (*step)(void *arg, struct skein_table *scratch, size_t index);
+    void *arg;
+    size_t count;
+};
+
+static void
+run_steps(void *arg, struct store_table *view)
+{
+    const struct steps *steps = arg;
+    struct table_guard guard = {0};
+    struct store_table *overlay;
+    if (store_overlay_open(&overlay, view) < 0)
+        return;
+    struct skein_table *scratch = store_publish(overlay);
+    scratch->guard = &guard;
+    for (size_t i = 0; i < steps->count && guard.failure == 0; i++) {
+        store_overlay_mark(overlay);
+        steps->step(steps->arg, scratch, i);
+        scratch->version++;
+        if (guard.failure == -SKEIN_EAGAIN)
+            guard.failure = store_overlay_undo(overlay);
+        else
+            store_overlay_keep(overlay);
+    }
+    skein_table_close(scratch);
+}
+
+void
+skein_table_rehearse(struct skein_table *table,
+                     void (*step)(void *arg, struct skein_table *scratch, size_t index), void *arg,
+                     size_t count)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    USAGE_NOT_NULL(step);
+    if (count == 0 || !store_is_cold(table->store))
+        return;
+    table->user_count++;
+    store_rehearse(table->store, run_steps, &(struct steps){step, arg, count}, true);
     table->user_count--;
 }

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 store_lib = static_library('skein_store',
   'api.c', 'api_wrap.c', 'compactor.c', 'gaps.c', 'heap.c', 'memtable_move.c', 'disk_size.c',
+  'cold.c', 'overlay.c',
   'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
   'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c', 'watch.c',
   include_directories: inc, c_args: libraries_only ? [] : ['-DHAVE_LMDB'])
@@ -16,7 +17,7 @@ store_lmdb_lib = static_library('skein_store_lmdb',
   'lmdb/lmdb_shrink.c', 'lmdb/lmdb_waste.c',
   'lmdb/lmdb_level.c', 'lmdb/lmdb_simulated.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
   'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c', 'lmdb/lmdb_journal.c', 'lmdb/lmdb_prefetch.c',
-  'lmdb/lmdb_write.c', 'lmdb/lmdb_large.c',
+  'lmdb/lmdb_write.c', 'lmdb/lmdb_large.c', 'lmdb/lmdb_reach.c', 'lmdb/lmdb_resident.c',
   include_directories: inc, dependencies: lmdb)
 store_lmdb = declare_dependency(link_with: store_lmdb_lib, dependencies: [store, disk, lmdb])
 store = store_lmdb

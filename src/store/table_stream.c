@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/wire.h"
 #include "skein/error.h"
+#include "store/cold.h"
 
 #define ENTRY_HEAD_BYTES 8
 /* A chunk's length word: just begun. */
@@ -100,9 +101,9 @@ table_stream_save_mapped(struct store_table *table, struct store_snapshot *snaps
         row_bytes += ENTRY_HEAD_BYTES + key.count + value.count;
         rc = save_entry(&saver, key, value);
         saved_count++;
-        if (rc == 0 && saver.chunk.count == EMPTY_CHUNK_BYTES && table->ops->disk &&
-            table->ops->disk->is_cold(table))
-            table->ops->disk->warm_from(table, key, 2 * TABLE_STREAM_CHUNK_BYTES);
+        /* The caller may count on not being suspended before the first write. */
+        if (saver.chunk.count == EMPTY_CHUNK_BYTES)
+            store_snapshot_may_wait(table, snapshot);
     }
     if (rc == -SKEIN_ENOTFOUND)
         rc = saved_count == key_count || (range && range->divided_table) ? 0 : -SKEIN_ECORRUPT;

@@ -4,10 +4,14 @@
 #include "base/mem.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
+#include "store/cold.h"
 
 /* Yield after reading this much, with ROW_BYTES added for each row: about a thousand small rows. */
 #define SLICE_BYTES (128u << 10)
 #define ROW_BYTES 96u
+/* About half a million small rows. Work that has read so many from memory is likely to find the
+ * rest there too, and rehearsing it would only double its time. */
+#define FRUITLESS_SLICES_MAX 512u
 
 struct view {
     struct store_table base;
@@ -15,6 +19,9 @@ struct view {
     struct store_snapshot *snapshot;
     struct store_stats stats;
     uint64_t read_bytes; /* since it last yielded */
+    bool is_limited;
+    uint64_t warm_total;      /* of the table, at the last slice */
+    uint32_t fruitless_count; /* of the slices since that has risen */
 };
 
 struct view_cursor {
@@ -28,11 +35,26 @@ view_of(struct store_table *base)
     return BASE_CONTAINER_OF(base, struct view, base);
 }
 
+static bool
+is_fruitless(struct view *view)
+{
+    struct store_disk_stats stats;
+    if (view->fruitless_count >= FRUITLESS_SLICES_MAX)
+        return true;
+    view->table->ops->disk->stats(view->table, &stats);
+    view->fruitless_count = stats.warm_total == view->warm_total ? view->fruitless_count + 1 : 0;
+    view->warm_total = stats.warm_total;
+    return false;
+}
+
 static int
 yield_if_due(struct view *view)
 {
     if (view->read_bytes < SLICE_BYTES)
         return 0;
+    if (view->is_limited && is_fruitless(view))
+        return -SKEIN_ECANCELED;
+    store_pulse_beat(0);
     skein_yield();
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
@@ -111,5 +133,30 @@ store_view_open(struct store_table *table)
     *view = (struct view){
         .base.ops = &ops, .table = table, .snapshot = table->ops->snapshot_take(table)};
     table->ops->stats(table, &view->stats);
+    store_snapshot_may_wait(table, view->snapshot);
     return &view->base;
+}
+
+struct store_snapshot *
+store_view_snapshot(struct store_table *view)
+{
+    return view_of(view)->snapshot;
+}
+
+void
+store_view_limit(struct store_table *view)
+{
+    skein_assert(view_of(view)->table->ops->disk);
+    view_of(view)->is_limited = true;
+    view_of(view)->fruitless_count = 0;
+}
+
+bool
+store_view_unwrap(struct store_table **table, struct store_cursor **cursor)
+{
+    if ((*table)->ops->cursor_open != view_cursor_open)
+        return false;
+    *table = view_of(*table)->table;
+    *cursor = ((struct view_cursor *)*cursor)->inner;
+    return true;
 }

@@ -5,6 +5,7 @@
 
 #include "base/spare.h"
 #include "core/fiber/crash.h"
+#include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine.h"
 #include "replica/audit.h"
@@ -12,6 +13,7 @@
 #include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"
+#include "store/cold.h"
 
 /* Each holds a reply and the old version of whatever is written meanwhile. The rest wait. */
 #define RUNNING_MAX 4u
@@ -21,6 +23,7 @@ struct job {
     const struct replica_call *call;
     struct wire_writer reply;
     int status;
+    bool is_short;
     struct crash_activity *client; /* of the fiber that waits; may be NULL */
 };
 
@@ -95,16 +98,47 @@ await_freshness(const struct replica_call *call, uint64_t deadline_ns)
     return empty.status;
 }
 
+static void
+warm_job(void *arg)
+{
+    struct job *job = arg;
+    struct replica *replica = job->call->replica;
+    struct crash_activity activity = {.describe = describe_job, .subject = job};
+    (void)crash_set_activity(&activity);
+    job->is_short =
+        replica_machine_is_whole(replica) &&
+        kv_machine_warm_read(replica_machine(replica), job->call->command, replica_now_ms(replica));
+    (void)crash_set_activity(NULL);
+}
+
 /* In a fiber of its own, because commands need a larger stack than a connection has. */
+static int
+run_aside(void (*run)(void *job), struct job *job)
+{
+    job->client = crash_set_activity(NULL);
+    (void)crash_set_activity(job->client);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    int rc = skein_spawn(&scope, "long-read", run, job, SKEIN_STACK_LARGE);
+    skein_scope_join(&scope);
+    return rc;
+}
+
+/* A read that was only cold must not wait behind the long ones. */
+static bool
+proves_short(const struct replica_call *call)
+{
+    struct job job = {.call = call};
+    return replica_machine_is_whole(call->replica) &&
+           store_is_cold(kv_machine_keys(replica_machine(call->replica))->table) &&
+           run_aside(warm_job, &job) == 0 && job.is_short;
+}
+
 static int
 query_snapshot(struct replica_call *call)
 {
-    struct job job = {.call = call, .client = crash_set_activity(NULL)};
-    (void)crash_set_activity(job.client);
-    struct skein_scope scope;
-    skein_scope_init(&scope);
-    int rc = skein_spawn(&scope, "long-read", run_job, &job, SKEIN_STACK_LARGE);
-    skein_scope_join(&scope);
+    struct job job = {.call = call};
+    int rc = run_aside(run_job, &job);
     if (rc == 0 && (rc = job.status) == 0)
         call->reply = spare_take(&job.reply);
     wire_writer_deinit(&job.reply);
@@ -117,18 +151,19 @@ read_batch(struct kv_long_reads *reads, struct replica_call *call, uint64_t dead
     if (audit_is_on())
         (void)audit_hook(&(struct audit_event){AUDIT_BEGIN, .request = {call, AUDIT_CONFIRMED}});
     call->status = await_freshness(call, deadline_ns);
-    while (call->status == 0 && reads->running_count >= RUNNING_MAX)
+    bool is_long = call->status == 0 && !proves_short(call);
+    while (call->status == 0 && is_long && reads->running_count >= RUNNING_MAX)
         call->status = skein_wait(&reads->finished, SKEIN_NEVER);
     if (call->status < 0)
         return;
-    reads->running_count++;
+    reads->running_count += is_long;
     while ((call->status = query_snapshot(call)) == -SKEIN_EAGAIN) {
         call->status = skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(LOCKED_NS))
                                                     : -SKEIN_ENOLEADER;
         if (call->status < 0)
             break;
     }
-    reads->running_count--;
+    reads->running_count -= is_long;
     skein_wake_all(&reads->finished);
 }
 

@@ -90,8 +90,8 @@ static const struct skein_metric disk_rows[] = {
      SKEIN_GAUGE, .read = read_unwritten},
     {"skein_kv_table_flushes_total", "Transactions that wrote changes to the file.", SKEIN_COUNTER,
      .read = read_flushes},
-    {"skein_kv_table_warmed_total", "Keys that a helper thread read ahead.", SKEIN_COUNTER,
-     .read = read_warmed},
+    {"skein_kv_table_warmed_total", "Pages and large values that a helper thread fetched.",
+     SKEIN_COUNTER, .read = read_warmed},
     {"skein_kv_table_slow_reads_total", "Reads of the file that held the shard up.", SKEIN_COUNTER,
      .read = read_slow},
 };

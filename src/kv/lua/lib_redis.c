@@ -204,7 +204,8 @@ redis_log(lua_State *state)
     line[length] = 0;
     vm_charge(state, level >= 2 ? LOG_STEPS : CALL_STEPS);
     vm_forbid_preemption(vm_of(state));
-    obs_log(levels[level], "script", "redis.log", "text=\"%s\"", line);
+    if (!vm_of(state)->run->is_silent)
+        obs_log(levels[level], "script", "redis.log", "text=\"%s\"", line);
     vm_allow_preemption(vm_of(state));
     return 0;
 }

@@ -64,6 +64,7 @@ struct kv_lua_run {
     uint64_t seed;  /* of math.random */
     bool read_only; /* EVAL_RO and FCALL_RO; the no-writes flag sets it */
     bool resp3;     /* the protocol of the result */
+    bool is_silent; /* redis.log writes nothing */
     struct wire_writer *out;
     size_t out_bytes_max; /* a longer result is replaced by an error */
     uint64_t steps_max;

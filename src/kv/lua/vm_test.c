@@ -15,7 +15,7 @@
 #include "base/crc32c.h"
 #include "kv/command/edition.h"
 #include "kv/lua/vm_internal.h"
-#include "kv/machine/overlay.h"
+#include "store/overlay.h"
 #include "kv/machine/scripting.h"
 #include "skein/error.h"
 #include "tests/support/kv_machine_fixture.h"
@@ -200,7 +200,7 @@ change(struct prng *prng, struct store_table *table, struct store_table *model)
 static void
 change_and_undo(struct prng *prng, struct store_table *overlay)
 {
-    kv_overlay_mark(overlay);
+    store_overlay_mark(overlay);
     for (uint64_t n = prng_below(prng, prng_chance(prng, 1, 100) ? 900 : 6); n > 0; n--) {
         uint8_t key = (uint8_t)prng_below(prng, 24), *data;
         if (overlay->ops->edit(overlay, &key, 1, 1, &data) == 0) {
@@ -211,7 +211,7 @@ change_and_undo(struct prng *prng, struct store_table *overlay)
         if (prng_chance(prng, 1, 300))
             overlay->ops->clear(overlay);
     }
-    assert_int_equal(kv_overlay_undo(overlay), 0);
+    assert_int_equal(store_overlay_undo(overlay), 0);
 }
 
 static void
@@ -225,7 +225,7 @@ an_overlay_is_a_table(void **state)
         assert_int_equal(store_memtable_open(&model), 0);
         for (int i = 0; i < 40; i++)
             change(&prng, base, model);
-        assert_int_equal(kv_overlay_open(&overlay, base), 0);
+        assert_int_equal(store_overlay_open(&overlay, base), 0);
         for (int i = 0; i < 60; i++) {
             change(&prng, overlay, model);
             if (prng_chance(&prng, 1, 100)) {
@@ -259,8 +259,8 @@ an_overlay_skips_removed_rows(void **state)
         assert_int_equal(base->ops->put(base, &key, 1, bytes_borrow(&key, 1)), 0);
         assert_int_equal(model->ops->put(model, &key, 1, bytes_borrow(&key, 1)), 0);
     }
-    assert_int_equal(kv_overlay_open(&overlay, base), 0);
-    kv_overlay_mark(overlay);
+    assert_int_equal(store_overlay_open(&overlay, base), 0);
+    store_overlay_mark(overlay);
     for (uint8_t key = 0; key < 150; key++) {
         assert_int_equal(overlay->ops->remove(overlay, &key, 1), 0);
         assert_int_equal(model->ops->remove(model, &key, 1), 0);
@@ -269,7 +269,7 @@ an_overlay_skips_removed_rows(void **state)
     assert_int_equal(overlay->ops->put(overlay, "d", 1, bytes_borrow("v", 1)), 0);
     assert_int_equal(model->ops->put(model, "d", 1, bytes_borrow("v", 1)), 0);
     assert_same_rows(overlay, model, 0);
-    assert_int_equal(kv_overlay_undo(overlay), 0);
+    assert_int_equal(store_overlay_undo(overlay), 0);
     model->ops->clear(model);
     for (uint8_t key = 0; key < 200; key++) {
         if (key < 60)

@@ -13,10 +13,12 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/types/object.h"
 #include "kv/machine/types/page.h"
+#include "kv/machine/rehearsal.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/takes.h"
 #include "kv/machine/trial.h"
 #include "resp/resp.h"
+#include "store/cold.h"
 #include "store/view.h"
 
 /* Microseconds for each element; a string counts as one for every STRING_STEP_BYTES. */
@@ -650,12 +652,44 @@ has_only_reads(struct machine *machine, struct bytes batch)
     return is_so;
 }
 
+static bool
+has_driver_command(struct machine *machine, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    uint32_t argc;
+    bool is_so = kv_batch_open(&reader, batch) < 0;
+    while (!is_so && kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0)
+        is_so = needs_the_driver(machine->argv[0]);
+    return is_so;
+}
+
+/* On a cold table, some hundred elements can already be as many reads of the disk. */
+static bool
+is_long_when_cold(struct machine *machine, struct bytes batch)
+{
+    return batch_us(machine, batch, true) > 0;
+}
+
+bool
+kv_machine_warm_read(void *opaque, struct bytes batch, uint64_t now_ms)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    if (!store_is_cold(machine->keys.table))
+        return false;
+    kv_rehearse_aside(machine, batch, now_ms);
+    return !machine->keys.loading && !kv_ask_or_assume(machine, is_long_when_cold, batch);
+}
+
 bool
 kv_machine_is_long_read(void *opaque, struct bytes batch)
 {
     if (buggify("long_read.is_short") && has_only_reads(kv_machine_of(opaque), batch))
         return true;
-    return batch_us(kv_machine_of(opaque), batch, true) >= LONG_READ_US;
+    struct machine *machine = kv_machine_of(opaque);
+    if (!store_is_cold(machine->keys.table))
+        return batch_us(machine, batch, true) >= LONG_READ_US;
+    return kv_ask_or_assume(machine, is_long_when_cold, batch) &&
+           !has_driver_command(machine, batch);
 }
 
 int

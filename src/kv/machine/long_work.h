@@ -30,6 +30,10 @@ uint64_t kv_machine_expected_ms(void *machine, const struct bytes *batches, size
 /* kv_machine_is_long_read - @batch takes long, and kv_machine_query_snapshot can run it. */
 bool kv_machine_is_long_read(void *machine, struct bytes batch);
 
+/* kv_machine_warm_read - on a cold table a read also counts as long if its estimate needs the disk.
+ * This fetches its first pages, and suspends. **Returns** true if it has proved to be short. */
+bool kv_machine_warm_read(void *machine, struct bytes batch, uint64_t now_ms);
+
 /* kv_machine_query_snapshot - answer @batch from the state as it is at the call, yielding often.
  * @now_ms: replica_now_ms. **Returns** 0; -SKEIN_ECANCELED, or a code of the table. */
 int kv_machine_query_snapshot(void *machine, struct bytes batch, uint64_t now_ms,

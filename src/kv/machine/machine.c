@@ -7,6 +7,7 @@
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/keyspace/rows.h"
 #include "kv/machine/types/fields.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
@@ -15,16 +16,14 @@
 #include "kv/machine/txn_commands.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
+#include "store/cold.h"
 #include "store/table_stream.h"
 
 #define SNAPSHOT_VERSION 2
 #define SNAPSHOT_FIELDS_BYTES_MAX 2048
 #define SNAPSHOT_HEAD_BYTES 25
-/* Removed before a batch at the most, so that a crowd of expiries is spread over many. */
-#define EXPIRE_COUNT_MAX 64
-#define EXPIRE_FIELDS_MAX 128
-/* Rows of garbage removed after a batch, plus two for each page that it created. */
-#define COLLECT_COUNT 64
+/* Some hundred rows of the index, whose keys are fetched together during a load. */
+#define DEFERRED_BYTES 8192u
 /* A batch's arguments beyond this are not kept allocated for the next. */
 #define ARGV_KEPT_MAX 4096
 /* What the machine puts before a key and before a value. */
@@ -135,8 +134,8 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
 }
 
 /* A reply's buffer doubles, and is copied on its way to the client. */
-static void
-limit_query(struct kv_exec *exec, size_t start)
+void
+kv_machine_limit_query(struct kv_exec *exec, size_t start)
 {
     int64_t available_bytes = kv_room_available(exec->keys->room, MEMORY_FOR_BUFFER);
     uint64_t bytes = admission_amount(available_bytes) / 3 + KV_ROOM_SMALL_BYTES;
@@ -184,7 +183,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
                            .out_bytes_max = start + reader.limits.reply_bytes_max};
     bool may_refuse = !may_write && !machine->keys.failure;
     if (may_refuse && kv_room_is_limited(machine->keys.room))
-        limit_query(&exec, start);
+        kv_machine_limit_query(&exec, start);
     while (!exec.stopped &&
            (rc = kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
         if (!machine->keys.failure) /* the command that has failed keeps the blame */
@@ -377,6 +376,7 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
     wire_store(head.data + SNAPSHOT_HEAD_BYTES, head.count - SNAPSHOT_HEAD_BYTES - 4, 4);
     kv_plain_trim_head(&machine->keys, &head, SNAPSHOT_HEAD_BYTES);
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    store_snapshot_may_wait(table, snapshot);
     int rc = sink->write(sink, head.data, head.count);
     wire_writer_deinit(&head);
     if (rc == 0)
@@ -391,6 +391,7 @@ kv_machine_digest(void *opaque, struct replica_sink *sink)
 {
     struct store_table *table = kv_machine_of(opaque)->keys.table;
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    store_snapshot_may_wait(table, snapshot);
     int rc = table_stream_save_mapped(table, snapshot, sink->range, NULL, write_to_sink, sink);
     table->ops->snapshot_release(snapshot);
     return rc;
@@ -400,6 +401,7 @@ struct loading {
     struct machine *machine;
     struct replica_source *source;
     struct keyspace_tally tally;
+    struct wire_writer deferred; /* index rows that await their check: u32 length | key */
 };
 
 static int
@@ -409,12 +411,56 @@ read_from_source(void *context, void *data, size_t count)
     return loading->source->read(loading->source, data, count);
 }
 
+static void
+check_rows(struct keyspace *keys, const struct wire_writer *rows, struct keyspace_tally *tally,
+           int *rc)
+{
+    for (struct wire_reader in = wire_reader_of(rows->data, rows->count); wire_left(&in) > 0;) {
+        size_t count = wire_get_u32(&in);
+        const struct bytes key = bytes_borrow(wire_get_raw(&in, count), count);
+        if (kv_keyspace_check_entry(keys, key, (struct bytes){0}, tally) < 0)
+            *rc = -SKEIN_ECORRUPT;
+    }
+}
+
+static void
+rehearse_checks(void *context, struct store_table *view)
+{
+    const struct loading *loading = context;
+    struct keyspace keys = loading->machine->keys;
+    keys.table = view;
+    keys.scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    check_rows(&keys, &loading->deferred, &(struct keyspace_tally){0}, &(int){0});
+    mem_free(keys.scratch);
+}
+
+/* Each row of the index is checked against its key, which may have left memory by now. */
+static int
+check_deferred(struct loading *loading)
+{
+    struct keyspace *keys = &loading->machine->keys;
+    int rc = 0;
+    if (loading->deferred.count > 0 && store_is_cold(keys->table))
+        store_rehearse(keys->table, rehearse_checks, loading, true);
+    check_rows(keys, &loading->deferred, &loading->tally, &rc);
+    loading->deferred.count = 0;
+    return rc;
+}
+
 static int
 check_loaded(void *context, struct bytes key, struct bytes value)
 {
     struct loading *loading = context;
     struct store_table *table = loading->machine->keys.table;
-    int rc = kv_keyspace_check_entry(&loading->machine->keys, key, value, &loading->tally);
+    int rc = 0;
+    if (value.count == 0 && key.count > 0 && key.data[0] >= ROW_INDEX && store_is_cold(table)) {
+        wire_put_u32(&loading->deferred, (uint32_t)key.count);
+        wire_put_raw(&loading->deferred, key.data, key.count);
+        if (loading->deferred.count >= DEFERRED_BYTES)
+            rc = check_deferred(loading);
+    } else {
+        rc = kv_keyspace_check_entry(&loading->machine->keys, key, value, &loading->tally);
+    }
     if (rc == 0 && table->ops->disk)
         rc = table->ops->disk->relieve(table);
     return rc < 0 ? rc : 0;
@@ -452,6 +498,9 @@ load(struct machine *machine, struct replica_source *source)
     if (rc == 0)
         rc = table_stream_load(machine->keys.table, &limits, read_from_source, check_loaded,
                                &loading);
+    if (rc == 0)
+        rc = check_deferred(&loading);
+    wire_writer_deinit(&loading.deferred);
     if (rc == 0)
         rc = kv_keyspace_loaded(&machine->keys, &loading.tally);
     if (rc)

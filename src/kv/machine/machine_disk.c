@@ -4,6 +4,7 @@
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/rehearsal.h"
 #include "skein/error.h"
 
 #define NOTE_VERSION 2
@@ -95,7 +96,7 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
     warming->at[warming->count] = warming->room.count;
     size_t room = KEYSPACE_KEY_HEAD_BYTES_MAX + key.count;
     size_t bytes = kv_keyspace_table_key(keys, key, wire_put_space(&warming->room, room), room);
-    warming->keys[warming->count++].count = bytes;
+    warming->keys[warming->count++] = (struct bytes){.count = bytes};
 }
 
 bool
@@ -115,12 +116,18 @@ kv_machine_disk_prepare(void *opaque, const struct bytes *commands, size_t count
         machine->keys.failure = rc;
     if (!table->ops->disk->is_cold(table))
         return rc > 0;
-    struct warming *warming = mem_zalloc(sizeof(*warming));
+    /* A rehearsal would find the keys of one command or script only one after another. */
+    struct warming *warming = mem_alloc(sizeof(*warming));
+    warming->count = 0;
+    warming->room = (struct wire_writer){0};
     kv_machine_each_key(machine, commands, count, add_key, warming);
     for (size_t i = 0; i < warming->count; i++)
         warming->keys[i].data = warming->room.data + warming->at[i];
     table->ops->disk->warm(table, warming->keys, warming->count);
     wire_writer_deinit(&warming->room);
     mem_free(warming);
+    const struct upcoming *upcoming = upcoming_get();
+    if (upcoming)
+        kv_rehearse(machine, upcoming);
     return rc > 0;
 }

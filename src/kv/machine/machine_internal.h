@@ -10,6 +10,12 @@
 
 #define MACHINE_MAGIC 0x6b766d6163686e65u
 
+/* Removed before a batch at the most, so that a crowd of expiries is spread over many. */
+#define EXPIRE_COUNT_MAX 64
+#define EXPIRE_FIELDS_MAX 128
+/* Rows of garbage removed after a batch, plus two for each page that it created. */
+#define COLLECT_COUNT 64
+
 /* What the trial of the leader's last entry has taken from the room, until that is applied. */
 struct kv_promise {
     uint64_t bytes, index, made_ns;
@@ -41,6 +47,9 @@ void kv_machine_apply(void *opaque, const struct replica_command *command,
                       struct wire_writer *reply);
 void kv_machine_query(void *opaque, const struct replica_command *command,
                       struct wire_writer *reply);
+/* kv_machine_limit_query - by the room, which is limited. Its reply begins at @start. */
+struct kv_exec;
+void kv_machine_limit_query(struct kv_exec *exec, size_t start);
 int kv_machine_digest(void *opaque, struct replica_sink *sink);
 int kv_machine_snapshot_save(void *opaque, struct replica_sink *sink);
 int kv_machine_snapshot_load(void *opaque, struct replica_source *source);
@@ -52,7 +61,6 @@ void kv_machine_summarize(struct bytes batch, command_summary_fn *visit, void *a
 
 /* machine_resolve.c */
 struct kv_command;
-struct kv_exec;
 extern const struct replica_resolver_ops kv_machine_resolver;
 /* kv_machine_replace - add the command in machine->argv to the replacement of its batch. Returns
  * true if it was a script or needed a trial, and has then been executed. */
@@ -64,7 +72,7 @@ struct kv_trial {
     uint64_t bytes_max; /* of all that the fork has written; 0: the batch is not tried */
     bool is_large, in_multi;
     bool is_divisible;         /* a pipeline, which its node divides if any command finds no room */
-    uint64_t growth_bytes_max; /* of kv_overlay_growth; 0: no limit */
+    uint64_t growth_bytes_max; /* of store_overlay_growth; 0: no limit */
     bool is_first;             /* of its entry */
     struct wire_writer refused; /* for each such command, u32: how many follow it */
     uint64_t end_ns;            /* no command begins after this; 0: the batch is not timed */

@@ -8,13 +8,15 @@
 #include "kv/command/budget.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/overlay.h"
+#include "kv/machine/rehearsal.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/shared.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/options.h"
 #include "skein/error.h"
+#include "store/cold.h"
+#include "store/overlay.h"
 
 /* If fewer scripts use up the quick budget, a pipeline of them might use up the long one too. */
 #define SHORT_SCRIPTS_MIN 64u
@@ -70,12 +72,22 @@ is_needed(struct bytes batch, uint16_t edition)
 }
 
 static bool
-needs_trial(void *opaque, struct bytes batch)
+may_exceed_limits(struct machine *machine, struct bytes batch)
 {
-    struct keyspace *keys = &kv_machine_of(opaque)->keys;
+    struct keyspace *keys = &machine->keys;
     return kv_trial_is_needed(keys, batch) ||
            (!keys->loading &&
             (kv_batch_may_take_long(keys, batch) || kv_shared_may_overflow(keys, batch)));
+}
+
+/* A needless trial costs less than blocking on the disk, because a trial is read ahead. */
+static bool
+needs_trial(void *opaque, struct bytes batch)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    if (store_is_cold(machine->keys.table))
+        return kv_ask_or_assume(machine, may_exceed_limits, batch);
+    return may_exceed_limits(machine, batch);
 }
 
 static void
@@ -93,7 +105,7 @@ begin(void *opaque)
     fork->machine.tap = NULL;
     fork->machine.argv = NULL;
     fork->machine.argv_capacity = 0;
-    if (kv_overlay_open(&keys->table, machine->keys.table) < 0)
+    if (store_overlay_open(&keys->table, machine->keys.table) < 0)
         mem_exhausted("no memory to run a script");
 }
 
@@ -122,11 +134,12 @@ end(void *opaque)
     machine->fork = NULL;
 }
 
-/* Takes back all since kv_overlay_mark, when the keyspace was @before. */
+/* Takes back all since store_overlay_mark, when the keyspace was @before. */
 static void
 undo(struct keyspace *keys, const struct keyspace *before, bool is_refused)
 {
-    int rc = kv_overlay_undo(keys->table), failure = is_refused ? before->failure : keys->failure;
+    int rc = store_overlay_undo(keys->table),
+        failure = is_refused ? before->failure : keys->failure;
     *keys = *before;
     keys->failure = failure ? failure : rc;
 }
@@ -138,13 +151,13 @@ try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command
 {
     struct keyspace *keys = &fork->machine.keys, before = *keys;
     struct kv_exec exec = *outer;
-    kv_overlay_mark(keys->table);
+    store_overlay_mark(keys->table);
     kv_trial_enter(&fork->trial, keys);
     kv_exec_run(&exec, command, fork->machine.argv, argc);
     if (kv_trial_leave(&fork->trial, keys, reader)) {
         undo(keys, &before, true);
     } else {
-        kv_overlay_keep(keys->table);
+        store_overlay_keep(keys->table);
         *outer = exec;
     }
     outer->waiter = 0;
@@ -198,7 +211,7 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     scripting->undo = false;
     kv_batch_begin(&scripting->writes, exec.limits);
     size_t head_bytes = scripting->writes.count;
-    kv_overlay_mark(keys->table);
+    store_overlay_mark(keys->table);
     scripting->mode = KV_SCRIPT_RESOLVE;
     kv_trial_enter(&fork->trial, keys);
     kv_exec_run(&exec, command, fork->machine.argv, argc);
@@ -207,7 +220,7 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     if (!scripting->undo && !is_refused) {
         fork->scripts.replied_bytes += fork->reply.count;
         fork->scripts.written_bytes += scripting->writes.count - head_bytes;
-        kv_overlay_keep(keys->table);
+        store_overlay_keep(keys->table);
         return;
     }
     undo(keys, &before, is_refused);
@@ -327,7 +340,7 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
     fork->batch_count++;
     if (fork->trial.bytes_max)
         fork->taken =
-            (struct kv_promise){kv_overlay_bytes(fork->machine.keys.table), command->index};
+            (struct kv_promise){store_overlay_bytes(fork->machine.keys.table), command->index};
     /* A rewritten batch may have a later edition, so the state behind it is not known exactly. */
     bool is_exact = fork->trial.refused.count == 0 && !fork->machine.keys.failure;
     /* What a timed batch has cost is not among the steps. */
@@ -345,7 +358,7 @@ admit_by_bound(struct kv_fork *fork, const struct replica_command *command, uint
     if (fork->machine.replaces || !trial->bytes_max || trial->end_ns || trial->is_large ||
         expected_ms < BOUNDED_MS_MIN)
         return false;
-    uint64_t bytes = kv_overlay_bytes(keys->table) + kv_trial_bound(keys, command->data);
+    uint64_t bytes = store_overlay_bytes(keys->table) + kv_trial_bound(keys, command->data);
     if (bytes > trial->bytes_max / BOUNDED_SHARE ||
         (trial->growth_bytes_max && bytes > trial->growth_bytes_max))
         return false;

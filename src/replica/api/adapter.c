@@ -14,6 +14,7 @@
 #include "replica/api/table_machine.h"
 #include "replica/log_timer.h"
 #include "replica/state/replica.h"
+#include "replica/upcoming.h"
 #include "skein/file.h"
 #include "skein/process.h"
 #include "skein/shard.h"
@@ -516,11 +517,51 @@ adapter_note(void *machine, struct bytes *out_note)
     return 0;
 }
 
+/* The commands for skein_command_upcoming. They are listed only if the machine asks. */
+struct listing {
+    struct bytes prefix;
+    struct skein_command *commands;
+    size_t count;
+};
+
+static const struct skein_local listing_key;
+
+size_t
+skein_command_upcoming(const struct skein_command **out_commands)
+{
+    const struct upcoming *upcoming = upcoming_get();
+    struct listing *listing = upcoming ? skein_local_get(&listing_key) : NULL;
+    *out_commands = NULL;
+    if (!listing || upcoming->kind != UPCOMING_APPLY)
+        return 0;
+    if (!listing->commands) {
+        const struct bytes prefix = listing->prefix;
+        listing->commands = mem_alloc(upcoming->count * sizeof(*listing->commands));
+        for (size_t i = 0; i < upcoming->count; i++) {
+            const struct bytes data = upcoming->commands[i];
+            if (data.count > prefix.count &&
+                (prefix.count == 0 || memcmp(data.data, prefix.data, prefix.count) == 0))
+                listing->commands[listing->count++] =
+                    (struct skein_command){upcoming->index, upcoming->time_ms,
+                                           data.data + prefix.count, data.count - prefix.count};
+        }
+    }
+    *out_commands = listing->commands;
+    return listing->count;
+}
+
 static bool
 adapter_prepare(void *machine, const struct bytes *commands, size_t count)
 {
     struct adapted *adapted = machine;
+    struct listing listing = {adapted->adapter->command_prefix};
+    bool lists = upcoming_get() != NULL;
+    if (lists)
+        skein_local_set(&listing_key, &listing);
     int rc = adapted->adapter->extras.throttle(adapted->user);
+    if (lists)
+        skein_local_set(&listing_key, NULL);
+    mem_free(listing.commands);
     if (rc < 0 && rc != -SKEIN_ECANCELED && adapted->failure == 0)
         adapted->failure = rc;
     return rc > 0;

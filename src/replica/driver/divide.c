@@ -34,6 +34,7 @@
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
 #include "replica/wire/entry.h"
+#include "store/cold.h"
 #include "store/lend.h"
 #include "store/watch.h"
 
@@ -134,6 +135,7 @@ capture(struct divide *divide)
     divide->generation = fence_offline_generation(divide->replica);
     pin_begin(&divide->pin, divide->replica, "split");
     divide->snapshot = table->ops->snapshot_take(table);
+    store_snapshot_may_wait(table, divide->snapshot);
     divide->unscanned_count = table->ops->snapshot_key_count(divide->snapshot);
     if (divide->options.is_source)
         store_watch_init(&divide->watch, table);
@@ -380,8 +382,6 @@ scan_rows(struct divide *divide, struct replica *const *seeds)
             if (place.part == i || place.part == ALL_PARTS)
                 add_row(divide, seeds[i], key, value);
     }
-    if (table->ops->disk && table->ops->disk->is_cold(table))
-        table->ops->disk->warm_from(table, key, 2 * SCAN_BYTES);
     return 0;
 }
 

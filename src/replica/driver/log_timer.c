@@ -16,6 +16,8 @@
 #define ROUND_COMMANDS_MAX 256u
 #define DORMANT_CHECK_MS 5000u
 #define COMMAND_TIMEOUT_NS (5000 * MS_NS)
+/* Clients wait behind a round. On a cold table its work takes far longer than its commit. */
+#define ROUND_WORK_NS (25 * MS_NS)
 
 static void
 wake_reads(struct replica *replica)
@@ -92,10 +94,20 @@ group_of(const struct log_timer *timer, uint32_t index)
     return timer->group_count > 1 ? timer->replica->host->groups[index] : timer->replica;
 }
 
+/* Whether the last round's work was too much. *@least_ns follows the quickest recent rounds, which
+ * stand for the commit alone. */
+static bool
+was_slow(const struct log_timer *timer, uint64_t *least_ns)
+{
+    if (timer->effort == 0 || timer->commit_ns < *least_ns)
+        *least_ns = timer->commit_ns;
+    return persist_is_machines(timer->replica) && timer->commit_ns > 2 * *least_ns + ROUND_WORK_NS;
+}
+
 /* Fires what is due in every group that this node leads or whose reads wait, and returns how
  * long to wait. */
 static uint64_t
-fire_due(struct log_timer *timer)
+fire_due(struct log_timer *timer, uint64_t *least_ns)
 {
     struct replica *groups[ROUND_COMMANDS_MAX]; /* the first @due are set */
     uint64_t wait_ns = LOG_TIMER_CHECK_NS;
@@ -129,9 +141,11 @@ fire_due(struct log_timer *timer)
         (void)!skein_sleep(skein_deadline_in(LOG_TIMER_GAP_NS));
         return LOG_TIMER_CHECK_NS;
     }
+    bool is_slow = was_slow(timer, least_ns);
+    skein_assert(!is_slow || timer->effort > 0);
     for (uint32_t i = 0; i < due; i++) {
         if (is_behind(timer, groups[i])) {
-            timer->effort++;
+            timer->effort = is_slow ? timer->effort - 1 : timer->effort + 1;
             return 0;
         }
     }
@@ -173,10 +187,11 @@ void
 log_timer_run(void *arg)
 {
     struct log_timer *timer = arg;
+    uint64_t least_ns = 0;
     skein_waitq_init(&timer->alarm);
     attach(timer, true);
     for (int rc = 0; rc == 0 || rc == -SKEIN_ETIMEDOUT;) {
-        uint64_t wait_ns = fire_due(timer);
+        uint64_t wait_ns = fire_due(timer, &least_ns);
         struct skein_waitq *dormancy = replica_dormancy(timer->replica);
         if (dormancy && wait_ns == LOG_TIMER_CHECK_NS) {
             rc = skein_wait(dormancy, dormant_deadline_ns(timer));

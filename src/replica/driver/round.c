@@ -16,7 +16,6 @@
 #include "replica/peer/loading.h"
 #include "replica/peer/silence.h"
 #include "replica/propose/propose.h"
-#include "replica/propose/resolve.h"
 #include "replica/propose/write_limit.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
@@ -225,7 +224,6 @@ turn(struct replica *replica)
     if (replica->next_edition_ns == 0 && replica_is_leader(replica) &&
         migration_is_pending(replica))
         edition_tick(replica, skein_now_ns());
-    resolve_prepare(replica);
     propose_queue(replica);
     if (replica->reads.more) {
         replica->reads.more = false;

@@ -2,6 +2,7 @@
 #include "replica/propose/resolve.h"
 
 #include "base/mem.h"
+#include "replica/control/internal.h"
 #include "replica/request/parking.h"
 #include "replica/request/answer.h"
 #include "replica/request/request.h"
@@ -187,31 +188,46 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
     }
 }
 
-void
-resolve_prepare(struct replica *replica)
+static const struct request *
+queued_write(const struct replica *replica, uint32_t position)
 {
-    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    if (!persist_is_machines(replica) || !ops->prepare || list_is_empty(&replica->queue) ||
-        !replica->raft || !replica_is_leader(replica) || replica->load ||
-        replica->quarantine.cause != QUARANTINE_NONE ||
-        replica->applied_index != raft_figures(replica->raft).last_index)
-        return;
-    /* A full machine would keep the driver waiting for its flush. */
-    if (ops->is_full && ops->is_full(replica->machine))
-        return;
-    struct bytes bodies[64];
-    uint32_t count = 0, left = resolve_count(replica, BASE_COUNT_OF(bodies));
     list_for_each (link, &replica->queue) {
         const struct request *request = LIST_ENTRY(link, struct request, link);
-        if (left == 0)
-            break;
+        if (request->kind == REPLICA_WRITE && position-- == 0)
+            return request;
+    }
+    return NULL;
+}
+
+/* Lets a machine on disk read ahead for the writes that are about to run. Suspends.
+ * **Returns** false if the first @count writes, or the state, are no longer the same. */
+static bool
+read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    if (!persist_is_machines(replica) || !ops->prepare)
+        return true;
+    uintptr_t last_address = (uintptr_t)queued_write(replica, count - 1);
+    struct bytes *bodies = mem_alloc(resolved_count * sizeof(*bodies));
+    uint32_t body_count = 0;
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        left--;
-        bodies[count] = body_of(request);
-        count += bodies[count].count > 0;
+        const struct bytes body = body_of(request);
+        if (body.count > 0)
+            bodies[body_count++] = body;
+        /* Nothing is executed after a write in a session. */
+        if (--resolved_count == 0 || (request->in_session && body.count > 0))
+            break;
     }
-    persist_prepare_commands(replica, bodies, count);
+    persist_prepare_commands(replica, bodies, body_count);
+    mem_free(bodies);
+    /* Other fibers only take requests out, or append new ones, whose need is unknown. */
+    const struct request *last = queued_write(replica, count - 1);
+    return last && (uintptr_t)last == last_address && last->resolve_need != RESOLVE_UNKNOWN &&
+           !replica->load && !replica_is_halted(replica) && fence_admits_writes(replica) &&
+           replica->applied_index == raft_figures(replica->raft).last_index;
 }
 
 struct bytes
@@ -222,6 +238,10 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
         replica->load || replica->applied_index != raft_figures(replica->raft).last_index;
     if (replica->resolve_waits)
         return (struct bytes){0};
+    if (!read_ahead(replica, resolved_count, *count)) {
+        replica_signal(replica);
+        return (struct bytes){0};
+    }
     /* The time that apply will give to the commands. */
     uint64_t time_ms = replica_stamp(replica);
     time_ms = time_ms > replica->log_time_ms ? time_ms : replica->log_time_ms;

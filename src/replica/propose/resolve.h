@@ -22,13 +22,10 @@ uint32_t resolve_count(struct replica *replica, uint32_t count);
 /*
  * resolve_build - make an entry of the first *@count queued writes, of which the first
  * @resolved_count are executed now. It may lower *@count. The result is empty if the writes must
- * wait; the replica is signalled when they can go on. It suspends only then, and to pause
- * in long work (replica/send/pause.h).
+ * wait; the replica is signalled when they can go on. It suspends only then, while a machine on
+ * disk reads ahead, and to pause in long work (replica/send/pause.h).
  * **Ownership**: bytes_unref.
  */
 struct bytes resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count);
-/* resolve_prepare - let a machine on disk read ahead for the writes that resolve_build is about to
- * run. It would otherwise block the shard for one disk read after the other. Suspends. */
-void resolve_prepare(struct replica *replica);
 
 #endif

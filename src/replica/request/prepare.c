@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A state machine on disk reads ahead for the commands that it is about to get. */
+#include "base/amount.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "replica/control.h"
 #include "replica/locks/protocol.h"
 #include "replica/request/answer.h"
@@ -9,7 +11,10 @@
 #include "replica/send/busy.h"
 #include "replica/state/replica.h"
 #include "replica/txn/participant.h"
+#include "replica/upcoming.h"
 #include "replica/wire/entry.h"
+#include "skein/shard.h"
+#include "store/cold.h"
 
 #define PREFETCH_BYTES_MAX ((size_t)16 << 10)
 
@@ -20,13 +25,66 @@ ahead_add(struct replica_ahead *ahead, struct bytes command)
     ahead->list[ahead->count++] = bytes_ref(command);
 }
 
+struct preparation {
+    struct store_pulse pulse;
+    struct upcoming upcoming;
+    struct host *host;
+    uint64_t counted_ns; /* the time up to here has counted as busy */
+};
+
+/* Only progress renews the notice, so a leader whose disk hangs is still replaced. */
+static void
+on_progress(struct store_pulse *pulse, uint64_t expected_ms)
+{
+    struct preparation *preparation = BASE_CONTAINER_OF(pulse, struct preparation, pulse);
+    uint64_t spent_ms = (skein_now_ns() - preparation->counted_ns) / MS_NS;
+    preparation->counted_ns += spent_ms * MS_NS;
+    busy_expect(preparation->host, spent_ms + expected_ms);
+}
+
+const struct upcoming *
+upcoming_get(void)
+{
+    struct store_pulse *pulse = store_pulse_get();
+    if (!pulse || pulse->beat != on_progress)
+        return NULL;
+    return &BASE_CONTAINER_OF(pulse, struct preparation, pulse)->upcoming;
+}
+
+/* **Returns** whether the machine wants to be persisted. */
+static bool
+prepare_machine(struct replica *replica, enum upcoming_kind kind, uint64_t entry_ms)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    const struct replica_ahead *ahead = &replica->host->ahead;
+    if (!ops->persist)
+        return ops->prepare(replica->machine, ahead->list, ahead->count);
+    uint64_t now_ms = kind == UPCOMING_APPLY ? entry_ms : replica_now_ms(replica);
+    struct preparation preparation = {
+        .pulse = {on_progress},
+        .upcoming = {.kind = kind,
+                     .commands = ahead->list,
+                     .count = ahead->count,
+                     .index = replica->applied_index + (kind != UPCOMING_QUERY),
+                     .time_ms =
+                         amount_max(replica->log_time_ms, kind == UPCOMING_QUERY ? 0 : now_ms),
+                     .now_ms = now_ms,
+                     .edition = replica->edition.machine},
+        .host = replica->host,
+        .counted_ns = skein_now_ns()};
+    store_pulse_set(&preparation.pulse);
+    bool wants_persist = ops->prepare(replica->machine, ahead->list, ahead->count);
+    store_pulse_set(NULL);
+    return wants_persist;
+}
+
 /* The references are needed: whoever asked may give up while the machine reads. */
 static void
-prepare(struct replica *replica)
+prepare(struct replica *replica, enum upcoming_kind kind, uint64_t entry_ms)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     struct replica_ahead *ahead = &replica->host->ahead;
-    if (ahead->count > 0 && ops->prepare(replica->machine, ahead->list, ahead->count)) {
+    if (ahead->count > 0 && prepare_machine(replica, kind, entry_ms)) {
         replica->checkpoint.persist_wanted = true;
         checkpoint_signal(replica);
     }
@@ -37,14 +95,15 @@ prepare(struct replica *replica)
     ahead->count = 0;
 }
 
-static void
+/* **Returns** the entry's time. */
+static uint64_t
 add_entry(struct replica *replica, const struct raft_entry *entry)
 {
     struct replica_ahead *ahead = &replica->host->ahead;
     struct entry_reader reader;
     if (entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0 ||
         entry_open(&reader, entry->data) < 0)
-        return;
+        return 0;
     while (reader.left > 0) {
         bool in_session;
         struct bytes command = entry_next(&reader, &in_session);
@@ -69,6 +128,7 @@ add_entry(struct replica *replica, const struct raft_entry *entry)
         command.count -= head;
         ahead_add(ahead, command);
     }
+    return reader.time_ms;
 }
 
 void
@@ -80,8 +140,7 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
      * the next one. */
     size_t bytes = entry->data.count;
     mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
-    add_entry(replica, entry);
-    prepare(replica);
+    prepare(replica, UPCOMING_APPLY, add_entry(replica, entry));
 }
 
 void
@@ -89,7 +148,7 @@ persist_prepare_commands(struct replica *replica, const struct bytes *commands, 
 {
     for (size_t i = 0; i < count; i++)
         ahead_add(&replica->host->ahead, commands[i]);
-    prepare(replica);
+    prepare(replica, UPCOMING_RESOLVE, 0);
 }
 
 void
@@ -111,5 +170,5 @@ persist_prepare_reads(struct replica *replica)
     }
     if (has_long)
         busy_expect(replica->host, ops->resolver->long_ms);
-    prepare(replica);
+    prepare(replica, UPCOMING_QUERY, 0);
 }

@@ -294,8 +294,6 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
     if (rc == 0) {
         const struct lmdb_record *record = &opening->record;
         table->persisted_root = record->root;
-        /* Nothing was read yet: take it as not in memory. */
-        table->slow_until_ns = skein_deadline_in(LMDB_SLOW_FOR_NS);
         rc = lmdb_view_renew(table, record->root);
         if (rc == 0 && record->journal)
             rc = lmdb_journal_replay(table, record->journal);
@@ -382,6 +380,7 @@ lmdb_view_renew(struct lmdb_table *table, uint64_t root)
     if (table->view)
         lmdb_view_unref(table, table->view);
     table->view = view;
+    lmdb_model_forget(table); /* the pages of a flush are in memory, and it cannot tell which */
     return 0;
 }
 

@@ -9,6 +9,7 @@
 /* A level's two tables and where their cursors are. */
 struct source {
     struct store_table *table;
+    struct store_snapshot *snapshot;
     struct store_cursor *cursor;
     struct bytes key, value;
     int rc; /* as lmdb_walk's */
@@ -20,21 +21,32 @@ struct store_cursor {
     struct lmdb_table *table;
     struct lmdb_level *active, *frozen;
     struct lmdb_view *view;
-    bool of_snapshot;
-    uint64_t version;
+    struct lmdb_access access;
+    bool of_snapshot, skips_values;
+    uint64_t version, change_count;
     struct source sources[SOURCE_COUNT]; /* from the top down; table NULL: not looked at */
     struct lmdb_walk walk;
     int giver; /* whose entry was given last, and is still at it; -1: none */
     struct bytes given;
 };
 
-/* On the shard: a page that is not in memory is waited for. */
 static void
 base_next(struct store_cursor *cursor)
 {
     uint64_t begun_ns = lmdb_read_begin();
     lmdb_walk_next(&cursor->walk);
-    lmdb_read_end(cursor->table, begun_ns);
+    if (cursor->access.reader->on_miss == STORE_MISS_BLOCKS)
+        lmdb_read_end(cursor->table, begun_ns);
+}
+
+static int
+base_read(struct store_cursor *cursor)
+{
+    uint64_t begun_ns = lmdb_read_begin();
+    int rc = lmdb_walk_read(&cursor->walk);
+    if (cursor->access.reader->on_miss == STORE_MISS_BLOCKS)
+        lmdb_read_end(cursor->table, begun_ns);
+    return rc;
 }
 
 static void
@@ -48,6 +60,7 @@ source_open(struct source *source, struct store_table *table, struct store_snaps
             struct bytes key)
 {
     source->table = table;
+    source->snapshot = snapshot;
     source->cursor = table->ops->cursor_open(table, snapshot, key.data, key.count);
     source_next(source);
 }
@@ -68,6 +81,9 @@ lmdb_cursor_open(struct store_table *base, struct store_snapshot *snapshot, cons
     cursor->active = lmdb_level_ref(snapshot ? snapshot->active : table->active);
     cursor->frozen = lmdb_level_ref(snapshot ? snapshot->frozen : table->frozen);
     cursor->view = lmdb_view_ref(snapshot ? snapshot->view : table->view);
+    cursor->access =
+        (struct lmdb_access){table, cursor->view, snapshot ? &snapshot->reader : &table->reader};
+    cursor->change_count = snapshot ? snapshot->change_count : table->change_count;
     bool hides = snapshot ? snapshot->hides : cursor->active->hides;
     uint64_t root = cursor->view->root;
     for (size_t i = 0; i < SOURCE_COUNT; i++)
@@ -81,7 +97,7 @@ lmdb_cursor_open(struct store_table *base, struct store_snapshot *snapshot, cons
         source_open(&sources[FROZEN_REMOVED], cursor->frozen->removed, NULL, from);
         hides = cursor->frozen->hides;
     }
-    lmdb_walk_open(&cursor->walk, cursor->view->txn, table->dbi, hides ? 0 : root, from);
+    lmdb_walk_open_with(&cursor->walk, &cursor->access, hides ? 0 : root, from);
     table->cursor_count++;
     return cursor;
 }
@@ -143,26 +159,26 @@ failure(const struct store_cursor *cursor)
 static void
 seek_from(struct store_cursor *cursor, int top, struct bytes key)
 {
-    skein_assert(!cursor->of_snapshot);
     for (struct source *source = &cursor->sources[top]; source < cursor->sources + SOURCE_COUNT;
          source++) {
         if (source->rc < 0 || order(source->key, key) >= 0)
             continue;
         source->table->ops->cursor_close(source->cursor);
-        source_open(source, source->table, NULL, key);
+        source_open(source, source->table, source->snapshot, key);
     }
     if (cursor->walk.rc < 0 || order(cursor->walk.at_key, key) >= 0)
         return;
     lmdb_walk_close(&cursor->walk);
-    lmdb_walk_open(&cursor->walk, cursor->view->txn, cursor->table->dbi, cursor->view->root, key);
+    lmdb_walk_open_with(&cursor->walk, &cursor->access, cursor->view->root, key);
 }
 
-/* False if no gap is known at the removed @key. A snapshot may be older than the gaps. */
+/* False if no gap is known at the removed @key. The gaps hold for a snapshot only until the
+ * table changes. */
 static bool
 jump(struct store_cursor *cursor, struct store_gap_run *run, struct bytes key)
 {
     struct bytes target;
-    if (cursor->of_snapshot || !store_gap_run_add(run, key))
+    if (cursor->change_count != cursor->table->change_count || !store_gap_run_add(run, key))
         return false;
     if (store_gaps_find(&cursor->active->gaps, run, &target))
         seek_from(cursor, ACTIVE_REMOVED, target);
@@ -200,12 +216,23 @@ lmdb_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct byte
         pass(cursor, cursor->given, cursor->giver);
     int rc = settle(cursor, &run);
     store_gap_run_end(&run, &cursor->active->gaps);
-    if (rc < 0)
+    if (rc == 0 && cursor->giver == SOURCE_COUNT && !cursor->walk.at_value.data &&
+        !cursor->skips_values)
+        rc = base_read(cursor);
+    if (rc < 0) {
+        cursor->giver = -1;
         return rc;
+    }
     *out_key = cursor->given;
     *out_value = cursor->giver == SOURCE_COUNT ? cursor->walk.at_value
                                                : cursor->sources[cursor->giver].value;
     return 0;
+}
+
+void
+lmdb_cursor_skip_values(struct store_cursor *cursor, bool skips)
+{
+    cursor->skips_values = skips;
 }
 
 void

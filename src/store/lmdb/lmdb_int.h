@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "skein/fiber.h"
 #include "store/gaps.h"
+#include "store/lmdb/lmdb_reader.h"
 #include "store/lmdb/lmdb_table.h"
 
 /*
@@ -80,11 +81,18 @@ struct lmdb_walk {
     size_t depth;
     uint8_t *key; /* depth * SEGMENT_BYTES bytes of the way, then the entry's own */
     struct bytes at_key, at_value;
+    MDB_val own_key, stored;    /* of the entry, as LMDB has it */
+    struct lmdb_access *access; /* may be NULL */
     int rc; /* 0: at_* are the entry; -SKEIN_ENOTFOUND: the end; else it failed */
 };
 /* lmdb_walk_open - at the first entry >= @key. @root: 0: there is nothing. */
 void lmdb_walk_open(struct lmdb_walk *walk, MDB_txn *txn, MDB_dbi dbi, uint64_t root,
                     struct bytes key);
+/* lmdb_walk_open_with - the same on the shard, where a miss does what @access says. That is
+ * borrowed. A value with pages of its own has no data until lmdb_walk_read, which returns rc. */
+void lmdb_walk_open_with(struct lmdb_walk *walk, struct lmdb_access *access, uint64_t root,
+                         struct bytes key);
+int lmdb_walk_read(struct lmdb_walk *walk) SKEIN_MUST_CHECK;
 void lmdb_walk_next(struct lmdb_walk *walk);
 void lmdb_walk_close(struct lmdb_walk *walk);
 
@@ -103,9 +111,6 @@ const void *lmdb_page_of(const struct lmdb_pages *pages, uint64_t root, struct b
 /* lmdb_prefetch - start reading the leaves of all these keys. */
 void lmdb_prefetch(const struct lmdb_pages *pages, uint64_t root, const struct bytes *keys,
                    size_t key_count);
-/* lmdb_prefetch_near - start reading all leaves of @key's branch, unless that is *@last_branch. */
-void lmdb_prefetch_near(const struct lmdb_pages *pages, uint64_t root, struct bytes key,
-                        const void **last_branch);
 /* lmdb_prefetch_range - start reading a part of the map. */
 void lmdb_prefetch_range(const void *data, size_t count);
 /* lmdb_disk_reads - roughly how many pages this thread has read from a disk. */
@@ -206,9 +211,11 @@ struct lmdb_table {
     int failure;
     uint64_t snapshot_count, cursor_count;
     uint64_t version; /* a cursor on the current version notices that it has become invalid */
+    struct lmdb_reader reader; /* of the current version */
+    struct lmdb_residence residence;
     uint64_t slow_until_ns;
     uint64_t disk_reads;    /* the shard's lmdb_disk_reads at the last slow read */
-    uint32_t warming_count; /* helpers that read: they have transactions of their own */
+    uint32_t warming_count; /* readers that will soon let go of their views */
     struct skein_waitq warmed;
     bool growing; /* the map waits for them */
     struct store_disk_stats counts;
@@ -220,7 +227,9 @@ struct store_snapshot {
     struct lmdb_level *active, *frozen;
     bool hides;                            /* active did, then */
     struct store_snapshot *puts, *removed; /* of active */
-    uint64_t key_count;
+    uint64_t key_count, change_count;
+    struct lmdb_reader reader;
+    bool is_brief; /* it counts in warming_count */
 };
 
 static inline struct lmdb_table *
@@ -334,6 +343,7 @@ void lmdb_read_end(struct lmdb_table *table, uint64_t begun_ns);
 struct store_cursor *lmdb_cursor_open(struct store_table *base, struct store_snapshot *snapshot,
                                       const void *key, size_t key_bytes);
 int lmdb_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value);
+void lmdb_cursor_skip_values(struct store_cursor *cursor, bool skips);
 void lmdb_cursor_close(struct store_cursor *cursor);
 
 /* ---- lmdb_large.c, for a table that lends ---- */

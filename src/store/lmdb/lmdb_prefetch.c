@@ -5,29 +5,15 @@
  * itself, and asks the kernel for the leaves. It only gives hints: no result depends on it, and it
  * does nothing with a file format that it does not know.
  */
-#include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "store/lmdb/lmdb_int.h"
+#include "store/lmdb/lmdb_page.h"
 
 /* Version 1 of LMDB's file format, on a little-endian machine. */
 #define META_MAGIC 0xbeefc0deu
 #define META_VERSION 1u
-#define PAGE_IS_BRANCH 1u
-
-struct page {
-    size_t number;
-    uint16_t unused, flags, offsets_end, nodes_begin;
-    uint16_t offsets[]; /* of the nodes, in key order */
-};
-
-struct branch_node {
-    uint16_t child[3];
-    uint16_t key_bytes;
-    uint8_t key[]; /* the first node's is ignored */
-};
 
 /* Pages 0 and 1 hold those of the even and the odd transactions. */
 struct meta {
@@ -74,63 +60,6 @@ lmdb_pages_of(MDB_txn *txn, MDB_dbi dbi)
                                .depth = meta.tree.depth};
 }
 
-/* NULL if it does not lie within the page. */
-static const struct branch_node *
-node_at(const struct page *page, size_t page_bytes, size_t index)
-{
-    size_t offset = page->offsets[index], key_offset = offset + sizeof(struct branch_node);
-    if (offset % 2 != 0 || key_offset > page_bytes)
-        return NULL;
-    const struct branch_node *node = (const void *)((const uint8_t *)page + offset);
-    return key_offset + node->key_bytes <= page_bytes ? node : NULL;
-}
-
-/* 0 if the page is no sound branch. */
-static size_t
-child_count(const struct page *page, size_t page_bytes)
-{
-    if (!(page->flags & PAGE_IS_BRANCH) || page->offsets_end < sizeof(*page) ||
-        page->offsets_end > page_bytes)
-        return 0;
-    return (page->offsets_end - sizeof(*page)) / sizeof(page->offsets[0]);
-}
-
-static const struct page *
-page_at(const struct lmdb_pages *pages, uint64_t number)
-{
-    return number <= pages->last ? (const void *)(pages->map + number * pages->page_bytes) : NULL;
-}
-
-static const struct page *
-child_at(const struct lmdb_pages *pages, const struct page *page, size_t index)
-{
-    const struct branch_node *node = node_at(page, pages->page_bytes, index);
-    if (!node)
-        return NULL;
-    return page_at(pages, node->child[0] | (uint64_t)node->child[1] << 16 |
-                              (uint64_t)node->child[2] << 32);
-}
-
-/* The child in which @key lies, or NULL. */
-static const struct page *
-child_of(const struct lmdb_pages *pages, const struct page *page, MDB_val key)
-{
-    size_t low = 0, high = child_count(page, pages->page_bytes);
-    while (low + 1 < high) {
-        size_t middle = (low + high) / 2;
-        const struct branch_node *node = node_at(page, pages->page_bytes, middle);
-        if (!node)
-            return NULL;
-        bool is_longer = node->key_bytes > key.mv_size;
-        int order = memcmp(node->key, key.mv_data, is_longer ? key.mv_size : node->key_bytes);
-        if (order > 0 || (order == 0 && is_longer))
-            high = middle;
-        else
-            low = middle;
-    }
-    return high > 0 ? child_at(pages, page, low) : NULL;
-}
-
 const void *
 lmdb_page_of(const struct lmdb_pages *pages, uint64_t root, struct bytes key, unsigned depth)
 {
@@ -139,24 +68,8 @@ lmdb_page_of(const struct lmdb_pages *pages, uint64_t root, struct bytes key, un
     MDB_val at = lmdb_key_of(&buffer, root, key.data, is_link ? SEGMENT_BYTES : key.count, is_link);
     const struct page *page = page_at(pages, pages->root);
     for (unsigned i = 1; i < depth && page; i++)
-        page = child_of(pages, page, at);
+        page = child_at(pages, page, index_of(pages, page, at));
     return page;
-}
-
-void
-lmdb_prefetch_near(const struct lmdb_pages *pages, uint64_t root, struct bytes key,
-                   const void **last_branch)
-{
-    const struct page *branch =
-        pages->depth < 2 ? NULL : lmdb_page_of(pages, root, key, pages->depth - 1);
-    if (!branch || branch == *last_branch)
-        return;
-    *last_branch = branch;
-    for (size_t i = 0; i < child_count(branch, pages->page_bytes); i++) {
-        const struct page *leaf = child_at(pages, branch, i);
-        if (leaf)
-            lmdb_prefetch_range(leaf, pages->page_bytes);
-    }
 }
 
 void

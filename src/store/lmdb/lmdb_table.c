@@ -6,9 +6,11 @@
 
 #include "base/mem.h"
 #include "skein/error.h"
+#include "skein/shard.h"
 #include "store/lmdb/lmdb_int.h"
 
 #define MEMORY_BYTES_DEFAULT ((uint64_t)64 << 20)
+#define MODEL_EVICTS_ONE_IN 4u
 
 /* What @level says about @key: 1: nothing, look below; 0: @out_value; -SKEIN_ENOTFOUND: gone. */
 static int
@@ -29,11 +31,13 @@ level_get(const struct lmdb_level *level, struct bytes key, struct bytes *out_va
 
 /* A view into the map, valid until the table's view goes. */
 static int
-base_get(struct lmdb_table *table, struct lmdb_view *view, struct bytes key,
-         struct bytes *out_value)
+base_get(struct lmdb_table *table, struct lmdb_view *view, struct lmdb_reader *reader,
+         struct bytes key, struct bytes *out_value)
 {
     if (view->root == 0)
         return -SKEIN_ENOTFOUND;
+    if (lmdb_reach_entry(&(struct lmdb_access){table, view, reader}, key) < 0)
+        return -SKEIN_EAGAIN;
     uint64_t begun_ns = lmdb_read_begin();
     MDB_val stored;
     int rc = lmdb_find(view->txn, table->dbi, view->root, key, &stored);
@@ -52,7 +56,7 @@ below_get(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
     int rc = table->active->hides ? -SKEIN_ENOTFOUND : 1;
     if (rc == 1 && table->frozen)
         rc = level_get(table->frozen, key, out_value);
-    return rc == 1 ? base_get(table, table->view, key, out_value) : rc;
+    return rc == 1 ? base_get(table, table->view, &table->reader, key, out_value) : rc;
 }
 
 static int
@@ -105,7 +109,8 @@ lmdb_table_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t
     }
     rc = snapshot->frozen ? level_get(snapshot->frozen, bytes_borrow(key, key_bytes), &found) : 1;
     if (rc == 1)
-        rc = base_get(snapshot->table, snapshot->view, bytes_borrow(key, key_bytes), &found);
+        rc = base_get(snapshot->table, snapshot->view, &snapshot->reader,
+                      bytes_borrow(key, key_bytes), &found);
     return rc < 0 ? rc : hand_out(snapshot->table, snapshot->view, found, out_value);
 }
 
@@ -233,6 +238,7 @@ lmdb_table_snapshot_take(struct store_table *base)
         .puts = active->puts->ops->snapshot_take(active->puts),
         .removed = active->removed->ops->snapshot_take(active->removed),
         .key_count = table->key_count,
+        .change_count = table->change_count,
     };
     table->snapshot_count++;
     return snapshot;
@@ -249,6 +255,9 @@ lmdb_table_snapshot_release(struct store_snapshot *snapshot)
     lmdb_level_unref(snapshot->active);
     lmdb_level_unref(snapshot->frozen);
     lmdb_view_unref(table, snapshot->view);
+    if (snapshot->is_brief)
+        lmdb_warming_end(table);
+    lmdb_reader_deinit(&snapshot->reader);
     mem_free(snapshot);
 }
 
@@ -273,6 +282,7 @@ lmdb_table_close(struct store_table *base)
         lmdb_view_unref(table, table->view);
     skein_assert(table->view_count == 0); /* no value is still lent */
     lmdb_env_close(table);
+    lmdb_residence_deinit(&table->residence);
     mem_free(table->dir);
     mem_free(table);
 }
@@ -319,22 +329,36 @@ lmdb_disk_stats(struct store_table *base, struct store_disk_stats *out_stats)
     }
 }
 
-static const struct store_disk_ops lmdb_disk_ops = {
-    .persist = lmdb_persist,
-    .relieve = lmdb_relieve,
-    .slow_down = lmdb_slow_down,
-    .is_full = lmdb_is_full,
-    .is_cold = lmdb_is_cold,
-    .warm = lmdb_warm,
-    .warm_from = lmdb_warm_from,
-    .note = lmdb_note,
-    .stats = lmdb_disk_stats,
-    .waste = lmdb_waste,
+/* A simulated cold table loses its pages here, just before its machine reads ahead. A real cache
+ * would not drop pages between a rehearsal and its commands either. */
+static int
+slow_down(struct store_table *base)
+{
+    struct lmdb_table *table = lmdb_table_of(base);
+    if (table->residence.judge && skein_random() % MODEL_EVICTS_ONE_IN == 0)
+        lmdb_model_evict(table);
+    return lmdb_slow_down(base);
+}
+
+static const struct store_cold_ops lmdb_cold_ops = {
+    .disk = {.persist = lmdb_persist,
+             .relieve = lmdb_relieve,
+             .slow_down = slow_down,
+             .is_full = lmdb_is_full,
+             .is_cold = lmdb_is_cold,
+             .warm = lmdb_warm,
+             .warm_from = lmdb_warm_from,
+             .note = lmdb_note,
+             .stats = lmdb_disk_stats,
+             .waste = lmdb_waste},
+    .on_miss = lmdb_on_miss,
+    .fetch = lmdb_snapshot_fetch,
+    .skip_values = lmdb_cursor_skip_values,
 };
 
 static const struct store_ops lmdb_ops = {
     .name = "lmdb",
-    .disk = &lmdb_disk_ops,
+    .disk = &lmdb_cold_ops.disk,
     .close = lmdb_table_close,
     .get = lmdb_table_get,
     .put = lmdb_table_put,
@@ -377,6 +401,8 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
     }
     lmdb_waste_init(table);
     lmdb_shrink_clean(table);
+    if (table->simulator && (table->residence.judge = store_cold_judge_get()))
+        lmdb_model_evict(table);
     *out_table = &table->base;
     return 0;
 }

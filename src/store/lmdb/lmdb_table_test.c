@@ -627,7 +627,7 @@ test_warming(void **state)
     table->ops->disk->warm(table, keys, BASE_COUNT_OF(keys));
     table->ops->disk->warm_from(table, keys[0], MIB);
     table->ops->disk->stats(table, &stats);
-    assert_int_equal(stats.warm_total, 3);
+    assert_int_equal(stats.warm_total, 0);
     assert_int_equal(walk(table), 20003);
     table->ops->close(table);
 }

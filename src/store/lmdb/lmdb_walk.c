@@ -10,6 +10,9 @@ static int
 seek(struct lmdb_walk *walk, MDB_val at, MDB_val *out_key, MDB_val *out_value)
 {
     *out_key = at;
+    *out_value = (MDB_val){0};
+    if (walk->access && lmdb_reach_seek(walk->access, at) < 0)
+        return -SKEIN_EAGAIN;
     return lmdb_code(mdb_cursor_get(walk->cursor, out_key, out_value, MDB_SET_RANGE));
 }
 
@@ -50,6 +53,12 @@ take_entry(struct lmdb_walk *walk, MDB_val key, MDB_val value)
     if (own)
         memcpy(walk->key + before, (uint8_t *)key.mv_data + SPACE_BYTES, own);
     walk->at_key = bytes_borrow(walk->key, before + own);
+    walk->own_key = key;
+    walk->stored = value;
+    if (walk->access && lmdb_has_own_pages(walk->access->view, value)) {
+        walk->at_value = (struct bytes){.count = value.mv_size - ENTRY_CRC_BYTES};
+        return 0;
+    }
     return lmdb_entry_check(walk->at_key, value, &walk->at_value);
 }
 
@@ -102,10 +111,9 @@ find(struct lmdb_walk *walk, struct bytes key)
     return settle(walk, rc, found, value);
 }
 
-void
-lmdb_walk_open(struct lmdb_walk *walk, MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key)
+static void
+begin(struct lmdb_walk *walk, MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key)
 {
-    *walk = (struct lmdb_walk){.rc = -SKEIN_ENOTFOUND};
     if (root == 0)
         return;
     walk->rc = lmdb_code(mdb_cursor_open(txn, dbi, &walk->cursor));
@@ -119,10 +127,38 @@ lmdb_walk_open(struct lmdb_walk *walk, MDB_txn *txn, MDB_dbi dbi, uint64_t root,
 }
 
 void
+lmdb_walk_open(struct lmdb_walk *walk, MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key)
+{
+    *walk = (struct lmdb_walk){.rc = -SKEIN_ENOTFOUND};
+    begin(walk, txn, dbi, root, key);
+}
+
+void
+lmdb_walk_open_with(struct lmdb_walk *walk, struct lmdb_access *access, uint64_t root,
+                    struct bytes key)
+{
+    *walk = (struct lmdb_walk){.access = access, .rc = -SKEIN_ENOTFOUND};
+    begin(walk, access->view->txn, access->table->dbi, root, key);
+}
+
+int
+lmdb_walk_read(struct lmdb_walk *walk)
+{
+    if (walk->rc < 0 || walk->at_value.data)
+        return walk->rc;
+    walk->rc = lmdb_reach_value(walk->access, walk->own_key, walk->stored);
+    if (walk->rc == 0)
+        walk->rc = lmdb_entry_check(walk->at_key, walk->stored, &walk->at_value);
+    return walk->rc;
+}
+
+void
 lmdb_walk_next(struct lmdb_walk *walk)
 {
     MDB_val key, value;
     skein_assert(walk->rc == 0);
+    if (walk->access && (walk->rc = lmdb_reach_next(walk->access, walk->own_key)) < 0)
+        return;
     int rc = lmdb_code(mdb_cursor_get(walk->cursor, &key, &value, MDB_NEXT));
     walk->rc = settle(walk, rc, key, value);
 }

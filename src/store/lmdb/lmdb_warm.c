@@ -1,12 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads ahead, on a helper thread, while the base is not in memory. */
+#include <stdlib.h>
+
+#include "base/amount.h"
 #include "base/mem.h"
 #include "skein/error.h"
 #include "skein/shard.h"
+#include "skein/timer.h"
 #include "store/lmdb/lmdb_int.h"
 
 /* A read that takes longer has waited, for the disk or for a processor. */
 #define SLOW_NS UINT64_C(20000)
+/* One job of a helper thread. At 3,000 reads a second, it ends well within an election timeout. */
+#define JOB_RUNS_MAX 256u
+#define JOB_PAGES_MAX 1024u
+/* A key may miss at each level of the tree, and then its value. */
+#define WARM_ROUNDS_MAX 8u
 
 uint64_t
 lmdb_read_begin(void)
@@ -31,74 +40,164 @@ lmdb_read_end(struct lmdb_table *table, uint64_t begun_ns)
 bool
 lmdb_is_cold(const struct store_table *base)
 {
-    const struct lmdb_table *table = BASE_CONTAINER_OF(base, const struct lmdb_table, base);
-    return skein_now_ns() < table->slow_until_ns;
+    struct lmdb_table *table = lmdb_table_of((struct store_table *)base);
+    uint64_t now_ns = skein_coarse_now_ns();
+    /* New rehearsals would keep the map from growing. */
+    if (table->growing || table->view->root == 0)
+        return false;
+    if (now_ns >= table->slow_until_ns && lmdb_sample_is_cold(table))
+        table->slow_until_ns = now_ns + LMDB_SLOW_FOR_NS;
+    return now_ns < table->slow_until_ns;
 }
 
-struct warming {
-    void (*read)(const struct warming *warming, MDB_txn *txn);
-    MDB_env *env;
-    MDB_dbi dbi;
-    struct lmdb_view *view;
-    struct bytes *keys;
-    size_t key_count;
-    uint64_t bytes_max; /* warm_from */
+/* ---- fetching pages ---- */
+
+struct job {
+    const struct lmdb_pages *pages;
+    const struct lmdb_run *runs;
+    size_t count;
 };
 
-/* Each pass starts all its reads before the next one waits for them. */
+/* Adjacent runs become one read. */
 static void
-read_keys(const struct warming *warming, MDB_txn *txn)
+start_reads(const struct job *job)
 {
-    const struct lmdb_view *view = warming->view;
-    size_t large_count = 0;
-    struct bytes value;
-    MDB_val stored;
-    lmdb_prefetch(&view->pages, view->root, warming->keys, warming->key_count);
-    for (size_t i = 0; i < warming->key_count; i++) {
-        /* A smaller value lies in its leaf. */
-        if (lmdb_find(txn, warming->dbi, view->root, warming->keys[i], &stored) == 0 &&
-            stored.mv_size > view->pages.page_bytes / 3) {
-            lmdb_prefetch_range(stored.mv_data, stored.mv_size);
-            warming->keys[large_count++] = warming->keys[i];
-        }
+    size_t page_bytes = job->pages->page_bytes;
+    for (size_t i = 0; i < job->count;) {
+        uint64_t first = job->runs[i].first, end = first;
+        for (; i < job->count && job->runs[i].first == end; i++)
+            end += job->runs[i].count;
+        lmdb_prefetch_range(job->pages->map + first * page_bytes, (end - first) * page_bytes);
     }
-    for (size_t i = 0; i < large_count; i++)
-        (void)!lmdb_get(txn, warming->dbi, view->root, warming->keys[i], &value);
 }
 
-/* Returns whether it read from the disk. */
 static int64_t
-warm_work(void *arg)
+fetch_work(void *arg)
 {
-    const struct warming *warming = arg;
-    uint64_t disk_reads = lmdb_disk_reads();
-    MDB_txn *txn;
-    if (mdb_txn_begin(warming->env, NULL, MDB_RDONLY, &txn) != 0)
-        return false;
-    warming->read(warming, txn);
-    mdb_txn_abort(txn);
-    return lmdb_disk_reads() != disk_reads;
+    const struct job *job = arg;
+    const volatile uint8_t *map = job->pages->map;
+    start_reads(job);
+    for (const struct lmdb_run *run = job->runs; run < job->runs + job->count; run++)
+        for (uint64_t page = run->first; page < run->first + run->count; page++)
+            (void)map[page * job->pages->page_bytes];
+    return 0;
 }
 
-/* The map stays where it is meanwhile; when it is to grow, nothing is read. */
 static void
-read_ahead(struct lmdb_table *table, struct warming *warming)
+run_job(const struct lmdb_access *access, const struct lmdb_run *runs, size_t count)
 {
-    if (table->growing)
-        return;
-    warming->env = table->env;
-    warming->dbi = table->dbi;
-    warming->view = lmdb_view_ref(table->view);
     skein_shield(true);
-    table->warming_count++;
-    /* A simulation must not depend on the real disk. */
-    if (skein_work(warm_work, warming) > 0 || table->simulator)
+    (void)skein_work(fetch_work, &(struct job){&access->view->pages, runs, count});
+    skein_shield(false);
+    store_pulse_beat(0);
+}
+
+static int
+compare_runs(const void *left, const void *right)
+{
+    const struct lmdb_run *a = left, *b = right;
+    return (a->first > b->first) - (a->first < b->first);
+}
+
+/* Takes the wanted runs away from @reader, which other fibers may use during a fetch. They are
+ * sorted and distinct. */
+static size_t
+take_wanted(struct lmdb_reader *reader, struct lmdb_run **out_runs)
+{
+    struct lmdb_run *runs = *out_runs = reader->wanted;
+    size_t count = 0;
+    if (reader->wanted_count > 1)
+        qsort(runs, reader->wanted_count, sizeof *runs, compare_runs);
+    for (size_t i = 0; i < reader->wanted_count; i++)
+        if (count == 0 || runs[count - 1].first != runs[i].first)
+            runs[count++] = runs[i];
+    reader->wanted = NULL;
+    reader->wanted_count = reader->wanted_capacity = reader->wanted_page_count = 0;
+    return count;
+}
+
+size_t
+lmdb_fetch(struct lmdb_access *access)
+{
+    struct lmdb_table *table = access->table;
+    struct lmdb_run *runs;
+    size_t count = take_wanted(access->reader, &runs), begin = 0;
+    uint64_t page_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        /* A large value takes several jobs, from its end on. */
+        while (runs[i].count > JOB_PAGES_MAX) {
+            runs[i].count -= JOB_PAGES_MAX;
+            run_job(access, &(struct lmdb_run){runs[i].first + runs[i].count, JOB_PAGES_MAX}, 1);
+        }
+        page_count += runs[i].count;
+        if (i + 1 < count && i + 1 - begin < JOB_RUNS_MAX && page_count < JOB_PAGES_MAX)
+            continue;
+        run_job(access, runs + begin, i + 1 - begin);
+        for (page_count = 0; begin <= i; begin++)
+            lmdb_model_load(table, runs[begin]);
         table->slow_until_ns = skein_deadline_in(LMDB_SLOW_FOR_NS);
-    lmdb_view_unref(table, warming->view);
+    }
+    table->counts.warm_total += count;
+    mem_free(runs);
+    return count;
+}
+
+void
+lmdb_fetch_blocking(struct lmdb_access *access)
+{
+    struct store_cold_judge *judge = access->table->residence.judge;
+    struct lmdb_run *runs;
+    size_t count = take_wanted(access->reader, &runs);
+    start_reads(&(struct job){&access->view->pages, runs, count});
+    for (size_t i = 0; i < count; i++)
+        lmdb_model_load(access->table, runs[i]);
+    mem_free(runs);
+    if (judge) {
+        access->table->counts.slow_read_total++;
+        judge->on_blocking_read(judge);
+    }
+}
+
+/* ---- readers ---- */
+
+void
+lmdb_reader_deinit(struct lmdb_reader *reader)
+{
+    mem_free(reader->wanted);
+    mem_free(reader->miss_counts);
+}
+
+void
+lmdb_on_miss(struct store_table *base, struct store_snapshot *snapshot, enum store_miss miss)
+{
+    struct lmdb_table *table = lmdb_table_of(base);
+    if (!snapshot) {
+        skein_assert(miss != STORE_MISS_WAITS);
+        table->reader.on_miss = miss;
+        return;
+    }
+    snapshot->reader.on_miss = miss;
+    if (miss == STORE_MISS_FAILS && !snapshot->is_brief) {
+        snapshot->is_brief = true;
+        table->warming_count++;
+    }
+}
+
+size_t
+lmdb_snapshot_fetch(struct store_snapshot *snapshot)
+{
+    return lmdb_fetch(&(struct lmdb_access){snapshot->table, snapshot->view, &snapshot->reader});
+}
+
+void
+lmdb_warming_end(struct lmdb_table *table)
+{
+    skein_assert(table->warming_count > 0);
     table->warming_count--;
     skein_wake_all(&table->warmed);
-    skein_shield(false);
 }
+
+/* ---- given keys ---- */
 
 static bool
 is_above(const struct lmdb_level *level, struct bytes key)
@@ -114,75 +213,71 @@ is_above(const struct lmdb_level *level, struct bytes key)
     return true;
 }
 
+struct warming {
+    MDB_env *env;
+    MDB_dbi dbi;
+    uint64_t root;
+    struct bytes *keys;
+    size_t count;
+};
+
+/* In a file of an unknown format, only LMDB itself finds the pages, one at a time. */
+static int64_t
+look_up_work(void *arg)
+{
+    const struct warming *warming = arg;
+    struct bytes value;
+    MDB_txn *txn;
+    if (mdb_txn_begin(warming->env, NULL, MDB_RDONLY, &txn) != 0)
+        return 0;
+    for (size_t i = 0; i < warming->count; i++)
+        (void)!lmdb_get(txn, warming->dbi, warming->root, warming->keys[i], &value);
+    mdb_txn_abort(txn);
+    return 0;
+}
+
 void
 lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
 {
     struct lmdb_table *table = lmdb_table_of(base);
-    if (table->view->root == 0 || key_count == 0)
-        return;
-    struct warming warming = {.read = read_keys};
-    warming.keys = mem_try_alloc(key_count * sizeof(keys[0]));
-    if (!warming.keys)
+    struct warming warming = {mdb_txn_env(table->view->txn), table->dbi, table->view->root};
+    if (warming.root == 0 || key_count == 0 || table->growing ||
+        !(warming.keys = mem_try_alloc(key_count * sizeof(keys[0]))))
         return;
     for (size_t i = 0; i < key_count; i++)
         if (!is_above(table->active, keys[i]) && !is_above(table->frozen, keys[i]))
-            warming.keys[warming.key_count++] = keys[i];
-    if (warming.key_count > 0)
-        read_ahead(table, &warming);
-    table->counts.warm_total += warming.key_count;
+            warming.keys[warming.count++] = keys[i];
+    struct lmdb_reader reader = {STORE_MISS_FAILS};
+    struct lmdb_access access = {table, lmdb_view_ref(table->view), &reader};
+    table->warming_count++;
+    skein_shield(true);
+    if (access.view->pages.depth == 0 && warming.count > 0)
+        (void)skein_work(look_up_work, &warming);
+    skein_shield(false);
+    for (size_t left = WARM_ROUNDS_MAX + 2 * key_count / STORE_MISS_COUNT_MAX;
+         left > 0 && warming.count > 0; left--) {
+        size_t missed_count = 0;
+        for (size_t i = 0; i < warming.count; i++)
+            if (lmdb_reach_entry(&access, warming.keys[i]) < 0)
+                warming.keys[missed_count++] = warming.keys[i];
+        warming.count = missed_count;
+        (void)lmdb_fetch(&access);
+    }
+    lmdb_view_unref(table, access.view);
+    lmdb_warming_end(table);
+    lmdb_reader_deinit(&reader);
     mem_free(warming.keys);
-}
-
-/* Large values lie on scattered pages of their own, which a cursor finds without reading them. */
-static void
-prefetch_values(const struct warming *warming, MDB_txn *txn)
-{
-    const struct lmdb_view *view = warming->view;
-    const struct bytes first = warming->keys[0];
-    const void *branch = NULL;
-    struct space_key buffer;
-    MDB_cursor *cursor;
-    if (first.count > SEGMENT_BYTES || mdb_cursor_open(txn, warming->dbi, &cursor) != 0)
-        return;
-    lmdb_prefetch_near(&view->pages, view->root, first, &branch);
-    MDB_val key = lmdb_key_of(&buffer, view->root, first.data, first.count, false), stored;
-    int rc = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
-    /* Among small values, the leaves are what takes the time. */
-    for (uint64_t seen = 0, small_count = 0;
-         rc == 0 && seen < warming->bytes_max && small_count < 256;) {
-        if (stored.mv_size > view->pages.page_bytes / 3)
-            lmdb_prefetch_range(stored.mv_data, stored.mv_size);
-        else
-            small_count++;
-        seen += key.mv_size + stored.mv_size;
-        rc = mdb_cursor_get(cursor, &key, &stored, MDB_NEXT);
-    }
-    mdb_cursor_close(cursor);
-}
-
-static void
-read_range(const struct warming *warming, MDB_txn *txn)
-{
-    struct lmdb_walk walk;
-    const struct lmdb_view *view = warming->view;
-    const void *branch = NULL;
-    uint64_t seen = 0, next_look = 0;
-    prefetch_values(warming, txn);
-    lmdb_walk_open(&walk, txn, warming->dbi, view->root, warming->keys[0]);
-    while (walk.rc == 0 && seen < warming->bytes_max) {
-        if (seen >= next_look) {
-            lmdb_prefetch_near(&view->pages, view->root, walk.at_key, &branch);
-            next_look = seen + view->pages.page_bytes;
-        }
-        seen += walk.at_key.count + walk.at_value.count;
-        lmdb_walk_next(&walk);
-    }
-    lmdb_walk_close(&walk);
 }
 
 void
 lmdb_warm_from(struct store_table *base, struct bytes key, uint64_t count)
 {
-    struct warming warming = {.read = read_range, .keys = &key, .bytes_max = count};
-    read_ahead(lmdb_table_of(base), &warming);
+    struct store_snapshot *snapshot = base->ops->snapshot_take(base);
+    struct bytes value;
+    store_snapshot_may_wait(base, snapshot);
+    struct store_cursor *cursor = lmdb_cursor_open(base, snapshot, key.data, key.count);
+    while (count > 0 && lmdb_cursor_next(cursor, &key, &value) == 0)
+        count = amount_less(count, key.count + value.count);
+    lmdb_cursor_close(cursor);
+    base->ops->snapshot_release(snapshot);
 }

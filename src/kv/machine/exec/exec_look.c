@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "kv/machine/exec.h"
+#include "kv/machine/keyspace/names.h"
 
 /* The longest string that Redis keeps in one piece with its object. */
 #define EMBEDDED_BYTES_MAX 44
@@ -32,6 +33,7 @@ reply_next_key(struct kv_exec *exec, uint64_t *hash, uint64_t *steps_max)
     bool found = false;
     for (int lap = 0; lap < 2 && !found; lap++) {
         kv_keyspace_cursor_open(exec->keys, &cursor, lap == 0 ? *hash : 0);
+        kv_keyspace_cursor_names_only(&cursor);
         cursor.is_bounded = true;
         while (!found && *steps_max > 0 && kv_keyspace_cursor_next(&cursor, &item) &&
                (lap == 0 || item.hash < *hash)) {

@@ -8,7 +8,8 @@
 #include "kv/acl/rules.h"
 #include "kv/machine/publish.h"
 #include "kv/machine/long_work.h"
-#include "kv/machine/overlay.h"
+#include "store/cold.h"
+#include "store/overlay.h"
 #include "kv/machine/script_report.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/command/route.h"
@@ -21,6 +22,8 @@
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
 #define QUOTED_BYTES_MAX 128
 #define WRITE_STEPS 200u
+/* A rehearsal does not time its commands, so their estimates use up its steps in some seconds. */
+#define REHEARSED_STEPS_PER_US 10u
 #define WORKED_BYTES_PER_STEP 8u
 
 void
@@ -99,7 +102,10 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     /* Nothing can stop a command, so a long one must not begin before the peers wait. */
     uint64_t expected_us =
         scripting->mode == KV_SCRIPT_COORDINATOR ? 0 : kv_command_expected_us(keys, argv, argc);
-    if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
+    if (scripting->is_rehearsal) {
+        store_pulse_beat(expected_us / 1000);
+        host->run.steps += expected_us * REHEARSED_STEPS_PER_US;
+    } else if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
         host->run.late = true;
         return;
     }
@@ -297,6 +303,24 @@ publish(struct kv_script_host *host, const struct kv_command *command, const str
     kv_script_host_write(host, counted.argv, BASE_COUNT_OF(counted.argv));
 }
 
+/* The time of a command is mostly the disk's, and does not count. A miss is an ordinary error,
+ * because stopping the script would cost the interpreter its compiled code. */
+static void
+rehearse(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv,
+         uint32_t argc, bool resp3)
+{
+    struct kv_scripting *scripting = host->scripting;
+    uint64_t begun_ns = scripting->now_ns ? scripting->now_ns() : 0;
+    if (!host->exec->keys->failure)
+        execute(host, command, argv, argc, resp3);
+    if (scripting->now_ns)
+        host->run.deadline_ns = scripting->deadline_ns += scripting->now_ns() - begun_ns;
+    if (!host->exec->keys->failure)
+        return;
+    scripting->reply.count = 0;
+    kv_reply_error(&scripting->reply, "ERR the data is not in memory yet");
+}
+
 static struct kv_arg
 on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool resp3)
 {
@@ -315,12 +339,14 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
         answer_local(host, command, argv, argc);
     else if (command->publishes)
         publish(host, command, argv);
+    else if (host->scripting->is_rehearsal)
+        rehearse(host, command, argv, argc, resp3);
     else
         execute(host, command, argv, argc, resp3);
     if (!why && host->exec->is_traced)
         kv_trace_add(host, argv, argc);
     /* After an error of the table the reply is cut short, and no data can be trusted. */
-    host->run.aborted |= host->exec->keys->failure != 0;
+    host->run.aborted |= host->exec->keys->failure != 0 && !host->scripting->is_rehearsal;
     return (struct kv_arg){reply->data, reply->count};
 }
 
@@ -362,7 +388,7 @@ on_pause(struct kv_lua_run *run)
     struct kv_scripting *scripting = host_of(run)->scripting;
     /* A checkpoint or a long read would see a change that is in no log entry. */
     if (scripting->mode == KV_SCRIPT_RESOLVE &&
-        kv_overlay_has_edited_base(host_of(run)->exec->keys->table))
+        store_overlay_has_edited_base(host_of(run)->exec->keys->table))
         return false;
     uint64_t begun_ns = run->now_ns ? run->now_ns() : 0;
     bool is_killed = scripting->command->pause(scripting->command->pause_owner);
@@ -402,6 +428,7 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
                 .seed = exec->keys->time_ms * 1000003 + scripting->run_count++,
                 .read_only = exec->command->kind == KV_READ,
                 .resp3 = exec->resp3,
+                .is_silent = scripting->is_rehearsal,
                 .shortage = exec->lack == KV_LACKS_MEMORY && exec->command->counts_keys
                                 ? KV_REPLY_OOM
                                 : NULL,
@@ -420,6 +447,8 @@ static void
 contain_lack_of_memory(struct kv_script_host *host)
 {
     enum kv_script_mode mode = host->scripting->mode;
+    if (host->scripting->is_rehearsal) /* which takes the whole script back */
+        return;
     if (host->exec->keys->work_bytes_max) /* the trial or the query replies OOM (trial.h) */
         return;
     if (host->exec->keys->failure != -SKEIN_ENOMEM || host->earlier_failure ||

@@ -6,6 +6,7 @@
 
 #include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/keyspace/names.h"
 #include "kv/machine/keyspace/scan_cursor.h"
 #include "kv/command/glob.h"
 
@@ -101,6 +102,7 @@ kv_exec_cmd_keys(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
     }
     bool all = is_all(pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, 0);
+    kv_keyspace_cursor_names_only(&cursor);
     while (!exec->too_large && kv_keyspace_cursor_next(&cursor, &item)) {
         if ((all || matches(exec, pattern, item.key)) && kv_exec_may_list(exec, item.key))
             exec->too_large = !found_add(&found, item.key);
@@ -183,6 +185,8 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
     int64_t seen = 0;
     bool all = !scan->pattern.data || is_all(scan->pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, scan->cursor);
+    if (!scan->type)
+        kv_keyspace_cursor_names_only(&cursor);
     /* A session may keep the reply of a batch in the log, so all releases must agree on that. */
     cursor.is_bounded = exec->keys->query_ms != 0 || exec->edition >= KV_EDITION_BOUNDED;
     while (kv_keyspace_cursor_next(&cursor, &item)) {

@@ -6,7 +6,7 @@
 #include "kv/command/budget.h"
 #include "kv/machine/types/fields.h"
 #include "kv/machine/long_work.h"
-#include "kv/machine/overlay.h"
+#include "store/overlay.h"
 #include "kv/machine/types/page.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/trial.h"
@@ -376,15 +376,15 @@ try_batch(struct kv_exec *exec, struct kv_arg batch, struct trying *trying)
     copy->observer = NULL;
     copy->usage = NULL;
     copy->expires_soon = NULL;
-    if (kv_overlay_open(&copy->table, keys->table) < 0)
+    if (store_overlay_open(&copy->table, keys->table) < 0)
         mem_exhausted("no memory to try a transaction");
     if (keys->work_bytes_max) {
         uint64_t growth_bytes_max = kv_room_for_growth(keys->room, 0);
-        kv_overlay_limit(copy->table, growth_bytes_max);
+        store_overlay_limit(copy->table, growth_bytes_max);
         kv_keyspace_limit_work(copy, growth_bytes_max);
     }
     run_on(copy, exec, &reader, trying);
-    uint64_t bytes = kv_overlay_bytes(copy->table);
+    uint64_t bytes = store_overlay_bytes(copy->table);
     kv_row_note(keys, copy->failure);
     keys->drawn = copy->drawn;
     copy->table->ops->close(copy->table);

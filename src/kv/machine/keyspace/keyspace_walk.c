@@ -233,7 +233,9 @@ kv_keyspace_cursor_next(struct keyspace_cursor *cursor, struct keyspace_item *ou
     size_t at = kv_row_prefix(prefix, ROW_KEY, cursor->space), head = at + KEYSPACE_HASH_BYTES;
     uint32_t skip_count = 0;
     while (kv_row_next(keys, cursor->cursor, (struct kv_arg){prefix, at}, &key, &value)) {
-        if (!kv_row_decode(value, &entry)) {
+        if (!value.data && value.count > 0 && key.count >= head) { /* it was skipped (names.h) */
+            entry = (struct keyspace_entry){.type = KV_STRING};
+        } else if (!value.data || !kv_row_decode(value, &entry)) {
             kv_row_note(keys, -SKEIN_ECORRUPT);
             return false;
         }

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "kv/machine/overlay.h"
+#include "store/overlay.h"
 #include "tests/scenario/fixture/store.h"
 #include "store/memtable.h"
 
@@ -54,11 +54,11 @@ check_repeated_writes(struct store_table *overlay)
 {
     static const uint8_t filler[1 << 16];
     struct bytes value = bytes_copy(filler, sizeof filler);
-    kv_overlay_mark(overlay);
+    store_overlay_mark(overlay);
     for (int i = 0; i < 2000; i++)
         EXPECT(overlay->ops->put(overlay, "a", 1, value) == 0);
     EXPECT(value.buf->refs > 1 && value.buf->refs < 1000);
-    EXPECT(kv_overlay_undo(overlay) == 0);
+    EXPECT(store_overlay_undo(overlay) == 0);
     require_rows(overlay, "a=old b=old cc=old ");
     bytes_unref(&value);
 }
@@ -68,7 +68,7 @@ static void
 check_open_mark(struct store_table *overlay)
 {
     put(overlay, "a", "first");
-    kv_overlay_mark(overlay);
+    store_overlay_mark(overlay);
     put(overlay, "a", "second");
     overlay->ops->clear(overlay);
     require_rows(overlay, "");
@@ -98,7 +98,7 @@ check_failed_undo(struct store_table *base)
     uint8_t *data;
     int status;
     failing.edit = fail_edit;
-    EXPECT(kv_overlay_open(&overlay, base) == 0);
+    EXPECT(store_overlay_open(&overlay, base) == 0);
     EXPECT(overlay->ops->edit(overlay, "a", 1, 3, &data) == 0);
     pid_t child = fork();
     if (child == 0) {
@@ -121,7 +121,7 @@ STORE_SCENARIO(overlays)
     put(base, "b", "old");
     put(base, "cc", "old");
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++) {
-        EXPECT(kv_overlay_open(&overlay, base) == 0);
+        EXPECT(store_overlay_open(&overlay, base) == 0);
         checks[i](overlay);
         overlay->ops->close(overlay);
         require_rows(base, "a=old b=old cc=old ");

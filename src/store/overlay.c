@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/machine/overlay.h"
+#include "store/overlay.h"
 
 #include <string.h>
 
@@ -16,6 +16,8 @@ struct layer {
 
 /* Beyond this many undos, a row is recorded only once, so that they do not outgrow the data. */
 #define REPEATED_UNDOS_MAX 256u
+/* Of a value that is copied from a read-only base for an edit. */
+#define COPIED_BYTES_MAX ((size_t)64 << 10)
 
 /* How to take one change back. Its key and the bytes of a patch are in the journal's text. */
 struct undo {
@@ -125,7 +127,7 @@ journal_bytes(const struct journal *journal)
 }
 
 uint64_t
-kv_overlay_bytes(struct store_table *table)
+store_overlay_bytes(struct store_table *table)
 {
     const struct overlay *overlay = overlay_of(table);
     return layer_bytes(&overlay->layer) + table_bytes(overlay->kept) + overlay->undo_bytes +
@@ -134,14 +136,14 @@ kv_overlay_bytes(struct store_table *table)
 }
 
 uint64_t
-kv_overlay_growth(struct store_table *table)
+store_overlay_growth(struct store_table *table)
 {
     const struct overlay *overlay = overlay_of(table);
     return table_bytes(overlay->layer.written) + overlay->extended_bytes;
 }
 
 void
-kv_overlay_limit(struct store_table *table, uint64_t bytes_max)
+store_overlay_limit(struct store_table *table, uint64_t bytes_max)
 {
     overlay_of(table)->bytes_max = bytes_max;
     overlay_of(table)->is_full = false;
@@ -151,7 +153,7 @@ static bool
 has_room(struct overlay *overlay, uint64_t bytes)
 {
     if (overlay->bytes_max && !overlay->is_full)
-        overlay->is_full = kv_overlay_bytes(&overlay->table) + bytes > overlay->bytes_max;
+        overlay->is_full = store_overlay_bytes(&overlay->table) + bytes > overlay->bytes_max;
     return !overlay->is_full;
 }
 
@@ -260,6 +262,18 @@ record(struct overlay *overlay, struct store_table *table, const void *key, size
 }
 
 static int
+copy_from_base(struct overlay *overlay, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    int rc = get_from_base(overlay, key, key_bytes, out_value);
+    if (rc < 0)
+        return rc;
+    if (out_value->count > COPIED_BYTES_MAX)
+        return -SKEIN_ENOMEM;
+    return overlay->table.ops->put(&overlay->table, key, key_bytes,
+                                   bytes_borrow(out_value->data, out_value->count));
+}
+
+static int
 overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
              uint8_t **out_data)
 {
@@ -267,6 +281,8 @@ overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_
     struct store_table *holder = overlay->layer.written;
     struct bytes old = {0};
     int rc = holder->ops->get(holder, key, key_bytes, &old);
+    if (rc == -SKEIN_ENOTFOUND && !overlay->base->ops->edit)
+        rc = copy_from_base(overlay, key, key_bytes, &old);
     overlay->edited = needs_undo(overlay, holder, key, key_bytes) ? &overlay->of_layer : NULL;
     if (rc == -SKEIN_ENOTFOUND) {
         rc = get_from_base(overlay, key, key_bytes, &old);
@@ -481,7 +497,17 @@ overlay_cursor_close(struct store_cursor *cursor)
 }
 
 bool
-kv_overlay_has_edited_base(struct store_table *table)
+store_overlay_unwrap(struct store_table **table, struct store_cursor **cursor)
+{
+    if ((*table)->ops->cursor_open != overlay_cursor_open)
+        return false;
+    *table = overlay_of(*table)->base;
+    *cursor = ((struct merge *)*cursor)->base.cursor;
+    return true;
+}
+
+bool
+store_overlay_has_edited_base(struct store_table *table)
 {
     return overlay_of(table)->of_base.count > 0;
 }
@@ -495,7 +521,7 @@ is_empty(struct store_table *table)
 }
 
 void
-kv_overlay_mark(struct store_table *table)
+store_overlay_mark(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
     skein_assert(!overlay->marked && overlay->of_layer.text.count == 0 && !overlay->kept);
@@ -506,7 +532,7 @@ kv_overlay_mark(struct store_table *table)
 }
 
 void
-kv_overlay_keep(struct store_table *table)
+store_overlay_keep(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
     struct journal *journal = &overlay->of_layer;
@@ -565,7 +591,7 @@ empty_out(struct store_table *table)
 }
 
 int
-kv_overlay_undo(struct store_table *table)
+store_overlay_undo(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
     skein_assert(overlay->marked);
@@ -578,7 +604,7 @@ kv_overlay_undo(struct store_table *table)
     }
     if (rc == 0)
         rc = roll_back(overlay, &overlay->of_base, overlay->marked_base_count);
-    kv_overlay_keep(table);
+    store_overlay_keep(table);
     return rc;
 }
 
@@ -593,7 +619,7 @@ static void
 overlay_close(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
-    kv_overlay_keep(table);
+    store_overlay_keep(table);
     close_layer(&overlay->layer);
     /* The base would keep a change that is in no log entry. */
     if (roll_back(overlay, &overlay->of_base, 0) < 0)
@@ -607,7 +633,7 @@ overlay_close(struct store_table *table)
 }
 
 int
-kv_overlay_open(struct store_table **out_table, struct store_table *base)
+store_overlay_open(struct store_table **out_table, struct store_table *base)
 {
     static const struct store_ops ops = {.name = "overlay",
                                          .close = overlay_close,
@@ -624,7 +650,6 @@ kv_overlay_open(struct store_table **out_table, struct store_table *base)
                                          .cursor_close = overlay_cursor_close};
     struct store_stats stats;
     struct layer layer;
-    skein_assert(base->ops->edit);
     base->ops->stats(base, &stats);
     int rc = open_layer(&layer, false);
     if (rc < 0)
