@@ -84,6 +84,9 @@ int divide_save(struct divide *divide, struct replica *seed, const struct identi
 /* divide_close_seed - offline_close, in steps that let other fibers run. @seed may be NULL. */
 void divide_close_seed(struct replica *seed);
 
+/* divide_read_ahead - fetch the rows of the next divide_collect from a cold table. It may suspend,
+ * so ask divide_obstacle afterwards. */
+void divide_read_ahead(struct divide *divide);
 /* divide_collect - make the next delta for each child, once the last ones were taken. If the parent
  * has @generation and no changed row is left, these are the last.
  * **Returns** 0; -SKEIN_ENOMEM; -SKEIN_EMOVED: @generation is not the next; the table's error. */

@@ -10,6 +10,9 @@
  * peers that it is busy.
  */
 
+struct replica;
+struct store_table;
+
 enum upcoming_kind {
     UPCOMING_APPLY,
     UPCOMING_QUERY,
@@ -26,5 +29,9 @@ struct upcoming {
 
 /* upcoming_get - NULL unless a replica has called `prepare` for commands on this fiber. */
 const struct upcoming *upcoming_get(void);
+
+/* upcoming_rehearse - store_rehearse, for the driver's own work on a machine's cold table. */
+void upcoming_rehearse(struct replica *replica, struct store_table *table,
+                       void (*pass)(void *arg, struct store_table *view), void *arg);
 
 #endif

@@ -176,6 +176,8 @@ static int
 feed(struct split *split)
 {
     int rc = 0;
+    if (split->seeding && split->state != SPLIT_ELECTING && split_goes_on(split))
+        divide_read_ahead(seeding_divide(split->seeding));
     if (!split_goes_on(split))
         return split_give_up(split, -SKEIN_ECANCELED, "it was called off");
     split->is_idle = true;

@@ -8,6 +8,7 @@
 #include "replica/audit.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/compat/migration.h"
+#include "replica/control/delta.h"
 #include "replica/control/internal.h"
 #include "replica/history/recorder.h"
 #include "replica/propose/propose.h"
@@ -219,6 +220,8 @@ prepare_entry(struct replica *replica, const struct raft_entry *entry)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     persist_prepare_entry(replica, entry);
+    if (ops->persist && entry->type == RAFT_ENTRY_NORMAL)
+        delta_read_ahead(replica, entry->data);
     /* A step of a migration has no commands, but fills the buffer of a table on disk as they do. */
     if (ops->upgrade && ops->prepare && entry->type == RAFT_ENTRY_NORMAL &&
         entry_is_word(entry->data) && ops->prepare(replica->machine, NULL, 0)) {

@@ -11,7 +11,9 @@
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
+#include "replica/upcoming.h"
 #include "replica/wire/entry.h"
+#include "store/cold.h"
 
 static void
 put_counted(struct wire_writer *out, struct bytes data)
@@ -89,7 +91,7 @@ keep_piece(struct store_table *table, struct bytes piece)
 }
 
 static void
-take_pieces(struct store_table *table, struct wire_writer *out)
+join_pieces(struct store_table *table, bool removes, struct wire_writer *out)
 {
     uint8_t key[FENCE_PIECE_KEY_BYTES];
     struct store_stats stats;
@@ -100,9 +102,58 @@ take_pieces(struct store_table *table, struct wire_writer *out)
             continue;
         wire_put_raw(out, piece.data, piece.count);
         bytes_unref(&piece);
-        if (table->ops->remove(table, key, sizeof key) < 0)
+        if (removes && table->ops->remove(table, key, sizeof key) < 0)
             mem_exhausted("out of memory while a committed command was applied");
     }
+}
+
+/* ---- reading ahead ---- */
+
+static void
+rehearse_delta(void *arg, struct store_table *view)
+{
+    const struct wire_writer *delta = arg;
+    struct wire_reader in = wire_reader_of(delta->data, delta->count);
+    if (wire_get_u8(&in) & DELTA_CLEARS)
+        return;
+    for ((void)get_counted(&in); wire_left(&in) > 0; (void)get_counted(&in)) {
+        uint8_t kind = wire_get_u8(&in);
+        struct bytes key = get_counted(&in), row, value;
+        if (in.failed || kind >= DELTA_LAST || key.count > STORE_KEY_BYTES_MAX)
+            return;
+        if (kind != DELTA_REMOVE_PREFIX) {
+            if (view->ops->get(view, key.data, key.count, &value) == 0)
+                bytes_unref(&value);
+            continue;
+        }
+        struct store_cursor *cursor = view->ops->cursor_open(view, NULL, key.data, key.count);
+        while (view->ops->cursor_next(cursor, &row, &value) == 0 && row.count >= key.count &&
+               memcmp(row.data, key.data, key.count) == 0)
+            continue;
+        view->ops->cursor_close(cursor);
+    }
+}
+
+void
+delta_read_ahead(struct replica *replica, struct bytes data)
+{
+    const struct replica_divide_ops *ops = replica->host->options.machine_ops->divide;
+    const size_t head_bytes = SESSIONS_HEAD_BYTES + 1;
+    struct entry_reader reader;
+    bool in_session;
+    if (!ops || fence_offline_generation(replica) > 0 || data.count == 0 ||
+        entry_open(&reader, data) < 0 || reader.left != 1)
+        return;
+    const struct bytes command = entry_next(&reader, &in_session);
+    if (!in_session || command.count <= head_bytes || !control_is(command) ||
+        wire_load(command.data + 8, 8) != CONTROL_DELTA || command.data[SESSIONS_HEAD_BYTES] ||
+        !store_is_cold(ops->table(replica->machine)))
+        return;
+    struct wire_writer delta = {0};
+    join_pieces(replica->sessions->table, false, &delta);
+    wire_put_raw(&delta, command.data + head_bytes, command.count - head_bytes);
+    upcoming_rehearse(replica, ops->table(replica->machine), rehearse_delta, &delta);
+    wire_writer_deinit(&delta);
 }
 
 /* ---- applying ---- */
@@ -175,7 +226,7 @@ delta_take(struct replica *replica, struct bytes body)
         keep_piece(replica->sessions->table, piece);
         return 0;
     }
-    take_pieces(replica->sessions->table, &joined);
+    join_pieces(replica->sessions->table, true, &joined);
     if (joined.count > 0) {
         wire_put_raw(&joined, piece.data, piece.count);
         piece = bytes_borrow(joined.data, joined.count);

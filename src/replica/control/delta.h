@@ -30,6 +30,9 @@ bool delta_add(struct wire_writer *out, enum delta_step kind, struct bytes key,
                struct bytes value) SKEIN_MUST_CHECK;
 /* delta_entry - the log entry for one piece. **Ownership**: bytes_unref. */
 struct bytes delta_entry(struct bytes piece, bool has_more, uint64_t time_ms);
+/* delta_read_ahead - if a normal entry with @data ends a delta, fetch the rows that this replaces
+ * from a cold table. It may suspend. */
+void delta_read_ahead(struct replica *replica, struct bytes data);
 /* delta_take - apply a CONTROL_DELTA. **Returns** 0; -SKEIN_EINVALID. */
 int delta_take(struct replica *replica, struct bytes body);
 

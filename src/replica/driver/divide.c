@@ -78,6 +78,7 @@ struct divide {
      * took later ones too, it could follow a growing list for ever. */
     struct store_watch watch;
     struct store_snapshot *sweep_keys; /* NULL between sweeps */
+    struct bytes swept_key;            /* the last so far; borrowed from the cursor */
     struct store_cursor *sweep_cursor;
     uint64_t sweep_bytes, least_sweep_bytes;
     uint64_t sweep_begun_ns, sweep_begun_log_bytes;
@@ -230,6 +231,7 @@ end_sweep(struct divide *divide)
     divide->watch.changed->ops->cursor_close(divide->sweep_cursor);
     divide->watch.changed->ops->snapshot_release(divide->sweep_keys);
     divide->sweep_keys = NULL;
+    divide->swept_key = (struct bytes){0};
 }
 
 void
@@ -617,6 +619,7 @@ sweep(struct divide *divide)
         divide->sweep_cursor = changed->ops->cursor_open(changed, divide->sweep_keys, "", 0);
     }
     while ((rc = changed->ops->cursor_next(divide->sweep_cursor, &key, &unused)) == 0) {
+        divide->swept_key = key;
         if ((rc = changed->ops->remove(changed, key.data, key.count)) == 0)
             rc = collect_row(divide, key);
         if (rc < 0 || divide->sweep_bytes >= until_bytes || skein_now_ns() > until_ns ||
@@ -627,6 +630,54 @@ sweep(struct divide *divide)
     judge_sweep(divide);
     divide->sweep_bytes = 0;
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+/* As follow_owner reads them. */
+static void
+read_owned_rows(const struct divide *divide, struct store_table *view, const struct place *place)
+{
+    struct bytes key, value, prefix = bytes_borrow(place->prefix, place->prefix_bytes);
+    if (prefix.count == 0 || place->part == DIVIDE_STAYS || owner_of(divide, prefix) == place->part)
+        return;
+    struct store_cursor *cursor = view->ops->cursor_open(view, NULL, prefix.data, prefix.count);
+    while (view->ops->cursor_next(cursor, &key, &value) == 0 && key.count >= prefix.count &&
+           memcmp(key.data, prefix.data, prefix.count) == 0)
+        continue;
+    view->ops->cursor_close(cursor);
+}
+
+static void
+rehearse_sweep(void *arg, struct store_table *view)
+{
+    const struct divide *divide = arg;
+    struct store_table *changed = divide->watch.changed;
+    struct store_snapshot *keys = divide->sweep_keys;
+    struct bytes key = divide->swept_key, value;
+    if (!keys)
+        keys = changed->ops->snapshot_take(changed);
+    struct store_cursor *cursor = changed->ops->cursor_open(changed, keys, key.data, key.count);
+    if (divide->swept_key.data)
+        (void)changed->ops->cursor_next(cursor, &key, &value);
+    for (uint64_t count = 0, bytes = 0; count < DISK_ROWS_MAX && bytes < COLLECT_BYTES &&
+                                        changed->ops->cursor_next(cursor, &key, &value) == 0;
+         count++) {
+        if (view->ops->get(view, key.data, key.count, &value) < 0)
+            continue;
+        const struct place place = place_of(divide, part_of(divide, key), key, &value);
+        bytes += place.part == DIVIDE_STAYS ? 0 : value.count;
+        bytes_unref(&value);
+        read_owned_rows(divide, view, &place);
+    }
+    changed->ops->cursor_close(cursor);
+    if (keys != divide->sweep_keys)
+        changed->ops->snapshot_release(keys);
+}
+
+void
+divide_read_ahead(struct divide *divide)
+{
+    if (divide->watch.table && !divide->has_ended && store_is_cold(divide->table))
+        store_rehearse(divide->table, rehearse_sweep, divide, true);
 }
 
 bool

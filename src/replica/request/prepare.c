@@ -51,6 +51,17 @@ upcoming_get(void)
     return &BASE_CONTAINER_OF(pulse, struct preparation, pulse)->upcoming;
 }
 
+void
+upcoming_rehearse(struct replica *replica, struct store_table *table,
+                  void (*pass)(void *arg, struct store_table *view), void *arg)
+{
+    struct preparation preparation = {
+        .pulse = {on_progress}, .host = replica->host, .counted_ns = skein_now_ns()};
+    store_pulse_set(&preparation.pulse);
+    store_rehearse(table, pass, arg, true);
+    store_pulse_set(NULL);
+}
+
 /* **Returns** whether the machine wants to be persisted. */
 static bool
 prepare_machine(struct replica *replica, enum upcoming_kind kind, uint64_t entry_ms)

@@ -335,7 +335,8 @@ static int
 slow_down(struct store_table *base)
 {
     struct lmdb_table *table = lmdb_table_of(base);
-    if (table->residence.judge && skein_random() % MODEL_EVICTS_ONE_IN == 0)
+    if (table->residence.judge && table->warming_count == 0 &&
+        skein_random() % MODEL_EVICTS_ONE_IN == 0)
         lmdb_model_evict(table);
     return lmdb_slow_down(base);
 }
