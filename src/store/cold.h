@@ -22,6 +22,7 @@ enum store_miss {
 /* The most misses that a snapshot notes. */
 #define STORE_MISS_COUNT_MAX 4096u
 
+/* The disk operations of a table that has warm_from are the beginning of these. */
 struct store_cold_ops {
     struct store_disk_ops disk;
     /* on_miss - set what the misses of @snapshot do. NULL stands for the current version, which

@@ -269,15 +269,23 @@ lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
     mem_free(warming.keys);
 }
 
+/* Only the base, including the rows that the levels hide. */
 void
 lmdb_warm_from(struct store_table *base, struct bytes key, uint64_t count)
 {
-    struct store_snapshot *snapshot = base->ops->snapshot_take(base);
-    struct bytes value;
-    store_snapshot_may_wait(base, snapshot);
-    struct store_cursor *cursor = lmdb_cursor_open(base, snapshot, key.data, key.count);
-    while (count > 0 && lmdb_cursor_next(cursor, &key, &value) == 0)
-        count = amount_less(count, key.count + value.count);
-    lmdb_cursor_close(cursor);
-    base->ops->snapshot_release(snapshot);
+    struct lmdb_table *table = lmdb_table_of(base);
+    if (!lmdb_is_cold(base) || table->view->pages.depth == 0)
+        return;
+    struct lmdb_reader reader = {STORE_MISS_WAITS};
+    struct lmdb_access access = {table, lmdb_view_ref(table->view), &reader};
+    struct lmdb_walk walk;
+    table->warming_count++;
+    for (lmdb_walk_open_with(&walk, &access, access.view->root, key);
+         count > 0 && walk.rc == 0 && lmdb_reach_value(&access, walk.own_key, walk.stored) == 0;
+         lmdb_walk_next(&walk))
+        count = amount_less(count, walk.at_key.count + walk.at_value.count);
+    lmdb_walk_close(&walk);
+    lmdb_view_unref(table, access.view);
+    lmdb_warming_end(table);
+    lmdb_reader_deinit(&reader);
 }
