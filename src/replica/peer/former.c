@@ -75,6 +75,10 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
     struct link_claim own;
     foreign_cluster_claim(host, &own);
     bool is_stuck = host->groups[0]->quarantine.cause == QUARANTINE_FATAL_ENTRY && !own.serves;
+    if ((!host->former.had_leader || is_stuck) && host->options.is_partition) {
+        host_retire(host);
+        return;
+    }
     if (!host->former.had_leader || is_stuck) {
         host_fail(host, -SKEIN_EREMOVED,
                   "node %u was left behind: its cluster had lost its quorum and was recovered on "

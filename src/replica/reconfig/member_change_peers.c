@@ -405,6 +405,8 @@ members_tick(struct host *host, uint64_t now_ns)
                   "a newer replica on node %u has taken the place of %.200s: stop the node, move "
                   "that directory away and start it again",
                   host->options.node, host->data_dir);
+    else if (host->options.is_partition)
+        host_retire(host);
     else if (replaced)
         host_fail(host, -SKEIN_EREMOVED,
                   "node %u goes on with another disk, which took the place of this one: do not "
@@ -447,9 +449,9 @@ membership_refresh(struct replica *replica)
                 host->options.partition);
     }
     if (phase == REPLICA_JOINING && replica->phase == REPLICA_RUNNING &&
-        !host->groups[0]->removal.stop_ns)
+        !host->groups[0]->removal.stop_ns && !host->options.is_partition)
         obs_log(OBS_WARN, "replica", "this disk was taken out of the cluster",
-                "node=%u group=%uremedy=\"empty the data directory to join with a new one\"",
+                "node=%u group=%u remedy=\"empty the data directory to join with a new one\"",
                 host->options.node, host->options.partition);
     replica->phase = phase;
     if (replica->group == 0)

@@ -37,6 +37,18 @@ host_peer_deinit(struct peer *peer)
         mem_free(session_at(peer, s)->window);
 }
 
+static void
+end_with(struct host *host, int code)
+{
+    host->failure = code;
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        host->groups[i]->phase = REPLICA_FAILED;
+        skein_wake_all(&host->groups[i]->checkpoint.ended);
+    }
+    skein_wake_all(&host->requests.idle_wake);
+    driver_signal(host);
+}
+
 void
 host_fail(struct host *host, int code, const char *format, ...)
 {
@@ -49,13 +61,20 @@ host_fail(struct host *host, int code, const char *format, ...)
     char quoted[600];
     host_log(host, OBS_ERROR, "failed", "error=%s why=%s", skein_error_name(code),
              obs_quote(quoted, sizeof quoted, host->why, strlen(host->why)));
-    host->failure = code;
-    for (uint32_t i = 0; i < host->group_count; i++) {
-        host->groups[i]->phase = REPLICA_FAILED;
-        skein_wake_all(&host->groups[i]->checkpoint.ended);
-    }
-    skein_wake_all(&host->requests.idle_wake);
-    driver_signal(host);
+    end_with(host, code);
+}
+
+void
+host_retire(struct host *host)
+{
+    skein_assert(host->options.is_partition);
+    if (host->failure < 0)
+        return;
+    snprintf(host->why, sizeof host->why, "partition %u goes on without this replica",
+             host->options.partition);
+    host_log(host, OBS_INFO, "the replica has left its partition", "partition=%u",
+             host->options.partition);
+    end_with(host, -SKEIN_EREMOVED);
 }
 
 int

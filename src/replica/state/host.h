@@ -197,6 +197,9 @@ struct replica *host_group(struct host *host, uint32_t group);
 /* host_peer_deinit - free what a slot holds. */
 void host_peer_deinit(struct peer *peer);
 
+/* host_retire - end a partition's replica that was removed, with -SKEIN_EREMOVED. That is no error
+ * of the node, which deletes or reopens the replica as the partition map says. */
+void host_retire(struct host *host);
 /* edition_known - the newest that this process reads, or may say that it does. */
 struct replica_edition edition_known(const struct host *host);
 
