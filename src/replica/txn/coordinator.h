@@ -123,6 +123,7 @@ struct txn {
     enum txn_phase phase;
 
     uint32_t conflict_count;
+    uint32_t timeout_count;  /* each doubles the time that a round may take */
     struct txn_part **parts; /* in the order of their ids */
     size_t part_count;
     struct bytes repeated; /* the session's reply after -SKEIN_EEXIST; freed with the attempt */
@@ -130,8 +131,7 @@ struct txn {
     /* The rest is private. */
     size_t part_capacity;
     struct txn_id id;
-    uint32_t timeout_count; /* each doubles the time that a round may take */
-    uint32_t round_count;   /* of this attempt */
+    uint32_t round_count; /* of this attempt */
     uint64_t round_begun_ns, command_bytes;
     bool has_met_lock;
     bool has_lost_locks; /* recovery has ended an attempt */
@@ -157,6 +157,8 @@ void txn_extend(struct txn *txn, uint64_t ns);
 
 /* txn_part - find or add a participant. It is valid until the body returns. */
 struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
+/* txn_part_is_late - whether it has got the last LOCK, perhaps, and has not answered in time. */
+bool txn_part_is_late(const struct txn_part *part);
 /* txn_part_is_older - whether its last round failed because its edition has no transactions. */
 bool txn_part_is_older(const struct txn_part *part);
 /* txn_want - add a lock on txn_key_hash of a key, or on TXN_ALL, to the next round that locks. */

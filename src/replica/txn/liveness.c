@@ -57,6 +57,12 @@ txn_has_silent_part(const struct txn *txn)
     return false;
 }
 
+bool
+txn_part_is_late(const struct txn_part *part)
+{
+    return part->is_silent && part->may_hold;
+}
+
 static void
 renew(struct txn *txn)
 {

@@ -54,7 +54,7 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
     case KV_TXN_TOO_SLOW:
         kv_reply_errorf(out,
                         "ERR the transaction took longer than %" PRIu64
-                        " ms to fetch its keys; it was "
+                        " ms across partitions; it was "
                         "not applied; give its keys one {tag}, or divide it",
                         ms);
         return;

@@ -474,6 +474,34 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
     return rc;
 }
 
+/* A partition answers nothing while it tries the writes, and only their data decides how long that
+ * takes. So a trial that outlasts its round is repeated once with ample time, and the commit gets
+ * the time to do the same work again. */
+static int
+prepare(struct kv_attempt *attempt)
+{
+    uint64_t begun_ns = skein_now_ns();
+    bool has_trial = false, is_trial_late = false;
+    int rc = txn_prepare(attempt->txn);
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
+        const struct kv_sub_batch *sub = attempt->used[i];
+        has_trial |= is_weighed(sub);
+        is_trial_late |= is_weighed(sub) && txn_part_is_late(sub->txn);
+    }
+    if (rc == 0 && has_trial)
+        txn_allow(attempt->txn, 2 * (skein_now_ns() - begun_ns));
+    if (rc != -SKEIN_EAGAIN || !is_trial_late)
+        return rc;
+    /* The partition has answered between the attempts, so it is the trial that takes the time. */
+    if (attempt->has_time_to_weigh && attempt->txn->timeout_count > 0 &&
+        skein_now_ns() >= attempt->txn->deadline_ns)
+        return KV_TXN_TOO_SLOW;
+    if (!attempt->has_time_to_weigh)
+        txn_extend(attempt->txn, 2 * attempt->conn->server->options.command_timeout_ns);
+    attempt->has_time_to_weigh = true;
+    return rc;
+}
+
 /* Runs the round of validation, which for a writer is the final LOCK. Reads under locks need no
  * validation, and nor does a single confirmed read. */
 static int
@@ -508,7 +536,7 @@ check(struct kv_attempt *attempt, bool commits)
         want_read_partitions(attempt);
     int rc = ask(attempt);
     if (rc == 0)
-        rc = commits ? txn_prepare(attempt->txn) : txn_read(attempt->txn);
+        rc = commits ? prepare(attempt) : txn_read(attempt->txn);
     if (rc < 0)
         return rc;
     take_answers(attempt);
