@@ -63,6 +63,17 @@ wanted(const struct replica *replica)
     return edition;
 }
 
+/* Whether this process has founded the cluster with @node, and so knows what that node reads. An
+ * upgrade restarts the process, so a silent member holds back every later edition. */
+static bool
+is_fellow_founder(const struct replica *replica, uint32_t node)
+{
+    const struct bootstrap *bootstrap = &replica->host->bootstrap;
+    int place = members_find(replica, node);
+    return bootstrap->founders_edition.log && place >= 0 &&
+           bootstrap_map_has(&bootstrap->map, replica->config.ids[place]);
+}
+
 /* What @member is known to read. One that can connect only with its key knows keys, whether it has
  * said so or not. Otherwise a founder that is lost before the edition first rises could never be
  * removed, because the list of those who stay has keys. */
@@ -79,6 +90,8 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     if (first && first->edition.log >= REPLICA_EDITION_CONTROL &&
         roster_find(members_roster(first), member->node))
         return first->edition;
+    if (is_fellow_founder(replica, member->node))
+        return replica->host->bootstrap.founders_edition;
     bool needs_key = keys && !keys->migrating && replica_key_is_set(&member->key);
     if (needs_key && replica->change.status.state == REPLICA_CHANGE_RUNNING)
         return (struct replica_edition){REPLICA_EDITION_KEYS, replica->edition.machine};
@@ -154,6 +167,12 @@ edition_admits(const struct replica *replica, uint32_t node)
 void
 edition_heard(struct host *host)
 {
+    /* A node that has gone back to an older build must not be shut out when it next restarts. */
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        struct replica_edition read = peer_at(host, i)->edition;
+        if (read.log && !edition_covers(read, host->bootstrap.founders_edition))
+            host->bootstrap.founders_edition = (struct replica_edition){0};
+    }
     for (uint32_t i = 0; i < host->group_count; i++) {
         struct replica *replica = host->groups[i];
         if (!replica_is_leader(replica) || edition_covers(replica->edition, wanted(replica)))
@@ -240,9 +259,11 @@ awaits_first_rules(const struct replica *replica)
     const struct roster *roster = members_roster(replica);
     if (!replica->host->options.machine_ops->upgrade || !replica_edition_comes(replica, 2))
         return false;
-    for (uint32_t i = 0; i < roster->count; i++)
-        if (!members_answers(replica, roster_at(roster, i)->node))
+    for (uint32_t i = 0; i < roster->count; i++) {
+        uint32_t node = roster_at(roster, i)->node;
+        if (!members_answers(replica, node) && !is_fellow_founder(replica, node))
             return false;
+    }
     return true;
 }
 

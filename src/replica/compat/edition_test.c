@@ -82,6 +82,20 @@ REPLICA_SCENARIO(all_have_to_read_it, 3)
     test_expect_once(cluster, 3, 1, 60);
 }
 
+/* What the founders have agreed on does not cover a later upgrade. */
+REPLICA_SCENARIO(silent_founder_holds_an_upgrade_back, 3)
+{
+    cluster->editions[0] = cluster->editions[1] = cluster->editions[2] = 2;
+    test_start_all(cluster);
+    test_wait(cluster, is_edition, 2);
+    test_stop(cluster, 3);
+    restart(cluster, 1, 3);
+    restart(cluster, 2, 3);
+    test_write_ids(cluster, test_leader(cluster), 1, 5);
+    EXPECT(skein_sleep(skein_deadline_in(3 * SECOND_NS)) == 0);
+    EXPECT(is_edition(cluster, 2));
+}
+
 REPLICA_SCENARIO(stops_at_the_entry, 1)
 {
     char why[512] = "";

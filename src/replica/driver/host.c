@@ -313,6 +313,7 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
         crash_log_attach(host->options.crash_log, host->data_dir, true);
     bootstrap_init(&host->bootstrap, name, host->options.node, host->identity.incarnation, nodes,
                    host->options.peer_count);
+    host->bootstrap.own_edition = edition_known(host);
     host->bootstrap.join_only = host->options.join || host->identity.rejoined;
     if (host->identity.state != BOOTSTRAP_UNINITIALIZED) {
         bootstrap_done(&host->bootstrap, host->identity.state, &host->identity.map);

@@ -85,10 +85,12 @@ hear_map(struct bootstrap *bootstrap, const struct bootstrap_message *message,
 {
     out_outcome->map = message->map;
     if (bootstrap_map_has(&message->map,
-                          bootstrap_raft_id(bootstrap->node, bootstrap->incarnation)))
+                          bootstrap_raft_id(bootstrap->node, bootstrap->incarnation))) {
         out_outcome->adopt = true;
-    else if (!message->join) /* an applicant has no proof that its cluster still exists */
+        bootstrap->founders_edition = message->edition;
+    } else if (!message->join) { /* an applicant has no proof that its cluster still exists */
         out_outcome->join = true;
+    }
 }
 
 static void
@@ -120,7 +122,7 @@ bootstrap_step(struct bootstrap *bootstrap, uint32_t from, const struct bootstra
     peer->differs = false;
     if (peer->incarnation != message->incarnation) {
         peer->incarnation = message->incarnation;
-        peer->challenge = random ? random : 1;
+        peer->challenge = random && random >> 32 != BOOTSTRAP_EDITION_TAG ? random : 1;
         peer->uninitialized = false;
     }
     if (message->challenge)
@@ -135,6 +137,8 @@ bootstrap_step(struct bootstrap *bootstrap, uint32_t from, const struct bootstra
     if (bootstrap->state == BOOTSTRAP_UNINITIALIZED) {
         if (message->state != BOOTSTRAP_UNINITIALIZED)
             hear_map(bootstrap, message, out_outcome);
+        else
+            peer->edition = message->edition;
         return;
     }
     if (message->state == BOOTSTRAP_UNINITIALIZED)
@@ -167,11 +171,29 @@ bootstrap_draw_map(const struct bootstrap *bootstrap, const uint8_t cluster[16],
             bootstrap_raft_id(peer_at(bootstrap, i)->node, peer_at(bootstrap, i)->incarnation);
 }
 
+static struct replica_edition
+lowest_edition(const struct bootstrap *bootstrap)
+{
+    struct replica_edition lowest = bootstrap->own_edition;
+    for (uint32_t i = 0; i < bootstrap->peer_count; i++) {
+        const struct bootstrap_peer *peer = peer_at(bootstrap, i);
+        if (peer->node == bootstrap->node)
+            continue;
+        if (peer->edition.log < lowest.log)
+            lowest.log = peer->edition.log;
+        if (peer->edition.machine < lowest.machine)
+            lowest.machine = peer->edition.machine;
+    }
+    return lowest;
+}
+
 void
 bootstrap_done(struct bootstrap *bootstrap, enum bootstrap_state state,
                const struct bootstrap_map *map)
 {
     skein_assert(bootstrap->state == BOOTSTRAP_UNINITIALIZED && state != BOOTSTRAP_UNINITIALIZED);
+    if (bootstrap->peer_count > 1 && bootstrap_may_decide(bootstrap))
+        bootstrap->founders_edition = lowest_edition(bootstrap);
     bootstrap->state = state;
     bootstrap->map = *map;
 }
@@ -209,8 +231,11 @@ bootstrap_compose(const struct bootstrap *bootstrap, uint32_t to, bool join,
         out_message->challenge = peer->challenge;
         out_message->echo = peer->echo;
     }
-    if (bootstrap->state != BOOTSTRAP_UNINITIALIZED)
+    out_message->edition = bootstrap->own_edition;
+    if (bootstrap->state != BOOTSTRAP_UNINITIALIZED) {
         out_message->map = bootstrap->map;
+        out_message->edition = bootstrap->founders_edition;
+    }
 }
 
 void

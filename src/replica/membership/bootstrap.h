@@ -10,6 +10,7 @@
 #include "base/wire.h"
 #include "raft/raft.h"
 #include "replica/link.h"
+#include "replica/machine.h"
 
 /*
  * How a cluster is bootstrapped and how a new disk finds its place: a pure machine, messages in,
@@ -31,6 +32,9 @@
  * membership have to be configured with the same nodes, or they do not listen to each other. A node
  * that is to be added later names itself beside the members, who are bootstrapped: it hears of
  * their membership from them and waits to be admitted.
+ *
+ * The founders also agree on the edition that they all read (docs/design/0026-editions.md). Each
+ * reports its own, and the node that decides passes the lowest on with the map.
  */
 
 enum bootstrap_state { BOOTSTRAP_UNINITIALIZED, BOOTSTRAP_MEMBER, BOOTSTRAP_JOINING };
@@ -44,6 +48,9 @@ struct bootstrap_map {
 };
 
 #define BOOTSTRAP_NAME_BYTES_MAX 64
+/* Releases up to 0.6.0 refuse a longer message, but ignore the echo of a node that does not ask to
+ * join. So the edition is sent in its place, under this tag, with which no challenge begins. */
+#define BOOTSTRAP_EDITION_TAG UINT64_C(0x45444954)
 
 struct bootstrap_message {
     enum bootstrap_state state;
@@ -51,7 +58,9 @@ struct bootstrap_message {
     uint64_t incarnation; /* the sender's, 48 bits, not 0 */
     uint64_t heard;       /* the addressee's incarnation as the sender knows it; 0: unknown */
     uint64_t challenge;   /* a nonce that the addressee must echo when it asks to join */
-    uint64_t echo;        /* the addressee's last challenge */
+    uint64_t echo;        /* the addressee's last challenge; only with `join` */
+    /* Without `join`: what an uninitialized sender reads, or else what all founders do. */
+    struct replica_edition edition;
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t nodes[REPLICA_NODES_MAX]; /* as configured at the sender, ascending */
     uint32_t node_count;
@@ -74,6 +83,7 @@ struct bootstrap_peer {
     uint64_t echo;        /* the peer's nonce, which this node echoes */
     bool uninitialized;   /* it has told our current incarnation that it is uninitialized */
     bool differs;         /* another cluster name or node list: logged once */
+    struct replica_edition edition; /* as it reported while uninitialized; 0.0: none */
 };
 
 struct bootstrap {
@@ -86,6 +96,9 @@ struct bootstrap {
     struct bootstrap_map map; /* not set while uninitialized */
     struct bootstrap_peer peers[REPLICA_NODES_MAX]; /* ascending, this node included */
     uint32_t peer_count;
+    struct replica_edition own_edition; /* may be set after bootstrap_init */
+    /* It is 0.0 unless this process was a founder, and every founder has reported one. */
+    struct replica_edition founders_edition;
 };
 
 /* bootstrap_init - @nodes: ascending, without repetition, @node among them. */

@@ -49,7 +49,11 @@ bootstrap_encode(struct wire_writer *out, const struct bootstrap_message *messag
     wire_put_u64(out, message->incarnation);
     wire_put_u64(out, message->heard);
     wire_put_u64(out, message->challenge);
-    wire_put_u64(out, message->echo);
+    if (message->join || message->edition.log == 0)
+        wire_put_u64(out, message->echo);
+    else
+        wire_put_u64(out, BOOTSTRAP_EDITION_TAG << 32 | (uint32_t)message->edition.log << 16 |
+                              message->edition.machine);
     wire_put_u8(out, (uint8_t)name_bytes);
     wire_put_raw(out, message->name, name_bytes);
     wire_put_u8(out, (uint8_t)message->node_count);
@@ -87,6 +91,10 @@ bootstrap_decode(struct wire_reader *in, struct bootstrap_message *out_message)
     message.heard = wire_get_u64(in);
     message.challenge = wire_get_u64(in);
     message.echo = wire_get_u64(in);
+    if (message.echo >> 32 == BOOTSTRAP_EDITION_TAG) {
+        message.edition.log = (uint16_t)(message.echo >> 16);
+        message.edition.machine = (uint16_t)message.echo;
+    }
     uint8_t name_bytes = wire_get_u8(in);
     const uint8_t *name = wire_get_raw(in, name_bytes);
     if (in->failed || state > BOOTSTRAP_JOINING || join > 1 || name_bytes == 0 ||

@@ -23,13 +23,15 @@ raise_until_stopped(void *replica)
 static void
 tune_third_is_older(struct replica_options *options)
 {
-    options->edition_max = (struct replica_edition){REPLICA_EDITION_CONTROL - 1, 1};
+    if (options->node == 3)
+        options->edition_max = (struct replica_edition){REPLICA_EDITION_CONTROL - 1, 1};
 }
 
 /* They wait for a member whose edition is unknown, and not for one that is known to be older. */
 REPLICA_SCENARIO(edition_is_awaited, 3)
 {
     struct skein_scope scope;
+    fixture.tune = tune_third_is_older;
     fixture_start_led_by(cluster, 1);
     test_stop(cluster, 3);
     sleep_ms(FIXTURE_TICK_MS);
@@ -48,7 +50,6 @@ REPLICA_SCENARIO(edition_is_awaited, 3)
     sleep_ms(3 * FIXTURE_TIMEOUT_MS);
     EXPECT(fence_raise(leader, 1, SOON_NS) == -SKEIN_ENOLEADER);
     fixture_start(cluster, 2);
-    fixture.tune = tune_third_is_older;
     fixture_start_all(cluster);
     begun_ms = clock_ms();
     for (uint32_t node = 1; node <= 3; node++)
