@@ -15,7 +15,7 @@ app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_stat
   'cluster/fatal.c', 'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
   'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
   'cluster/replicas.c', 'cluster/settings.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c',
-  'cluster/verify.c')
+  'cluster/referral.c', 'cluster/verify.c')
 app_sources += files('bucket/age.c', 'bucket/cluster.c', 'bucket/cmd_backup.c', 'bucket/fetch.c',
   'bucket/folder.c', 'bucket/nightly.c', 'bucket/remote.c', 'bucket/tool.c', 'bucket/guard.c',
   'bucket/restore.c', 'bucket/settings.c', 'bucket/work.c', 'history/cmd_undo.c', 'history/places.c')

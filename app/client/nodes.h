@@ -157,6 +157,10 @@ bool nodes_error_may_pass(struct bytes error);
  */
 int nodes_info(const struct skein_addr *addr, struct bytes *out_text,
                uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* nodes_probe_info - the same with the section server, for a node that may refuse us. It reports no
+ * refusal, and asks a witness that cannot check our password without one. */
+int nodes_probe_info(const struct skein_addr *addr, struct bytes *out_text,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* One "key:value" line of an INFO text, as a view into it. */
 struct nodes_line {

@@ -24,6 +24,7 @@ static struct {
     struct skein_tls *tls;
     char password[KV_PASSWORD_BYTES_MAX + 1];
     bool denied, tolerates_denials;
+    bool withholds_password;
     char loading[128]; /* the last such error */
 } run;
 
@@ -140,7 +141,7 @@ greet(struct skein_stream *stream, const struct skein_addr *addr, uint64_t deadl
     const char *user = run.nodes->access.user ? run.nodes->access.user : KV_USER_DEFAULT;
     char request[KV_USER_NAME_BYTES_MAX + KV_PASSWORD_BYTES_MAX + 64] = "PING\r\n", line[256];
     struct skein_tls_info info;
-    if (run.password[0])
+    if (run.password[0] && !run.withholds_password)
         snprintf(request, sizeof(request), "*3\r\n$4\r\nAUTH\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n",
                  strlen(user), user, strlen(run.password), run.password);
     int rc = exchange_line(stream, request, line, sizeof(line), deadline_ns);
@@ -205,6 +206,30 @@ nodes_call(const struct skein_addr *addr, uint32_t argc, const char *const *argv
         kv_reply_deinit(out_reply);
         *out_reply = (struct kv_reply){.type = KV_REPLY_NULL};
     }
+    return rc;
+}
+
+int
+nodes_probe_info(const struct skein_addr *addr, struct bytes *out_text, uint64_t deadline_ns)
+{
+    static const char *const argv[] = {"INFO", "server", "skein"};
+    struct kv_reply reply = {.type = KV_REPLY_NULL};
+    bool was_denied = run.denied;
+    run.denied = true; /* so that nodes_deny prints nothing */
+    int rc = nodes_call(addr, BASE_COUNT_OF(argv), argv, &reply, deadline_ns);
+    if (rc == NODES_EWITNESS) {
+        run.withholds_password = true;
+        rc = nodes_call(addr, BASE_COUNT_OF(argv), argv, &reply, deadline_ns);
+        run.withholds_password = false;
+    }
+    run.denied = was_denied;
+    if (rc < 0)
+        return rc;
+    if (reply.type == KV_REPLY_BULK)
+        *out_text = bytes_ref(reply.text);
+    else
+        rc = -SKEIN_EPROTO;
+    kv_reply_deinit(&reply);
     return rc;
 }
 

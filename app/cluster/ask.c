@@ -4,11 +4,10 @@
 #include <stdio.h>
 
 #include "app/cluster/cluster.h"
-#include "replica/membership/relays.h"
 #include "skein/shard.h"
 
 #define ASK_NS (2000 * MS_NS)
-/* Over HTTP and QUIC, the node itself waits for the leader, and for a removal to end. */
+/* A node that forwards an order waits for the leader, and for a removal to end. */
 #define FORWARD_NS (15000 * MS_NS)
 
 static uint64_t
@@ -18,60 +17,44 @@ deadline_in(const struct cluster *cluster, uint64_t timeout_ns)
     return deadline_ns < cluster->deadline_ns ? deadline_ns : cluster->deadline_ns;
 }
 
-/* Whether @view is a follower's, in a cluster that has a member without an address. */
-static bool
-follows_across_nats(const json_t *view)
+bool
+cluster_forwards(const struct cluster *cluster)
 {
-    int64_t leader = admin_integer(view, "leader");
-    if (leader == 0 || leader == admin_integer(view, "node"))
-        return false;
-    cluster_for_each (member, view, "members")
-        if (cluster_field_is(member, "address", REPLICA_PLACE_RELAY))
-            return true;
-    return false;
+    return cluster->options.nodes.path != NODES_RESP || cluster->route == CLUSTER_ROUTE_FORWARDED;
 }
 
-/* A node runs a SKEIN command itself, and leaves it to the tool to find the leader. Across NATs the
- * tool cannot reach the leader's client port, so it repeats the request as SKEIN API, which the
- * follower forwards. */
-static bool
-needs_forwarding(struct cluster *cluster, uint32_t at, const char *operation, const json_t *answer,
-                 const struct manage_result *result)
+void
+cluster_miss_leader(struct cluster *cluster, uint32_t at)
 {
-    struct manage_result ignored;
-    if (cluster->options.nodes.path != NODES_RESP)
-        return false;
-    if (strcmp(operation, "list-members") == 0)
-        return follows_across_nats(answer);
-    if (strcmp(result->code, "not_leader") != 0)
-        return false;
-    json_t *view = manage_ask(at, "list-members", NULL, &ignored, deadline_in(cluster, ASK_NS));
-    bool follows = follows_across_nats(view);
-    json_decref(view);
-    return follows;
+    if (cluster->route == CLUSTER_ROUTE_REFERRED)
+        (void)cluster_add_leader(cluster, at);
+    else if (!cluster_forwards(cluster))
+        cluster->route = CLUSTER_ROUTE_FORWARDED;
+}
+
+/* Older releases cannot forward, and a user's rules may allow a subcommand but not SKEIN API. */
+static bool
+refuses_to_forward(const struct manage_result *result)
+{
+    return result->status == 401 || result->status == 403 || manage_lacks_operation(result);
 }
 
 json_t *
 cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
             struct manage_result *out_result, uint64_t timeout_ns)
 {
-    uint64_t deadline_ns = deadline_in(cluster, timeout_ns ? timeout_ns : ASK_NS);
-    json_t *own = manage_ask(at, operation, args, out_result, deadline_ns);
-    if (!needs_forwarding(cluster, at, operation, own, out_result))
-        return own;
     const struct admin_request request = {admin_operation_find(operation), args};
-    struct manage_result result;
-    deadline_ns = deadline_in(cluster, own ? ASK_NS : FORWARD_NS);
-    manage_send_to(at, &request, &result, deadline_ns);
-    json_t *forwarded = manage_take_json(&result, deadline_ns);
-    /* A user who may not run SKEIN API can still reach a leader that --connect lists. */
-    if (!forwarded && (own || result.status == 403))
-        return own;
-    json_decref(own);
-    if (result.status == -SKEIN_EUNKNOWN) /* as manage_ask reports it */
-        result.status = -SKEIN_ETIMEDOUT;
-    *out_result = result;
-    return forwarded;
+    uint64_t deadline_ns = deadline_in(cluster, timeout_ns ? timeout_ns : ASK_NS);
+    if (cluster->route != CLUSTER_ROUTE_FORWARDED || !(request.operation->flags & ADMIN_ON_LEADER))
+        return manage_ask(at, operation, args, out_result, deadline_ns);
+    manage_send_to(at, &request, out_result, deadline_ns);
+    json_t *answer = manage_take_json(out_result, deadline_ns);
+    if (out_result->status == -SKEIN_EUNKNOWN) /* as manage_ask reports it */
+        out_result->status = -SKEIN_ETIMEDOUT;
+    if (!refuses_to_forward(out_result))
+        return answer;
+    cluster->route = CLUSTER_ROUTE_REFERRED;
+    return manage_ask(at, operation, args, out_result, deadline_ns);
 }
 
 bool
@@ -99,33 +82,32 @@ cluster_members(struct cluster *cluster, uint32_t at)
     return cluster_ask(cluster, at, "list-members", NULL, &result, 0);
 }
 
-bool
-cluster_is_witness(struct cluster *cluster, uint32_t at)
+/* A leader in --connect is preferred, because a subcommand needs fewer rights than SKEIN API and
+ * works with every release. So each round begins with the direct route. */
+static json_t *
+ask_or_forward(struct cluster *cluster, const struct tour *tour, struct manage_result *out_result)
 {
-    struct manage_result result;
-    json_t *view = manage_ask(at, "list-members", NULL, &result, skein_deadline_in(ASK_NS));
-    bool is_witness = result.status == NODES_EWITNESS || strcmp(result.code, "witness") == 0;
-    cluster_for_each (member, view, "members")
-        is_witness |= admin_integer(member, "node") == admin_integer(view, "node") &&
-                      cluster_field_is(member, "role", "witness");
+    const char *operation = cluster->operation->name;
+    if (cluster->route == CLUSTER_ROUTE_FORWARDED)
+        cluster->route = CLUSTER_ROUTE_DIRECT;
+    json_t *answer = cluster_ask(cluster, tour->at, operation, cluster->args, out_result,
+                                 cluster_forwards(cluster) ? FORWARD_NS : 0);
+    bool has_asked_all = tour->round_count > 0 || tour_ends_round(tour);
+    if (!has_asked_all || strcmp(out_result->code, "not_leader") != 0)
+        return answer;
+    cluster_miss_leader(cluster, tour->at);
+    if (cluster->route != CLUSTER_ROUTE_FORWARDED)
+        return NULL;
+    /* During an election the node would hold the order, while a listed node may win. */
+    json_t *view = cluster_members(cluster, tour->at);
+    int64_t leader = admin_integer(view, "leader");
+    bool reaches_leader = leader && leader == admin_integer(view, "node");
     json_decref(view);
-    return is_witness;
-}
-
-/* A node runs a SKEIN command itself, so the leader that it names is asked as well. With TLS that
- * address may be the plaintext port. */
-static void
-learn_leader(struct cluster *cluster, uint32_t at)
-{
-    struct nodes *nodes = &cluster->options.nodes;
-    struct bytes info = {0};
-    char addr[SKEIN_DNS_NAME_BYTES + 8];
-    if (nodes->path != NODES_RESP || nodes->access.tls ||
-        nodes_info(&nodes->list[at], &info, skein_deadline_in(ASK_NS)) < 0)
-        return;
-    if (nodes_text(info, "leader_addr", addr, sizeof(addr))[0])
-        nodes_extend(nodes, addr);
-    bytes_unref(&info);
+    if (reaches_leader)
+        return cluster_ask(cluster, tour->at, operation, cluster->args, out_result, FORWARD_NS);
+    if (leader) /* its release may be too old to take a forwarded order */
+        (void)cluster_add_leader(cluster, tour->at);
+    return NULL;
 }
 
 json_t *
@@ -136,17 +118,13 @@ cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result)
     struct tour tour = tour_begin(nodes, 0, cluster->deadline_ns);
     bool denied;
     do {
-        json_t *answer = cluster_ask(cluster, tour.at, cluster->operation->name, cluster->args,
-                                     out_result, nodes->path == NODES_RESP ? 0 : FORWARD_NS);
+        json_t *answer = ask_or_forward(cluster, &tour, out_result);
         int status = out_result->status;
         bool is_busy = cluster->options.wait && strcmp(out_result->code, "change_running") == 0;
         if (status > 0 && status < 500 && !is_busy) {
             cluster->leader_at = tour.at;
             return answer;
         }
-        /* Only after one round, in which a listed leader would have answered. */
-        if (tour.round_count > 0 && strcmp(out_result->code, "not_leader") == 0)
-            learn_leader(cluster, tour.at);
         if (status > 0)
             snprintf(last_word, sizeof(last_word), "%s", out_result->why);
         cluster->reached |= status > 0;
@@ -159,7 +137,7 @@ cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result)
             nodes_error_text(out_result->status));
     if (last_word[0])
         fprintf(stderr, "  the last node said: %s\n", last_word);
-    if (last_word[0] && nodes->path == NODES_RESP)
+    if (last_word[0] && cluster->route == CLUSTER_ROUTE_REFERRED)
         fprintf(stderr, "  if a node leads, add its address to --connect\n");
     return NULL;
 }

@@ -48,6 +48,13 @@ struct cluster_options {
     uint64_t free_bytes;   /* set-aside */
 };
 
+/* How an order gets from a client port to the leader. HTTP and QUIC always forward. */
+enum cluster_route {
+    CLUSTER_ROUTE_DIRECT,    /* as a SKEIN subcommand, to the node in --connect that leads */
+    CLUSTER_ROUTE_FORWARDED, /* as SKEIN API, which any node forwards, since that node is missing */
+    CLUSTER_ROUTE_REFERRED   /* to the address that a node names, since it will not forward */
+};
+
 struct cluster {
     struct cluster_options options;
     const char *action;
@@ -55,6 +62,7 @@ struct cluster {
     json_t *args;
     const char *argument; /* the first, or NULL */
     uint64_t deadline_ns;
+    enum cluster_route route;
     uint32_t leader_at;  /* who answered, in options.nodes */
     bool reached;        /* somebody answered */
     bool may_have_begun; /* an earlier attempt may have started the change */
@@ -70,6 +78,10 @@ struct cluster {
 /* cluster_ask - manage_ask, within @timeout_ns, or with 0 two seconds. */
 json_t *cluster_ask(struct cluster *cluster, uint32_t at, const char *operation, json_t *args,
                     struct manage_result *out_result, uint64_t timeout_ns);
+/* cluster_forwards - whether the nodes pass orders on to the leaders. */
+bool cluster_forwards(const struct cluster *cluster);
+/* cluster_miss_leader - node @at answers, but a leader is not in --connect, so change the route. */
+void cluster_miss_leader(struct cluster *cluster, uint32_t at);
 /* cluster_keeps_waiting - show the long work of @kinds, and move the deadline if there has been
  * progress. **Returns** whether time is left. */
 bool cluster_keeps_waiting(struct cluster *cluster, unsigned kinds);
@@ -77,11 +89,9 @@ bool cluster_keeps_waiting(struct cluster *cluster, unsigned kinds);
 void cluster_tell(struct cluster *cluster, const char *note);
 /* cluster_members - the result of list-members at node @at, or NULL. */
 json_t *cluster_members(struct cluster *cluster, uint32_t at);
-/* cluster_is_witness - whether node @at says so. It may exceed the deadline, to explain a failure.
- */
-bool cluster_is_witness(struct cluster *cluster, uint32_t at);
-#define CLUSTER_ONLY_A_WITNESS \
-    "the node is a witness, which cannot see the partition map; give --connect a node with data"
+#define CLUSTER_ONLY_A_WITNESS                                                                 \
+    "the node is a witness, and has named no leader that we can reach; give --connect a node " \
+    "with data"
 /* cluster_ask_leader - ask every node for the action's operation until one leads. If none does, it
  * prints why, and the status is negative. */
 json_t *cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result);
@@ -89,6 +99,17 @@ json_t *cluster_ask_leader(struct cluster *cluster, struct manage_result *out_re
 int cluster_refused(const struct cluster *cluster, const struct manage_result *result);
 /* cluster_failed - the same for an action that has begun, with cluster->note. */
 int cluster_failed(const struct cluster *cluster);
+
+/* ---- referral.c ---- */
+
+/* cluster_add_leader - append the leader that node @at names to the nodes. **Returns** 0;
+ * -SKEIN_ENOLEADER if it knows none yet; -SKEIN_ENOTFOUND if it gives no new address that works. */
+int cluster_add_leader(struct cluster *cluster, uint32_t at);
+/* cluster_is_witness - whether node @at says so. */
+bool cluster_is_witness(struct cluster *cluster, uint32_t at);
+/* cluster_leave_witness - if --connect has only a witness, put the leader in its place. **Returns**
+ * false if that fails, and the action is more than a witness can answer. */
+bool cluster_leave_witness(struct cluster *cluster);
 
 /* ---- the actions, which return the exit status ---- */
 

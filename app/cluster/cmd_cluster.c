@@ -50,7 +50,8 @@ static const struct flags_row rows[] = {
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
     {"connect", "LIST", NODES_DEFAULT,
-     "The nodes to ask, separated by commas: client addresses, or http://, https:// or quic:// "
+     "Any one node, or several separated by commas: client addresses, or http://, https:// or "
+     "quic:// "
      "addresses of the management API.",
      nodes_parse, FLAGS_FIELD(struct cluster_options, nodes)},
     {"data", "DIR", NULL, "recover, put-back and init: the data directory of a stopped node.",
@@ -539,6 +540,9 @@ cluster_main(void *arg)
     if (job->cluster.options.json)
         wait->bar.next_ns = SKEIN_NEVER;
     job->cluster.deadline_ns = wait->deadline_ns;
+    if (job->cluster.operation && !cluster_leave_witness(&job->cluster))
+        return cluster_refused(&job->cluster,
+                               &(struct manage_result){.why = CLUSTER_ONLY_A_WITNESS});
     return job->run(&job->cluster);
 }
 

@@ -331,10 +331,6 @@ cluster_await_current_map(struct cluster *cluster)
 {
     json_t *map;
     int rc;
-    if (cluster->options.nodes.count == 1 && cluster_is_witness(cluster, 0)) {
-        finish_with(cluster, "refused", CLUSTER_ONLY_A_WITNESS);
-        return NULL;
-    }
     /* Like the other actions, wait for a cluster that is starting or electing. */
     while (((rc = cluster_fetch_map(cluster, &map)) < 0 || !admin_is_true(map, "current")) &&
            rc != -SKEIN_EREFUSED && !nodes_denied() &&

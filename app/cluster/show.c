@@ -122,6 +122,31 @@ print_json(const json_t *view, bool from_leader)
     json_decref(all);
 }
 
+/* Completes a follower's @view with what only the leader knows. **Returns** whether it could. */
+static bool
+add_progress(struct cluster *cluster, uint32_t at, json_t *view)
+{
+    static const char *const fields[] = {"answers", "match_index", "progress"};
+    if (cluster_forwards(cluster) || !admin_integer(view, "leader"))
+        return false;
+    cluster_miss_leader(cluster, at);
+    json_t *leaders = cluster_members(cluster, at), *members = json_object_get(view, "members");
+    bool is_leaders = admin_integer(leaders, "node") == admin_integer(view, "leader");
+    size_t known_count = 0;
+    for (size_t i = 0; is_leaders && i < json_array_size(members); i++) {
+        json_t *member = json_array_get(members, i);
+        cluster_for_each (known, leaders, "members") {
+            if (admin_integer(known, "node") != admin_integer(member, "node"))
+                continue;
+            for (size_t k = 0; k < BASE_COUNT_OF(fields); k++)
+                json_object_set(member, fields[k], json_object_get(known, fields[k]));
+            known_count++;
+        }
+    }
+    json_decref(leaders);
+    return is_leaders && known_count == json_array_size(members);
+}
+
 /* The leader's view if it answers, and otherwise anybody's. */
 int
 cluster_show(struct cluster *cluster)
@@ -132,6 +157,8 @@ cluster_show(struct cluster *cluster)
     for (uint32_t i = 0; i < cluster->options.nodes.count && !from_leader; i++) {
         json_t *view = cluster_ask(cluster, i, "list-members", NULL, &result, 0);
         from_leader = view && admin_integer(view, "node") == admin_integer(view, "leader");
+        if (!best)
+            cluster->leader_at = i;
         json_decref(from_leader || !best ? best : view);
         best = from_leader || !best ? view : best;
     }
@@ -140,6 +167,7 @@ cluster_show(struct cluster *cluster)
                 result.status < 0 ? nodes_error_text(result.status) : result.why);
         return 1;
     }
+    from_leader = from_leader || add_progress(cluster, cluster->leader_at, best);
     (cluster->options.json ? print_json : print_table)(best, from_leader);
     json_decref(best);
     return 0;

@@ -21,7 +21,8 @@ struct goal {
 
 /* What the nodes say of it now. */
 struct view {
-    uint64_t leader; /* of the first group; 0: none says that it is */
+    uint64_t leader;   /* of the first group; 0: none says that it is */
+    bool knows_leader; /* any node names one */
     uint64_t groups;
     bool fulfilled;
     bool denied; /* by the node in question, who knows best */
@@ -30,6 +31,9 @@ struct view {
     bool is_witness;
     /* Who has to hand over, in options.nodes. */
     uint32_t leading[NODES_MAX], leading_count;
+    uint64_t open_count;   /* the groups that have another leader than is wanted */
+    uint64_t listed_count; /* those of them that the nodes in `leading` lead */
+    uint32_t informant;    /* the last node that has answered */
 };
 
 /* One node's answer. */
@@ -50,7 +54,10 @@ look_at(const json_t *members, uint32_t at, const struct goal *goal, struct view
     view->groups = (uint64_t)admin_integer(members, "groups");
     view->groups += view->groups == 0;
     view->reached = true;
-    /* Several followers may have passed on the leader's answer, and one order is enough. */
+    view->informant = at;
+    view->knows_leader |= admin_integer(members, "leader") != 0;
+    view->open_count = goal->all ? led - led_by_node : led_by_node;
+    /* Several data nodes may have passed on the leader's answer, and one order is enough. */
     bool is_repeated = node && node == view->leader;
     if (node && node == (uint64_t)admin_integer(members, "leader"))
         view->leader = node;
@@ -58,8 +65,10 @@ look_at(const json_t *members, uint32_t at, const struct goal *goal, struct view
         goal->all ? led_by_node == view->groups : led_by_node == 0 && led == view->groups;
     view->fulfilled |= fulfilled;
     view->denied |= node == goal->node && (goal->all ? !fulfilled : own > 0);
-    if (own > 0 && !is_repeated && (node == goal->node) != goal->all)
+    if (own > 0 && !is_repeated && (node == goal->node) != goal->all) {
         view->leading[view->leading_count++] = at;
+        view->listed_count += own;
+    }
 }
 
 static struct view
@@ -72,7 +81,7 @@ look(struct cluster *cluster, const struct goal *goal)
             continue;
         look_at(members, i, goal, &view);
         /* The management API finds the leaders itself, through any one node. */
-        if (cluster->options.nodes.path != NODES_RESP) {
+        if (cluster_forwards(cluster)) {
             view.leading[0] = i;
             view.leading_count = 1;
         }
@@ -88,7 +97,7 @@ order(struct cluster *cluster, uint32_t at, json_t *args, struct manage_result *
 {
     const char *operation = cluster->operation->name;
     json_t *answer = cluster_ask(cluster, at, operation, args, out_result, 0);
-    if (answer || cluster->options.nodes.path == NODES_RESP)
+    if (answer || !cluster_forwards(cluster))
         return answer;
     while (!answer && at > 0 &&
            (out_result->status < 0 || strcmp(out_result->code, "witness") == 0))
@@ -107,6 +116,8 @@ begin(struct cluster *cluster, const struct goal *goal, const struct view *view)
         json_t *answer = order(cluster, view->leading[i], args, &result);
         begun += answer != NULL;
         json_decref(answer);
+        if (result.status >= 500)
+            snprintf(cluster->note, sizeof(cluster->note), "%.300s", result.why);
         if (result.status >= 400 && result.status < 500) {
             cluster_refused(cluster, &result);
             begun = -SKEIN_EREFUSED;
@@ -149,9 +160,11 @@ static int
 steer_partitions(struct cluster *cluster, const struct goal *goal)
 {
     struct manage_result result;
+    /* The order may be repeated, so a lost answer must not use up all the time. */
+    uint64_t until_ns = skein_deadline_in(CLUSTER_ORDER_NS);
     json_t *answer =
         manage_get(cluster->operation->name, json_pack("{s:I}", "node", (json_int_t)goal->node),
-                   &result, cluster->deadline_ns);
+                   &result, until_ns < cluster->deadline_ns ? until_ns : cluster->deadline_ns);
     bool is_older =
         answer ? !json_object_get(answer, "partitions") : manage_lacks_operation(&result);
     json_decref(answer);
@@ -240,15 +253,19 @@ done(struct cluster *cluster, const struct goal *goal, const struct view *view)
 }
 
 static int
-failed(struct cluster *cluster, const struct goal *goal, const struct view *view)
+failed(struct cluster *cluster, const struct view *view)
 {
+    const char *why = NULL; /* cluster->note has the last error of a node */
     if (!view->reached)
-        snprintf(cluster->note, sizeof(cluster->note), "no node answers at --connect");
-    else if (goal->node == 0)
-        snprintf(cluster->note, sizeof(cluster->note), "nobody at --connect leads");
-    else
-        snprintf(cluster->note, sizeof(cluster->note),
-                 "leadership was not taken over; --connect has to name the nodes that lead");
+        why = "no node answers at --connect";
+    else if (!view->knows_leader)
+        why = "no node at --connect knows a leader; check that a majority is up";
+    else if (cluster->route == CLUSTER_ROUTE_REFERRED)
+        why = "the node does not forward this order, so --connect has to name the nodes that lead";
+    else if (!cluster->note[0])
+        why = "leadership was not taken over; skein status shows whether a node lags or is down";
+    if (why)
+        snprintf(cluster->note, sizeof(cluster->note), "%s", why);
     return cluster_failed(cluster);
 }
 
@@ -328,18 +345,38 @@ finish_root(struct cluster *cluster, const struct goal *goal, const struct view 
     return layout.is_partitioned ? finish_partitions(cluster, goal) : done(cluster, goal, view);
 }
 
+static bool
+misses_leader(const struct cluster *cluster, const struct goal *goal, const struct view *view)
+{
+    if (cluster_forwards(cluster))
+        return false;
+    if (goal->node == 0)
+        return view->knows_leader && view->leader == 0;
+    return !view->fulfilled && view->listed_count < view->open_count;
+}
+
 int
 cluster_transfer(struct cluster *cluster)
 {
     struct goal goal = {.all = strcmp(cluster->action, "transfer") == 0};
-    struct view view;
+    struct view view, last = {0};
     uint64_t again_ns = 0;
     goal.node = (uint64_t)admin_integer(cluster->args, "node");
     const struct layout layout = fetch_layout(cluster, &goal);
     if (layout.is_data_node)
         return finish_partitions(cluster, &goal);
+    cluster->note[0] = '\0';
     do {
+        if (cluster->route == CLUSTER_ROUTE_FORWARDED) /* a listed node may lead by now */
+            cluster->route = CLUSTER_ROUTE_DIRECT;
         view = look(cluster, &goal);
+        if (misses_leader(cluster, &goal, &view)) {
+            cluster_miss_leader(cluster, view.informant);
+            view = look(cluster, &goal);
+        }
+        /* The last look may have had no time left, which says nothing about the nodes. */
+        if (view.reached)
+            last = view;
         if (goal.node == 0) {
             goal.node = view.leader;
             continue;
@@ -358,5 +395,5 @@ cluster_transfer(struct cluster *cluster)
         again_ns = begun > 0 ? skein_deadline_in(AGAIN_NS) : 0;
     } while ((view.reached || !nodes_denied()) && skein_now_ns() < cluster->deadline_ns &&
              skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
-    return failed(cluster, &goal, &view);
+    return failed(cluster, &last);
 }

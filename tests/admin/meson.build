@@ -44,3 +44,14 @@ foreach case : ['certificates', 'http_servers', 'users', 'logins', 'audits']
   test('admin/credentials_' + case, find_program('credentials_test.py'),
     args: [skein_exe, http_examples['http_server'], case], suite: ['program', case in ['certificates', 'users'] ? 'long' : 'full'], timeout: 600)
 endforeach
+any_node_test = find_program('any_node_test.py')
+foreach kind : ['follower', 'witness', 'data_node']
+  foreach path : ['resp', 'http', 'quic']
+    test('admin/through_@0@_@1@'.format(kind, path), any_node_test, args: [skein_exe, kind, path],
+      suite: ['program', 'full'], timeout: 900)
+  endforeach
+endforeach
+foreach case : ['groups', 'logins', 'lost_leader']
+  test('admin/through_' + case, any_node_test, args: [skein_exe, case], suite: ['program', 'full'],
+    timeout: 600)
+endforeach

@@ -129,8 +129,7 @@ def tools():
             until(lambda node=node: store.info(node)["leader"] == "1", "it knows the leader")
             status = store.run("status", "--connect", store.address(node), "--timeout-ms", 30000, check=False)
             assert status.returncode == 1 and "no node at --connect leads; node 1 does" in status.stderr, status
-        for words in (["partitions"], ["drain", 2], ["stepdown", 2]):
-            store.refused("the node is a witness", *words, at=store.address(3))
+        assert store.map(at=store.address(3))["current"]
         # A flag that only spells out its default does not contradict the map.
         store.ctl("rebalance", "--replicas", 2)
         assert "fewer copies than --read-replicas" in store.ctl("rebalance", "--read-replicas", 1).stdout

@@ -301,6 +301,8 @@ json_t *admin_report_of(const struct skein_admin *admin, uint32_t node, bool fre
 /* admin_ask - run @operation on @node, which may be this one, and make its result that of @call. */
 void admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
                uint64_t deadline_ns);
+/* admin_leads_any - whether @node leads a Raft group of the root, as far as this node knows. */
+bool admin_leads_any(const struct admin_subject *subject, uint32_t node);
 /* admin_ask_leader - the same on the leader, waiting for one until the call's deadline.
  * **Returns** the node that was asked last. */
 uint32_t admin_ask_leader(struct admin_call *call, const char *operation, json_t *args);

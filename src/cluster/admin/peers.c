@@ -14,6 +14,8 @@
 #include "replica/membership/member_change.h"
 
 #define INBOX_COUNT_MAX 1024
+/* How long the answer of a leader that was replaced may still be on its way. */
+#define DEPOSED_NS SECOND_NS
 #define PAUSE_NS (50 * MS_NS)
 
 struct message {
@@ -120,6 +122,28 @@ answer(struct skein_admin *admin, const char *operation, json_t *args)
     return result;
 }
 
+bool
+admin_leads_any(const struct admin_subject *subject, uint32_t node)
+{
+    for (uint32_t i = 0; i < subject->group_count; i++)
+        if (control_figures(admin_subject_group(subject, i)).leader == node)
+            return true;
+    return false;
+}
+
+/* A leader answers at once. So if it has been replaced and stays silent, its answer is lost. */
+static void
+await_answer(struct skein_admin *admin, struct ask *ask, uint64_t deadline_ns)
+{
+    const struct admin_subject subject = admin_subject_of(admin);
+    while (pending_is_open(&ask->pending) && admin_leads_any(&subject, ask->node) &&
+           skein_deadline_in(PAUSE_NS) < deadline_ns &&
+           skein_wait(&ask->pending.answered, skein_deadline_in(PAUSE_NS)) != -SKEIN_ECANCELED)
+        continue;
+    uint64_t until_ns = skein_deadline_in(DEPOSED_NS);
+    (void)pending_await(&ask->pending, until_ns < deadline_ns ? until_ns : deadline_ns);
+}
+
 /* Sends the call once, and waits for its answer. **Returns** false if it could not be sent. */
 static bool
 ask_peer(struct skein_admin *admin, struct ask *ask, const char *operation, json_t *args,
@@ -132,7 +156,7 @@ ask_peer(struct skein_admin *admin, struct ask *ask, const char *operation, json
         pending_end(&ask->pending);
         return false;
     }
-    (void)pending_await(&ask->pending, deadline_ns);
+    await_answer(admin, ask, deadline_ns);
     return true;
 }
 

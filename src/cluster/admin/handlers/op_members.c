@@ -67,7 +67,9 @@ admin_may_connect(struct admin_call *call, const struct replica_peer *peer)
     if (replica_peer_needs_relay(peer))
         return admin_may_omit_address(call);
     /* SKEIN commands leave a name to the link, which checks it whenever it resolves it. */
-    bool is_local = peer->host[0] ? call->is_command : net_addr_is_loopback(&peer->addr);
+    bool is_local = net_addr_is_loopback(&peer->addr);
+    if (peer->host[0])
+        is_local = call->is_command || strcmp(peer->host, "localhost") == 0;
     if (!call->subject.loopback_peers_only || replica_has_key(call->subject.replica) ||
         peer->addr.port == 0 || is_local)
         return true;
@@ -256,15 +258,6 @@ hand_over(struct admin_call *call, uint32_t heir, int partition_count)
         admin_reply(call, json_pack("{s:i,s:i}", "groups", begun, "partitions", partition_count));
 }
 
-static bool
-leads_any(const struct admin_subject *subject, uint32_t node)
-{
-    for (uint32_t i = 0; i < subject->group_count; i++)
-        if (control_figures(admin_subject_group(subject, i)).leader == node)
-            return true;
-    return false;
-}
-
 /* Asks each member that leads anything: either only @node, or all but @node. */
 static void
 ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partition_count)
@@ -278,7 +271,7 @@ ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partitio
     }
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t other = member_list_at(&members, i)->node;
-        if ((other == node) != only_node || !leads_any(&call->subject, other))
+        if ((other == node) != only_node || !admin_leads_any(&call->subject, other))
             continue;
         admin_ask(call, other, call->operation->name, call->args, call->deadline_ns);
         if (call->status >= 400)
@@ -305,8 +298,8 @@ move_leadership(struct admin_call *call, uint32_t node, bool leads)
     const struct admin_subject *subject = &call->subject;
     /* A member that asks this one has changed the map already. The client of SKEIN TRANSFER NODE
      * goes on to a node that leads. */
-    bool steers =
-        !call->is_forwarded || (call->is_command && (!leads || leads_any(subject, subject->node)));
+    bool steers = !call->is_forwarded ||
+                  (call->is_command && (!leads || admin_leads_any(subject, subject->node)));
     int count =
         steers ? partition_steer_leaders(subject->partitions, node, leads, call->deadline_ns) : 0;
     /* The root's leader knows better whether a member is down, and refuses it itself. */
