@@ -106,20 +106,32 @@ find_seen(struct progress_wait *wait, const char *name)
     return seen;
 }
 
+/* **Returns** whether @done is progress. */
+static bool
+has_advanced(struct progress_seen *seen, uint64_t done, int64_t elapsed_s)
+{
+    /* A task that is older and has done less repeats its phase, as for each child of a split. */
+    bool is_next_phase = done < seen->done && elapsed_s > seen->elapsed_s;
+    /* A small step back is only an older report, from another node. */
+    bool has_restarted = !is_next_phase && done < seen->done / 2;
+    if (done < seen->done && !is_next_phase && !has_restarted)
+        return false;
+    bool has_changed = done != seen->done;
+    seen->restart_count += has_restarted;
+    seen->done = done;
+    seen->elapsed_s = elapsed_s;
+    return has_changed && !has_restarted && seen->restart_count <= PROGRESS_RESTART_COUNT_MAX;
+}
+
 void
 progress_wait_count(struct progress_wait *wait, const char *name, uint64_t done)
 {
-    struct progress_seen *seen = find_seen(wait, name);
-    /* A small step back is only an older report, from another node. */
-    if (done < seen->done / 2) {
-        seen->restart_count++;
-        seen->done = done;
-    }
-    if (done <= seen->done)
+    if (!has_advanced(find_seen(wait, name), done, 0))
         return;
-    seen->done = done;
-    if (seen->restart_count <= PROGRESS_RESTART_COUNT_MAX)
-        progress_wait_advance(wait);
+    progress_wait_advance(wait);
+    for (size_t i = 0; i < PROGRESS_WAIT_TASKS_MAX; i++)
+        if (wait->seen[i].elapsed_s > 0)
+            wait->seen[i].restart_count = 0;
 }
 
 const char *
@@ -177,8 +189,11 @@ progress_wait_follow(struct progress_wait *wait, const json_t *view, unsigned ki
         if (!is_wanted(task, kinds, node) && !is_awaited_checkpoint(work, task, kinds, node))
             continue;
         count++;
-        progress_wait_count(wait, progress_describe(task, what),
-                            (uint64_t)admin_integer(task, "done_bytes"));
+        /* Rounded up, which tells a task from the counts of progress_wait_count. */
+        int64_t elapsed_s = (admin_integer(task, "elapsed_seconds") & INT32_MAX) + 1;
+        if (has_advanced(find_seen(wait, progress_describe(task, what)),
+                         (uint64_t)admin_integer(task, "done_bytes"), elapsed_s))
+            progress_wait_advance(wait);
         if (!longest || admin_integer(task, "total_bytes") > admin_integer(longest, "total_bytes"))
             longest = task;
     }

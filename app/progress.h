@@ -40,6 +40,7 @@ struct progress_wait {
     struct progress_seen {
         uint32_t key, restart_count;
         uint64_t done;
+        int64_t elapsed_s; /* of a task, when `done` was seen */
     } seen[PROGRESS_WAIT_TASKS_MAX];
     size_t seen_count;
 };
@@ -50,7 +51,8 @@ void progress_wait_begin(struct progress_wait *wait, uint64_t timeout_ns, bool i
 /* progress_wait_advance - the caller has seen progress. */
 void progress_wait_advance(struct progress_wait *wait);
 /* progress_wait_count - it is progress if @done has grown since the last call with @name. Work that
- * keeps starting over counts only the first few times. */
+ * keeps starting over counts only the first few times. After such progress, tasks may run again
+ * under their earlier names, as when one partition is split several times. */
 void progress_wait_count(struct progress_wait *wait, const char *name, uint64_t done);
 /* progress_wait_follow - count and show the tasks of @kinds in @view, a result of get-cluster or
  * NULL. With a @node other than 0, only those that run on it or for it. **Returns** whether there

@@ -62,6 +62,33 @@ starting_over_counts_only_a_few_times(void)
     EXPECT(count > 1 && count < 10);
 }
 
+static json_t *
+aged(json_t *one, int elapsed_s)
+{
+    json_object_set_new(one, "elapsed_seconds", json_integer(elapsed_s));
+    return one;
+}
+
+static void
+a_task_may_repeat_its_phase(void)
+{
+    begin(false);
+    for (int i = 0; i < 40; i++)
+        EXPECT(moves(aged(task(3, "load", 0, i % 2 ? 100 : 1 + 2 * i), i), NULL));
+    EXPECT(!moves(aged(task(3, "load", 0, 100), 41), NULL));
+}
+
+static void
+a_task_may_run_again_after_each_step(void)
+{
+    begin(false);
+    for (unsigned i = 1; i < 20; i++) {
+        (void)moves(task(3, "load", 0, 1), NULL);
+        EXPECT(moves(aged(task(3, "load", 0, 100), 9), NULL));
+        progress_wait_count(&waiting, "partitions", i);
+    }
+}
+
 static void
 figures(void)
 {
@@ -83,7 +110,8 @@ run(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {only_its_own_work_counts,
-                                     starting_over_counts_only_a_few_times, figures};
+    static clock_case_fn *cases[] = {
+        only_its_own_work_counts, starting_over_counts_only_a_few_times,
+        a_task_may_repeat_its_phase, a_task_may_run_again_after_each_step, figures};
     return CLOCK_CASES_RUN(cases, run);
 }
