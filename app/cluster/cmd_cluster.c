@@ -105,7 +105,7 @@ static const struct flags_row rows[] = {
     POLICY_ROW("bytes-per-second", "SIZE", CLUSTER_BYTES_PER_SECOND, PARTITION_RATE_MAX,
                "limit the copy rate of each move, such as 20M. 0 means no limit."),
     POLICY_ROW("moves", "N", CLUSTER_MOVES, SKEIN_PARTITION_COUNT_MAX,
-               "move at most N partitions at once. 0 means 2."),
+               "move at most N partitions at once. 0 means two to and from each node."),
     {"no-wait", NULL, NULL,
      "rebalance, drain, undrain, split, move, verify, set NAME and unset: return once the change "
      "has "

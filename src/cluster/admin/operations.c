@@ -122,7 +122,7 @@ const struct admin_operation admin_operations[] = {
        SKEIN_PARTITION_READ_REPLICAS_MAX},
       {"bytes_per_second", ADMIN_INTEGER, false, "The copy rate of each move; 0 means no limit.", 0,
        PARTITION_RATE_MAX},
-      {"moves", ADMIN_INTEGER, false, "Partitions that move at once; 0 means 2.", 0,
+      {"moves", ADMIN_INTEGER, false, "Partitions that move at once; 0 means 2 for each node.", 0,
        SKEIN_PARTITION_COUNT_MAX},
       {"force", ADMIN_BOOLEAN, false, "Partition even a cluster that relies on a witness."}},
      .syntax = {

@@ -15,6 +15,7 @@ partition_lib = static_library('skein_partition',
   'backup/transfer_fetch.c', 'backup/transfer_snapshot.c', 'backup/transfer_source.c',
   'backup/transfer_stale.c',
   'outlook.c', 'part_replica_room.c', 'planner/measure.c', 'planner/plan_room.c', 'planner/room.c',
+  'planner/plan_moves.c', 'planner/plan_relief.c',
   '../compat/partition/probe.c',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: [replica, failure])

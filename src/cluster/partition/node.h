@@ -59,6 +59,7 @@ struct partition_hooks {
      * all replicas may take in memory, or 0. */
     uint64_t (*count_stored_bytes)(struct replica *replica);
     uint64_t (*limit_bytes)(void *owner);
+    bool (*evicts)(void *owner); /* at that limit; may be NULL */
     /* As replica_machine_ops.has_room, for a long reply from another node. It may be NULL. */
     bool (*has_room)(void *owner, uint64_t reply_bytes);
     /* Answer a PARTITION_SERVE. It may suspend, is cancelled if the replica closes, and returns 0

@@ -31,12 +31,19 @@ struct controller {
     uint32_t calm_epoch;
     bool has_started_node;                                  /* since the last decision */
     struct partition_room rooms[SKEIN_PARTITION_NODES_MAX]; /* by place among the sightings */
+    struct partition_pressure pressures[SKEIN_PARTITION_NODES_MAX]; /* likewise */
 };
 
 static struct partition_room *
 room_of(struct partition_host *host, const struct sighting *sighting)
 {
     return &host->controller->rooms[sighting - host->options.detector->sightings];
+}
+
+static struct partition_pressure *
+pressure_of(struct partition_host *host, const struct sighting *sighting)
+{
+    return &host->controller->pressures[sighting - host->options.detector->sightings];
 }
 
 static struct sighting *
@@ -52,8 +59,10 @@ void
 controller_heard(struct partition_host *host, uint32_t node, struct wire_reader *report)
 {
     struct sighting *sighting = sighting_of(host, node);
-    if (sighting->polled_ns == 0)
+    if (sighting->polled_ns == 0) {
+        *pressure_of(host, sighting) = (struct partition_pressure){0};
         skein_wake_all(&host->root_changed);
+    }
     sighting->polled_ns = skein_now_ns();
     sighting->has_reported = partition_report_take(&host->controller->reports, report,
                                                    sighting->polled_ns, &sighting->room_bytes);
@@ -212,6 +221,46 @@ count_newcomers(struct partition_host *host, const struct partition_map *map, co
             health[i] == PARTITION_UP && !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
 }
 
+/* **Returns** whether a node that was full is to get its share back. */
+static bool
+follow_pressures(struct partition_host *host, const struct partition_map *map,
+                 const uint8_t *health)
+{
+    bool has_recovered = false;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct sighting *sighting = sighting_of(host, partition_node_at(map, i)->peer.node);
+        struct partition_pressure *pressure = pressure_of(host, sighting);
+        if (!sighting->has_reported || health[i] != PARTITION_UP ||
+            !partition_node_may_vote(&map->nodes[i])) {
+            *pressure = (struct partition_pressure){.room_bytes = UINT64_MAX};
+            continue;
+        }
+        pressure->room_bytes = sighting->room_bytes;
+        if (pressure->room_bytes == 0 && buggify("relief.at_once"))
+            pressure->needs_relief = true;
+        has_recovered |= partition_pressure_step(pressure, room_of(host, sighting), skein_now_ns());
+    }
+    return has_recovered;
+}
+
+/* A partition that has lost a node may have no leader to report it, and must not hold up the rest.
+ */
+static bool
+lacks_measure(const struct partition_map *map, const uint8_t *health,
+              const struct partition_load *load)
+{
+    for (uint32_t i = 0; i < map->count; i++) {
+        const struct partition *one = partition_at(map, i);
+        bool is_due = !load->measures[i].heard_ns && !partition_is_empty(map, one);
+        for (uint32_t k = 0; is_due && k < one->holder_count; k++)
+            is_due =
+                health[partition_map_node(map, one->holders[k].node) - map->nodes] == PARTITION_UP;
+        if (is_due)
+            return true;
+    }
+    return false;
+}
+
 /* **Ownership**: partition_load_deinit. */
 static struct partition_load
 load_of(struct partition_host *host, const struct partition_map *map, const uint8_t *health)
@@ -221,25 +270,27 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
     if (controller->calm_epoch != map->epoch)
         controller->calm_since_ns = now_ns;
     controller->calm_epoch = map->epoch;
-    struct partition_load load = {.limits = host->options.limits,
-                                  .room_bytes = UINT64_MAX,
-                                  .is_complete = now_ns - controller->calm_since_ns >= CALM_NS};
+    struct partition_load load = {.limits = host->options.limits, .room_bytes = UINT64_MAX};
+    partition_load_fill(&load, map, &controller->reports, now_ns);
+    load.is_complete =
+        now_ns - controller->calm_since_ns >= CALM_NS && !lacks_measure(map, health, &load);
+    load.pressures = mem_alloc(map->node_count * sizeof *load.pressures);
     load.rooms = mem_zalloc(map->node_count * sizeof *load.rooms);
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct sighting *sighting = sighting_of(host, partition_node_at(map, i)->peer.node);
         load.ranks[i] = sighting->rank;
+        load.pressures[i] = *pressure_of(host, sighting);
         if (sighting->polled_ns)
             load.rooms[i] = *room_of(host, sighting);
-        if (!partition_node_may_vote(&map->nodes[i]) || health[i] == PARTITION_DEAD)
+        if (!partition_node_may_vote(&map->nodes[i]) || health[i] != PARTITION_UP)
             continue;
-        load.is_complete &= health[i] == PARTITION_UP && sighting->has_reported;
-        if (sighting->room_bytes < load.room_bytes)
+        load.is_complete &= sighting->has_reported;
+        if (!load.rooms[i].is_known && sighting->room_bytes < load.room_bytes)
             load.room_bytes = sighting->room_bytes;
     }
     load.divides_small = map->rebalancing && buggify("split.in_place_when_small");
     load.holds_leaders = now_ns - controller->calm_since_ns < TRANSFER_NS;
     load.holds_splits = partition_backoff_holds(&controller->backoff, map, now_ns);
-    partition_load_fill(&load, map, &controller->reports, now_ns);
     return load;
 }
 
@@ -292,6 +343,7 @@ decide(struct partition_host *host, struct partition_map *map)
         return true;
     }
     host->controller->has_started_node = false;
+    has_newcomer |= follow_pressures(host, map, health);
     if (has_newcomer && !map->policy.manual && !map->rebalancing)
         return map->rebalancing = true;
     const struct reservations reservations = reservations_read(host->options.root);

@@ -102,6 +102,7 @@ partition_load_deinit(struct partition_load *load)
 {
     mem_free(load->measures);
     mem_free(load->rooms);
+    mem_free(load->pressures);
 }
 
 static double

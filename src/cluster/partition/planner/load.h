@@ -31,11 +31,20 @@ struct partition_reports {
     size_t count, capacity;
 };
 
+/* Whether a node is full, as the controller has seen it over time (plan_relief.c). */
+struct partition_pressure {
+    uint64_t room_bytes; /* for clients' writes, from its report; at 0 it refuses them */
+    bool needs_relief;   /* replicas are to move away from it */
+    uint32_t relief_count;
+    uint64_t full_since_ns;  /* 0: it is not full */
+    uint64_t rests_until_ns; /* after a relief, the load moves no replica back to it; or 0 */
+};
+
 /* The planner's input. Its measures are by place in map->partitions. */
 struct partition_load {
     struct partition_limits limits;
-    uint64_t room_bytes; /* the least that any node with storage has */
-    bool is_complete;    /* every node and partition has reported lately */
+    uint64_t room_bytes; /* the least of the nodes with storage whose `rooms` are unknown */
+    bool is_complete;    /* all nodes that are up, and their partitions, have reported lately */
     struct partition_measure *measures;
     bool holds_splits; /* partition_backoff_holds */
     /* The map has just changed. An operator's transfer may end before --priority undoes it. */
@@ -43,6 +52,7 @@ struct partition_load {
     uint8_t ranks[SKEIN_PARTITION_NODES_MAX]; /* election ranks, by place in map->nodes */
     struct partition_room *rooms;             /* by place in map->nodes; may be NULL */
     bool divides_small;                       /* split in place however little data there is */
+    struct partition_pressure *pressures;     /* by place in map->nodes; may be NULL */
 };
 
 /* The pause after aborted splits. Zeroed, it has seen no map. */

@@ -127,6 +127,7 @@ measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer
                                   .disk_bytes = measure_disk_room(host)};
     room.memory_bytes =
         amount_min(room.memory_bytes, admission_amount(headroom_available(MEMORY_FOR_SPLIT)));
+    room.evicts = hooks->evicts && hooks->evicts(options->owner);
     if (room.is_on_disk)
         room.limit_bytes = 0;
     if (measuring.all.sampled_bytes) {

@@ -6,7 +6,6 @@
 #include "base/mem.h"
 #include "cluster/partition/planner/planner.h"
 
-#define MOVE_COUNT_DEFAULT 2u
 /* Below the share of any partition, so that the spread over shards only breaks ties. */
 #define SHARD_WEIGHT 1e-8
 
@@ -86,6 +85,7 @@ planner_open(struct partition_map *map, const uint8_t *health, const struct part
             (void)planner_count_leader(p, one, true);
     }
     p->lacks = mem_zalloc(sizeof *p->lacks);
+    planner_count_moves(p);
     planner_count_room(p);
     return p;
 }
@@ -153,10 +153,9 @@ partition_plan_needs(struct partition_map *map, const uint8_t *health, uint32_t 
     return needy;
 }
 
-/* How many holders of @role, apart from node @except, are in the zone of the node at @place. */
-static uint32_t
-zone_mates(const struct planner *p, const struct partition *partition, uint8_t role, uint32_t place,
-           uint32_t except)
+uint32_t
+planner_zone_mates(const struct planner *p, const struct partition *partition, uint8_t role,
+                   uint32_t place, uint32_t except)
 {
     const char *zone = p->map->nodes[place].zone;
     uint32_t count = 0;
@@ -168,28 +167,32 @@ zone_mates(const struct planner *p, const struct partition *partition, uint8_t r
     return count;
 }
 
-/* The place of the best node for a new replica that replaces @except; -1 if there is none. */
 int
-planner_best_node(const struct planner *p, struct partition *partition, uint8_t role,
-                  uint32_t except)
+planner_best_node(const struct planner *p, struct partition *partition, uint8_t role, uint32_t from,
+                  enum copy_reason reason)
 {
-    return planner_best_node_for(p, partition, role, except, partition,
-                                 planner_bytes_of(p, partition));
+    const struct planner_copy copy = {reason, role, from, partition,
+                                      planner_bytes_of(p, partition)};
+    return planner_best_node_for(p, partition, copy);
 }
 
 int
-planner_best_node_for(const struct planner *p, struct partition *partition, uint8_t role,
-                      uint32_t except, struct partition *origin, uint64_t bytes)
+planner_best_node_for(const struct planner *p, struct partition *partition,
+                      struct planner_copy copy)
 {
+    bool is_zone_lost = copy.reason == COPY_FOR_LOST_ZONE;
     int best = -1;
     uint32_t best_mates = 0;
     double best_load = 0;
     for (uint32_t i = 0; i < p->map->node_count; i++) {
         if (partition->holder_count == PARTITION_HOLDERS_MAX || !is_eligible(p, i) ||
-            !is_up(p, i) || partition_holder(partition, p->map->nodes[i].peer.node) ||
-            !planner_fits(p, i, origin, bytes))
+            !is_up(p, i) || partition_holder(partition, p->map->nodes[i].peer.node))
             continue;
-        uint32_t mates = zone_mates(p, partition, role, i, except);
+        uint32_t mates = planner_zone_mates(p, partition, copy.role, i, copy.from);
+        if (is_zone_lost)
+            copy.reason = mates > 0 ? COPY_FOR_LOST_ZONE : COPY_TO_REPAIR;
+        if (!planner_takes(p, i, &copy))
+            continue;
         double load = p->loads[i] + SHARD_WEIGHT * held_beside(p, i, partition->lane);
         if (best < 0 || mates < best_mates || (mates == best_mates && load < best_load - EPSILON)) {
             best_load = load;
@@ -211,7 +214,7 @@ best_copy(const struct planner *p, const struct partition *partition, uint32_t e
         if (!is_spare_copy(p, partition, &partition->holders[i]) || !is_eligible(p, place) ||
             !is_up(p, place))
             continue;
-        uint32_t mates = zone_mates(p, partition, PARTITION_VOTER, place, except);
+        uint32_t mates = planner_zone_mates(p, partition, PARTITION_VOTER, place, except);
         if (best < 0 || mates < best_mates ||
             (mates == best_mates && p->loads[place] < p->loads[best] - EPSILON)) {
             best = (int)place;
@@ -252,9 +255,9 @@ retire_holder(struct partition *partition, struct partition_holder *holder)
     lower_holder(partition, holder, PARTITION_LEAVING);
 }
 
-static void
-replace_holder(const struct partition_map *map, struct partition *partition,
-               struct partition_holder *holder, uint32_t to)
+void
+planner_replace_holder(const struct partition_map *map, struct partition *partition,
+                       struct partition_holder *holder, uint32_t to)
 {
     planner_add_holder(map, partition, to, holder->role);
     retire_holder(partition, holder);
@@ -289,12 +292,6 @@ pass_vote(struct partition *partition, struct partition_holder *voter,
     lower_holder(partition, voter, voters_next_role);
 }
 
-static bool
-is_splitting(const struct partition_map *map, const struct partition *partition)
-{
-    return map->split.pending && map->split.parent == partition->id;
-}
-
 const char *
 partition_plan_move(struct partition_map *map, struct partition *partition, uint32_t from,
                     uint32_t to)
@@ -315,7 +312,7 @@ partition_plan_move(struct partition_map *map, struct partition *partition, uint
         return "the second node is unknown, draining or without storage";
     if (partition_holder(partition, to) || partition->holder_count == PARTITION_HOLDERS_MAX)
         return "the second node has a replica of this partition already";
-    replace_holder(map, partition, holder, to);
+    planner_replace_holder(map, partition, holder, to);
     return NULL;
 }
 
@@ -370,13 +367,6 @@ usable_holder(const struct planner *p, struct partition *partition, uint8_t role
     return NULL;
 }
 
-/* A copy of the partition fits on every node, twice over, since its log and checkpoint grow too. */
-bool
-planner_has_room_for(const struct planner *p, const struct partition *partition)
-{
-    return p->load->measures[partition - p->map->partitions].bytes <= p->load->room_bytes / 2;
-}
-
 /* A learner votes after a demotion or a recovery, or because an earlier release let it. Unless it
  * is drained or dead, it keeps that vote until the policy is met without it. */
 static bool
@@ -392,7 +382,7 @@ keeps_vote(const struct planner *p, struct partition *partition, uint32_t place)
     if (p->load && (!p->load->measures[partition - p->map->partitions].heard_ns ||
                     !planner_has_room_for(p, partition)))
         return true;
-    return planner_best_node(p, partition, PARTITION_VOTER, 0) < 0;
+    return planner_best_node(p, partition, PARTITION_VOTER, 0, COPY_TO_DRAIN) < 0;
 }
 
 /* A learner that was promoted has the data already, so its copy gets the vote where it is. */
@@ -469,9 +459,12 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     if (partition->moving ? !barred || partition->recovering : !planner_has_majority(p, partition))
         return false;
     p->lacks->last.bytes = 0;
-    int to = barred || count < wanted
-                 ? planner_best_node(p, partition, role, barred ? worst->node : 0)
-                 : -1;
+    int to = -1;
+    if (barred)
+        to = planner_best_node(p, partition, role, worst->node,
+                               planner_repair_reason(p, worst->node));
+    else if (count < wanted)
+        to = planner_best_node(p, partition, role, 0, planner_repair_reason(p, 0));
     /* A read replica would give up its node only after the move, which may wait for this voter. */
     if (barred && to < 0 && role == PARTITION_VOTER && partition->moving && count <= wanted &&
         (reader = usable_holder(p, partition, PARTITION_LEARNER))) {
@@ -494,11 +487,13 @@ repair(struct planner *p, struct partition *partition, uint8_t role)
     }
     if (to < 0 && p->lacks->last.bytes)
         p->lacks->blocking = p->lacks->last;
-    if (to >= 0)
-        planner_add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
-    if (to >= 0 && barred)
+    /* It waits for the best node, because a copy on another would have to move again. */
+    if (to < 0 || !planner_may_send(p, partition, (uint32_t)to))
+        return false;
+    planner_add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
+    if (barred)
         lower_holder(partition, worst, worsts_next_role);
-    return to >= 0;
+    return true;
 }
 
 /* As without partitions, a learner has all keys. They may not fit, so it gets them only once no
@@ -516,7 +511,7 @@ add_learners_copy(const struct planner *p, struct partition *partition)
             (best < 0 || p->loads[i] < p->loads[best]))
             best = (int)i;
     if (best < 0 || partition->holder_count + 1 >= PARTITION_HOLDERS_MAX ||
-        !planner_has_majority(p, partition))
+        !planner_has_majority(p, partition) || !planner_may_send(p, partition, (uint32_t)best))
         return false;
     planner_add_holder(p->map, partition, p->map->nodes[best].peer.node, PARTITION_LEARNER);
     return true;
@@ -542,6 +537,14 @@ drop_learners_copy(const struct planner *p, struct partition *partition)
     return false;
 }
 
+/* A node of an older release tells only its free room, so the least of those must do. */
+static bool
+may_follow_load(const struct planner *p, struct partition *partition)
+{
+    return !has_silent_holder(p, partition) &&
+           planner_bytes_of(p, partition) <= p->load->room_bytes / 2;
+}
+
 enum target { TO_NEW_NODE, TO_SPARE_COPY };
 
 /* The move that most improves the spread over zones, or else the nodes' shares. */
@@ -558,20 +561,21 @@ balance_replicas(const struct planner *p, enum target target)
     int to = -1;
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         if (one->moving || !planner_has_majority(p, one) ||
-            (!map->rebalancing && !planner_has_room_for(p, one)))
+            (!map->rebalancing && !may_follow_load(p, one)))
             continue;
         for (uint32_t i = 0; i < one->holder_count; i++) {
             struct partition_holder *holder = &one->holders[i];
             uint32_t here = place_of(p, holder->node);
             int there = -1;
             if (target == TO_NEW_NODE && !is_spare_copy(p, one, holder))
-                there = planner_best_node(p, one, holder->role, holder->node);
+                there = planner_best_node(p, one, holder->role, holder->node, COPY_TO_BALANCE);
             else if (target == TO_SPARE_COPY && holder->role == PARTITION_VOTER)
                 there = best_copy(p, one, holder->node);
-            if (there < 0 || is_learner(p, here))
+            if (there < 0 || !is_eligible(p, here) ||
+                (target == TO_NEW_NODE && !planner_may_send(p, one, (uint32_t)there)))
                 continue;
-            double zones = (double)zone_mates(p, one, holder->role, here, holder->node) -
-                           zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
+            double zones = (double)planner_zone_mates(p, one, holder->role, here, holder->node) -
+                           planner_zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
             double part = p->held_parts[one - map->partitions];
             double gain = 4 * zones + p->loads[here] - p->loads[there] - part;
             /* A partition that weighs almost nothing would fit into any gap, and not close it. */
@@ -593,7 +597,7 @@ balance_replicas(const struct planner *p, enum target target)
         pass_vote(best, from, partition_holder(best, map->nodes[to].peer.node),
                   map->keeps_spare_copies ? PARTITION_LEARNER : PARTITION_LEAVING);
     else if (best)
-        replace_holder(map, best, from, map->nodes[to].peer.node);
+        planner_replace_holder(map, best, from, map->nodes[to].peer.node);
     return best != NULL;
 }
 
@@ -650,7 +654,7 @@ awaits_measures(const struct planner *p)
 }
 
 static bool
-rebalance(struct planner *p, uint32_t moving_count, bool may_move)
+rebalance(struct planner *p)
 {
     struct partition_map *map = p->map;
     struct partition *parent = planner_next_to_split(p);
@@ -662,11 +666,11 @@ rebalance(struct planner *p, uint32_t moving_count, bool may_move)
     if ((parent && (!p->lacks->blocking.bytes || p->load->holds_leaders)) || awaits_measures(p))
         return false;
     p->lacks->last.bytes = 0;
-    if (may_move && balance_replicas(p, TO_NEW_NODE))
+    if (p->moves.may_begin && balance_replicas(p, TO_NEW_NODE))
         return true;
     /* A node may still be freeing what it has just given away. */
     bool awaits_room = p->lacks->last.bytes && p->load->holds_leaders;
-    if (parent || moving_count > 0 || p->is_held_back || awaits_room)
+    if (parent || p->moves.count > 0 || p->is_held_back || awaits_room)
         return false;
     if (!map->has_chosen_leaders) {
         (void)planner_lead_by_priority(p);
@@ -704,7 +708,7 @@ static bool
 plan(struct planner *p)
 {
     struct partition_map *map = p->map;
-    uint32_t moving_count = 0, active_count = 0, limit = map->policy.move_count_max;
+    bool may_move = p->moves.may_begin;
     if (map->split.pending) {
         /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
@@ -717,17 +721,13 @@ plan(struct planner *p)
             }
         }
     }
-    /* Moves that wait for a majority must not keep the other partitions from being repaired. */
-    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        moving_count += one->moving;
-        active_count += one->moving && planner_has_majority(p, one);
-    }
-    bool may_move = active_count < (limit ? limit : MOVE_COUNT_DEFAULT);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (one->holder_count && (may_move || one->moving) && !is_splitting(map, one) &&
             (promote_copy(p, one) || repair(p, one, PARTITION_VOTER) ||
              repair(p, one, PARTITION_LEARNER) || drop_learners_copy(p, one)))
             return true;
+    if (planner_relieve(p))
+        return true;
     if (map->keeps_spare_copies && !p->has_spare_copies) {
         partition_plan_release_copies(map);
         return true;
@@ -741,8 +741,7 @@ plan(struct planner *p)
                 return true;
     if (!(p->load && p->load->holds_leaders) && planner_lead_by_priority(p))
         return true;
-    return (map->rebalancing && rebalance(p, moving_count, may_move)) ||
-           forget_a_removed_node(map) || follow_load(p);
+    return (map->rebalancing && rebalance(p)) || forget_a_removed_node(map) || follow_load(p);
 }
 
 bool
@@ -758,6 +757,8 @@ partition_plan_forecast(struct partition_map *map, const uint8_t *health,
     struct planner *p = planner_open(map, health, load);
     out->left_bytes = planner_bytes_to_split(p) + planner_bytes_to_move(p);
     bool changed = plan(p);
+    if (!p->lacks->blocking.bytes && !map->rebalancing)
+        p->lacks->blocking = p->lacks->relieving;
     out->lack = changed ? (struct partition_lack){0} : p->lacks->blocking;
     planner_close(p);
     return changed;

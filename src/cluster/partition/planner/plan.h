@@ -10,7 +10,7 @@ enum partition_health { PARTITION_UP, PARTITION_SILENT, PARTITION_DEAD };
 
 /*
  * partition_plan - begin whatever should happen next: replace replicas on nodes that are draining,
- * removed or dead, and while the map is rebalancing, split and move towards equal shares.
+ * removed, dead or full, and while the map is rebalancing, split and move towards equal shares.
  * With @load, which may be NULL, shares are weighed by it, and a settled map that is not manual
  * splits and moves what is too large or too busy.
  * @health: by place in map->nodes. **Returns** whether it changed the map.
@@ -26,6 +26,12 @@ struct partition_forecast {
 /* partition_plan_forecast - partition_plan, which also tells what lies ahead. */
 bool partition_plan_forecast(struct partition_map *map, const uint8_t *health,
                              const struct partition_load *load, struct partition_forecast *out);
+
+/* partition_pressure_step - follow the reports of a node that is up, after setting
+ * pressure->room_bytes. **Returns** true once, when a node that was relieved has had room for long
+ * enough to get its share back. */
+bool partition_pressure_step(struct partition_pressure *pressure, const struct partition_room *room,
+                             uint64_t now_ns);
 
 /* partition_plan_split - the positions from @at on are to become a new partition. A NULL @at is the
  * middle. @health may be NULL. **Returns** NULL, or the objection. */

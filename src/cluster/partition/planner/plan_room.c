@@ -2,13 +2,21 @@
 /*
  * Whether a node has room for a split or a move. A report may be older than the last move, so a
  * node is charged with all that the map lists on it, whether that has arrived or not.
+ *
+ * A split or an operator's move only has to fit. A copy that the planner chooses must also leave
+ * room for the clients' data to grow (planner.h has the levels).
  */
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/amount.h"
 #include "cluster/partition/planner/planner.h"
 
 /* Until a node with data has told better. LMDB's pages are about two thirds full. */
 #define PERCENT_IN_MEMORY 100u
 #define PERCENT_ON_DISK 150u
+/* Equal nodes report slightly different room, so this part of a copy may lie above the median. */
+#define NOISE_DIVISOR 8u
 
 static const struct partition_room *
 room_of(const struct planner *p, uint32_t place)
@@ -47,6 +55,81 @@ planner_bytes_of(const struct planner *p, struct partition *partition)
     return bytes;
 }
 
+static uint64_t
+stored_bytes(const struct planner *p, uint32_t place, uint64_t bytes)
+{
+    bool is_on_disk = room_of(p, place)->is_on_disk;
+    uint64_t percent = p->room.percents[is_on_disk];
+    if (percent == 0)
+        percent = is_on_disk ? PERCENT_ON_DISK : PERCENT_IN_MEMORY;
+    return bytes / 100 * percent;
+}
+
+static uint64_t
+charged_bytes(const struct planner *p, uint32_t place)
+{
+    return amount_max(p->room.listed_bytes[place], room_of(p, place)->held_bytes);
+}
+
+/* The level of the node with @bytes of data in all. */
+static double
+level_with(const struct planner *p, uint32_t place, uint64_t bytes)
+{
+    const struct partition_room *room = room_of(p, place);
+    double capacity = partition_room_capacity(room, stored_bytes(p, place, room->held_bytes));
+    return room->is_known ? (double)stored_bytes(p, place, bytes) / (capacity + 1) : 0;
+}
+
+double
+planner_level_without(const struct planner *p, uint32_t place, uint64_t bytes)
+{
+    return level_with(
+        p, place, amount_less(p->room.listed_bytes[place], p->room.leaving_bytes[place] + bytes));
+}
+
+/* A cache at its limit only makes writes wait. */
+bool
+planner_refuses_writes(const struct planner *p, uint32_t place)
+{
+    const struct partition_room *room = room_of(p, place);
+    return p->load && p->load->pressures && p->load->pressures[place].room_bytes == 0 &&
+           (!room->evicts || room->disk_bytes == 0);
+}
+
+static int
+compare_levels(const void *left, const void *right)
+{
+    double a = *(const double *)left, b = *(const double *)right;
+    return (a > b) - (a < b);
+}
+
+/* A node that refuses writes is no example for others, unless they all hold the same keys. */
+static double
+median_level(const struct planner *p)
+{
+    double levels[SKEIN_PARTITION_NODES_MAX];
+    size_t count = 0;
+    for (uint32_t i = 0; i < p->map->node_count; i++)
+        if (is_eligible(p, i) && is_up(p, i) && room_of(p, i)->is_known &&
+            (mean_load(p) >= 1 || !planner_refuses_writes(p, i)))
+            levels[count++] = planner_level_without(p, i, 0);
+    qsort(levels, count, sizeof *levels, compare_levels);
+    return count ? levels[count / 2] : 0;
+}
+
+/* Whether the node is dead, was not given up, and has nobody in its zone to take its place. */
+static bool
+is_in_lost_zone(const struct planner *p, uint32_t place)
+{
+    const struct partition_node *node = partition_node_at(p->map, place);
+    if (is_eligible(p, place) || !partition_node_may_vote(node) || !node->zone[0])
+        return false;
+    for (uint32_t i = 0; i < p->map->node_count; i++)
+        if (is_eligible(p, i) && is_up(p, i) && strcmp(p->map->nodes[i].zone, node->zone) == 0)
+            return false;
+    return true;
+}
+
 void
 planner_count_room(struct planner *p)
 {
@@ -56,6 +139,7 @@ planner_count_room(struct planner *p)
     all->divides = all->takes_siblings = true;
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct partition_room *room = room_of(p, i);
+        all->has_lost_zone = all->has_lost_zone || is_in_lost_zone(p, i);
         all->held_bytes_max = amount_max(all->held_bytes_max, room->held_bytes);
         if (room->percent > all->percents[room->is_on_disk])
             all->percents[room->is_on_disk] = room->percent;
@@ -73,13 +157,17 @@ planner_count_room(struct planner *p)
         uint64_t bytes = planner_is_measured(p, one) ? planner_bytes_of(p, one) : 0;
         all->total_bytes += (double)bytes;
         measured_share += planner_is_measured(p, one) ? partition_share(map, one) : 0;
-        for (uint32_t i = 0; i < one->holder_count; i++)
-            all->listed_bytes[place_of(p, one->holders[i].node)] += bytes;
+        for (uint32_t i = 0; i < one->holder_count; i++) {
+            uint32_t place = place_of(p, one->holders[i].node);
+            all->listed_bytes[place] += bytes;
+            all->leaving_bytes[place] += one->holders[i].role == PARTITION_LEAVING ? bytes : 0;
+        }
         for (uint32_t i = 0; partition_is_home(map, one) && i < map->node_count; i++)
             all->listed_bytes[i] += planner_node_has(p, i, one) ? bytes : 0;
     }
     all->total_bytes =
         measured_share > 0 ? all->total_bytes / measured_share : (double)all->held_bytes_max;
+    all->median_level = median_level(p);
 }
 
 uint64_t
@@ -97,22 +185,12 @@ planner_bytes_to_move(const struct planner *p)
     return (uint64_t)(part * p->room.total_bytes);
 }
 
-static uint64_t
-stored_bytes(const struct planner *p, uint32_t place, uint64_t bytes)
-{
-    bool is_on_disk = room_of(p, place)->is_on_disk;
-    uint64_t percent = p->room.percents[is_on_disk];
-    if (percent == 0)
-        percent = is_on_disk ? PERCENT_ON_DISK : PERCENT_IN_MEMORY;
-    return bytes / 100 * percent;
-}
-
 /* By how much the node would exceed its limit with @bytes more. */
 static uint64_t
 excess_bytes(const struct planner *p, uint32_t place, uint64_t bytes)
 {
     const struct partition_room *room = room_of(p, place);
-    bytes += amount_max(p->room.listed_bytes[place], room->held_bytes);
+    bytes += charged_bytes(p, place);
     return room->limit_bytes ? amount_less(stored_bytes(p, place, bytes), room->limit_bytes) : 0;
 }
 
@@ -137,7 +215,8 @@ planner_lack(const struct planner *p, uint32_t place, struct partition *partitio
         return (struct partition_lack){0};
     uint64_t coming_bytes = amount_less(p->room.listed_bytes[place], room->held_bytes);
     struct partition_lack lack =
-        partition_room_lack(room, stored_bytes(p, place, coming_bytes + bytes), count);
+        partition_room_lack(room, stored_bytes(p, place, coming_bytes + bytes),
+                            count + (coming_bytes ? p->moves.received[place] : 0));
     uint64_t over_bytes = excess_bytes(p, place, bytes);
     lack.is_for_split = planner_node_has(p, place, partition);
     if (!lack.is_for_split && over_bytes > lack.bytes &&
@@ -155,6 +234,103 @@ planner_fits(const struct planner *p, uint32_t place, struct partition *partitio
     if (lack.bytes)
         p->lacks->last = lack;
     return lack.bytes == 0;
+}
+
+bool
+planner_has_room_for(const struct planner *p, const struct partition *partition)
+{
+    uint64_t room_bytes = p->load->room_bytes;
+    for (uint32_t i = 0; p->load->pressures && i < partition->holder_count; i++) {
+        uint32_t place = place_of(p, partition->holders[i].node);
+        if (is_eligible(p, place))
+            room_bytes = amount_min(room_bytes, p->load->pressures[place].room_bytes);
+    }
+    return p->load->measures[partition - p->map->partitions].bytes <= room_bytes / 2;
+}
+
+/* ---- the clients' room ---- */
+
+enum copy_reason
+planner_repair_reason(const struct planner *p, uint32_t from)
+{
+    if (from == 0)
+        return p->room.has_lost_zone ? COPY_FOR_LOST_ZONE : COPY_TO_REPAIR;
+    /* Automatic recovery removes members too, so a removal is no sign of an operator. */
+    uint32_t place = place_of(p, from);
+    if (p->map->nodes[place].flags & (PARTITION_NODE_DRAINING | PARTITION_NODE_LEARNER))
+        return COPY_TO_DRAIN;
+    return is_in_lost_zone(p, place) ? COPY_FOR_LOST_ZONE : COPY_TO_REPAIR;
+}
+
+/* A cluster that is fuller than the levels must still be able to replace a node, and to use a new
+ * one. So a node may catch up with the median, which makes the cluster as a whole no fuller. */
+static bool
+only_catches_up(const struct planner *p, uint32_t place, const struct planner_copy *copy)
+{
+    double level =
+        level_with(p, place, charged_bytes(p, place) + copy->bytes - copy->bytes / NOISE_DIVISOR);
+    if (copy->reason == COPY_TO_RELIEVE || level > p->room.median_level)
+        return false;
+    return copy->reason != COPY_TO_BALANCE ||
+           level <= planner_level_without(p, place_of(p, copy->from), copy->bytes);
+}
+
+/* What the node lacks to stay within its level with @copy. */
+static struct partition_lack
+lack_for_clients(const struct planner *p, uint32_t place, const struct planner_copy *copy)
+{
+    static const double levels[] = {[COPY_TO_REPAIR] = LEVEL_USUAL,
+                                    [COPY_FOR_LOST_ZONE] = LEVEL_AMPLE,
+                                    [COPY_TO_DRAIN] = LEVEL_DRAIN,
+                                    [COPY_TO_BALANCE] = LEVEL_USUAL,
+                                    [COPY_TO_RELIEVE] = LEVEL_USUAL};
+    const struct partition_room *room = room_of(p, place);
+    double level = levels[copy->reason];
+    if (!planner_has_data(p) || only_catches_up(p, place, copy))
+        return (struct partition_lack){0};
+    uint64_t bytes = (uint64_t)((double)(charged_bytes(p, place) + copy->bytes) / level);
+    uint64_t more_bytes = stored_bytes(p, place, amount_less(bytes, room->held_bytes));
+    struct partition_lack lack =
+        partition_room_lack(room, more_bytes, 1u + p->moves.received[place]);
+    uint64_t over_bytes = excess_bytes(p, place, amount_less(bytes, charged_bytes(p, place)));
+    /* A cache works at its limit, and an operator must be able to move all of it to new nodes. */
+    if (over_bytes > lack.bytes && !(room->evicts && copy->reason == COPY_TO_DRAIN))
+        lack = (struct partition_lack){over_bytes, .resource = PARTITION_LACKS_LIMIT};
+    lack.level_percent = (uint8_t)(100 * level + EPSILON);
+    return lack;
+}
+
+/* Even an empty replica would refuse its writes there. */
+static struct partition_lack
+lack_of_full_node(const struct partition_room *room, uint64_t bytes)
+{
+    struct partition_lack lack = {amount_max(bytes, 1), .resource = PARTITION_LACKS_LIMIT};
+    if (room->disk_bytes == 0)
+        lack.resource = PARTITION_LACKS_DISK;
+    else if (room->memory_bytes == 0 || room->limit_bytes == 0)
+        lack.resource = PARTITION_LACKS_MEMORY;
+    return lack;
+}
+
+bool
+planner_takes(const struct planner *p, uint32_t place, const struct planner_copy *copy)
+{
+    if (planner_node_has(p, place, copy->origin))
+        return planner_fits(p, place, copy->origin, copy->bytes);
+    if (copy->reason == COPY_TO_BALANCE && p->load && p->load->pressures) {
+        const struct partition_pressure *pressure = &p->load->pressures[place];
+        if (pressure->needs_relief || (pressure->rests_until_ns && !p->map->rebalancing))
+            return false;
+    }
+    struct partition_lack lack = lack_for_clients(p, place, copy);
+    if (!lack.bytes && planner_refuses_writes(p, place))
+        lack = lack_of_full_node(room_of(p, place), copy->bytes);
+    if (!lack.bytes)
+        return planner_fits(p, place, copy->origin, copy->bytes);
+    lack.node = p->map->nodes[place].peer.node;
+    lack.partition = copy->origin->id;
+    p->lacks->last = lack;
+    return false;
 }
 
 struct partition_lack

@@ -1,21 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: with data, rebalancing copies each key once, sends only what moves, keeps within every
- * node's room, and names what is missing. The nodes' reports are modelled. */
+ * node's room, and names what is missing. Repairs leave the clients their room and use all nodes,
+ * and a full node is relieved. The nodes' reports are modelled. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/amount.h"
+#include "base/units.h"
 #include "cluster/partition/planner/plan.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define DATA_BYTES (1600 * MIB)
-#define NODE_COUNT 6
+#define NODE_COUNT 24
+
+enum bound { BY_NOTHING, BY_LIMIT, BY_MEMORY, BY_DISK };
 
 static struct model {
     struct partition_map *map;
     struct partition_room rooms[NODE_COUNT];
+    struct partition_pressure pressures[NODE_COUNT];
+    uint8_t health[NODE_COUNT];
+    enum bound bound;
+    uint64_t capacities[NODE_COUNT], now_ns;
     struct partition_forecast forecast;
     uint32_t split_count, child_count_max;
     uint64_t sent_bytes, first_left_bytes;
@@ -62,6 +71,21 @@ has(uint32_t node, struct partition *one)
     return partition_holder(one, node) != NULL;
 }
 
+static void
+report_capacity(uint32_t n)
+{
+    struct partition_room *room = &model.rooms[n];
+    uint64_t free_bytes = amount_less(model.capacities[n], room->held_bytes);
+    if (model.bound == BY_LIMIT)
+        room->limit_bytes = model.capacities[n];
+    else if (model.bound == BY_MEMORY)
+        room->memory_bytes = free_bytes + free_bytes / 8;
+    else
+        room->disk_bytes = 2 * free_bytes;
+    model.pressures[n].room_bytes = free_bytes;
+    model.map->rebalancing |= partition_pressure_step(&model.pressures[n], room, 1 + model.now_ns);
+}
+
 static bool
 plan(void)
 {
@@ -74,9 +98,13 @@ plan(void)
         model.rooms[n].held_bytes = 0;
         for (uint32_t i = 0; i < map->count; i++)
             model.rooms[n].held_bytes += has(n + 1, partition_at(map, i)) ? measures[i].bytes : 0;
+        if (model.bound != BY_NOTHING)
+            report_capacity(n);
     }
-    const struct partition_load load = {.measures = measures, .rooms = model.rooms};
-    return partition_plan_forecast(map, NULL, &load, &model.forecast);
+    const struct partition_load load = {.measures = measures,
+                                        .rooms = model.rooms,
+                                        .pressures = model.bound ? model.pressures : NULL};
+    return partition_plan_forecast(map, model.health, &load, &model.forecast);
 }
 
 static void
@@ -95,6 +123,21 @@ commit_split(void)
 }
 
 static void
+finish_moves(void)
+{
+    struct partition_map *map = model.map;
+    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        uint8_t count = 0;
+        for (uint32_t i = 0; i < one->holder_count; i++)
+            if (one->holders[i].role != PARTITION_LEAVING)
+                one->holders[count++] = one->holders[i];
+        model.sent_bytes += (uint64_t)(one->holder_count - count) * bytes_of_partition(one);
+        one->holder_count = count;
+        one->moving = one->pruning = false;
+    }
+}
+
+static void
 rebalance(uint32_t partition_count)
 {
     struct partition_map *map = model.map;
@@ -106,15 +149,7 @@ rebalance(uint32_t partition_count)
             model.first_left_bytes = model.forecast.left_bytes;
         if (map->split.pending)
             commit_split();
-        for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-            uint8_t count = 0;
-            for (uint32_t i = 0; i < one->holder_count; i++)
-                if (one->holders[i].role != PARTITION_LEAVING)
-                    one->holders[count++] = one->holders[i];
-            model.sent_bytes += (uint64_t)(one->holder_count - count) * bytes_of_partition(one);
-            one->holder_count = count;
-            one->moving = one->pruning = false;
-        }
+        finish_moves();
     }
 }
 
@@ -221,6 +256,141 @@ a_full_node_is_replaced_only_by_its_equal(void **state)
     assert_true(model.rooms[0].held_bytes == 0 && model.forecast.lack.bytes == 0);
 }
 
+/* In each round, all the moves run that the planner begins. **Returns** the number of rounds. */
+static uint32_t
+settle_after(uint64_t seconds)
+{
+    uint32_t count = 0;
+    model.now_ns += seconds * SECOND_NS;
+    for (; plan(); count++) {
+        assert_true(count < 200);
+        do
+            model.map->epoch++;
+        while (plan());
+        finish_moves();
+    }
+    return count;
+}
+
+/* The nodes are in three zones, and each is at @percent of its capacity. */
+static void
+begin_cluster(uint32_t node_count, enum bound bound, uint32_t percent)
+{
+    (void)tear_down(NULL);
+    add_nodes(node_count, PARTITION_NODE_ROOT, false);
+    for (uint32_t n = 0; n < node_count; n++)
+        model.map->nodes[n].zone[0] = "abc"[n % 3];
+    rebalance(64);
+    for (uint32_t n = 0; n < NODE_COUNT; n++)
+        model.capacities[n] = 3 * DATA_BYTES / node_count * 100 / percent;
+    model.bound = bound;
+    model.sent_bytes = 0;
+}
+
+static uint64_t
+percent_of(uint32_t n)
+{
+    return 100 * model.rooms[n].held_bytes / model.capacities[n];
+}
+
+static uint64_t
+highest_percent(void)
+{
+    uint64_t percent = 0;
+    for (uint32_t n = 0; n < model.map->node_count; n++)
+        percent = amount_max(percent, percent_of(n));
+    return percent;
+}
+
+static void
+a_lost_zone_is_replaced_only_with_ample_room(void **state)
+{
+    for (enum bound bound = BY_LIMIT; bound <= BY_DISK; bound++) {
+        begin_cluster(6, bound, 68);
+        model.health[2] = model.health[5] = PARTITION_DEAD;
+        assert_true(settle_after(0) == 0 && model.forecast.lack.bytes > 0);
+        begin_cluster(6, bound, 35);
+        model.health[2] = model.health[5] = PARTITION_DEAD;
+        (void)settle_after(0);
+        assert_true(model.sent_bytes == DATA_BYTES && model.forecast.lack.bytes == 0);
+    }
+}
+
+static void
+repairs_and_drains_leave_room(void **state)
+{
+    for (enum bound bound = BY_LIMIT; bound <= BY_DISK; bound++) {
+        begin_cluster(6, bound, 77);
+        model.health[5] = PARTITION_DEAD;
+        (void)settle_after(0);
+        assert_in_range(highest_percent(), 78, 80);
+        model.map->nodes[5].flags |= PARTITION_NODE_DRAINING;
+        (void)settle_after(0);
+        assert_in_range(highest_percent(), 86, 90);
+        assert_true(model.forecast.lack.bytes > 0);
+    }
+}
+
+static void
+a_nearly_full_cluster_waits_for_a_new_node(void **state)
+{
+    for (enum bound bound = BY_LIMIT; bound <= BY_DISK; bound++) {
+        begin_cluster(6, bound, 92);
+        model.health[5] = PARTITION_DEAD;
+        assert_int_equal(settle_after(0), 0);
+        add_nodes(1, 0, false);
+        (void)settle_after(0);
+        assert_true(model.rooms[5].held_bytes == 0 && model.rooms[6].held_bytes == DATA_BYTES / 2);
+    }
+}
+
+static void
+a_full_node_gives_up_what_it_must(void **state)
+{
+    for (enum bound bound = BY_LIMIT; bound <= BY_DISK; bound++) {
+        begin_cluster(6, bound, 40);
+        model.capacities[5] /= 4;
+        assert_true(settle_after(0) == 0 && settle_after(2) == 0 && settle_after(10) > 0);
+        assert_in_range(percent_of(5), 70, 85);
+        model.sent_bytes = 0;
+        rebalance(64);
+        assert_true(model.sent_bytes == 0);
+        model.capacities[5] *= 4;
+        (void)settle_after(60);
+        expect_equal_parts(64, DATA_BYTES / 2);
+
+        /* It does not pass its trouble on. */
+        begin_cluster(6, bound, 85);
+        model.capacities[5] /= 2;
+        assert_true(settle_after(0) + settle_after(10) == 0 && model.forecast.lack.bytes > 0);
+    }
+}
+
+static uint32_t
+rounds_for_lost_zone(uint32_t node_count, uint32_t move_count_max)
+{
+    begin_cluster(node_count, BY_LIMIT, 20);
+    model.map->policy.move_count_max = move_count_max;
+    for (uint32_t n = 2; n < node_count; n += 3)
+        model.health[n] = PARTITION_DEAD;
+    uint32_t count = settle_after(0);
+    assert_int_equal(model.sent_bytes, DATA_BYTES);
+    return count;
+}
+
+static void
+more_nodes_repair_faster(void **state)
+{
+    assert_in_range(2 * rounds_for_lost_zone(24, 0), 1, rounds_for_lost_zone(6, 0));
+    assert_int_equal(rounds_for_lost_zone(24, 2), 32);
+
+    /* One new node is not sent everything at once. */
+    begin_cluster(24 - 3, BY_LIMIT, 20);
+    add_nodes(1, 0, false);
+    for (model.map->rebalancing = true; plan(); model.map->epoch++)
+        assert_in_range(partition_map_holds(model.map, 22), 0, 2);
+}
+
 static void
 the_room_keeps_its_format(void **state)
 {
@@ -234,6 +404,9 @@ the_room_keeps_its_format(void **state)
                 room.limit_bytes == 2 && room.memory_bytes == 3 && room.disk_bytes == 4);
     partition_room_encode(&out, &room);
     assert_true(out.count == sizeof sample && memcmp(out.data, sample, sizeof sample) == 0);
+    assert_false(room.evicts);
+    in = wire_reader_of((const uint8_t[35]){4}, 35);
+    assert_true(partition_room_decode(&in).evicts);
     wire_writer_deinit(&out);
 }
 
@@ -249,6 +422,11 @@ main(void)
         cmocka_unit_test_teardown(data_nodes_are_sent_their_half, tear_down),
         cmocka_unit_test_teardown(an_older_node_gets_no_siblings, tear_down),
         cmocka_unit_test_teardown(a_full_node_is_replaced_only_by_its_equal, tear_down),
+        cmocka_unit_test_teardown(a_lost_zone_is_replaced_only_with_ample_room, tear_down),
+        cmocka_unit_test_teardown(repairs_and_drains_leave_room, tear_down),
+        cmocka_unit_test_teardown(a_nearly_full_cluster_waits_for_a_new_node, tear_down),
+        cmocka_unit_test_teardown(a_full_node_gives_up_what_it_must, tear_down),
+        cmocka_unit_test_teardown(more_nodes_repair_faster, tear_down),
         cmocka_unit_test_teardown(the_room_keeps_its_format, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

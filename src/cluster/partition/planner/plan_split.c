@@ -150,8 +150,9 @@ choose_holders(const struct planner *p, const struct division *division, struct 
     planner_add_holder(p->map, child, p->map->nodes[source].peer.node, PARTITION_VOTER);
     if (splits_in_place(p))
         inherit_holders(p, division, child, PARTITION_VOTER, voter_count);
+    const struct planner_copy copy = {COPY_TO_REPAIR, PARTITION_VOTER, 0, parent, bytes};
     while (child->holder_count < voter_count &&
-           (place = planner_best_node_for(p, child, PARTITION_VOTER, 0, parent, bytes)) >= 0)
+           (place = planner_best_node_for(p, child, copy)) >= 0)
         planner_add_holder(p->map, child, p->map->nodes[place].peer.node, PARTITION_VOTER);
     if (child->holder_count < voter_count)
         return "too few nodes are up to give the new partition all its replicas";
@@ -391,7 +392,8 @@ planner_split_by_load(const struct planner *p)
         double excess = one->holder_count ? partition_load_excess(p->load, map, i,
                                                                   shard_count / one->holder_count)
                                           : 0;
-        if (excess > best_excess && planner_has_room_for(p, one) && !find_middle(&range, &middle)) {
+        if (excess > best_excess && !has_silent_holder(p, one) && planner_has_room_for(p, one) &&
+            !find_middle(&range, &middle)) {
             best_excess = excess;
             best = one;
         }

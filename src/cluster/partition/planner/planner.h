@@ -17,18 +17,55 @@
 #define REBALANCE_GAIN 0.1
 #define FOLLOW_GAIN 0.25
 
+/* A node's *level* is its data as a part of its capacity (partition_room_capacity). The first three
+ * are the highest that a new replica may cause. The gaps keep replicas from moving back and forth.
+ */
+#define LEVEL_AMPLE 0.60    /* for a copy that shares a zone because its own zone is lost */
+#define LEVEL_USUAL 0.80    /* so the data can still grow by a quarter */
+#define LEVEL_DRAIN 0.90    /* an operator has asked for it */
+#define LEVEL_RELIEVED 0.85 /* no more replicas leave a full node */
+#define LEVEL_FULL 0.95     /* they begin to leave */
+
+/* Why a node is to get a replica, which decides the level that it may reach. */
+enum copy_reason {
+    COPY_TO_REPAIR, /* also for the child of a split */
+    COPY_FOR_LOST_ZONE,
+    COPY_TO_DRAIN,
+    COPY_TO_BALANCE,
+    COPY_TO_RELIEVE
+};
+
+struct planner_copy {
+    enum copy_reason reason;
+    uint8_t role;
+    uint32_t from;            /* the node whose replica it replaces, or 0 */
+    struct partition *origin; /* the element of map->partitions that has the data */
+    uint64_t bytes;
+};
+
+/* The moves in progress. The arrays are by place in map->nodes. */
+struct planner_moves {
+    uint32_t count;
+    bool may_begin; /* the whole cluster has room for another */
+    uint16_t sent[SKEIN_PARTITION_NODES_MAX], received[SKEIN_PARTITION_NODES_MAX];
+};
+
 struct planner_room {
-    uint64_t listed_bytes[SKEIN_PARTITION_NODES_MAX]; /* of the measured partitions on a node */
+    uint64_t leaving_bytes[SKEIN_PARTITION_NODES_MAX]; /* the part of the next that moves away */
+    uint64_t listed_bytes[SKEIN_PARTITION_NODES_MAX];  /* of the measured partitions on a node */
     uint64_t held_bytes_max;
     double total_bytes; /* one copy of all data, if the unmeasured partitions are like the others */
+    double median_level;
+    bool has_lost_zone;
     uint16_t percents[2]; /* the highest that is reported, by is_on_disk */
     bool divides;         /* on every node that is up */
     bool takes_siblings;  /* every node can read a map that has a split into several parts */
 };
 
 struct planner_lacks {
-    struct partition_lack last;     /* that planner_fits has found */
-    struct partition_lack blocking; /* of a step that is not optional */
+    struct partition_lack last;      /* that planner_fits has found */
+    struct partition_lack blocking;  /* of a step that is not optional */
+    struct partition_lack relieving; /* of a move away from a node that refuses writes */
 };
 
 struct planner {
@@ -47,6 +84,7 @@ struct planner {
         uint16_t held, led;
     } shards[SKEIN_PARTITION_NODES_MAX][SHARD_COUNT_MAX];
     struct planner_room room;
+    struct planner_moves moves;
     struct planner_lacks *lacks;
 };
 
@@ -106,6 +144,23 @@ mean_load(const struct planner *p)
            (p->eligible_count ? p->eligible_count : 1);
 }
 
+static inline bool
+is_splitting(const struct partition_map *map, const struct partition *partition)
+{
+    return map->split.pending && map->split.parent == partition->id;
+}
+
+/* Such a node is likely to return. A dead one does not count, because it may stay listed for long.
+ */
+static inline bool
+has_silent_holder(const struct planner *p, const struct partition *partition)
+{
+    for (uint32_t i = 0; p->health && i < partition->holder_count; i++)
+        if (p->health[place_of(p, partition->holders[i].node)] == PARTITION_SILENT)
+            return true;
+    return false;
+}
+
 static inline void
 make_first(struct partition *partition, struct partition_holder *holder)
 {
@@ -119,12 +174,19 @@ struct planner *planner_open(struct partition_map *map, const uint8_t *health,
                              const struct partition_load *load);
 void planner_close(struct planner *p);
 bool planner_has_majority(const struct planner *p, const struct partition *partition);
-bool planner_has_room_for(const struct planner *p, const struct partition *partition);
+/* planner_zone_mates - how many holders of @role, apart from node @except, are in the zone of the
+ * node at @place. */
+uint32_t planner_zone_mates(const struct planner *p, const struct partition *partition,
+                            uint8_t role, uint32_t place, uint32_t except);
+/* planner_best_node - the place of the best node for a new replica that replaces the one on node
+ * @from, which may be 0; -1 if there is none. */
 int planner_best_node(const struct planner *p, struct partition *partition, uint8_t role,
-                      uint32_t except);
-/* planner_best_node_for - the same for a @partition that gets @bytes of the data of @origin. */
-int planner_best_node_for(const struct planner *p, struct partition *partition, uint8_t role,
-                          uint32_t except, struct partition *origin, uint64_t bytes);
+                      uint32_t from, enum copy_reason reason);
+/* planner_best_node_for - the same for any @copy, as for the child of a split. */
+int planner_best_node_for(const struct planner *p, struct partition *partition,
+                          struct planner_copy copy);
+void planner_replace_holder(const struct partition_map *map, struct partition *partition,
+                            struct partition_holder *holder, uint32_t to);
 void planner_add_holder(const struct partition_map *map, struct partition *partition, uint32_t node,
                         uint8_t role);
 
@@ -141,6 +203,17 @@ struct partition_lack planner_lack(const struct planner *p, uint32_t place,
 /* planner_fits - whether there is no such lack. It notes one in p->lacks->last. */
 bool planner_fits(const struct planner *p, uint32_t place, struct partition *partition,
                   uint64_t bytes);
+/* planner_takes - the same, but a node that gains the data must also keep room for its clients. */
+bool planner_takes(const struct planner *p, uint32_t place, const struct planner_copy *copy);
+/* planner_repair_reason - for replacing the replica on node @from, or with 0 for a missing one. */
+enum copy_reason planner_repair_reason(const struct planner *p, uint32_t from);
+/* planner_has_room_for - whether the partition's own nodes, and all whose room is unknown, could
+ * take it twice more, since its log and checkpoint grow too. */
+bool planner_has_room_for(const struct planner *p, const struct partition *partition);
+/* planner_level_without - the node's level once its leaving replicas and @bytes more have gone. */
+double planner_level_without(const struct planner *p, uint32_t place, uint64_t bytes);
+/* planner_refuses_writes - whether the node has no room left for its clients. */
+bool planner_refuses_writes(const struct planner *p, uint32_t place);
 
 /* planner_bytes_to_move - about what the moves that run or are due still send. */
 uint64_t planner_bytes_to_move(const struct planner *p);
@@ -151,6 +224,17 @@ planner_has_data(const struct planner *p)
 {
     return p->room.held_bytes_max >= PARTITION_SMALL_BYTES;
 }
+
+/* ---- plan_moves.c ---- */
+void planner_count_moves(struct planner *p);
+/* planner_newcomer - the holder that a move is adding, or NULL. */
+const struct partition_holder *planner_newcomer(const struct partition *partition);
+/* planner_may_send - whether a copy of @partition to the node at @place may begin now. */
+bool planner_may_send(const struct planner *p, const struct partition *partition, uint32_t place);
+
+/* ---- plan_relief.c ---- */
+/* planner_relieve - begin a move away from a full node. **Returns** whether it has. */
+bool planner_relieve(const struct planner *p);
 
 /* ---- plan_split.c ---- */
 /* planner_next_to_split - the partition that rebalancing should split next, or NULL. */

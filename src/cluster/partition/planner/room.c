@@ -8,12 +8,13 @@
 #include "base/assert.h"
 #include "store/size.h"
 
-enum { FLAG_ON_DISK = 1, FLAG_DIVIDES = 2 };
+enum { FLAG_ON_DISK = 1, FLAG_DIVIDES = 2, FLAG_EVICTS = 4 };
 
 void
 partition_room_encode(struct wire_writer *out, const struct partition_room *room)
 {
-    wire_put_u8(out, (room->is_on_disk ? FLAG_ON_DISK : 0) | (room->divides ? FLAG_DIVIDES : 0));
+    wire_put_u8(out, (room->is_on_disk ? FLAG_ON_DISK : 0) | (room->divides ? FLAG_DIVIDES : 0) |
+                         (room->evicts ? FLAG_EVICTS : 0));
     wire_put_u16(out, room->percent);
     wire_put_u64(out, room->held_bytes);
     wire_put_u64(out, room->limit_bytes);
@@ -25,8 +26,10 @@ struct partition_room
 partition_room_decode(struct wire_reader *in)
 {
     uint8_t flags = wire_get_u8(in);
-    struct partition_room room = {
-        .is_known = true, .is_on_disk = flags & FLAG_ON_DISK, .divides = flags & FLAG_DIVIDES};
+    struct partition_room room = {.is_known = true,
+                                  .is_on_disk = flags & FLAG_ON_DISK,
+                                  .divides = flags & FLAG_DIVIDES,
+                                  .evicts = flags & FLAG_EVICTS};
     room.percent = wire_get_u16(in);
     room.held_bytes = wire_get_u64(in);
     room.limit_bytes = wire_get_u64(in);
@@ -55,17 +58,34 @@ partition_room_lack(const struct partition_room *room, uint64_t stored_bytes, ui
                                    .resource = PARTITION_LACKS_DISK};
 }
 
+/* The inverse of partition_room_lack, for tables that are large. */
+double
+partition_room_capacity(const struct partition_room *room, uint64_t stored_bytes)
+{
+    uint64_t more_bytes = room->disk_bytes / 9 * 8;
+    if (!room->is_on_disk)
+        more_bytes = amount_min(room->memory_bytes / 9 * 8, room->disk_bytes / 2);
+    double bytes = (double)stored_bytes + (double)more_bytes;
+    if (room->limit_bytes && (double)room->limit_bytes < bytes)
+        return (double)room->limit_bytes;
+    return bytes;
+}
+
 const char *
 partition_lack_format(const struct partition_lack *lack, char out[PARTITION_REASON_BYTES])
 {
     static const char *const resources[] = {[PARTITION_LACKS_MEMORY] = "memory",
                                             [PARTITION_LACKS_DISK] = "disk space",
                                             [PARTITION_LACKS_LIMIT] = "--maxmemory"};
+    char level[48] = "";
+    if (lack->level_percent)
+        snprintf(level, sizeof level, " and stay within %u %% of its capacity",
+                 lack->level_percent);
     snprintf(out, PARTITION_REASON_BYTES,
-             "node %u lacks %" PRIu64 " MiB of %s to %s partition %u; give it more, delete keys, "
+             "node %u lacks %" PRIu64 " MiB of %s to %s partition %u%s; give it more, delete keys, "
              "or %s",
              lack->node, (lack->bytes >> 20) + 1, resources[lack->resource],
-             lack->is_for_split ? "split" : "take", lack->partition,
+             lack->is_for_split ? "split" : "take", lack->partition, level,
              lack->is_for_split ? "rebalance into more --partitions" : "add nodes");
     return out;
 }

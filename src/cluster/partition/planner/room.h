@@ -7,7 +7,8 @@
 /*
  * A node's room for splits and moves, as it reports it (docs/design/0045-partitions.md). Pure.
  *
- *   u8 flags (1 on disk, 2 divides) | u16 percent | u64 held | u64 limit | u64 memory | u64 disk
+ *   u8 flags (1 on disk, 2 divides, 4 evicts) | u16 percent | u64 held | u64 limit | u64 memory |
+ *   u64 disk
  */
 
 /* Copying less than this costs no more than an empty replica does. */
@@ -18,6 +19,7 @@ struct partition_room {
     bool is_known;        /* releases up to 0.5.0 report none */
     bool is_on_disk;      /* it keeps the data there, and not in memory */
     bool divides;         /* a split gives each child only its own keys */
+    bool evicts;          /* at its limit, instead of refusing writes; from release 0.7.0 on */
     uint16_t percent;     /* what its store takes for 100 bytes of data; 0 if it cannot tell */
     uint64_t held_bytes;  /* the data of all its replicas */
     uint64_t limit_bytes; /* if its store takes more, it evicts or refuses writes; 0: no limit */
@@ -30,6 +32,7 @@ struct partition_lack {
     uint32_t node, partition;
     enum { PARTITION_LACKS_MEMORY, PARTITION_LACKS_DISK, PARTITION_LACKS_LIMIT } resource;
     bool is_for_split;
+    uint8_t level_percent; /* if not 0, the copy fits, but would make the node fuller than this */
 };
 
 void partition_room_encode(struct wire_writer *out, const struct partition_room *room);
@@ -39,6 +42,9 @@ struct partition_room partition_room_decode(struct wire_reader *in);
  * store. */
 struct partition_lack partition_room_lack(const struct partition_room *room, uint64_t stored_bytes,
                                           uint32_t count);
+/* partition_room_capacity - how much the node's store can take in all, if it has @stored_bytes now.
+ * The limit, the memory or the disk decides, whichever runs out first. */
+double partition_room_capacity(const struct partition_room *room, uint64_t stored_bytes);
 /* partition_lack_format - a sentence with the amount and the remedy. **Returns** @out. */
 const char *partition_lack_format(const struct partition_lack *lack,
                                   char out[PARTITION_REASON_BYTES]);

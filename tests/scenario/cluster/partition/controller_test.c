@@ -198,9 +198,9 @@ large(struct replica *replica)
 }
 
 static uint64_t
-no_room(void *owner)
+little_room(void *owner)
 {
-    return 0;
+    return 1;
 }
 
 static void
@@ -225,18 +225,18 @@ PARTITION_SCENARIO(split_by_size, {3, .partition_count = 2})
 {
     set_running(4, true);
     (void)settle(4);
-    own_hooks(2)->room_bytes = no_room;
+    /* Each partition is on one of these two. */
+    own_hooks(1)->room_bytes = own_hooks(2)->room_bytes = little_room;
     sleep_ms(1500);
     for (uint32_t number = 1; number <= 4; number++)
         report_large_partitions(number);
     EXPECT(!splits_within(13000));
     set_running(4, false);
     sleep_ms(6000);
-    own_hooks(2)->room_bytes = NULL;
-    EXPECT(!splits_within(8000));
-    set_running(4, true);
-    report_large_partitions(4);
-    EXPECT(splits_within(20000));
+    own_hooks(1)->room_bytes = own_hooks(2)->room_bytes = NULL;
+    /* A silent node holds up only its own partitions. */
+    uint32_t held_count = partition_map_holds(own_map(), 4);
+    EXPECT(splits_within(20000) && partition_map_holds(own_map(), 4) == held_count);
 
     /* Rates need ten seconds to show the effect of a change, and so the next split waits. */
     EXPECT(!splits_within(9000) && splits_within(20000));

@@ -273,7 +273,8 @@ check_step(struct partition_map *old)
         begun_count++;
         EXPECT(has_majority_up(was));
     }
-    EXPECT(begun_count == 0 || (begun_count == 1 && moving_count < (limit ? limit : 2)));
+    EXPECT(begun_count == 0 ||
+           (begun_count == 1 && moving_count < (limit ? limit : old->node_count)));
 }
 
 static bool
