@@ -140,6 +140,10 @@ turn_shortage(struct command_client *client)
     if (client_below(client, 5) == 0)
         resources = (struct kv_resources){.disk_reserve_bytes = 2 * SIM_FREE_BYTES};
     (void)set_limits(node, &resources);
+    /* Some last until the other nodes and the planner have heard of them. */
+    if (client->cluster->faults_on && client->cluster->plan.partitions &&
+        client_below(client, 3) == 0)
+        (void)!skein_sleep(skein_deadline_in(1500 * MS_NS));
     for (int round = 0; round < 3; round++) {
         struct exchange exchange = {0};
         for (int i = 0; i < 6; i++)

@@ -28,7 +28,7 @@ kv_server_sources = files('caller.c', 'server/local/command_local.c', 'server/co
   'command/route.c', 'settings.c', 'lua/script_cache.c')
 kv_server_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/moves.c', 'server/conn/conn_evict.c')
 kv_server_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
-kv_server_sources += files('server/capacity.c', 'server/conn/conn_shortage.c', 'evictor.c', 'shortage.c', 'group/long_read.c')
+kv_server_sources += files('server/capacity.c', 'server/write_target.c', 'server/conn/conn_shortage.c', 'evictor.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/machine_divide.c')
 kv_machine_sources += files('machine/changes.c', 'machine/types/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'compat/server/relay_old.c', 'partition/serve.c', 'partition/shards.c',

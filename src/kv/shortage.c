@@ -42,6 +42,8 @@
 #define EVICTED_EARLY_NS (60 * SECOND_NS)
 /* A peer's report is taken to lack what this node has applied in the last one or two of these. */
 #define LAG_NS (500 * MS_NS)
+/* The allowance of a node that is short, for the partitions of other nodes. */
+#define FORWARDED_BYTES MIB
 
 /* NOLINTNEXTLINE(misc-redundant-expression) */
 _Static_assert(KV_LIMIT_AUTO == ACCOUNT_RESERVE_AUTO, "the setting is passed on as it is");
@@ -50,6 +52,15 @@ static uint32_t
 group_count(const struct kv_shortage *shortage)
 {
     return shortage->replica ? replica_group_count(shortage->replica) : 0;
+}
+
+/* NULL if the cluster has none. */
+static const struct partition_map *
+map_of(const struct kv_shortage *shortage)
+{
+    struct partition_shard *partitions =
+        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
+    return partitions ? partition_shard_map(partitions) : NULL;
 }
 
 /* ---- limits ---- */
@@ -172,11 +183,19 @@ exchange_with_peers(struct kv_shortage *shortage)
     const uint8_t reclaims = KV_SHORT_OF_MEMORY | KV_SHORT_RECLAIMS;
     uint8_t before = shortage->peer_reclaims ? reclaims : shortage->peers;
     uint8_t own = shortage->own_reclaims && !shortage->own ? reclaims : shortage->own;
-    uint8_t peers = shards ? kv_relay_shortage(shards, own, &shortage->peer_node) : 0;
-    if (shortage->replica)
+    uint8_t peers = 0;
+    if (shortage->replica) {
         replica_report_shortage(shortage->replica, own);
-    if (shortage->replica && !peers)
         peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    }
+    bool has_map = shards && map_of(shortage);
+    if (has_map) {
+        shards->reports.own.shortage = own;
+        shards->reports.root.node = shortage->peer_node;
+        shards->reports.root.shortage = peers;
+        peers = kv_relay_shortage(shards, own, &shortage->peer_node);
+    }
+    shortage->is_by_partition = has_map && (own || peers) && !shortage->has_lost_files;
     shortage->peer_reclaims = peers == reclaims;
     shortage->peers = shortage->peer_reclaims ? 0 : peers;
     /* Migrated connections have allowances of their own. */
@@ -213,16 +232,17 @@ exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats
     struct kv_room *room = memory->room;
     uint64_t peers_bytes = UINT64_MAX, now_ns = skein_now_ns();
     memory->reported_bytes = room_to_report(shortage, stats);
-    if (shortage->shards)
-        peers_bytes = kv_relay_room(shortage->shards, memory->reported_bytes);
     if (shortage->replica) {
         replica_report_room(shortage->replica, memory->reported_bytes);
-        peers_bytes = amount_min(peers_bytes, replica_peer_room(shortage->replica));
+        peers_bytes = replica_peer_room(shortage->replica);
     }
-    struct partition_shard *partitions =
-        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
-    room->has_several_leaders =
-        group_count(shortage) > 1 || (partitions && partition_shard_map(partitions));
+    if (shortage->shards) {
+        shortage->shards->reports.root.room_bytes = peers_bytes;
+        shortage->shards->reports.own.room_bytes = stats->on_disk ? memory->reported_bytes : 0;
+        peers_bytes =
+            amount_min(peers_bytes, kv_relay_room(shortage->shards, memory->reported_bytes));
+    }
+    room->has_several_leaders = group_count(shortage) > 1 || map_of(shortage);
     if (stats->on_disk && memory->reported_bytes)
         peers_bytes = amount_min(peers_bytes, memory->reported_bytes);
     memory->least_bytes = 0;
@@ -236,8 +256,8 @@ exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats
         memory->period_end_ns = now_ns + LAG_NS;
     }
     memory->peak_bytes = amount_max(memory->peak_bytes, kv_room_own(room));
-    room->surplus_bytes =
-        amount_less(amount_max(memory->peak_bytes, memory->earlier_peak_bytes), peers_bytes);
+    room->peak_bytes = amount_max(memory->peak_bytes, memory->earlier_peak_bytes);
+    room->surplus_bytes = amount_less(room->peak_bytes, peers_bytes);
     room->is_limited = true;
     memory->least_bytes = kv_room_least(room);
 }
@@ -316,9 +336,7 @@ capacity_bytes_min(const struct kv_shortage *shortage)
 static bool
 is_settled(const struct kv_shortage *shortage)
 {
-    struct partition_shard *partitions =
-        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
-    const struct partition_map *map = partitions ? partition_shard_map(partitions) : NULL;
+    const struct partition_map *map = map_of(shortage);
     return !map || partition_map_is_settled(map);
 }
 
@@ -419,10 +437,15 @@ judge(struct kv_shortage *shortage)
     exchange_with_peers(shortage);
     /* A byte that is written takes room in the log and in the data, with their overheads. */
     uint64_t room = amount_min(memory_room, shortage->disk_room_bytes);
-    shortage->allowance_bytes = kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
+    if (shortage->is_by_partition)
+        shortage->allowance_bytes = room ? room / 4 : FORWARDED_BYTES;
+    else
+        shortage->allowance_bytes =
+            kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
     if (shortage->shards) {
         shortage->shards->room_bytes = room;
         shortage->shards->limit_bytes = kv_shortage_level(shortage);
+        shortage->shards->evicts = shortage->evicts;
     }
     return room;
 }
@@ -496,7 +519,8 @@ static void
 measure(struct kv_shortage *shortage)
 {
     reclaim_all(shortage);
-    if (disk_of(shortage).room_bytes < NEAR_BYTES && !shortage->own && !shortage->peers)
+    if (disk_of(shortage).room_bytes < NEAR_BYTES && !shortage->own &&
+        (!shortage->peers || shortage->is_by_partition))
         account_measure(shortage->resources.account);
     (void)judge(shortage);
 }
@@ -663,6 +687,7 @@ kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct 
                   struct skein_scope *scope)
 {
     *shortage = (struct kv_shortage){.measure = measure,
+                                     .find_short = kv_relay_find_short,
                                      .replica = replica,
                                      .shards = shards,
                                      .options = options,

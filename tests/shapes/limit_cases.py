@@ -66,8 +66,8 @@ def scripts_drain_a_full_store(shape):
         redis.register_function('add', add)
         redis.register_function{function_name = 'force', callback = add, flags = {'allow-oom'}}"""), b"queue")
     pipeline(early, ["MULTI"], ["LPOP", "a"], ["SET", "k", "v"])
-    expect(client("CONFIG", "SET", "maxmemory", 1), OK)
-    until(lambda: isinstance(client("SET", "probe", 1), Error), "the memory is short")
+    shape.ctl("set", "maxmemory", 1)  # one full node would affect only its own partitions
+    until(lambda: all(isinstance(client("SET", f"{{{tag}}}probe", 1), Error) for tag in "abk"), "the memory is short")
     expect_error(early("EXEC"), "EXECABORT", "OOM")
     for other in ("{a}b", "b"):
         def script(text, other=other):

@@ -135,19 +135,22 @@ has_room(struct kv_server *server, struct skein_admin_key_call *call)
     uint64_t bytes = strlen(call->key) + call->value_bytes + 128;
     if (!shortage || call->action != SKEIN_ADMIN_PUT)
         return true;
-    if (bytes <= shortage->allowance_bytes) {
+    const struct kv_arg argv[] = {{(const uint8_t *)"set", 3},
+                                  {(const uint8_t *)call->key, strlen(call->key)}};
+    const struct kv_write_target target = {kv_command_find(argv[0]), argv, BASE_COUNT_OF(argv)};
+    if (bytes <= shortage->allowance_bytes && !kv_target_shortage(server, &target).reasons) {
         shortage->allowance_bytes -= bytes;
         return true;
     }
     server->clients.api_call_count++;
-    enum admission admission = kv_server_admit(server);
+    enum admission admission = kv_server_admit(server, &target);
     server->clients.api_call_count--;
     skein_wake_all(&server->clients.empty_q);
     if (admission == ADMISSION_ADMIT)
         return true;
     shortage->refused_total++;
     snprintf(call->why, sizeof(call->why), "a node is short of %s; delete keys or make room",
-             (shortage->own | shortage->peers) == KV_SHORT_OF_DISK ? "disk space" : "memory");
+             kv_target_lack(server, &target) == KV_LACKS_DISK ? "disk space" : "memory");
     return false;
 }
 

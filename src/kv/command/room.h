@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "core/process/admission.h"
+#include "kv/command/route.h"
 
 /*
  * How much memory this process, and the voter that has the least, can still take
@@ -33,6 +34,10 @@ struct kv_room {
     atomic_bool is_limited;          /* this process or a voter has a limit */
     _Atomic uint64_t surplus_bytes;  /* by how much this node's room exceeds the least */
     atomic_bool has_several_leaders; /* which admit writes without knowing of each other */
+    _Atomic uint64_t peak_bytes; /* this node's recent room, from which the surplus is counted */
+    /* The least room among the nodes that hold @slots. It is NULL without a partition map. */
+    uint64_t (*_Atomic holders_room)(void *owner, struct kv_slots slots);
+    void *owner;
 };
 
 /* kv_room_init - @measure_headroom may be NULL, and nothing is then refused. */
@@ -57,8 +62,15 @@ bool kv_room_admits(struct kv_room *room, enum memory_use use, uint64_t bytes);
 uint64_t kv_room_own(struct kv_room *room);
 /* kv_room_least - of this node and all voters, less what has been promised. */
 uint64_t kv_room_least(struct kv_room *room);
-/* kv_room_for_growth - how much a write that adds @logged_bytes to the log may add to the data. */
-uint64_t kv_room_for_growth(struct kv_room *room, uint64_t logged_bytes);
+/* kv_room_is_uneven - whether some partitions may have much more room than that. */
+bool kv_room_is_uneven(struct kv_room *room);
+/* kv_room_least_in - like kv_room_least, but other nodes count only if they hold some of @slots. */
+uint64_t kv_room_least_in(struct kv_room *room, struct kv_slots slots);
+/* kv_room_least_for - the same for a @batch whose keys are all in one partition. */
+uint64_t kv_room_least_for(struct kv_room *room, struct bytes batch);
+/* kv_room_for_growth - how much a write that adds @logged_bytes to the log may add to the data.
+ * @least_bytes is the result of one of the functions above. */
+uint64_t kv_room_for_growth(struct kv_room *room, uint64_t least_bytes, uint64_t logged_bytes);
 
 /* kv_room_promise - count @bytes as used until kv_room_settle. */
 void kv_room_promise(struct kv_room *room, uint64_t bytes);

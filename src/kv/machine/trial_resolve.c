@@ -52,7 +52,8 @@ kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch
         growth_bytes > 0 || (edition >= KV_EDITION_DIVIDED && has_several_commands(reader));
     if (growth_bytes > 0 && growth_bytes < KV_ROOM_UNLIMITED)
         trial->growth_bytes_max = store_overlay_growth(keys->table) + growth_bytes;
-    trial->bytes_max = kv_room_for_growth(keys->room, batch.count);
+    trial->bytes_max =
+        kv_room_for_growth(keys->room, kv_room_least_for(keys->room, batch), batch.count);
     trial->is_large = kv_trial_is_large(keys->room, &reader);
 }
 

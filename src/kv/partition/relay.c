@@ -3,6 +3,7 @@
  *
  *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits | u64 room, or 0 (from release 0.5.0 on)
  */
+#include "base/amount.h"
 #include "base/units.h"
 #include "cluster/partition/node_list.h"
 #include "kv/partition/shards.h"
@@ -16,39 +17,37 @@
 #define ROOM_VALID_NS (5000 * MS_NS)
 #define NOTE_BYTES 10u
 
-static void
-take_shortage(struct kv_shards *shards, uint32_t node, uint8_t shortage)
+/* ---- the reports of other nodes ---- */
+
+/* An entry keeps its place, because other shards read it. In a full table, the oldest is that of a
+ * node that has left the cluster. */
+static struct kv_node_report *
+place_report(struct kv_node_reports *reports, uint32_t node)
 {
-    uint32_t at = 0;
-    for (uint32_t i = 0; i < KV_SHORT_NODES_MAX && shards->short_nodes[at].node != node; i++)
-        if (shards->short_nodes[i].node == node ||
-            shards->short_nodes[i].until_ns < shards->short_nodes[at].until_ns)
-            at = i;
-    shards->short_nodes[at].node = node;
-    shards->short_nodes[at].shortage = shortage;
-    shards->short_nodes[at].until_ns = shortage ? skein_deadline_in(SHORTAGE_VALID_NS) : 0;
+    struct kv_node_report *oldest = reports->others;
+    for (uint32_t i = 0; i < reports->count; i++) {
+        if (reports->others[i].node == node)
+            return &reports->others[i];
+        if (reports->others[i].heard_ns < oldest->heard_ns)
+            oldest = &reports->others[i];
+    }
+    if (reports->count < BASE_COUNT_OF(reports->others))
+        oldest = &reports->others[reports->count++];
+    oldest->node = node;
+    return oldest;
 }
 
-/* If the table is full, the report with the most room gives way. */
-static void
-take_room(struct kv_shards *shards, uint32_t node, uint64_t bytes)
+static struct kv_short_node
+shortage_in(const struct kv_node_report *report)
 {
-    struct kv_room_report *place = NULL;
-    uint64_t now_ns = skein_now_ns(), most_bytes = bytes;
-    for (uint32_t i = 0; i < KV_SHORT_NODES_MAX; i++) {
-        struct kv_room_report *report = &shards->tight_nodes[i];
-        uint64_t reported_bytes = report->until_ns > now_ns ? report->bytes : UINT64_MAX;
-        if (report->node == node) {
-            place = report;
-            break;
-        }
-        if (reported_bytes > most_bytes) {
-            place = report;
-            most_bytes = reported_bytes;
-        }
-    }
-    if (place)
-        *place = (struct kv_room_report){node, bytes, bytes ? now_ns + ROOM_VALID_NS : 0};
+    return (struct kv_short_node){report->shortage, report->node};
+}
+
+static uint64_t
+room_in(const struct kv_node_report *report)
+{
+    uint64_t bytes = report->room_bytes;
+    return bytes ? bytes : UINT64_MAX;
 }
 
 uint64_t
@@ -58,9 +57,12 @@ kv_relay_room(struct kv_shards *shards, uint64_t own_bytes)
     if (own_bytes != shards->reported_room_bytes)
         shards->reported_ns = 0;
     shards->reported_room_bytes = own_bytes;
-    for (uint32_t i = 0; i < KV_SHORT_NODES_MAX; i++)
-        if (shards->tight_nodes[i].until_ns > now_ns && shards->tight_nodes[i].bytes < least_bytes)
-            least_bytes = shards->tight_nodes[i].bytes;
+    for (uint32_t i = 0; i < shards->reports.count; i++) {
+        struct kv_node_report *report = &shards->reports.others[i];
+        if (now_ns - report->heard_ns >= ROOM_VALID_NS)
+            report->room_bytes = 0;
+        least_bytes = amount_min(least_bytes, room_in(report));
+    }
     return least_bytes;
 }
 
@@ -76,11 +78,21 @@ kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
     if (note.count < 2 || note.data[0] != KV_NOTE_SHORTAGE) {
         kv_relay_on_old_note(shards, from, is_marked, note);
     } else if (from != shards->options.replica.node) {
-        take_shortage(shards, from,
-                      note.data[1] & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK | KV_SHORT_RECLAIMS));
-        if (note.count >= NOTE_BYTES)
-            take_room(shards, from, wire_load(note.data + 2, 8));
+        struct kv_node_report *report = place_report(&shards->reports, from);
+        report->shortage =
+            note.data[1] & (KV_SHORT_OF_MEMORY | KV_SHORT_OF_DISK | KV_SHORT_RECLAIMS);
+        report->room_bytes = note.count >= NOTE_BYTES ? wire_load(note.data + 2, 8) : 0;
+        report->heard_ns = skein_now_ns();
     }
+}
+
+static bool
+root_has_keys(const struct partition_map *map)
+{
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (partition_is_home(map, one) && !partition_is_empty(map, one))
+            return true;
+    return false;
 }
 
 uint8_t
@@ -99,6 +111,8 @@ kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
         own = 0;
         room_bytes = 0;
     }
+    if (own && self && !partition_map_holds(map, self->peer.node) && !root_has_keys(map))
+        own = 0;
     uint64_t repeat_ns = own ? SHORTAGE_REPEAT_NS : ROOM_REPEAT_NS;
     if (own != shards->reported_shortage ||
         ((own || room_bytes) && now_ns - shards->reported_ns >= repeat_ns)) {
@@ -112,11 +126,93 @@ kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
         shards->reported_shortage = own;
         shards->reported_ns = now_ns;
     }
-    for (uint32_t i = 0; i < KV_SHORT_NODES_MAX; i++) {
-        if (shards->short_nodes[i].until_ns > now_ns) {
-            *out_node = shards->short_nodes[i].node;
-            return shards->short_nodes[i].shortage;
-        }
+    struct kv_short_node worst = {0};
+    if (shards->reports.root.shortage && root_has_keys(map))
+        worst = shortage_in(&shards->reports.root);
+    for (uint32_t i = 0; i < shards->reports.count; i++) {
+        struct kv_node_report *report = &shards->reports.others[i];
+        if (report->shortage && now_ns - report->heard_ns >= SHORTAGE_VALID_NS)
+            report->shortage = 0;
+        worst = kv_short_worse(worst, shortage_in(report));
     }
-    return 0;
+    *out_node = worst.node;
+    return worst.reasons;
+}
+
+/* ---- whom a report concerns ---- */
+
+/* The partitions that own a range of slots. Without a map, the root owns them. */
+struct owners {
+    const struct partition_map *map;
+    struct partition *first, *last;
+    bool include_root;
+};
+
+static struct owners
+owners_of(const struct kv_shards *shards, struct kv_slots slots)
+{
+    struct partition_shard *partitions = kv_shard_here(shards)->partitions;
+    const struct partition_map *map = partitions ? partition_shard_map(partitions) : NULL;
+    skein_assert(!kv_slots_is_empty(slots));
+    if (!map)
+        return (struct owners){.include_root = true};
+    const struct partition_bound first = partition_bound_of_slot(slots.first);
+    const struct partition_bound last = partition_bound_of_slot(slots.last);
+    struct owners owners = {map, partition_map_owner(map, &first), partition_map_owner(map, &last)};
+    for (const struct partition *one = owners.first; one <= owners.last; one++)
+        owners.include_root |= partition_is_home(map, one) && !partition_is_empty(map, one);
+    return owners;
+}
+
+/* A leaving replica still applies every write, and so does the child of a pending split. */
+static bool
+are_held_by(const struct owners *owners, uint32_t node)
+{
+    const struct partition_map *map = owners->map;
+    if (!map)
+        return true;
+    const struct partition_node *listed =
+        owners->include_root ? partition_map_node(map, node) : NULL;
+    if (listed && (listed->flags & PARTITION_NODE_ROOT))
+        return true;
+    for (struct partition *one = owners->first; one <= owners->last; one++) {
+        bool is_splitting = map->split.pending && map->split.parent == one->id;
+        if (partition_holder(one, node) ||
+            (is_splitting && partition_holder(partition_child_at(map, 0), node)))
+            return true;
+    }
+    return false;
+}
+
+struct kv_short_node
+kv_relay_find_short(struct kv_shards *shards, struct kv_slots slots)
+{
+    const struct kv_node_reports *reports = &shards->reports;
+    const struct owners owners = owners_of(shards, slots);
+    struct kv_short_node worst = {0};
+    if (are_held_by(&owners, reports->own.node))
+        worst = shortage_in(&reports->own);
+    if (owners.include_root)
+        worst = kv_short_worse(worst, shortage_in(&reports->root));
+    for (uint32_t i = 0; i < reports->count; i++)
+        if (reports->others[i].shortage && are_held_by(&owners, reports->others[i].node))
+            worst = kv_short_worse(worst, shortage_in(&reports->others[i]));
+    return worst;
+}
+
+uint64_t
+kv_relay_holders_room(void *owner, struct kv_slots slots)
+{
+    const struct kv_shards *shards = owner;
+    const struct kv_node_reports *reports = &shards->reports;
+    const struct owners owners = owners_of(shards, slots);
+    uint64_t bytes = room_in(&reports->own);
+    if (owners.include_root)
+        bytes = amount_min(bytes, room_in(&reports->root));
+    for (uint32_t i = 0; i < reports->count; i++) {
+        uint64_t other_bytes = room_in(&reports->others[i]);
+        if (other_bytes < bytes && are_held_by(&owners, reports->others[i].node))
+            bytes = other_bytes;
+    }
+    return bytes;
 }

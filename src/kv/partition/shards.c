@@ -97,6 +97,12 @@ limit_bytes(void *owner)
     return ((const struct kv_shards *)owner)->limit_bytes;
 }
 
+static bool
+evicts(void *owner)
+{
+    return ((const struct kv_shards *)owner)->evicts;
+}
+
 static uint64_t
 room_bytes(void *owner)
 {
@@ -120,6 +126,7 @@ static const struct partition_hooks hooks = {.open = kv_part_replica_open,
                                              .room_bytes = room_bytes,
                                              .count_stored_bytes = count_stored_bytes,
                                              .limit_bytes = limit_bytes,
+                                             .evicts = evicts,
                                              .has_room = has_room,
                                              .serve = kv_serve,
                                              .on_map = on_map,
@@ -171,8 +178,13 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     shards->room_bytes = options->resources.is_watched ? 0 : UINT64_MAX;
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
     atomic_store(&shards->event_mask, options->server.event_mask);
+    shards->reports.own.node = options->replica.node;
     skein_scope_init(&shards->scope);
     partition_on_all(open_shard, shards);
+    if (machine->room) {
+        machine->room->owner = shards;
+        machine->room->holders_room = kv_relay_holders_room;
+    }
     return shards;
 }
 
@@ -207,6 +219,8 @@ kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64
 {
     if (!shards)
         return;
+    if (shards->machine.room) /* the root's machines go on using it */
+        shards->machine.room->holders_room = NULL;
     skein_scope_cancel(&shards->scope);
     skein_scope_join(&shards->scope);
     node_replicas_stop_partitions(replicas, deadline_ns);

@@ -56,7 +56,20 @@ struct kv_shard {
     struct transfer_sources sources;
 };
 
-#define KV_SHORT_NODES_MAX 32u
+/* What a node has last said of itself (relay.c). Shard 0 writes it, and all shards read it. */
+struct kv_node_report {
+    _Atomic uint32_t node;
+    _Atomic uint8_t shortage;    /* KV_SHORT_ bits */
+    _Atomic uint64_t room_bytes; /* 0: it has no limit */
+    uint64_t heard_ns;           /* only for shard 0 */
+};
+
+struct kv_node_reports {
+    struct kv_node_report own;
+    struct kv_node_report root; /* the worst in the members' status messages, as from a witness */
+    _Atomic uint32_t count;
+    struct kv_node_report others[SKEIN_PARTITION_NODES_MAX];
+};
 
 struct kv_shards {
     /* Fixed while the shards run. */
@@ -69,23 +82,16 @@ struct kv_shards {
     atomic_bool has_had_subscribers;
     /* For relay_old.c: this node's events, and a bit for each node that is known to be newer. */
     atomic_uint event_mask, followers[(UINT16_MAX + 1) / 32];
+    struct kv_node_reports reports;
 
     /* The rest belongs to shard 0. */
     struct skein_scope scope;
     uint64_t room_bytes;  /* as kv/server/shortage.h last judged */
     uint64_t limit_bytes; /* of the data in memory, above which it evicts or refuses writes */
+    bool evicts;
     uint8_t reported_shortage;
     uint64_t reported_ns;
-    struct {
-        uint32_t node;
-        uint8_t shortage;
-        uint64_t until_ns;
-    } short_nodes[KV_SHORT_NODES_MAX];
     uint64_t reported_room_bytes;
-    struct kv_room_report {
-        uint32_t node;
-        uint64_t bytes, until_ns;
-    } tight_nodes[KV_SHORT_NODES_MAX]; /* those with the least room */
 };
 
 static inline struct kv_shard *
@@ -162,11 +168,15 @@ void kv_relay_on_old_note(struct kv_shards *shards, uint32_t from, bool is_marke
                           struct bytes note);
 void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);
 /* kv_relay_shortage - on shard 0: report this node's shortage to all, when that is due.
- * **Returns** that of another node, with its number, or 0. */
+ * **Returns** the worst of another node, with its number, or 0. */
 uint8_t kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);
 /* kv_relay_room - the same for replica_report_room and replica_peer_room. The report goes with the
  * next kv_relay_shortage. */
 uint64_t kv_relay_room(struct kv_shards *shards, uint64_t own_bytes);
+/* kv_relay_find_short, kv_relay_holders_room - the worst shortage and the least room among the
+ * nodes that hold any of @slots. They run on any shard. */
+struct kv_short_node kv_relay_find_short(struct kv_shards *shards, struct kv_slots slots);
+uint64_t kv_relay_holders_room(void *shards, struct kv_slots slots);
 
 /* ---- serve.c ---- */
 

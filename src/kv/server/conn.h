@@ -120,8 +120,11 @@ kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
  * (kv/command/edition.h). It first waits if the edition is about to rise, as in a new cluster.
  * Suspends. */
 bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
+
+struct kv_write_target; /* kv/server/write_target.h */
 /* kv_conn_is_too_large - whether a voter lacks the memory to receive so large a request. */
-bool kv_conn_is_too_large(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count);
+bool kv_conn_is_too_large(const struct kv_conn *conn, const struct kv_write_target *target,
+                          uint64_t bytes, uint32_t command_count);
 /* kv_conn_has_room - false if @command may add data and room must be measured first. The caller
  * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). @turn is the
  * one that it is about to join, or NULL. */
@@ -129,19 +132,20 @@ bool kv_conn_has_room(struct kv_conn *conn, struct kv_turn *turn, const struct k
                       const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. With
  * @spares_script, the command is a script that learns of it from kv_conn_lack instead. Suspends. */
-bool kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script);
+bool kv_conn_refuse_growth(struct kv_conn *conn, const struct kv_write_target *target,
+                           bool spares_script);
 /* kv_conn_draw_allowance - the part of kv_conn_has_room that does not look at the input. */
 bool kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn,
                             const struct kv_command *command, const struct kv_arg *argv,
                             uint32_t argc);
 /* kv_conn_is_short - whether a write that adds data would now wait or be refused. */
-bool kv_conn_is_short(const struct kv_conn *conn);
+bool kv_conn_is_short(const struct kv_conn *conn, const struct kv_write_target *target);
 /* kv_conn_admit - kv_server_admit. **Returns** NULL, or the error to reply. Suspends. */
-const char *kv_conn_admit(struct kv_conn *conn);
+const char *kv_conn_admit(struct kv_conn *conn, const struct kv_write_target *target);
 /* kv_conn_take_allowance - all of it, so that the next write measures. */
 uint64_t kv_conn_take_allowance(struct kv_conn *conn);
-/* kv_conn_lack - why writes are refused, as of the last measurement. */
-enum kv_lack kv_conn_lack(const struct kv_conn *conn);
+/* kv_conn_lack - why writes to @target are refused, as of the last measurement. */
+enum kv_lack kv_conn_lack(const struct kv_conn *conn, const struct kv_write_target *target);
 /* kv_conn_submit - submit an atomic batch to the partition of @slots, or as a transaction if it
  * needs several, within the command's time (conn.c). Suspends. Returns as kv_txn_submit. */
 int kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,

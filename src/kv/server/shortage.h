@@ -12,7 +12,8 @@
 
 /*
  * While a voter is short of memory or disk space, writes that grow the data wait if it can reclaim
- * enough, and are refused otherwise (docs/design/0036-shortage.md).
+ * enough, and are refused otherwise (docs/design/0036-shortage.md). With a partition map, that
+ * concerns only the partitions that the node holds (write_target.h).
  *
  * A write is refused before it enters the log, by the node that the client talks to. What is in the
  * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
@@ -24,6 +25,29 @@
 
 /* These are sent to peers. The last goes with KV_SHORT_OF_MEMORY, and asks writes to wait. */
 enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2, KV_SHORT_RECLAIMS = 4 };
+
+/* The worst that some nodes are short of. */
+struct kv_short_node {
+    uint8_t reasons; /* KV_SHORT_ bits; 0: no node is short */
+    uint32_t node;
+};
+
+static inline enum admission
+kv_short_admission(struct kv_short_node found)
+{
+    if (found.reasons == 0)
+        return ADMISSION_ADMIT;
+    return found.reasons & KV_SHORT_RECLAIMS ? ADMISSION_WAIT : ADMISSION_REFUSE;
+}
+
+/* kv_short_worse - a full disk is the worst, because scripts get no exception from it. */
+static inline struct kv_short_node
+kv_short_worse(struct kv_short_node a, struct kv_short_node b)
+{
+    if (kv_short_admission(a) != kv_short_admission(b))
+        return kv_short_admission(a) > kv_short_admission(b) ? a : b;
+    return b.reasons > a.reasons ? b : a;
+}
 
 /* A limit that kv_resources_fit derives from the others. */
 #define KV_LIMIT_AUTO UINT64_MAX
@@ -97,6 +121,10 @@ struct kv_shortage {
     uint64_t disk_room_bytes; /* free, less the reserve and what the next checkpoint needs */
     /* Measures again. Suspends. It is a pointer so that the server links without a replica. */
     void (*measure)(struct kv_shortage *shortage);
+    /* A node is short, and only its partitions are affected. The allowance then covers just the
+     * others, so each write must ask find_short. Any shard may use these two. */
+    atomic_bool is_by_partition;
+    struct kv_short_node (*find_short)(struct kv_shards *shards, struct kv_slots slots);
     /* The limits in force, without KV_LIMIT_AUTO; kv_shortage_set_limits. */
     uint64_t maxmemory_bytes, disk_reserve_bytes;
     uint64_t capacity_bytes; /* the data that the process can hold; 0: no limit applies */
@@ -153,7 +181,7 @@ kv_shortage_excess(const struct kv_shortage *shortage)
     return shortage->evicts && shortage->memory_bytes > level ? shortage->memory_bytes - level : 0;
 }
 
-/* kv_shortage_admission - of a write that adds data, by all voters, as of the last measurement. */
+/* kv_shortage_admission - of a write that adds data on all nodes, as of the last measurement. */
 static inline enum admission
 kv_shortage_admission(const struct kv_shortage *shortage)
 {

@@ -379,7 +379,8 @@ try_batch(struct kv_exec *exec, struct kv_arg batch, struct trying *trying)
     if (store_overlay_open(&copy->table, keys->table) < 0)
         mem_exhausted("no memory to try a transaction");
     if (keys->work_bytes_max) {
-        uint64_t growth_bytes_max = kv_room_for_growth(keys->room, 0);
+        uint64_t least_bytes = kv_room_least_for(keys->room, bytes_borrow(batch.data, batch.count));
+        uint64_t growth_bytes_max = kv_room_for_growth(keys->room, least_bytes, 0);
         store_overlay_limit(copy->table, growth_bytes_max);
         kv_keyspace_limit_work(copy, growth_bytes_max);
     }

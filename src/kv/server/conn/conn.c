@@ -26,6 +26,7 @@
 #include "kv/server/monitor.h"
 #include "kv/server/pubsub_remote.h"
 #include "kv/server/submit.h"
+#include "kv/server/write_target.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -349,7 +350,8 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
     if ((rc = kv_turn_end(conn, turn)) < 0)
         return rc;
     size_t mark = conn_buffer_pending(conn);
-    bool refused = kv_conn_refuse_growth(conn, command->counts_keys);
+    const struct kv_write_target target = {command, conn->parser.argv, conn->parser.argc};
+    bool refused = kv_conn_refuse_growth(conn, &target, command->counts_keys);
     conn_buffer_count_reply(conn, command, mark, true);
     return refused;
 }

@@ -178,19 +178,25 @@ await_measurement(struct kv_server *server, uint64_t deadline_ns)
     return rc;
 }
 
+static enum admission
+admission_of(const struct kv_server *server, const struct kv_write_target *target)
+{
+    return kv_short_admission(kv_target_shortage(server, target));
+}
+
 enum admission
-kv_server_admit(struct kv_server *server)
+kv_server_admit(struct kv_server *server, const struct kv_write_target *target)
 {
     struct kv_shortage *shortage = server->options.shortage;
     uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
     shortage->measure(shortage);
     do
         evict_until(server, deadline_ns);
-    while (kv_shortage_admission(shortage) == ADMISSION_WAIT && skein_now_ns() < deadline_ns &&
+    while (admission_of(server, target) == ADMISSION_WAIT && skein_now_ns() < deadline_ns &&
            !server->stopping && await_measurement(server, deadline_ns) == 0);
     /* The write that asks was not counted. Without an allowance the next one measures again. */
     shortage->allowance_bytes /= 2;
-    return kv_shortage_admission(shortage);
+    return admission_of(server, target);
 }
 
 /* ---- large writes ---- */

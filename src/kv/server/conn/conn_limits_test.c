@@ -13,6 +13,7 @@
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/shortage.h"
+#include "kv/server/write_target.h"
 #include "skein/error.h"
 #include "tests/support/clock_cases.h"
 
@@ -117,7 +118,8 @@ allowance(void)
         EXPECT(kv_conn_has_room(&conn, NULL, &command, argv, 3) && shortage.allowance_bytes == 0);
     }
     shortage.measure = grant_allowance;
-    EXPECT(!kv_conn_refuse_growth(&conn, false) && shortage.allowance_bytes == 500);
+    EXPECT(!kv_conn_refuse_growth(&conn, &(struct kv_write_target){0}, false) &&
+           shortage.allowance_bytes == 500);
 }
 
 static void

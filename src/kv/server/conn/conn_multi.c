@@ -329,9 +329,10 @@ bool
 kv_conn_exec_may_share(const struct kv_conn *conn)
 {
     const struct kv_conn_multi *multi = &conn->multi;
+    const struct kv_write_target target = {.batch = &multi->batch};
     return multi->count > 0 && multi->count <= KV_CONN_BATCH_COMMANDS && !multi->locals.count &&
            multi->batch.count <= KV_CONN_BATCH_BYTES && !multi->audited && !conn->watch &&
-           !multi->is_traced && !(multi->grows && kv_conn_is_short(conn)) &&
+           !multi->is_traced && !(multi->grows && kv_conn_is_short(conn, &target)) &&
            (multi->write || (!multi->has_script && !conn->server->blocked.moves)) &&
            kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES);
 }
@@ -403,13 +404,15 @@ kv_conn_exec_reply(struct kv_conn *conn, uint32_t count, struct bytes replies)
 static bool
 refuse_growth(struct kv_conn *conn)
 {
+    const struct kv_write_target target = {.batch = &conn->multi.batch};
     if (conn->multi.grows)
-        kv_conn_keep_room(conn, conn->multi.batch.count, conn->multi.count);
-    if (kv_conn_is_too_large(conn, conn->multi.batch.count, conn->multi.count)) {
+        kv_conn_keep_room(conn, &target, conn->multi.batch.count, conn->multi.count);
+    if (kv_conn_is_too_large(conn, &target, conn->multi.batch.count, conn->multi.count)) {
         kv_reply_error(conn_buffer_out(conn), KV_EXECABORT KV_REPLY_NO_ROOM);
         return true;
     }
-    const char *error = conn->multi.grows && kv_conn_is_short(conn) ? kv_conn_admit(conn) : NULL;
+    const char *error =
+        conn->multi.grows && kv_conn_is_short(conn, &target) ? kv_conn_admit(conn, &target) : NULL;
     if (error)
         kv_reply_errorf(conn_buffer_out(conn), KV_EXECABORT "%s", error);
     return error != NULL;

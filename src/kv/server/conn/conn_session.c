@@ -14,6 +14,7 @@
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
 #include "kv/server/txn/outcome.h"
+#include "kv/server/write_target.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
 
@@ -226,7 +227,8 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     const struct kv_command *command = find_write(conn, argv, argc);
     /* A retry must have the same bytes, so a script cannot be told of a shortage here. */
     if (!command ||
-        (!kv_conn_has_room(conn, NULL, command, argv, argc) && kv_conn_refuse_growth(conn, false)))
+        (!kv_conn_has_room(conn, NULL, command, argv, argc) &&
+         kv_conn_refuse_growth(conn, &(struct kv_write_target){command, argv, argc}, false)))
         return;
     kv_server_metrics_command(conn->server, command);
     if (conn->tracker)

@@ -2,6 +2,7 @@
 /* Which writes are refused when memory or disk space is short (kv/server/shortage.h). */
 #include <stdio.h>
 
+#include "base/sometimes.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
@@ -64,25 +65,28 @@ copies_bytes(uint64_t bytes, uint32_t command_count)
 }
 
 bool
-kv_conn_is_too_large(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
+kv_conn_is_too_large(const struct kv_conn *conn, const struct kv_write_target *target,
+                     uint64_t bytes, uint32_t command_count)
 {
     struct kv_room *room = conn->server->options.room;
     return bytes > KV_ROOM_SMALL_BYTES && kv_room_is_limited(room) &&
-           copies_bytes(bytes, command_count) > kv_room_least(room);
+           copies_bytes(bytes, command_count) > kv_target_room(room, target);
 }
 
 static bool
-wants_more_room(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
+wants_more_room(const struct kv_conn *conn, const struct kv_write_target *target, uint64_t bytes,
+                uint32_t command_count)
 {
     return bytes > KV_ROOM_SMALL_BYTES &&
-           kv_conn_is_too_large(conn, TRIAL_FACTOR * bytes, command_count);
+           kv_conn_is_too_large(conn, target, TRIAL_FACTOR * bytes, command_count);
 }
 
 void
-kv_conn_keep_room(struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
+kv_conn_keep_room(struct kv_conn *conn, const struct kv_write_target *target, uint64_t bytes,
+                  uint32_t command_count)
 {
     uint64_t bytes_min = copies_bytes(bytes, command_count);
-    if (!conn->migration.current && wants_more_room(conn, bytes, command_count))
+    if (!conn->migration.current && wants_more_room(conn, target, bytes, command_count))
         kv_server_keep_room(conn->server, bytes_min, TRIAL_FACTOR * bytes_min);
 }
 
@@ -98,13 +102,14 @@ request_bytes(const struct kv_conn *conn)
 
 static __attribute__((noinline)) bool
 is_large_for_room(const struct kv_conn *conn, const struct kv_command *command,
-                  const struct kv_arg *argv)
+                  const struct kv_arg *argv, uint32_t argc)
 {
+    const struct kv_write_target target = {command, argv, argc};
     if (!kv_room_is_limited(conn->server->options.room))
         return false;
     if (command->kind == KV_WRITE && kv_command_may_grow(command, argv))
-        return wants_more_room(conn, request_bytes(conn), 1);
-    return kv_conn_is_too_large(conn, request_bytes(conn), 1);
+        return wants_more_room(conn, &target, request_bytes(conn), 1);
+    return kv_conn_is_too_large(conn, &target, request_bytes(conn), 1);
 }
 
 /* Only the leader can tell whether a command really makes a large value. Its trial of the batch
@@ -116,6 +121,18 @@ may_leave_to_leader(const struct kv_conn *conn, const struct kv_turn *turn)
            !conn->migration.current && kv_room_is_limited(conn->server->options.room);
 }
 
+static __attribute__((cold, noinline)) bool
+needs_short_node(const struct kv_conn *conn, const struct kv_command *command,
+                 const struct kv_arg *argv, uint32_t argc)
+{
+    if (!command->counts_keys && !kv_command_may_grow(command, argv))
+        return false;
+    const struct kv_write_target target = {command, argv, argc};
+    bool is_short = kv_target_shortage(conn->server, &target).reasons != 0;
+    sometimes_if(!is_short, "shortage.other_partition_written");
+    return is_short;
+}
+
 bool
 kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                        const struct kv_arg *argv, uint32_t argc)
@@ -123,6 +140,9 @@ kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn, const struct 
     struct kv_shortage *shortage = conn->server->options.shortage;
     if ((!shortage && !conn->migration.current) || command->kind != KV_WRITE)
         return true;
+    if (kv_server_is_short_by_partition(conn->server) &&
+        needs_short_node(conn, command, argv, argc))
+        return false;
     uint64_t *allowance_bytes = conn->migration.current ? &conn->migration.current->allowance_bytes
                                                         : &shortage->allowance_bytes;
     uint64_t bytes = OVERHEAD_BYTES;
@@ -147,7 +167,8 @@ bool
 kv_conn_has_room(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                  const struct kv_arg *argv, uint32_t argc)
 {
-    if (conn->input.capacity > KV_ROOM_SMALL_BYTES / 4 && is_large_for_room(conn, command, argv))
+    if (conn->input.capacity > KV_ROOM_SMALL_BYTES / 4 &&
+        is_large_for_room(conn, command, argv, argc))
         return false;
     return kv_conn_draw_allowance(conn, turn, command, argv, argc);
 }
@@ -162,34 +183,28 @@ kv_conn_take_allowance(struct kv_conn *conn)
 }
 
 const char *
-kv_conn_admit(struct kv_conn *conn)
+kv_conn_admit(struct kv_conn *conn, const struct kv_write_target *target)
 {
-    enum admission admission = kv_server_admit(conn->server);
+    enum admission admission = kv_server_admit(conn->server, target);
     if (admission == ADMISSION_ADMIT)
         return NULL;
     conn->server->options.shortage->refused_total++;
     if (admission == ADMISSION_WAIT)
         return KV_REPLY_RECLAIMING;
-    return kv_conn_lack(conn) == KV_LACKS_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
+    return kv_conn_lack(conn, target) == KV_LACKS_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
 }
 
+/* Only shard 0 can wait or refuse, and a shortage recalls the connections of the others. */
 bool
-kv_conn_is_short(const struct kv_conn *conn)
+kv_conn_is_short(const struct kv_conn *conn, const struct kv_write_target *target)
 {
-    const struct kv_shortage *shortage = conn->server->options.shortage;
-    return shortage && !conn->migration.current &&
-           kv_shortage_admission(shortage) != ADMISSION_ADMIT;
+    return !conn->migration.current && kv_target_shortage(conn->server, target).reasons != 0;
 }
 
-/* A connection runs on another shard only while it has an allowance. */
 enum kv_lack
-kv_conn_lack(const struct kv_conn *conn)
+kv_conn_lack(const struct kv_conn *conn, const struct kv_write_target *target)
 {
-    const struct kv_shortage *shortage = conn->server->options.shortage;
-    if (!shortage || conn->migration.current || !(shortage->own | shortage->peers))
-        return KV_LACKS_NOTHING;
-    return (shortage->own | shortage->peers) == KV_SHORT_OF_MEMORY ? KV_LACKS_MEMORY
-                                                                   : KV_LACKS_DISK;
+    return kv_target_lack(conn->server, target);
 }
 
 static bool
@@ -203,27 +218,28 @@ refuse(struct kv_conn *conn, const char *error)
 }
 
 bool
-kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script)
+kv_conn_refuse_growth(struct kv_conn *conn, const struct kv_write_target *target,
+                      bool spares_script)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
-    kv_conn_keep_room(conn, request_bytes(conn), 1);
-    if (kv_server_admit(conn->server) == ADMISSION_WAIT)
+    kv_conn_keep_room(conn, target, request_bytes(conn), 1);
+    if (kv_server_admit(conn->server, target) == ADMISSION_WAIT)
         return refuse(conn, KV_REPLY_RECLAIMING);
-    if (kv_conn_is_too_large(conn, request_bytes(conn), 1))
+    if (kv_conn_is_too_large(conn, target, request_bytes(conn), 1))
         return refuse(conn, KV_REPLY_NO_ROOM);
-    uint8_t lack = shortage->own ? shortage->own : shortage->peers;
-    if (!lack)
+    const struct kv_short_node found = kv_target_shortage(conn->server, target);
+    if (!found.reasons)
         return false;
     if (spares_script && !shortage->has_lost_files &&
         kv_server_has(conn->server, KV_FEATURE_SCRIPT_SHORTAGE))
         return false;
-    const char *text = lack & KV_SHORT_OF_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
+    const char *text = found.reasons & KV_SHORT_OF_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
     if (shortage->has_lost_files)
         return refuse(conn, "NOSPACE this node's data directory was deleted; unless other nodes "
                             "have the data, save a backup before you stop it.");
-    if (shortage->own)
+    if (found.node == conn->server->options.node)
         return refuse(conn, text);
     char named[256];
-    snprintf(named, sizeof(named), "%s Node %u has reached its limit.", text, shortage->peer_node);
+    snprintf(named, sizeof(named), "%s Node %u has reached its limit.", text, found.node);
     return refuse(conn, named);
 }

@@ -9,6 +9,7 @@
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/turn_end.h"
 #include "kv/server/txn/outcome.h"
+#include "kv/server/write_target.h"
 
 /* An entry as it is read back. A single command is in the argv of struct kv_turn_repeat. */
 struct repeated {
@@ -188,8 +189,11 @@ kv_turn_repeat(struct kv_turn_end *ending, uint32_t place)
     int rc = 0;
     const char *shortage = NULL;
     read_entry(ending, place, &repeated);
+    struct kv_write_target target = {.batch = &repeated.multi.batch};
+    if (entry->multi_count == 0)
+        target = (struct kv_write_target){kv_turn_command_of(entry), again->argv, again->argc};
     if (repeated.needs_room && (rc = kv_turn_end(conn, &again->turn)) == 0)
-        shortage = kv_conn_admit(conn);
+        shortage = kv_conn_admit(conn, &target);
     conn->db = again->readers[entry->batch].context.db; /* a SELECT may have followed */
     if (rc == 0 && !refuse(conn, entry, &repeated, shortage))
         rc = run(conn, again, kv_turn_command_of(entry), &repeated.multi);

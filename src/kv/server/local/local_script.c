@@ -9,6 +9,7 @@
 #include "kv/lua/vm.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/local.h"
+#include "kv/server/write_target.h"
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -160,7 +161,7 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, const struct 
     if (own.in_multi && !command->script)
         kv_batch_require(batch, KV_EDITION_REDIS_8);
     if (command->script) {
-        own.lack = (uint8_t)kv_conn_lack(conn);
+        own.lack = (uint8_t)kv_conn_lack(conn, &(struct kv_write_target){command, argv, argc});
         own.is_traced = context->is_traced;
         if (command->exec == kv_exec_cmd_fcall)
             conn->server->scripts.function_ns = skein_coarse_now_ns();

@@ -14,6 +14,7 @@
  */
 #include "kv/server/txn/attempt.h"
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -339,14 +340,24 @@ kv_attempt_take_at(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint64_
 
 /* ---- memory ---- */
 
-/* Takes @bytes from the room of all voters, for a commit that logs @logged_bytes. */
+static uint64_t
+least_room(const struct kv_attempt *attempt, struct kv_room *room)
+{
+    uint64_t bytes = kv_room_own(room);
+    for (uint32_t i = 0; i < attempt->used_count; i++)
+        bytes = amount_min(bytes, kv_room_least_in(room, attempt->used[i]->part->slots));
+    return bytes;
+}
+
+/* Takes @bytes from the room of the participants' nodes, for a commit that logs @logged_bytes. */
 static int
 claim_room(struct kv_attempt *attempt, uint64_t bytes, uint64_t logged_bytes)
 {
     struct kv_room *room = attempt->conn->server->options.room;
     if (!attempt->grows || !kv_room_is_limited(room))
         return 0;
-    if (bytes > KV_ROOM_SMALL_BYTES && bytes > kv_room_for_growth(room, logged_bytes))
+    if (bytes > KV_ROOM_SMALL_BYTES &&
+        bytes > kv_room_for_growth(room, least_room(attempt, room), logged_bytes))
         return KV_TXN_NO_ROOM;
     kv_room_promise(room, bytes);
     attempt->promised_bytes += bytes;

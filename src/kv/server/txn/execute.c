@@ -11,6 +11,7 @@
 #include "kv/machine/trial.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/txn/remote.h"
+#include "kv/server/write_target.h"
 #include "skein/shard.h"
 
 /* A script pauses every 10 ms, and SCRIPT KILL is for those that have run for 0.1 s. */
@@ -28,6 +29,13 @@
 /* About what a command without keys adds for each partition. */
 #define PIECE_BYTES 64u
 
+/* A script that adds data on a full node, through a key that it has not declared. */
+struct short_script {
+    const struct kv_txn_request *request;
+    uint32_t place; /* in its batch, from the end */
+    enum kv_lack lack;
+};
+
 struct execution {
     struct kv_attempt *attempt;
     struct kv_remote *remote;
@@ -41,6 +49,9 @@ struct execution {
     uint32_t time_rerun_count;
     struct kv_arg *argv;
     size_t argv_capacity;
+    struct short_script *short_scripts;
+    size_t short_count, short_capacity;
+    enum kv_lack found_lack; /* the worst that the running command has met */
     int status;
 };
 
@@ -222,6 +233,13 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
 {
     struct execution *run = owner;
     size_t reply_at = kv_exec_mark(exec);
+    const struct kv_server *server = run->attempt->conn->server;
+    if (run->scripting && kv_server_is_short_by_partition(server) &&
+        kv_command_may_grow(command, argv)) {
+        enum kv_lack lack = kv_target_lack(server, &(struct kv_write_target){command, argv, argc});
+        if (lack > run->found_lack)
+            run->found_lack = lack;
+    }
     /* Several keys come in one round. A single one is fetched when the command touches it. */
     if (kv_key_count(kv_command_keys(command, argv, argc)) > 1)
         kv_remote_want(run->remote, command, argv, argc);
@@ -405,6 +423,27 @@ must_unshare(const struct execution *run, const struct kv_command *command, size
                                    limits));
 }
 
+/* What the script at @place is told: the lack of its declared keys, or what earlier runs found. */
+static uint8_t
+known_lack(const struct execution *run, uint32_t place, uint8_t lack)
+{
+    for (size_t i = 0; i < run->short_count; i++) {
+        const struct short_script *script = &run->short_scripts[i];
+        if (script->request == run->attempt->request && script->place == place)
+            lack = (uint8_t)script->lack;
+    }
+    return lack;
+}
+
+static void
+note_short_script(struct execution *run, uint32_t place)
+{
+    mem_grow(&run->short_scripts, &run->short_capacity, run->short_count,
+             sizeof *run->short_scripts);
+    run->short_scripts[run->short_count++] =
+        (struct short_script){run->attempt->request, place, run->found_lack};
+}
+
 /* False if a script has failed after it wrote. The keyspace cannot take that back, so the batch
  * is run again without the script. */
 static bool
@@ -440,11 +479,14 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
         exec.resp3 = reader.context.resp3;
         exec.admin = reader.context.admin;
         exec.rules = reader.context.rules;
-        exec.lack = reader.context.lack;
+        exec.lack = known_lack(run, reader.left, reader.context.lack);
+        run->found_lack = KV_LACKS_NOTHING;
         exec.is_traced = reader.context.is_traced;
         if (command->script)
             run->scripting->undo = false;
         run_command(run, &exec, command, run->argv, argc);
+        if (command->counts_keys && run->found_lack > exec.lack)
+            note_short_script(run, reader.left);
         kv_attempt_note_reply(run->attempt, reply_at);
         if (run->attempt->is_shared && must_unshare(run, command, reply_at))
             kv_remote_fail(remote, KV_TXN_TOO_LARGE);
@@ -483,6 +525,7 @@ run_requests(struct execution *run)
 {
     struct kv_attempt *attempt = run->attempt;
     bool is_complete = true;
+    size_t short_count = run->short_count;
     attempt->messages.count = 0;
     for (uint32_t i = 0; i < attempt->request_count && is_complete; i++) {
         attempt->requests[i]->reply.count = 0;
@@ -492,6 +535,9 @@ run_requests(struct execution *run)
         attempt->conn->server->txn.paused_count -= run->pause_count > SHORT_PAUSE_COUNT;
         run->pause_count = 0;
     }
+    /* Those scripts run again, and know of the shortage from their start as any other does. */
+    if (run->short_count > short_count && !kv_remote_is_stopped(run->remote))
+        kv_remote_discard(run->remote);
     return is_complete;
 }
 
@@ -627,6 +673,7 @@ kv_attempt_execute(struct kv_attempt *attempt)
     int rc = skein_spawn(&scope, "transaction", execution_main, &run, SKEIN_STACK_LARGE);
     skein_scope_join(&scope);
     mem_free(run.argv);
+    mem_free(run.short_scripts);
     if (rc < 0 || run.status < 0)
         return rc < 0 ? -SKEIN_EBUSY : run.status;
     if (call->session)

@@ -472,9 +472,9 @@ PARTITION_SCENARIO(relay_shortages, {0})
     EXPECT(short_node(0) == 0);
 
     /* If more nodes are short than it can remember, the oldest note goes. */
-    for (uint32_t node = 10; node <= 10 + KV_SHORT_NODES_MAX; node++)
+    for (uint32_t node = 10; node <= 10 + SKEIN_PARTITION_NODES_MAX; node++)
         hear(node, KV_SHORT_OF_DISK);
-    for (uint32_t node = 12; node <= 10 + KV_SHORT_NODES_MAX; node++)
+    for (uint32_t node = 12; node <= 10 + SKEIN_PARTITION_NODES_MAX; node++)
         hear(node, 0);
     EXPECT(short_node(0) == 11);
     hear(11, 0);
