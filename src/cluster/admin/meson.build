@@ -18,7 +18,7 @@ admin_sources = admin_role_sources + files(
   'transport/http_stream.c', 'transport/quic.c', 'verify/verify.c', 'verify/verify_compare.c',
   'verify/verify_record.c', 'verify/verify_report.c', '../compat/admin/forward.c',
   '../compat/admin/reports.c')
-admin_sources += files('health/health_joining.c', 'transport/library.c')
+admin_sources += files('health/health_joining.c', 'health/health_zones.c', 'transport/library.c')
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
   input: ['dashboard/index.html', 'dashboard/dashboard.js', 'dashboard/keys.js'],
   command: [find_program('../../../tools/embed'), '@INPUT@'])

@@ -313,6 +313,9 @@ add_connections(json_t *report, struct skein_admin *admin)
     json_decref(undialable);
     if (partition_shard_map(admin->partitions))
         json_object_set_new(report, "partitioned", json_true());
+    const char *zone = partition_shard_options(admin->partitions)->self.zone;
+    if (zone[0])
+        json_object_set_new(report, "zone", admin_json_format("%s", zone));
 }
 
 /* A missing leader is left out, because it is the cluster's problem and not this node's. */

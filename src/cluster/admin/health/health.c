@@ -171,6 +171,7 @@ health_open(struct skein_admin *admin)
     struct health *health = open_with_nodes(admin, PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS);
     struct health_gauges *gauges = &admin->gauges;
     health_judge_groups(health);
+    health_judge_zones(health);
     if (skein_cancelled()) /* the evidence is incomplete */
         return health;
     export_figures(gauges, !health->is_partial);

@@ -129,6 +129,7 @@ void health_add(struct health *health, struct health_problem problem, const char
 struct health_node *health_node(struct health *health, uint32_t number);
 void health_judge_nodes(struct health *health);
 void health_judge_groups(struct health *health);
+void health_judge_zones(struct health *health);
 void health_judge_joining(struct health *health);
 void health_report_joining(const struct skein_admin *admin, json_t *report);
 /* health_log_own_wait - log why the leader does not promote this node. @next_ns starts at 0. */

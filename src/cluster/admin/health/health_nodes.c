@@ -52,6 +52,29 @@ fix_for_silent_member(const struct health *health, uint32_t number)
     return "start it; if it is lost, run skein cluster replace";
 }
 
+/* Even without replicas the node is missed: its room is gone, and clients may be sent to it. */
+static void
+judge_silent_data_node(struct health *health, const struct health_node *node)
+{
+    const struct partition_node_summary *listed =
+        partition_map_status_node(&health->map, node->number);
+    struct health_problem problem =
+        problem_of(node, PROBLEM_NODE_DOWN, "start it; if it is lost, run skein cluster drain");
+    const char *what = "does not answer";
+    char tried[ADMIN_TRIED_BYTES];
+    if (listed->replica_count) {
+        what = "has replicas and does not answer";
+    } else if (strcmp(listed->state, "attached") == 0) {
+        what = "is attached, but has not started";
+        problem.fix = "start it, or run skein cluster detach";
+        problem.is_mild = true;
+    } else if (strcmp(listed->state, "active") != 0) {
+        return;
+    }
+    health_add(health, problem, "node %u %s%s", node->number, what,
+               admin_explain_attempts(health->admin, node->number, tried));
+}
+
 static void
 judge_presence(struct health *health, const struct health_node *node)
 {
@@ -75,12 +98,8 @@ judge_presence(struct health *health, const struct health_node *node)
                    "node %u has not answered for %" PRIu64 " s%s", number,
                    control_silence_ns(health->admin->replica, number) / SECOND_NS,
                    admin_explain_attempts(health->admin, number, tried));
-    } else if (partition_map_status_node(&health->map, number)->replica_count) {
-        health_add(
-            health,
-            problem_of(node, PROBLEM_NODE_DOWN, "start it; if it is lost, run skein cluster drain"),
-            "node %u has replicas and does not answer%s", number,
-            admin_explain_attempts(health->admin, number, tried));
+    } else {
+        judge_silent_data_node(health, node);
     }
 }
 

@@ -18,7 +18,11 @@ ROW(WAITING, "waiting", CRITICAL, "lost-cluster.md",
 ROW(NO_REDUNDANCY, "no_redundancy", WARNING, "recovery.md#a-node-is-down",
     "One more failure would stop a Raft group, as it always would with one or two voters.")
 ROW(NODE_DOWN, "node_down", WARNING, "recovery.md#a-node-is-down",
-    "A node has been silent for 3 s.")
+    "A node has been silent for 3 s. A data node is listed until it is drained, and as a notice if "
+    "it has never started.")
+ROW(ZONE_MAJORITY, "zone_majority", WARNING, "scaling.md#zones",
+    "The nodes name at least three zones, but one zone has the majority of a Raft group. It is a "
+    "notice if that group holds only the partition map.")
 ROW(LINK_DOWN, "link_down", WARNING, "recovery.md#a-node-is-down",
     "A node is up, but another has not heard it for 3 s.")
 ROW(UNRELIABLE, "unreliable", WARNING, "health.md#an-unreliable-node",
@@ -102,7 +106,7 @@ ROW(MISSING_COPIES, "missing_copies", WARNING, "scaling.md#growing-and-shrinking
     "A partition has fewer current voters than `--replicas`, or there are learners and none has "
     "it.")
 ROW(NO_ROOM, "no_room", WARNING, "scaling.md#room",
-    "A split, or a replica that must move, waits for room.")
+    "A split, a repair, a drain or the relief of a full node waits for room.")
 ROW(SPLIT_ABORTS, "split_aborts", WARNING, "scaling.md#room",
     "Three splits in a row were aborted. The message has the last reason.")
 ROW(LEARNER_VOTES, "learner_votes", WARNING, "scaling.md#learners",
