@@ -65,7 +65,7 @@ struct skein_partition_policy {
     /* Rebalancing splits until there are at least this many partitions, or as many as equal shares
      * need. Partitions never merge. */
     uint32_t partition_count;
-    uint32_t move_count_max;        /* partitions that move at once; default 2 */
+    uint32_t move_count_max;        /* partitions that move at once; default 2 for each node */
     uint64_t move_bytes_per_second; /* the copy rate of each; default unlimited */
     /* Replace a node's replicas once it has been silent for this long; default 5 minutes. */
     uint64_t down_ns;

@@ -35,7 +35,7 @@ struct kv_room {
     _Atomic uint64_t surplus_bytes;  /* by how much this node's room exceeds the least */
     atomic_bool has_several_leaders; /* which admit writes without knowing of each other */
     _Atomic uint64_t peak_bytes; /* this node's recent room, from which the surplus is counted */
-    /* The least room among the nodes that hold @slots. It is NULL without a partition map. */
+    /* The least room among the nodes that hold @slots. It may be NULL. */
     uint64_t (*_Atomic holders_room)(void *owner, struct kv_slots slots);
     void *owner;
 };
