@@ -79,7 +79,7 @@ struct skein_machine_ops {
      * negative code. */
     int (*open)(void **out_machine, void *config);
     /* apply - apply one committed command. It cannot fail: report a rejected command in @reply,
-     * which is NULL on nodes where no caller waits. */
+     * which is NULL where no caller can need it. Several nodes may build the same reply. */
     void (*apply)(void *machine, const struct skein_command *command, struct skein_reply *reply);
     /* query - answer a read without changing the state. */
     void (*query)(void *machine, const struct skein_command *command, struct skein_reply *reply);
@@ -218,12 +218,12 @@ struct skein_replica *skein_replica_group(struct skein_replica *replica, uint32_
 
 /*
  * skein_replica_write, skein_replica_read - run one command on the leader and wait for its reply.
- * Both suspend.
+ * Both suspend. If the leader fails meanwhile, the node finds out what became of a write, and sends
+ * it again only if it can never be applied.
  * @reply: receives up to @capacity bytes of the state machine's reply.
  * **Returns** the reply's full length (if it exceeds @capacity, the reply is truncated but a write
  * was still applied), or:
- * - -SKEIN_ENOLEADER: not applied, because there was no leader before the deadline or a new leader
- *   discarded the command.
+ * - -SKEIN_ENOLEADER: not applied, because there was no leader before the deadline.
  * - -SKEIN_EUNKNOWN: the write may have been applied, or may still be. It is never applied after a
  *   write to the same Raft group that this process begins once the call has returned.
  * - -SKEIN_EBUSY: not applied, because pending_bytes_max is reached.

@@ -52,7 +52,10 @@ enum table {
     COUNTED,
     EXECUTED,
     COMMITTED,
-    OUTCOME
+    OUTCOME,
+    NUMBERED, /* by its number: whether it was executed (is_committed), or declared void */
+    PLACED,   /* and by its Raft group: where */
+    RECORDED  /* and by a reply that a replica has built */
 };
 
 /* When an entry was first applied anywhere. */
@@ -430,6 +433,47 @@ check_offer(struct sim_judge *judge, const struct audit_event *event)
                  event->request.sequence);
 }
 
+/* A write is sent again only after it was declared void, and then has a new number. So it is
+ * applied exactly once if each number is executed at one place at most, and a void number nowhere.
+ */
+static void
+check_void(struct sim_judge *judge, const struct audit_event *event)
+{
+    struct judge_slot *slot = get(judge, NUMBERED, event->request.number);
+    slot->outcome.is_aborted |= event->kind == AUDIT_VOID;
+    slot->outcome.is_committed |= event->kind != AUDIT_VOID;
+    if (slot->outcome.is_committed && slot->outcome.is_aborted && !judge->may_have_lost)
+        complain(judge, event, "a write was executed, and also declared void");
+}
+
+static void
+on_numbered(struct sim_judge *judge, const struct audit_event *event)
+{
+    uint64_t number = event->request.number, index = event->replica.index + 1;
+    struct judge_slot *slot =
+        get(judge, PLACED, fold(group_of(judge, &event->replica)->key, number));
+    if (slot->executed.index == 0) {
+        slot->executed.index = index;
+        slot->executed.ordinal = event->ordinal;
+    }
+    if (slot->executed.index != index || slot->executed.ordinal != event->ordinal)
+        complain(judge, event,
+                 "a numbered write was executed at index %" PRIu64 " and again at %" PRIu64,
+                 slot->executed.index, index);
+    (void)get(judge, RECORDED, fold(number, event->request.reply));
+    check_void(judge, event);
+}
+
+/* From here on, the reply counts as one that a replica has given to the request. */
+static void
+on_recover(struct sim_judge *judge, const struct audit_event *event)
+{
+    const struct audit_request *request = &event->request;
+    if (!find(judge, RECORDED, fold(request->number, request->reply)))
+        complain(judge, event, "an inquiry found a reply that no replica has built for its write");
+    get(judge, ANSWERED, key_of_reply(request))->answered.at_ns = *judge->now_ns;
+}
+
 static void
 on_execute(struct sim_judge *judge, const struct audit_event *event)
 {
@@ -439,6 +483,8 @@ on_execute(struct sim_judge *judge, const struct audit_event *event)
                  request->generation, event->replica.generation);
     if (request->is_blocked)
         complain(judge, event, "a write was executed in spite of a transaction's lock");
+    if (request->number) /* the leader knows it, whether or not the log has it */
+        check_void(judge, event);
     if (request->session) {
         check_once(judge, event);
         check_offer(judge, event);
@@ -613,6 +659,15 @@ dispatch(struct sim_judge *judge, const struct audit_event *event)
         break;
     case AUDIT_EXECUTE:
         on_execute(judge, event);
+        break;
+    case AUDIT_NUMBERED:
+        on_numbered(judge, event);
+        break;
+    case AUDIT_VOID:
+        check_void(judge, event);
+        break;
+    case AUDIT_RECOVER:
+        on_recover(judge, event);
         break;
     case AUDIT_PREPARE:
         (void)get(judge, OUTCOME, event->txn.id);

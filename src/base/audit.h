@@ -31,6 +31,10 @@ enum audit_kind {
     AUDIT_RETRY,    /* a coordinator takes an attempt for not applied, and makes another */
     AUDIT_SHORTCUT, /* a machine has answered a write without executing it */
 
+    AUDIT_NUMBERED, /* a replica has executed a numbered write (replica/outcome.h) */
+    AUDIT_VOID,     /* its origin has learned that it will never be applied */
+    AUDIT_RECOVER,  /* its origin has got its reply by an inquiry */
+
     AUDIT_DAMAGE,     /* a replica finds that its directory is damaged */
     AUDIT_QUARANTINE, /* it gives that directory up */
 };
@@ -58,6 +62,7 @@ struct audit_request {
     enum audit_promise promise;
     uint64_t stale_ns, session, sequence;
     uint64_t command, reply; /* hashes; the command is without its session's head */
+    uint64_t number;         /* a hash of its origin and its number; 0 if it has none */
     uint32_t group, generation;
     bool is_routed;   /* it is a call to a partition, which may make several requests */
     bool is_original; /* no other replica has forwarded it */

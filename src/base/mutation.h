@@ -87,6 +87,13 @@ enum mutation {
     MUTATION_UNDO_LATE_IS_LOST,     /* undo takes a recovered partition's late part as lost */
     MUTATION_SHIP_UPLOAD_UNCHECKED, /* the cursor moves past a piece whose upload has failed */
     MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup that leads to the oldest kept time is removed */
+
+    MUTATION_OUTCOME_UNFENCED,       /* an inquiry does not shut out the write that it asks about */
+    MUTATION_OUTCOME_MISSED_IS_VOID, /* a replica vouches for entries that it has not executed */
+    MUTATION_OUTCOME_DROPPED_IS_VOID,   /* a write whose record was dropped counts as void */
+    MUTATION_OUTCOME_OF_SKIPPED,        /* a write that was skipped for a lock counts as applied */
+    MUTATION_OUTCOME_SCRIPT_UNNUMBERED, /* an entry with a script lacks the numbers of its writes */
+    MUTATION_OUTCOME_CALL_UNASKED,      /* a call to a partition is sent again without an inquiry */
     MUTATION_COUNT
 };
 

@@ -3,6 +3,7 @@
 #define REPLICA_AUDIT_H
 
 #include "base/audit.h"
+#include "replica/order.h"
 #include "replica/replica.h"
 
 /* What a replica tells the simulator (base/audit.h). Call these only if audit_is_on. */
@@ -23,7 +24,17 @@ __attribute__((cold)) struct audit_request audit_request_of(const struct replica
 /* audit_offer - a caller that follows the partition map begins @call, or has its status. */
 __attribute__((cold)) void audit_offer(const struct replica_call *call, bool has_ended);
 
+/* The events of a numbered write (replica/outcome.h). @write lacks only its number and reply. */
+__attribute__((cold)) uint64_t audit_number_of(struct order_stamp stamp);
+__attribute__((cold)) void audit_numbered(const struct replica *replica, struct order_stamp stamp,
+                                          uint32_t ordinal, struct bytes reply);
+__attribute__((cold)) void audit_void(struct order_stamp stamp);
+__attribute__((cold)) void audit_recover(struct audit_request write, struct order_stamp stamp,
+                                         struct bytes reply);
+
 /* ---- request/request_audit.c ---- */
+
+__attribute__((cold)) void audit_recover_request(const struct request *write, struct bytes reply);
 
 __attribute__((cold)) void audit_begin(const struct request *request);
 

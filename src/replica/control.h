@@ -12,7 +12,7 @@
  *
  * A control command is a command in session 0, which no client can open. Its sequence number is its
  * kind. Below log edition 4 every build rejects it alike, and from that edition on every member
- * executes it. Unlike a write in a real session, it is never resent.
+ * executes it. Unlike a write in a real session, it is resent only when it is known to be void.
  */
 
 enum control_kind {
@@ -22,7 +22,8 @@ enum control_kind {
     CONTROL_FENCE,  /* these two: replica/fence.h */
     CONTROL_MAP,
     CONTROL_DIGEST, /* replica/digest.h */
-    CONTROL_DELTA   /* replica/divide.h */
+    CONTROL_DELTA,  /* replica/divide.h */
+    CONTROL_INQUIRY /* replica/outcome.h */
 };
 
 /* ---- commands (session/control_command.c) ---- */

@@ -48,6 +48,9 @@ struct replica_command {
     uint64_t now_ms;  /* the log time that an entry would get now */
     uint16_t edition; /* of the machine's commands, in force */
     bool is_long;     /* a query that was given up runs again, and the peers wait for long_ms */
+    /* Only for apply: the reply is a spare copy (replica/outcome.h), which may be left unfinished
+     * once it is longer than OUTCOME_REPLY_BYTES_MAX. */
+    bool is_spare;
     /* NULL, or to be called every few milliseconds of long work: other fibers run, but nothing is
      * applied. True if the work is to be given up (replica/send/pause.h). */
     bool (*pause)(void *owner);
@@ -150,7 +153,7 @@ struct replica_machine_ops {
      * what the program gave to replica_open. */
     int (*open)(void **out_machine, const char *dir, void *config);
     /*
-     * apply - one committed command. @reply: NULL on members where nobody waits; else the reply's
+     * apply - one committed command. @reply: NULL where nobody can ask for it; else the reply's
      * bytes are appended to it. A command that cannot be executed is answered in the reply;
      * apply itself does not fail. Bytes that are no command at all (a peer's fault) change nothing
      * and reply an error.

@@ -26,19 +26,27 @@ struct replica;
 /* A node's process. All its shards and Raft groups share one. */
 struct order_origin {
     uint64_t id; /* random, and not 0 */
-    _Atomic uint64_t serial;
+    _Atomic uint64_t serial, last_number;
 };
 
 struct order_stamp {
     uint64_t origin; /* 0: the write came through a node of release 0.5.0 or earlier */
     uint64_t serial;
     uint64_t term; /* 0: the origin knows none, and learns it from the refusal */
+    /* Of this attempt (replica/outcome.h), or 0. It is no part of the ORDER_STAMP_BYTES. */
+    uint64_t number;
 };
 
 static inline struct order_stamp
 order_stamp_of(struct order_origin *origin, uint64_t term)
 {
     return (struct order_stamp){origin->id, atomic_load(&origin->serial), term};
+}
+
+static inline uint64_t
+order_next_number(struct order_origin *origin)
+{
+    return atomic_fetch_add_explicit(&origin->last_number, 1, memory_order_relaxed) + 1;
 }
 
 /* order_abandon - rule 2. Writes that time out together raise the serial only once. */

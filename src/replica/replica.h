@@ -181,14 +181,14 @@ enum replica_kind {
  * replica_submit - execute one command, on whichever node leads, and give its reply.
  * @command: a reference is taken. @out_reply: **Ownership**: bytes_unref.
  *
- * On a follower the command is handed to the leader once. Commands of one fiber are executed in
- * its order (it waits for each); writes submitted by several fibers in one turn share log entries.
+ * On a follower the command is handed to the leader, and again only if that attempt is void
+ * (replica/outcome.h). Commands of one fiber are executed in its order (it waits for each);
+ * writes submitted by several fibers in one turn share log entries.
  *
  * **Returns** 0: executed, @out_reply set;
- *   -SKEIN_ENOLEADER: no leader before the deadline, or leadership was lost and another entry took
- *     the place: not applied, will not be;
+ *   -SKEIN_ENOLEADER: no leader before the deadline: not applied, will not be;
  *   -SKEIN_EUNKNOWN: a write was handed to the log or the leader and its outcome is not known
- *     (deadline, connection or leadership lost): may have been or may yet be applied, but not after
+ *     (deadline, or no replica can tell): may have been or may yet be applied, but not after
  * a later write of this node (replica/order.h); a read never gives this; -SKEIN_EBUSY:
  * pending_bytes_max, or replica_refuse_long_replies: not applied; -SKEIN_ETOOBIG: not applied;
  * -SKEIN_ELATCHED: the disk of this node failed, not applied; -SKEIN_ECANCELED: the fiber was
@@ -295,7 +295,8 @@ struct replica_call {
 };
 /*
  * replica_submit_all - several commands at once, and wait for all of them. They are executed
- * beside each other: in different groups in any order, in one group in the order given.
+ * beside each other: in different groups in any order, and in one group in the order given unless a
+ * write waits for a lock or has to be sent again.
  * **Runs on** the replicas' shard, in a fiber, suspends.
  */
 void replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline_ns);

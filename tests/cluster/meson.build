@@ -123,6 +123,8 @@ if jansson.found() and have_quic
   endif
   test('partition/split', find_program('split_test.py'), args: skein_exe,
     suite: ['program', 'full'], timeout: 600)
+  test('cluster/outcome-sample', find_program('outcome_sample_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   test('partition/split-sample', find_program('split_sample_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,

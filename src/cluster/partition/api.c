@@ -470,7 +470,7 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
                                 .level = (enum replica_level)request->level,
                                 .stale_ns = request->stale_ns,
                                 .session = request->session,
-                                .sequence = request->sequence,
+                                .sequence = request->session ? request->sequence : 0,
                                 .command =
                                     partition_api_wrap(request->command, request->command_bytes)};
     uint64_t began_ns = skein_coarse_now_ns();

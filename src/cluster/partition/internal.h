@@ -114,9 +114,10 @@ struct partition_shard {
     uint32_t relay_node;  /* the last one that has answered a call in a leader's place */
     uint64_t reported_ns; /* when its partitions were last measured for the root */
     struct partition_holdings holdings;
-    struct {
+    struct partition_hint {
         uint32_t partition, leader;
-        uint64_t term; /* for stamps, as the last refusal has named it */
+        uint64_t term;              /* for stamps, as the last refusal has named it */
+        uint64_t index, learned_ns; /* a replica's outcome_index, and when it came */
         bool is_set;
     } hints[PARTITION_HINT_COUNT];
 };
@@ -464,8 +465,11 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 #define CALL_TRACED 0x80u
 /* This one says that a stamp (replica/order.h) precedes both. Release 0.5.0 drops such a call, but
  * ignores a write's stale_ns. So a caller first sets that to CALL_OFFERS_STAMP, and a node that
- * takes stamps asks for one with -SKEIN_ESTALE. The reply with that error is a u64 term. */
+ * takes stamps asks for one with -SKEIN_ESTALE. The reply with that error is a u64 term, and
+ * from release 0.7.0 on a u64 outcome_index (replica/outcome.h). */
 #define CALL_STAMPED 0x40u
+/* A u64 number follows the stamp, and a successful reply has an outcome_index after its head. */
+#define CALL_NUMBERED 0x20u
 #define CALL_OFFERS_STAMP UINT64_C(0x706d617473)
 #define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
 /* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply

@@ -14,6 +14,7 @@
 #include "kv/machine/scripting.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"
+#include "replica/outcome.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "store/cold.h"
@@ -199,6 +200,8 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
         if (machine->keys.failure == -SKEIN_ENOMEM && may_refuse)
             refuse_read(&exec, mark);
         machine->keys.command_count += may_write;
+        if (mark - start > OUTCOME_REPLY_BYTES_MAX && command->is_spare)
+            exec.out = NULL;
         if (++done_count % KV_PREPARED_COMMANDS == 0)
             prepare_next(machine, &reader);
     }
@@ -243,12 +246,17 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     uint64_t log_ms = machine->keys.time_ms;
     if (command->txn_time_ms)
         machine->keys.time_ms = command->txn_time_ms;
+    uint64_t hit_count = machine->keys.hit_count, miss_count = machine->keys.miss_count;
     int rc = check_batch(machine, command->data);
     if (rc == -SKEIN_EFORMAT)
         machine->unread = command->data.data[0];
     else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
     machine->keys.time_ms = log_ms;
+    if (command->is_spare) { /* the leader counts these reads */
+        machine->keys.hit_count = hit_count;
+        machine->keys.miss_count = miss_count;
+    }
     if (!machine->intercepts) /* no command sees garbage, and a fork frees none */
         kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
     machine->keys.locks = NULL;
@@ -256,8 +264,9 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
         kv_trial_on_applied(machine, command->index);
     if (machine->tap && !machine->unread) {
         struct bytes made = reply_since(reply, start);
+        bool is_whole = reply && !(command->is_spare && made.count > OUTCOME_REPLY_BYTES_MAX);
         machine->tap->on_applied(machine->tap, &machine->keys, &machine->tap_mark, command,
-                                 reply ? &made : NULL);
+                                 is_whole ? &made : NULL);
     }
 }
 

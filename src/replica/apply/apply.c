@@ -38,6 +38,8 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
         skein_assert(request->state == REQUEST_PROPOSED);
         if (request_repeatable(request) && request->origin == 0)
             request_repeat(replica, request);
+        else if (status == -SKEIN_ENOLEADER && !request->keeps_stamp)
+            request_requeue(replica, request); /* another entry has taken its place */
         else
             request_finish(replica, request, status, NULL, 0);
     }
@@ -102,17 +104,38 @@ apply_locking(struct replica *replica, struct replica_command *command, bool in_
     return true;
 }
 
-/* One command of an entry, and the answer to whoever waits for it. */
+/* An inquiry changes nothing, so only the replica where it waits looks at it. */
+static void
+answer_inquiry(struct replica *replica, struct bytes command, struct request *waiter)
+{
+    struct wire_writer *out = &replica->host->reply;
+    if (!waiter)
+        return;
+    outcomes_answer(replica, inquiry_body(command), out);
+    request_finish(replica, waiter, 0, out->data, out->count);
+    out->count = 0;
+}
+
+/* One command of an entry, and the answer to whoever waits for it. @stamp has its logged number. */
 static void
 apply_one(struct replica *replica, struct replica_command *command, bool in_session,
-          uint32_t ordinal, struct request *waiter)
+          uint32_t ordinal, const struct order_stamp *stamp, struct request *waiter)
 {
     struct wire_writer *out = &replica->host->reply;
     struct bytes kept = {0}, whole = command->data;
+    /* A tool that replays the log records nothing. */
+    bool records = stamp->number && replica->raft;
     int rc = 1;
-    if ((in_session || replica->sessions->locks.held_count) &&
-        apply_locking(replica, command, in_session, waiter))
+    if (in_session && inquiry_is(command->data)) {
+        answer_inquiry(replica, command->data, waiter);
         return;
+    }
+    if ((in_session || replica->sessions->locks.held_count) &&
+        apply_locking(replica, command, in_session, waiter)) {
+        if (records && mutation_on(MUTATION_OUTCOME_OF_SKIPPED))
+            outcomes_record(replica, *stamp, ordinal, &kept);
+        return;
+    }
     if (in_session && control_is(command->data)) {
         rc = control_take(replica, command, &kept);
         in_session = false;
@@ -124,9 +147,10 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
     if (in_session)
         rc = sessions_take(replica->sessions, command->data, command->time_ms, &command->data,
                            &kept);
+    command->is_spare = records && !waiter && !in_session;
     if (rc == 1)
         replica->host->options.machine_ops->apply(replica->machine, command,
-                                                  waiter || in_session ? out : NULL);
+                                                  waiter || in_session || records ? out : NULL);
     if (rc == 1 && persist_machine_failed(replica)) {
         out->count = 0;
         return; /* the replica has halted, which ends this request along with all others */
@@ -136,6 +160,10 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
                       bytes_borrow(out->data, out->count));
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);
+    if (records) {
+        const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
+        outcomes_record(replica, *stamp, ordinal, rc >= 0 ? &reply : NULL);
+    }
     if (waiter && rc == 1)
         request_finish(replica, waiter, 0, out->data, out->count);
     else if (waiter)
@@ -181,10 +209,11 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
             .index = entry->index, .time_ms = replica->log_time_ms, .data = data};
         if (mutation_on(MUTATION_LOCAL_CLOCK))
             command.time_ms = skein_wall_ns() / 1000000;
+        const struct order_stamp stamp = entry_next_number(&reader, ordinal);
         struct request *waiter = waiter_of(proposal, ordinal);
         fatal_at_command(replica, ordinal, waiter);
         if (!replica->fatal.leaving || !left_out_takes(replica, ordinal, data, in_session))
-            apply_one(replica, &command, in_session, ordinal, waiter);
+            apply_one(replica, &command, in_session, ordinal, &stamp, waiter);
     }
     if (upgrade)
         upgrade->on_applied(replica->machine, skein_now_ns() - begun_ns);
@@ -322,13 +351,14 @@ apply_alone(struct replica *replica, const struct raft_entry *entry)
         return;
     replica->applied_index = entry->index;
     replica->applied_term = entry->term;
+    outcomes_skip(replica);
 }
 
 void
 apply_command_alone(struct replica *replica, struct bytes data, bool in_session)
 {
     struct replica_command command = {replica->applied_index, replica->log_time_ms, data};
-    apply_one(replica, &command, in_session, 0, NULL);
+    apply_one(replica, &command, in_session, 0, &(struct order_stamp){0}, NULL);
 }
 
 /* What was proposed up to there may or may not be in the state that is installed. */

@@ -150,6 +150,7 @@ take_over(struct replica *replica, const struct checkpoint_info *info, const str
     replica->edition = edition_unpack(info->edition);
     replica->applied_index = info->snapshot.index;
     replica->applied_term = info->snapshot.term;
+    outcomes_skip(replica);
     replica->config = info->snapshot.config;
     if (info->time_ms > replica->log_time_ms)
         replica->log_time_ms = info->time_ms;

@@ -47,13 +47,15 @@ smaller(uint16_t a, uint16_t b)
     return a < b ? a : b;
 }
 
-/* A cluster that uses no keys, host names or control commands stays readable by older builds. */
+/* Every cluster needs the outcomes of its writes. The builds before those raised the log edition
+ * only for keys, host names or control commands, and edition_max imitates them. */
 static struct replica_edition
 wanted(const struct replica *replica)
 {
     struct replica_edition edition = edition_known(replica->host);
     bool changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
-    if (replica->wants_control || replica->edition.log >= REPLICA_EDITION_CONTROL)
+    if (edition.log >= REPLICA_EDITION_OUTCOMES || replica->wants_control ||
+        replica->edition.log >= REPLICA_EDITION_CONTROL)
         return edition;
     edition.log = smaller(edition.log, REPLICA_EDITION_CONTROL - 1);
     if (!replica->host->keys.own && replica->edition.log < REPLICA_EDITION_KEYS &&

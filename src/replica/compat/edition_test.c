@@ -66,7 +66,7 @@ REPLICA_SCENARIO(all_have_to_read_it, 3)
     test_wait(cluster, is_edition, 2);
     test_write_ids(cluster, 1, 20, 40);
     /* Without keys, names and control commands, the log stays readable by older builds. */
-    EXPECT(test_status(cluster, 1).edition.log == REPLICA_EDITION_COMPARES);
+    EXPECT(test_status(cluster, 1).edition.log == REPLICA_EDITION_LOG);
     restart(cluster, 3, 1);
     test_wait(cluster, has_failed, 3);
     EXPECT(replica_failure(cluster->nodes[2].replica, why) == -SKEIN_EFORMAT);
@@ -201,6 +201,8 @@ SCENARIO(names_wait_for_every_member)
     EXPECT(!edition_bars_names(replica_at(EDITION(keys, 1), EDITION(0, 0))));
     for (uint16_t heard = 0; heard <= REPLICA_EDITION_LOG; heard++) {
         struct replica *replica = replica_at(EDITION(keys - 1, 1), EDITION(heard, 1));
+        EXPECT_IS(edition_bars_names(replica), heard < keys);
+        replica->host->options.edition_max = EDITION(REPLICA_EDITION_OUTCOMES - 1, 1);
         EXPECT(edition_bars_names(replica)); /* nobody has asked for one */
         replica->change.target.count = 1;
         strcpy(replica->change.target.peers[0].host, "db-3");

@@ -20,6 +20,7 @@ replica_driver_open(void)
     list_init(&driver->due);
     list_init(&driver->held);
     wave_init(&driver->wave);
+    outcomes_init(&driver->outcomes);
     return driver;
 }
 
@@ -39,6 +40,7 @@ replica_driver_close(struct driver *driver)
     skein_scope_join(&driver->fibers);
     skein_assert(driver->idle_count == 0 && driver->dormant_count == 0 && driver->group_count == 0);
     wave_deinit(&driver->wave);
+    outcomes_deinit(&driver->outcomes);
     mem_free(driver);
 }
 

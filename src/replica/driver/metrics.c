@@ -74,6 +74,7 @@ SUM_READER(lock_waiters, txn_status_of(r).parked_count)
 SUM_READER(lock_waits, txn_status_of(r).waits)
 SUM_READER(transactions_recovered, txn_status_of(r).recovered)
 SUM_READER(forwarded, r->counters.forwarded)
+SUM_READER(inquiries, r->outcomes.inquiry_count)
 SUM_READER(checkpoints, r->counters.checkpoints_taken)
 SUM_READER(checkpoint_failures, r->checkpoint.failures)
 SUM_READER(checkpoint_failing, r->checkpoint.failure < 0)
@@ -189,6 +190,9 @@ static const struct skein_metric rows[] = {
      SKEIN_COUNTER, .read = read_transactions_recovered},
     {"skein_replica_forwarded_total", "Requests forwarded to the leader.", SKEIN_COUNTER,
      .read = read_forwarded},
+    {"skein_replica_inquiries_total",
+     "Forwarded writes that this leader looked up because their reply had not arrived.",
+     SKEIN_COUNTER, .read = read_inquiries},
     {"skein_replica_checkpoints_total", "Checkpoints written.", SKEIN_COUNTER,
      .read = read_checkpoints},
     {"skein_replica_checkpoint_failures_total", "Checkpoints that could not be written.",

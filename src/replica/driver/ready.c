@@ -211,7 +211,7 @@ announce(struct replica *replica)
             "node=%u group=%u term=%" PRIu64 " leader=%u", replica->host->options.node,
             replica_number(replica), raft_term(replica->raft), replica_raft_node(leader));
     forward_retry_reads(replica, replica_raft_node(leader));
-    forward_give_up(replica, replica->leader_since_ns);
+    forward_review(replica, replica->leader_since_ns);
     if (!list_is_empty(&replica->queue))
         replica_signal(replica);
 }

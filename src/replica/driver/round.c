@@ -80,7 +80,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         reads_tick(replica, now_ns);
         read_round_on_tick(replica);
         log_hold_tick(replica);
-        forward_give_up(replica, now_ns);
+        forward_tick(replica, now_ns);
         members_follow(replica, now_ns);
         members_turn(replica, now_ns);
         status_msg_yield(replica, now_ns);
@@ -157,6 +157,7 @@ tick(struct host *host, uint64_t now_ns)
     tick_awake(host, now_ns);
     members_tick(host, now_ns);
     forward_long_expire(host);
+    outcomes_expire(host, now_ns);
     beat_tick(host, now_ns);
     former_tick(host, now_ns);
     write_limit_tick(host, now_ns);
@@ -192,6 +193,7 @@ report_lost(struct host *host)
         if (!peer->lost)
             continue;
         forward_forget_token(host, peer);
+        peer->probe.unanswered_count = 0;
         peer->lost = false;
         for (uint32_t g = 0; g < host->group_count; g++)
             report_lost_to(host->groups[g], peer);
@@ -224,6 +226,7 @@ turn(struct replica *replica)
     if (replica->next_edition_ns == 0 && replica_is_leader(replica) &&
         migration_is_pending(replica))
         edition_tick(replica, skein_now_ns());
+    forward_turn(replica);
     propose_queue(replica);
     if (replica->reads.more) {
         replica->reads.more = false;

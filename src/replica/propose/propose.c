@@ -42,7 +42,7 @@ measure(const struct replica *replica, size_t *out_bytes)
         const struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        size_t more = request->command.count + ENTRY_COMMAND_HEADER_BYTES;
+        size_t more = entry_command_bytes(request->command.count, &request->stamp);
         if (count > 0 && (bytes >= FULL_ENTRY_BYTES || bytes + more > ENTRY_BYTES_MAX))
             break;
         bytes += more;
@@ -66,6 +66,14 @@ build(struct replica *replica, uint32_t count, size_t bytes)
         if (count-- == 0)
             break;
         entry_add(&writer, request->command, request->in_session);
+    }
+    /* The bytes that are left are those of the numbers. */
+    uint32_t ordinal = 0;
+    for (struct skein_list *link = replica->queue.next; writer.count < bytes; link = link->next) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        skein_assert(link != &replica->queue);
+        if (request->kind == REPLICA_WRITE)
+            entry_add_number(&writer, ordinal++, &request->stamp);
     }
     return entry_end(&writer);
 }
@@ -177,7 +185,9 @@ propose_entry(struct replica *replica, uint64_t now_ns)
 static bool
 hand_to(struct replica *replica, struct request *request, uint32_t node, uint64_t now_ns)
 {
-    bool refused = request->refused_by == node && now_ns < request->refused_until_ns;
+    /* A relay that knew no leader may have become the leader since. */
+    bool refused = request->refused_by == node && now_ns < request->refused_until_ns &&
+                   request->timing.sent_ns >= replica->leader_since_ns;
     return node != 0 && !refused && forward_request(replica, request, node);
 }
 
@@ -191,7 +201,8 @@ hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
         if (request->origin == 0 && !reads_is_local(request) && !wave_holds(request))
             (void)!hand_to(replica, request, target, now_ns);
         else if (request->origin != 0 &&
-                 (leader == request->origin || !hand_to(replica, request, leader, now_ns)))
+                 (leader == request->origin || relay_is_mute(replica, leader, now_ns) ||
+                  !hand_to(replica, request, leader, now_ns)))
             request_finish(replica, request, -SKEIN_ENOTLEADER, NULL, 0);
     }
 }

@@ -2,6 +2,7 @@
 #include "replica/propose/resolve.h"
 
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "replica/control/internal.h"
 #include "replica/request/parking.h"
 #include "replica/request/answer.h"
@@ -183,8 +184,8 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
                 request->resolve_need = RESOLVE_LONG;
             break;
         }
-        b->entry_bytes +=
-            ENTRY_COMMAND_HEADER_BYTES + (part->bytes ? part->bytes : request->command.count);
+        b->entry_bytes += entry_command_bytes(part->bytes ? part->bytes : request->command.count,
+                                              &request->stamp);
     }
 }
 
@@ -265,6 +266,8 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
                       part->bytes ? bytes_borrow(b.replacements.data + part->begin, part->bytes)
                                   : part->request->command,
                       part->request->in_session);
+        for (uint32_t i = 0; i < b.count && !mutation_on(MUTATION_OUTCOME_SCRIPT_UNNUMBERED); i++)
+            entry_add_number(&writer, i, &b.parts[i].request->stamp);
         entry = entry_end(&writer);
         *count = b.count;
     }

@@ -3,9 +3,10 @@
  * This node is the origin: commands handed to the leader, and what comes back.
  *
  * A command is handed on as an attempt with an id of its own, never used again. It may be handed on
- * once more only when the attempt before it is known to be without effect: NOT_LEADER, STALE, or
- * SESSION for an attempt that carried no token (the leader's process takes none of those). A read,
- * and a write in a session, may be handed on again whatever became of it.
+ * once more only when the attempt before it is known to be without effect: the answer is
+ * NOT_LEADER, LOST or STALE, the attempt carried no token (the leader's process takes none of
+ * those), or an inquiry has found it void. A read, and a write in a session, may be handed on again
+ * whatever became of it.
  */
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -74,8 +75,6 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     item.trace = peer->takes_timing ? trace : NULL;
     if (request->kind == REPLICA_WRITE && !request->keeps_stamp)
         request->stamp = order_stamp_of(order_origin_of(replica), order_term(replica));
-    if (peer->takes_stamps)
-        item.stamp = request->stamp;
     if (peer->forwards.count > 0 &&
         peer->forwards.count + request->command.count > ENVELOPE_FORWARD_BYTES_MAX)
         flush_peer(host, peer);
@@ -83,6 +82,11 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
         return true;
     }
+    if (!request_repeatable(request))
+        inquiry_number(request);
+    /* A number must reach the log, and it proves that all members take stamps. */
+    if (peer->takes_stamps || request->stamp.number)
+        item.stamp = request->stamp;
     if (peer->forwards.count == 0)
         envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
                              peer->token);
@@ -92,6 +96,8 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     request->attempt = item.id;
     request->target = leader;
     request->target_token = peer->token;
+    request->is_reply_lost = false;
+    request->refused_by = 0;
     list_push_back(&replica->forwarded, &request->link);
     list_push_back(bucket(host, item.id), &request->attempt_link);
     replica->counters.forwarded++;
@@ -126,15 +132,27 @@ hand_on_again(struct request *request)
     request_requeue(request->replica, request);
 }
 
+/* The target of a write that cannot be repeated will not tell its outcome. */
 static void
-again_or(struct request *request, int write_status)
+lose_reply(struct request *request)
 {
-    request->doubtful |= request->in_session && write_status == -SKEIN_EUNKNOWN;
+    request->is_reply_lost = true;
+    if (request->inquiry.state == INQUIRY_POSSIBLE)
+        inquiry_begin(request);
+    else if (request->inquiry.state != INQUIRY_RUNNING)
+        request_finish(request->replica, request, -SKEIN_EUNKNOWN, NULL, 0);
+}
+
+static void
+take_unknown(struct request *request)
+{
+    if (!request_repeatable(request) && !mutation_on(MUTATION_FORWARD_RESENT)) {
+        lose_reply(request);
+        return;
+    }
+    request->doubtful |= request->in_session;
     sometimes_if(request->doubtful, "forward.repeated_in_doubt");
-    if (request_repeatable(request) || mutation_on(MUTATION_FORWARD_RESENT))
-        hand_on_again(request);
-    else
-        request_finish(request->replica, request, write_status, NULL, 0);
+    hand_on_again(request);
 }
 
 /* Only the origin knows whether the caller still waits, so a relay passes the refusal back. */
@@ -163,13 +181,11 @@ take_reply(struct request *request, const struct envelope_reply *reply)
         request_finish(replica, request, 0, reply->reply.data, reply->reply.count);
         return;
     case ENVELOPE_NOT_LEADER:
+    case ENVELOPE_LOST:
         hand_on_again(request);
         return;
-    case ENVELOPE_LOST:
-        again_or(request, -SKEIN_ENOLEADER);
-        return;
     case ENVELOPE_UNKNOWN:
-        again_or(request, -SKEIN_EUNKNOWN);
+        take_unknown(request);
         return;
     case ENVELOPE_BUSY:
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
@@ -209,7 +225,7 @@ give_up_attempt(struct request *request)
     if (request_repeatable(request))
         request_repeat(request->replica, request);
     else
-        request_finish(request->replica, request, -SKEIN_EUNKNOWN, NULL, 0);
+        lose_reply(request);
 }
 
 /*
@@ -249,9 +265,11 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
         host->counters.undecodable_dropped++;
     if (rc < 0 || !peer || items.session != host->forwarding.session)
         return;
+    probe_on_answer(&peer->probe, &host->options, peer->heard_ns);
     while ((rc = envelope_next_reply(&items, &reply)) == 0) {
         if (reply.outcome == ENVELOPE_SESSION) {
-            take_token(host, peer, &reply, items.token);
+            if (reply.id != FORWARD_PROBE_TOKEN)
+                take_token(host, peer, &reply, items.token);
             continue;
         }
         struct request *request = find(host, reply.id, from);
@@ -271,51 +289,11 @@ retry_reads(struct replica *replica, uint32_t leader, uint32_t lost)
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool gone = lost ? request->target == lost : request->target != leader;
-        if (gone && request_repeatable(request))
+        /* A link whose queue is full counts as lost too, and an inquiry must not hammer it. */
+        if (gone && lost && (request->is_inquiry || !request_repeatable(request)))
+            request->is_reply_lost = true;
+        else if (gone && request_repeatable(request))
             request_repeat(replica, request);
-    }
-}
-
-/* A former leader still applies the entries that it has proposed, and answers for them. That takes
- * long if its disk is slow, which may be just why it has handed over. */
-static bool
-may_still_answer(const struct request *request, const struct peer *target, uint64_t now_ns)
-{
-    return target && !target->is_down && target->token != 0 &&
-           target->token == request->target_token &&
-           relay_is_heard(request->replica, target, now_ns);
-}
-
-/*
- * Once another node leads, a request that was forwarded to the former leader is given up: at once
- * if that node is down, and otherwise after an election timeout. A write that cannot be repeated
- * waits on while that node is heard. A reply that comes all the same finds no attempt with its id.
- */
-void
-forward_give_up(struct replica *replica, uint64_t now_ns)
-{
-    const struct replica_options *options = &replica->host->options;
-    if (list_is_empty(&replica->forwarded))
-        return;
-    uint32_t leader = replica_raft_node(raft_leader(replica->raft));
-    if (leader == 0)
-        return;
-    bool is_overdue =
-        now_ns - replica->leader_since_ns >= options->election_ticks * options->tick_ns;
-    list_for_each_safe (link, &replica->forwarded) {
-        struct request *request = LIST_ENTRY(link, struct request, link);
-        if (request->target == leader || relay_asks(replica, request->target))
-            continue;
-        const struct peer *target = host_peer(replica->host, request->target);
-        if (!is_overdue && !(target && target->is_down))
-            continue;
-        sometimes("forward.target_deposed");
-        if (request_repeatable(request))
-            request_repeat(replica, request);
-        else if (mutation_on(MUTATION_FORWARD_RESENT))
-            request_requeue(replica, request);
-        else if (!may_still_answer(request, target, now_ns))
-            request_finish(replica, request, -SKEIN_EUNKNOWN, NULL, 0);
     }
 }
 

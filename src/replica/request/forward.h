@@ -25,13 +25,21 @@ void forward_flush_replies(struct host *host);
 bool forward_request(struct replica *replica, struct request *request, uint32_t leader);
 /* forward_retry_reads - reads handed to others than @leader start again. */
 void forward_retry_reads(struct replica *replica, uint32_t leader);
-/* forward_give_up - writes handed to one who has not led for long are of unknown outcome. */
-void forward_give_up(struct replica *replica, uint64_t now_ns);
-/* forward_lost - the link to @node broke: reads start again, writes keep waiting. */
+/* forward_lost - the link to @node broke: reads start again, and writes are reviewed later. */
 void forward_lost(struct replica *replica, uint32_t node);
 /* forward_forget_token - the link to @peer broke: what is forwarded to it from now on carries no
  * token until it has named one. */
 void forward_forget_token(struct host *host, struct peer *peer);
+
+/* ---- forward_watch.c: a reply is overdue ---- */
+/* No process has this token, because all tokens are odd. */
+#define FORWARD_PROBE_TOKEN 2u
+/* forward_review - stop waiting for the targets that are deposed, or do not answer. */
+void forward_review(struct replica *replica, uint64_t now_ns);
+/* forward_tick - probe the targets of overdue requests, and review those. */
+void forward_tick(struct replica *replica, uint64_t now_ns);
+/* forward_turn - review them between two ticks if the failure detector suspects their target. */
+void forward_turn(struct replica *replica);
 
 /* ---- forward_serve.c: this node leads, or is believed to ---- */
 void forward_answer(struct host *host, struct request *request, int status, const void *reply,

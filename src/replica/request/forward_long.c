@@ -9,7 +9,7 @@
  * The origin asks for more after each piece. The leader sends ahead of that, by twice as much as
  * has arrived, so an origin that has no room for the reply gets only one piece.
  *
- * If a message is lost, the write ends at its deadline with an unknown outcome, like any other.
+ * If a message is lost, the outcome is unknown, because no other replica keeps so long a reply.
  */
 #include "base/mem.h"
 #include "replica/request/forward.h"

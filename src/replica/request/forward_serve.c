@@ -171,6 +171,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .level = item->kind == ENVELOPE_LEASE_READ ? REPLICA_LEASE : REPLICA_LINEARIZABLE,
         .in_session = item->kind == ENVELOPE_SESSION_WRITE,
         .is_control = item->kind == ENVELOPE_SESSION_WRITE && control_is(item->command),
+        .is_inquiry = item->kind == ENVELOPE_SESSION_WRITE && inquiry_is(item->command),
         .is_unconfirmed = item->kind == ENVELOPE_UNCONFIRMED_READ,
         .generation = item->generation,
         .command = bytes_ref(item->command),

@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/relay.h"
 
+#include "replica/link/pulse.h"
 #include "replica/membership/indexes.h"
+#include "replica/request/forward.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
 #define STATUS_NS UINT64_C(1000000000) /* peer/status_msg.c */
+/* A link that has just failed is likely to fail again. */
+#define AVOIDED_TIMEOUTS 4u
 
 static uint64_t
 timeout_ns(const struct replica *replica)
@@ -27,6 +31,29 @@ relay_is_heard(const struct replica *replica, const struct peer *peer, uint64_t 
            has_way(replica, peer->node);
 }
 
+bool
+relay_is_mute(const struct replica *replica, uint32_t node, uint64_t now_ns)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    if (!peer || now_ns < peer->busy_until_ns)
+        return false;
+    return peer->is_silent || probe_is_mute(&peer->probe, &replica->host->options, now_ns);
+}
+
+/* Whether a wrong choice costs only time, because the outcome of a write can be found out. */
+static bool
+may_guess(const struct replica *replica)
+{
+    return outcome_index(replica) != 0;
+}
+
+/* A link that loses packets or flaps is slower than a detour, even while it works. */
+static bool
+is_unreliable(const struct replica *replica, uint32_t node)
+{
+    return may_guess(replica) && pulse_is_unreliable(replica->host->driver->pulse, node);
+}
+
 static bool
 is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
@@ -34,9 +61,16 @@ is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns
      * sent to it would end with an unknown outcome. */
     if (replica->host->options.is_partition && !roster_find(members_roster(replica), peer->node))
         return false;
+    if (peer->gone || relay_is_mute(replica, peer->node, now_ns))
+        return false;
+    /* The followers of an idle partition hardly ever hear each other. */
+    if (may_guess(replica) && replica->host->options.is_partition)
+        return has_way(replica, peer->node);
+    if (may_guess(replica))
+        return relay_is_heard(replica, peer, now_ns);
     /* A follower says nothing but its status to another, and commands must not wait for that. */
     uint64_t patience_ns = timeout_ns(replica) + (relay_asks(replica, peer->node) ? STATUS_NS : 0);
-    return !peer->gone && now_ns - peer->heard_ns < patience_ns && has_way(replica, peer->node);
+    return now_ns - peer->heard_ns < patience_ns && has_way(replica, peer->node);
 }
 
 /* The first one behind the last that is there. */
@@ -57,23 +91,44 @@ choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
     return chosen ? chosen : first;
 }
 
+static uint32_t
+find_relay(struct replica *replica, uint32_t leader, uint64_t now_ns)
+{
+    struct replica_relay *relay = &replica->relay;
+    if (now_ns < relay->after_ns)
+        return 0;
+    struct peer *peer = relay->active ? host_peer(replica->host, relay->node) : NULL;
+    if (peer && peer->node != leader && is_there(replica, peer, now_ns))
+        return relay->node;
+    relay->node = choose(replica, leader, now_ns);
+    relay->active = relay->node != 0;
+    /* Nothing has an effect until the relay has named its token again. So if it is this node that
+     * is cut off, its clients still learn that their writes were not applied. */
+    if (relay->active && may_guess(replica))
+        forward_forget_token(replica->host, host_peer(replica->host, relay->node));
+    return relay->node;
+}
+
 uint32_t
 relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
 {
+    struct replica_relay *relay = &replica->relay;
     bool elects = leader == 0 && now_ns - replica->leader_since_ns < timeout_ns(replica);
-    if (elects || has_way(replica, leader)) {
-        replica->relay.active = false;
+    bool is_connected = has_way(replica, leader);
+    bool is_mute = is_connected && relay_is_mute(replica, leader, now_ns);
+    bool is_avoided = is_mute || (is_connected && is_unreliable(replica, leader));
+    if (is_mute) {
+        relay->avoided = leader;
+        relay->avoided_until_ns = now_ns + AVOIDED_TIMEOUTS * timeout_ns(replica);
+    }
+    bool stays = relay->active && leader == relay->avoided && now_ns < relay->avoided_until_ns;
+    if ((elects && !may_guess(replica)) || (is_connected && !is_avoided && !stays)) {
+        relay->active = false;
         return leader;
     }
-    if (now_ns < replica->relay.after_ns)
-        return 0;
-    const struct peer *peer =
-        replica->relay.active ? host_peer(replica->host, replica->relay.node) : NULL;
-    if (!peer || !is_there(replica, peer, now_ns)) {
-        replica->relay.node = choose(replica, leader, now_ns);
-        replica->relay.active = replica->relay.node != 0;
-    }
-    return replica->relay.node;
+    uint32_t node = find_relay(replica, leader, now_ns);
+    /* The suspicion may be false, so without a relay the leader is still the best choice. */
+    return node == 0 && is_connected ? leader : node;
 }
 
 bool
@@ -85,8 +140,13 @@ relay_asks(const struct replica *replica, uint32_t node)
 void
 relay_refused(struct replica *replica, uint32_t node, uint64_t now_ns)
 {
+    struct replica_relay *relay = &replica->relay;
     if (!relay_asks(replica, node))
         return;
-    replica->relay.active = false;
-    replica->relay.after_ns = now_ns + timeout_ns(replica);
+    bool is_first = !relay->pause_ns || now_ns > relay->after_ns + timeout_ns(replica);
+    relay->pause_ns = is_first ? replica->host->options.tick_ns : 2 * relay->pause_ns;
+    if (!may_guess(replica) || relay->pause_ns > timeout_ns(replica))
+        relay->pause_ns = timeout_ns(replica);
+    relay->active = false;
+    relay->after_ns = now_ns + relay->pause_ns;
 }

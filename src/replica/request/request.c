@@ -29,16 +29,19 @@ cost(const struct request *request)
 static void
 unlink_request(struct replica *replica, struct request *request)
 {
-    if (request->state == REQUEST_FORWARDED)
+    if (request->state == REQUEST_FORWARDED) {
         list_remove(&request->attempt_link);
+        inquiry_end(request);
+    }
     list_remove(&request->link);
 }
 
-/* A transaction's locks keep its place, and its protocol allows for late requests. */
+/* A transaction's locks keep its place, and its protocol allows for late requests. An inquiry
+ * changes nothing. */
 static bool
 may_come_late(const struct request *request)
 {
-    return request->in_session && txn_is_request(request->command);
+    return request->in_session && (request->is_inquiry || txn_is_request(request->command));
 }
 
 static bool
@@ -172,6 +175,8 @@ request_admit_writes(struct replica *replica)
         if (request->kind != REPLICA_WRITE || request->admitted_term == own.term)
             continue;
         request->admitted_term = own.term;
+        if (request->is_inquiry)
+            outcomes_admit(replica, inquiry_body(request->command));
         if (!request->keeps_stamp) {
             /* A caller on this shard takes its write out of the queue when it gives up. The write
              * can still be abandoned in the log, where reads do not see it yet. */
@@ -187,7 +192,9 @@ request_admit_writes(struct replica *replica)
 static int
 latest_status(const struct request *request, int queued_status)
 {
-    bool handed = request->state == REQUEST_PROPOSED || request->state == REQUEST_FORWARDED;
+    /* What was forwarded without a token has no effect (forward.c). */
+    bool handed = request->state == REQUEST_PROPOSED ||
+                  (request->state == REQUEST_FORWARDED && request->target_token != 0);
     handed = handed || request->doubtful;
     if (request->level == REPLICA_STALE && queued_status == -SKEIN_ENOLEADER)
         return -SKEIN_ESTALE;
@@ -234,6 +241,19 @@ request_send_away(struct replica *replica)
     }
 }
 
+/* A replica that has lost its leadership or its leader may be cut off from the others, while the
+ * write's origin is not. The origin can ask them about it, or send it to them. */
+static bool
+is_stranded(const struct replica *replica, const struct request *request, uint64_t now_ns)
+{
+    const struct replica_options *options = &replica->host->options;
+    if (!request->stamp.number || !replica->raft || replica_is_leader(replica) ||
+        now_ns < replica->leader_since_ns + probe_patience_ticks(options) * options->tick_ns)
+        return false;
+    return request->state == REQUEST_PROPOSED ||
+           (request->state == REQUEST_QUEUED && raft_leader(replica->raft) == RAFT_NONE);
+}
+
 void
 request_expire(struct replica *replica, uint64_t now_ns)
 {
@@ -251,7 +271,7 @@ request_expire(struct replica *replica, uint64_t now_ns)
     }
     list_for_each_safe (link, &replica->remotes) {
         struct request *request = LIST_ENTRY(link, struct request, remote_link);
-        if (request->deadline_ns <= now_ns)
+        if (request->deadline_ns <= now_ns || is_stranded(replica, request, now_ns))
             request_finish(replica, request, latest_status(request, -SKEIN_ENOLEADER), NULL, 0);
     }
 }
@@ -432,16 +452,17 @@ control_catch_up(struct replica *replica, uint64_t deadline_ns)
 static struct request
 request_of(const struct replica_call *call, uint64_t deadline_ns)
 {
-    bool is_tagged =
-        call->kind == REPLICA_WRITE && call->session == 0 && call->sequence == CONTROL_TAGGED;
-    bool in_session = call->session != 0 || is_tagged;
+    bool is_control = call->kind == REPLICA_WRITE && call->session == 0 &&
+                      (call->sequence == CONTROL_TAGGED || call->sequence == CONTROL_INQUIRY);
+    bool in_session = call->session != 0 || is_control;
     return (struct request){.kind = call->kind,
                             .level = call->level,
                             .stale_ns = call->stale_ns,
                             .is_unconfirmed = call->is_unconfirmed,
                             .generation = call->generation,
                             .in_session = in_session,
-                            .is_control = is_tagged,
+                            .is_control = is_control,
+                            .is_inquiry = is_control && call->sequence == CONTROL_INQUIRY,
                             .keeps_stamp = call->stamp != NULL,
                             .stamp = call->stamp ? *call->stamp : (struct order_stamp){0},
                             .command = !in_session ? bytes_ref(call->command)

@@ -9,6 +9,7 @@
 #include "core/group_commit.h"
 #include "replica/order.h"
 #include "replica/replica.h"
+#include "replica/request/inquiry.h"
 #include "replica/request/timing.h"
 #include "replica/txn/participant.h"
 #include "skein/fiber.h"
@@ -19,7 +20,7 @@
  *   QUEUED --leader here, write--> PROPOSED --applied--> done
  *     |  ^ \--leader here, read--> READING  --applied--> done
  *     |  |  \-leader elsewhere---> FORWARDED --reply---> done
- *     |  +---- certainly not executed (NOT_LEADER), or repeatable: reads, writes in sessions
+ *     |  +---- certainly not executed (refused or void), or repeatable: reads, writes in sessions
  *     +--deadline--> -SKEIN_ENOLEADER
  *
  * A local request lies on its submitter's stack, which leaves it only through request_finish or
@@ -49,7 +50,8 @@ struct request {
     uint64_t stale_ns;
     bool in_session;     /* a write, its command as sessions_encode makes it */
     bool doubtful;       /* it was forwarded before, and may have been executed then */
-    bool is_control;     /* marked as in_session, but never resent (replica/control.h) */
+    bool is_control;     /* marked as in_session, but in none (replica/control.h) */
+    bool is_inquiry;     /* a control command that changes nothing (replica/outcome.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     bool is_unconfirmed; /* as in replica_call */
     bool keeps_stamp;    /* its caller waits elsewhere, and may have given up */
@@ -82,6 +84,9 @@ struct request {
     uint64_t target_token;
     uint32_t refused_by; /* said NOT_LEADER ... */
     uint64_t refused_until_ns;
+    bool is_reply_lost;       /* the connection broke, or the target does not know the outcome */
+    uint32_t suspicion_count; /* of the targets that it has not waited for (replica/probe.h) */
+    struct request_inquiry inquiry;
 
     /* the submitter's; with on_done nobody waits, and it is one of replica.remotes */
     replica_done_fn *on_done;
@@ -105,12 +110,13 @@ struct proposal {
  * freed. */
 void request_finish(struct replica *replica, struct request *request, int status, const void *reply,
                     size_t reply_bytes);
-/* request_repeatable - may be executed again whatever became of it: a read, or a write in a
- * session. */
+/* request_repeatable - may be executed again whatever became of it: a read, a write in a
+ * session, or an inquiry. */
 static inline bool
 request_repeatable(const struct request *request)
 {
-    return request->kind == REPLICA_READ || (request->in_session && !request->is_control);
+    return request->kind == REPLICA_READ || (request->in_session && !request->is_control) ||
+           request->is_inquiry;
 }
 /* request_enqueue - a new one, of this node or another; it counts as pending until it ends. */
 void request_enqueue(struct replica *replica, struct request *request);
@@ -126,7 +132,8 @@ void request_finish_all(struct replica *replica, int queued_status);
 void request_admit_writes(struct replica *replica);
 /* request_send_away - queued ones, by a node that was removed: another one carries them out. */
 void request_send_away(struct replica *replica);
-/* request_expire - remote requests whose deadline has passed. */
+/* request_expire - remote requests whose deadline has passed, or that their origin can take
+ * further. */
 void request_expire(struct replica *replica, uint64_t now_ns);
 
 #endif

@@ -37,7 +37,14 @@ event_of(const struct request *request, enum audit_kind kind)
     event.request.address = request;
     event.request.group = event.replica.group;
     event.request.is_original = request->origin == 0;
+    event.request.number = audit_number_of(request->stamp);
     return event;
+}
+
+void
+audit_recover_request(const struct request *write, struct bytes reply)
+{
+    audit_recover(event_of(write, AUDIT_RECOVER).request, write->stamp, reply);
 }
 
 void

@@ -65,3 +65,34 @@ audit_offer(const struct replica_call *call, bool has_ended)
     if (call->kind == REPLICA_WRITE && call->session && (!has_ended || is_refused))
         (void)audit_hook(&event);
 }
+
+uint64_t
+audit_number_of(struct order_stamp stamp)
+{
+    const uint64_t words[] = {stamp.origin, stamp.number};
+    return stamp.number ? audit_hash(words, sizeof words) : 0;
+}
+
+void
+audit_numbered(const struct replica *replica, struct order_stamp stamp, uint32_t ordinal,
+               struct bytes reply)
+{
+    struct audit_event event = {AUDIT_NUMBERED, audit_replica_of(replica), .ordinal = ordinal};
+    event.request.number = audit_number_of(stamp);
+    event.request.reply = audit_hash(reply.data, reply.count);
+    (void)audit_hook(&event);
+}
+
+void
+audit_void(struct order_stamp stamp)
+{
+    (void)audit_hook(&(struct audit_event){AUDIT_VOID, .request.number = audit_number_of(stamp)});
+}
+
+void
+audit_recover(struct audit_request write, struct order_stamp stamp, struct bytes reply)
+{
+    write.number = audit_number_of(stamp);
+    write.reply = audit_hash(reply.data, reply.count);
+    (void)audit_hook(&(struct audit_event){AUDIT_RECOVER, .request = write});
+}

@@ -3,6 +3,7 @@
 #define REPLICA_STATE_DRIVER_H
 
 #include "base/list.h"
+#include "replica/state/outcomes.h"
 #include "replica/state/requests.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
@@ -33,6 +34,7 @@ struct driver {
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     struct wave wave;
     struct pulse *pulse;                    /* the node's failure detector; may be NULL */
+    struct outcomes outcomes;
     struct partner partners[PARTNER_COUNT]; /* by the hash */
 };
 

@@ -102,6 +102,7 @@ struct replica {
     struct replica_reads reads;
     struct replica_relay relay;
     struct replica_order order;
+    struct replica_outcomes outcomes;
     struct txn_parking parking;
 
     /* the machine */

@@ -33,6 +33,19 @@ entry_add(struct entry_writer *writer, struct bytes command, bool in_session)
     writer->count += ENTRY_COMMAND_HEADER_BYTES + command.count;
 }
 
+void
+entry_add_number(struct entry_writer *writer, uint32_t ordinal, const struct order_stamp *stamp)
+{
+    if (stamp->number == 0)
+        return;
+    skein_assert(writer->buf->capacity_bytes - writer->count >= ENTRY_NUMBER_BYTES);
+    uint8_t *at = writer->buf->data + writer->count;
+    wire_store(at, ordinal, 4);
+    wire_store(at + 4, stamp->origin, 8);
+    wire_store(at + 12, stamp->number, 8);
+    writer->count += ENTRY_NUMBER_BYTES;
+}
+
 struct bytes
 entry_end(struct entry_writer *writer)
 {
@@ -47,10 +60,21 @@ entry_open(struct entry_reader *reader, struct bytes data)
     uint32_t count = wire_get_u32(&in);
     for (uint32_t i = 0; i < count && !in.failed; i++)
         wire_get_raw(&in, wire_get_u32(&in) & ~ENTRY_IN_SESSION);
+    size_t number_at = data.count - wire_left(&in);
+    for (uint32_t least = 0; wire_left(&in) > 0 && !in.failed;) {
+        uint32_t ordinal = wire_get_u32(&in);
+        if (ordinal < least || ordinal >= count)
+            return -SKEIN_EPROTO;
+        least = ordinal + 1;
+        wire_get_raw(&in, ENTRY_NUMBER_BYTES - 4);
+    }
     if (!wire_done(&in))
         return -SKEIN_EPROTO;
-    *reader = (struct entry_reader){
-        .data = data, .at = ENTRY_HEADER_BYTES, .left = count, .time_ms = time_ms};
+    *reader = (struct entry_reader){.data = data,
+                                    .at = ENTRY_HEADER_BYTES,
+                                    .left = count,
+                                    .time_ms = time_ms,
+                                    .number_at = number_at};
     return 0;
 }
 

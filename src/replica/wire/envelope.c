@@ -9,6 +9,7 @@
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
+#define FORWARD_HAS_NUMBER 0x08u
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u
@@ -99,11 +100,14 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
     wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
                                (item->trace ? FORWARD_HAS_TRACE : 0) |
                                (item->stamp.origin ? FORWARD_HAS_STAMP : 0) |
+                               (item->stamp.number ? FORWARD_HAS_NUMBER : 0) |
                                (item->generation ? FORWARD_HAS_GENERATION : 0)));
     if (item->generation)
         wire_put_u32(out, item->generation);
     if (item->stamp.origin)
         order_store_stamp(wire_put_space(out, ORDER_STAMP_BYTES), item->stamp);
+    if (item->stamp.number)
+        wire_put_u64(out, item->stamp.number);
     wire_put_u64(out, item->left_ns);
     wire_put_u32(out, (uint32_t)item->command.count);
     wire_put_raw(out, item->command.data, item->command.count);
@@ -164,6 +168,10 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
     item.generation = kind & FORWARD_HAS_GENERATION ? wire_get_u32(&items->in) : 0;
     if (kind & FORWARD_HAS_STAMP)
         item.stamp = order_get_stamp(&items->in);
+    if (item.stamp.origin && kind & FORWARD_HAS_NUMBER) {
+        item.stamp.number = wire_get_u64(&items->in);
+        kind &= (uint8_t)~FORWARD_HAS_NUMBER;
+    }
     item.left_ns = wire_get_u64(&items->in);
     item.wants_stages = kind & FORWARD_WANTS_STAGES;
     item.kind = kind & ~(FORWARD_HAS_STAMP | FORWARD_HAS_GENERATION | FORWARD_WANTS_STAGES |

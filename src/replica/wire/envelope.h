@@ -90,7 +90,7 @@ struct envelope_forward {
     bool wants_stages;
     const struct skein_trace_context *trace; /* 25 bytes after the command; a view, or NULL */
     /* Unless its origin is 0, it precedes left_ns, and the kind has bit 4 set. Only for a peer that
-     * has named its token with ENVELOPE_TAKES_STAMPS. */
+     * has named its token with ENVELOPE_TAKES_STAMPS. Its u64 number follows if bit 3 is set. */
     struct order_stamp stamp;
 };
 

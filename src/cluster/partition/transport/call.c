@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
+/* The calling side: sending a call to a partition, waiting for its reply, and trying again. */
 #include "base/sometimes.h"
 #include "cluster/compat/peers.h"
-#include "cluster/partition/internal.h"
+#include "cluster/partition/transport/attempt.h"
 #include "core/backoff.h"
 #include "replica/audit.h"
 #include "replica/control.h"
@@ -13,41 +13,20 @@
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
 #define ATTEMPT_NS (500 * MS_NS)
-#define ATTEMPT_NS_PER_BYTE 250u /* a long command takes longer to send and to commit */
 #define POLL_ATTEMPT_NS (1500 * MS_NS)
 #define PAUSE_NS_MIN (2 * MS_NS)
 #define PAUSE_NS_MAX (50 * MS_NS)
+/* An inquiry has kept its client waiting already, and an election is likely to end soon. */
+#define INQUIRY_PAUSE_NS_MAX (15 * MS_NS)
+/* A replica that has restarted since a hint's index could not answer an inquiry. */
+#define HINT_NS (30 * SECOND_NS)
+/* A hint without an index is renewed sooner, because the partition's edition may rise. */
+#define OLDER_HINT_NS SECOND_NS
 #define SUSPECT_NS SECOND_NS
 /* After a notice that a long read is still running (serve.c). */
 #define WORKING_NS (2 * SECOND_NS)
 #define LOSS_ONE_IN 8u
 #define STACK_CALL_COUNT 8u
-
-/* One call while it is being made. */
-struct attempt {
-    struct pending_call pending; /* in shard->calls */
-    struct partition_call *call;
-    enum { ATTEMPT_NONE, ATTEMPT_LOCAL, ATTEMPT_SENT, ATTEMPT_ANSWERED, ATTEMPT_FINAL } state;
-    uint64_t sent_ns, until_ns;
-    struct trace_stages *stages; /* the caller's, if it watches them */
-    uint32_t node;               /* in ATTEMPT_NONE, the one whose answer to a probe it waits for */
-    uint32_t count, lane;
-    const struct skein_trace_context *trace; /* the caller's, or NULL */
-    struct order_stamp stamp;                /* as of its last message */
-    bool is_stamped;                         /* that message has carried it */
-    bool doubtful;                           /* an earlier attempt may have been applied */
-    bool is_long;                            /* the other side has said that it is still working */
-    struct {
-        struct bytes_buf *buf;
-        uint64_t tag, received_bytes, total_bytes;
-    } pieces; /* of a long reply */
-};
-
-static bool
-is_repeatable(const struct partition_call *call)
-{
-    return call->call.kind == REPLICA_READ || call->call.session != 0;
-}
 
 /* All attempts at a read share one id, so that the reply to a slow one is not wasted. */
 static bool
@@ -65,129 +44,7 @@ unlink_attempt(struct attempt *attempt)
     attempt->pieces.buf = NULL;
 }
 
-static uint32_t
-hint_of(const struct partition_shard *shard, uint32_t partition)
-{
-    uint32_t at = partition % PARTITION_HINT_COUNT;
-    return shard->hints[at].partition == partition ? shard->hints[at].leader : 0;
-}
-
-static uint64_t
-term_of(const struct partition_shard *shard, uint32_t partition)
-{
-    uint32_t at = partition % PARTITION_HINT_COUNT;
-    return shard->hints[at].partition == partition ? shard->hints[at].term : 0;
-}
-
-static void
-set_hint(struct partition_shard *shard, uint32_t partition, uint32_t leader)
-{
-    shard->hints[partition % PARTITION_HINT_COUNT].term = term_of(shard, partition);
-    shard->hints[partition % PARTITION_HINT_COUNT].partition = partition;
-    shard->hints[partition % PARTITION_HINT_COUNT].leader = leader;
-    shard->hints[partition % PARTITION_HINT_COUNT].is_set = true;
-}
-
-bool
-partition_lacks_leader(struct partition_shard *shard, uint32_t id)
-{
-    const struct replica *replica = partition_local(shard, id);
-    uint32_t at = id % PARTITION_HINT_COUNT;
-    if (replica && replica_phase(replica) != REPLICA_FORMING)
-        return replica_leader(replica) == 0;
-    return shard->hints[at].is_set && shard->hints[at].partition == id && !shard->hints[at].leader;
-}
-
-uint32_t
-partition_leader(struct partition_shard *shard, const struct partition *partition)
-{
-    struct replica *replica = partition_local(shard, partition->id);
-    if (replica && replica_phase(replica) != REPLICA_FORMING)
-        return replica_leader(replica);
-    uint32_t hint = hint_of(shard, partition->id);
-    return hint || !partition->holder_count ? hint : partition->holders[0].node;
-}
-
-/* ---- choosing ---- */
-
-struct choices {
-    uint32_t nodes[2 * REPLICA_NODES_MAX];
-    uint32_t count, lane;
-};
-
-static void
-add_choice(struct choices *choices, uint32_t node)
-{
-    if (choices->count < BASE_COUNT_OF(choices->nodes))
-        choices->nodes[choices->count++] = node;
-}
-
-static void
-move_up(struct choices *choices, uint32_t node, uint32_t place)
-{
-    for (uint32_t i = place + 1; i < choices->count; i++) {
-        if (choices->nodes[i] == node) {
-            choices->nodes[i] = choices->nodes[place];
-            choices->nodes[place] = node;
-        }
-    }
-}
-
-static void
-prefer(struct choices *choices, uint32_t node)
-{
-    move_up(choices, node, 0);
-}
-
-static void
-list_root(const struct partition_shard *shard, struct choices *choices)
-{
-    const struct partition_options *options = &shard->host->options;
-    const struct partition_map *map = shard->map;
-    /* A member that is cut off from the root's leader would answer itself with an outdated map. */
-    bool is_last = shard->index == 0 && options->root && !control_figures(options->root).leader;
-    if (options->root && !is_last)
-        add_choice(choices, shard->node);
-    for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (map->nodes[i].flags & PARTITION_NODE_ROOT && map->nodes[i].peer.node != shard->node &&
-            !(map->nodes[i].flags & PARTITION_NODE_NO_DATA))
-            add_choice(choices, map->nodes[i].peer.node);
-    const struct roster *members = is_last && !map ? replica_roster(options->root) : NULL;
-    for (uint32_t i = 0; members && i < members->count; i++)
-        if (members->peers[i].node != shard->node)
-            add_choice(choices, members->peers[i].node);
-    if (is_last)
-        add_choice(choices, shard->node);
-    for (uint32_t i = 0; !options->root && mesh_uses_seeds(shard) && i < options->seeds.count; i++)
-        if (!map || !partition_map_node(map, options->seeds.list[i].node))
-            add_choice(choices, options->seeds.list[i].node);
-}
-
-static void
-list_choices(struct partition_shard *shard, const struct partition_call *call,
-             struct choices *choices)
-{
-    const struct partition *partition =
-        shard->map ? partition_map_find(shard->map, call->partition) : NULL;
-    bool anywhere = call->call.kind == REPLICA_READ && call->call.level >= REPLICA_FOLLOWER;
-    *choices = (struct choices){.lane = partition ? partition->lane : 0};
-    if (call->node || partition_call_is_fixed(shard, call)) {
-        add_choice(choices, call->node ? call->node : shard->node);
-        return;
-    }
-    if (!partition || !partition->holder_count)
-        list_root(shard, choices);
-    for (uint32_t i = 0; partition && i < partition->holder_count; i++) {
-        add_choice(choices, partition->holders[i].node);
-        if (anywhere && partition->holders[i].role == PARTITION_LEARNER)
-            prefer(choices, partition->holders[i].node);
-    }
-    if (anywhere)
-        prefer(choices, shard->node);
-    else if (call->op != PARTITION_MAP_READ || !shard->host->options.root)
-        prefer(choices, hint_of(shard, call->partition));
-    move_up(choices, shard->relay_node, 1);
-}
+/* ---- the local replica ---- */
 
 enum mesh_reach
 call_reaches_leader(struct partition_shard *shard, struct replica *replica, uint64_t now_ns)
@@ -199,37 +56,6 @@ call_reaches_leader(struct partition_shard *shard, struct replica *replica, uint
     if (reach != MESH_HEARD)
         replica_watch_leader(replica);
     return reach;
-}
-
-/* A write is not sent to a silent node, because it could not be repeated. Behind a firewall that
- * lets nobody dial this node, it would even be applied without its client ever learning so. */
-static uint32_t
-choose(struct partition_shard *shard, const struct choices *choices, const struct attempt *attempt,
-       uint64_t now_ns)
-{
-    uint32_t suspect = 0, silent = 0, attempt_count = attempt->count;
-    bool is_cut = false;
-    /* Every other attempt goes to the best choice, and those in between to each of the rest. */
-    uint32_t first = attempt_count % 2 ? attempt_count / 2 + 1 : 0;
-    for (uint32_t i = 0; i < choices->count; i++) {
-        uint32_t node = choices->nodes[(first + i) % choices->count];
-        if (!mesh_connected(shard, node)) {
-            is_cut |= i == 0;
-            continue;
-        }
-        if (mesh_reach(shard, node, now_ns) == MESH_SILENT) {
-            is_cut |= i == 0;
-            silent = silent ? silent : node;
-            continue;
-        }
-        /* This node's own replica has no better way to the best choice. */
-        bool is_suspect = node == shard->node ? is_cut && first == 0
-                                              : mesh_peer(shard, node)->suspect_until_ns > now_ns;
-        if (!is_suspect)
-            return node;
-        suspect = suspect ? suspect : node;
-    }
-    return suspect || !is_repeatable(attempt->call) ? suspect : silent;
 }
 
 /* A replica on this shard forwards by itself, at less cost. */
@@ -272,13 +98,64 @@ needs_stamp(const struct partition_call *call)
     return call->op == PARTITION_SUBMIT && call->call.kind == REPLICA_WRITE;
 }
 
+static enum attempt_form
+form_of(struct partition_shard *shard, const struct attempt *attempt,
+        const struct partition_hint *hint, uint64_t now_ns)
+{
+    const struct partition_call *call = attempt->call;
+    if (!needs_stamp(call))
+        return FORM_PLAIN;
+    /* This node's own replica numbers a write if it has to forward it. */
+    if (attempt->node == shard->node)
+        return FORM_STAMPED;
+    /* An older node drops this form, and would take any other for a command of its machine. */
+    if (call_is_inquiry(call))
+        return FORM_NUMBERED;
+    if (call->call.session == 0 && !call->node) {
+        uint64_t valid_ns = hint->index ? HINT_NS : OLDER_HINT_NS;
+        if (hint->learned_ns == 0 || now_ns >= hint->learned_ns + valid_ns)
+            return FORM_QUESTION;
+        if (hint->index)
+            return FORM_NUMBERED;
+    }
+    return mesh_peer(shard, attempt->node)->takes_stamps ? FORM_STAMPED : FORM_PLAIN;
+}
+
+/* Gives a call's @head its form. **Returns** the bytes that it has added after CALL_HEAD_BYTES. */
+static size_t
+put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head, uint64_t now_ns)
+{
+    const struct partition_hint *hint = call_hint(shard, attempt->call->partition);
+    attempt->stamp = order_stamp_of(origin_of(shard), hint->term);
+    attempt->form = form_of(shard, attempt, hint, now_ns);
+    attempt->index = 0;
+    if (attempt->form == FORM_QUESTION)
+        head[10] = (uint8_t)(PARTITION_GENERATION | (head[10] & CALL_TRACED));
+    if (attempt->form < FORM_STAMPED) {
+        if (needs_stamp(attempt->call))
+            wire_store(head + 17, CALL_OFFERS_STAMP, 8);
+        return 0;
+    }
+    head[10] |= CALL_STAMPED;
+    order_store_stamp(head + CALL_HEAD_BYTES, attempt->stamp);
+    if (attempt->form == FORM_STAMPED)
+        return ORDER_STAMP_BYTES;
+    if (!call_is_inquiry(attempt->call)) {
+        attempt->stamp.number = order_next_number(origin_of(shard));
+        attempt->index = hint->index;
+    }
+    head[10] |= CALL_NUMBERED;
+    wire_store(head + CALL_HEAD_BYTES + ORDER_STAMP_BYTES, attempt->stamp.number, 8);
+    return ORDER_STAMP_BYTES + 8;
+}
+
 /* Sends the call to the attempt's node. It does not suspend, and returns as mesh_send. */
 static int
 transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
     const struct partition_call *outer = attempt->call;
     const struct replica_call *call = &outer->call;
-    uint8_t head[CALL_HEAD_BYTES + ORDER_STAMP_BYTES + sizeof *attempt->trace];
+    uint8_t head[CALL_HEAD_BYTES + ORDER_STAMP_BYTES + 8 + sizeof *attempt->trace];
     size_t head_bytes = CALL_HEAD_BYTES;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
     uint64_t left_ns = attempt->until_ns - now_ns;
@@ -292,23 +169,16 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     wire_store(head + 25, call->session, 8);
     wire_store(head + 33, call->sequence, 8);
     wire_store(head + 41, left_ns - left_ns / 8, 8);
-    attempt->stamp = order_stamp_of(origin_of(shard), term_of(shard, outer->partition));
-    attempt->is_stamped = needs_stamp(outer) && (attempt->node == shard->node ||
-                                                 mesh_peer(shard, attempt->node)->takes_stamps);
-    if (attempt->is_stamped) {
-        head[10] |= CALL_STAMPED;
-        order_store_stamp(head + head_bytes, attempt->stamp);
-        head_bytes += ORDER_STAMP_BYTES;
-    } else if (needs_stamp(outer)) {
-        wire_store(head + 17, CALL_OFFERS_STAMP, 8);
-    }
+    head_bytes += put_stamp(shard, attempt, head, now_ns);
     if (attempt->trace) {
         memcpy(head + head_bytes, attempt->trace, sizeof *attempt->trace);
         head_bytes += sizeof *attempt->trace;
     }
     struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
-    return mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), call->command,
-                     false);
+    struct bytes command = attempt->form == FORM_QUESTION ? (struct bytes){0} : call->command;
+    attempt->trusted_until_ns = now_ns + probe_grace_ns(&shard->part_replica_options, command.count,
+                                                        attempt->suspicion_count);
+    return mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), command, false);
 }
 
 /* It leaves the attempt in ATTEMPT_NONE if the chosen node must first answer a probe. */
@@ -316,16 +186,14 @@ static void
 send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
     const struct partition_call *outer = attempt->call;
-    struct choices choices;
-    list_choices(shard, outer, &choices);
-    attempt->node = choose(shard, &choices, attempt, now_ns);
-    bool is_only_attempt = !is_repeatable(outer) || (outer->op == PARTITION_SERVE && !outer->node);
+    call_choose(shard, attempt, now_ns);
+    bool is_only_attempt =
+        !call_is_repeatable(outer) || (outer->op == PARTITION_SERVE && !outer->node);
     if (attempt->node && is_only_attempt && mesh_reach(shard, attempt->node, now_ns) == MESH_ASKED)
         return;
     bool is_new = !pending_is_open(&attempt->pending);
     if (is_new)
         pending_add(&shard->calls, &attempt->pending);
-    attempt->lane = choices.lane;
     attempt->trace = trace_may_be_on() ? skein_trace_current() : NULL;
     attempt->stages = trace_watched_stages();
     int rc = attempt->node ? transmit(shard, attempt, now_ns) : -SKEIN_ENOLEADER;
@@ -333,6 +201,11 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     attempt->state = rc < 0 ? ATTEMPT_ANSWERED : ATTEMPT_SENT;
     if (rc < 0 && is_new)
         pending_end(&attempt->pending);
+    /* A mute node is chosen only if there is no other, so a repetition would only add to its load.
+     */
+    if (rc == 0 && call_is_repeatable(outer) && attempt->node != shard->node &&
+        mesh_is_mute(shard, attempt->node, now_ns))
+        attempt->trusted_until_ns = SKEIN_NEVER;
 }
 
 /* Clients' calls wait while this node's map may be outdated (admission.c). */
@@ -350,6 +223,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     struct partition_call *call = attempt->call;
     call->call.reply = (struct bytes){0};
     attempt->sent_ns = now_ns;
+    attempt->form = FORM_PLAIN;
+    attempt->index = 0;
     if ((call->call.replica = call->home)) {
         attempt->until_ns = deadline_ns;
         attempt->state = ATTEMPT_LOCAL;
@@ -358,8 +233,8 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? POLL_ATTEMPT_NS
                                : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
-    patience_ns += call->call.command.count * ATTEMPT_NS_PER_BYTE;
-    bool is_brief = is_repeatable(call) && call->op != PARTITION_SERVE;
+    patience_ns += call->call.command.count * PROBE_NS_PER_BYTE;
+    bool is_brief = call_is_repeatable(call) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
     call->call.replica = local_replica(shard, attempt);
@@ -369,7 +244,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     if (now_ns >= deadline_ns || !may_call(shard, call)) {
         call->call.status = -SKEIN_ENOLEADER;
         attempt->state = ATTEMPT_ANSWERED;
-    } else if (reach == MESH_ASKED && !is_repeatable(call)) {
+    } else if (reach == MESH_ASKED && !call_is_repeatable(call)) {
         attempt->node = replica_leader(call->call.replica);
     } else if (call->call.replica && reach != MESH_SILENT && !call_is_long(shard, &call->call)) {
         attempt->state = ATTEMPT_LOCAL;
@@ -381,11 +256,13 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     }
 }
 
-static void
-answer(struct attempt *attempt, int status)
+void
+call_answer(struct attempt *attempt, int status)
 {
     if (status == 0 || !takes_late_replies(attempt->call))
         unlink_attempt(attempt);
+    if (attempt->form == FORM_QUESTION && status == -SKEIN_EUNKNOWN)
+        status = -SKEIN_ENOLEADER;
     attempt->call->call.status = status;
     attempt->state = ATTEMPT_ANSWERED;
     pending_wake(&attempt->pending);
@@ -420,26 +297,33 @@ find_attempt(struct partition_shard *shard, struct bytes body)
     return pending ? BASE_CONTAINER_OF(pending, struct attempt, pending) : NULL;
 }
 
-/* A write was refused for its stamp, or for the lack of one. It goes again at once, because the
- * next round begins only when all other calls of this one have ended. */
+/* A question was answered, or a write was refused for its stamp or for the lack of one. The write
+ * goes at once, because the next round begins only when all other calls of this one have ended. */
 static void
-renew_stamp(struct partition_shard *shard, struct attempt *attempt, struct bytes body)
+renew_stamp(struct partition_shard *shard, struct attempt *attempt, struct partition_hint *hint,
+            int status, struct bytes body)
 {
     struct wire_reader in =
         wire_reader_of(body.data + REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
-    uint64_t term = wire_get_u64(&in), now_ns = skein_now_ns();
-    shard->hints[attempt->call->partition % PARTITION_HINT_COUNT].term = term;
-    if (attempt->node != shard->node)
-        mesh_peer(shard, attempt->node)->takes_stamps = true;
-    bool helps = !attempt->is_stamped || order_can_renew(origin_of(shard), attempt->stamp, term);
+    uint64_t now_ns = hint->learned_ns = skein_now_ns();
+    /* Release 0.5.0 answers a question with its generation instead. */
+    if (status == -SKEIN_ESTALE) {
+        hint->term = wire_get_u64(&in);
+        hint->index = wire_get_u64(&in);
+        if (attempt->node != shard->node)
+            mesh_peer(shard, attempt->node)->takes_stamps = true;
+    }
+    bool helps = attempt->form < FORM_STAMPED ||
+                 order_can_renew(origin_of(shard), attempt->stamp, hint->term);
     if (!helps || now_ns >= attempt->until_ns || transmit(shard, attempt, now_ns) < 0)
-        answer(attempt, -SKEIN_ENOLEADER);
+        call_answer(attempt, -SKEIN_ENOLEADER);
 }
 
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < REPLY_HEAD_BYTES ? NULL : find_attempt(shard, body);
+    mesh_on_answer(shard, head->from);
     if (!attempt)
         return;
     int status = -(int)wire_load(body.data + 8, 2);
@@ -451,25 +335,34 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     if ((!is_awaited && !is_late) || is_replaced)
         return;
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
-    set_hint(shard, attempt->call->partition, leader);
-    if (status == -SKEIN_ESTALE && needs_stamp(attempt->call)) {
-        renew_stamp(shard, attempt, body);
+    struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
+    if ((status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||
+        (status == 0 && attempt->form == FORM_QUESTION)) {
+        renew_stamp(shard, attempt, hint, status, body);
         return;
+    }
+    size_t head_bytes = REPLY_HEAD_BYTES;
+    if (status == 0 && attempt->form == FORM_NUMBERED) {
+        head_bytes += 8;
+        if (body.count < head_bytes)
+            return;
+        hint->index = wire_load(body.data + REPLY_HEAD_BYTES, 8);
+        hint->learned_ns = attempt->sent_ns;
     }
     if (status == 0 && leader != 0 && leader != head->from && head->from != shard->node)
         shard->relay_node = head->from;
     if (status == 0)
-        attempt->call->call.reply =
-            bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
+        attempt->call->call.reply = bytes_slice(body, head_bytes, body.count - head_bytes);
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
-    answer(attempt, compat_reply_status(attempt->call, status));
+    call_answer(attempt, compat_reply_status(attempt->call, status));
 }
 
 void
 call_on_working(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, body);
+    mesh_on_answer(shard, head->from);
     if (!attempt || attempt->state != ATTEMPT_SENT || !takes_late_replies(attempt->call))
         return;
     attempt->is_long = true;
@@ -488,7 +381,7 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
     if (at == 0 && options->hooks->has_room && !options->hooks->has_room(options->owner, total)) {
         bool writes = attempt->call->call.kind == REPLICA_WRITE;
         if (attempt->state == ATTEMPT_SENT)
-            answer(attempt, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY);
+            call_answer(attempt, writes ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY);
         return;
     }
     /* A repeated read can be answered twice, and the later reply then replaces the earlier. */
@@ -508,7 +401,7 @@ call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struc
         return;
     attempt->call->call.reply = bytes_of(attempt->pieces.buf, attempt->pieces.total_bytes);
     attempt->pieces.buf = NULL;
-    answer(attempt, 0);
+    call_answer(attempt, 0);
 }
 
 static void
@@ -516,7 +409,7 @@ fail_if_sent_to(struct pending_call *pending, void *node)
 {
     struct attempt *attempt = BASE_CONTAINER_OF(pending, struct attempt, pending);
     if (attempt->node == *(uint32_t *)node && attempt->state == ATTEMPT_SENT)
-        answer(attempt, unanswered_status(attempt));
+        call_answer(attempt, unanswered_status(attempt));
 }
 
 void
@@ -525,27 +418,52 @@ call_on_lost(struct partition_shard *shard, uint32_t node)
     pending_visit(&shard->calls, fail_if_sent_to, &node);
 }
 
-/* Waits until the attempt has ended, or until @look_ns. */
+static void
+wake_call(struct pending_call *call, void *unused)
+{
+    pending_wake(call);
+}
+
+/* Long polls send no probes, so they look at the evidence when another call has found some. */
+static void
+suspect(struct partition_shard *shard, uint32_t node)
+{
+    struct mesh_peer *peer = mesh_peer(shard, node);
+    if (peer->suspect_until_ns <= skein_now_ns())
+        pending_visit(&shard->calls, wake_call, NULL);
+    peer->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
+}
+
+/* Waits until the attempt has ended or needs an inquiry, or until @look_ns. */
 static void
 await(struct partition_shard *shard, struct attempt *attempt, uint64_t look_ns)
 {
     int rc = 0;
-    bool is_look = false;
     skein_hurry(true);
-    while (attempt->state == ATTEMPT_SENT && rc == 0 && !is_look) {
-        uint64_t until_ns = attempt->until_ns;
-        is_look = look_ns < until_ns;
-        rc = skein_wait(&attempt->pending.answered, is_look ? look_ns : until_ns);
-        if (rc == -SKEIN_ETIMEDOUT && (is_look || attempt->until_ns > until_ns))
+    while (attempt->state == ATTEMPT_SENT && rc == 0) {
+        uint64_t now_ns = skein_now_ns(), until_ns = attempt->until_ns;
+        uint64_t wake_ns = now_ns < until_ns ? call_watch(shard, attempt, now_ns) : until_ns;
+        if (wake_ns == 0) {
+            attempt->suspicion_count++;
+            suspect(shard, attempt->node);
+            rc = call_needs_inquiry(attempt) ? 0 : -SKEIN_ETIMEDOUT;
+            break;
+        }
+        wake_ns = look_ns < wake_ns ? look_ns : wake_ns;
+        wake_ns = until_ns < wake_ns ? until_ns : wake_ns;
+        rc = skein_wait(&attempt->pending.answered, wake_ns);
+        if (rc == -SKEIN_ETIMEDOUT && wake_ns < attempt->until_ns)
             rc = 0;
+        if (wake_ns == look_ns && look_ns != SKEIN_NEVER)
+            break;
     }
     skein_hurry(false);
     if (attempt->state != ATTEMPT_SENT || rc == 0)
         return;
-    answer(attempt, rc == -SKEIN_ECANCELED ? rc : unanswered_status(attempt));
+    call_answer(attempt, rc == -SKEIN_ECANCELED ? rc : unanswered_status(attempt));
     if (rc == -SKEIN_ECANCELED || attempt->node == shard->node)
         return;
-    mesh_peer(shard, attempt->node)->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
+    suspect(shard, attempt->node);
 }
 
 /* A leader refuses a write that has waited for a lock through most of its attempt, whereas a full
@@ -565,7 +483,8 @@ is_abandoned(const struct attempt *attempt)
 {
     const struct replica_call *call = &attempt->call->call;
     return (attempt->doubtful || call->status == -SKEIN_ECANCELED) && attempt->stamp.origin &&
-           call->kind == REPLICA_WRITE && call->session != TXN_SESSION;
+           call->kind == REPLICA_WRITE && call->session != TXN_SESSION &&
+           !call_is_inquiry(attempt->call);
 }
 
 /* Decides whether the attempt's status is the call's. */
@@ -584,8 +503,9 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
     bool elsewhere = status == -SKEIN_ENOLEADER || status == -SKEIN_ENOTLEADER ||
                      status == -SKEIN_ESTALE ||
                      (has_others && (status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED));
-    bool again = elsewhere || (status == -SKEIN_EUNKNOWN && is_repeatable(attempt->call));
-    again |= status == -SKEIN_EBUSY && may_wait_again(attempt, deadline_ns);
+    bool again = elsewhere || (status == -SKEIN_EUNKNOWN && call_is_repeatable(attempt->call));
+    again |= status == -SKEIN_EBUSY &&
+             (call_is_inquiry(attempt->call) || may_wait_again(attempt, deadline_ns));
     attempt->doubtful |= status == -SKEIN_EUNKNOWN;
     call->is_doubtful |= attempt->doubtful;
     attempt->count++;
@@ -636,7 +556,7 @@ begin_all(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
         uint32_t awaited = 0;
         for (uint32_t i = 0; i < count; i++) {
             if (attempts[i].state == ATTEMPT_NONE && rc < 0)
-                answer(&attempts[i], rc);
+                call_answer(&attempts[i], rc);
             else if (attempts[i].state == ATTEMPT_NONE)
                 begin(shard, &attempts[i], now_ns, deadline_ns);
             if (attempts[i].state == ATTEMPT_NONE)
@@ -687,16 +607,10 @@ await_nodes(struct partition_shard *shard, struct attempt *attempts, uint32_t co
     }
 }
 
-/* **Returns** whether a call is to be made again. */
-static bool
-run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
-          uint64_t *deadline_ns)
+static void
+await_each(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
+           uint64_t *deadline_ns)
 {
-    bool again = false;
-    begin_all(shard, attempts, count, *deadline_ns);
-    submit_local(attempts, count);
-    if (count > 1 && are_reads_of_nodes(shard, attempts, count))
-        await_nodes(shard, attempts, count, *deadline_ns);
     for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state != ATTEMPT_SENT)
             continue;
@@ -707,6 +621,21 @@ run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
             *deadline_ns != SKEIN_NEVER)
             *deadline_ns += skein_now_ns() - begun_ns;
     }
+}
+
+/* **Returns** whether a call is to be made again. */
+static bool
+run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t count,
+          uint64_t *deadline_ns)
+{
+    bool again = false;
+    begin_all(shard, attempts, count, *deadline_ns);
+    submit_local(attempts, count);
+    if (count > 1 && are_reads_of_nodes(shard, attempts, count))
+        await_nodes(shard, attempts, count, *deadline_ns);
+    do
+        await_each(shard, attempts, count, deadline_ns);
+    while (call_inquire(shard, attempts, count, *deadline_ns));
     for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state == ATTEMPT_ANSWERED)
             judge(shard, &attempts[i], *deadline_ns);
@@ -761,7 +690,9 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         attempts[i] = (struct attempt){.call = &calls[i]};
     if (audit_is_on())
         audit_calls(calls, count, false);
-    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    bool inquires = count > 0 && call_is_inquiry(calls);
+    struct backoff backoff =
+        backoff_of(PAUSE_NS_MIN, inquires ? INQUIRY_PAUSE_NS_MAX : PAUSE_NS_MAX);
     while (count > 0 && run_round(shard, attempts, count, &deadline_ns))
         if (backoff_sleep(&backoff, deadline_ns) < 0)
             break;

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "base/wire.h"
 #include "replica/link.h"
+#include "replica/probe.h"
 #include "skein/fiber.h"
 
 /*
@@ -79,6 +80,8 @@ struct mesh_peer {
     bool takes_stamps;         /* it has asked for one on this connection (CALL_STAMPED) */
     /* The first and the last probe since that message, or 0 (mesh_probe.c). */
     uint64_t asked_ns, probed_ns;
+    struct peer_probe
+        calls; /* whether it answers calls; a message of another kind does not show that */
     /* Where its last connection came from, and where it has said that it listens. */
     struct skein_addr source, announced;
     /* Endorsed by the key that the map of this epoch lists; another map ends that. */
@@ -137,6 +140,12 @@ enum mesh_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_
 int mesh_await_answer(struct partition_shard *shard, uint32_t node,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 void mesh_on_heard(struct partition_shard *shard, uint32_t node);
+/* mesh_watch - a call to @node is overdue, so probe that node (replica/probe.h). */
+void mesh_watch(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
+/* mesh_is_mute - whether @node, which is another node, is known not to answer calls. */
+bool mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
+/* mesh_on_answer - @node has sent a reply, or a part of one. */
+void mesh_on_answer(struct partition_shard *shard, uint32_t node);
 
 /* ---- mesh_dial.c ---- */
 /* mesh_on_place - a MESH_PLACE of @from. @is_hop: another shard has passed it on. */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Whether a connected node answers. TCP needs 10 s to notice a link that drops every packet, and a
- * write that was sent into such a link ends with an unknown outcome. One Raft group notices it by
- * its heartbeats, but idle partitions send none, and a node without a replica gets none.
+ * write that was sent into such a link needs an inquiry (call_inquiry.c). One Raft group notices it
+ * by its heartbeats, but idle partitions send none, and a node without a replica gets none.
  *
  * So a node that has been quiet is probed when it is about to be called. Any message of it counts
  * as the answer. A busy or an idle cluster therefore sends no probes.
@@ -47,6 +47,10 @@ mesh_reach(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
     if (pulse_is_silent(pulse, node))
         return MESH_SILENT;
     struct mesh_peer *peer = mesh_peer(shard, node);
+    if (probe_is_mute(&peer->calls, &shard->part_replica_options, now_ns)) {
+        mesh_watch(shard, node, now_ns);
+        return MESH_SILENT;
+    }
     if (peer->heard_ns && now_ns < peer->heard_ns + timeout_ns(shard))
         return MESH_HEARD;
     if (!peer->asked_ns || now_ns >= peer->probed_ns + patience_ns(shard)) {
@@ -89,4 +93,27 @@ mesh_on_heard(struct partition_shard *shard, uint32_t node)
     if (peer->asked_ns)
         skein_wake_all(&shard->mesh.answered);
     peer->asked_ns = 0;
+}
+
+bool
+mesh_is_mute(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
+{
+    return pulse_is_silent(link_pulse(shard->host->options.link), node) ||
+           probe_is_mute(&mesh_peer(shard, node)->calls, &shard->part_replica_options, now_ns);
+}
+
+void
+mesh_watch(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
+{
+    if (probe_take_turn(&mesh_peer(shard, node)->calls, &shard->part_replica_options, now_ns))
+        probe(shard, node);
+}
+
+void
+mesh_on_answer(struct partition_shard *shard, uint32_t node)
+{
+    if (node == shard->node)
+        return;
+    struct mesh_peer *peer = mesh_peer(shard, node);
+    probe_on_answer(&peer->calls, &shard->part_replica_options, peer->heard_ns);
 }

@@ -5,6 +5,7 @@
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/outcome.h"
 #include "skein/group.h"
 
 #define WORKING_NS (200 * MS_NS)
@@ -21,7 +22,7 @@ struct served {
     uint64_t id, deadline_ns;
     struct partition_call call;
     struct order_stamp stamp;
-    bool offers_stamp;
+    bool offers_stamp, is_numbered;
     bool is_traced;
     struct skein_trace_context trace;
     struct trace_stages stages;
@@ -56,29 +57,35 @@ reply(const struct served *served, int status, struct bytes body)
     struct replica *replica = served->replica;
     struct mesh_head to = {MESH_REPLY, served->shard->node, served->from_shard,
                            served->call.partition};
-    uint8_t head[REPLY_HEAD_BYTES];
+    uint8_t head[REPLY_HEAD_BYTES + 8];
+    size_t head_bytes = REPLY_HEAD_BYTES;
     bool is_write = served->call.call.kind == REPLICA_WRITE;
-    if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - REPLY_HEAD_BYTES) {
+    if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - sizeof head) {
         send_pieces(served, to, body);
         /* Only a caller that has not got them all, or runs version 0.2.0, still waits for this. */
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ETOOBIG;
     }
     if (status == -SKEIN_ECANCELED)
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED;
-    uint8_t term[8];
+    uint8_t refusal[16];
     if (status == -SKEIN_ESTALE && is_write && replica) {
-        wire_store(term, order_term(replica), sizeof term);
-        body = bytes_borrow(term, sizeof term);
+        wire_store(refusal, order_term(replica), 8);
+        wire_store(refusal + 8, outcome_index(replica), 8);
+        body = bytes_borrow(refusal, sizeof refusal);
     } else if (status != 0) {
         body = (struct bytes){0};
+    } else if (served->is_numbered) {
+        wire_store(head + head_bytes, replica ? outcome_index(replica) : 0, 8);
+        head_bytes += 8;
     }
     wire_store(head, served->id, 8);
     wire_store(head + 8, (uint64_t)-status, 2);
     wire_store(head + 10, replica ? replica_leader(replica) : 0, 2);
     for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
         wire_store(head + REPLY_STAGES_AT + 4 * i, served->stages.ns[i] / 1000, 4);
+    bool is_probe = served->id == 0; /* its answer must not wait behind long replies */
     int rc =
-        mesh_send(served->shard, served->from, &to, bytes_borrow(head, sizeof head), body, false);
+        mesh_send(served->shard, served->from, &to, bytes_borrow(head, head_bytes), body, is_probe);
     /* Without room for the body, the caller still need not wait for its deadline. */
     if (rc == -SKEIN_EAGAIN && status == 0 && served->call.op == PARTITION_SUBMIT)
         reply(served, is_write ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY, (struct bytes){0});
@@ -222,6 +229,11 @@ decode(struct bytes body, struct served *served)
     served->is_traced = op & CALL_TRACED;
     if (op & CALL_STAMPED)
         served->stamp = order_get_stamp(&in);
+    served->is_numbered = served->stamp.origin && op & CALL_NUMBERED;
+    if (served->is_numbered) {
+        served->stamp.number = wire_get_u64(&in);
+        op &= (uint8_t)~CALL_NUMBERED;
+    }
     op &= (uint8_t) ~(CALL_TRACED | CALL_STAMPED);
     const uint8_t *trace = served->is_traced ? wire_get_raw(&in, sizeof served->trace) : NULL;
     if (trace)
@@ -255,7 +267,8 @@ can_finish(const struct served *served)
         return replica_leader(served->replica) != 0;
     enum mesh_reach reach = call_reaches_leader(served->shard, served->replica, skein_now_ns());
     return reach == MESH_HEARD ||
-           (reach == MESH_ASKED && (call->kind == REPLICA_READ || call->session != 0));
+           (reach == MESH_ASKED &&
+            (call->kind == REPLICA_READ || call->session != 0 || served->is_numbered));
 }
 
 /* **Returns** the scope for its fiber, or NULL if this shard cannot answer it. */

@@ -75,11 +75,10 @@ PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANG
     EXPECT(skein_partitions_session_open(t.node, 600000, &session, soon()) == 0);
     EXPECT(who_answers(SKEIN_READ_LINEARIZABLE) == leader);
 
-    /* A write without a session is never repeated. What is safe goes through another replica. */
+    /* A call that its node does not answer goes through another replica. */
     cut(1, leader);
     begun_ns = skein_now_ns();
-    EXPECT(read_counter(1) == t.counts[1] && ms_since(begun_ns) >= 500 &&
-           ms_since(begun_ns) < 1200);
+    EXPECT(read_counter(1) == t.counts[1] && ms_since(begun_ns) < 400);
     EXPECT(write_once(0, soon(), &ms) == 8 && ms < 100); /* the leader is still suspect */
     /* It stays passed over while it answers no probe. */
     sleep_ms(1100);
@@ -88,13 +87,13 @@ PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANG
     EXPECT(write_once(0, soon(), &ms) == 8 && ms < 300);
     heal();
     sleep_ms(3000);
-    /* Only a write that follows the leader's last answer at once is lost in the link. */
+    /* A write that is lost in the link is sent again, and its first copy stays void. */
     EXPECT(write_once(0, soon(), &ms) == 8 && read_counter(1) == t.counts[1]);
     cut(1, leader);
-    EXPECT(write_once(0, in_ms(1000), &ms) == -SKEIN_EUNKNOWN && ms == 1000);
+    EXPECT(write_once(0, in_ms(1000), &ms) == 8 && ms < 700);
     heal();
     sleep_ms(3000);
-    t.counts[1] = read_counter(1);
+    EXPECT(read_counter(1) == t.counts[1]);
 
     /* A closed connection is noticed at once, and the new leader is remembered. */
     EXPECT(who_answers(SKEIN_READ_LINEARIZABLE) == leader);
@@ -126,7 +125,7 @@ PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANG
 static void
 increment_briefly(struct skein_partitions *node)
 {
-    t.result = (int)skein_partitions_write(node, "\1", 1, "\1", 1, &t.counts[1], 8, in_ms(300));
+    t.result = (int)skein_partitions_write(node, "\1", 1, "\1", 1, &t.counts[1], 8, in_ms(80));
 }
 
 /* A service's write waits in a leader that pauses, and that would relay it when it wakes. */
@@ -139,7 +138,7 @@ expect_no_overtaking(uint32_t origin, uint32_t leader)
     mem_arena_set_current(arena);
     EXPECT_IS(run_on(origin, increment_briefly), -SKEIN_EUNKNOWN);
     for (int turn = 0; run_on(origin, increment_briefly) != 8; turn++)
-        EXPECT(turn < 20);
+        EXPECT(turn < 80);
     sleep_ms(12000);
     EXPECT_IS(read_counter(1), t.counts[1]);
 }
@@ -152,7 +151,7 @@ expect_no_late_arrival(uint32_t origin, uint32_t leader)
     cut(origin, leader);
     EXPECT_IS(run_on(origin, increment_briefly), -SKEIN_EUNKNOWN);
     for (int turn = 0; run_on(origin, increment_briefly) != 8; turn++)
-        EXPECT(turn < 20);
+        EXPECT(turn < 80);
     heal();
     sleep_ms(10000);
     EXPECT_IS(read_counter(1), t.counts[1]);
@@ -178,11 +177,11 @@ PARTITION_SCENARIO(abandon_without_a_replica, {3, .manual = true}, SKEIN_PARTITI
 PARTITION_SCENARIO(wait_for_long_commands, {3, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t leader = move_away(NODE_COUNT);
-    uint8_t *query = mem_zalloc(1 << 20);
+    uint8_t *query = mem_zalloc(3 << 20);
     EXPECT(who_answers(SKEIN_READ_LINEARIZABLE) == leader);
     cut(1, leader);
     uint64_t begun_ns = skein_now_ns();
-    EXPECT(skein_partitions_read(t.node, query, 1, query, 1 << 20, NULL, 0, soon()) == 8);
+    EXPECT(skein_partitions_read(t.node, query, 1, query, 3 << 20, NULL, 0, soon()) == 8);
     EXPECT(ms_since(begun_ns) >= 750);
     mem_free(query);
 }

@@ -68,7 +68,7 @@ REPLICA_SCENARIO(edition_rises_in_sleep, 3)
     sleep_ms(FIXTURE_TIMEOUT_MS);
     EXPECT(!leader->awake && replica_edition(leader).machine == 1);
     envelope_put_status_msg(&out,
-                            &(struct envelope_status_msg){.edition = {REPLICA_EDITION_CONTROL, 2}});
+                            &(struct envelope_status_msg){.edition = {REPLICA_EDITION_LOG, 2}});
     fixture_inject(cluster, 3, 1, &out);
     sleep_ms(2 * FIXTURE_TICK_MS);
     EXPECT(replica_edition(leader).machine == 2);

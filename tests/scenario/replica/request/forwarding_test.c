@@ -33,11 +33,22 @@ host_of(uint32_t node)
 }
 
 static bool
+is_probe_or_its_answer(struct bytes message)
+{
+    const uint8_t *item = message.data + ENVELOPE_FORWARD_HEADER_BYTES;
+    if (message.data[0] == ENVELOPE_FORWARD_REPLY)
+        return wire_load(item, 8) == FORWARD_PROBE_TOKEN && item[8] == ENVELOPE_SESSION;
+    return message.data[0] == ENVELOPE_FORWARD && message.count == ENVELOPE_FORWARD_HEADER_BYTES;
+}
+
+static bool
 passes(struct replica_link *link, uint32_t to, struct bytes message)
 {
     struct path *path = &paths[link->listen_port - 7100][to];
     uint8_t kind = message.data[0];
     EXPECT_IS(envelope_check(message), 0);
+    if (is_probe_or_its_answer(message))
+        return !(path->dropped_kinds >> kind & 1);
     path->counts[kind]++;
     path->bytes_max = message.count > path->bytes_max ? message.count : path->bytes_max;
     path->last[kind].count = 0;
@@ -319,22 +330,19 @@ HOST_SCENARIO(lost_messages)
     skein_scope_cancel(&calls[WRITE].scope);
     EXPECT_IS(end_call(WRITE, 2 * MS_NS), -SKEIN_ECANCELED);
 
-    /* What can be repeated goes to the next leader at once. A plain write waits while the former
-     * leader is heard, and then gives up. */
+    /* What can be repeated goes to the next leader at once. That leader also has the reply to a
+     * plain write. */
     for (int kind = WRITE; kind < CALL_KIND_COUNT; kind++)
         begin_call(kind, session);
     replicas_lead(3);
-    EXPECT(end_call(READ, 0) == 7 && end_call(SESSION_WRITE, 0) == 7 && !calls[WRITE].is_done);
-    sleep_ns(2 * SECOND_NS);
-    EXPECT(!calls[WRITE].is_done);
-    paths[1][2].dropped_kinds = UINT32_MAX;
-    EXPECT_IS(end_call(WRITE, 1500 * MS_NS), -SKEIN_EUNKNOWN);
+    EXPECT(end_call(READ, 0) == 7 && end_call(SESSION_WRITE, 0) == 7);
+    EXPECT_IS(end_call(WRITE, 200 * MS_NS), 6);
 
     paths[1][2].dropped_kinds = 0;
     EXPECT_IS(replicas_write(2, SOON), 8);
 
     /* A node that stops ends its requests, and takes no new ones. */
-    paths[3][2].dropped_kinds = 1u << ENVELOPE_FORWARD_REPLY;
+    paths[1][2].dropped_kinds = paths[3][2].dropped_kinds = 1u << ENVELOPE_FORWARD_REPLY;
     for (int kind = WRITE; kind < CALL_KIND_COUNT; kind++)
         begin_call(kind, session);
     replicas_stop(2);
@@ -369,9 +377,9 @@ HOST_SCENARIO(outcomes)
         enum envelope_outcome outcome;
         int64_t results[CALL_KIND_COUNT];
     } rows[] = {{ENVELOPE_NOT_LEADER, {1, 1, 1}},
-                {ENVELOPE_LOST, {-SKEIN_ENOLEADER, 1, 1}},
-                {ENVELOPE_UNKNOWN, {-SKEIN_EUNKNOWN, 1, 1}},
-                {ENVELOPE_SESSION, {-SKEIN_EUNKNOWN, 1, 1}},
+                {ENVELOPE_LOST, {1, 1, 1}},
+                {ENVELOPE_UNKNOWN, {1, 1, 1}},
+                {ENVELOPE_SESSION, {1, 1, 1}},
                 {ENVELOPE_BUSY, {-SKEIN_EBUSY, -SKEIN_EBUSY, -SKEIN_EBUSY}},
                 {ENVELOPE_TOO_BIG, {-SKEIN_ETOOBIG, -SKEIN_ETOOBIG, -SKEIN_ETOOBIG}},
                 {ENVELOPE_MOVED, {-SKEIN_EMOVED, -SKEIN_EMOVED, -SKEIN_EMOVED}}};
@@ -383,7 +391,7 @@ HOST_SCENARIO(outcomes)
             paths[2][1].dropped_kinds = 1u << ENVELOPE_FORWARD;
             begin_call(kind, session);
             paths[2][1].dropped_kinds = 0;
-            answer(rows[i].outcome, rows[i].outcome == ENVELOPE_SESSION ? 2 : 0);
+            answer(rows[i].outcome, rows[i].outcome == ENVELOPE_SESSION ? 3 : 0);
             int64_t result = end_call(kind, 200 * MS_NS);
             EXPECT_IS(result < 0 ? result : 1, rows[i].results[kind]);
         }
@@ -495,13 +503,11 @@ HOST_SCENARIO(broken_links)
     EXPECT(!calls[READ].is_done && !calls[SESSION_WRITE].is_done);
     break_connection(2, 1);
     EXPECT(end_call(READ, 100 * MS_NS) >= 0 && end_call(SESSION_WRITE, 100 * MS_NS) == 1);
-    EXPECT(!calls[WRITE].is_done);
-    skein_scope_cancel(&calls[WRITE].scope);
-    (void)end_call(WRITE, 2 * MS_NS);
+    EXPECT_IS(end_call(WRITE, 100 * MS_NS), 2);
 
     /* A read that the link refuses is asked again, without waiting for a timeout. */
     paths[2][1].refusals_left = 1;
-    EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, 200 * MS_NS) == 1 && !paths[2][1].refusals_left);
+    EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, 200 * MS_NS) == 2 && !paths[2][1].refusals_left);
 
     /* Another process may be behind the next connection, so the old token is not used again. */
     break_connection(2, 1);
@@ -515,7 +521,7 @@ HOST_SCENARIO(broken_links)
     paths[2][1].is_down = paths[1][2].is_down = true;
     break_connection(2, 1);
     sleep_ns(2 * SECOND_NS);
-    for (int64_t count = 2; count < 12; count++) {
+    for (int64_t count = 3; count < 13; count++) {
         EXPECT(replicas_write(2, SECOND_NS) == count &&
                read_at(2, SKEIN_READ_LINEARIZABLE, 0, SECOND_NS) == count);
         sleep_ns(130 * MS_NS);
@@ -526,12 +532,12 @@ HOST_SCENARIO(broken_links)
     paths[3][1].is_down = true;
     paths[2][3].counts[ENVELOPE_FORWARD] = 0;
     EXPECT_IS(replicas_write(2, 3 * SECOND_NS), -SKEIN_ENOLEADER);
-    EXPECT_IN(paths[2][3].counts[ENVELOPE_FORWARD], 1, 10);
+    EXPECT_IN(paths[2][3].counts[ENVELOPE_FORWARD], 1, 24); /* each time for its token too */
     paths[2][1].is_down = paths[1][2].is_down = paths[3][1].is_down = false;
     cut_off(2, 0);
     sleep_ns(SECOND_NS);
     paths[2][3].counts[ENVELOPE_FORWARD] = 0;
-    EXPECT(replicas_write(2, SOON) == 12 && paths[2][3].counts[ENVELOPE_FORWARD] == 0);
+    EXPECT(replicas_write(2, SOON) == 13 && paths[2][3].counts[ENVELOPE_FORWARD] == 0);
     stop();
 }
 
@@ -719,7 +725,7 @@ HOST_SCENARIO(bad_messages)
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
         check_cuts(&last[kinds[i]]);
     expect_field(&last[ENVELOPE_FORWARD], 25, 8, 1, 0);
-    expect_field(&last[ENVELOPE_FORWARD], 33, 1, 0x50 | ENVELOPE_MORE, 0x50 | ENVELOPE_REQUEST_END);
+    expect_field(&last[ENVELOPE_FORWARD], 33, 1, 0x58 | ENVELOPE_MORE, 0x58 | ENVELOPE_REQUEST_END);
     expect_field(&last[ENVELOPE_FORWARD_REPLY], 29, 1, 0x80 | ENVELOPE_PIECE,
                  0x80 | ENVELOPE_OUTCOME_END);
     expect_field(&last[ENVELOPE_STATUS_MSG], 1, 1, UINT8_MAX, 0);

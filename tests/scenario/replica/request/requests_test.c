@@ -423,6 +423,7 @@ REPLICA_SCENARIO(repeated_write_is_doubtful, 3)
     const struct replica_call write = {follower, REPLICA_WRITE, .session = 9, .sequence = 1,
                                        .command = bytes_borrow(&call.id, 4)};
     fixture_mute(3);
+    host_peer(follower->host, 3)->token = 1; /* without one, the attempt could have no effect */
     EXPECT(replica_start(&write, SKEIN_NEVER, on_done, &call) == 0);
     EXPECT(forward_request(follower, LIST_ENTRY(follower->queue.next, struct request, link), 3));
     sleep_ms(FIXTURE_TIMEOUT_MS + 2 * FIXTURE_TICK_MS);

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a shard has learned about the partitions' leaders, and which node gets a call. */
+#include "cluster/partition/transport/attempt.h"
+#include "replica/inspect.h"
+#include "replica/link/pulse.h"
+#include "replica/reconfig/steer.h"
+
+const struct partition_hint *
+call_hint(const struct partition_shard *shard, uint32_t partition)
+{
+    static const struct partition_hint none;
+    const struct partition_hint *hint = &shard->hints[partition % PARTITION_HINT_COUNT];
+    return hint->partition == partition ? hint : &none;
+}
+
+struct partition_hint *
+call_set_hint(struct partition_shard *shard, uint32_t partition, uint32_t leader)
+{
+    struct partition_hint *hint = &shard->hints[partition % PARTITION_HINT_COUNT];
+    if (hint->partition != partition)
+        *hint = (struct partition_hint){partition};
+    hint->leader = leader;
+    hint->is_set = true;
+    return hint;
+}
+
+bool
+partition_lacks_leader(struct partition_shard *shard, uint32_t id)
+{
+    const struct replica *replica = partition_local(shard, id);
+    if (replica && replica_phase(replica) != REPLICA_FORMING)
+        return replica_leader(replica) == 0;
+    return call_hint(shard, id)->is_set && !call_hint(shard, id)->leader;
+}
+
+uint32_t
+partition_leader(struct partition_shard *shard, const struct partition *partition)
+{
+    struct replica *replica = partition_local(shard, partition->id);
+    if (replica && replica_phase(replica) != REPLICA_FORMING)
+        return replica_leader(replica);
+    uint32_t hint = call_hint(shard, partition->id)->leader;
+    return hint || !partition->holder_count ? hint : partition->holders[0].node;
+}
+
+/* ---- choosing ---- */
+
+struct choices {
+    uint32_t nodes[2 * REPLICA_NODES_MAX];
+    uint32_t count, lane;
+};
+
+static void
+add_choice(struct choices *choices, uint32_t node)
+{
+    if (choices->count < BASE_COUNT_OF(choices->nodes))
+        choices->nodes[choices->count++] = node;
+}
+
+static void
+move_up(struct choices *choices, uint32_t node, uint32_t place)
+{
+    for (uint32_t i = place + 1; i < choices->count; i++) {
+        if (choices->nodes[i] == node) {
+            choices->nodes[i] = choices->nodes[place];
+            choices->nodes[place] = node;
+        }
+    }
+}
+
+static void
+prefer(struct choices *choices, uint32_t node)
+{
+    move_up(choices, node, 0);
+}
+
+static void
+list_root(const struct partition_shard *shard, struct choices *choices)
+{
+    const struct partition_options *options = &shard->host->options;
+    const struct partition_map *map = shard->map;
+    /* A member that is cut off from the root's leader would answer itself with an outdated map. */
+    bool is_last = shard->index == 0 && options->root && !control_figures(options->root).leader;
+    if (options->root && !is_last)
+        add_choice(choices, shard->node);
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        if (map->nodes[i].flags & PARTITION_NODE_ROOT && map->nodes[i].peer.node != shard->node &&
+            !(map->nodes[i].flags & PARTITION_NODE_NO_DATA))
+            add_choice(choices, map->nodes[i].peer.node);
+    const struct roster *members = is_last && !map ? replica_roster(options->root) : NULL;
+    for (uint32_t i = 0; members && i < members->count; i++)
+        if (members->peers[i].node != shard->node)
+            add_choice(choices, members->peers[i].node);
+    if (is_last)
+        add_choice(choices, shard->node);
+    for (uint32_t i = 0; !options->root && mesh_uses_seeds(shard) && i < options->seeds.count; i++)
+        if (!map || !partition_map_node(map, options->seeds.list[i].node))
+            add_choice(choices, options->seeds.list[i].node);
+}
+
+static void
+list_choices(struct partition_shard *shard, const struct partition_call *call,
+             struct choices *choices)
+{
+    const struct partition *partition =
+        shard->map ? partition_map_find(shard->map, call->partition) : NULL;
+    bool anywhere = call->call.kind == REPLICA_READ && call->call.level >= REPLICA_FOLLOWER;
+    *choices = (struct choices){.lane = partition ? partition->lane : 0};
+    if (call->node || partition_call_is_fixed(shard, call)) {
+        add_choice(choices, call->node ? call->node : shard->node);
+        return;
+    }
+    if (!partition || !partition->holder_count)
+        list_root(shard, choices);
+    for (uint32_t i = 0; partition && i < partition->holder_count; i++) {
+        add_choice(choices, partition->holders[i].node);
+        if (anywhere && partition->holders[i].role == PARTITION_LEARNER)
+            prefer(choices, partition->holders[i].node);
+    }
+    if (anywhere)
+        prefer(choices, shard->node);
+    else if (call->op != PARTITION_MAP_READ || !shard->host->options.root)
+        prefer(choices, call_hint(shard, call->partition)->leader);
+    move_up(choices, shard->relay_node, 1);
+}
+
+static bool
+is_avoided(struct partition_shard *shard, uint32_t node, uint64_t now_ns)
+{
+    return mesh_peer(shard, node)->suspect_until_ns > now_ns ||
+           pulse_is_unreliable(link_pulse(shard->host->options.link), node);
+}
+
+/* A write is not sent to a silent node, because it could not simply be repeated. Behind a firewall
+ * that lets nobody dial this node, it would even be applied without its client ever learning so. */
+static uint32_t
+choose(struct partition_shard *shard, const struct choices *choices, const struct attempt *attempt,
+       uint64_t now_ns)
+{
+    uint32_t suspect = 0, silent = 0, attempt_count = attempt->count;
+    bool is_cut = false;
+    /* Every other attempt goes to the best choice, and those in between to each of the rest. */
+    uint32_t first = attempt_count % 2 ? attempt_count / 2 + 1 : 0;
+    for (uint32_t i = 0; i < choices->count; i++) {
+        uint32_t node = choices->nodes[(first + i) % choices->count];
+        if (!mesh_connected(shard, node)) {
+            is_cut |= i == 0;
+            continue;
+        }
+        if (mesh_reach(shard, node, now_ns) == MESH_SILENT) {
+            is_cut |= i == 0;
+            silent = silent ? silent : node;
+            continue;
+        }
+        /* This node's own replica has no better way to the best choice. */
+        bool is_suspect =
+            node == shard->node ? is_cut && first == 0 : is_avoided(shard, node, now_ns);
+        if (!is_suspect)
+            return node;
+        suspect = suspect ? suspect : node;
+    }
+    return suspect || !call_is_repeatable(attempt->call) ? suspect : silent;
+}
+
+void
+call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
+{
+    struct choices choices;
+    list_choices(shard, attempt->call, &choices);
+    attempt->node = choose(shard, &choices, attempt, now_ns);
+    attempt->lane = choices.lane;
+}

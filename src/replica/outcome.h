@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_OUTCOME_H
+#define REPLICA_OUTCOME_H
+
+#include "base/bytes.h"
+#include "replica/order.h"
+
+/*
+ * A node finds out what became of a write whose reply does not come
+ * (docs/design/0097-write-outcomes.md).
+ *
+ * 1. A write that leaves its process has a number, which the leader logs with it.
+ * 2. Every replica records the number and the reply when it executes the write.
+ * 3. An inquiry goes through the log with a higher serial (replica/order.h). So the write precedes
+ *    it, or is never applied.
+ * 4. The answer is "void" only if the replica can have neither missed nor dropped the record.
+ * 5. Only a void write is sent again, and then with a new number.
+ */
+
+#define OUTCOME_REPLY_BYTES_MAX ((size_t)1 << 20)
+#define OUTCOME_INQUIRY_BYTES 32u
+
+/* The first byte of an inquiry's answer. The write's reply follows OUTCOME_APPLIED. */
+enum write_outcome { OUTCOME_UNDECIDED, OUTCOME_VOID, OUTCOME_APPLIED };
+
+/* outcome_index - an index that every write which is sent from now on will follow. It is 0 while
+ * the log edition allows no numbers. */
+uint64_t outcome_index(const struct replica *replica);
+
+/* outcome_inquire - raise the serial of @origin, and make the body of a CONTROL_INQUIRY for the
+ * write of @stamp. @index is an outcome_index from before that write was sent. */
+void outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t index,
+                     uint8_t out_body[OUTCOME_INQUIRY_BYTES]);
+
+/* outcome_read - what @answer says of the write of @stamp. */
+enum write_outcome outcome_read(struct order_stamp stamp, struct bytes answer);
+
+#endif

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_STATE_OUTCOMES_H
+#define REPLICA_STATE_OUTCOMES_H
+
+#include "base/list.h"
+#include "replica/outcome.h"
+
+/* The recent replies to numbered writes (replica/outcome.h). They are neither replicated nor
+ * durable. The replicas of a driver share them, so that many partitions need no more memory. */
+
+struct host;
+
+struct outcome_queue {
+    struct skein_list blocks; /* the oldest first */
+    size_t bytes;
+};
+
+struct outcomes {
+    struct outcome_queue records;      /* one for each write, with its reply if that is short */
+    struct outcome_queue long_replies; /* a second record for each of the others */
+    struct outcome_dropped *dropped;   /* each origin's highest number that has left `records` */
+    size_t dropped_count, dropped_capacity;
+    uint64_t epoch; /* rises when `dropped` overflows and is emptied */
+};
+
+struct replica_outcomes {
+    uint64_t missed_index; /* it can account only for the entries after this one */
+    uint64_t epoch;        /* of struct outcomes, as of that index */
+    uint64_t inquiry_count;
+};
+
+void outcomes_init(struct outcomes *outcomes);
+void outcomes_deinit(struct outcomes *outcomes);
+/* outcomes_expire - drop the records that no origin is likely to ask for any more. */
+void outcomes_expire(struct host *host, uint64_t now_ns);
+
+/* outcomes_record - @replica has executed the write of @stamp, in the entry that it is applying.
+ * @reply is NULL if it has none to give. */
+void outcomes_record(struct replica *replica, struct order_stamp stamp, uint32_t ordinal,
+                     const struct bytes *reply);
+/* outcomes_skip - @replica has reached its applied index without recording the entries. */
+void outcomes_skip(struct replica *replica);
+
+/* outcomes_admit - on a leader, before it appends the inquiry @body: shut out its write. */
+void outcomes_admit(struct replica *replica, struct bytes body);
+/* outcomes_answer - append the answer to the inquiry @body, which @replica is applying. */
+void outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *out);
+
+#endif
