@@ -24,6 +24,13 @@
 #define SLOW_NS UINT64_C(500000000)
 /* Combining pauses for this many times the duration of a slow batch. */
 #define PAUSE_FACTOR 10u
+/* Fewer batches than this seldom share an entry or a packet, so waiting gains nothing. */
+#define CROWD_SHARE_COUNT UINT64_C(64)
+/* How much longer a wave waits for the last one, and for each of its batches that is in flight. */
+#define GRACE_NS_MIN UINT64_C(2000000)
+#define GRACE_NS_EACH UINT64_C(500000)
+/* Counted from the departure of the last wave. */
+#define GRACE_END_NS UINT64_C(30000000)
 
 /* One client's calls. It lives on the client's stack. */
 struct waiter {
@@ -47,6 +54,7 @@ struct kv_combined {
     enum replica_level level;
     struct kv_limits limits;
     uint64_t deadline_ns;
+    uint64_t wave; /* in which it has left */
     struct wire_writer batch;
     struct share *shares;
     size_t share_count, share_capacity;
@@ -170,6 +178,7 @@ release(struct kv_combiner *combiner, uint64_t now_ns)
     memset(combiner->open_of_part, 0, sizeof(combiner->open_of_part));
     for (struct skein_list *link; (link = list_pop_front(&combiner->open));) {
         struct kv_combined *combined = LIST_ENTRY(link, struct kv_combined, link);
+        combined->wave = combiner->commit.number;
         list_push_back(&combiner->sent, link);
         if (skein_spawn(&combiner->fibers, "combined", submit_main, combined, SKEIN_STACK_SMALL) <
             0)
@@ -177,17 +186,54 @@ release(struct kv_combiner *combiner, uint64_t now_ns)
     }
 }
 
+/* Estimates the batches of all waiting clients from those of the next wave. */
+static bool
+is_crowded(const struct kv_combiner *combiner)
+{
+    skein_assert(!list_is_empty(&combiner->open));
+    const struct kv_server *server =
+        LIST_ENTRY(combiner->open.next, struct kv_combined, link)->server;
+    uint64_t share_count = 0;
+    list_for_each (link, &combiner->open)
+        share_count += LIST_ENTRY(link, struct kv_combined, link)->share_count;
+    return share_count * server->clients.waiting_count >
+           CROWD_SHARE_COUNT * combiner->commit.held_count;
+}
+
+/*
+ * A wave costs an entry in each partition and packets between most pairs of nodes, however few
+ * commands it has. In a large cluster it therefore outlasts the usual wait. If the next one left
+ * then, the clients would fall into ever smaller waves, each of which makes the others slower. So
+ * the wait is extended once, by the work that is still in flight. One slow partition adds little.
+ */
+static void
+extend_wait(struct kv_combiner *combiner, uint64_t now_ns)
+{
+    struct group_commit *commit = &combiner->commit;
+    uint64_t end_ns = now_ns + GRACE_NS_MIN, latest_ns = commit->begun_ns + GRACE_END_NS;
+    list_for_each (link, &combiner->sent)
+        if (LIST_ENTRY(link, struct kv_combined, link)->wave == commit->number)
+            end_ns += GRACE_NS_EACH;
+    commit->end_ns = end_ns < latest_ns ? end_ns : latest_ns;
+}
+
 /* A fiber releases the waves, so that the clients that are ready to run can still join. */
 static void
 release_main(void *arg)
 {
     struct kv_combiner *combiner = arg;
+    uint64_t extended_wave = 0;
     while (!skein_cancelled()) {
         uint64_t due_ns = group_commit_due_ns(&combiner->commit), now_ns = skein_now_ns();
-        if (now_ns < due_ns)
+        if (now_ns < due_ns) {
             (void)!skein_wait(&combiner->wake, due_ns);
-        else
+        } else if (combiner->commit.unanswered_count > 0 &&
+                   extended_wave != combiner->commit.number && is_crowded(combiner)) {
+            extended_wave = combiner->commit.number;
+            extend_wait(combiner, now_ns);
+        } else {
             release(combiner, now_ns);
+        }
     }
 }
 

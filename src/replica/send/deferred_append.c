@@ -4,6 +4,20 @@
 #include "base/sometimes.h"
 #include "replica/membership/indexes.h"
 
+/* Appends that may wait longer must follow each other within this time, and be fewer than this. */
+#define GAP_NS_MAX UINT64_C(25000000)
+#define LONGER_ENTRY_COUNT_MAX 8u
+/* Such appends leave when they are already committed, which shows nothing of who is quickest. So
+ * all followers get the first entry after each multiple of this time at once. */
+#define RACE_NS UINT64_C(250000000)
+
+/* The clients of a partition wait at its leader, so none waits for a follower's log. */
+static bool
+may_wait_longer(const struct host *host)
+{
+    return host->options.is_partition && host->driver->group_count > 1;
+}
+
 void
 deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index)
 {
@@ -53,21 +67,46 @@ due_ns(const struct host *host, uint64_t now_ns)
     return now_ns + DEFERRED_APPEND_PERIOD_NS - now_ns % DEFERRED_APPEND_PERIOD_NS;
 }
 
+/* Whether the next append will probably come too late to join this one. */
+static bool
+is_sparse(const struct host *host, const struct peer *peer, uint64_t now_ns)
+{
+    uint64_t gap_ns = now_ns - peer->appended_ns;
+    if (!may_wait_longer(host))
+        return now_ns + gap_ns >= peer->appends_due_ns;
+    return gap_ns >= GAP_NS_MAX || now_ns / RACE_NS != peer->appended_ns / RACE_NS;
+}
+
 void
 deferred_append_on_append(struct replica *replica, struct peer *peer,
                           const struct raft_message *message, uint64_t now_ns)
 {
     skein_assert(message->type == RAFT_APPEND);
-    uint64_t next_expected_ns = now_ns + (now_ns - peer->appended_ns);
-    peer->appended_ns = now_ns;
     struct peer_view *view = view_at(replica, (uint32_t)(peer - replica->host->peers));
     if (peer->appends.count == 0)
         peer->appends_due_ns = due_ns(replica->host, now_ns);
-    bool is_sparse = next_expected_ns >= peer->appends_due_ns && !buggify("load.appends_are_dense");
-    if (is_sparse || view->awaits_append || !is_spare(replica, message))
+    bool is_alone = is_sparse(replica->host, peer, now_ns) && !buggify("load.appends_are_dense");
+    peer->appended_ns = now_ns;
+    if (is_alone || view->awaits_append || !is_spare(replica, message))
         peer->appends_due_ns = 0;
     sometimes_if(peer->appends_due_ns != 0, "commit.append_deferred");
     view->awaits_append = false;
+}
+
+void
+deferred_append_prolong(struct host *host, struct peer *peer, uint64_t now_ns)
+{
+    struct replica *replica = host->groups[0];
+    if (peer->appends_due_ns == 0 || now_ns < peer->appends_due_ns || !may_wait_longer(host) ||
+        !replica_is_leader(replica))
+        return;
+    struct raft_figures log = raft_figures(replica->raft);
+    const struct peer_view *view = view_at(replica, (uint32_t)(peer - host->peers));
+    /* An entry that the quickest has not committed for a whole period needs the others. */
+    uint64_t quiet_ns_max = log.commit < log.last_index ? DEFERRED_APPEND_PERIOD_NS : GAP_NS_MAX;
+    if (now_ns - peer->appended_ns < quiet_ns_max &&
+        log.last_index - view->accepted_index < LONGER_ENTRY_COUNT_MAX)
+        peer->appends_due_ns = due_ns(host, now_ns);
 }
 
 bool

@@ -18,6 +18,9 @@
  * DEFERRED_APPEND_NS_MAX at most. That is also the most that a commit loses when the quickest falls
  * silent.
  *
+ * Each partition of a large cluster gets only an entry or two in that time. Its appends therefore
+ * wait for further periods while the commits keep up, until the next heartbeat at the latest.
+ *
  * Nothing here suspends.
  */
 
@@ -44,6 +47,10 @@ void deferred_append_hurry(struct replica *replica, uint32_t node);
  * wait. */
 void deferred_append_on_append(struct replica *replica, struct peer *peer,
                                const struct raft_message *message, uint64_t now_ns);
+
+/* deferred_append_prolong - if @peer's appends are due but still few, let them wait another period.
+ */
+void deferred_append_prolong(struct host *host, struct peer *peer, uint64_t now_ns);
 
 /* deferred_append_holds - whether @peer's appends are deferred, until peer.appends_due_ns. */
 bool deferred_append_holds(const struct peer *peer, uint64_t now_ns);

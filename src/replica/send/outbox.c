@@ -50,8 +50,13 @@ outbox_flush(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (peer->appends.count == 0 || !deferred_append_holds(peer, skein_now_ns()))
-            flush_peer(host, peer);
+        if (peer->appends.count > 0 && peer->appends_due_ns != 0) {
+            uint64_t now_ns = skein_now_ns();
+            deferred_append_prolong(host, peer, now_ns);
+            if (deferred_append_holds(peer, now_ns))
+                continue;
+        }
+        flush_peer(host, peer);
     }
 }
 
