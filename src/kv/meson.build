@@ -40,7 +40,7 @@ kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command
   'server/local/local_tracking.c', 'server/tracking.c', 'server/feed/catch_up.c', 'server/feed/fetch.c',
   'server/feed/filter.c', 'server/feed/follower.c', 'server/feed/stream.c', 'partition/feed_shared.c')
 kv_server_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
-kv_server_sources += files('fanout_link.c', 'server/fanout.c', 'server/local/local_fanout.c', 'server/pubsub_remote.c')
+kv_server_sources += files('fanout_link.c', 'server/census.c', 'server/fanout.c', 'server/local/local_fanout.c', 'server/pubsub_remote.c')
 if not have_redis # caller.c needs the client even if the library leaves it out
   foreach name : ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts', 'session', 'wait', 'wire']
     kv_server_sources += files('../db/redis' / name + '.c')

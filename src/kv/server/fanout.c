@@ -11,6 +11,7 @@
 
 #include "core/pending.h"
 #include "kv/compat/features.h"
+#include "kv/server/census.h"
 #include "kv/server/server.h"
 #include "skein/shard.h"
 
@@ -35,6 +36,7 @@ struct kv_fanout {
     struct pending_table calls;
     uint32_t serving_count;
     size_t serving_bytes;
+    struct kv_census *census;
 };
 
 struct call {
@@ -69,6 +71,12 @@ fanout_of(struct kv_server *server)
     return server->fanout;
 }
 
+struct kv_census **
+kv_fanout_census(struct kv_server *server)
+{
+    return &fanout_of(server)->census;
+}
+
 /* The result is valid until the next call. */
 static struct peer *
 peer_of(struct kv_fanout *fanout, uint32_t node)
@@ -90,6 +98,7 @@ kv_fanout_close(struct kv_server *server)
     skein_assert(pending_is_empty(&fanout->calls) && fanout->serving_count == 0);
     for (size_t i = 0; i < fanout->peer_count; i++)
         wire_writer_deinit(&fanout->peers[i].partial);
+    kv_census_unref(fanout->census);
     mem_free(fanout->peers);
     mem_free(fanout);
     server->fanout = NULL;
@@ -150,8 +159,9 @@ uint32_t
 kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes request,
               kv_fanout_take_fn *take, void *arg)
 {
-    bool asks =
-        kind == KV_FANOUT_RUNNING ? server->options.fanout_link != NULL : kv_fanout_is_on(server);
+    bool is_for_all_modes =
+        kind == KV_FANOUT_RUNNING || kind == KV_FANOUT_CENSUS || kind == KV_FANOUT_EDITION;
+    bool asks = is_for_all_modes ? server->options.fanout_link != NULL : kv_fanout_is_on(server);
     if (!asks || server->stopping)
         return 0;
     /* Until all nodes are known to answer, silence is no failure. */

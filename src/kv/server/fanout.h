@@ -26,10 +26,11 @@ enum kv_fanout_kind {
     KV_FANOUT_ANSWER,
     KV_FANOUT_COMMAND,
     KV_FANOUT_SCRIPT,
-    KV_FANOUT_KEY_COUNTS,
+    KV_FANOUT_CENSUS, /* kv/server/census.h; it is asked in every mode */
     KV_FANOUT_SUBSCRIPTIONS,
     KV_FANOUT_REFRESH,
-    KV_FANOUT_RUNNING /* kv/server/monitor.h; it is asked in every mode */
+    KV_FANOUT_RUNNING, /* kv/server/monitor.h; it is asked in every mode */
+    KV_FANOUT_EDITION  /* likewise; the answer is kv_server_edition as a u8, if there is a map */
 };
 
 /* How frames travel (kv/fanout_link.c). Neither function suspends. */
@@ -50,6 +51,9 @@ typedef void kv_fanout_take_fn(void *arg, struct bytes answer);
  * **Returns** 0, or a node that seems to be up and has not answered. */
 uint32_t kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes request,
                        kv_fanout_take_fn *take, void *arg);
+
+/* kv_fanout_census - where the latest census is kept, or NULL before the first. */
+struct kv_census **kv_fanout_census(struct kv_server *server);
 
 /* kv_fanout_on_frame - a frame has come from the node @from. Does not suspend. */
 void kv_fanout_on_frame(void *server, uint32_t from, struct bytes frame);

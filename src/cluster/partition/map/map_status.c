@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
-#include "cluster/partition/operator.h"
+#include "cluster/partition/map/leaders.h"
 #include "replica/inspect.h"
 
 #define ROOT_NS SECOND_NS
@@ -78,9 +78,8 @@ describe_partition(struct partition_shard *shard, const struct partition_map *ma
     }
 }
 
-/* A replica that is idle, or has no vote, goes on naming a leader that has lost its majority. */
-static bool
-knows_leader(struct partition_shard *shard, const struct partition_summary *summary)
+bool
+partition_lacks_majority(struct partition_shard *shard, const struct partition_summary *summary)
 {
     uint32_t voter_count = 0, down_count = 0;
     for (uint32_t i = 0; i < summary->holder_count; i++) {
@@ -89,10 +88,18 @@ knows_leader(struct partition_shard *shard, const struct partition_summary *summ
         voter_count++;
         down_count += !partition_node_is_up(shard, summary->holders[i].node);
     }
+    return 2 * down_count >= voter_count;
+}
+
+/* A replica that is idle, or has no vote, goes on naming a leader that has lost its majority. */
+static bool
+knows_leader(struct partition_shard *shard, const struct partition_summary *summary)
+{
     /* Beside an empty replica, the summary's leader is only a guess from the map. */
     struct replica *replica = partition_local(shard, summary->id);
     return replica && replica_phase(replica) != REPLICA_FORMING && summary->leader &&
-           partition_node_is_up(shard, summary->leader) && 2 * down_count < voter_count;
+           partition_node_is_up(shard, summary->leader) &&
+           !partition_lacks_majority(shard, summary);
 }
 
 /* A partition that has just answered is only changing its leader, and is not unavailable. */
@@ -107,17 +114,18 @@ await_leader(struct partition_shard *shard, const struct partition *partition, u
 
 /* Every reply names the leader. A replica on this shard usually knows it without a call. */
 static void
-ask_leaders(struct partition_shard *shard, struct partition_map *map,
-            struct partition_map_status *map_status)
+ask_leaders(struct partition_shard *shard, struct partition_map *map, partition_spare_fn *spare,
+            void *arg, struct partition_map_status *map_status)
 {
     struct partition_call *calls = mem_alloc(map_status->count * sizeof *calls);
-    uint64_t until_ns = skein_deadline_in(LEADERS_NS);
     uint32_t count = 0;
     for (uint32_t i = 0; i < map_status->count; i++)
-        if (!knows_leader(shard, &map_status->partitions[i]))
+        if (!knows_leader(shard, &map_status->partitions[i]) &&
+            !(spare && spare(arg, &map_status->partitions[i])))
             calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
                                                      .partition = map_status->partitions[i].id,
                                                      .call.kind = REPLICA_READ};
+    uint64_t until_ns = skein_deadline_in(LEADERS_NS);
     partition_call_all(shard, calls, count, until_ns);
     for (uint32_t i = 0, at = 0; at < count; i++) {
         struct partition_summary *summary = &map_status->partitions[i];
@@ -239,7 +247,7 @@ note_catching_up(struct partition_map *map, struct partition_map_status *map_sta
 
 static void
 read_map_status(struct partition_shard *shard, unsigned flags, uint32_t partition,
-                struct partition_map_status *out)
+                partition_spare_fn *spare, void *arg, struct partition_map_status *out)
 {
     struct partition_map *map = NULL;
     *out = (struct partition_map_status){.node = shard ? shard->node : 0, .current = !shard};
@@ -264,7 +272,7 @@ read_map_status(struct partition_shard *shard, unsigned flags, uint32_t partitio
         if (!partition_is_empty(map, one))
             describe_partition(shard, map, one, &out->partitions[out->count++]);
     if (flags & PARTITION_ASK_LEADERS)
-        ask_leaders(shard, map, out);
+        ask_leaders(shard, map, spare, arg, out);
     describe_nodes(shard, map, out);
     note_catching_up(map, out);
     partition_map_unref(map);
@@ -274,7 +282,14 @@ void
 partition_map_status(struct partition_shard *shard, unsigned flags,
                      struct partition_map_status *out)
 {
-    read_map_status(shard, flags, REPLICA_REPORTS_ALL, out);
+    read_map_status(shard, flags, REPLICA_REPORTS_ALL, NULL, NULL, out);
+}
+
+void
+partition_map_status_sparing(struct partition_shard *shard, partition_spare_fn *spare, void *arg,
+                             struct partition_map_status *out)
+{
+    read_map_status(shard, PARTITION_ASK_LEADERS, REPLICA_REPORTS_ALL, spare, arg, out);
 }
 
 void
@@ -282,7 +297,7 @@ partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
                            struct partition_map_status *out)
 {
     read_map_status(shard, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS,
-                    partition, out);
+                    partition, NULL, NULL, out);
     const struct replica_report *best =
         partition == REPLICA_REPORTS_ALL ? NULL : replica_reports_best(&out->replica_reports, 0);
     /* Only the nodes of the map were asked, and an old map may lack the one with the best. */

@@ -5,10 +5,14 @@
  * So a node with a partition map asks them all, until all have the newest edition. Editions never
  * decrease, and a new partition inherits its parent's. Release 0.2.0 does not know the question,
  * and has no transactions.
+ *
+ * A partition that is down must not keep a node that has just started from serving the others. Its
+ * edition is at least what any of its replicas has applied, and what another node has learned.
  */
 #include "core/backoff.h"
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/server/fanout.h"
 #include "kv/server/server.h"
 #include "kv/server/submit.h"
 #include "resp/resp.h"
@@ -115,10 +119,44 @@ edition_in(const struct replica_call *call, bool *out_is_older)
 }
 
 static void
+learn(struct kv_server *server, uint32_t edition)
+{
+    if (edition > server->edition.known)
+        server->edition.known = edition < KV_EDITION ? edition : KV_EDITION;
+}
+
+static void
+take_edition(void *server, struct bytes answer)
+{
+    if (answer.count > 0)
+        learn(server, answer.data[0]);
+}
+
+/* Repeats @calls as stale reads, and **returns** the lowest edition. Such a replica may lag, so its
+ * answer does not show that its partition lacks anything. */
+static uint32_t
+ask_survivors(struct kv_server *server, struct kv_call *calls, uint32_t count, uint32_t lowest)
+{
+    bool is_older = false;
+    for (uint32_t i = 0; i < count; i++) {
+        calls[i].call.level = REPLICA_STALE;
+        calls[i].call.stale_ns = UINT64_MAX;
+    }
+    kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t one = edition_in(&calls[i].call, &is_older);
+        lowest = one < lowest ? one : lowest;
+        bytes_unref(&calls[i].call.command);
+        bytes_unref(&calls[i].call.reply);
+    }
+    return lowest;
+}
+
+static void
 ask_partitions(struct kv_server *server)
 {
     static const uint8_t name = KV_INTERNAL_EDITION;
-    uint32_t count = server->layout->count, lowest = KV_EDITION;
+    uint32_t count = server->layout->count, lowest = KV_EDITION, silent_count = 0;
     struct kv_call *calls = mem_alloc(count * sizeof(*calls));
     struct wire_writer out = {0};
     kv_batch_begin(&out, &server->options.limits);
@@ -131,6 +169,10 @@ ask_partitions(struct kv_server *server)
     kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
     server->edition.has_older_leader = server->edition.lacks_txn = false;
     for (uint32_t i = 0; i < count; i++) {
+        if (calls[i].call.status < 0) {
+            calls[silent_count++] = calls[i];
+            continue;
+        }
         uint32_t one = edition_in(&calls[i].call, &server->edition.has_older_leader);
         lowest = one < lowest ? one : lowest;
         /* The first edition is that of a partition which was recovered empty a moment ago. */
@@ -139,9 +181,12 @@ ask_partitions(struct kv_server *server)
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
     }
+    if (silent_count > 0)
+        lowest = ask_survivors(server, calls, silent_count, lowest);
     mem_free(calls);
-    if (lowest > server->edition.known)
-        server->edition.known = lowest;
+    learn(server, lowest);
+    if (silent_count > 0 && server->edition.known < KV_EDITION)
+        kv_fanout_ask(server, KV_FANOUT_EDITION, (struct bytes){0}, take_edition, server);
 }
 
 static void

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/operator.h"
+#include "kv/server/census.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
 #include "kv/command/route.h"
@@ -128,8 +129,10 @@ reply_view(struct kv_local *local, const struct kv_arg *subcommand)
 {
     struct partition_map_status status;
     if (kv_local_is_partitioned(local->server)) {
-        partition_map_status(local->server->partitions,
-                             kv_local_is(subcommand, "myid") ? 0 : PARTITION_ASK_LEADERS, &status);
+        if (kv_local_is(subcommand, "myid"))
+            partition_map_status(local->server->partitions, 0, &status);
+        else
+            kv_census_map_status(local->server, &status);
         kv_local_slots(local, subcommand, &status);
         partition_map_status_deinit(&status);
     } else if (kv_local_is(subcommand, "info")) {

@@ -3,6 +3,7 @@
  */
 #include <string.h>
 
+#include "kv/server/census.h"
 #include "kv/server/fanout.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"
@@ -129,86 +130,6 @@ serve_script(struct kv_server *server, struct bytes digest, struct wire_writer *
     bytes_unref(&text);
 }
 
-/* ---- counts of keys ---- */
-
-/* For each replica: u32 partition | u8 leads | for each database u64 keys | u64 expiring keys. */
-static void
-put_key_counts(void *out, uint32_t id, struct replica *replica)
-{
-    struct kv_machine_stats stats;
-    kv_machine_stats(replica_machine(replica), &stats);
-    wire_put_u32(out, id);
-    wire_put_u8(out, replica_leads(replica));
-    for (size_t db = 0; db < KV_DB_COUNT; db++) {
-        wire_put_u64(out, stats.dbs[db].key_count);
-        wire_put_u64(out, stats.dbs[db].expiring_key_count);
-    }
-}
-
-static void
-serve_key_counts(struct kv_server *server, struct wire_writer *out)
-{
-    for (uint32_t id = 0; id < server->group_count; id++)
-        put_key_counts(out, id, kv_server_group(server, id));
-    if (server->layout->epoch)
-        server->options.visit_part_replicas(server->options.owner, put_key_counts, out);
-}
-
-struct key_census {
-    struct kv_layout *layout;
-    struct part_keys {
-        bool is_from_leader;
-        uint64_t keys[KV_DB_COUNT], expiring[KV_DB_COUNT];
-    } * parts; /* in the order of the layout */
-};
-
-/* A follower's counts may lag, so they are used only until the leader's arrive. */
-static void
-take_key_counts(void *arg, struct bytes answer)
-{
-    const struct key_census *census = arg;
-    struct wire_reader in = wire_reader_of(answer.data, answer.count);
-    while (wire_left(&in) > 0 && !in.failed) {
-        uint32_t id = wire_get_u32(&in);
-        struct part_keys counts = {.is_from_leader = wire_get_u8(&in)};
-        for (size_t db = 0; db < KV_DB_COUNT; db++) {
-            counts.keys[db] = wire_get_u64(&in);
-            counts.expiring[db] = wire_get_u64(&in);
-        }
-        for (uint32_t i = 0; i < census->layout->count && !in.failed; i++)
-            if (census->layout->parts[i].id == id && !census->parts[i].is_from_leader)
-                census->parts[i] = counts;
-    }
-}
-
-void
-kv_local_count_all_keys(struct kv_server *server, struct kv_machine_stats *stats)
-{
-    struct wire_writer own = {0};
-    if (!kv_fanout_is_on(server) || !server->layout->epoch)
-        return;
-    struct key_census census = {kv_layout_ref(server->layout),
-                                mem_zalloc(server->layout->count * sizeof(*census.parts))};
-    serve_key_counts(server, &own);
-    take_key_counts(&census, bytes_borrow(own.data, own.count));
-    wire_writer_deinit(&own);
-    /* Many clients send INFO when they connect, so the others are asked only if that is needed. */
-    bool holds_all = true;
-    for (uint32_t i = 0; i < server->layout->count; i++)
-        holds_all &= kv_server_holds(server, &server->layout->parts[i]);
-    if (!holds_all)
-        kv_fanout_ask(server, KV_FANOUT_KEY_COUNTS, (struct bytes){0}, take_key_counts, &census);
-    memset(stats->dbs, 0, sizeof(stats->dbs));
-    for (uint32_t i = 0; i < census.layout->count; i++) {
-        for (size_t db = 0; db < KV_DB_COUNT; db++) {
-            stats->dbs[db].key_count += census.parts[i].keys[db];
-            stats->dbs[db].expiring_key_count += census.parts[i].expiring[db];
-        }
-    }
-    mem_free(census.parts);
-    kv_layout_unref(census.layout);
-}
-
 void
 kv_fanout_serve(struct kv_server *server, uint32_t from, enum kv_fanout_kind kind,
                 struct bytes request, struct wire_writer *out_answer)
@@ -220,8 +141,12 @@ kv_fanout_serve(struct kv_server *server, uint32_t from, enum kv_fanout_kind kin
     case KV_FANOUT_SCRIPT:
         serve_script(server, request, out_answer);
         break;
-    case KV_FANOUT_KEY_COUNTS:
-        serve_key_counts(server, out_answer);
+    case KV_FANOUT_CENSUS:
+        kv_census_serve(server, request, out_answer);
+        break;
+    case KV_FANOUT_EDITION:
+        if (server->layout->epoch)
+            wire_put_u8(out_answer, (uint8_t)kv_server_edition(server));
         break;
     case KV_FANOUT_SUBSCRIPTIONS:
         kv_pubsub_serve_update(server, from, request, out_answer);

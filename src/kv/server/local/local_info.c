@@ -9,6 +9,7 @@
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "kv/group/group_stats.h"
+#include "kv/server/census.h"
 #include "kv/server/local.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
@@ -767,7 +768,7 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
             continue;
         kv_local_printf(&text, "%s# %s\r\n", text.count ? "\r\n" : "", sections[i].title);
         if (sections[i].put == info_keyspace && !view.for_script)
-            kv_local_count_all_keys(view.server, &view.machine);
+            kv_census_count_keys(view.server, &view.machine);
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);

@@ -2,7 +2,7 @@
 /* SKEIN: the subcommands that concern keys and connections. local_manage.c has the others. */
 #include <string.h>
 
-#include "cluster/partition/operator.h"
+#include "cluster/partition/map/leaders.h"
 #include "kv/server/local.h"
 #include "resp/resp.h"
 
@@ -119,11 +119,24 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_reply_simple(local->out, "OK");
 }
 
+static bool
+has_no_wanted_slot(void *arg, struct partition_summary *summary)
+{
+    const bool *is_wanted = arg;
+    return !memchr(is_wanted + summary->first_slot, true,
+                   summary->last_slot - summary->first_slot + 1);
+}
+
 static void
 partition_slots(struct kv_local *local, const struct kv_arg *keys, uint32_t count)
 {
     struct partition_map_status map_status;
-    partition_map_status(local->server->partitions, PARTITION_ASK_LEADERS, &map_status);
+    bool *is_wanted = mem_zalloc(KV_SLOT_COUNT * sizeof *is_wanted);
+    for (uint32_t i = 0; i < count; i++)
+        is_wanted[kv_slot(keys[i])] = true;
+    partition_map_status_sparing(local->server->partitions, has_no_wanted_slot, is_wanted,
+                                 &map_status);
+    mem_free(is_wanted);
     kv_reply_array(local->out, count);
     for (uint32_t i = 0; i < count; i++) {
         uint32_t slot = kv_slot(keys[i]), at = 0;
