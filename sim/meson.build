@@ -92,6 +92,12 @@ if build_tests
     test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c', dependencies: [sim_user, replica, cluster]),
       suite: ['unit', 'unsanitized'], timeout: 180)
   endforeach
+  if have_cluster
+    traffic_test = executable('sim_traffic_test', 'traffic_test.c', dependencies: sim)
+    test('sim/traffic', traffic_test, args: ['6', '32', '6', '256', '24', '256'],
+      suite: ['unit', 'full', 'unsanitized'], timeout: 1800)
+    test('sim/traffic_soak', traffic_test, args: ['6', '32', '100', '512'], suite: 'soak', timeout: 3600)
+  endif
   errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c', dependencies: [sim_user, replica])
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)

@@ -107,6 +107,7 @@ struct sim_net {
     bool blocked[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
     uint16_t refused_ports[SIM_MACHINE_MAX + 1];
     uint64_t clogged_until_ns[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
+    uint32_t send_counts[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1]; /* on streams; from, to */
 };
 
 struct sim_conn *conn_new(struct sim_net *net, struct sim_host *client, struct sim_host *server);

@@ -176,6 +176,7 @@ take(struct sim_end *end, const struct backend_op *op, size_t space)
         }
         push_segment(end, SEGMENT_DATA, segment);
         end->host->sent_bytes += bytes;
+        end->conn->net->send_counts[end->host->number][end->peer->host->number]++;
     }
     return (int64_t)bytes;
 }
