@@ -11,7 +11,7 @@ fixtures = {
   'replica_cluster_common': ['replica_cluster.c'],
   'replica_cluster_kernel': ['replica_cluster_kernel.c'],
   'scenario_runner': ['scenario.c'],
-  'server_fake': ['server_fake.c', 'server_fake_client.c'],
+  'server_fake': ['server_fake.c', 'server_fake_census.c', 'server_fake_client.c'],
   'tls_fixture': ['tls_fixture.c'], # a certificate authority; needs have_tls
   'tls_pair': ['tls_pair.c'],
   'wal_disk_model': ['wal_disk_model.c'],

@@ -8,8 +8,6 @@
 
 #include "base/units.h"
 #include "core/backend.h"
-#include "cluster/partition/map/leaders.h"
-#include "replica/inspect.h"
 #include "kv/server/wait.h"
 #include "kv/server/functions.h"
 #include "kv/server/local.h"
@@ -239,12 +237,6 @@ bool
 replica_has_leases(const struct replica *replica)
 {
     return the_fake->has_leases;
-}
-
-uint32_t
-replica_leader(const struct replica *replica)
-{
-    return 0;
 }
 
 bool
@@ -599,19 +591,6 @@ partition_map_status(struct partition_shard *shard, unsigned flags,
 {
     *out = the_fake->map_status;
     out->current = out->settled = true;
-}
-
-void
-partition_map_status_sparing(struct partition_shard *shard, partition_spare_fn *spare, void *arg,
-                             struct partition_map_status *out)
-{
-    partition_map_status(shard, PARTITION_ASK_LEADERS, out);
-}
-
-bool
-partition_lacks_majority(struct partition_shard *shard, const struct partition_summary *summary)
-{
-    return false;
 }
 
 void
