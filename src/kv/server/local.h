@@ -73,8 +73,6 @@ void kv_local_run_on_nodes(struct kv_local *local, const struct kv_subcommand *r
                            const struct kv_arg *argv, uint32_t argc);
 /* kv_local_fetch_script - if this node's cache lacks the script, copy it from any other's. */
 void kv_local_fetch_script(struct kv_server *server, struct kv_arg digest);
-/* kv_local_count_all_keys - make stats->dbs cover all partitions, if kv_fanout_is_on. */
-void kv_local_count_all_keys(struct kv_server *server, struct kv_machine_stats *stats);
 
 /* kv_local_is_partitioned - also true on a data node that has no map yet. */
 static inline bool
