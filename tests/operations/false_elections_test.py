@@ -102,6 +102,9 @@ def main():
             release.keep_loaded()
             time.sleep(0.5)
         assert current.finish() <= release.finish(), "failure detection has deposed a live leader"
+        if current.groups and not any(map(throttled_periods, current.groups)):
+            print("SKIP: the machine is so busy that no node has reached its quota")
+            sys.exit(SKIP)
 
 
 main()

@@ -92,7 +92,7 @@ struct host_sickness {
 /* ---- peer/silence.h ---- */
 
 struct peer_silence {
-    uint64_t led_ns, gap_ns; /* its last message as a leader, and the average gap between those */
+    uint64_t led_ns, gap_ns; /* its last message as a leader, and the longest recent gap */
     uint64_t overdue_ns;     /* when it is pinged unless another arrives; 0: none is expected */
     uint64_t missed_ns;      /* when its status message was last found overdue */
 };
