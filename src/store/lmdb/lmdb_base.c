@@ -406,6 +406,7 @@ lmdb_view_unref(struct lmdb_table *table, struct lmdb_view *view)
     list_remove(&view->link);
     table->view_count--;
     mem_free(view->checked);
+    lmdb_forget_found(view);
     mem_free(view);
 }
 
@@ -436,6 +437,7 @@ lmdb_map_grow(struct lmdb_table *table)
     view->txn = NULL;
     mem_free(view->checked);
     view->checked = NULL;
+    lmdb_forget_found(view);
     int rc = mdb_env_set_mapsize(table->env, table->map_bytes * 2);
     if (rc == 0)
         table->map_bytes *= 2;

@@ -128,6 +128,7 @@ struct lmdb_view {
     uint64_t root; /* 0: empty */
     struct lmdb_pages pages;
     struct lmdb_checked *checked; /* lmdb_large.c; may be NULL */
+    struct lmdb_found *found;     /* lmdb_reach.c; may be NULL */
     struct skein_list link;       /* lmdb_table.views */
 };
 

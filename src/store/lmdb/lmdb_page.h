@@ -4,9 +4,10 @@
 
 #include <string.h>
 
+#include "base/wire.h"
 #include "store/lmdb/lmdb_int.h"
 
-/* The pages of version 1 of LMDB's file format, on a little-endian machine. They are read only to
+/* The pages of version 1 of LMDB's file format, on a little-endian machine. They are read to
  * foresee what LMDB will touch, and may be damaged. */
 
 #define PAGE_IS_BRANCH 1u
@@ -71,7 +72,14 @@ static inline int
 compare_node(const struct page_node *node, MDB_val key)
 {
     bool is_longer = node->key_bytes > key.mv_size;
-    int order = memcmp(node->key, key.mv_data, is_longer ? key.mv_size : node->key_bytes);
+    size_t common = is_longer ? key.mv_size : node->key_bytes, at = 0;
+    const uint8_t *other = key.mv_data;
+    for (; at + 8 <= common; at += 8) {
+        uint64_t a = wire_load(node->key + at, 8), b = wire_load(other + at, 8);
+        if (a != b)
+            return __builtin_bswap64(a) < __builtin_bswap64(b) ? -1 : 1;
+    }
+    int order = memcmp(node->key + at, other + at, common - at);
     return order ? order : is_longer - (node->key_bytes < key.mv_size);
 }
 

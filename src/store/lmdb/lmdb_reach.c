@@ -9,8 +9,10 @@
  * together even if they are visited in no order.
  */
 #include "base/amount.h"
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 #include "store/lmdb/lmdb_page.h"
 
 #define AHEAD_PAGES_MAX 128u
@@ -22,6 +24,15 @@
 /* What is fetched for a rehearsal must still be in memory at its next pass. */
 #define WANTED_PAGES_MAX 8192u
 #define TREE_DEPTH_MAX 32u
+#define FOUND_COUNT 4096u
+
+/* The nodes of the small values that were found a moment ago, by a hash of their keys. Each pass of
+ * a rehearsal looks up the same rows, and then the commands do. */
+struct lmdb_found {
+    uint64_t until_ns;
+    const struct page_node *nodes[FOUND_COUNT];
+    uint8_t tags[FOUND_COUNT]; /* more of the hash, so that another key's page is seldom touched */
+};
 
 /* The way from the root to a leaf. */
 struct path {
@@ -255,9 +266,16 @@ lmdb_has_own_pages(const struct lmdb_view *view, MDB_val stored)
            ((uintptr_t)stored.mv_data & (view->pages.page_bytes - 1)) == sizeof(struct page);
 }
 
-/* As descend, and on to the value if the leaf has the key @at. */
+static MDB_val
+value_of(const struct page_node *node)
+{
+    return (MDB_val){node->words[0], (void *)(node->key + node->key_bytes)};
+}
+
+/* Goes to the leaf, and on to the value if the leaf has the key @at. It sets *@out_node, if given,
+ * only for a value that lies within the leaf. */
 static int
-reach_node(struct lmdb_access *access, MDB_val at)
+reach_node(struct lmdb_access *access, MDB_val at, const struct page_node **out_node)
 {
     const struct lmdb_pages *pages = &access->view->pages;
     struct path path;
@@ -270,6 +288,9 @@ reach_node(struct lmdb_access *access, MDB_val at)
     const struct page_node *node = node_at(pages, leaf, index);
     if (!node || compare_node(node, at) != 0)
         return 0;
+    if (out_node && leaf->flags & PAGE_IS_LEAF && node->words[1] == 0 && node->words[2] == 0 &&
+        node->key + node->key_bytes + node->words[0] <= (const uint8_t *)leaf + pages->page_bytes)
+        *out_node = node;
     return need(access, &path, run_below(pages, leaf, index));
 }
 
@@ -280,23 +301,70 @@ lmdb_reach_value(struct lmdb_access *access, MDB_val at, MDB_val stored)
     if (!lmdb_has_own_pages(access->view, stored) || !foresees(access) ||
         !is_absent(access, run_of_value(pages, number_of(pages, stored.mv_data), stored.mv_size)))
         return 0;
-    return reach_node(access, at);
+    return reach_node(access, at, NULL);
 }
 
-int
-lmdb_reach_entry(struct lmdb_access *access, struct bytes key)
+static int
+reach_long_entry(struct lmdb_access *access, struct bytes key)
 {
     struct space_key buffer;
     uint64_t space = access->view->root;
-    if (!foresees(access))
-        return 0;
     while (key.count > SEGMENT_BYTES) {
         MDB_val at = lmdb_key_of(&buffer, space, key.data, SEGMENT_BYTES, true), link;
-        int rc = reach_node(access, at);
+        int rc = reach_node(access, at, NULL);
         if (rc < 0 || mdb_get(access->view->txn, access->table->dbi, &at, &link) != 0 ||
             lmdb_link_check(at, link, &space) < 0)
             return rc;
         key = bytes_borrow(key.data + SEGMENT_BYTES, key.count - SEGMENT_BYTES);
     }
-    return reach_node(access, lmdb_key_of(&buffer, space, key.data, key.count, false));
+    return reach_node(access, lmdb_key_of(&buffer, space, key.data, key.count, false), NULL);
+}
+
+static void
+note_found(struct lmdb_view *view, uint32_t hash, const struct page_node *node)
+{
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (!view->found)
+        view->found = mem_zalloc(sizeof(*view->found));
+    if (now_ns >= view->found->until_ns) {
+        memset(view->found, 0, sizeof(*view->found));
+        view->found->until_ns = now_ns + LMDB_SEEN_NS;
+    }
+    view->found->nodes[hash % FOUND_COUNT] = node;
+    view->found->tags[hash % FOUND_COUNT] = (uint8_t)(hash >> 24);
+}
+
+void
+lmdb_forget_found(struct lmdb_view *view)
+{
+    mem_free(view->found);
+    view->found = NULL;
+}
+
+int
+lmdb_reach_entry(struct lmdb_access *access, struct bytes key, MDB_val *out_stored)
+{
+    const struct lmdb_found *found = access->view->found;
+    const struct page_node *node = NULL;
+    struct space_key buffer;
+    bool looks = foresees(access);
+    if (key.count > SEGMENT_BYTES)
+        return looks ? reach_long_entry(access, key) : 0;
+    if (found && skein_coarse_now_ns() >= found->until_ns)
+        found = NULL;
+    if (!found && !looks)
+        return 0;
+    const MDB_val at = lmdb_key_of(&buffer, access->view->root, key.data, key.count, false);
+    uint32_t hash = crc32c(0, key.data, key.count);
+    if (found && found->tags[hash % FOUND_COUNT] == hash >> 24)
+        node = found->nodes[hash % FOUND_COUNT];
+    if (!node || compare_node(node, at) != 0) {
+        node = NULL;
+        int rc = looks ? reach_node(access, at, &node) : 0;
+        if (!node)
+            return rc;
+        note_found(access->view, hash, node);
+    }
+    *out_stored = value_of(node);
+    return 1;
 }

@@ -41,8 +41,11 @@ int lmdb_reach_seek(struct lmdb_access *access, MDB_val at) SKEIN_MUST_CHECK;
 /* lmdb_reach_next - @current is the key as the cursor gave it. */
 int lmdb_reach_next(struct lmdb_access *access, MDB_val current) SKEIN_MUST_CHECK;
 int lmdb_reach_value(struct lmdb_access *access, MDB_val at, MDB_val stored) SKEIN_MUST_CHECK;
-/* lmdb_reach_entry - before lmdb_get. */
-int lmdb_reach_entry(struct lmdb_access *access, struct bytes key) SKEIN_MUST_CHECK;
+/* lmdb_reach_entry - before lmdb_find. It may also return 1 with that call's result. */
+int lmdb_reach_entry(struct lmdb_access *access, struct bytes key,
+                     MDB_val *out_stored) SKEIN_MUST_CHECK;
+/* lmdb_forget_found - before the view's transaction ends. */
+void lmdb_forget_found(struct lmdb_view *view);
 /* lmdb_has_own_pages - whether a value lies outside its leaf. */
 bool lmdb_has_own_pages(const struct lmdb_view *view, MDB_val stored);
 
@@ -57,8 +60,10 @@ size_t lmdb_snapshot_fetch(struct store_snapshot *snapshot);
 void lmdb_warming_end(struct lmdb_table *table);
 
 /* ---- lmdb_resident.c: which pages are in memory ---- */
+/* A page that was just used is the last that the kernel drops, so it is not asked again so soon. */
+#define LMDB_SEEN_NS UINT64_C(100000000)
 struct lmdb_residence {
-    uint64_t *seen; /* the first pages of runs that were there a moment ago; may be NULL */
+    const void **seen; /* the first pages of runs that were there a moment ago; may be NULL */
     uint64_t seen_until_ns;
     uint64_t next_sample_ns, sample_count;
     /* A simulated table has a model of the page cache if it has a judge, and else no misses. */
@@ -67,13 +72,12 @@ struct lmdb_residence {
     uint64_t absent_count;
 };
 bool lmdb_is_resident(struct lmdb_table *table, const struct lmdb_view *view, struct lmdb_run run);
+void lmdb_note_fetched(struct lmdb_table *table, const struct lmdb_view *view, struct lmdb_run run);
 /* lmdb_sample_is_cold - now and then, look whether a part of the file is not in memory. */
 bool lmdb_sample_is_cold(struct lmdb_table *table);
 void lmdb_residence_deinit(struct lmdb_residence *residence);
-/* The model. lmdb_model_evict drops all pages, lmdb_model_forget has all in memory, and
- * lmdb_model_load brings a run there. */
+/* The model. lmdb_model_evict drops all pages, and lmdb_model_forget has all in memory. */
 void lmdb_model_evict(struct lmdb_table *table);
 void lmdb_model_forget(struct lmdb_table *table);
-void lmdb_model_load(struct lmdb_table *table, struct lmdb_run run);
 
 #endif

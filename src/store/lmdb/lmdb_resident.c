@@ -9,9 +9,7 @@
 #include "skein/timer.h"
 #include "store/lmdb/lmdb_int.h"
 
-/* A page that was just used is the last that the kernel drops, so it is not asked again so soon. */
-#define SEEN_COUNT 1024u
-#define SEEN_NS (100 * MS_NS)
+#define SEEN_COUNT 2048u
 #define SAMPLE_GAP_NS (250 * MS_NS)
 #define SAMPLE_RUNS 64u
 #define SAMPLE_RUN_PAGES 64u
@@ -43,15 +41,28 @@ lmdb_is_resident(struct lmdb_table *table, const struct lmdb_view *view, struct 
         return run.first >= residence->absent_count || !residence->absent[run.first];
     if (!residence->seen)
         residence->seen = mem_alloc(SEEN_COUNT * sizeof(*residence->seen));
-    uint64_t now_ns = skein_coarse_now_ns(), *seen = &residence->seen[run.first % SEEN_COUNT];
+    uint64_t now_ns = skein_coarse_now_ns();
+    const void **seen = &residence->seen[run.first % SEEN_COUNT];
+    const void *address = view->pages.map + run.first * view->pages.page_bytes;
     if (now_ns >= residence->seen_until_ns) {
         memset(residence->seen, 0, SEEN_COUNT * sizeof(*residence->seen));
-        residence->seen_until_ns = now_ns + SEEN_NS;
+        residence->seen_until_ns = now_ns + LMDB_SEEN_NS;
     }
-    if (*seen != run.first && count_absent(&view->pages, run) > 0)
+    if (*seen != address && count_absent(&view->pages, run) > 0)
         return false;
-    *seen = run.first;
+    *seen = address;
     return true;
+}
+
+void
+lmdb_note_fetched(struct lmdb_table *table, const struct lmdb_view *view, struct lmdb_run run)
+{
+    struct lmdb_residence *residence = &table->residence;
+    if (run.first < residence->absent_count)
+        residence->absent[run.first] = 0;
+    if (residence->seen)
+        residence->seen[run.first % SEEN_COUNT] =
+            view->pages.map + run.first * view->pages.page_bytes;
 }
 
 /* The runs are spread evenly. They move on only while they find nothing, so that a cold part that
@@ -90,6 +101,7 @@ lmdb_model_evict(struct lmdb_table *table)
 {
     struct lmdb_residence *residence = &table->residence;
     skein_assert(residence->judge);
+    lmdb_forget_found(table->view);
     mem_free(residence->absent);
     residence->absent_count = table->view->pages.last + 1;
     residence->absent = mem_alloc(residence->absent_count);
@@ -100,11 +112,4 @@ void
 lmdb_model_forget(struct lmdb_table *table)
 {
     table->residence.absent_count = 0;
-}
-
-void
-lmdb_model_load(struct lmdb_table *table, struct lmdb_run run)
-{
-    if (run.first < table->residence.absent_count)
-        table->residence.absent[run.first] = 0;
 }

@@ -36,16 +36,19 @@ base_get(struct lmdb_table *table, struct lmdb_view *view, struct lmdb_reader *r
 {
     if (view->root == 0)
         return -SKEIN_ENOTFOUND;
-    if (lmdb_reach_entry(&(struct lmdb_access){table, view, reader}, key) < 0)
-        return -SKEIN_EAGAIN;
-    uint64_t begun_ns = lmdb_read_begin();
     MDB_val stored;
-    int rc = lmdb_find(view->txn, table->dbi, view->root, key, &stored);
+    bool blocks = reader->on_miss == STORE_MISS_BLOCKS;
+    uint64_t begun_ns = blocks ? lmdb_read_begin() : 0;
+    int rc = lmdb_reach_entry(&(struct lmdb_access){table, view, reader}, key, &stored);
+    if (rc < 0)
+        return rc;
+    rc = rc > 0 ? 0 : lmdb_find(view->txn, table->dbi, view->root, key, &stored);
     if (rc == 0 && table->lends && stored.mv_size >= LMDB_LARGE_BYTES)
         rc = lmdb_large_check(view, key, stored, out_value);
     else if (rc == 0)
         rc = lmdb_entry_check(key, stored, out_value);
-    lmdb_read_end(table, begun_ns);
+    if (blocks)
+        lmdb_read_end(table, begun_ns);
     return rc;
 }
 

@@ -134,7 +134,7 @@ lmdb_fetch(struct lmdb_access *access)
             continue;
         run_job(access, runs + begin, i + 1 - begin);
         for (page_count = 0; begin <= i; begin++)
-            lmdb_model_load(table, runs[begin]);
+            lmdb_note_fetched(table, access->view, runs[begin]);
         table->slow_until_ns = skein_deadline_in(LMDB_SLOW_FOR_NS);
     }
     table->counts.warm_total += count;
@@ -150,7 +150,7 @@ lmdb_fetch_blocking(struct lmdb_access *access)
     size_t count = take_wanted(access->reader, &runs);
     start_reads(&(struct job){&access->view->pages, runs, count});
     for (size_t i = 0; i < count; i++)
-        lmdb_model_load(access->table, runs[i]);
+        lmdb_note_fetched(access->table, access->view, runs[i]);
     mem_free(runs);
     if (judge) {
         access->table->counts.slow_read_total++;
@@ -258,7 +258,7 @@ lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
          left > 0 && warming.count > 0; left--) {
         size_t missed_count = 0;
         for (size_t i = 0; i < warming.count; i++)
-            if (lmdb_reach_entry(&access, warming.keys[i]) < 0)
+            if (lmdb_reach_entry(&access, warming.keys[i], &(MDB_val){0}) < 0)
                 warming.keys[missed_count++] = warming.keys[i];
         warming.count = missed_count;
         (void)lmdb_fetch(&access);
