@@ -220,7 +220,7 @@ void skein_table_warm(struct skein_table *table, const struct skein_bytes *keys,
  * helper thread reads the disk, and do not block the shard. They ignore cancellation. The snapshot
  * is then of no use in apply or query.
  */
-void skein_table_allow_waits(struct skein_table *snapshot);
+void skein_table_allow_waits(struct skein_table *table);
 
 /*
  * skein_table_rehearse - read ahead for work that must not suspend, and whose keys are not known.

@@ -387,9 +387,8 @@ skein_table_warm(struct skein_table *table, const struct skein_bytes *keys, size
 }
 
 void
-skein_table_allow_waits(struct skein_table *snapshot)
+skein_table_allow_waits(struct skein_table *table)
 {
-    struct skein_table *table = snapshot;
     OBJECT_CHECK(table);
     OWNER_CHECK(table->shard);
     USAGE_REQUIRE(table->origin, "the table is no snapshot; take one with skein_table_snapshot");

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A program's cold table: which calls of skein/table.h block the shard, and how often. */
+#include "replica/api/table_machine.h"
+#include "skein/machine.h"
 #include "skein/table.h"
 #include "store/cold.h"
 #include "tests/scenario/fixture/host.h"
@@ -104,4 +106,74 @@ HOST_SCENARIO(only_unrehearsed_work_blocks)
     EXPECT_THAT(stats.key_count == ROW_COUNT - 120 && blocked_count == 0, "%u waits",
                 blocked_count);
     close_cold(table);
+}
+
+/* ---- a state machine that rehearses its commands ---- */
+
+static void
+apply_chain(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+    remove_chain(NULL, table, *(const uint8_t *)command->data);
+}
+
+static void
+rehearse_command(void *commands, struct skein_table *scratch, size_t index)
+{
+    apply_chain(scratch, (const struct skein_command *)commands + index, NULL);
+}
+
+static int
+read_ahead(void *table)
+{
+    const struct skein_command *commands;
+    size_t count = skein_command_upcoming(&commands);
+    skein_table_rehearse(table, rehearse_command, (void *)commands, count);
+    return 0;
+}
+
+static int
+adopt_table(void **out_machine, const char *dir, void *table)
+{
+    *out_machine = table;
+    return 0;
+}
+
+static int
+no_position(void *table, struct skein_bytes *out_position)
+{
+    return -SKEIN_ENOTFOUND;
+}
+
+static void
+run_replica(void *table)
+{
+    struct skein_machine_ops ops = {.name = "chains", .apply = apply_chain, .query = apply_chain};
+    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
+    table_machine_complete(&ops, &extras);
+    extras.open_durable = adopt_table;
+    extras.position = no_position;
+    extras.throttle = read_ahead;
+    const struct skein_replica_options options = {
+        "cold", 1, "1=127.0.0.1:7101", "/replica", &ops, table, .segment_bytes = 1 << 20};
+    struct skein_replica *replica = NULL;
+    struct skein_table_stats stats;
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    EXPECT_THAT(skein_replica_open_with(&replica, &options, &extras, why) == 0, "%s", why);
+    EXPECT_THAT(skein_replica_write(replica, "\3", 1, why, sizeof why, SKEIN_NEVER) == 0,
+                "no write");
+    skein_table_stats(table, &stats);
+    EXPECT_THAT(stats.key_count == ROW_COUNT - 20 && blocked_count == 0, "%u waits", blocked_count);
+    skein_replica_stop(replica, SKEIN_NEVER);
+}
+
+HOST_SCENARIO(a_machine_reads_ahead_for_its_next_entry)
+{
+    const struct skein_command *commands;
+    struct skein_scope scope;
+    EXPECT_THAT(skein_command_upcoming(&commands) == 0, "there are commands outside `throttle`");
+    skein_scope_init(&scope);
+    EXPECT_THAT(skein_spawn(&scope, "replica", run_replica, open_cold(), SKEIN_STACK_LARGE) == 0,
+                "no fiber");
+    skein_scope_join(&scope);
+    store_cold_judge_set(NULL);
 }
