@@ -88,7 +88,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
             continue;
         if (ordinal == count)
             break;
-        skein_assert(request->state == REQUEST_QUEUED);
+        skein_assert(request->state == REQUEST_QUEUED && request->admitted_term == proposal->term);
         list_remove(&request->link);
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
@@ -245,8 +245,12 @@ propose_queue(struct replica *replica)
     /* Group commit: while the log is busy with two writes, the next one collects writes. */
     int rc = 1;
     for (uint32_t i = 0;
-         i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++)
+         i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++) {
+        /* Resolving an entry may suspend, and the writes that came meanwhile are unchecked. */
+        if (i > 0)
+            request_admit_writes(replica);
         rc = propose_entry(replica, now_ns);
+    }
     if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)
         replica_signal(replica);
 }
