@@ -178,7 +178,10 @@ take_reply(struct request *request, const struct envelope_reply *reply)
     memcpy(request->timing.leader_us, reply->stage_us, sizeof(reply->stage_us));
     switch (reply->outcome) {
     case ENVELOPE_DONE:
-        request_finish(replica, request, 0, reply->reply.data, reply->reply.count);
+        if (request->inquiry.state == INQUIRY_POSSIBLE && buggify("outcome.reply_lost"))
+            lose_reply(request);
+        else
+            request_finish(replica, request, 0, reply->reply.data, reply->reply.count);
         return;
     case ENVELOPE_NOT_LEADER:
     case ENVELOPE_LOST:

@@ -79,7 +79,7 @@ may_still_answer(const struct request *request, uint64_t now_ns)
 static bool
 is_given_up(const struct request *request, struct evidence evidence, uint64_t now_ns)
 {
-    if (request->inquiry.state == INQUIRY_POSSIBLE || request->inquiry.state == INQUIRY_RUNNING)
+    if (request->inquiry.state == INQUIRY_RUNNING)
         return false;
     if (request->stamp.number && request->is_reply_lost)
         return true;
@@ -102,6 +102,8 @@ review(struct request *request, uint32_t route, uint64_t now_ns)
             request_finish(replica, request, -SKEIN_EUNKNOWN, NULL, 0);
         return;
     }
+    if (request->inquiry.state == INQUIRY_POSSIBLE && buggify("outcome.false_suspicion"))
+        acts = true;
     if (!acts)
         return;
     request->suspicion_count++;

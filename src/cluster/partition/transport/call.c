@@ -341,6 +341,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
         renew_stamp(shard, attempt, hint, status, body);
         return;
     }
+    if (status == 0 && attempt->index && buggify("outcome.reply_lost"))
+        status = -SKEIN_EUNKNOWN;
     size_t head_bytes = REPLY_HEAD_BYTES;
     if (status == 0 && attempt->form == FORM_NUMBERED) {
         head_bytes += 8;

@@ -59,6 +59,8 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
             amount_min(now_ns + options->tick_ns, pulse_await(link_pulse(shard->host->options.link),
                                                               attempt->node, attempt->sent_ns));
     }
+    if (attempt->index && buggify("outcome.false_suspicion"))
+        return 0;
     if (now_ns < attempt->trusted_until_ns || !mesh_is_mute(shard, attempt->node, now_ns))
         return next_ns;
     uint32_t mute_ticks = mesh_peer(shard, attempt->node)->calls.unanswered_count;
