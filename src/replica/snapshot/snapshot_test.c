@@ -384,7 +384,7 @@ taken(struct test_cluster *cluster)
 static bool
 has_edition(struct test_cluster *cluster, uint64_t node)
 {
-    return test_status(cluster, (uint32_t)node).edition.log == REPLICA_EDITION_COMPARES;
+    return test_status(cluster, (uint32_t)node).edition.log == REPLICA_EDITION_LOG;
 }
 
 REPLICA_SCENARIO(by_entries, 1)

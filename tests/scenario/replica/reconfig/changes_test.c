@@ -304,7 +304,7 @@ REPLICA_SCENARIO(older_member, 3)
     fixture_start_led_by(cluster, 1);
     struct replica *leader = fixture_replica(cluster, 1);
     struct replica_peer *wanted = &leader->change.target.peers[1];
-    host_peer(leader->host, 2)->edition.log = REPLICA_EDITION_KEYS - 1;
+    leader->edition.log = host_peer(leader->host, 2)->edition.log = REPLICA_EDITION_KEYS - 1;
     BEGIN(REMOVE, 3);
     memset(&wanted->key, 1, sizeof wanted->key);
     EXPECT(!step(cluster, "runs a version that knows keys and host names"));
@@ -699,6 +699,7 @@ REPLICA_SCENARIO(removed_node_ends, 3)
     const struct replica_call call = {third, REPLICA_WRITE, .command = bytes_borrow("1234", 4)};
     EXPECT(replica_start(&call, SKEIN_NEVER, on_closed, &is_closed) == 0);
     struct request *request = LIST_ENTRY(third->queue.next, struct request, link);
+    request->timing.sent_ns = skein_now_ns();
     request->refused_by = 1;
     request->refused_until_ns = SKEIN_NEVER;
     BEGIN(REMOVE, 3);
