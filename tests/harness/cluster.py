@@ -51,18 +51,21 @@ class Cluster(Sandbox):
     def data(self, node):
         return self.dir / str(node)
 
+    def host_of(self, node):
+        return self.host
+
     def address(self, *nodes):
         """For --connect: where clients reach these nodes, or the founders."""
-        return ",".join(f"{self.host}:{self.base + node}" for node in nodes or self.founders())
+        return ",".join(f"{self.host_of(node)}:{self.base + node}" for node in nodes or self.founders())
 
     def peer(self, node):
-        return (f"{self.key(node)}@" if self.keyed else "") + f"{self.host}:{self.base + 100 + node}"
+        return (f"{self.key(node)}@" if self.keyed else "") + f"{self.host_of(node)}:{self.base + 100 + node}"
 
     def peers(self, *nodes):
         return ",".join(f"{node}={self.peer(node)}" for node in nodes)
 
     def url(self, node):
-        return f"http://{self.host}:{self.base + 200 + node}"
+        return f"http://{self.host_of(node)}:{self.base + 200 + node}"
 
     def quic(self, node):
         return f"quic://{self.peer(node)}"
@@ -131,7 +134,7 @@ class Cluster(Sandbox):
             self.while_running(node, lambda: self.serves(node), f"node {node} serves")
 
     def await_edition(self, node):
-        """A new cluster serves before it raises its edition, and cannot raise it while a founder is away."""
+        """A new cluster serves a moment before it has raised its edition."""
         log_edition = 4 if self.has_http else 2  # only management asks for control commands at once
         self.while_running(node, lambda: int(self.info(node)["edition"].split(".")[0]) >= log_edition,
                            "the edition has risen")
@@ -139,15 +142,15 @@ class Cluster(Sandbox):
     # ---- asking ----
 
     def client(self, node=1, resp3=False, **options):
-        return Client(self.base + node, resp3, **{"host": self.host, "form": self.form} | options)
+        return Client(self.base + node, resp3, **{"host": self.host_of(node), "form": self.form} | options)
 
     def resp(self, node):
         """A client whose replies are flat texts."""
-        return Client(self.base + node, host=self.host, form=flat)
+        return Client(self.base + node, host=self.host_of(node), form=flat)
 
     def ask(self, node, *words):
         """The plain reply to one command, on a connection of its own."""
-        with Client(self.base + node, host=self.host) as client:
+        with Client(self.base + node, host=self.host_of(node)) as client:
             return client(*words)
 
     def set_keys(self, node, values):
@@ -158,7 +161,7 @@ class Cluster(Sandbox):
     def check_keys(self, node, values):
         """Waits only for answers. A wrong one fails at once."""
         def read():
-            with Client(self.base + node, host=self.host) as client:
+            with Client(self.base + node, host=self.host_of(node)) as client:
                 replies = client.pipeline([["GET", key] for key in values])
             return not any(isinstance(reply, Error) for reply in replies) and replies
         replies = until(read, f"node {node} answers reads")
@@ -170,7 +173,7 @@ class Cluster(Sandbox):
             return client.info(*sections)
 
     def http(self, node, method, path, body=None, headers=None):
-        return web.request(self.host, self.base + 200 + node, method, path, body, headers)
+        return web.request(self.host_of(node), self.base + 200 + node, method, path, body, headers)
 
     def api(self, node, method, path, body=None, headers=None):
         """The JSON of a request that must succeed. It waits while 503 says that nothing was changed."""
@@ -215,7 +218,7 @@ class Discovered(Cluster):
     """`count` founders that find each other by gossip. A node that starts later is a standby."""
 
     def gossip(self, node):
-        return f"{self.host}:{self.base + 150 + node}"
+        return f"{self.host_of(node)}:{self.base + 150 + node}"
 
     def defaults(self, node):
         return super().defaults(node) | {

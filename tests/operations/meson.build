@@ -99,3 +99,8 @@ test('operations/endurance', endurance_test, args: skein_exe,
   suite: ['program', 'long', 'unsanitized'], timeout: 600)
 test('operations/endurance_soak', endurance_test, args: [skein_exe, '--hour'],
   suite: ['program', 'soak', 'unsanitized'], timeout: 7200)
+
+foreach shape : ['plain', 'partitioned']
+  test('operations/faults_' + shape, find_program('faults_test.py'), args: [skein_exe, shape],
+    suite: ['program', 'full', 'unsanitized'], is_parallel: false, timeout: 3600)
+endforeach
