@@ -24,16 +24,16 @@ def find_etcd(session: Session) -> str:
 
 
 def etcdctl(group: Any, *words: str) -> str:
-    endpoints = ",".join(f"127.0.0.1:{group.base + n}" for n in (1, 2, 3))
+    endpoints = group.address(1, 2, 3)
     return output("etcdctl", "--endpoints", endpoints, *words, statuses=(0, 1), env={"ETCDCTL_API": "3"})
 
 
 @contextmanager
-def cluster(session: Session) -> Iterator[Server]:
+def cluster(session: Session, launcher: Any = peers.Measured) -> Iterator[Server]:
     program = find_etcd(session)
     session.result.values["version"] = output(program, "--version").split()[2]
-    with peers.Measured("", 0) as group:
-        urls = {n: f"http://127.0.0.1:{group.base + n}" for n in (1, 2, 3, 101, 102, 103)}
+    with launcher("", 0) as group:
+        urls = {n: f"http://{group.host_of(n % 100)}:{group.base + n}" for n in (1, 2, 3, 101, 102, 103)}
         for n in 1, 2, 3:
             # It keeps every revision, so its default quota of 2 GiB would fill up.
             group.spawn(n, [

@@ -1,28 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the path between the nodes costs: failover, waking a follower's clients, and encryption."""
+"""What the path between the nodes costs: waking a follower's clients, and encryption."""
 
 import ctypes
-import http.client
-import json
 import multiprocessing
 import os
 import random
-import socket
 import statistics
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import Any
 
-from . import etcd, servers
+from . import servers
 from .servers import Server, peers, shape
-from .session import Failed, Result, Run, Session, Skipped, estimate, mean, output, ratios, spread
+from .session import Failed, Result, Run, Session, Skipped, estimate, mean, output, ratios
 
 NODES = 1, 2, 3
 TRANSPORTS = "TCP", "TLS", "QUIC"
-ATTEMPT_SECONDS, FAILOVER_SECONDS_MAX = 0.25, 30
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 # QUIC sends huge packets to a loopback address, so the namespace gets another one.
 ETHERNET_HOST = "192.0.2.1"
@@ -48,67 +43,6 @@ def cluster(session: Session, transport: str, *flags: str, host: str = "127.0.0.
         for node in NODES:
             group.await_ready(node)
         yield Server(transport, session, group)
-
-
-def post(port: int, path: str, body: dict[str, str]) -> Any:
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=ATTEMPT_SECONDS)) as connection:
-        connection.request("POST", path, json.dumps(body))
-        return json.load(connection.getresponse())
-
-
-def writes(server: Server, node: int) -> bool:
-    port = server.group.base + node
-    with suppress(OSError, ValueError, http.client.HTTPException):
-        if server.name == "etcd":
-            return "header" in post(port, "/v3/kv/put", {"key": "YQ==", "value": "Yg=="})
-        with socket.create_connection(("127.0.0.1", port), ATTEMPT_SECONDS) as connection:
-            connection.sendall(b"SET a b\r\n")
-            return connection.recv(512).startswith(b"+OK")
-    return False
-
-
-def leader_of(server: Server) -> int:
-    def leads(node: int) -> bool:
-        status = post(server.group.base + node, "/v3/maintenance/status", {})
-        return bool(status.get("leader") == status["header"]["member_id"])
-
-    if server.name != "etcd":
-        return server.node()
-    return int(peers.until(lambda: next(filter(leads, NODES), 0), "etcd has a leader"))
-
-
-def kill_leader(server: Server) -> Run:
-    # A node that has just started keeps the shared disk busy. The kill falls anywhere between two heartbeats.
-    time.sleep(min(server.session.form.seconds, 1) + random.uniform(0, 0.1))
-    leader = leader_of(server)
-    follower, process = leader % len(NODES) + 1, server.group.processes[leader]
-    began = time.monotonic()
-    process.kill()
-    # A write counts only if the old leader cannot have committed it.
-    while not (writes(server, follower) and process.poll() is not None):
-        if time.monotonic() > began + FAILOVER_SECONDS_MAX:
-            raise Failed(f"{server.name}: no failover")
-    run = {"ms": 1000 * (time.monotonic() - began)}
-    server.group.spawn(leader, process.args)
-    peers.until(lambda: all(writes(server, node) for node in NODES), "the killed node is back")
-    return run
-
-
-def failover(session: Session) -> None:
-    """The leader of three nodes gets SIGKILL, and a client writes through a follower until it succeeds.
-    It gives each attempt 250 ms. Skein and etcd {version} have their default settings."""
-    with ExitStack() as stack:
-        clusters = {f"Skein over {name}": stack.enter_context(cluster(session, name)) for name in TRANSPORTS}
-        clusters["etcd"] = stack.enter_context(etcd.cluster(session))
-        runs = session.turns(list(clusters), lambda name: kill_leader(clusters[name]))
-    rows = session.table("cluster", "writes stop, ms", "to etcd's median")
-    usual_ms = statistics.median(run["ms"] for run in runs["etcd"])
-    for name, own in runs.items():
-        shares = [run["ms"] / usual_ms for run in own]
-        rows.append([name, spread([run["ms"] for run in own]), f"{statistics.median(shares):.3f}"])
-        if name != "etcd":
-            floor, goal = (None, 0.1) if "QUIC" in name else (0.15, 0.03)
-            session.target(f"failover of {name}, to etcd's", shares, floor, goal, at_most=True)
 
 
 def wake(server: Server, node: int, subscribes: bool) -> Run:
