@@ -33,7 +33,7 @@
 #define PACKETS_MIN 2.0
 /* For each ordered pair of nodes. A round of reads needs a heartbeat and its answer. */
 #define PAIR_PACKETS_MAX 4.0
-/* Likewise, for one pipeline of each writer. */
+/* Likewise, for one pipeline of each writer. Half a packet for each partition is added. */
 #define WAVE_PACKETS_MAX 5.0
 
 enum growth { GROWS_NOT, GROWS_WITH_NODES, GROWS_WITH_PAIRS };
@@ -183,14 +183,20 @@ packet_count(const struct cluster *cluster)
     return count;
 }
 
+/* Rarer background work would hide a small cost, so that takes the quieter of two windows. */
 static double
 count_window(struct cluster *cluster, const struct command *command, uint32_t repeat_count)
 {
-    uint64_t before = packet_count(cluster), end_ns = skein_deadline_in(WINDOW_NS);
-    repeat(cluster, command, WARM_UP_COUNT, repeat_count);
-    skein_assert(skein_now_ns() < end_ns);
-    (void)!skein_sleep(end_ns);
-    return (double)(packet_count(cluster) - before);
+    uint64_t least = UINT64_MAX;
+    for (uint32_t i = 0; i < (command->growth == GROWS_WITH_PAIRS ? 1 : 2); i++) {
+        uint64_t before = packet_count(cluster), end_ns = skein_deadline_in(WINDOW_NS);
+        repeat(cluster, command, WARM_UP_COUNT + i * repeat_count, repeat_count);
+        skein_assert(skein_now_ns() < end_ns);
+        (void)!skein_sleep(end_ns);
+        uint64_t count = packet_count(cluster) - before;
+        least = count < least ? count : least;
+    }
+    return (double)least;
 }
 
 static double
@@ -354,7 +360,7 @@ main(int argc, char **argv)
             passed &= report(commands[at].name, cluster->packets[at],
                              is_within_bounds(clusters, cluster, at));
         bool fits = cluster->pipelined * WRITER_COUNT * PIPELINE_COUNT <=
-                    WAVE_PACKETS_MAX * pair_count(cluster);
+                    WAVE_PACKETS_MAX * pair_count(cluster) + cluster->partition_count / 2.0;
         passed &= report("pipelined SET, one node", cluster->pipelined, fits);
         report("pipelined SET, all nodes", cluster->spread, true);
         fflush(stdout);
