@@ -94,7 +94,7 @@ if build_tests
   endforeach
   if have_cluster
     traffic_test = executable('sim_traffic_test', 'traffic_test.c', dependencies: sim)
-    test('sim/traffic', traffic_test, args: ['6', '32', '6', '256', '24', '256'],
+    test('sim/traffic', traffic_test, args: ['6', '32', '6', '256', '12', '64', '24', '256'],
       suite: ['unit', 'full', 'unsanitized'], timeout: 1800)
     test('sim/traffic_soak', traffic_test, args: ['6', '32', '100', '512'], suite: 'soak', timeout: 3600)
   endif
