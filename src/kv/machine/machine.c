@@ -567,14 +567,36 @@ kv_machine_keys(void *opaque)
     return &kv_machine_of(opaque)->keys;
 }
 
+static uint64_t
+next_expiry_ms(struct keyspace *keys)
+{
+    uint64_t key_ms = kv_keyspace_next_expiry_ms(keys), field_ms = kv_fields_next_expiry_ms(keys);
+    return key_ms < field_ms ? key_ms : field_ms;
+}
+
+/* If the indexes are not in memory, work counts as due. The entry for it then reads them ahead. */
+static uint64_t
+next_expiry_ms_when_cold(struct keyspace *keys)
+{
+    const struct store_cold_ops *cold = store_cold_ops_of(keys->table);
+    uint64_t field_expiry_ms = keys->field_expiry_ms;
+    cold->on_miss(keys->table, NULL, STORE_MISS_FAILS);
+    uint64_t next_ms = next_expiry_ms(keys);
+    cold->on_miss(keys->table, NULL, STORE_MISS_BLOCKS);
+    if (keys->failure != -SKEIN_EAGAIN)
+        return next_ms;
+    keys->failure = 0;
+    keys->field_expiry_ms = field_expiry_ms;
+    return 0;
+}
+
 uint64_t
 kv_machine_next_expiry_ms(void *opaque)
 {
     struct keyspace *keys = kv_machine_keys(opaque);
     if (keys->garbage_count > 0)
         return 0;
-    uint64_t key_ms = kv_keyspace_next_expiry_ms(keys), field_ms = kv_fields_next_expiry_ms(keys);
-    return key_ms < field_ms ? key_ms : field_ms;
+    return store_is_cold(keys->table) ? next_expiry_ms_when_cold(keys) : next_expiry_ms(keys);
 }
 
 uint32_t

@@ -31,7 +31,8 @@ struct rehearsal {
     struct kv_arg *argv;
     size_t argv_capacity;
     struct wire_writer reply;
-    struct wire_writer done; /* a byte for each query: it has found all its pages */
+    struct wire_writer done;   /* a byte for each query: it has found all its pages */
+    uint64_t script_run_count; /* which seeds math.random */
     uint8_t edition_max;
     struct pass {
         uint64_t overlay_bytes_max, expected_us;
@@ -252,6 +253,7 @@ run_pass(void *arg, struct store_table *view)
     *keys = rehearsal->start;
     keys->table = view;
     rehearsal->pass = (struct pass){0};
+    rehearsal->scripting.run_count = rehearsal->script_run_count;
     if (writes(rehearsal)) {
         if (store_overlay_open(&keys->table, view) < 0)
             return;
@@ -274,6 +276,7 @@ run_pass(void *arg, struct store_table *view)
 static void
 borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
 {
+    rehearsal->script_run_count = own->run_count;
     rehearsal->scripting = (struct kv_scripting){.vm = own->vm,
                                                  .slots = own->slots,
                                                  .find_slots = own->find_slots,

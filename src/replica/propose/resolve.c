@@ -203,7 +203,7 @@ queued_write(const struct replica *replica, uint32_t position)
 /* Lets a machine on disk read ahead for the writes that are about to run. Suspends.
  * **Returns** false if the first @count writes, or the state, are no longer the same. */
 static bool
-read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count)
+read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count, uint64_t time_ms)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     if (!persist_is_machines(replica) || !ops->prepare)
@@ -222,7 +222,7 @@ read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count)
         if (--resolved_count == 0 || (request->in_session && body.count > 0))
             break;
     }
-    persist_prepare_commands(replica, bodies, body_count);
+    persist_prepare_commands(replica, bodies, body_count, time_ms);
     mem_free(bodies);
     /* Other fibers only take requests out, or append new ones, whose need is unknown. */
     const struct request *last = queued_write(replica, count - 1);
@@ -239,13 +239,14 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
         replica->load || replica->applied_index != raft_figures(replica->raft).last_index;
     if (replica->resolve_waits)
         return (struct bytes){0};
-    if (!read_ahead(replica, resolved_count, *count)) {
-        replica_signal(replica);
-        return (struct bytes){0};
-    }
     /* The time that apply will give to the commands. */
     uint64_t time_ms = replica_stamp(replica);
     time_ms = time_ms > replica->log_time_ms ? time_ms : replica->log_time_ms;
+    /* The time is fixed first, because it decides which rows are read. */
+    if (!read_ahead(replica, resolved_count, *count, time_ms)) {
+        replica_signal(replica);
+        return (struct bytes){0};
+    }
     struct building b = {.parts = mem_alloc(*count * sizeof(*b.parts)),
                          .entry_bytes = ENTRY_HEADER_BYTES};
     struct bytes entry = {0};

@@ -19,6 +19,7 @@ bool apply_parked_read(struct replica *replica, struct request *request);
 /* persist_prepare_entry, _reads, _commands - let the machine read ahead. Suspend. */
 void persist_prepare_entry(struct replica *replica, const struct raft_entry *entry);
 void persist_prepare_reads(struct replica *replica);
-void persist_prepare_commands(struct replica *replica, const struct bytes *commands, size_t count);
+void persist_prepare_commands(struct replica *replica, const struct bytes *commands, size_t count,
+                              uint64_t time_ms);
 
 #endif

@@ -70,15 +70,14 @@ prepare_machine(struct replica *replica, enum upcoming_kind kind, uint64_t entry
     const struct replica_ahead *ahead = &replica->host->ahead;
     if (!ops->persist)
         return ops->prepare(replica->machine, ahead->list, ahead->count);
-    uint64_t now_ms = kind == UPCOMING_APPLY ? entry_ms : replica_now_ms(replica);
+    uint64_t now_ms = kind == UPCOMING_QUERY ? replica_now_ms(replica) : entry_ms;
     struct preparation preparation = {
         .pulse = {on_progress},
         .upcoming = {.kind = kind,
                      .commands = ahead->list,
                      .count = ahead->count,
                      .index = replica->applied_index + (kind != UPCOMING_QUERY),
-                     .time_ms =
-                         amount_max(replica->log_time_ms, kind == UPCOMING_QUERY ? 0 : now_ms),
+                     .time_ms = amount_max(replica->log_time_ms, entry_ms),
                      .now_ms = now_ms,
                      .edition = replica->edition.machine},
         .host = replica->host,
@@ -155,11 +154,12 @@ persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
 }
 
 void
-persist_prepare_commands(struct replica *replica, const struct bytes *commands, size_t count)
+persist_prepare_commands(struct replica *replica, const struct bytes *commands, size_t count,
+                         uint64_t time_ms)
 {
     for (size_t i = 0; i < count; i++)
         ahead_add(&replica->host->ahead, commands[i]);
-    prepare(replica, UPCOMING_RESOLVE, 0);
+    prepare(replica, UPCOMING_RESOLVE, time_ms);
 }
 
 void

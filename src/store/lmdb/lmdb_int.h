@@ -299,6 +299,7 @@ struct lmdb_change {
     struct bytes key;   /* valid as long as the level */
     struct bytes value; /* valid until the next change is read */
     bool is_removal;
+    bool may_be_absent; /* it is a removal that has not looked at the base */
 };
 struct lmdb_changes lmdb_changes_open(const struct lmdb_level *level);
 /* lmdb_changes_next - there must be one. */

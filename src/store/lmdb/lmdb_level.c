@@ -94,6 +94,8 @@ lmdb_changes_next(struct lmdb_changes *changes)
     int rc = changes->ops->cursor_next(changes->removed, &change.key, &change.value);
     skein_assert(rc == 0);
     change.is_removal = true;
+    change.may_be_absent = change.value.count > 0;
+    change.value.count = 0;
     return change;
 }
 

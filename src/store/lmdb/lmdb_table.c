@@ -168,6 +168,19 @@ lmdb_table_edit(struct store_table *base, const void *key, size_t key_bytes, siz
     return rc;
 }
 
+/* As below_get, for a key of the active level. No reader fetches the row beneath such a key, so
+ * this gives -SKEIN_EAGAIN if it is not in memory. */
+static int
+find_beneath(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
+{
+    enum store_miss on_miss = table->reader.on_miss;
+    if (lmdb_is_cold(&table->base))
+        table->reader.on_miss = STORE_MISS_FAILS;
+    int rc = below_get(table, key, out_value);
+    table->reader.on_miss = on_miss;
+    return rc;
+}
+
 static int
 lmdb_table_remove(struct store_table *base, const void *key, size_t key_bytes)
 {
@@ -175,16 +188,25 @@ lmdb_table_remove(struct store_table *base, const void *key, size_t key_bytes)
     struct lmdb_level *active = table->active;
     struct bytes view = bytes_borrow(key, key_bytes), top = {0}, below = {0};
     int here = level_get(active, view, &top);
-    int beneath = here == -SKEIN_ENOTFOUND ? here : below_get(table, view, &below);
+    int beneath = here;
+    if (here == 0)
+        beneath = find_beneath(table, view, &below);
+    else if (here == 1)
+        beneath = below_get(table, view, &below);
     size_t value_bytes = here == 0 ? top.count : below.count;
     bytes_unref(&top);
     bytes_unref(&below);
     if (here < 0)
         return here;
+    /* A deletion with a value tells the flush that the row may not exist. */
+    bool may_be_absent = here == 0 && beneath == -SKEIN_EAGAIN;
+    if (may_be_absent)
+        beneath = 0;
     if (beneath < 0 && (here == 1 || beneath != -SKEIN_ENOTFOUND))
         return beneath;
     if (beneath == 0) {
-        int rc = active->removed->ops->put(active->removed, key, key_bytes, (struct bytes){0});
+        int rc = active->removed->ops->put(active->removed, key, key_bytes,
+                                           bytes_borrow("?", may_be_absent));
         if (rc < 0)
             return rc;
     }

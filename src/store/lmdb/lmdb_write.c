@@ -143,6 +143,8 @@ step_apply(struct flush *flush, MDB_cursor *cursor, struct lmdb_record *record)
             rc = lmdb_remove(cursor, at->root, change.key);
         else
             rc = lmdb_put(cursor, at->root, change.key, change.value, &record->next_space);
+        if (rc == -SKEIN_ENOTFOUND && change.may_be_absent)
+            rc = 0;
     }
     if (rc == -SKEIN_ENOTFOUND)
         return -SKEIN_ECORRUPT; /* the key was there when it was removed */

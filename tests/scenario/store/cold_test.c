@@ -108,6 +108,25 @@ HOST_SCENARIO(only_unrehearsed_work_blocks)
     close_cold(table);
 }
 
+/* A rehearsal finds such rows in memory, and so fetches nothing for them. */
+HOST_SCENARIO(removing_rows_that_were_just_written_never_blocks)
+{
+    struct skein_table *table = open_cold();
+    for (uint32_t row = ROW_COUNT - 50; row < ROW_COUNT + 50; row++)
+        EXPECT_THAT(skein_table_write(table, &row, 4, "v", 1) == 0, "no put");
+    for (unsigned i = 0; i < 100; i++) /* here the simulated table loses its pages */
+        EXPECT_THAT(skein_table_throttle(table) == 0, "the table is full");
+    blocked_count = 0;
+    for (uint32_t row = ROW_COUNT - 50; row < ROW_COUNT + 50; row++)
+        EXPECT_THAT(skein_table_remove(table, &row, 4) == 0, "no removal");
+    EXPECT_THAT(blocked_count == 0, "%u waits", blocked_count);
+    EXPECT_THAT(skein_table_persist(table, "m", 1) == 0, "no persist");
+    for (uint32_t row = 0; row < ROW_COUNT + 50; row++)
+        EXPECT_THAT((skein_table_read(table, &row, 4, NULL, 0) > 0) == (row < ROW_COUNT - 50),
+                    "row %u is wrong", row);
+    close_cold(table);
+}
+
 /* ---- a state machine that rehearses its commands ---- */
 
 static void
