@@ -25,7 +25,6 @@ operations_cases = {
                'soak': ['tools_outlast_their_default_timeouts', 'a_wait_without_progress_ends']},
   'table_file': {'long': ['an_idle_file_shrinks_or_is_named', 'a_restore_names_its_room'],
                  'full': ['a_backup_hurries_and_leaves_no_waste', 'partitions_shrink_and_are_measured']},
-  'cold_data': {'full': []},
   'batching': {'long': []},
   'libraries': {'soak': []},
 }
@@ -69,6 +68,9 @@ foreach store_kind, sizes : {'memory': ['--size', '2G'], 'lmdb': ['--size', '3G'
   test('operations/full_size_' + store_kind, full_size_test, args: [skein_exe, '--store', store_kind, sizes],
     suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 7200)
 endforeach
+
+test('operations/cold_data', find_program('cold_data_test.py'), args: skein_exe,
+  suite: ['program', 'soak', 'unsanitized'], is_parallel: false, timeout: 3600)
 
 test('operations/overload', find_program('overload_test.py'),
   args: executable('long_polls', 'long_polls.c', dependencies: http),

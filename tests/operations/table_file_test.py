@@ -98,7 +98,7 @@ def a_restore_names_its_room():
         assert "cannot store the state" in cluster.log(1) and "another program" not in cluster.log(1), cluster.log(1)
         shutil.rmtree(cluster.data(1) / "table")
 
-        cluster.start(1, disk=Disk(size_bytes=(10 + missing) * MIB))
+        cluster.start(1, disk=Disk(size_bytes=(10 + missing + 3) * MIB))  # and room to run in
         cluster.await_ready(1)
         expect(cluster, 2400, "DBSIZE")
 
