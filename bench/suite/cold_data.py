@@ -15,6 +15,7 @@ from .session import Failed, Run, Session, Skipped, median, number, output, rati
 # Of the hashes, and of the fields in each.
 HASH_COUNT = 500
 SMALL_KEY_BYTES, SMALL_VALUE_BYTES = 16, 100
+SEGMENTS = ("--segment-bytes", "16M")
 
 
 def measure_pings(skein: str, limited: list[str], data_bytes: int) -> dict[str, Run]:
@@ -62,14 +63,16 @@ def measure_file(skein: str, limited: list[str], key_count: int, seconds: float)
 
     with peers.Measured("", 0) as group:
         file = Path(group.dir) / "data/table/data.mdb"
-        start(group, "Skein", skein, [])
+        # One flush is quick, and leaves the smallest file to compare with.
+        start(group, "Skein", skein, [], "--checkpoint-log-bytes", "1G", *SEGMENTS)
         with peers.Client(group.base + 1) as client:
             cold.write(client, (mset(range(first, first + 1000)) for first in range(0, key_count, 1000)), 8)
-            # Flush the rest of the log, which was sized for a node without a limit.
+            flush_count = group.log(1).count(" persisted ")
             client("CONFIG", "SET", "checkpoint-entries", 1)
-            client("DEL", "nothing")
-        dirtied_bytes(group.processes[1].pid)
-        start(group, "Skein", skein, limited, "--snapshot-bytes-per-second", "100M")
+            # A start reads the whole log, which would not fit into the limit.
+            peers.until(lambda: client("DEL", "nothing") == 0 and group.log(1).count(" persisted ") > flush_count
+                        and len(list(group.dir.glob("data/wal/*.wal"))) <= 2, "the keys are only in the file")
+        start(group, "Skein", skein, limited, "--snapshot-bytes-per-second", "100M", *SEGMENTS)
         sizes = [file.stat().st_size]
         with peers.Client(group.base + 1) as client:
             def overwrite() -> None:
