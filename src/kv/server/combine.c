@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/trace/trace.h"
@@ -30,7 +31,7 @@
 #define GRACE_NS_MIN UINT64_C(2000000)
 #define GRACE_NS_EACH UINT64_C(500000)
 /* Counted from the departure of the last wave. */
-#define GRACE_END_NS UINT64_C(30000000)
+#define GRACE_END_NS UINT64_C(100000000)
 
 /* One client's calls. It lives on the client's stack. */
 struct waiter {
@@ -204,17 +205,26 @@ is_crowded(const struct kv_combiner *combiner)
  * A wave costs an entry in each partition and packets between most pairs of nodes, however few
  * commands it has. In a large cluster it therefore outlasts the usual wait. If the next one left
  * then, the clients would fall into ever smaller waves, each of which makes the others slower. So
- * the wait is extended once, by the work that is still in flight. One slow partition adds little.
+ * the wait is extended for as long as batches are being answered. A slow partition ends that.
+ * @flying_count is the number of batches that were in flight at the last extension.
  */
-static void
-extend_wait(struct kv_combiner *combiner, uint64_t now_ns)
+static bool
+extend_wait(struct kv_combiner *combiner, uint64_t *flying_count, uint64_t now_ns)
 {
     struct group_commit *commit = &combiner->commit;
-    uint64_t end_ns = now_ns + GRACE_NS_MIN, latest_ns = commit->begun_ns + GRACE_END_NS;
+    uint64_t count = 0;
+    if (commit->unanswered_count == 0 || !is_crowded(combiner))
+        return false;
     list_for_each (link, &combiner->sent)
-        if (LIST_ENTRY(link, struct kv_combined, link)->wave == commit->number)
-            end_ns += GRACE_NS_EACH;
-    commit->end_ns = end_ns < latest_ns ? end_ns : latest_ns;
+        count += LIST_ENTRY(link, struct kv_combined, link)->wave == commit->number;
+    if (count >= *flying_count)
+        return false;
+    *flying_count = count;
+    /* The time that the wave has taken so far shows how fast the nodes are. */
+    uint64_t grace_ns =
+        amount_max(GRACE_NS_MIN + count * GRACE_NS_EACH, (now_ns - commit->begun_ns) / 2);
+    commit->end_ns = amount_min(now_ns + grace_ns, commit->begun_ns + GRACE_END_NS);
+    return true;
 }
 
 /* A fiber releases the waves, so that the clients that are ready to run can still join. */
@@ -222,16 +232,13 @@ static void
 release_main(void *arg)
 {
     struct kv_combiner *combiner = arg;
-    uint64_t extended_wave = 0;
+    uint64_t flying_count = UINT64_MAX;
     while (!skein_cancelled()) {
         uint64_t due_ns = group_commit_due_ns(&combiner->commit), now_ns = skein_now_ns();
         if (now_ns < due_ns) {
             (void)!skein_wait(&combiner->wake, due_ns);
-        } else if (combiner->commit.unanswered_count > 0 &&
-                   extended_wave != combiner->commit.number && is_crowded(combiner)) {
-            extended_wave = combiner->commit.number;
-            extend_wait(combiner, now_ns);
-        } else {
+        } else if (!extend_wait(combiner, &flying_count, now_ns)) {
+            flying_count = UINT64_MAX;
             release(combiner, now_ns);
         }
     }

@@ -5,7 +5,7 @@
 #include "replica/membership/indexes.h"
 
 /* Appends that may wait longer must follow each other within this time, and be fewer than this. */
-#define GAP_NS_MAX UINT64_C(25000000)
+#define GAP_NS_MAX UINT64_C(50000000)
 #define LONGER_ENTRY_COUNT_MAX 8u
 /* Such appends leave when they are already committed, which shows nothing of who is quickest. So
  * all followers get the first entry after each multiple of this time at once. */
