@@ -5,6 +5,8 @@
 #include "cluster/partition/node_list.h"
 #include "kv/server/server.h"
 #include "replica/control.h"
+#include "replica/link/pulse.h"
+#include "replica/peer/sickness.h"
 
 _Static_assert(KV_FANOUT_TAG == CONTROL_SIDE_SERVICE, "the root passes these frames to the server");
 
@@ -50,4 +52,12 @@ send_frame(struct kv_server *server, uint32_t node, struct bytes frame)
     return true;
 }
 
-const struct kv_fanout_link kv_fanout_link = {list_nodes, send_frame};
+static struct pulse *
+pulse_of(const struct kv_server *server)
+{
+    if (server->layout->epoch)
+        return link_pulse(partition_shard_options(server->partitions)->link);
+    return server->options.replica ? replica_pulse(server->options.replica) : NULL;
+}
+
+const struct kv_fanout_link kv_fanout_link = {list_nodes, send_frame, pulse_of};

@@ -9,10 +9,12 @@
  */
 #include "kv/server/fanout.h"
 
+#include "base/amount.h"
 #include "core/pending.h"
 #include "kv/compat/features.h"
 #include "kv/server/census.h"
 #include "kv/server/server.h"
+#include "replica/link/pulse.h"
 #include "skein/shard.h"
 
 #define PIECE_BYTES ((size_t)60 << 10)
@@ -59,6 +61,13 @@ bool
 kv_fanout_is_on(const struct kv_server *server)
 {
     return server->options.redis_mode == KV_REDIS_STANDALONE && server->options.fanout_link;
+}
+
+struct pulse *
+kv_fanout_pulse(const struct kv_server *server)
+{
+    const struct kv_fanout_link *link = server->options.fanout_link;
+    return link && link->pulse ? link->pulse(server) : NULL;
 }
 
 static struct kv_fanout *
@@ -155,6 +164,30 @@ send_to_all(struct call *call, struct message request)
     return silent_node;
 }
 
+/* As pending_await, but it also ends when @pulse, which may be NULL, finds all the remaining nodes
+ * silent. */
+static int
+await_answers(struct call *call, struct pulse *pulse)
+{
+    uint64_t sent_ns = skein_now_ns(), deadline_ns = sent_ns + KV_FANOUT_TIMEOUT_NS;
+    int rc = 0;
+    while (rc == 0) {
+        uint64_t until_ns = deadline_ns;
+        bool has_hope = false;
+        for (uint32_t i = 0; i < call->awaited_count; i++) {
+            until_ns = amount_min(until_ns, pulse_await(pulse, call->awaited[i], sent_ns));
+            has_hope |= !pulse_is_silent(pulse, call->awaited[i]);
+        }
+        if (!has_hope)
+            break;
+        rc = skein_wait(&call->pending.answered, until_ns);
+        if (rc == -SKEIN_ETIMEDOUT && until_ns < deadline_ns)
+            rc = 0;
+    }
+    pending_end(&call->pending);
+    return rc;
+}
+
 uint32_t
 kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes request,
               kv_fanout_take_fn *take, void *arg)
@@ -170,13 +203,13 @@ kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes r
         return 0;
     struct kv_fanout *fanout = fanout_of(server);
     struct call call = {.take = take, .arg = arg};
-    uint64_t deadline_ns = skein_deadline_in(KV_FANOUT_TIMEOUT_NS);
     pending_add(&fanout->calls, &call.pending);
     uint32_t missing_node =
         send_to_all(&call, (struct message){server, 0, kind, call.pending.id, request});
-    if (call.awaited_count == 0)
-        pending_end(&call.pending);
-    int rc = pending_await(&call.pending, deadline_ns);
+    /* A false suspicion only lets one node count a subscriber late, but it would make the other
+     * requests fail. */
+    bool only_counts = kind == KV_FANOUT_SUBSCRIPTIONS || kind == KV_FANOUT_REFRESH;
+    int rc = await_answers(&call, only_counts ? kv_fanout_pulse(server) : NULL);
     for (uint32_t i = 0; i < call.awaited_count; i++) {
         missing_node = call.awaited[i];
         if (rc == -SKEIN_ETIMEDOUT)
@@ -199,8 +232,7 @@ on_answer(const struct message *answer)
         call->awaited[i] = call->awaited[--call->awaited_count];
         if (call->take)
             call->take(call->arg, answer->body);
-        if (call->awaited_count == 0)
-            pending_end(pending);
+        pending_wake(pending);
         return;
     }
 }

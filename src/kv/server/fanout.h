@@ -20,6 +20,7 @@
 #define KV_FANOUT_TIMEOUT_NS UINT64_C(2000000000)
 
 struct kv_server;
+struct pulse;
 
 /* These values are sent to peers. */
 enum kv_fanout_kind {
@@ -33,13 +34,17 @@ enum kv_fanout_kind {
     KV_FANOUT_EDITION  /* likewise; the answer is kv_server_edition as a u8, if there is a map */
 };
 
-/* How frames travel (kv/fanout_link.c). Neither function suspends. */
+/* How frames travel (kv/fanout_link.c). No function suspends. */
 struct kv_fanout_link {
     /* Appends the u32 number of every other node that is up and serves clients. */
     void (*list_nodes)(struct kv_server *server, struct wire_writer *out);
     /* Frames arrive in order or not at all. False: there is no connection to @node. */
     bool (*send)(struct kv_server *server, uint32_t node, struct bytes frame);
+    struct pulse *(*pulse)(const struct kv_server *server); /* may be NULL */
 };
+
+/* kv_fanout_pulse - the node's fast failure detector (replica/link/pulse.h), or NULL. */
+struct pulse *kv_fanout_pulse(const struct kv_server *server);
 
 /* kv_fanout_is_on - whether this server speaks for the whole cluster. */
 bool kv_fanout_is_on(const struct kv_server *server);

@@ -443,6 +443,8 @@ remember(struct kv_tracker *tracker, struct kv_arg key)
     struct bytes value = {0};
     if (key.count > KV_KEY_BYTES_MAX) /* it can never exist */
         return;
+    if (kv_follower_misses_key(tracker->conn->server, key))
+        send_invalidation(tracker, &key);
     key_row(tracking, key);
     wire_put_u64(&tracking->row, tracker->id);
     bool is_known = table->ops->get(table, row->data, row->count, &value) == 0;

@@ -182,8 +182,11 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     if (needs_own_turn(conn, turn, command)) {
         if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_too_new(conn, argv, argc))
             return rc;
-        if (command->blocks && kv_conn_may_block(command, argv, argc))
+        if (command->blocks && kv_conn_may_block(command, argv, argc)) {
+            if (conn->tracker && command->kind == KV_WRITE)
+                kv_tracking_note(conn, command, argv, argc);
             return kv_conn_block(conn, kv_route(command, argv, argc), command);
+        }
     }
     if (conn->server->blocked.moves && command->kind == KV_READ &&
         kv_moves_concern(conn->server, argv + 1, argc - 1)) {

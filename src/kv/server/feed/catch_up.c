@@ -35,6 +35,7 @@ feed_tickets_serve(struct feed_tickets *tickets, uint64_t ticket)
 {
     tickets->served = amount_max(tickets->served, ticket);
     tickets->since_ns = skein_now_ns();
+    tickets->has_flushed = false;
     skein_wake_all(&tickets->changed);
 }
 

@@ -10,7 +10,9 @@
 #include "base/amount.h"
 #include "base/sometimes.h"
 #include "kv/command/service.h"
+#include "kv/server/fanout.h"
 #include "kv/server/feed/internal.h"
+#include "replica/link/pulse.h"
 
 #define POLL_NS (KV_FEED_WAIT_NS + 700 * MS_NS)
 #define OLDER_RETRY_NS (200 * MS_NS)
@@ -405,15 +407,20 @@ needs_poll(const struct feed_stream *stream, uint64_t interest)
 }
 
 /* A leader that hangs would hold a barrier until its deadline, although this shard's other calls
- * may have found the next leader long before. */
+ * may have found the next leader long before, or the failure detector may have found it silent. */
 static void
 leave_former_leader(struct feed_stream *stream)
 {
-    struct partition_shard *partitions = stream->follower->server->partitions;
+    struct kv_follower *follower = stream->follower;
+    struct partition_shard *partitions = follower->server->partitions;
+    struct pulse *pulse = kv_fanout_pulse(follower->server);
     uint32_t leader = partition_leader(
         partitions, partition_map_find(partition_shard_map(partitions), stream->id));
-    if (leader == stream->route.source->node)
+    if (leader == stream->route.source->node && !pulse_is_silent(pulse, leader)) {
+        follower->tend_ns =
+            amount_min(follower->tend_ns, pulse_await(pulse, leader, stream->tickets.since_ns));
         return;
+    }
     stream->route.source = NULL;
     stream->route.barrier = NULL;
 }
@@ -447,11 +454,12 @@ tend_stream(struct feed_stream *stream, uint64_t interest)
     return true;
 }
 
-bool
+uint64_t
 feed_fetch_tend(struct kv_follower *follower)
 {
     uint64_t interest = feed_interest(follower->server);
     bool has_fibers = true;
+    follower->tend_ns = SKEIN_NEVER;
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         struct feed_stream *stream = follower->streams[id];
         if (stream && feed_is_wanted(stream))
@@ -471,7 +479,7 @@ feed_fetch_tend(struct kv_follower *follower)
         has_fibers &= launch(source->next_barrier);
         source->next_poll = source->next_barrier = NULL;
     }
-    return has_fibers;
+    return has_fibers ? follower->tend_ns : skein_deadline_in(FEED_RETRY_NS);
 }
 
 void

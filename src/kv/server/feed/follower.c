@@ -110,14 +110,38 @@ feed_is_wanted(const struct feed_stream *stream)
 
 /* ---- watching ---- */
 
+bool
+kv_follower_misses_key(const struct kv_server *server, struct kv_arg key)
+{
+    const struct kv_follower *follower = server->follower;
+    if (!follower || follower->stream_count == 0)
+        return false;
+    uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
+    return follower->streams[id]->tickets.has_flushed;
+}
+
+/* The node does not see what a client with BCAST reads, and a redirected invalidation can overtake
+ * the value. So these clients may have cached keys of a partition that is down. */
+static void
+flush_indirect_trackers(struct kv_server *server)
+{
+    list_for_each (link, &server->tracking.trackers) {
+        struct kv_tracker *tracker = LIST_ENTRY(link, struct kv_tracker, link);
+        if (tracker->is_ready && (tracker->mode.broadcasts || tracker->target != tracker->conn))
+            kv_tracking_flush(tracker);
+    }
+}
+
 /* A leader that was deposed unawares still answers polls, so only a barrier shows that the caches
- * are current. While one fails, they are emptied about once a second. */
+ * are current. When one keeps failing, they are emptied. Once is enough for most clients, because
+ * each later read from that partition is invalidated at once (kv_follower_misses_key). */
 static void
 check_caches(struct kv_follower *follower)
 {
     struct kv_server *server = follower->server;
     uint64_t ticket = ++follower->ticket, now_ns = skein_now_ns();
-    bool is_overdue = false;
+    bool may_flush = now_ns >= follower->flushed_ns + FEED_BARRIER_NS;
+    bool is_overdue = false, is_new_outage = false;
     if (server->layout->parts->replica)
         feed_tickets_want(follower, &follower->fixed, ticket);
     for (uint32_t id = 0; id < follower->stream_count; id++) {
@@ -125,11 +149,18 @@ check_caches(struct kv_follower *follower)
         if (!stream || !feed_is_wanted(stream))
             continue;
         feed_tickets_want(follower, &stream->tickets, ticket);
-        is_overdue |= now_ns >= stream->tickets.since_ns + FEED_BARRIER_NS;
+        if (may_flush && now_ns >= stream->tickets.since_ns + FEED_BARRIER_NS) {
+            is_overdue = true;
+            is_new_outage |= !stream->tickets.has_flushed;
+            stream->tickets.has_flushed = true;
+        }
     }
-    if (is_overdue && now_ns >= follower->flushed_ns + FEED_BARRIER_NS) {
+    if (is_overdue) {
         follower->flushed_ns = now_ns;
-        kv_tracking_invalidate(server, NULL, 0);
+        if (is_new_outage)
+            kv_tracking_invalidate(server, NULL, 0);
+        else
+            flush_indirect_trackers(server);
     }
     kv_tracking_release_flush(server, FLUSH_HOLD_NS);
 }
@@ -231,8 +262,7 @@ follower_main(void *arg)
         uint64_t until_ns = follower->check_ns;
         if (feed_interest(server))
             until_ns = amount_min(until_ns, follower->narrow_ns);
-        if (!feed_fetch_tend(follower))
-            until_ns = skein_deadline_in(FEED_RETRY_NS);
+        until_ns = amount_min(until_ns, feed_fetch_tend(follower));
         (void)!skein_wait(&follower->wake, until_ns);
     }
     finish(follower);

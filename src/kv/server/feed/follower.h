@@ -25,6 +25,9 @@ bool kv_follower_start(struct kv_server *server);
 void kv_follower_on_map(struct kv_server *server, const struct kv_layout *old);
 /* kv_follower_on_leave - a subscription has ended, or has failed after kv_follower_join. */
 void kv_follower_on_leave(struct kv_server *server);
+/* kv_follower_misses_key - whether this node has lost touch with the partition of @key, so that no
+ * client may cache that key. Reads may succeed nevertheless. */
+bool kv_follower_misses_key(const struct kv_server *server, struct kv_arg key);
 /* kv_follower_waiter_count - the clients that are in one of the following two calls. */
 uint32_t kv_follower_waiter_count(const struct kv_server *server);
 

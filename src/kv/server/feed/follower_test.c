@@ -450,6 +450,24 @@ dead_nodes_are_evidence(void)
     EXPECT(hears(30, "GAP") && kv_follower_catch_up(server, &KV_SLOTS_ALL, 1));
 }
 
+static void
+each_outage_flushes_once(void)
+{
+    split_at(8000);
+    begin();
+    track();
+    for (int outage = 0; outage < 2; outage++) {
+        parent->down_mask = ALL_NODES;
+        EXPECT(hears(1500, "FLUSH") && hears(3000, ""));
+        EXPECT(!kv_follower_misses_key(server, ARG("foo")));
+        child->down_mask = ALL_NODES;
+        EXPECT(hears(2500, "FLUSH") && hears(3000, ""));
+        EXPECT(kv_follower_misses_key(server, ARG("foo")));
+        parent->down_mask = child->down_mask = 0;
+        EXPECT(hears(1000, "") && !kv_follower_misses_key(server, ARG("foo")));
+    }
+}
+
 /* ---- shard channels ---- */
 
 static void
@@ -579,6 +597,7 @@ with_server(clock_case_fn *body)
     server->layout = kv_layout_of_groups(1);
     server->layout->parts->replica = (struct replica *)&fake;
     skein_scope_init(&server->scope);
+    list_init(&server->tracking.trackers);
     for (uint32_t node = 1; node <= 4; node++)
         partition_map_add_node(fake.map, node)->flags = node < 4 ? PARTITION_NODE_ROOT : 0;
     body();
@@ -616,6 +635,7 @@ main(void)
                                      data_node_without_map,
                                      only_the_first_client_waits,
                                      dead_nodes_are_evidence,
+                                     each_outage_flushes_once,
                                      shard_channel_needs_one_partition,
                                      shard_channel_through_a_split,
                                      partitions_share_requests,

@@ -31,6 +31,7 @@
 struct feed_tickets {
     uint64_t wanted, served;
     uint64_t since_ns; /* while one is open: since when none has been served */
+    bool has_flushed;  /* the caches have been emptied for that reason */
     struct skein_waitq changed;
 };
 
@@ -89,6 +90,7 @@ struct kv_follower {
     struct skein_waitq wake;
     bool is_ending;
     uint64_t check_ns, flushed_ns;
+    uint64_t tend_ns;     /* only within feed_fetch_tend */
     uint64_t in_touch_ns; /* when it last had no reason to doubt that it is in the cluster */
 };
 
@@ -147,8 +149,9 @@ void feed_lose_all(struct kv_server *server);
 
 /* ---- fetch.c ---- */
 
-/* feed_fetch_tend - begin the polls and barriers that are due. False: some have got no fiber. */
-bool feed_fetch_tend(struct kv_follower *follower);
+/* feed_fetch_tend - begin the polls and barriers that are due. **Returns** when to call it again.
+ */
+uint64_t feed_fetch_tend(struct kv_follower *follower);
 /* feed_fetch_stop - end all requests. Suspends. */
 void feed_fetch_stop(struct kv_follower *follower);
 

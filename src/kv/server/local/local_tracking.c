@@ -132,8 +132,10 @@ turn_on(struct kv_conn *conn, struct request *request)
     tracker->prefixes = request->prefixes;
     tracker->prefix_count = request->prefix_count;
     request->prefixes = old;
-    if (must_catch_up(conn->server, tracker))
-        (void)kv_follower_catch_up(conn->server, &KV_SLOTS_ALL, 1);
+    /* The outage of a partition is reported only once, and that may have happened meanwhile. */
+    if (must_catch_up(conn->server, tracker) &&
+        !kv_follower_catch_up(conn->server, &KV_SLOTS_ALL, 1) && conn->server->layout->epoch)
+        kv_tracking_flush(tracker);
     tracker->is_ready = true;
     return NULL;
 }
