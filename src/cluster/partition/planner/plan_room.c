@@ -17,6 +17,8 @@
 #define PERCENT_ON_DISK 150u
 /* Equal nodes report slightly different room, so this part of a copy may lie above the median. */
 #define NOISE_DIVISOR 8u
+/* With no more data than the median node, a node may have this part less free room than that. */
+#define REPLACEMENT_SLACK 0.25
 
 static const struct partition_room *
 room_of(const struct planner *p, uint32_t place)
@@ -99,22 +101,25 @@ planner_refuses_writes(const struct planner *p, uint32_t place)
 static int
 compare_levels(const void *left, const void *right)
 {
-    double a = *(const double *)left, b = *(const double *)right;
-    return (a > b) - (a < b);
+    const struct planner_fill *a = left, *b = right;
+    if (a->level != b->level)
+        return a->level > b->level ? 1 : -1;
+    return (a->bytes > b->bytes) - (a->bytes < b->bytes);
 }
 
 /* A node that refuses writes is no example for others, unless they all hold the same keys. */
-static double
-median_level(const struct planner *p)
+static struct planner_fill
+median_fill(const struct planner *p)
 {
-    double levels[SKEIN_PARTITION_NODES_MAX];
+    struct planner_fill fills[SKEIN_PARTITION_NODES_MAX];
     size_t count = 0;
     for (uint32_t i = 0; i < p->map->node_count; i++)
         if (is_eligible(p, i) && is_up(p, i) && room_of(p, i)->is_known &&
             (mean_load(p) >= 1 || !planner_refuses_writes(p, i)))
-            levels[count++] = planner_level_without(p, i, 0);
-    qsort(levels, count, sizeof *levels, compare_levels);
-    return count ? levels[count / 2] : 0;
+            fills[count++] = (struct planner_fill){
+                planner_level_without(p, i, 0), p->room.listed_bytes[i] - p->room.leaving_bytes[i]};
+    qsort(fills, count, sizeof *fills, compare_levels);
+    return count ? fills[count / 2] : (struct planner_fill){0};
 }
 
 /* Whether the node is dead, was not given up, and has nobody in its zone to take its place. */
@@ -167,7 +172,7 @@ planner_count_room(struct planner *p)
     }
     all->total_bytes =
         measured_share > 0 ? all->total_bytes / measured_share : (double)all->held_bytes_max;
-    all->median_level = median_level(p);
+    all->median = median_fill(p);
 }
 
 uint64_t
@@ -267,9 +272,15 @@ planner_repair_reason(const struct planner *p, uint32_t from)
 static bool
 only_catches_up(const struct planner *p, uint32_t place, const struct planner_copy *copy)
 {
-    double level =
-        level_with(p, place, charged_bytes(p, place) + copy->bytes - copy->bytes / NOISE_DIVISOR);
-    if (copy->reason == COPY_TO_RELIEVE || level > p->room.median_level)
+    const struct planner_fill median = p->room.median;
+    uint64_t bytes = charged_bytes(p, place) + copy->bytes - copy->bytes / NOISE_DIVISOR;
+    double level = level_with(p, place, bytes);
+    /* Logs and free pages differ between equal machines, often by more than a partition's size. */
+    bool is_replacement = copy->reason == COPY_TO_REPAIR || copy->reason == COPY_TO_DRAIN;
+    if (is_replacement && bytes <= median.bytes &&
+        level <= median.level + REPLACEMENT_SLACK * (1 - median.level))
+        return true;
+    if (copy->reason == COPY_TO_RELIEVE || level > median.level)
         return false;
     return copy->reason != COPY_TO_BALANCE ||
            level <= planner_level_without(p, place_of(p, copy->from), copy->bytes);

@@ -80,6 +80,8 @@ report_capacity(uint32_t n)
         room->limit_bytes = model.capacities[n];
     else if (model.bound == BY_MEMORY)
         room->memory_bytes = free_bytes + free_bytes / 8;
+    else if (room->is_on_disk)
+        room->disk_bytes = free_bytes + free_bytes / 8;
     else
         room->disk_bytes = 2 * free_bytes;
     model.pressures[n].room_bytes = free_bytes;
@@ -344,6 +346,31 @@ a_nearly_full_cluster_waits_for_a_new_node(void **state)
     }
 }
 
+/* **Returns** what a new node with @percent of the others' disk takes over from a lost one. */
+static uint64_t
+replace_on_disk(uint32_t node_count, uint32_t percent)
+{
+    begin_cluster(node_count, BY_DISK, 84);
+    for (uint32_t n = 0; n < node_count; n++)
+        model.rooms[n].is_on_disk = true;
+    model.health[node_count - 1] = PARTITION_DEAD;
+    add_nodes(1, 0, true);
+    model.capacities[node_count] = model.capacities[0] / 100 * percent;
+    (void)settle_after(0);
+    assert_in_range(highest_percent(), 83, 88);
+    assert_int_equal(model.sent_bytes, model.rooms[node_count].held_bytes);
+    return model.sent_bytes;
+}
+
+static void
+a_replacement_may_have_slightly_less_room(void **state)
+{
+    for (uint32_t count = 3; count <= 6; count += 3) {
+        assert_int_equal(replace_on_disk(count, 98), 3 * DATA_BYTES / count);
+        assert_true(replace_on_disk(count, 88) < 3 * DATA_BYTES / count);
+    }
+}
+
 static void
 a_full_node_gives_up_what_it_must(void **state)
 {
@@ -425,6 +452,7 @@ main(void)
         cmocka_unit_test_teardown(a_lost_zone_is_replaced_only_with_ample_room, tear_down),
         cmocka_unit_test_teardown(repairs_and_drains_leave_room, tear_down),
         cmocka_unit_test_teardown(a_nearly_full_cluster_waits_for_a_new_node, tear_down),
+        cmocka_unit_test_teardown(a_replacement_may_have_slightly_less_room, tear_down),
         cmocka_unit_test_teardown(a_full_node_gives_up_what_it_must, tear_down),
         cmocka_unit_test_teardown(more_nodes_repair_faster, tear_down),
         cmocka_unit_test_teardown(the_room_keeps_its_format, tear_down),

@@ -55,7 +55,10 @@ struct planner_room {
     uint64_t listed_bytes[SKEIN_PARTITION_NODES_MAX];  /* of the measured partitions on a node */
     uint64_t held_bytes_max;
     double total_bytes; /* one copy of all data, if the unmeasured partitions are like the others */
-    double median_level;
+    struct planner_fill {
+        double level;
+        uint64_t bytes;
+    } median; /* of the node with the median level */
     bool has_lost_zone;
     uint16_t percents[2]; /* the highest that is reported, by is_on_disk */
     bool divides;         /* on every node that is up */
