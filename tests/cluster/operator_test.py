@@ -111,7 +111,7 @@ def check_cluster_commands(store, node, now):
         state = resp("CLUSTER", "INFO")
     masters = {served: int(line[0], 16) for line in lines for served in line[8:]}
     owner = next(one for one in now["partitions"] if one["last_slot"] >= slot("k"))
-    return ("cluster_state:ok" in state and where == f":{slot('k')} :{owner['id']} :{owner['leader']}" and
+    return ("slots_fail:0" in state and where == f":{slot('k')} :{owner['id']} :{owner['leader']}" and
             masters == {f"{one['first_slot']}-{one['last_slot']}": one["leader"] for one in now["partitions"]} and
             all(f":{one['first_slot']} :{one['last_slot']} 127.0.0.1 :{store.base + one['leader']} " in slots
                 for one in now["partitions"]))

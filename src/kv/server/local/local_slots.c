@@ -201,6 +201,8 @@ put_nodes(struct kv_local *local, const struct partition_map_status *map_status)
     mem_free(roles);
 }
 
+/* Clients such as ioredis refuse to connect while the state is "fail", so one partition that is
+ * down must not cause it. Redis does the same without cluster-require-full-coverage. */
 static void
 put_info(struct kv_local *local, const struct partition_map_status *map_status)
 {
@@ -215,8 +217,8 @@ put_info(struct kv_local *local, const struct partition_map_status *map_status)
                     "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n"
                     "cluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\ncluster_known_nodes:%u\r\n"
                     "cluster_size:%u\r\ncluster_current_epoch:%u\r\n",
-                    ok == KV_SLOT_COUNT ? "ok" : "fail", assigned, ok, assigned - ok,
-                    map_status->node_count, master_count, map_status->epoch);
+                    ok > 0 ? "ok" : "fail", assigned, ok, assigned - ok, map_status->node_count,
+                    master_count, map_status->epoch);
     kv_local_text(local, &text);
     wire_writer_deinit(&text);
 }
