@@ -3,11 +3,12 @@
 """Goal: real processes say why they crashed, halt at an entry that keeps ending them, and get past
 it with every acknowledged write. `kill -9` alone raises no alarm, and halts nothing for good.
 
-    fatal_test.py SKEIN FATAL_JOBS service|partitions|killed|store
+    fatal_test.py SKEIN FATAL_JOBS service|partitions|killed|store|resent
 """
 import contextlib
 import hashlib
 import http.client
+import itertools
 import os
 import pathlib
 import shutil
@@ -27,8 +28,8 @@ QUEUES = [f"queue-{i}" for i in range(6)]
 class Supervised(Cluster):
     """Nodes that are started again whenever somebody looks at them."""
 
-    def __init__(self, count, *flags, program=None):
-        super().__init__(SKEIN, count, "--shards", "2", *flags)
+    def __init__(self, count, *flags, program=None, shards=2):
+        super().__init__(SKEIN, count, "--shards", str(shards), *flags)
         self.program, self.death_count = program or [JOBS], 0
 
     def server(self):
@@ -211,4 +212,23 @@ def store():
                 assert client("GET", "kept") == "yes" and client("DBSIZE") == ":1"
 
 
-{"service": service, "partitions": partitions, "killed": killed, "store": store}[sys.argv[3]]()
+def resent():
+    """A script that crashes or hangs its leader is not sent to the next one."""
+    program = ["env", f"LD_PRELOAD={library('fatal_sinh')}:{ENVIRONMENT['LD_PRELOAD']}", SKEIN, "serve"]
+    for (count, *flags), argument in itertools.product([[3], [4, "--partitions", "2", "--replicas", "3"]], [1, -1]):
+        with Supervised(count, *flags, program=program, shards=1) as cluster:
+            if flags:
+                cluster.manage("cluster", "rebalance", "--partitions", "2")
+                cluster.manage("cluster", "drain", "4")
+            node = 4 if flags else cluster.leader() % 3 + 1
+            # Meanwhile the detectors connect, which nothing reports.
+            cluster.set_keys(node, {f"key-{i}": "yes" for i in range(100)})
+            reply = cluster.ask(node, "EVAL", f"return math.sinh({argument})", 1, "key-0")
+            assert reply.startswith("UNKNOWN"), reply
+            cluster.set_keys(node, {"key-0": "a majority is left"})
+            assert sum(process.poll() is not None for process in cluster.processes.values()) == (argument > 0)
+            for other in cluster.running():
+                cluster.kill(other)
+
+
+{"service": service, "partitions": partitions, "killed": killed, "store": store, "resent": resent}[sys.argv[3]]()

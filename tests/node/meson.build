@@ -29,7 +29,7 @@ if jansson.found()
     args: [skein_exe, executable('node_migrating', 'migrating.c', dependencies: node)],
     suite: ['program', 'long'], timeout: 300)
   fatal_jobs = executable('node_fatal_jobs', 'fatal_jobs.c', job_queue_sources, dependencies: node)
-  foreach scenario : ['service', 'partitions', 'killed', 'store']
+  foreach scenario : ['service', 'partitions', 'killed', 'store', 'resent']
     test('node/fatal_' + scenario, find_program('fatal_test.py'),
       args: [skein_exe, fatal_jobs, scenario],
       suite: ['program', 'unsanitized', scenario == 'service' ? 'long' : 'full'], timeout: 300)

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <poll.h>
 #include <stdatomic.h>
+#include <string.h>
+#include <time.h>
 #include <unistd.h>
 #ifdef __linux__
 #include <netinet/in.h>
@@ -12,6 +14,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/backend.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/thread.h"
@@ -22,6 +25,7 @@
 #define SOCKET_COUNT_MAX 512u
 /* A peer that sends this much at once is not pinging, and is disconnected. */
 #define FLOOD_BYTES 256
+#define ALARM_BYTE 0xff
 
 /* A message to the thread. It is shorter than PIPE_BUF, so it is written whole or not at all. */
 struct handover {
@@ -33,6 +37,7 @@ struct echo {
     struct skein_scope fibers;
     bool has_thread;
     atomic_bool is_closing;
+    _Atomic uint64_t alarm_ns; /* by thread_now_ns; 0: there was none */
     pthread_t thread;
     int pipe[2];
     /* These belong to the thread. The first entry is the pipe. */
@@ -74,14 +79,25 @@ take_handovers(struct echo *echo)
     }
 }
 
+/* The thread has no backend, and never runs in the simulator. */
+static uint64_t
+thread_now_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
+}
+
 /* **Returns** whether the socket stays open. */
 static bool
-answer(int fd)
+answer(struct echo *echo, int fd)
 {
     uint8_t data[FLOOD_BYTES];
     ssize_t n = recv(fd, data, sizeof data, MSG_DONTWAIT);
     if (n < 0)
         return errno == EAGAIN || errno == EINTR;
+    if (memchr(data, ALARM_BYTE, (size_t)n))
+        atomic_store(&echo->alarm_ns, thread_now_ns());
     return n > 0 && n < FLOOD_BYTES && send_now(fd, data, n);
 }
 
@@ -96,7 +112,7 @@ thread_main(void *arg)
         if (rc < 0)
             break;
         for (uint32_t at = echo->count - 1; at > 0; at--)
-            if (echo->polled[at].revents && !answer(echo->polled[at].fd))
+            if (echo->polled[at].revents && !answer(echo, echo->polled[at].fd))
                 drop(echo, at);
         if (echo->polled[0].revents)
             take_handovers(echo);
@@ -176,6 +192,20 @@ echo_close(struct echo *echo)
         close(echo->pipe[1]);
     }
     mem_free(echo);
+}
+
+void
+echo_send_alarm(int handle)
+{
+    if (!skein_shard_backend()->ops->virtual_time)
+        (void)send_now(handle, &(uint8_t){ALARM_BYTE}, 1);
+}
+
+uint64_t
+echo_alarm_age_ns(const struct echo *echo)
+{
+    uint64_t alarm_ns = atomic_load(&echo->alarm_ns);
+    return alarm_ns == 0 ? UINT64_MAX : amount_less(thread_now_ns(), alarm_ns);
 }
 
 /* Retransmissions alone would mislead, because a paused peer acknowledges late and so causes

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Says in a crash record what a host was applying or asking. It runs in a signal handler. */
+/* Says in a crash record what a host was applying or asking, and warns its peers of a write that
+ * must not be sent again (replica/request/poison.h). It runs in a signal handler. */
 #include <stdio.h>
 
 #include "disk/crash_log.h"
 #include "replica/apply/fatal.h"
 #include "replica/control.h"
+#include "replica/link/pulse.h"
 #include "replica/request/request.h"
 #include "replica/state/log.h"
 #include "replica/txn/participant.h"
@@ -81,8 +83,12 @@ note_entry(const struct host_running *running, struct crash_record *record)
 static void
 describe(const void *subject, struct crash_record *record)
 {
-    const struct host_running *running = &((const struct host *)subject)->running;
+    const struct host *host = subject;
+    const struct host_running *running = &host->running;
     const struct request *request = running->request;
+    bool is_crash = record->wall_ms != 0; /* others ask only for the command's place */
+    if (is_crash && !running->entry && (!request || request->kind == REPLICA_WRITE))
+        pulse_announce_crash(host->driver->pulse);
     if (running->entry) {
         note_entry(running, record);
     } else if (request) {

@@ -101,6 +101,7 @@ add_peer(struct pulse *pulse, uint32_t node)
     struct pulse_peer *peer = mem_zalloc(sizeof *peer);
     peer->pulse = pulse;
     peer->node = node;
+    atomic_store(&peer->handle, -1);
     peer->meter.timeout_ns = pulse->timeout_ns;
     skein_waitq_init(&peer->wake);
     peer->next = atomic_load(&pulse->buckets[node % PULSE_BUCKETS]);
@@ -231,6 +232,20 @@ pulse_await(struct pulse *pulse, uint32_t node, uint64_t since_ns)
     return amount_min(now_ns + pause_ns, pulse_verdict_ns(pulse, node));
 }
 
+uint64_t
+pulse_watch(struct pulse *pulse, uint32_t node, uint64_t since_ns)
+{
+    const struct pulse_peer *peer = find(pulse, node);
+    if (!peer)
+        return SKEIN_NEVER;
+    uint64_t now_ns = skein_now_ns(), pause_ns = pulse->timeout_ns / 2;
+    uint64_t due_ns = amount_max(since_ns, atomic_load(&peer->answered_ns)) + pause_ns;
+    if (now_ns < due_ns)
+        return due_ns;
+    pulse_ask(pulse, node);
+    return amount_min(now_ns + pause_ns, pulse_verdict_ns(pulse, node));
+}
+
 bool
 pulse_is_silent(const struct pulse *pulse, uint32_t node)
 {
@@ -244,6 +259,37 @@ pulse_is_unreliable(const struct pulse *pulse, uint32_t node)
     const struct pulse_peer *peer = find(pulse, node);
     uint64_t until_ns = peer ? atomic_load(&peer->unreliable_until_ns) : 0;
     return until_ns != 0 && skein_now_ns() < until_ns;
+}
+
+bool
+pulse_has_kept_answering(const struct pulse *pulse, uint32_t node, uint64_t since_ns)
+{
+    const struct pulse_peer *peer = find(pulse, node);
+    return peer && atomic_load(&peer->is_connected) && atomic_load(&peer->outage_ns) < since_ns &&
+           atomic_load(&peer->answered_ns) > since_ns + pulse->timeout_ns / 4;
+}
+
+void
+pulse_announce_crash(struct pulse *pulse)
+{
+    for (uint32_t i = 0; pulse && i < PULSE_BUCKETS; i++) {
+        for (struct pulse_peer *peer = atomic_load(&pulse->buckets[i]); peer; peer = peer->next) {
+            int handle = atomic_exchange(&peer->handle, -1);
+            if (handle < 0)
+                continue;
+            echo_send_alarm(handle);
+            (void)atomic_compare_exchange_strong(&peer->handle, &(int){-1}, handle);
+        }
+    }
+}
+
+bool
+pulse_has_heard_crash(const struct pulse *pulse, uint64_t since_ns)
+{
+    if (!pulse)
+        return false;
+    uint64_t age_ns = echo_alarm_age_ns(pulse->echo);
+    return age_ns <= amount_less(skein_now_ns(), since_ns);
 }
 
 void

@@ -46,10 +46,21 @@ uint64_t pulse_verdict_ns(const struct pulse *pulse, uint32_t node);
  * causes no ping, and a long one causes few.
  * **Returns** when to call it again, which is in the future and may be SKEIN_NEVER. */
 uint64_t pulse_await(struct pulse *pulse, uint32_t node, uint64_t since_ns);
+/* pulse_watch - as pulse_await, for a wait that is meant to be long. All such waits for one node
+ * together cause two pings in each election timeout. */
+uint64_t pulse_watch(struct pulse *pulse, uint32_t node, uint64_t since_ns);
 
 bool pulse_is_silent(const struct pulse *pulse, uint32_t node);
 /* pulse_is_unreliable - whether @node, or the path to it, keeps failing, even if it answers now. */
 bool pulse_is_unreliable(const struct pulse *pulse, uint32_t node);
+/* pulse_has_kept_answering - whether @node has answered well after @since_ns, with no outage. */
+bool pulse_has_kept_answering(const struct pulse *pulse, uint32_t node, uint64_t since_ns);
+
+/* pulse_announce_crash - tell the peers that a write which is in no log may be ending this process.
+ * It may run in a signal handler. */
+void pulse_announce_crash(struct pulse *pulse);
+/* pulse_has_heard_crash - whether any peer has announced that since @since_ns. */
+bool pulse_has_heard_crash(const struct pulse *pulse, uint64_t since_ns);
 
 /* pulse_decline - record for all shards that this node is too unreliable to lead until then. */
 void pulse_decline(struct pulse *pulse, uint64_t until_ns);

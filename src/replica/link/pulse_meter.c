@@ -8,6 +8,8 @@
 /* The least threshold is this fraction of the election timeout. */
 #define THRESHOLD_DIVISOR 5u
 #define PEAK_FACTOR 4u
+/* A lone delay raises the threshold for only so many election timeouts. */
+#define LONE_TIMEOUTS 10u
 /* A peer may be out for this fraction of the time without ever becoming unreliable. */
 #define LEAK_DIVISOR 50u
 /* In election timeouts: the bucket holds three long outages, and two stay below its limit. */
@@ -38,6 +40,8 @@ pulse_meter_threshold_ns(struct pulse_meter *meter, uint64_t now_ns)
 {
     advance_window(meter, now_ns);
     uint64_t peak_ns = amount_max(meter->peak_ns[0], meter->peak_ns[1]);
+    if (now_ns < meter->lone_ns + LONE_TIMEOUTS * meter->timeout_ns)
+        peak_ns = amount_max(peak_ns, meter->lone_delay_ns);
     uint64_t adapted_ns = PEAK_FACTOR * amount_max(peak_ns, distance_ns(meter));
     return amount_min(amount_max(adapted_ns, meter->timeout_ns / THRESHOLD_DIVISOR),
                       PULSE_TIMEOUTS_MAX * meter->timeout_ns);
@@ -70,13 +74,28 @@ pulse_meter_on_loss(struct pulse_meter *meter, uint64_t now_ns)
         add_outage(meter, meter->timeout_ns / THRESHOLD_DIVISOR, now_ns);
 }
 
+/* One outage of a peer that is otherwise prompt, as when a cable is replugged, says little about
+ * the next minutes. A busy machine shows shorter delays too, or soon has a second long one. */
+static void
+note_delay(struct pulse_meter *meter, uint64_t delay_ns, uint64_t now_ns)
+{
+    uint64_t least_ns = meter->timeout_ns / THRESHOLD_DIVISOR;
+    bool is_first = meter->lone_ns == 0 || now_ns >= meter->lone_ns + 2 * WINDOW_NS;
+    if (is_first && delay_ns >= least_ns && pulse_meter_threshold_ns(meter, now_ns) == least_ns) {
+        meter->lone_delay_ns = delay_ns;
+        meter->lone_ns = now_ns;
+    } else {
+        meter->peak_ns[0] = amount_max(meter->peak_ns[0], delay_ns);
+    }
+}
+
 void
 pulse_meter_on_answer(struct pulse_meter *meter, uint64_t waited_ns, uint64_t round_trip_ns,
                       uint64_t now_ns)
 {
     advance_window(meter, now_ns);
     if (waited_ns < meter->timeout_ns)
-        meter->peak_ns[0] = amount_max(meter->peak_ns[0], waited_ns);
+        note_delay(meter, waited_ns, now_ns);
     meter->round_trip_ns[1] = meter->round_trip_ns[0];
     meter->round_trip_ns[0] = round_trip_ns;
     if (meter->counted_ns > 0)

@@ -17,10 +17,11 @@ struct pulse_meter {
     uint64_t timeout_ns;
     uint64_t peak_ns[2]; /* the longest delay in the current window and in the one before */
     uint64_t window;
-    uint64_t round_trip_ns[2]; /* the last two */
-    uint64_t bucket_ns;        /* the leaky bucket of outages, as of `outage_ns` */
-    uint64_t outage_ns;        /* when the last outage was last seen; 0: there was none */
-    uint64_t counted_ns;       /* of the current outage; 0: there is none */
+    uint64_t lone_delay_ns, lone_ns; /* a long delay of an otherwise prompt peer, and its time */
+    uint64_t round_trip_ns[2];       /* the last two */
+    uint64_t bucket_ns;              /* the leaky bucket of outages, as of `outage_ns` */
+    uint64_t outage_ns;              /* when the last outage was last seen; 0: there was none */
+    uint64_t counted_ns;             /* of the current outage; 0: there is none */
 };
 
 /* pulse_meter_threshold_ns - the wait after which the peer is silent. */

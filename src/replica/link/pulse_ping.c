@@ -38,6 +38,7 @@ static void
 publish_meter(struct pulse_peer *peer)
 {
     atomic_store(&peer->unreliable_until_ns, pulse_meter_unreliable_until_ns(&peer->meter));
+    atomic_store(&peer->outage_ns, peer->meter.outage_ns);
 }
 
 static void
@@ -45,6 +46,7 @@ note_answer(struct pulse_peer *peer, uint64_t waited_ns, uint64_t round_trip_ns)
 {
     pulse_meter_on_answer(&peer->meter, waited_ns, round_trip_ns, skein_now_ns());
     publish_meter(peer);
+    atomic_store(&peer->answered_ns, skein_now_ns());
     atomic_store(&peer->verdict_ns, 0);
     if (atomic_exchange(&peer->is_silent, false))
         obs_log(OBS_INFO, "link", "peer answers again", "node=%u peer=%u", peer->pulse->node,
@@ -157,6 +159,7 @@ use_connection(struct pulse_peer *peer, int handle)
     struct line line = {.peer = peer, .handle = handle};
     int rc = 0;
     link_watch(handle);
+    atomic_store(&peer->handle, handle);
     atomic_store(&peer->is_connected, true);
     while (rc == 0 && !peer->must_redial) {
         uint64_t pinged_ns = skein_now_ns();
@@ -165,7 +168,9 @@ use_connection(struct pulse_peer *peer, int handle)
             rc = await_next_ping(peer, pinged_ns);
     }
     atomic_store(&peer->is_connected, false);
-    skein_close(handle);
+    /* Another thread may be crashing, and its alarm must not go to a reused descriptor. */
+    if (atomic_exchange(&peer->handle, -1) == handle)
+        skein_close(handle);
     return rc;
 }
 

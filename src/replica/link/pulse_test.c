@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "base/units.h"
+#include "core/io/echo.h"
 #include "replica/link/pulse_internal.h"
 #include "skein/shard.h"
 #include "tests/support/kernel_backend.h"
@@ -48,6 +49,19 @@ test_threshold(void **state)
     assert_int_equal(pulse_meter_threshold_ns(&meter, now_ns), SECOND_NS);
     ping(&meter, 301000, 1, 1);
     assert_int_equal(pulse_meter_threshold_ns(&meter, now_ns), 100 * MS_NS);
+}
+
+static void
+test_lone_delay(void **state)
+{
+    struct pulse_meter meter = {.timeout_ns = TIMEOUT_NS};
+    ping(&meter, 0, 200, 1);
+    assert_int_equal(pulse_meter_threshold_ns(&meter, now_ns), 800 * MS_NS);
+    ping(&meter, 5000, 1, 1);
+    assert_int_equal(pulse_meter_threshold_ns(&meter, now_ns), 100 * MS_NS);
+    ping(&meter, 60000, 200, 1);
+    ping(&meter, 299000, 1, 1);
+    assert_int_equal(pulse_meter_threshold_ns(&meter, now_ns), 800 * MS_NS);
 }
 
 static void
@@ -158,6 +172,10 @@ answer_pings(void *arg)
 
     int last = offer(pulse, listener, hello, count);
     expect_echo(last);
+    skein_assert(!pulse_has_heard_crash(pulse, 0));
+    echo_send_alarm(last);
+    (void)read_byte(last);
+    skein_assert(pulse_has_heard_crash(pulse, 0));
     skein_assert(!pulse_is_silent(pulse, 2)); /* a refused connection is no silence */
     pulse_close(pulse);
     expect_closed(last);
@@ -183,7 +201,8 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_threshold), cmocka_unit_test(test_unreliable),
-        cmocka_unit_test(test_losses), cmocka_unit_test(test_answers_beside_a_blocked_shard)};
+        cmocka_unit_test(test_threshold), cmocka_unit_test(test_lone_delay),
+        cmocka_unit_test(test_unreliable), cmocka_unit_test(test_losses),
+        cmocka_unit_test(test_answers_beside_a_blocked_shard)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,8 +5,11 @@
 #include "base/sometimes.h"
 #include "replica/audit.h"
 #include "replica/control.h"
+#include "replica/request/poison.h"
 #include "replica/request/request.h"
 #include "replica/state/replica.h"
+#include "skein/error.h"
+#include "skein/shard.h"
 
 bool
 inquiry_is(struct bytes command)
@@ -33,6 +36,18 @@ inquiry_number(struct request *write)
     write->inquiry = (struct request_inquiry){INQUIRY_POSSIBLE, index};
 }
 
+static bool
+may_be_poison(const struct request *write)
+{
+    struct host *host = write->replica->host;
+    const struct peer *target = host_peer(host, write->target);
+    const struct void_write facts = {
+        write->command, write->timing.sent_ns, write->target,
+        target && probe_is_mute(&target->probe, &host->options, skein_now_ns()) &&
+            replica_raft_node(raft_leader(write->replica->raft)) != write->target};
+    return poison_is_suspected(&facts, host->driver->pulse, host->options.machine_ops);
+}
+
 static void
 on_answer(void *arg, int status, struct bytes answer, const struct trace_stages *stages)
 {
@@ -46,7 +61,9 @@ on_answer(void *arg, int status, struct bytes answer, const struct trace_stages 
     if (status < 0)
         return;
     enum write_outcome outcome = outcome_read(write->stamp, answer);
-    if (outcome == OUTCOME_VOID) {
+    if (outcome == OUTCOME_VOID && may_be_poison(write)) {
+        request_finish(write->replica, write, -SKEIN_EUNKNOWN, NULL, 0);
+    } else if (outcome == OUTCOME_VOID) {
         sometimes("forward.void_write_resent");
         request_requeue(write->replica, write);
     } else if (outcome == OUTCOME_APPLIED) {

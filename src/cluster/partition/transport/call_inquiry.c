@@ -13,6 +13,7 @@
 #include "cluster/partition/transport/attempt.h"
 #include "replica/audit.h"
 #include "replica/link/pulse.h"
+#include "replica/request/poison.h"
 
 /* A write that cannot be looked up waits this long for a node that may come back. */
 #define GIVE_UP_TIMEOUTS 2u
@@ -58,6 +59,10 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
         next_ns =
             amount_min(now_ns + options->tick_ns, pulse_await(link_pulse(shard->host->options.link),
                                                               attempt->node, attempt->sent_ns));
+    } else if (attempt->call->partition < PARTITION_ASK) {
+        /* A client waits for this poll, and nothing else may reveal that the node hangs. */
+        next_ns =
+            pulse_watch(link_pulse(shard->host->options.link), attempt->node, attempt->sent_ns);
     }
     if (attempt->index && buggify("outcome.false_suspicion"))
         return 0;
@@ -94,12 +99,27 @@ call_of(struct partition_shard *shard, struct inquiry *inquiry)
     return (struct partition_call){PARTITION_SUBMIT, partition, 0, call};
 }
 
+/* The inquiry has gone to other nodes, so the probes of this one may have lapsed meanwhile. */
+static bool
+may_be_poison(struct partition_shard *shard, const struct attempt *attempt)
+{
+    const struct replica_options *options = &shard->part_replica_options;
+    const struct partition_call *call = attempt->call;
+    const struct void_write facts = {
+        call->call.command, attempt->sent_ns, attempt->node,
+        mesh_peer(shard, attempt->node)->calls.unanswered_count > probe_patience_ticks(options) &&
+            call_hint(shard, call->partition)->leader != attempt->node};
+    return poison_is_suspected(&facts, link_pulse(shard->host->options.link), options->machine_ops);
+}
+
 static void
-take_outcome(struct attempt *attempt, struct bytes answer)
+take_outcome(struct partition_shard *shard, struct attempt *attempt, struct bytes answer)
 {
     struct partition_call *call = attempt->call;
     enum write_outcome outcome = outcome_read(attempt->stamp, answer);
-    if (outcome == OUTCOME_VOID || mutation_on(MUTATION_OUTCOME_CALL_UNASKED)) {
+    if (outcome == OUTCOME_VOID && may_be_poison(shard, attempt)) {
+        call_answer(attempt, -SKEIN_EUNKNOWN);
+    } else if (outcome == OUTCOME_VOID || mutation_on(MUTATION_OUTCOME_CALL_UNASKED)) {
         sometimes("routing.void_write_resent");
         call_answer(attempt, -SKEIN_ENOLEADER);
     } else if (outcome == OUTCOME_APPLIED) {
@@ -127,7 +147,7 @@ take_answer(struct partition_shard *shard, const struct inquiry *inquiry,
     if (status == -SKEIN_ECANCELED)
         call_answer(attempt, status);
     else if (status == 0 && call_is_inquiry(asked))
-        take_outcome(attempt, asked->call.reply);
+        take_outcome(shard, attempt, asked->call.reply);
     else if (status == 0 && mesh_is_mute(shard, attempt->node, skein_now_ns()))
         call_answer(attempt, -SKEIN_EUNKNOWN);
 }
