@@ -178,8 +178,10 @@ push_library(lua_State *state, struct kv_arg code)
 {
     struct kv_lua *vm = vm_of(state);
     size_t skipped = vm_first_line(code).count;
+    /* A silent run is a rehearsal, which must not change the library's local variables. */
+    enum vm_slot cache = vm->run->is_silent ? VM_REHEARSED : VM_CACHE;
     clear_arguments(state);
-    vm_cache_find(state, code);
+    vm_cache_find(state, cache, code);
     if (lua_istable(state, -1))
         return;
     lua_newtable(state);
@@ -201,7 +203,7 @@ push_library(lua_State *state, struct kv_arg code)
     if (!lua_next(state, -2))
         vm_fail(state, "ERR No functions registered");
     lua_pop(state, 2);
-    vm_cache_add(state, code);
+    vm_cache_add(state, cache, code);
 }
 
 static int

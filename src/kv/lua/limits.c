@@ -175,6 +175,8 @@ open_state(struct kv_lua *vm)
     lua_atpanic(vm->state, on_panic);
     lua_newtable(vm->state);
     lua_rawseti(vm->state, LUA_REGISTRYINDEX, VM_CACHE);
+    lua_newtable(vm->state);
+    lua_rawseti(vm->state, LUA_REGISTRYINDEX, VM_REHEARSED);
     vm_open_sandbox(vm->state);
     vm->run->steps = steps;
 }

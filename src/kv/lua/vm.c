@@ -107,18 +107,18 @@ push_arg(lua_State *state, struct kv_arg arg)
 }
 
 void
-vm_cache_find(lua_State *state, struct kv_arg text)
+vm_cache_find(lua_State *state, enum vm_slot cache, struct kv_arg text)
 {
-    lua_rawgeti(state, LUA_REGISTRYINDEX, VM_CACHE);
+    lua_rawgeti(state, LUA_REGISTRYINDEX, (int)cache);
     push_arg(state, text);
     lua_rawget(state, -2);
     lua_remove(state, -2);
 }
 
 void
-vm_cache_add(lua_State *state, struct kv_arg text)
+vm_cache_add(lua_State *state, enum vm_slot cache, struct kv_arg text)
 {
-    lua_rawgeti(state, LUA_REGISTRYINDEX, VM_CACHE);
+    lua_rawgeti(state, LUA_REGISTRYINDEX, (int)cache);
     push_arg(state, text);
     lua_pushvalue(state, -3);
     lua_rawset(state, -3);
@@ -282,14 +282,14 @@ compile(lua_State *state)
         return vm_fail(state, "ERR Invalid script shebang");
     if (line.count)
         vm_obey_flags(state, parse_flags(state, line));
-    vm_cache_find(state, text);
+    vm_cache_find(state, VM_CACHE, text);
     if (lua_isfunction(state, -1))
         return 1;
     if (vm_load(state, (const char *)text.data + line.count, text.count - line.count,
                 "@user_script") != 0)
         return vm_fail(state, "ERR Error compiling script (new function): %s",
                        lua_tostring(state, -1));
-    vm_cache_add(state, text);
+    vm_cache_add(state, VM_CACHE, text);
     return 1;
 }
 

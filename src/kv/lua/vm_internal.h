@@ -26,6 +26,7 @@ enum vm_slot {
     VM_GLOBALS = 1, /* the table behind the read-only _G */
     VM_READ_ONLY,   /* each read-only proxy to the table behind it */
     VM_CACHE,       /* script text to its function, and library code to its functions */
+    VM_REHEARSED,   /* library code to the copies of its functions that rehearsals call */
     VM_LOADING      /* the functions of the library being loaded, or nil */
 };
 
@@ -125,9 +126,9 @@ bool vm_enter(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
 int vm_fail(lua_State *state, const char *format, ...);
 /* vm_load - compile source text. Bytecode is refused. Returns as luaL_loadbuffer. */
 int vm_load(lua_State *state, const char *text, size_t count, const char *name);
-/* vm_cache_find - push what is cached for @text, or nil. vm_cache_add stores the top value. */
-void vm_cache_find(lua_State *state, struct kv_arg text);
-void vm_cache_add(lua_State *state, struct kv_arg text);
+/* vm_cache_find - push what @cache has for @text, or nil. vm_cache_add stores the top value. */
+void vm_cache_find(lua_State *state, enum vm_slot cache, struct kv_arg text);
+void vm_cache_add(lua_State *state, enum vm_slot cache, struct kv_arg text);
 void vm_push_array(lua_State *state, const struct kv_arg *items, uint32_t count);
 /* vm_call - call the function below @arg_count arguments, and append its result or its error as the
  * reply. A script is named in errors by the digest of @text. */
