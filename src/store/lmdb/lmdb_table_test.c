@@ -453,7 +453,7 @@ test_failed_write_is_permanent(void **state)
     int rc = persist(table, "m");
     setrlimit(RLIMIT_FSIZE, &before);
     signal(SIGXFSZ, SIG_DFL);
-    assert_true(rc == -EFBIG || rc == -EIO); /* LMDB says of a short write: EIO */
+    assert_int_equal(rc, -EFBIG);
     assert_int_equal(persist(table, "m"), rc);
     assert_int_equal(walk(table), 40000);
     table->ops->close(table);

@@ -18,6 +18,8 @@
  * - The frozen level hides every key that a step changes, so readers may see any step.
  */
 #include <errno.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 
 #include "base/amount.h"
@@ -197,6 +199,15 @@ step(struct flush *flush, MDB_txn *txn)
     return rc;
 }
 
+static bool
+is_at_size_limit(int file)
+{
+    struct rlimit limit;
+    struct stat stat_now;
+    return getrlimit(RLIMIT_FSIZE, &limit) == 0 && fstat(file, &stat_now) == 0 &&
+           (rlim_t)stat_now.st_size >= limit.rlim_cur;
+}
+
 /* A write that was cut short, LMDB calls an I/O error; most often the disk was full. */
 static int
 explain_short_write(const struct flush *flush, int rc)
@@ -205,6 +216,8 @@ explain_short_write(const struct flush *flush, int rc)
     int file;
     if (rc != -EIO || mdb_env_get_fd(flush->env, &file) != 0 || fstatvfs(file, &disk) != 0)
         return rc;
+    if (is_at_size_limit(file))
+        return -EFBIG;
     return (uint64_t)disk.f_bavail * disk.f_frsize < ROOM_BYTES_MIN ? -ENOSPC : rc;
 }
 
