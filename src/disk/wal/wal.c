@@ -25,6 +25,10 @@
 #include "skein/group.h"
 #include "skein/shard.h"
 
+/* A start loads only this much of what checkpoints cover. A lagging member gets the rest from the
+ * disk. */
+#define COVERED_BYTES_MAX (UINT64_C(8) << 20)
+
 static struct wal *wal_new(const struct wal_options *options);
 static int directory_make(struct wal *wal, char out_why[512]);
 static int log_resume(struct wal *wal, struct wal_scan *scan, const struct wal_found *found,
@@ -88,6 +92,7 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
     skein_assert(options->segment_bytes % WAL_BLOCK_BYTES == 0);
     struct wal *wal = wal_new(options);
     wal_scan_init(&scan, &options->identity);
+    scan.frames.covered_bytes_max = COVERED_BYTES_MAX;
     int rc = directory_make(wal, out_why);
     if (rc == 0)
         rc = wal_recover(wal, &scan, &found, out_why);

@@ -45,6 +45,8 @@ struct wal_frames {
     /* Selects the entries to load, which must be one index range per group. NULL loads all. */
     bool (*keep)(void *owner, uint32_t group, uint64_t index);
     void *keep_owner;
+    /* Limits the memory of all groups' entries that their checkpoints cover. 0 is no limit. */
+    uint64_t covered_bytes_max;
 
     /* The carry of the segment that is read. */
     bool carried;        /* some carry was complete, so the groups' state is known */

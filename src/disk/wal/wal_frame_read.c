@@ -9,6 +9,7 @@
  */
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/wire.h"
@@ -396,10 +397,25 @@ entries_merge(struct wal_frames *frames, struct wal_group *group)
     }
 }
 
+/* The number of entries to drop, so that those before the log start take at most @bytes_max. The
+ * entry at the start stays, because note_doubt compares its term. */
+static size_t
+count_excess(const struct wal_group *group, uint64_t bytes_max)
+{
+    size_t count = entry_place(group, group->state.start_index);
+    for (uint64_t bytes = 0; count > 0; count--) {
+        bytes += sizeof(*group->entries) + group->entries[count - 1].data.count;
+        if (bytes > bytes_max)
+            break;
+    }
+    return count;
+}
+
 /* Frees the entries of segments that lie entirely before the log start. Such segments remain after
- * a wal_hold or a crash, and could take much memory although nothing needs them. */
+ * a wal_hold or a crash, and could take much memory although nothing needs them. So could the
+ * covered part of one large segment. */
 static void
-covered_drop(struct wal_group *group)
+covered_drop(const struct wal_frames *frames, struct wal_group *group)
 {
     uint64_t covered = 0;
     for (size_t i = 0; i < group->pin_count; i++)
@@ -408,6 +424,9 @@ covered_drop(struct wal_group *group)
         else
             break;
     size_t gone = entry_place(group, covered + 1);
+    if (frames->covered_bytes_max > 0)
+        gone = amount_max(gone,
+                          count_excess(group, frames->covered_bytes_max / frames->groups->count));
     for (size_t i = 0; i < gone; i++)
         bytes_unref(&group->entries[i].data);
     group->entry_count -= gone;
@@ -448,7 +467,7 @@ frame_commit(struct wal_frames *frames)
     }
     if (frames->flags & WAL_FRAME_START && !frames->keep) {
         note_doubt(group);
-        covered_drop(group);
+        covered_drop(frames, group);
     }
     if (frames->first_index == 0)
         return 0;

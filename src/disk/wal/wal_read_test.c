@@ -101,6 +101,33 @@ test_restarted(void **state)
     disk_test_run(restarted_main, NULL);
 }
 
+/* A start loads only the last covered entries of a large segment. The others stay readable. */
+static int
+large_segment_main(void *arg)
+{
+    struct test_log log = {0};
+    struct wal_group_recovery run = {0};
+    test_log_open(&log, dir, 16u << 20);
+    test_log_append(&log, 1, 1, 12, 1000000);
+    test_log_compact(&log, 11);
+    test_log_append(&log, 1, 13, 1, ENTRY_BYTES);
+    test_log_close(&log);
+    test_log_open(&log, dir, SEGMENT_BYTES);
+    test_log_check(&log);
+    assert_int_equal(log.recovery.entries[0].index, 3);
+    wal_hold(log.wal, 0, 1);
+    assert_int_equal(wal_read(log.wal, 0, 2, &run), 0);
+    wal_group_recovery_deinit(&run);
+    test_log_close(&log);
+    return 0;
+}
+
+static void
+test_large_segment(void **state)
+{
+    disk_test_run(large_segment_main, NULL);
+}
+
 /* As after a repair, the log's start has another term than its entry there. The entries up to it
  * may never have been committed. */
 static int
@@ -136,6 +163,8 @@ main(void)
                                                  dir),
         cmocka_unit_test_prestate_setup_teardown(test_held, disk_test_begin, disk_test_end, dir),
         cmocka_unit_test_prestate_setup_teardown(test_restarted, disk_test_begin, disk_test_end,
+                                                 dir),
+        cmocka_unit_test_prestate_setup_teardown(test_large_segment, disk_test_begin, disk_test_end,
                                                  dir),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
