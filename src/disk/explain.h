@@ -2,8 +2,6 @@
 #ifndef DISK_EXPLAIN_H
 #define DISK_EXPLAIN_H
 
-#include <stdbool.h>
-
 #include <errno.h>
 #include <stdbool.h>
 
