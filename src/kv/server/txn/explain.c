@@ -98,7 +98,7 @@ explain_deadline(struct kv_txn_request *request, int rc)
         return KV_TXN_LOCKED;
     if (finding == FOUND_SILENCE && rc == -SKEIN_ENOLEADER)
         return rc;
-    if (rc == -SKEIN_ENOLEADER && (request->was_large || request->was_late_twice))
+    if (rc == -SKEIN_ENOLEADER && request->was_large)
         return KV_TXN_TOO_SLOW;
     if (!kv_txn_next_key(&in, &key))
         return rc;

@@ -223,7 +223,6 @@ transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt)
     for (uint32_t i = 0; i < attempt->request_count; i++) {
         struct kv_txn_request *request = attempt->requests[i];
         request->deadline_ns += allowed_ns;
-        request->was_late_twice |= txn.timeout_count > 1;
         request->has_succeeded = txn.phase == TXN_PHASE_SUCCEEDED;
         request->measured.partition_count = attempt->used_count;
         request->measured.conflict_count += txn.conflict_count;

@@ -19,11 +19,10 @@ struct kv_txn_request {
     uint64_t deadline_ns;
     const struct kv_txn_bulk *bulk; /* may be NULL */
     bool may_group;
-    bool was_forwarded;  /* and has come back undone */
-    bool was_large;      /* in any attempt (large.c) */
-    bool was_late_twice; /* and its partitions have answered in between */
-    bool is_served;      /* for another server, so `conn` has no client */
-    uint64_t view;       /* that a served request has named (forward.c); 0: none */
+    bool was_forwarded; /* and has come back undone */
+    bool was_large;     /* in any attempt (large.c) */
+    bool is_served;     /* for another server, so `conn` has no client */
+    uint64_t view;      /* that a served request has named (forward.c); 0: none */
     uint32_t forward_count;
     uint32_t stalled_count; /* of its groups that have ended at a silent partition */
     /* Lists of keys: those that its commands name, and then those that its last attempt used. */
