@@ -266,13 +266,22 @@ def packets_of_dev(c, *flags):
     thread.join()
     found, udp = sum(b"a stored value" in p for p in seen), sum(p[9] == 17 for p in seen)
     print(f"skein dev {' '.join(flags)}: {len(seen)} packets, {udp} UDP, {found} with the value")
-    return found, udp, len(seen)
+    streams = {}
+    for packet in seen:
+        if packet[9] == socket.IPPROTO_TCP and (payload := packet[20 + packet[32] // 16 * 4 :]):
+            streams.setdefault(frozenset([packet[20:22], packet[22:24]]), []).append(payload)
+    # The failure detector has TCP connections of its own, which carry no data (design note 0098).
+    # After its hello, it sends only a greeting byte and zeros.
+    data_streams = sum(any(b"KIEGUEST\x80" not in payload and len(set(payload)) > 2 for payload in stream)
+                       for stream in streams.values())
+    return found, udp, data_streams
 
 
 def capture(c):
-    assert packets_of_dev(c, "--plaintext")[0] > 0
-    found, udp, total = packets_of_dev(c)
-    assert found == 0 and udp == total > 0
+    found, _, data_streams = packets_of_dev(c, "--plaintext")
+    assert found > 0 and data_streams > 0
+    found, udp, data_streams = packets_of_dev(c)
+    assert found == 0 and udp > 0 and data_streams == 0
 
 
 def names(c):
