@@ -92,10 +92,14 @@ put_head(struct h1_exchange *h1, bool last)
     int rc = http_buffer_reserve(output, x->budget, H1_HEAD_SPARE_BYTES + x->out.field_bytes);
     if (rc < 0)
         return rc;
+    /* A handler that refuses a request will hardly read on, even if it streams its response. The
+     * client must learn now that the connection will end, or it would send its next request here.
+     */
+    bool leaves_body = last || x->status >= 300;
     /* A client that still waits for 100 Continue may or may not send its body. */
     bool stranded = h1->body != H1_BODY_DONE &&
                     (x->in.wants_continue || x->in.timed_out || h1->read_failure < 0 ||
-                     (last && h1->chunks.left > SKIP_BYTES_MAX));
+                     (leaves_body && h1->chunks.left > SKIP_BYTES_MAX));
     if (x->status != 101)
         x->out.close |= h1->peer_closes || stranded || x->front->draining;
     x->in.wants_continue = false;
