@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a reader finds every page from the manual's index, and every link leads to a page and heading
-that exist."""
+that exist. A listing after <!-- from: FILE --> is an exact excerpt of that file."""
 import pathlib
 import re
 import sys
@@ -26,6 +26,9 @@ faults = []
 for page in [*TOP.glob("*.md"), *TOP.glob("docs/**/*.md")]:
     faults += [f"{page.relative_to(TOP)}: {target} does not exist" for target, path, anchor in links(page)
                if not path.exists() or (anchor and anchor not in anchors(path))]
+    excerpts = re.findall(r"^<!-- from: (\S+) -->\n+```\w+\n(.*?)^```", page.read_text(), re.M | re.S)
+    faults += [f"{page.relative_to(TOP)}: a listing differs from {name}" for name, listing in excerpts
+               if listing not in (TOP / name).read_text()]
 for index, pattern in (("docs/README.md", "docs/[st]*/*.md"), ("docs/README.md", "docs/[a-z]*.md"),
                        ("docs/README.md", "docs/*/README.md"), ("docs/library/README.md", "docs/library/[a-z]*.md"),
                        ("docs/design/README.md", "docs/design/0*.md")):
