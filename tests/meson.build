@@ -49,6 +49,7 @@ if build_tests
   test('harness', find_program('harness/harness_test.py'), args: skein_exe,
     suite: ['program', 'unsanitized'], timeout: 300)
   test('docs', find_program('docs/docs_test.py'), suite: 'unsanitized')
+  test('docs_commands', find_program('docs/commands_test.py'), suite: 'unsanitized')
   test('docs_store', find_program('docs/store_test.py'), suite: 'unsanitized')
   test('manual', find_program('docs/manual_test.py'), args: meson.project_build_root(),
     depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 900)
