@@ -448,6 +448,16 @@ name_unshared(const struct env *env, const struct folder_machines *models)
     lines_deinit(&named);
 }
 
+/* TLS over TCP takes less CPU than QUIC (docs/performance.md), but a relay carries only QUIC. */
+static void
+put_transport(struct env *env)
+{
+    struct lines_variable given;
+    if (!lines_get(&env->lines, folder_variable(env->folder, "peer-transport").text, &given) &&
+        !lines_get(&env->lines, folder_variable(env->folder, "relay").text, &given))
+        put(env, "peer-transport", "tls");
+}
+
 static bool
 write_env(const struct setup *setup, const struct folder_machines *models,
           const struct folder_machine *machine)
@@ -470,6 +480,8 @@ write_env(const struct setup *setup, const struct folder_machines *models,
         const char *text = setup->options.settings.list[i], *value = strchr(text, '=') + 1;
         put(&env, folder_format("%.*s", (int)(value - 1 - text), text).text, value);
     }
+    if (model_count == 0)
+        put_transport(&env);
     if (says_data_node(folder, &env.lines)) /* it would refuse to start */
         lines_set(&env.lines, folder_variable(folder, "join").text, NULL);
     ok = ok &&

@@ -125,7 +125,7 @@ check_relays(const struct node_settings *settings, char out_why[256])
     else if (keys->transport == SKEIN_PEER_TLS)
         snprintf(out_why, 256,
                  "--relay, or a ticket with relays, cannot be combined with --peer-transport tls, "
-                 "because a relay carries only QUIC");
+                 "because a relay carries only QUIC; change the transport to quic");
     else if (!keys->key_path && !node_keys_has_ticket(keys))
         snprintf(out_why, 256, "--relay needs --key FILE or a ticket");
     else

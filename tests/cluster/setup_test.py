@@ -184,6 +184,23 @@ def data_node():
     assert "SKEIN_JOIN=yes" in read("data/3.env")
 
 
+def transports():
+    def chosen(path):
+        return [line.split("=")[1] for line in read(path).splitlines() if "_PEER_TRANSPORT=" in line]
+
+    relay = skein("key", "new", "relay.key").split()[0] + "@relay.example.com:7400"
+    for folder, words, expected in [("usual", [], ["tls"]), ("asked", ["--set", "peer_transport=quic"], ["quic"]),
+                                    ("relayed", ["--set", f"relay={relay}"], [])]:
+        skein("setup", "new", "db1", "--context", folder, *words)
+        skein("setup", "add", "db2", "--offline", cwd=folder)
+        assert chosen(f"{folder}/1.env") == chosen(f"{folder}/2.env") == expected, folder
+    # A folder of release 0.6.0 has no such line.
+    for path in pathlib.Path("usual").glob("?.env"):
+        path.write_text(read(path).replace("SKEIN_PEER_TRANSPORT=tls\n", ""))
+    skein("setup", "add", "db3", "--offline", cwd="usual")
+    assert chosen("usual/1.env") == chosen("usual/3.env") == []
+
+
 def test_files():
     bad_input()
     own_authority()
@@ -191,6 +208,7 @@ def test_files():
     printed_commands()
     service()
     data_node()
+    transports()
 
 
 def test_incomplete():
