@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/decimal.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
 #include "skein/shard.h"
@@ -15,20 +16,29 @@
 #define GET_COUNT_DEFAULT 10
 
 #define NAME_BYTES 32
+#define MORE_NAMES_BYTES 128
 
+/* Under load most requests can be slow, and few entries are ever read. So an entry keeps its facts,
+ * and SLOWLOG GET turns them into text. */
 struct entry {
     struct skein_list link;
     uint64_t id;
     struct kv_slow_command summary;
-    struct wire_writer reply; /* its part of the reply to SLOWLOG GET, after the id */
+    struct wire_writer arguments; /* as bulk strings, already shortened and redacted */
+    uint32_t shown_count, omitted_count;
+    char more_names[MORE_NAMES_BYTES];
+    bool is_traced;
+    struct skein_trace_context trace;
+    struct skein_addr client;
+    char client_name[];
 };
 
 /* What was measured. */
 struct subject {
     const struct kv_arg *argv; /* of the first command */
     uint32_t argc;
-    uint32_t more_count;  /* commands that were submitted with it */
-    char more_names[128]; /* some of their names, each once and after a space */
+    uint32_t more_count;               /* commands that were submitted with it */
+    char more_names[MORE_NAMES_BYTES]; /* some of their names, each once and after a space */
 };
 
 void
@@ -37,7 +47,7 @@ kv_slowlog_trim(struct kv_slowlog *slowlog, uint32_t count_max)
     for (; slowlog->count > count_max; slowlog->count--) {
         struct entry *entry = LIST_ENTRY(slowlog->entries.prev, struct entry, link);
         list_remove(&entry->link);
-        wire_writer_deinit(&entry->reply);
+        wire_writer_deinit(&entry->arguments);
         mem_free(entry);
     }
 }
@@ -100,9 +110,10 @@ put_argument(struct wire_writer *out, struct kv_arg argument)
         return;
     }
     memcpy(text, argument.data, ARGUMENT_BYTES_MAX);
-    int more = snprintf(text + ARGUMENT_BYTES_MAX, sizeof(text) - ARGUMENT_BYTES_MAX,
-                        "... (%zu more bytes)", (size_t)argument.count - ARGUMENT_BYTES_MAX);
-    kv_reply_bulk(out, text, ARGUMENT_BYTES_MAX + (size_t)more);
+    char *end = stpcpy(text + ARGUMENT_BYTES_MAX, "... (");
+    end += decimal_put(end, argument.count - ARGUMENT_BYTES_MAX);
+    end = stpcpy(end, " more bytes)");
+    kv_reply_bulk(out, text, (size_t)(end - text));
 }
 
 static const char *
@@ -115,56 +126,18 @@ cause_of(const struct trace_stages *stages, uint64_t took_ns)
 }
 
 static void
-put_breakdown(struct wire_writer *out, const struct kv_measure *measure, uint64_t took_ns)
+keep_arguments(struct entry *entry, const struct kv_server *server, const struct subject *subject)
 {
-    const uint64_t *ns = measure->stages.ns;
-    uint64_t other_ns = took_ns - measure->stages.total_ns;
-    struct wire_writer text = {0};
-    char context[SKEIN_TRACE_TEXT_BYTES];
-    kv_local_printf(&text, "(cause=%s", cause_of(&measure->stages, took_ns));
-    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
-        kv_local_printf(&text, " %s_us=%" PRIu64, trace_stage_names[i], ns[i] / 1000);
-    kv_local_printf(&text, " other_us=%" PRIu64, other_ns / 1000);
-    if (measure->transaction.partition_count)
-        kv_local_printf(&text, " partitions=%u conflicts=%u", measure->transaction.partition_count,
-                        measure->transaction.conflict_count);
-    if (skein_span_is_recording(&measure->span))
-        kv_local_printf(&text, " trace=%.32s",
-                        skein_trace_format(&measure->span.context, context) + 3);
-    kv_local_printf(&text, ")");
-    kv_reply_bulk(out, text.data, text.count);
-    wire_writer_deinit(&text);
-}
-
-/* Client libraries expect exactly six fields in an entry, so what Skein adds goes after the
- * arguments, as Redis's own notes do. */
-static void
-put_arguments(const struct kv_server *server, struct wire_writer *out,
-              const struct kv_measure *measure, const struct subject *subject, uint64_t took_ns)
-{
-    uint32_t shown = subject->argc > ARGUMENTS_MAX ? ARGUMENTS_MAX - 1 : subject->argc;
     uint32_t open_count = kv_public_argc(server, subject->argv, subject->argc);
-    bool was_replicated = measure->stages.total_ns > 0 || measure->transaction.partition_count > 0;
-    char text[200];
-    kv_reply_array(out,
-                   shown + (shown < subject->argc) + (subject->more_count > 0) + was_replicated);
-    for (uint32_t i = 0; i < shown; i++) {
+    entry->shown_count = subject->argc > ARGUMENTS_MAX ? ARGUMENTS_MAX - 1 : subject->argc;
+    entry->omitted_count = subject->argc - entry->shown_count;
+    for (uint32_t i = 0; i < entry->shown_count; i++) {
         if (i < open_count)
-            put_argument(out, subject->argv[i]);
+            put_argument(&entry->arguments, subject->argv[i]);
         else
-            put_text(out, "(redacted)");
+            put_text(&entry->arguments, "(redacted)");
     }
-    if (shown < subject->argc) {
-        snprintf(text, sizeof(text), "... (%u more arguments)", subject->argc - shown);
-        put_text(out, text);
-    }
-    if (subject->more_count > 0) {
-        snprintf(text, sizeof(text), "... (%u more commands%s%s)", subject->more_count,
-                 subject->more_names[0] ? ":" : "", subject->more_names);
-        put_text(out, text);
-    }
-    if (was_replicated)
-        put_breakdown(out, measure, took_ns);
+    memcpy(entry->more_names, subject->more_names, MORE_NAMES_BYTES);
 }
 
 /* Only a known command's name is used, so that clients cannot invent names of spans. */
@@ -172,9 +145,11 @@ static const char *
 name_of(struct kv_arg word, char out[NAME_BYTES])
 {
     const struct kv_command *command = kv_command_find(word);
-    snprintf(out, NAME_BYTES, "%s", command ? command->name : "unknown");
-    for (char *c = out; *c; c++)
-        *c = (char)toupper((unsigned char)*c);
+    const char *name = command ? command->name : "unknown";
+    size_t count = strnlen(name, NAME_BYTES - 1);
+    for (size_t i = 0; i < count; i++)
+        out[i] = (char)toupper((unsigned char)name[i]);
+    out[count] = '\0';
     return out;
 }
 
@@ -183,8 +158,8 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
        uint64_t took_ns)
 {
     struct kv_slowlog *slowlog = &conn->server->slowlog;
-    struct entry *entry = mem_zalloc(sizeof(*entry));
-    char address[NET_ADDR_TEXT_BYTES];
+    size_t name_bytes = strlen(conn->info.name) + 1;
+    struct entry *entry = mem_zalloc(sizeof(*entry) + name_bytes);
     struct kv_slow_command *summary = &entry->summary;
     entry->id = slowlog->next_id++;
     *summary = (struct kv_slow_command){.time_ms = skein_wall_ns() / 1000000,
@@ -195,11 +170,11 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
         summary->stages = measure->stages;
     summary->cause = cause_of(&summary->stages, took_ns);
     name_of(subject->argv[0], summary->name);
-    kv_reply_integer(&entry->reply, (int64_t)(summary->time_ms / 1000));
-    kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
-    put_arguments(conn->server, &entry->reply, measure, subject, took_ns);
-    put_text(&entry->reply, net_addr_format(&conn->peer, address));
-    put_text(&entry->reply, conn->info.name);
+    keep_arguments(entry, conn->server, subject);
+    entry->is_traced = skein_span_is_recording(&measure->span);
+    entry->trace = measure->span.context;
+    entry->client = conn->peer;
+    memcpy(entry->client_name, conn->info.name, name_bytes);
     list_push_front(&slowlog->entries, &entry->link);
     slowlog->count++;
     kv_slowlog_trim(slowlog, conn->server->options.slowlog.entries_max);
@@ -289,9 +264,9 @@ report(struct kv_measure *measure, struct kv_conn *conn, const struct subject *s
 static void
 note_name(struct subject *subject, struct kv_arg word)
 {
-    char name[NAME_BYTES], padded[NAME_BYTES + 1];
+    char padded[NAME_BYTES + 1] = " ";
     size_t used = strlen(subject->more_names);
-    size_t bytes = (size_t)snprintf(padded, sizeof(padded), " %s", name_of(word, name));
+    size_t bytes = 1 + strlen(name_of(word, padded + 1));
     for (const char *at = subject->more_names; (at = strstr(at, padded)); at++)
         if (at[bytes] == ' ' || at[bytes] == '\0')
             return;
@@ -364,6 +339,65 @@ kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn, const s
 /* ---- the command ---- */
 
 static void
+put_breakdown(struct wire_writer *out, const struct entry *entry)
+{
+    const struct kv_slow_command *summary = &entry->summary;
+    const uint64_t *ns = summary->stages.ns;
+    uint64_t other_ns = summary->took_ns - summary->stages.total_ns;
+    struct wire_writer text = {0};
+    char context[SKEIN_TRACE_TEXT_BYTES];
+    kv_local_printf(&text, "(cause=%s", summary->cause);
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
+        kv_local_printf(&text, " %s_us=%" PRIu64, trace_stage_names[i], ns[i] / 1000);
+    kv_local_printf(&text, " other_us=%" PRIu64, other_ns / 1000);
+    if (summary->transaction.partition_count)
+        kv_local_printf(&text, " partitions=%u conflicts=%u", summary->transaction.partition_count,
+                        summary->transaction.conflict_count);
+    if (entry->is_traced)
+        kv_local_printf(&text, " trace=%.32s", skein_trace_format(&entry->trace, context) + 3);
+    kv_local_printf(&text, ")");
+    kv_reply_bulk(out, text.data, text.count);
+    wire_writer_deinit(&text);
+}
+
+/* Client libraries expect exactly six fields in an entry, so what Skein adds goes after the
+ * arguments, as Redis's own notes do. */
+static void
+put_arguments(struct wire_writer *out, const struct entry *entry)
+{
+    const struct kv_slow_command *summary = &entry->summary;
+    bool was_replicated = summary->stages.total_ns > 0 || summary->transaction.partition_count > 0;
+    char text[200];
+    kv_reply_array(out, entry->shown_count + (entry->omitted_count > 0) +
+                            (summary->more_count > 0) + was_replicated);
+    wire_put_raw(out, entry->arguments.data, entry->arguments.count);
+    if (entry->omitted_count > 0) {
+        snprintf(text, sizeof(text), "... (%u more arguments)", entry->omitted_count);
+        put_text(out, text);
+    }
+    if (summary->more_count > 0) {
+        snprintf(text, sizeof(text), "... (%u more commands%s%s)", summary->more_count,
+                 entry->more_names[0] ? ":" : "", entry->more_names);
+        put_text(out, text);
+    }
+    if (was_replicated)
+        put_breakdown(out, entry);
+}
+
+static void
+put_entry(struct wire_writer *out, const struct entry *entry)
+{
+    char address[NET_ADDR_TEXT_BYTES];
+    kv_reply_array(out, 6);
+    kv_reply_integer(out, (int64_t)entry->id);
+    kv_reply_integer(out, (int64_t)(entry->summary.time_ms / 1000));
+    kv_reply_integer(out, (int64_t)(entry->summary.took_ns / 1000));
+    put_arguments(out, entry);
+    put_text(out, net_addr_format(&entry->client, address));
+    put_text(out, entry->client_name);
+}
+
+static void
 get(struct kv_local *local, const struct kv_arg *argument)
 {
     const struct kv_slowlog *slowlog = &local->server->slowlog;
@@ -375,12 +409,8 @@ get(struct kv_local *local, const struct kv_arg *argument)
     uint32_t count = wanted >= 0 && wanted < slowlog->count ? (uint32_t)wanted : slowlog->count;
     kv_reply_array(local->out, count);
     for (const struct skein_list *link = slowlog->entries.next; count > 0;
-         count--, link = link->next) {
-        const struct entry *entry = LIST_ENTRY(link, struct entry, link);
-        kv_reply_array(local->out, 6);
-        kv_reply_integer(local->out, (int64_t)entry->id);
-        wire_put_raw(local->out, entry->reply.data, entry->reply.count);
-    }
+         count--, link = link->next)
+        put_entry(local->out, LIST_ENTRY(link, struct entry, link));
 }
 
 void
