@@ -186,6 +186,11 @@ kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
         return true;
     if (kv_conn_witness_lacks(conn, *command))
         return false;
+    /* Applications usually have this preset. It has all keys and channels, so the category decides.
+     */
+    if (conn->user.preset == KV_PRESET_READ_WRITE && (*command)->kind != KV_LOCAL &&
+        !(*command)->subcommands && kv_command_categories(*command, NULL) & KV_ACL_READ_WRITE)
+        return true;
     /* The machine then refuses any write that the script attempts. */
     if (conn->user.preset == KV_PRESET_READ_ONLY && (*command)->counts_keys &&
         !((*command)->flags & KV_FLAG_READONLY)) {
