@@ -173,12 +173,27 @@ tcp_send(struct replica_link *link, uint32_t node, struct bytes message)
     return out ? put(&out->main, message) : -SKEIN_ENOTFOUND;
 }
 
+/* Over TLS each channel is a TCP connection, and one that is used in only one direction costs a
+ * bare ACK for each message. So Raft's short messages share that of the appends while nothing is
+ * queued there. */
+static struct link_tcp_outbound *
+choose_ahead(struct link_tcp *tcp, uint32_t node, struct bytes message)
+{
+    if (tcp->secure && message.data[0] == ENVELOPE_RAFT) {
+        struct link_tcp_outbound *appends = link_tcp_find(tcp, node, LINK_APPENDS);
+        const struct link_tcp_conn *conn = appends ? link_tcp_carrier(appends) : NULL;
+        if (conn && appends->main.bytes == 0 && skein_stream_socket(conn->stream) >= 0)
+            return appends;
+    }
+    return choose(tcp, node, LINK_CONTROL);
+}
+
 /* By the same connection as all others unless that is busy: an answer then takes TCP's
  * acknowledgement along. */
 static int
 tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
+    struct link_tcp_outbound *out = choose_ahead(of_link(link), node, message);
     if (!out)
         return -SKEIN_ENOTFOUND;
     bool busy = out->channel == LINK_PLAIN && out->main.bytes > LINK_TCP_UNSENT_BYTES &&

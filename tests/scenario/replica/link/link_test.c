@@ -220,6 +220,13 @@ talk_over(enum transport transport)
     EXPECT(ends[2].last_bytes == 3 && ends[1].lost + ends[2].lost == 0 &&
            logged_count("lost") == 0);
 
+    /* A heartbeat may share the connection of the appends, but overtakes a long one. */
+    EXPECT_IS(SEND(send_ahead, 1, ENVELOPE_RAFT, 2), 0);
+    EXPECT_IS(SEND(send, 1, ENVELOPE_RAFT, 3 << 20), 0);
+    EXPECT_IS(SEND(send_ahead, 1, ENVELOPE_RAFT, 2), 0);
+    expect_all_received(1, 609);
+    EXPECT_IS(ends[2].last_bytes, 3 << 20);
+
     /* A restart is noticed. A peer that is dropped is refused, until it is set again. */
     CALL(1, drop_peer, 3);
     EXPECT(CALL(1, set_peer, &peers[0]) == 0 && CALL(1, set_peer, &peers[1]) == 0 &&
