@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 
 from . import servers
 from .servers import KEYS, SET, Server, shape
-from .session import ROOT, Failed, Run, Session, median, output, ratios, spread, status_bytes
+from .session import Failed, Run, Session, median, ratios, spread, status_bytes
 
 RELEASE = "0.6.0"
 MB = 1_000_000
@@ -76,7 +76,7 @@ def memory(session: Session, release: str) -> None:
 
 
 def writes(session: Session, release: str) -> None:
-    rows = session.table("SET 50x16", "per second", RELEASE, "ratio", "CPU per command, ratio")
+    rows = session.table("SET 50x16", f"rate, to {RELEASE}", f"CPU per command, to {RELEASE}")
     for size, key_count in (256, KEYS), (4096, KEYS // 10):
         words = (*SET[:3], "--size", str(size), "--keys", str(key_count), *shape(50, 16))
         with servers.skein(session, 3) as ours, servers.skein(session, 3, program=release) as old:
@@ -86,8 +86,7 @@ def writes(session: Session, release: str) -> None:
             # A turn must be long enough to include a checkpoint, or its rate depends on whether it meets one.
             runs = session.turns(list(setups), lambda name: setups[name].load(*words, seconds=4 * session.form.seconds))
         rates = ratios(runs["ours"], runs["release"])
-        rows.append([f"{size:,} bytes", median(runs["ours"]), median(runs["release"]), spread(rates),
-                     spread(ratios(runs["ours"], runs["release"], "cpu_us"))])
+        rows.append([f"{size:,} bytes", spread(rates), spread(ratios(runs["ours"], runs["release"], "cpu_us"))])
         session.target(f"SET 50x16 of {size:,} bytes, to {RELEASE}", rates, 0.95, 1.05)
 
 
@@ -97,7 +96,7 @@ def ageing(session: Session) -> None:
     level. Then each is a cache of {cache_mb} MB whose values grow from about 1 KB to 20 KB and to 400 KB, while one
     key in twenty stays in use. The child that Valkey forks is not counted. In the second table three nodes
     overwrite 100,000 small or 10,000 large values."""
-    release = output(ROOT / "tools/build-release", RELEASE, *["optimized"] * session.form.is_real).strip() + "/bin/skein"
+    release = session.release(RELEASE)
     session.result.values |= {"keys": int(KEY_COUNT * session.form.scale),
                               "cache_mb": int(CACHE_BYTES * session.form.scale) // MB}
     memory(session, release)

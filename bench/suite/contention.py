@@ -3,8 +3,7 @@
 
 import json
 import shutil
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -31,19 +30,23 @@ def partitioned(session: Session, program: str, count: int = 8) -> Iterator[Serv
 
 
 def load_all_nodes(server: Server, *words: str) -> Run:
-    with ThreadPoolExecutor() as pool:
-        runs = pool.map(lambda node: replace(server, fixed_node=node).load(*words), (1, 2, 3))
-        return {"per_sec": sum(run["per_sec"] for run in runs)}
+    return replace(server, is_spread=True).load(*words)
 
 
-def drain_queue(server: Server, prefix: str) -> Run:
+def need_npm() -> None:
+    if not shutil.which("npm"):
+        raise Skipped("BullMQ needs npm")
+
+
+def drain_queue(server: Server, prefix: str, nodes: Sequence[int] = servers.NODES, concurrency: int = 20) -> Run:
+    """Each element of `nodes` gets one worker."""
     folder = CACHE / "-".join(PACKAGES)
     if not (folder / "node_modules/.package-lock.json").exists():
         output("npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--ignore-scripts", *PACKAGES)
     server.call("FLUSHALL")
-    ports = [server.group.base + node for node in (1, 2, 3)]
+    ports = [server.group.base + node for node in nodes]
     return {"per_sec": float(output("node", ROOT / "bench/bullmq.js", prefix, int(5000 * server.session.form.scale),
-                                    *ports, env={"NODE_PATH": str(folder / "node_modules")}))}
+                                    concurrency, *ports, env={"NODE_PATH": str(folder / "node_modules")}))}
 
 
 def contention(session: Session) -> None:
@@ -53,10 +56,8 @@ def contention(session: Session) -> None:
     In the second table, 50x16 commands go through one node. GET reads 256 bytes from 100,000 random
     keys. SADD, without partitions, adds one of 1,000 members that the set already has, which neither
     Skein nor {peer} logs."""
-    if not shutil.which("npm"):
-        raise Skipped("BullMQ needs npm")
-    kind = ["optimized"] if session.form.is_real else []
-    release = output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"
+    need_npm()
+    release = session.release(RELEASE)
     rows = session.table("load", "per second", "compared with", "per second", "ratio")
 
     def compare(what: str, other: str, measure: Callable[[bool], Run], floor: float, goal: float) -> None:
@@ -71,12 +72,12 @@ def contention(session: Session) -> None:
                 lambda tagged: drain_queue(ours, "{bull}" if tagged else "bull"), 0.25, 0.7)
         compare("scripts on one hot and one random key", "a hash tag",
                 lambda tagged: load_all_nodes(ours, "EVAL", SCRIPT, "2", "{t}" * tagged + "hot",
-                                              "{t}" * tagged + "n:{key}", *MANY_KEYS, *shape(20, 1)), 0.15, 0.5)
+                                              "{t}" * tagged + "n:{key}", *MANY_KEYS, *shape(60, 1)), 0.15, 0.5)
         ours.call("FLUSHALL")
         for what, words in {
-                "pipelined SET": (*SET, *shape(20, 16)),
-                "MSET without conflicts": ("MSET", "a:{key}", "1", "b:{key}", "1", *MANY_KEYS, *shape(20, 1)),
-                "scripts without conflicts": ("EVAL", SCRIPT, "2", "a:{key}", "b:{key}", *MANY_KEYS, *shape(20, 1)),
+                "pipelined SET": (*SET, *shape(60, 16)),
+                "MSET without conflicts": ("MSET", "a:{key}", "1", "b:{key}", "1", *MANY_KEYS, *shape(60, 1)),
+                "scripts without conflicts": ("EVAL", SCRIPT, "2", "a:{key}", "b:{key}", *MANY_KEYS, *shape(60, 1)),
         }.items():
             compare(what, f"release {RELEASE}", lambda is_old: load_all_nodes(old if is_old else ours, *words), 0.9, 1)
     read_paths(session)

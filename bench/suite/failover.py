@@ -20,7 +20,7 @@ from . import etcd, servers
 from .relays import CLONE_NEWNS
 from .replication import NODES, on_ethernet
 from .servers import SET, Server, peers, shape
-from .session import ROOT, Run, Runs, Session, Skipped, estimate, number, output, ratios, spread
+from .session import Run, Runs, Session, Skipped, estimate, number, ratios, spread
 
 lan: Any = importlib.import_module("harness.lan")
 OnLan = lan.on_lan(peers.Measured)
@@ -187,7 +187,7 @@ def idle_percent(server: Server) -> float:
 
 
 def compare_costs(session: Session) -> None:
-    release = output(ROOT / "tools/build-release", RELEASE, *["optimized"] * session.form.is_real).strip() + "/bin/skein"
+    release = session.release(RELEASE)
     with servers.skein(session, 3, ()) as ours, servers.skein(session, 3, (), release) as old:
         idle = idle_percent(ours)
         warmed = {"ours": ours, "old": old}

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from .servers import SET, Server, peers, shape
-from .session import ROOT, Session, median, output, ratios, spread
+from .session import Session, median, ratios, spread
 
 RELEASE = "0.6.0"
 MEMBERS = 3
@@ -35,9 +35,8 @@ def fleet(session: Session) -> None:
     """All nodes share one machine, and have one shard each. Every partition has three replicas, in
     three zones. 20 clients of one node each send 16 SETs of 256 bytes at a time. The CPU time is that
     of all nodes for one write."""
-    kind = ["optimized"] if session.form.is_real else []
     programs = {"own": session.program("skein"),
-                "old": output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"}
+                "old": session.release(RELEASE)}
     sizes = small, large = (3, 16), (12, 64) if session.form.is_real else (4, 16)
     with ExitStack() as stack:
         setups = {(name, size): stack.enter_context(cluster(session, program, *size))

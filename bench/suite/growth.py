@@ -7,7 +7,7 @@ from typing import Any
 from .full_size import ROW_BYTES, SECONDS_MAX, Data, timed
 from .on_disk import dirtied_bytes
 from .servers import peers
-from .session import ROOT, Failed, Run, Runs, Session, median, output, ratios, status_bytes
+from .session import Failed, Run, Runs, Session, median, ratios, status_bytes
 
 RELEASE = "0.5.0"
 # The text, the floor and the goal.
@@ -71,7 +71,7 @@ def growth(session: Session) -> None:
     keys and values. The bytes written include the client's."""
     megabytes = session.data_mb or (1600 if session.form.is_real else 10)
     key_count = megabytes * 1_000_000 // ROW_BYTES
-    release = output(ROOT / "tools/build-release", RELEASE, *["optimized"] * session.form.is_real).strip() + "/bin/skein"
+    release = session.release(RELEASE)
     turns = 3 if session.form.scale > 1 else 1  # a turn takes minutes
     runs: dict[str, Runs] = session.turns(
         ["split", "start"],

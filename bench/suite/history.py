@@ -7,7 +7,7 @@ import time
 
 from . import servers
 from .servers import KEYS, SET, Server, shape
-from .session import Failed, Run, Session, estimate, mean, median, number, ratios, spread
+from .session import Failed, Run, Session, estimate, median, number, ratios, spread
 
 WRITE_COUNT = 1_000_000  # times the form's scale
 VALUES = {"equal values": tuple(word.replace("{random-body}", "{body}") for word in SET), "random values": SET}
@@ -55,13 +55,12 @@ def history(session: Session) -> None:
     each, with the default [history](store/undo.md) and with `--history-ms 0`. The history is compressed,
     so equal values are its best case and random ones its worst. In the second table
     `skein snapshot save --at latest` fetches writes of random values, replays them, and writes the backup."""
-    rows = session.table("SET 50x16", "with history, per second", "without", "ratio", "CPU per command, ratio")
+    rows = session.table("SET 50x16", "rate with history, to that without", "CPU per command, ratio")
     with (servers.skein(session, 3) as kept, servers.skein(session, 3, (*ONE_SHARD, "--history-ms", "0")) as bare):
         setups = {"kept": kept.warm(), "bare": bare.warm()}
         for what, words in VALUES.items():
             runs = session.precise_turns(list(setups), lambda name: setups[name].load(*words, *shape(50, 16)))
             rates = ratios(runs["kept"], runs["bare"])
-            rows.append([what, mean(runs["kept"]), mean(runs["bare"]), estimate(rates),
-                         estimate(ratios(runs["kept"], runs["bare"], "cpu_us"))])
+            rows.append([what, estimate(rates), estimate(ratios(runs["kept"], runs["bare"], "cpu_us"))])
             session.target(f"SET 50x16 with the local history, to without: {what}", rates, 0.8, 0.95)
     replays(session)

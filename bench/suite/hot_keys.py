@@ -9,7 +9,7 @@ from contextlib import ExitStack
 
 from .contention import partitioned
 from .servers import Server, peers
-from .session import ROOT, Failed, Run, Session, mean, output, ratios
+from .session import Failed, Run, Session, mean, ratios
 
 RELEASE = "0.4.0"
 CLIENTS, KEYS = 36, 10
@@ -49,8 +49,7 @@ def load(server: Server, unit: Unit, depth: int) -> Run:
 def hot_keys(session: Session) -> None:
     """Three nodes with one shard each have 8 partitions. 36 clients use all three, and pipeline
     units of work that each choose among ten keys. The CPU time is that of all nodes for one unit."""
-    kind = ["optimized"] if session.form.is_real else []
-    release = output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"
+    release = session.release(RELEASE)
     rows = session.table("unit", "pipelined", "per second", "CPU, µs")
 
     def compare(what: str, depth: int) -> None:

@@ -87,6 +87,15 @@ def summary(headlines: list[dict[str, Any]]) -> str:
     return markdown(rows)
 
 
+def overview(headlines: list[dict[str, Any]]) -> str:
+    """The page's first sentence, with the range of the summary's first row."""
+    peer = headlines[0]["peer"]
+    values = [statistics.geometric_mean(headline["ratios"]) for headline in headlines if headline["peer"] == peer]
+    return wrapped(f"Three Skein nodes that share a machine and sync every write reach {number(min(values))} to "
+                   f"{number(max(values))} times the rate of {peer} that does the same. That range covers single "
+                   "commands, the secure set-up and three applications.")
+
+
 def write(results: dict[str, Result], source: Path, target: Path) -> None:
     """`source` is the top of a tree. A section without a result keeps its figures, and their origin."""
     pages = {name: (source / name).read_text() for name in (*PAGES, "README.md")}
@@ -105,7 +114,7 @@ def write(results: dict[str, Result], source: Path, target: Path) -> None:
     bars = [json.loads(bar) for bar in re.findall(r"^<!-- plot: (.*) -->$", "\n".join(blocks.values()), re.MULTILINE)]
     peers = [bar["peer"] for bar in bars]
     bars.sort(key=lambda bar: peers.index(bar["peer"]))
-    blocks |= {"machine": wrapped(THIS_RUN + machine), "summary": summary(bars)}
+    blocks |= {"machine": wrapped(THIS_RUN + machine), "summary": summary(bars), "overview": overview(bars)}
     pages = {name: with_blocks(text, blocks) for name, text in pages.items()}
     (target / "docs").mkdir(parents=True, exist_ok=True)
     for name, text in (pages | {"docs/performance.svg": plot(bars)}).items():

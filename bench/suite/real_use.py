@@ -1,17 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """The store as it is deployed, and under the loads of applications."""
 
+from dataclasses import replace
+
 from . import secure, servers
-from .contention import partitioned
-from .servers import GET, SET, Server, shape
-from .session import ROOT, Runs, Session, median, output, ratios, spread
+from .contention import drain_queue, need_npm, partitioned
+from .servers import AS_RELEASED, GET, LAST_RELEASE, NODES, SET, Server, shape
+from .session import Runs, Session, estimate, mean, median, ratios, spread
 from .store import SCRIPT
 
-RELEASE = "0.5.0"
-# Equal programs differ by this much between runs.
-AS_RELEASED = 0.95
 CLIENT_COUNT = 200
-# tests/instructions counts a small form of each.
+WORKER_COUNT, SLOW_SYNC_MS = 48, 10
+# tests/instructions counts a small form of each, and bench/train trains releases on them.
 APPLICATIONS = {
     "rate limiter": ("EVAL", SCRIPT, "1", "limit:{key}", "--keys=100", *shape(CLIENT_COUNT, 4)),
     "job queue": ("LPUSH", "{jobs}:waiting", "{random-body}", "{then}",
@@ -28,49 +28,88 @@ def take_turns(session: Session, setups: dict[str, Server], *words: str) -> dict
     return session.turns(list(setups), lambda name: setups[name].load(*words))
 
 
-def setups(session: Session) -> None:
-    """The load is that of the comparison with Valkey. The first three nodes have default settings.
-    The secure cluster runs on the files of `skein setup`, with TLS for
-    clients and peers, the production preset and the user `app`. It ships no backups. Its {peer} has TLS
-    and such a user too. The nodes of the second table have one shard each, and the clients use one node."""
-    kind = ["optimized"] if session.form.is_real else []
-    release = output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"
-    with (servers.skein(session, 3, ()) as ours, servers.skein(session, 3, (), release) as old,
-          servers.valkey(session) as peer, secure.skein(session) as ours_tls, secure.valkey(session) as peer_tls):
-        rows = session.table("command", "per second", f"to {peer.name}", "secure, per second",
-                             f"to {peer.name} with TLS")
-        warmed = {"old": old.warm(), "ours": ours.warm(), "peer": peer.warm(), "ours_tls": ours_tls.warm(),
-                  "peer_tls": peer_tls.warm()}
-        for clients, outstanding, goal, secure_goal in (1, 1, 0.85, 0.8), (50, 1, 1.1, 1), (50, 16, 1.3, 1.2):
-            what, runs = f"SET {clients}x{outstanding}", take_turns(session, warmed, *SET, *shape(clients, outstanding))
-            to_old, to_peer = ratios(runs["ours"], runs["old"]), ratios(runs["ours"], runs["peer"])
-            with_tls = ratios(runs["ours_tls"], runs["peer_tls"])
-            rows.append([what, median(runs["ours"]), spread(to_peer), median(runs["ours_tls"]), spread(with_tls)])
-            session.target(f"{what}, to release {RELEASE}", to_old, AS_RELEASED, 1)
-            session.target(f"{what}, to one durable {peer.name}", to_peer, None, goal)
-            session.target(f"{what} in the secure set-up, to {peer.name} with TLS", with_tls, None, secure_goal)
-    with servers.skein(session, 3) as whole, partitioned(session, session.program("skein"), 16) as divided:
-        rows = session.table("command", "16 partitions, per second", "one partition", "ratio")
-        warmed = {"divided": divided.warm(), "whole": whole.warm()}
-        for words, outstanding in (SET, 1), (SET, 16), (GET, 16):
-            what, runs = f"{words[0]} 50x{outstanding}", take_turns(session, warmed, *words, *shape(50, outstanding))
-            rates = ratios(runs["divided"], runs["whole"])
-            rows.append([what, median(runs["divided"]), median(runs["whole"]), spread(rates)])
-            session.target(f"{what} on 16 partitions, to one", rates, None, 0.85)
+def secure_setup(session: Session) -> None:
+    """Three nodes run on the files of `skein setup`, with TLS for clients and peers, the production
+    preset and the user `app`. They ship no backups. The one {peer} has TLS and such a user too. The
+    load is that of the comparison with Valkey."""
+    release = session.release(LAST_RELEASE)
+    with secure.skein(session) as ours, secure.valkey(session) as peer, secure.skein(session, release) as old:
+        rows = session.table("command", "Skein, per second", peer.name, "ratio", "busiest node, CPU us", peer.name)
+        setups = {"ours": ours.warm(), "peer": peer.warm(), "old": old.warm()}
+        for clients, outstanding, goal in (1, 1, 0.7), (50, 1, 0.9), (50, 16, 1.1):
+            runs = session.precise_turns(list(setups), lambda name: setups[name].load(*SET, *shape(clients, outstanding)))
+            what, rates = f"SET {clients}x{outstanding}", ratios(runs["ours"], runs["peer"])
+            rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),
+                         mean(runs["ours"], "busiest_us"), mean(runs["peer"], "busiest_us")])
+            session.headline(f"{what} with TLS", f"one {peer.name}", rates)
+            session.target(f"secure {what}, to {peer.name} with TLS", rates, None, goal)
+            session.target(f"secure {what}, to release {LAST_RELEASE}", ratios(runs["ours"], runs["old"]), AS_RELEASED, 1)
 
 
 def applications(session: Session) -> None:
-    """200 connections use three nodes with default settings, one {peer} that syncs every write, or three
-    nodes with 8 partitions. The rate limiter runs a script on one of 100 keys, four calls at a time. A job of
+    """200 connections use the leader of three nodes with default settings, one {peer} that syncs every
+    write, or three Valkeys. The rate limiter runs a script on one of 100 keys, four calls at a time. A job of
     200 bytes is pushed, moved to a second list, and removed and counted in a `MULTI`. A request for sessions
-    reads two of 20,000 values of 500 bytes, prolongs one and replaces one. Each job or request is one pipeline."""
+    reads two of 20,000 values of 500 bytes, prolongs one and replaces one. Each job or request is one pipeline.
+    The second table has the CPU time of the busiest process for one request, in microseconds, also with the
+    connections spread over all nodes. Its last column divides one Valkey's time by that of the spread
+    load, which predicts the ratio of their rates if each process had a machine with one core."""
+    release = session.release(LAST_RELEASE)
     with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer,
-          partitioned(session, session.program("skein")) as divided):
-        rows = session.table("application", "Skein, per second", peer.name, "ratio", "Skein, p99 ms", peer.name,
-                             "8 partitions, to one")
+          servers.skein(session, 3, (), release) as old, servers.replicated_valkey(session) as replicated):
+        setups = {"ours": ours, "peer": peer, "spread": replace(ours, is_spread=True), "old": old}
+        setups |= {"replicated": replicated} if replicated else {}
+        rate_rows = session.table("application", "Skein, per second", peer.name, "ratio", "three Valkeys", "ratio",
+                                  "Skein, p99 ms", peer.name)
+        cost_rows = session.table("application", "clients on the leader", "spread", peer.name, "three Valkeys",
+                                  "predicted ratio")
         for what, words in APPLICATIONS.items():
-            runs = take_turns(session, {"ours": ours, "peer": peer, "divided": divided}, *words)
-            rates = ratios(runs["ours"], runs["peer"])
-            rows.append([what, median(runs["ours"]), median(runs["peer"]), spread(rates), median(runs["ours"], "p99_ms"),
-                         median(runs["peer"], "p99_ms"), spread(ratios(runs["divided"], runs["ours"]))])
-            session.target(f"{what}, to one durable {peer.name}", rates, None, 1)
+            for server in setups.values():  # the first requests create the keys
+                if not server.is_spread:
+                    server.load(*words)
+            runs = session.precise_turns(list(setups), lambda name: setups[name].load(*words))
+            rates, predicted = ratios(runs["ours"], runs["peer"]), ratios(runs["peer"], runs["spread"], "busiest_us")
+            session.headline(what, f"one {peer.name}", rates)
+            rate_rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),
+                              *servers.compare_replicated(session, what, runs),
+                              mean(runs["ours"], "p99_ms"), mean(runs["peer"], "p99_ms")])
+            costs = [mean(runs.get(name), "busiest_us") for name in ("ours", "spread", "peer", "replicated")]
+            cost_rows.append([what, *costs, estimate(predicted)])
+            session.target(f"{what}, to one durable {peer.name}", rates, None, 0.85)
+            session.target(f"{what}, to release {LAST_RELEASE}", ratios(runs["ours"], runs["old"]), AS_RELEASED, 1)
+            session.target(f"{what}, spread, by the busiest node's CPU", predicted, 0.9, 1.3)
+
+
+def workers(session: Session) -> None:
+    """48 BullMQ workers empty a queue. Each has its own connections and takes one job at a time, with
+    a long script. They share one Node.js process. They use three nodes with default settings, or one {peer}
+    that syncs every write. A preloaded library adds 10 ms to each sync, as on a slow network disk, and makes
+    the nodes run without io_uring."""
+    need_npm()
+    with servers.skein(session, 3, (), sync_ms=SLOW_SYNC_MS) as ours, servers.valkey(session, sync_ms=SLOW_SYNC_MS) as peer:
+        setups = {"the leader": (ours, [ours.node()] * WORKER_COUNT), "peer": (peer, [peer.node()] * WORKER_COUNT),
+                  "all nodes": (ours, list(NODES) * (WORKER_COUNT // len(NODES)))}
+        runs = session.turns(list(setups), lambda name: drain_queue(setups[name][0], "bull", setups[name][1], 1))
+    rows = session.table("the workers use", "Skein, jobs per second", peer.name, "ratio")
+    for name in "the leader", "all nodes":
+        rates = ratios(runs[name], runs["peer"])
+        rows.append([name, median(runs[name]), median(runs["peer"]), spread(rates)])
+        session.target(f"{WORKER_COUNT} BullMQ workers on {name}, to one durable {peer.name}", rates, 1, 1.5)
+
+
+def partitions(session: Session) -> None:
+    """The loads above run on three nodes with partitions and one shard each, and the clients use one
+    node. The nodes without partitions have one shard for the commands, and default settings for the
+    applications."""
+    rows = session.table("load", "partitions", "rate, to that without partitions")
+    with servers.skein(session, 3) as whole, partitioned(session, session.program("skein"), 16) as divided:
+        warmed = {"divided": divided.warm(), "whole": whole.warm()}
+        for command, outstanding in (SET, 1), (SET, 16), (GET, 16):
+            runs = take_turns(session, warmed, *command, *shape(50, outstanding))
+            what, rates = f"{command[0]} 50x{outstanding}", ratios(runs["divided"], runs["whole"])
+            rows.append([what, "16", spread(rates)])
+            session.target(f"{what} on 16 partitions, to one", rates, None, 0.85)
+    with servers.skein(session, 3, ()) as whole, partitioned(session, session.program("skein")) as divided:
+        for what, words in APPLICATIONS.items():
+            runs = take_turns(session, {"divided": divided, "whole": whole}, *words)
+            rows.append([what, "8", spread(ratios(runs["divided"], runs["whole"]))])

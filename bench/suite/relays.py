@@ -13,7 +13,7 @@ from typing import Any
 
 from .replication import NODES, on_ethernet
 from .servers import Server, peers, shape
-from .session import ROOT, Failed, Run, Session, Skipped, estimate, mean, output, ratios
+from .session import Failed, Run, Session, Skipped, estimate, mean, ratios
 
 nats: Any = importlib.import_module("harness.nats")
 
@@ -44,7 +44,7 @@ class BehindNats(Server):
 def cluster(session: Session, name: str, hosts: dict[int, Any]) -> Iterator[BehindNats]:
     skein = str(session.program("skein"))
     if name == RELEASED:
-        skein = output(ROOT / "tools/build-release", RELEASE, *["optimized"] * session.form.is_real).strip() + "/bin/skein"
+        skein = session.release(RELEASE)
     with peers.Measured(skein, 0, "--shards=1", "--allow-unauthenticated") as group:
         group.host = nats.PUBLIC
         ports = {node: group.base + 100 + node for node in NODES}

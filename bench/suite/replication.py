@@ -94,7 +94,7 @@ def compare_transports(session: Session) -> None:
     with ExitStack() as stack:
         clusters = {name: stack.enter_context(cluster(session, name, "--shards=1", host=ETHERNET_HOST))
                     for name in TRANSPORTS}
-        for outstanding, size in (16, 256), (1, 16384):
+        for outstanding, size in (1, 256), (16, 256), (1, 16384):
             words = ("SET", "key:{key}", "{body}", f"--size={size}", "--keys=10000", *shape(50, outstanding))
             what = f"50x{outstanding} of {size:,} bytes"
             for server in clusters.values():  # the first writes mostly wait for new memory

@@ -8,10 +8,8 @@ from contextlib import contextmanager
 from typing import Any
 from urllib.parse import quote
 
-from .servers import Server, peers, valkey_program
+from .servers import DURABLE, NODES, Server, peers, valkey_program
 from .session import Session, output
-
-NODES = 1, 2, 3
 
 
 class SecureServer(Server):
@@ -41,17 +39,17 @@ class SecureServer(Server):
                 f"--tls-ca={self.group.dir}/admin/ca.pem"]
 
 
-def make_folder(session: Session, group: Any) -> None:
-    output(session.program("skein"), "setup", "new", *(f"127.0.0.{node}" for node in NODES), "--context", group.dir / "admin",
+def make_folder(program: str, group: Any) -> None:
+    output(program, "setup", "new", *(f"127.0.0.{node}" for node in NODES), "--context", group.dir / "admin",
            "--client-port", group.base + 1, "--peer-port", group.base + 2, "--http-port", group.base + 3)
 
 
 @contextmanager
-def skein(session: Session) -> Iterator[Server]:
+def skein(session: Session, program: str = "") -> Iterator[Server]:
     """Starts the nodes as the systemd unit does."""
-    program = session.program("skein")
+    program = program or session.program("skein")
     with peers.Measured(program, 0) as group:
-        make_folder(session, group)
+        make_folder(program, group)
         admin = group.dir / "admin"
         output(program, "cluster", "init", "--data", group.data(1), "--node", 1)
         for node in NODES:
@@ -67,12 +65,12 @@ def skein(session: Session) -> Iterator[Server]:
 def valkey(session: Session) -> Iterator[Server]:
     program, name = valkey_program(session)
     with peers.Measured("", 0) as group:
-        make_folder(session, group)
+        make_folder(session.program("skein"), group)
         server, secrets = SecureServer(name, session, group, 1), group.dir / "admin/1.secrets"
         group.spawn(name, [program, "--bind", "127.0.0.1", "--port", 0, "--tls-port", server.port(), "--dir", group.dir,
                            "--tls-cert-file", secrets / "tls.pem", "--tls-key-file", secrets / "tls.key",
                            "--tls-auth-clients", "no", "--requirepass", server.password("admin"),
-                           "--save", "", "--appendonly", "yes", "--appendfsync", "always"])
+                           "--save", "", *DURABLE])
         group.while_running(name, lambda: server.call("PING"), f"{name} answers over TLS")
         server.call("ACL", "SETUSER", "app", "on", ">" + server.password("app"), "~*", "+@all", "-@admin")
         yield server

@@ -7,6 +7,7 @@ import os
 import socket
 import statistics
 import subprocess
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -39,10 +40,12 @@ class Form:
     long_repeats: int  # of turns that cannot be made short
     scale: float  # of the counts of messages and keys
     is_real: bool = True
+    is_precise: bool = True  # whether the README's ratios get more and longer turns
 
 
 # A shared machine's speed changes within a second, so many short turns agree better than a few long ones.
-FORMS = {"full": Form(5, 7, 7, 2), "short": Form(1, 5, 3, 0.3), "smoke": Form(0.2, 1, 1, 0.02, False)}
+FORMS = {"full": Form(5, 7, 7, 2), "short": Form(1, 5, 3, 0.3), "quick": Form(0.8, 5, 3, 0.3, is_precise=False),
+         "smoke": Form(0.2, 1, 1, 0.02, is_real=False, is_precise=False)}
 
 
 @dataclass
@@ -66,10 +69,16 @@ class Session:
     valkey: str | None
     result: Result = field(default_factory=Result)
     data_mb: int = 0  # 0: the form decides
+    finished: dict[str, str] = field(default_factory=dict)  # the paths of targets that need no building
 
     def program(self, target: str) -> str:
         """Builds it, and returns its path."""
-        return built(self.build, target)
+        return self.finished.get(target) or built(self.build, target)
+
+    def release(self, version: str) -> str:
+        """Builds that release's `skein` unless it is cached, and returns its path."""
+        kind = ["optimized"] if self.form.is_real else []
+        return output(ROOT / "tools/build-release", version, *kind).strip() + "/bin/skein"
 
     def turns(self, names: Sequence[Name], measure: Callable[[Name], Run],
               is_decided: Callable[[dict[Name, Runs]], bool] | None = None) -> dict[Name, Runs]:
@@ -89,7 +98,7 @@ class Session:
         """Longer turns, until the ratio of the first two names' rates is known to within MARGIN_MAX.
         Only the scatter ends them, never the ratio's value. Print them with `mean` and `estimate`."""
         usual = self.form
-        if not usual.is_real:
+        if not usual.is_precise:
             return self.turns(names, measure)
 
         def is_precise(runs: dict[Name, Runs]) -> bool:
@@ -152,7 +161,8 @@ def free_port(kind: int = socket.SOCK_STREAM) -> int:
 def cpu_seconds(pid: int) -> float:
     """With the children that have ended, because Valkey forks to rewrite its log."""
     fields = Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
-    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+    clock = ~pid << 3 | 2  # as clock_getcpuclockid makes it; the file counts only ticks of 10 ms
+    return time.clock_gettime(clock) + sum(map(int, fields[13:15])) / os.sysconf("SC_CLK_TCK")
 
 
 def status_bytes(pid: int, name: str) -> int:

@@ -14,7 +14,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest.mock import patch
 
 from . import servers
-from .servers import GET, SET, Server, shape
+from .servers import AS_RELEASED, GET, LAST_RELEASE, SET, Server, shape
 from .session import (
     ROOT, Failed, Run, Runs, Session, estimate, mean, median, number, output, ratios, spread,
     status_bytes,
@@ -43,12 +43,18 @@ def valkey(session: Session) -> None:
     `skein bench` sends random values of 256 bytes to 100,000 random keys of the leader, as clients x
     outstanding commands. Skein's reads are linearizable. The bare loop answers without parsing or
     storing anything, which shows the limit of the generator and the kernel. For one client it is a
-    chain of four processes that only sync and forward, and its rate is that of its median."""
-    with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer,
-          servers.bare(session) as loop):
-        setups = {"ours": ours.warm(), "peer": peer.warm(), "bare": loop}
-        rows = session.table("command", "Skein, per second", peer.name, "ratio", "bare loop",
-                             "Skein, CPU us", peer.name)
+    chain of four processes that only sync and forward, and its rate is that of its median. The
+    three Valkeys are a primary and two replicas that all sync every write. Their clients end each pipeline
+    with `WAIT 1 0` and `WAITAOF 1 1 0`, and so wait for two disks, as Skein's do. Without the `WAIT`, a lone
+    client waits up to a second for each write. The second table has the CPU time for one
+    command, in microseconds."""
+    release = session.release(LAST_RELEASE)
+    with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer, servers.bare(session) as loop,
+          servers.skein(session, 3, (), release) as old, servers.replicated_valkey(session) as replicated):
+        readers = {"ours": ours.warm(), "peer": peer.warm(), "bare": loop}
+        setups = readers | {"old": old.warm()} | ({"replicated": replicated.warm()} if replicated else {})
+        rows = session.table("command", "Skein, per second", peer.name, "ratio", "three Valkeys", "ratio", "bare loop")
+        costs = session.table("command", "all three nodes", "the busiest node", peer.name, "the busiest of three Valkeys")
         for words, clients, outstanding, target in [
                 (SET, 1, 1, (0.55, 0.85)), (SET, 50, 1, (0.9, 1.1)), (SET, 50, 16, (0.9, 1.3)),
                 (GET, 50, 1, None), (GET, 50, 16, None)]:
@@ -60,14 +66,16 @@ def valkey(session: Session) -> None:
                 sent = [word.replace("{random-body}", "{body}") if name == "bare" else word for word in words]
                 return setups[name].load(*sent, *shape(clients, outstanding), seconds=seconds)
 
-            what, runs = f"{words[0]} {clients}x{outstanding}", session.precise_turns(list(setups), measure)
-            rates = ratios(runs["ours"], runs["peer"])
-            rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),
-                         mean(runs["bare"]), mean(runs["ours"], "cpu_us"),
-                         mean(runs["peer"], "cpu_us")])
+            runs = session.precise_turns(list(setups if words is SET else readers), measure)
+            what, rates = f"{words[0]} {clients}x{outstanding}", ratios(runs["ours"], runs["peer"])
             session.headline(what, f"one {peer.name}", rates)
+            rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),
+                         *servers.compare_replicated(session, what, runs), mean(runs["bare"])])
+            costs.append([what, mean(runs["ours"], "cpu_us"),
+                          *(mean(runs.get(name), "busiest_us") for name in ("ours", "peer", "replicated"))])
             if target:
                 session.target(f"three nodes to {peer.name}, {what}", rates, *target)
+                session.target(f"{what}, to release {LAST_RELEASE}", ratios(runs["ours"], runs["old"]), AS_RELEASED, 1)
 
 
 def flags(session: Session) -> None:

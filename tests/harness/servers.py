@@ -3,6 +3,7 @@
 import os
 
 from .cluster import Cluster
+from .disk import Disk
 from .resp import exact
 
 REDIS = 200
@@ -29,13 +30,15 @@ class Servers(Cluster):
 
 
 class Measured(Servers):
-    """For bench/: the real disk of $TMPDIR, the caller's variables, and the nodes' own limits."""
+    """For bench/: the real disk of $TMPDIR, the caller's variables, and the nodes' own limits.
+    `sync_ms` is added to every sync of every process."""
 
-    def __init__(self, skein, count=1, *flags):
+    def __init__(self, skein, count=1, *flags, sync_ms=0):
         super().__init__(skein, count, *flags, parent=os.environ.get("TMPDIR", "/tmp"))
+        self.slow_disk = Disk(sync_ms=sync_ms).attach(self.dir) if sync_ms else {}
 
     def defaults(self, node):
         return super().defaults(node) | {"--segment-bytes": None, "--command-timeout-ms": None}
 
     def environment(self, more):
-        return os.environ | (more or {})
+        return os.environ | self.slow_disk | (more or {})
