@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Skein: short names for what tools/, meson and the program do. "make help" lists them.
-# make build PROFILE=...: dev (unoptimised, for the debugger), bench (release) or maxperf (release,
+# make build PROFILE=...: dev (unoptimised, for the debugger), bench (-O3) or maxperf (as releases, with
 # link-time and profile-guided optimisation), each in a folder of its own. Assertions stay on in all.
 PROFILE ?=
 BUILD  ?= build$(if $(PROFILE),-$(PROFILE))
@@ -134,7 +134,7 @@ $(BUILD)/build.ninja: | deps-build
 
 MESON_dev     := --buildtype=debug
 MESON_bench   := --buildtype=release
-MESON_maxperf := --buildtype=release -Db_lto=true
+MESON_maxperf := -Doptimization=2 -Ddebug=false
 
 # A test's tier is its meson suite: none for "make test", long for .ci/run, full for
 # ".ci/run full", and soak for "make soak".

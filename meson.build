@@ -27,9 +27,15 @@ if host_machine.system() == 'darwin'
   add_project_arguments('-I' + meson.current_source_dir() / 'src/base/compat', '-D__APPLE_USE_RFC_3542',
     language: 'c')
 endif
-# With a profile: what the load never reached has none.
+# Fibers have small stacks, and an idle client keeps the pages of its frames. So inlining across files
+# must not merge large frames. Both builds of tools/pgo need the same limits, or their branches differ.
+if get_option('b_pgo') != 'off' and cc.get_id() == 'gcc'
+  add_project_arguments('--param=large-stack-frame=512', '--param=large-stack-frame-growth=100', language: 'c')
+endif
+# Code that the training never reached is optimized as usual, and not for size.
 if get_option('b_pgo') == 'use'
-  add_project_arguments('-Wno-missing-profile', language: 'c')
+  add_project_arguments(cc.get_supported_arguments('-Wno-missing-profile', '-fprofile-partial-training'),
+    language: 'c')
 endif
 if get_option('mutations')
   add_project_arguments('-DSKEIN_MUTATIONS=1', language: 'c')
