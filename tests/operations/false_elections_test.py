@@ -2,9 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: on a starved machine, failure detection causes no more elections than release 0.6.0 has without it.
 
-A cluster of each program runs under full load at the same time, so both meet the same disturbances.
-  busy    two busy loops run beside them
-  quota   each node has a CPU quota of half a core, in a cgroup below this process's own
+A cluster of each program runs under full load.
+  busy    Two busy loops run beside them. The clusters run together, so both meet the same disturbances.
+  quota   Each node has a CPU quota of half a core, in a cgroup below this process's own. The clusters
+          take turns, because on two cores none of six nodes would reach its quota.
 """
 import argparse
 import contextlib
@@ -76,6 +77,23 @@ class Contender:
         return elections
 
 
+def count_elections(programs, options):
+    with contextlib.ExitStack() as stack:
+        contenders = [Contender(stack, name, program, options.mode) for name, program in programs.items()]
+        first, end = contenders[0], time.monotonic() + options.seconds
+        for loop in range(2 if options.mode == "busy" else 0):
+            first.cluster.spawn(f"loop{loop}", [sys.executable, "-c", f"import time\nwhile time.monotonic() < {end}: pass"])
+        while time.monotonic() < end:
+            for contender in contenders:
+                contender.keep_loaded()
+            time.sleep(0.5)
+        counts = [contender.finish() for contender in contenders]
+        if first.groups and not any(map(throttled_periods, first.groups)):
+            print("SKIP: the machine is so busy that no node has reached its quota")
+            sys.exit(SKIP)
+        return counts
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("skein")
@@ -91,20 +109,13 @@ def main():
             print(built.output)
             sys.exit(built.returncode)
         options.release = built.stdout.strip() + "/bin/skein"
-    with contextlib.ExitStack() as stack:
-        current = Contender(stack, "current", options.skein, options.mode)
-        release = Contender(stack, "release", options.release, options.mode)
-        end = time.monotonic() + options.seconds
-        for loop in range(2 if options.mode == "busy" else 0):
-            current.cluster.spawn(f"loop{loop}", [sys.executable, "-c", f"import time\nwhile time.monotonic() < {end}: pass"])
-        while time.monotonic() < end:
-            current.keep_loaded()
-            release.keep_loaded()
-            time.sleep(0.5)
-        assert current.finish() <= release.finish(), "failure detection has deposed a live leader"
-        if current.groups and not any(map(throttled_periods, current.groups)):
-            print("SKIP: the machine is so busy that no node has reached its quota")
-            sys.exit(SKIP)
+    current, release = {"current": options.skein}, {"release": options.release}
+    if options.mode == "busy":
+        ours, theirs = count_elections(current | release, options)
+    else:
+        [ours] = count_elections(current, options)
+        [theirs] = count_elections(release, options) if ours else [0]  # it cannot have fewer than none
+    assert ours <= theirs, "failure detection has deposed a live leader"
 
 
 main()
