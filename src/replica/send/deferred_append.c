@@ -10,6 +10,10 @@
 /* Such appends leave when they are already committed, which shows nothing of who is quickest. So
  * all followers get the first entry after each multiple of this time at once. */
 #define RACE_NS UINT64_C(250000000)
+/* Only a heartbeat tells a follower how much of its log the others still need. */
+#define OMITTED_COUNT_MAX 15u
+/* A follower may hear nothing for two ticks, which must be far from an election. */
+#define OMITTING_ELECTION_TICKS_MIN 8u
 
 /* The clients of a partition wait at its leader, so none waits for a follower's log. */
 static bool
@@ -25,6 +29,7 @@ deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t ind
     if (!view || view->accepted_index == index)
         return;
     view->accepted_index = index;
+    view->has_accepted = true;
     view->accepted_order = ++replica->accepted_count;
 }
 
@@ -91,6 +96,29 @@ deferred_append_on_append(struct replica *replica, struct peer *peer,
         peer->appends_due_ns = 0;
     sometimes_if(peer->appends_due_ns != 0, "commit.append_deferred");
     view->awaits_append = false;
+}
+
+bool
+deferred_append_replaces(struct replica *replica, const struct peer *peer,
+                         const struct raft_message *heartbeat, uint64_t now_ns)
+{
+    const struct host *host = replica->host;
+    skein_assert(heartbeat->type == RAFT_HEARTBEAT);
+    /* Reads, leases and falling asleep depend on the heartbeat itself. */
+    if (!may_wait_longer(host) || heartbeat->context != 0 || host->options.lease_drift_ppm ||
+        host->options.election_ticks < OMITTING_ELECTION_TICKS_MIN)
+        return false;
+    struct peer_view *view = view_at(replica, (uint32_t)(peer - host->peers));
+    bool is_flowing =
+        view->has_accepted && now_ns - peer->appended_ns < host->options.tick_ns * 3 / 4;
+    view->has_accepted = false;
+    if (!is_flowing || view->omitted_count == OMITTED_COUNT_MAX) {
+        view->omitted_count = 0;
+        return false;
+    }
+    view->omitted_count++;
+    view->awaits_append = true;
+    return true;
 }
 
 void

@@ -14,12 +14,14 @@
  *   quickest    1   2   3   4     5   6
  *   the other               1234          <- a race for 4: who wins it is the quickest from then on
  *
- * Nothing is left out or reordered, and the core knows nothing of it: to it the network is slow, by
- * DEFERRED_APPEND_NS_MAX at most. That is also the most that a commit loses when the quickest falls
- * silent.
+ * No entry is left out or reordered, and the core knows nothing of it: to it the network is slow,
+ * by DEFERRED_APPEND_NS_MAX at most. That is also the most that a commit loses when the quickest
+ * falls silent.
  *
  * Each partition of a large cluster gets only an entry or two in that time. Its appends therefore
- * wait for further periods while the commits keep up, until the next heartbeat at the latest.
+ * wait for further periods while the commits keep up, until the next heartbeat is due. While
+ * entries flow, the next append takes the place of that heartbeat, and takes the waiting appends
+ * along.
  *
  * Nothing here suspends.
  */
@@ -47,6 +49,11 @@ void deferred_append_hurry(struct replica *replica, uint32_t node);
  * wait. */
 void deferred_append_on_append(struct replica *replica, struct peer *peer,
                                const struct raft_message *message, uint64_t now_ns);
+
+/* deferred_append_replaces - whether to omit @heartbeat, because @peer keeps acknowledging entries.
+ * Its next append is then not deferred. Raft tolerates the loss of any heartbeat. */
+bool deferred_append_replaces(struct replica *replica, const struct peer *peer,
+                              const struct raft_message *heartbeat, uint64_t now_ns);
 
 /* deferred_append_prolong - if @peer's appends are due but still few, let them wait another period.
  */

@@ -79,6 +79,9 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     struct peer *peer = host_peer(host, replica_raft_node(message->to));
     if (!peer)
         return;
+    if (message->type == RAFT_HEARTBEAT &&
+        deferred_append_replaces(replica, peer, message, skein_now_ns()))
+        return;
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
     if (out->count > ENVELOPE_RAFT_BYTES_MAX)
         flush_peer(host, peer);

@@ -54,6 +54,8 @@ struct member_change {
 struct peer_view {
     bool beat_answered;      /* the last tick's beat, so far */
     bool awaits_append;      /* deferred_append.h: its own log waits for the next one */
+    bool has_accepted;       /* deferred_append.h: new entries, since the last heartbeat was due */
+    uint8_t omitted_count;   /* deferred_append.h: heartbeats in a row */
     uint32_t beat_rank_next; /* how many answered that one before it */
     uint64_t beat_rank;      /* the same of the beat before; REPLICA_NO_RANK: did not answer */
     uint64_t accepted_index; /* deferred_append.h: what it acknowledged last, */
