@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/spare.h"
 
+/* From this size on, a new buffer for the writer costs less than a copy. */
+#define HANDED_BYTES_MIN ((size_t)32 << 10)
+
 static spare_judge_fn *_Atomic judge;
 
 void
@@ -59,7 +62,8 @@ spare_take(struct wire_writer *out)
 {
     size_t count = out->count;
     out->count = 0;
-    if (count < SPARE_LARGE_BYTES)
+    bool is_dense = count >= HANDED_BYTES_MIN && count > out->capacity / 2;
+    if (count < SPARE_LARGE_BYTES && !is_dense)
         return bytes_copy(out->data, count);
     struct bytes_owned *owned = mem_alloc(sizeof(*owned));
     *owned = (struct bytes_owned){.buf = {.refs = 1, .capacity_bytes = BYTES_OWNED},

@@ -12,9 +12,9 @@
  *
  *   u32 bytes | u32 crc32c of the payload | payload
  *
- * A frame has 1 to `limit_bytes` bytes. Memory grows with the bytes that have arrived, not with
- * what a header claims. Each payload gets a buffer of its own: a log entry that is kept keeps
- * nothing else alive.
+ * A frame has 1 to `limit_bytes` bytes. Beyond the size of an ordinary message, memory grows with
+ * the bytes that have arrived, not with what a header claims. Each payload gets a buffer of its
+ * own: a log entry that is kept keeps nothing else alive.
  */
 
 #define LINK_FRAME_HEADER_BYTES 8u
