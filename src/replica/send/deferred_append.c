@@ -6,13 +6,16 @@
 
 /* Appends that may wait longer must follow each other within this time, and be fewer than this. */
 #define GAP_NS_MAX UINT64_C(50000000)
-#define LONGER_ENTRY_COUNT_MAX 8u
+#define LONGER_ENTRY_COUNT_MAX 16u
 /* Such appends leave when they are already committed, which shows nothing of who is quickest. So
  * all followers get the first entry after each multiple of this time at once. */
-#define RACE_NS UINT64_C(250000000)
+#define RACE_NS UINT64_C(1000000000)
 /* Only a heartbeat tells a follower how much of its log the others still need. */
 #define OMITTED_COUNT_MAX 15u
-/* A follower may hear nothing for two ticks, which must be far from an election. */
+/* A follower that has acknowledged nothing for so many ticks gets its appends, and then heartbeats.
+ */
+#define IDLE_TICK_COUNT_MAX 2u
+/* A follower may thus hear nothing for three ticks, which must be far from an election. */
 #define OMITTING_ELECTION_TICKS_MIN 8u
 
 /* The clients of a partition wait at its leader, so none waits for a follower's log. */
@@ -29,7 +32,7 @@ deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t ind
     if (!view || view->accepted_index == index)
         return;
     view->accepted_index = index;
-    view->has_accepted = true;
+    view->idle_tick_count = 0;
     view->accepted_order = ++replica->accepted_count;
 }
 
@@ -91,6 +94,7 @@ deferred_append_on_append(struct replica *replica, struct peer *peer,
     if (peer->appends.count == 0)
         peer->appends_due_ns = due_ns(replica->host, now_ns);
     bool is_alone = is_sparse(replica->host, peer, now_ns) && !buggify("load.appends_are_dense");
+    view->is_dense = now_ns - peer->appended_ns < GAP_NS_MAX;
     peer->appended_ns = now_ns;
     if (is_alone || view->awaits_append || !is_spare(replica, message))
         peer->appends_due_ns = 0;
@@ -109,15 +113,15 @@ deferred_append_replaces(struct replica *replica, const struct peer *peer,
         host->options.election_ticks < OMITTING_ELECTION_TICKS_MIN)
         return false;
     struct peer_view *view = view_at(replica, (uint32_t)(peer - host->peers));
-    bool is_flowing =
-        view->has_accepted && now_ns - peer->appended_ns < host->options.tick_ns * 3 / 4;
-    view->has_accepted = false;
-    if (!is_flowing || view->omitted_count == OMITTED_COUNT_MAX) {
+    bool is_flowing = view->is_dense && now_ns - peer->appended_ns < host->options.tick_ns * 3 / 4;
+    if (!is_flowing || view->idle_tick_count == IDLE_TICK_COUNT_MAX ||
+        view->omitted_count == OMITTED_COUNT_MAX) {
         view->omitted_count = 0;
         return false;
     }
     view->omitted_count++;
-    view->awaits_append = true;
+    if (++view->idle_tick_count == IDLE_TICK_COUNT_MAX)
+        view->awaits_append = true;
     return true;
 }
 

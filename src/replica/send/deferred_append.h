@@ -19,9 +19,8 @@
  * falls silent.
  *
  * Each partition of a large cluster gets only an entry or two in that time. Its appends therefore
- * wait for further periods while the commits keep up, until the next heartbeat is due. While
- * entries flow, the next append takes the place of that heartbeat, and takes the waiting appends
- * along.
+ * wait for further periods while the commits keep up, for about two ticks. While entries flow,
+ * appends also take the place of most heartbeats.
  *
  * Nothing here suspends.
  */
@@ -51,7 +50,7 @@ void deferred_append_on_append(struct replica *replica, struct peer *peer,
                                const struct raft_message *message, uint64_t now_ns);
 
 /* deferred_append_replaces - whether to omit @heartbeat, because @peer keeps acknowledging entries.
- * Its next append is then not deferred. Raft tolerates the loss of any heartbeat. */
+ * Raft tolerates the loss of any heartbeat. */
 bool deferred_append_replaces(struct replica *replica, const struct peer *peer,
                               const struct raft_message *heartbeat, uint64_t now_ns);
 

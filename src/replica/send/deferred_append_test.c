@@ -162,9 +162,13 @@ test_appends_replace_heartbeats_only_while_they_are_acknowledged(void **state)
     host.options.tick_ns = 50 * MS_NS;
     host.options.election_ticks = 10;
     const struct peer *slow = host_peer(&host, 3);
+    assert_false(deferred_append_replaces(&leader, slow, &beat, now_ns)); /* after a lone entry */
+    append_after(MS_NS);
+    commit_by("24");
     assert_false(deferred_append_replaces(&leader, slow, &read, now_ns));
     assert_false(
         deferred_append_replaces(&leader, host_peer(&host, 5), &beat, now_ns + 50 * MS_NS));
+    assert_true(deferred_append_replaces(&leader, slow, &beat, now_ns));
     assert_true(deferred_append_replaces(&leader, slow, &beat, now_ns));
     assert_true(append_after(MS_NS) & 1u << 3);
     assert_false(deferred_append_replaces(&leader, slow, &beat, now_ns));

@@ -54,7 +54,8 @@ struct member_change {
 struct peer_view {
     bool beat_answered;      /* the last tick's beat, so far */
     bool awaits_append;      /* deferred_append.h: its own log waits for the next one */
-    bool has_accepted;       /* deferred_append.h: new entries, since the last heartbeat was due */
+    bool is_dense;           /* deferred_append.h: the last two appends were close together */
+    uint8_t idle_tick_count; /* deferred_append.h: since it last acknowledged new entries */
     uint8_t omitted_count;   /* deferred_append.h: heartbeats in a row */
     uint32_t beat_rank_next; /* how many answered that one before it */
     uint64_t beat_rank;      /* the same of the beat before; REPLICA_NO_RANK: did not answer */

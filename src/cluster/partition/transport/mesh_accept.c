@@ -17,7 +17,7 @@
 #define RECEIVE_BYTES_MAX ((size_t)512 << 10)
 /* Nothing is sent back on an inbound connection, so Linux would acknowledge each message with a
  * packet of its own. It returns to that after a pause, so it is told again after so many reads. */
-#define DELAY_ACKS_READ_COUNT 32u
+#define DELAY_ACKS_READ_COUNT 8u
 /* On one shard, of connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
 #define LINGER_NS (500 * MS_NS)
