@@ -193,7 +193,9 @@ def compare_costs(session: Session) -> None:
         warmed = {"ours": ours, "old": old}
         for server in warmed.values():  # the first writes mostly wait for new memory
             server.load(*SET, *shape(50, 64), seconds=3 * session.form.seconds)
-        runs = session.turns(list(warmed), lambda name: warmed[name].load(*SET, *shape(50, 16)))
+        # A turn must be long enough to include a checkpoint, or its rate depends on whether it meets one.
+        seconds = 4 * session.form.seconds
+        runs = session.turns(list(warmed), lambda name: warmed[name].load(*SET, *shape(50, 16), seconds=seconds))
     rates = ratios(runs["ours"], runs["old"])
     rows = session.table("without a fault", "Skein")
     rows += [[f"rate of SET 50x16, to that of {RELEASE}", estimate(rates)],
