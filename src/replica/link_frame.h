@@ -38,6 +38,9 @@ struct link_frame_parser {
  */
 int link_frame_feed(struct link_frame_parser *parser, const uint8_t **data, size_t *count,
                     struct bytes *out_payload) SKEIN_MUST_CHECK;
+/* link_frame_space - how many bytes of the current frame can be received straight into *@out_space.
+ * Feeding them from there saves a copy. */
+size_t link_frame_space(const struct link_frame_parser *parser, uint8_t **out_space);
 void link_frame_parser_deinit(struct link_frame_parser *parser);
 void link_frame_header(uint8_t out_header[LINK_FRAME_HEADER_BYTES], const void *payload,
                        size_t count);

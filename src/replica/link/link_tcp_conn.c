@@ -107,9 +107,15 @@ link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node)
 }
 
 ssize_t
-link_tcp_conn_read(struct link_tcp_conn *conn, uint64_t deadline_ns)
+link_tcp_conn_read(struct link_tcp_conn *conn, uint8_t **out_data, uint64_t deadline_ns)
 {
-    ssize_t n = skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, deadline_ns);
+    size_t space_bytes = link_frame_space(&conn->parser, out_data);
+    /* A short remainder is read together with the frames that follow it. */
+    if (space_bytes < LINK_TCP_RECEIVE_BYTES) {
+        *out_data = conn->buffer;
+        space_bytes = LINK_TCP_RECEIVE_BYTES;
+    }
+    ssize_t n = skein_stream_read(conn->stream, *out_data, space_bytes, deadline_ns);
     if (n > 0)
         return n;
     int error = n == 0 ? -SKEIN_EEOF : (int)n;

@@ -247,10 +247,11 @@ read_inbound(void *arg)
     int rc = authenticate(in, hello_deadline_ns);
     while (rc == 0) {
         uint64_t deadline_ns = conn->node ? SKEIN_NEVER : hello_deadline_ns;
-        ssize_t n = link_tcp_conn_read(conn, deadline_ns);
+        uint8_t *data;
+        ssize_t n = link_tcp_conn_read(conn, &data, deadline_ns);
         if (n == -SKEIN_ETIMEDOUT)
             link_tcp_refuse(conn, "no hello in time");
-        rc = n <= 0 ? -SKEIN_EEOF : link_tcp_conn_take(conn, conn->buffer, (size_t)n, answer_hello);
+        rc = n <= 0 ? -SKEIN_EEOF : link_tcp_conn_take(conn, data, (size_t)n, answer_hello);
     }
     link_tcp_conn_close(conn);
     if (in->is_socket)

@@ -16,7 +16,7 @@
 #define LINK_TCP_INBOUND_MAX 64u
 /* In addition, on a link with keys. */
 #define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_CHANNEL_END - 1u))
-#define LINK_TCP_RECEIVE_BYTES ((size_t)128 << 10)
+#define LINK_TCP_RECEIVE_BYTES ((size_t)32 << 10)
 #define LINK_TCP_HELLO_NS (5 * SECOND_NS)
 #define LINK_TCP_SEND_NS (10 * SECOND_NS)
 /* So much may wait in a connection's own buffer, behind what is on its way: what counts as queued
@@ -144,8 +144,9 @@ void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct
 void link_tcp_conn_deinit(struct link_tcp_conn *conn);
 /* link_tcp_conn_up - messages may go both ways from now on. */
 void link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled);
-/* link_tcp_conn_read - into its buffer. **Returns** the count; -SKEIN_EEOF; the stream's error. */
-ssize_t link_tcp_conn_read(struct link_tcp_conn *conn, uint64_t deadline_ns);
+/* link_tcp_conn_read - into its buffer, or into a long frame.
+ * **Returns** the count of bytes at *@out_data; -SKEIN_EEOF; the stream's error. */
+ssize_t link_tcp_conn_read(struct link_tcp_conn *conn, uint8_t **out_data, uint64_t deadline_ns);
 /* link_tcp_conn_take - frames out of @count bytes; before the hello, one goes to @on_hello.
  * Negative: the connection is to end. */
 int link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count,

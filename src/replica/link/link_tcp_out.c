@@ -207,10 +207,11 @@ read_dialled(void *arg)
     struct dialled *dialled = arg;
     struct link_tcp_conn *conn = &dialled->conn;
     ssize_t n;
+    uint8_t *data;
     do {
-        n = link_tcp_conn_read(conn, SKEIN_NEVER);
+        n = link_tcp_conn_read(conn, &data, SKEIN_NEVER);
         dialled->rc = n < 0 ? (int)n : -SKEIN_EEOF;
-    } while (n > 0 && link_tcp_conn_take(conn, conn->buffer, (size_t)n, no_hello) == 0);
+    } while (n > 0 && link_tcp_conn_take(conn, data, (size_t)n, no_hello) == 0);
     dialled->done = true;
     skein_wake_all(&dialled->over);
 }

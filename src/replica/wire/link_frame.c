@@ -49,7 +49,8 @@ make_room(struct link_frame_parser *parser, size_t want)
 static void
 take(void *to, const uint8_t **data, size_t *count, size_t take_count)
 {
-    memcpy(to, *data, take_count);
+    if (to != *data) /* else it was received in place */
+        memcpy(to, *data, take_count);
     *data += take_count;
     *count -= take_count;
 }
@@ -85,6 +86,15 @@ link_frame_feed(struct link_frame_parser *parser, const uint8_t **data, size_t *
     parser->count = 0;
     parser->header_count = 0;
     return 1;
+}
+
+size_t
+link_frame_space(const struct link_frame_parser *parser, uint8_t **out_space)
+{
+    if (!parser->buf)
+        return 0;
+    *out_space = parser->buf->data + parser->count;
+    return parser->buf->capacity_bytes - parser->count;
 }
 
 void
