@@ -12,7 +12,6 @@ if build_tests
     dependencies: [linear, cmocka]), suite: 'unit', timeout: 120)
   read_test = executable('sim_linear_read_test', 'read_test.c', dependencies: [linear, cmocka])
   test('sim/linear_formats', read_test, suite: 'unit', timeout: 120)
-  # Histories that other projects publish; skipped unless SKEIN_TEST_DATA or ../shared/data has them.
-  test('sim/linear_read', read_test, args: '--published', suite: 'unit', timeout: 120,
-    workdir: meson.project_source_root())
+  # Histories that other projects publish; skipped unless SKEIN_TEST_DATA has them.
+  test('sim/linear_read', read_test, args: '--published', suite: 'unit', timeout: 120)
 endif

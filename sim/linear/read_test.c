@@ -321,10 +321,11 @@ static const char *
 data_folder(char *out, size_t out_bytes, const char *part)
 {
     const char *root = getenv("SKEIN_TEST_DATA");
-    snprintf(out, out_bytes, "%s/linearizability/%s", root ? root : "../shared/data", part);
-    DIR *dir = opendir(out);
+    snprintf(out, out_bytes, "%s/linearizability/%s", root ? root : "", part);
+    DIR *dir = root ? opendir(out) : NULL;
     if (!dir) {
-        print_message("skipped: no folder %s (SKEIN_TEST_DATA names another place)\n", out);
+        print_message("skipped: set SKEIN_TEST_DATA to a folder that holds linearizability/%s\n",
+                      part);
         return NULL;
     }
     closedir(dir);

@@ -6,4 +6,4 @@ if config_json.found() and config_yaml.found()
     env: {'PYTHONDONTWRITEBYTECODE': '1'})
 endif
 test('config/toml_suite', find_program('toml_suite_test.py'), suite: ['program', 'long'], timeout: 300,
-  args: [skein_exe, meson.project_source_root() / '../shared/data'])
+  args: skein_exe)

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the TOML reader passes the TOML 1.0 files of toml-lang/toml-test.
 
-  toml_suite_test.py SKEIN DATA     DATA, or else SKEIN_TEST_DATA, has toml/valid and toml/invalid
+  toml_suite_test.py SKEIN     the folder $SKEIN_TEST_DATA has toml/valid and toml/invalid
 """
 import datetime
 import json
@@ -11,7 +11,8 @@ import pathlib
 import subprocess
 import sys
 
-SUITE = pathlib.Path(os.environ.get("SKEIN_TEST_DATA", sys.argv[2])) / "toml"
+DATA = os.environ.get("SKEIN_TEST_DATA", "")
+SUITE = pathlib.Path(DATA, "toml")
 MOMENTS = {"datetime": datetime.datetime, "datetime-local": datetime.datetime,
            "date-local": datetime.date, "time-local": datetime.time}
 
@@ -32,8 +33,8 @@ def convert(path):
                           capture_output=True, timeout=60)
 
 
-if not SUITE.is_dir():
-    print(f"skipped: {SUITE} is absent; SKEIN_TEST_DATA names the folder that holds toml/")
+if not DATA or not SUITE.is_dir():
+    print("skipped: set SKEIN_TEST_DATA to a folder that holds toml/")
     sys.exit(77)
 valid, invalid = sorted(SUITE.glob("valid/**/*.toml")), sorted(SUITE.glob("invalid/**/*.toml"))
 failures = [path for path in invalid if convert(path).returncode != 65]

@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Goal: the core behaves as etcd's published files say. $1: the program. Skips where the files are
-# not: they are read from $SKEIN_TEST_DATA, or from shared/data beside the repository.
-data=${SKEIN_TEST_DATA:-$(dirname "$0")/../../../../shared/data}/etcd-raft
+# Goal: the core behaves as etcd's published files say. $1: the program.
+data=${SKEIN_TEST_DATA:+$SKEIN_TEST_DATA/etcd-raft}
 if [ ! -d "$data" ]; then
-    echo "skipped: no folder $data"
+    echo "skipped: set SKEIN_TEST_DATA to a folder that holds etcd-raft/"
     exit 77
 fi
 exec "$1" "$data"
