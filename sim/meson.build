@@ -105,7 +105,7 @@ if build_tests
     dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])
-  test('sim/library', executable('sim_library_test', 'partitions/library_test.c', dependencies: sim),
+  test('sim/library', executable('sim_library_test', 'partitions/library_test.c', dependencies: sim_counters),
     suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/scenario', executable('sim_scenario_test', 'scenario_test.c', dependencies: [sim, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 600)

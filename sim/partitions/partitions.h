@@ -3,11 +3,13 @@
 #define SIM_PARTITIONS_H
 
 #include "cluster/partition/node.h"
-#include "sim/run.h"
+#include "sim/world/disk.h"
 #include "skein/partition.h"
+#include "skein/sim.h"
 
 /* Counters on skein/partition.h in the simulator, for the library's tests and its benchmark. */
 
+#define SIM_COUNTERS_PORT 7100
 #define SIM_COUNTER_COUNT 24u
 /* A command is one byte: a counter's number. With a u32 after it, the reply has so many further
  * bytes, which count from 0 to 250 over and over. This query instead lists the counters above 0. */

@@ -84,7 +84,7 @@ counters_drop(void *machine, const struct skein_partition_range *keep)
 static size_t
 format_address(char *out, uint32_t node)
 {
-    struct skein_endpoint endpoint = {.addr = skein_sim_addr(node, SIM_PEER_PORT)};
+    struct skein_endpoint endpoint = {.addr = skein_sim_addr(node, SIM_COUNTERS_PORT)};
     return strlen(skein_net_format(&endpoint, out));
 }
 

@@ -581,7 +581,7 @@ send_frame(struct skein_stream *stream, struct wire_writer *body)
 static struct skein_stream *
 greet(struct hello hello, const void *answer, size_t count)
 {
-    const struct skein_addr addr = skein_sim_addr(hello.to == 1 ? 1 : 4, SIM_PEER_PORT);
+    const struct skein_addr addr = skein_sim_addr(hello.to == 1 ? 1 : 4, SIM_COUNTERS_PORT);
     struct wire_writer out = {0};
     uint8_t got[8];
     int handle = skein_dial_any(&addr, 1, NULL, NULL, soon());

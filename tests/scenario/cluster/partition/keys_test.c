@@ -35,7 +35,7 @@ use_keys(struct skein_partitions_options *options)
     for (uint32_t i = 1; i <= ROOT_COUNT; i++) {
         struct skein_key key = key_of(i, number <= ROOT_COUNT ? t.nodes[i].rotation_count : 0);
         at += sprintf(at, ",%u=%s@10.0.0.%u:%u", i, skein_public_key_format(&key.public_key, text),
-                      i, SIM_PEER_PORT);
+                      i, SIM_COUNTERS_PORT);
     }
     lent[number].key = key_of(number, node->rotation_count);
     lent[number].previous = key_of(number, node->rotation_count - 1u);
@@ -141,7 +141,7 @@ add_absent_member(struct skein_partitions *node)
     const struct replica_change change = {
         REPLICA_ADD, .peer_count = 1,
         .peers = {{.node = STRANGER,
-                   .addr = skein_sim_addr(STRANGER, SIM_PEER_PORT),
+                   .addr = skein_sim_addr(STRANGER, SIM_COUNTERS_PORT),
                    .key = key_of(STRANGER, 0).public_key}}};
     char why[512];
     uint64_t id;
