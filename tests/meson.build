@@ -26,6 +26,7 @@ if build_tests
   subdir('db')
   subdir('deploy')
   subdir('drill')
+  subdir('formats')
   subdir('gdb')
   subdir('inject')
   subdir('kit')

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #define HEADING "skein-history-cursor"
+#define VERSION 1
 #define END "end\n"
 
 void
@@ -37,7 +38,7 @@ void
 history_cursor_format(const struct history_cursor *cursor, struct wire_writer *out)
 {
     wire_put_raw(out, HEADING " ", sizeof HEADING);
-    put_line(out, 1, cursor->timeline, cursor->until_ms);
+    put_line(out, VERSION, cursor->timeline, cursor->until_ms);
     for (size_t i = 0; i < cursor->count; i++)
         put_line(out, cursor->chains[i].chain.partition, cursor->chains[i].chain.lineage,
                  cursor->chains[i].index);
@@ -68,7 +69,7 @@ history_cursor_parse(struct bytes text, struct history_cursor *out_cursor)
         return false;
     char *copy = mem_zalloc(text.count + 1), *at = copy + sizeof HEADING;
     memcpy(copy, text.data, text.count);
-    bool is_whole = take_line(&at, &line) && line.chain.partition == 1;
+    bool is_whole = take_line(&at, &line) && line.chain.partition == VERSION;
     memcpy(out_cursor->timeline, line.chain.lineage, sizeof out_cursor->timeline);
     out_cursor->until_ms = line.index;
     while (is_whole && take_line(&at, &line))

@@ -38,6 +38,7 @@
 #define ASSUMED_FREE_BYTES (4096 * MIB)
 #define HOLD_NAME "hold"
 #define HOLD_MAGIC "SKEINHLD"
+#define HOLD_VERSION 1
 
 static uint64_t
 clamp(uint64_t value, uint64_t least, uint64_t most)
@@ -493,7 +494,8 @@ read_hold(struct history_keeper *keeper)
 {
     struct bytes data = {0};
     char why[512];
-    if (smallfile_read(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, 1, 16, &data, why) == 0 &&
+    if (smallfile_read(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, HOLD_VERSION, 16, &data, why) ==
+            0 &&
         data.count == 16) {
         keeper->held_since_ms = wire_load(data.data, 8);
         keeper->held_until_ms = wire_load(data.data + 8, 8);
@@ -513,7 +515,8 @@ keeper_hold(struct history_keeper *keeper, uint64_t duration_ms)
     keeper->wants_look = true;
     wire_store(data, keeper->held_since_ms, 8);
     wire_store(data + 8, keeper->held_until_ms, 8);
-    int rc = smallfile_write(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, 1, data, sizeof data);
+    int rc =
+        smallfile_write(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, HOLD_VERSION, data, sizeof data);
     return rc == -ENOENT ? 0 : rc; /* without a folder there is nothing that a restart could lose */
 }
 
