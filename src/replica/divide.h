@@ -66,6 +66,10 @@ int divide_open(struct divide **out_divide, struct replica *replica,
                 const struct divide_options *options) SKEIN_MUST_CHECK;
 /* divide_close - before the replica closes. @divide may be NULL. */
 void divide_close(struct divide *divide);
+/* divide_flush - have a table on disk write the changes from before divide_open. Call it until it
+ * returns true, before the marker. Under the marker's snapshot, each unwritten removal would need a
+ * page of the space that clients have, and the previous split may have left very many. */
+bool divide_flush(struct divide *divide);
 /* divide_mark - put the marker in the log, at most once. **Returns** as control_submit. */
 int divide_mark(struct divide *divide, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* divide_index - of the marker; 0 until it has been applied here. */

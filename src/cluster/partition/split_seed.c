@@ -342,6 +342,9 @@ seeding_serve(struct part_replica *parent, struct bytes request, struct wire_wri
         bool is_ready = split->is_seeding && split->child.id == child && !parent->seeding;
         rc = is_ready ? begin_on_holder(parent, &in) : -SKEIN_EAGAIN;
     }
+    if (rc == 0 && !is_marked && state_of(parent, child) == SEEDING_RUNNING &&
+        goes_on(parent->seeding) && !divide_flush(parent->seeding->divide))
+        rc = -SKEIN_EAGAIN;
     uint64_t until_ns = skein_deadline_in(POLL_NS);
     while (rc == 0 && is_marked && state_of(parent, child) == SEEDING_RUNNING &&
            skein_now_ns() < until_ns && skein_now_ns() < deadline_ns)
@@ -412,6 +415,16 @@ await_holders(struct seeding *seeding, bool is_marked)
     return rc;
 }
 
+/* The source waits for its own disk no longer than for a holder. */
+static int
+await_flush(struct seeding *seeding)
+{
+    uint64_t until_ns = skein_deadline_in(SILENCE_NS);
+    while (goes_on(seeding) && !divide_flush(seeding->divide) && skein_now_ns() < until_ns)
+        (void)!skein_sleep(skein_deadline_in(PAUSE_NS));
+    return goes_on(seeding) ? 0 : -SKEIN_ECANCELED;
+}
+
 int
 seeding_run(struct seeding *seeding, char out_why[512])
 {
@@ -420,7 +433,9 @@ seeding_run(struct seeding *seeding, char out_why[512])
     seeding->source_incarnation = drawn.incarnation;
     for (uint32_t i = 0; i < partition_child_count(seeding->map); i++)
         cluster_id_draw(seeding->clusters[i]);
-    int rc = await_holders(seeding, false);
+    int rc = await_flush(seeding);
+    if (rc == 0)
+        rc = await_holders(seeding, false);
     if (rc == 0)
         rc = divide_mark(seeding->divide, skein_deadline_in(STEP_NS));
     /* A source that has left the parent's members would wait for the marker for ever. */

@@ -33,6 +33,7 @@
 #include "replica/snapshot/persist.h"
 #include "replica/state/log.h"
 #include "replica/state/replica.h"
+#include "replica/state/signal.h"
 #include "replica/wire/entry.h"
 #include "store/cold.h"
 #include "store/lend.h"
@@ -63,6 +64,7 @@ struct divide {
     struct store_table *table;
     struct divide_options options;
     uint64_t tapped_index;
+    uint64_t opened_index; /* what was applied at divide_open */
     const char *obstacle;
     struct store_table *owners; /* a prefix -> u8 the place of its child */
     struct wire_writer fields;
@@ -216,11 +218,25 @@ divide_open(struct divide **out_divide, struct replica *replica,
     divide->ops = replica->host->options.machine_ops->divide;
     divide->table = divide->ops->table(replica->machine);
     divide->options = *options;
+    divide->opened_index = replica->applied_index;
     divide->least_sweep_bytes = UINT64_MAX;
     rc = store_memtable_open(&divide->owners);
     skein_assert(rc == 0);
     *out_divide = divide;
     return 0;
+}
+
+bool
+divide_flush(struct divide *divide)
+{
+    struct replica *replica = divide->replica;
+    if (!persist_is_machines(replica) || replica->checkpoint.index >= divide->opened_index)
+        return true;
+    if (!replica->checkpoint.busy) {
+        replica->checkpoint.persist_wanted = true;
+        checkpoint_signal(replica);
+    }
+    return false;
 }
 
 static void
