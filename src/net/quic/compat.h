@@ -79,12 +79,21 @@ compat_is_stuck(ngtcp2_conn *conn)
 
 #endif
 
-/* When a peer migrates while its NAT's new port is being validated, 0.12.1 goes on counting a
+/*
+ * When a peer migrates while its NAT's new port is being validated, ngtcp2 goes on counting a
  * connection ID that it has retired, and closes the connection when the replacement arrives. So
- * after the handshake it is made to accept more IDs than it has announced. It has room for 8. */
+ * after the handshake it is made to accept more IDs than it has announced. It has room for 8.
+ *
+ * That changes the library's private state, so it is done only up to the last version in which it
+ * is known to work. The loaded library decides, because it may be newer than its headers.
+ */
+#define COMPAT_RETIRED_IDS_UNTIL 0x010c00 /* 0.12.1 and 1.11 need it; in 1.24 it is not enough */
+
 static inline void
 compat_tolerate_retired_ids(ngtcp2_conn *conn)
 {
+    if (ngtcp2_version(0)->version_num >= COMPAT_RETIRED_IDS_UNTIL)
+        return;
     const ngtcp2_transport_params *announced = ngtcp2_conn_get_local_transport_params(conn);
     ((ngtcp2_transport_params *)(uintptr_t)announced)->active_connection_id_limit = 6;
 }
