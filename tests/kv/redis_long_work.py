@@ -2,9 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: long work of every kind keeps to its limit, and the cluster serves afterwards.
 
-    tests/kv/redis_long_work.py SKEIN [--partitions COUNT]
+    tests/kv/redis_long_work.py SKEIN [--elections] [--partitions COUNT]
+
+With --elections the nodes have the default election timeout, and the work must cost no election.
+That needs a machine that is not overloaded.
 """
 import sys
+import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
@@ -24,16 +28,33 @@ RUNAWAYS = (
 )
 
 
+def terms(servers):
+    """Returns the root's terms, and the number of campaigns in any partition."""
+    logs = [Path(f"{servers.dir}/{node}.log").read_text() for node in (1, 2, 3)]
+    return [servers.client(node).field("term") for node in (1, 2, 3)], "".join(logs).count(" candidate ")
+
+
+def settled(servers):
+    """Leaders move for a while after a split."""
+    before = terms(servers)
+    time.sleep(3)
+    return terms(servers) == before and before
+
+
 def main():
-    with Servers(sys.argv[1], 3, "--shards", "1", "--election-ticks", 100, *sys.argv[2:]) as servers:
+    counts_elections = sys.argv[2:3] == ["--elections"]
+    flags = sys.argv[3:] if counts_elections else ["--election-ticks", 100, *sys.argv[2:]]
+    with Servers(sys.argv[1], 3, "--shards", "1", *flags) as servers:
         client = servers.client(servers.leading() % 3 + 1)
         until(lambda: client("SADD", "set", *range(100)) == 0, "sets can be written")
         client("SET", "text", "ab" * 1000)
         if "--partitions" in sys.argv:
             until(lambda: client.field("partitions") == sys.argv[-1], "the keys are partitioned")
+        before = counts_elections and until(lambda: settled(servers), "the leaders stay")
         for name, script in RUNAWAYS:
             reply = client(name, script, 1, "text")
             assert isinstance(reply, Error) and "the script was stopped" in reply, reply
+            assert not counts_elections or terms(servers) == before, (name, script)
 
         assert len(client("SCRIPT", "LOAD", LOOP + BREAK * 75000 + "end")) == 40
 
@@ -49,6 +70,7 @@ def main():
         reply = [client.read() for _ in range(15)][-1]
         assert reply == [2000] * 12 + [7], reply
         assert len(client("SRANDMEMBER", "set", -200_000)) == 200_000
+        assert not counts_elections or terms(servers) == before
         servers.await_serving(1, 2, 3)
     print("ok")
 
