@@ -10,6 +10,7 @@
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "sim/routers.h"
+#include "sim/rules/rules.h"
 #include "sim/sites.h"
 #include "skein/error.h"
 
@@ -205,6 +206,7 @@ set_clock(struct sim_node *node, int64_t offset_ns)
 {
     struct sim_cluster *cluster = node->cluster;
     node->host->wall_offset_ns = offset_ns;
+    sim_rules_note_clocks();
     if (offset_ns > cluster->clock_ahead_ns)
         cluster->clock_ahead_ns = offset_ns;
     if (-offset_ns > cluster->clock_behind_ns)

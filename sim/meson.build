@@ -52,6 +52,8 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'oracle/oracle_state.c', 'oracle/oracle_state_machine.c', 'run.c', 'scenario.c', 'settings.c', 'shrink.c', 'sweep.c', 'upgrade.c', 'workload.c', 'workload_draw.c',
   'transactions/appends.c', 'transactions/deadlines.c', 'transactions/graph.c', 'transactions/jobs.c', 'transactions/order.c', 'transactions/pipelines.c', 'transactions/serial.c', 'transactions/tokens.c',
   'transactions/transactions.c', 'transactions/wide.c',
+  'rules/clocks.c', 'rules/commit.c', 'rules/copies.c', 'rules/freshness.c', 'rules/order.c', 'rules/pinned.c',
+  'rules/placement.c', 'rules/record.c', 'rules/splits.c', 'transactions/churn.c',
   'workload_bank.c', 'workload_call.c',
   'workload_fields.c', 'workload_pubsub.c', 'workload_queue.c', 'workload_expiry.c', 'workload_insist.c', 'workload_probe.c',
   'workload_tracking.c', 'workload_users.c',

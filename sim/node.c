@@ -9,6 +9,7 @@
 #include "sim/cluster.h"
 #include "sim/commands/commands.h"
 #include "sim/routers.h"
+#include "sim/rules/rules.h"
 #include "sim/transactions/transactions.h"
 #include "skein/error.h"
 
@@ -264,6 +265,13 @@ probe_detector(void *arg)
 }
 
 static void
+pin_state(void *arg)
+{
+    struct process *process = arg;
+    sim_rules_pin(process->node->cluster, kv_node_replica(process->kv));
+}
+
+static void
 take_digests(void *arg)
 {
     struct process *process = arg;
@@ -292,6 +300,9 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
         rc = skein_spawn(scope, "health", probe_health, process, SKEIN_STACK_LARGE);
     if (rc == 0 && node->cluster->plan.large)
         rc = skein_spawn(scope, "detector", probe_detector, process, SKEIN_STACK_SMALL);
+    if (rc == 0 && node->cluster->plan.dense && kv_node_replica(process->kv) &&
+        !sim_node_is_witness(node))
+        rc = skein_spawn(scope, "pins", pin_state, process, SKEIN_STACK_LARGE);
     /* The first digest raises the log edition, so the other runs keep the lower ones covered. */
     if (node->cluster->plan.seed % 2 == 0 || node->cluster->plan.large ||
         !kv_node_replica(process->kv) || sim_node_is_witness(node))

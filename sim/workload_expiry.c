@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "replica/white_box.h"
+#include "sim/rules/rules.h"
 #include "sim/transactions/transactions.h"
 
 #define TAG_COUNT 8u
@@ -210,6 +211,7 @@ static void
 step_clock(struct sim_node *node)
 {
     node->host->wall_offset_ns += (int64_t)(LEAP_MS * MS_NS);
+    sim_rules_note_clocks();
     if (node->host->wall_offset_ns > node->cluster->clock_ahead_ns)
         node->cluster->clock_ahead_ns = node->host->wall_offset_ns;
 }
@@ -287,7 +289,8 @@ workload_expiry_main(void *arg)
     uint64_t gap_ns_max = GAP_NS_MAX >> (sim_plan_has_operator(&cluster->plan) ? 2 : 0);
     /* Older releases make no such promise. */
     for (uint32_t number = 0; !cluster->plan.upgrade && cluster->faults_on &&
-                              skein_sleep(skein_deadline_in(skein_random() % gap_ns_max)) == 0;
+                              skein_sleep(skein_deadline_in(transactions_pause_ns(
+                                  cluster, skein_random() % gap_ns_max))) == 0;
          number++)
         if (!sim_transactions_are_on(cluster) || cluster->transactions->are_due)
             take_turn(&self, number);

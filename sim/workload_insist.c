@@ -232,7 +232,8 @@ workload_insist_main(void *arg)
     struct insister self = {.cluster = arg};
     /* Some seeds hurry, so that their sessions outgrow the window. */
     uint64_t gap_ns_max = GAP_NS_MAX >> transactions_below(3);
-    while (skein_sleep(skein_deadline_in(skein_random() % gap_ns_max)) == 0 &&
+    while (skein_sleep(skein_deadline_in(
+               transactions_pause_ns(self.cluster, skein_random() % gap_ns_max))) == 0 &&
            self.cluster->faults_on)
         take_turn(&self);
     for (uint32_t i = 0; i < COPY_COUNT_MAX; i++)

@@ -232,7 +232,8 @@ workload_probe_main(void *arg)
     struct sim_cluster *cluster = arg;
     struct prober *self = mem_zalloc(sizeof(*self));
     self->cluster = cluster;
-    while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0 && cluster->faults_on) {
+    while (skein_sleep(skein_deadline_in(transactions_pause_ns(cluster, LOOK_NS))) == 0 &&
+           cluster->faults_on) {
         if (transactions_below(IDLE_ONE_IN) == 0)
             idle(self);
         for (uint32_t i = 0; i < cluster->plan.node_count; i++)

@@ -197,7 +197,9 @@ listen_until_closed(struct subscriber *subscriber)
     uint64_t until_ns = SKEIN_NEVER;
     if (!subscribe(subscriber))
         return;
-    while (skein_sleep(skein_deadline_in(PING_NS)) == 0 && ask(subscriber, &ARG("PING"), 1)) {
+    /* A dense run is short, and most mistakes in a filter show just after it has changed. */
+    uint64_t pause_ns = cluster->plan.dense ? PING_NS / SIM_DENSE_DIVISOR : PING_NS;
+    while (skein_sleep(skein_deadline_in(pause_ns)) == 0 && ask(subscriber, &ARG("PING"), 1)) {
         /* Now and then it moves, so that subscriptions begin under all circumstances too. */
         if (!cluster->workload_stopping && skein_random() % 16 == 0)
             return;

@@ -261,5 +261,5 @@ sim_large_draw(struct sim_plan *plan)
     plan->catchup_log_bytes = SIM_LARGE_BYTES / 8;
     plan->checkpoint_entries = plan->checkpoint_interval_ns = plan->scrub_period_ns = 0;
     plan->checkpoints_kept = 1;
-    plan->transactions = false;
+    plan->transactions = true;
 }

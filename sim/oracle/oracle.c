@@ -4,6 +4,7 @@
 
 #include "cluster/partition/map/map.h"
 #include "core/sched/internal.h"
+#include "sim/rules/rules.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -378,6 +379,7 @@ sim_oracle_start(struct sim_cluster *cluster)
 {
     cluster->oracle = mem_zalloc(sizeof(*cluster->oracle));
     oracle_answers_start(cluster, &cluster->oracle->judge);
+    sim_rules_start(cluster);
     cluster->links.on_forged = oracle_forgery_note;
     cluster->links.owner = cluster;
     cluster->sample_event = (struct sim_event){.fire = on_sample, .owner = cluster};
@@ -398,6 +400,7 @@ sim_oracle_close(struct sim_cluster *cluster)
         return;
     sim_event_cancel(&cluster->world, &cluster->sample_event);
     sim_cold_stop();
+    sim_rules_stop();
     sim_judge_stop(&cluster->oracle->judge);
     for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
         oracle_group_deinit(&cluster->oracle->groups[group]);

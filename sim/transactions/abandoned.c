@@ -65,7 +65,8 @@ append(struct writer *writer, const char *key, uint32_t number)
 static bool
 pause_while_faulty(const struct writer *writer)
 {
-    return skein_sleep(skein_deadline_in(skein_random() % GAP_NS_MAX)) == 0 &&
+    return skein_sleep(skein_deadline_in(
+               transactions_pause_ns(writer->cluster, skein_random() % GAP_NS_MAX))) == 0 &&
            writer->cluster->faults_on;
 }
 

@@ -402,8 +402,9 @@ pipelines_main(void *arg)
 {
     struct sim_cluster *cluster = arg;
     struct pipeline *pipeline = mem_alloc(sizeof(*pipeline));
-    for (uint32_t number = 0;
-         skein_sleep(skein_deadline_in(skein_random() % GAP_NS_MAX)) == 0 && cluster->faults_on;
+    for (uint32_t number = 0; skein_sleep(skein_deadline_in(transactions_pause_ns(
+                                  cluster, skein_random() % GAP_NS_MAX))) == 0 &&
+                              cluster->faults_on;
          number++) {
         bool is_deep = transactions_below(DEEP_ONE_IN) == 0;
         memset(pipeline, 0, sizeof(*pipeline)); /* it is too large for this fiber's stack */

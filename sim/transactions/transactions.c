@@ -159,11 +159,13 @@ void
 sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
 {
     const struct sim_plan *plan = &cluster->plan;
-    if (plan->calm || plan->large)
+    if (plan->calm)
         return;
     int rc = skein_spawn(scope, "pipelines", pipelines_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = skein_spawn(scope, "abandoned", abandoned_main, cluster, SKEIN_STACK_SMALL);
+    if (rc == 0 && plan->dense && !plan->upgrade && (plan->splits || plan->seed % 3 == 0))
+        rc = skein_spawn(scope, "churn", churn_main, cluster, SKEIN_STACK_SMALL);
     skein_assert(rc == 0);
     if (!plan->transactions || (!plan->partitions && !(plan->upkeep && plan->group_count > 1)))
         return;

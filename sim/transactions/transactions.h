@@ -124,6 +124,15 @@ int64_t transactions_ask(struct kv_client *client, const char *const *words);
 
 /* Fibers that run while the cluster (arg) has faults. */
 void flicker_main(void *arg);
+void churn_main(void *arg);
+
+/* transactions_pause_ns - @ns, or more in a large run, whose log must grow slower than it copies.
+ */
+static inline uint64_t
+transactions_pause_ns(const struct sim_cluster *cluster, uint64_t ns)
+{
+    return cluster->plan.large ? 40 * ns : ns;
+}
 void clock_main(void *arg);
 void order_main(void *arg);
 void crowd_main(void *arg);

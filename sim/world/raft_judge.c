@@ -36,6 +36,7 @@ struct member {
     uint64_t promise_term, promise_end_ns;
     /* At its previous event. */
     struct vote vote;
+    struct audit_position last;
     uint64_t leading_term, commit, config_hash;
 };
 
@@ -226,6 +227,16 @@ check_promise(const struct subject *s)
                  (s->member->promise_end_ns - s->now_ns) / 1000);
 }
 
+/* No candidate need ask. A node that starts cannot know how long it was down. */
+static void
+check_bound(const struct subject *s, bool starts)
+{
+    uint64_t end_ns = s->member->promise_end_ns;
+    if (s->core->is_unbound && s->core->promise_ns > 0 && end_ns > 0 &&
+        (starts || s->now_ns + s->core->drift_ns < end_ns))
+        complain(s, "it has dropped its promise for the leader's lease");
+}
+
 static void
 on_vote_cast(const struct subject *s, const struct audit_raft_event *event)
 {
@@ -391,6 +402,16 @@ check_kept(const struct subject *s)
         complain(s, "it has forgotten index %" PRIu64 ", which it had acknowledged", due.index);
 }
 
+/* Entries go only if they conflict with the leader's, and then another takes their place. */
+static void
+check_not_shortened(const struct subject *s)
+{
+    const struct audit_position last = s->core->last, before = s->member->last;
+    if (last.index < before.index && last.term > 0 &&
+        entry_of(s->group, before.term, last.index).term == last.term)
+        complain(s, "it drops the entries after index %" PRIu64 " without a conflict", last.index);
+}
+
 static void
 check_commit(const struct subject *s)
 {
@@ -417,7 +438,7 @@ on_open(const struct subject *s)
         (member->vote_count > 0 && !includes_vote(stored, member->votes[member->vote_count - 1])))
         complain(s, "it has forgotten its term or its vote");
     member->vote = member->durable_vote = stored;
-    member->durable = s->core->last;
+    member->last = member->durable = s->core->last;
     member->commit = 0;
 }
 
@@ -436,6 +457,9 @@ check_state(const struct subject *s, const struct audit_raft_event *event)
     if (core->commit != member->commit)
         check_commit(s);
     check_kept(s);
+    check_not_shortened(s);
+    check_bound(s, event->kind == AUDIT_RAFT_OPEN);
+    member->last = core->last;
     member->vote = vote;
     member->leading_term = core->leads ? core->term : 0;
     member->commit = core->commit;
@@ -497,6 +521,15 @@ sim_raft_judge_start(const struct sim_judge *judge)
 {
     current.judge = judge;
     audit_raft_hook = on_event;
+}
+
+bool
+sim_raft_judge_has_seen_leader(uint64_t cluster, uint32_t group, uint64_t term)
+{
+    for (size_t i = 0; i < current.group_count; i++)
+        if (current.groups[i].cluster == cluster && current.groups[i].number == group)
+            return find_reign(&current.groups[i], term) != NULL;
+    return false;
 }
 
 void

@@ -23,6 +23,8 @@
 /* sim_raft_judge_start - judge all that runs on this thread until sim_judge_stop, with the clock
  * and the callback of @judge. */
 void sim_raft_judge_start(const struct sim_judge *judge);
+/* sim_raft_judge_has_seen_leader - @cluster and @group are as in struct audit_core. */
+bool sim_raft_judge_has_seen_leader(uint64_t cluster, uint32_t group, uint64_t term);
 /* sim_raft_judge_stop - does nothing if it has not started. */
 void sim_raft_judge_stop(void);
 

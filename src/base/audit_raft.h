@@ -40,6 +40,7 @@ struct audit_core {
     const void *log;
     uint64_t promise_ns, drift_ns; /* how long a heartbeat binds it, and its clock's error then */
     uint64_t lease_left_ns;
+    bool is_unbound; /* no promise would keep it from voting for anybody now */
     struct audit_voters voters, outgoing;
 };
 

@@ -442,6 +442,9 @@ judge(struct kv_shortage *shortage)
     else
         shortage->allowance_bytes =
             kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
+    /* A write that draws on the allowance is not judged again. */
+    bool is_short = own || shortage->own_reclaims || shortage->peers || shortage->peer_reclaims;
+    skein_assert(shortage->is_by_partition || shortage->allowance_bytes <= (is_short ? 0 : room));
     if (shortage->shards) {
         shortage->shards->room_bytes = room;
         shortage->shards->limit_bytes = kv_shortage_level(shortage);

@@ -36,6 +36,7 @@ raft_describe(const struct raft *raft, uint64_t now_ns, struct audit_core *out)
     out->term_at = term_at;
     out->log = &raft->log;
     out->promise_ns = options->lease_ns;
+    out->is_unbound = raft->promise_ticks == 0;
     out->drift_ns = options->lease_ns / 1000000 * options->drift_ppm;
     out->lease_left_ns = raft_lease_left_ns(raft, now_ns);
     list_voters(&raft->config, RAFT_VOTER, &out->voters);

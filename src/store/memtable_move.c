@@ -14,6 +14,7 @@ on_record_moved(void *owner, const struct record *from, struct record *to)
 {
     const struct memtable *table = owner;
     skein_assert(to->node_refs == 1);
+    skein_assert(table->snapshot_count == 0 && table->cursor_count == 0 && !table->pending);
     for (struct node *node = table->root;;) {
         bool found;
         size_t at = node_search(node, !node->is_leaf, record_key(to), record_key_bytes(to), &found);
@@ -70,7 +71,7 @@ memtable_move(struct memtable *table, void *from)
     } else if (kind == HEAP_NODE) {
         on_node_moved(table, from, to);
     } else {
-        skein_assert(kind == HEAP_RECORD);
+        skein_assert(kind == HEAP_RECORD && record_buf(record_in(from))->refs <= 1);
         on_record_moved(table, record_in(from), record_in(to));
         if (record_large(record_in(to))->has_shortcut)
             memtable_move_shortcut(table, record_in(from), record_in(to));

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/audit_act.h"
 #include "cluster/history/keeper_internal.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
@@ -54,11 +55,14 @@ visit_replica(void *arg, struct replica *replica)
     visit->mark.chain = history_chain_of(replica);
     if (action != HISTORY_LIST_MARKED && action != HISTORY_ERASE)
         return;
+    uint64_t asked = audit_moment();
     uint64_t time_ms = replica_now_ms(replica);
     int rc = control_catch_up(replica, visit->round->barrier_deadline_ns);
     visit->mark.index = control_figures(replica).applied_index;
     if (rc == 0 && replica_machine_is_whole(replica))
         visit->mark.time_ms = time_ms;
+    audit_act_if(visit->mark.time_ms, AUDIT_ACT_VOUCHES, replica, "a mark of the history", asked);
+    audit_act(AUDIT_ACT_MARKS, replica, &visit->mark, 0);
     (void)!history_flush(replica, skein_deadline_in(FLUSH_NS));
     /* Otherwise a restart would apply the erased entries again, and record them. */
     if (action == HISTORY_ERASE)

@@ -13,6 +13,7 @@
  */
 #include <stdio.h>
 
+#include "base/audit_act.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/transport/ask.h"
 #include "replica/control.h"
@@ -43,6 +44,7 @@ struct visit {
     uint64_t until_ns;
     struct replica_reports *found;
     bool (*describe)(const struct visit *visit, const struct subject *subject);
+    uint64_t asked; /* an audit_moment */
     struct partition_disk_state *disk;
     uint64_t leaderless_until_ns; /* from then on, no replica without a leader is awaited */
 };
@@ -181,6 +183,8 @@ describe(const struct visit *visit, const struct subject *subject)
                                                           : REPLICA_REPORT_LEADERLESS;
     if (atomic_load(&visit->host->has_lost_files))
         replica_report->state = REPLICA_REPORT_EMPTY;
+    audit_act_if(replica_report->state == REPLICA_REPORT_CURRENT && !control_is_witness(replica),
+                 AUDIT_ACT_VOUCHES, replica, "a reported replica", visit->asked);
     replica_report->lineage = wire_load(status.cluster_id, 8);
     replica_report->last_term = status.raft.last_term;
     replica_report->last_index = status.raft.last_index;
@@ -331,7 +335,7 @@ local_report_serve(const struct ask_request *request, struct wire_writer *reply)
     struct replica_reports found = {0};
     struct link_trial trial = {.shard = host->shards[0]};
     struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
-                          &found, describe};
+                          &found, describe,          audit_moment()};
     if (in.failed)
         return -SKEIN_EPROTO;
     visit.leaderless_until_ns = skein_deadline_in(TRANSFER_NS);

@@ -10,6 +10,7 @@
  * No verdict is stored. After a crash, the directory is found and judged again.
  */
 #include "base/assert.h"
+#include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
@@ -91,6 +92,7 @@ judge(struct partition_host *host, struct partition_map *map, const struct part_
     partition_on_all(look_for_user, &usage);
     if (usage.is_used)
         return VERDICT_RETRY;
+    uint64_t asked = audit_moment();
     uint64_t lineage = 0;
     enum part_replica_content content = part_replica_dir_content(host, dir->path, &lineage);
     if (content == PART_REPLICA_FOREIGN)
@@ -102,6 +104,8 @@ judge(struct partition_host *host, struct partition_map *map, const struct part_
     /* A recovery that has begun meanwhile may have chosen this directory. */
     if (skein_cancelled() || partition_map_find(shard->map, dir->id)->recovering)
         return VERDICT_RETRY;
+    audit_act_if(verdict == VERDICT_DELETE && content == PART_REPLICA_DATA, AUDIT_ACT_RETIRES, NULL,
+                 partition, asked);
     if (verdict == VERDICT_DELETE)
         obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node,
                 dir->id);

@@ -5,7 +5,9 @@
  */
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/copy.h"
+#include "base/sometimes.h"
 #include "base/spare.h"
 #include "kv/compat/features.h"
 #include "kv/partition/shards.h"
@@ -90,7 +92,8 @@ make_room(struct kv_shard *shard)
 {
     while (!list_is_empty(&shard->chunks)) {
         struct chunk *oldest = LIST_ENTRY(shard->chunks.next, struct chunk, shard_link);
-        if (shard->feed_bytes - oldest->records.capacity <= shard->shards->feed_bytes_max)
+        if (shard->feed_bytes - oldest->records.capacity <= shard->shards->feed_bytes_max &&
+            !buggify("feed.chunk_dropped"))
             return;
         drop_chunk(shard, oldest);
     }
@@ -369,6 +372,9 @@ kv_feed_read(struct kv_part_replica *part_replica, struct kv_feed_request *reque
         feed->asked_ns = skein_coarse_now_ns();
     }
     bool has_gap = lacks_wanted(feed, request);
+    audit_act_if(!has_gap && request->flags & KV_FEED_SUBSCRIBED &&
+                     asked.generation == end.generation && asked.index > 0,
+                 AUDIT_ACT_READS_FEED, part_replica->replica, NULL, asked.index);
     const size_t head_bytes = 1 + (1 + KV_FEED_CLASSES) * KV_FEED_POSITION_BYTES;
     size_t begin = out->count;
     wire_put_space(out, head_bytes);
@@ -395,6 +401,7 @@ kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
     request.event_mask = wire_get_u32(in);
     request.position = kv_feed_get_position(in);
     request.reply_bytes = wire_left(in) > 0 ? wire_get_u32(in) : KV_FEED_REPLY_BYTES_MIN;
+    uint64_t asked = audit_moment();
     bool is_barrier = request.flags & KV_FEED_BARRIER;
     if (in->failed || request.reply_bytes > KV_FEED_REPLY_BYTES_MAX)
         return -SKEIN_EINVALID;
@@ -411,6 +418,7 @@ kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
     while (rc == 0 || (rc == -SKEIN_ETIMEDOUT && !is_barrier)) {
         if (!kv_feed_is_readable(part_replica))
             return -SKEIN_ENOTLEADER;
+        audit_act_if(is_barrier, AUDIT_ACT_VOUCHES, part_replica->replica, "a feed", asked);
         reply->count = 0;
         if (kv_feed_read(part_replica, &request, reply) || skein_now_ns() >= until_ns ||
             (request.flags & KV_FEED_SEEKS_LEADER && reply->data[0] & KV_FEED_LEADS))

@@ -5,6 +5,7 @@
  * again if it is lost.
  */
 #include "base/amount.h"
+#include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "kv/partition/shards.h"
@@ -223,6 +224,7 @@ static void
 answer(struct request *request, struct reader *reader, struct wire_writer *out)
 {
     struct item *end = request->items + request->count;
+    uint64_t asked = audit_moment();
     bool is_barrier = request->common.flags & KV_FEED_BARRIER;
     if (request->common.flags & KV_FEED_SUBSCRIBED)
         kv_feed_expect_subscribers(request->shard->shards);
@@ -232,6 +234,7 @@ answer(struct request *request, struct reader *reader, struct wire_writer *out)
         struct kv_part_replica *found = find_replica(request->shard, item->id);
         if (!found || (is_barrier && !(item->has_caught_up && found->replica == item->replica)))
             continue;
+        audit_act_if(is_barrier, AUDIT_ACT_VOUCHES, found->replica, "a feed", asked);
         item->part_replica = found;
         found->feed.user_count++;
     }

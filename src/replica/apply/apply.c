@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Committed entries reach the machine, and their replies whoever waits for them. */
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/apply/apply.h"
@@ -297,6 +298,7 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         replica->entries_applied++;
         if (audit_is_on())
             audit_note(replica, AUDIT_APPLY, false);
+        audit_act(AUDIT_ACT_APPLIED, replica, entry, 0);
         raft_applied(replica->raft, entry->index);
         recorder_add(replica, entry);
         if (replica->fence.tap)

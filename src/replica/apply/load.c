@@ -9,6 +9,7 @@
  * committed meanwhile wait here. The file is durable before the load begins, so after a crash
  * startup loads it again.
  */
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "disk/explain.h"
@@ -158,6 +159,7 @@ take_over(struct replica *replica, const struct checkpoint_info *info, const str
     /* Wake transaction recovery, because the loaded state may hold locks. */
     skein_wake_all(&replica->parking.begun);
     room_post(replica);
+    audit_act(AUDIT_ACT_LOADED, replica, NULL, 0);
 }
 
 static void
@@ -312,6 +314,8 @@ load_run(struct replica *replica)
             return;
     if (digest_forget(replica) < 0)
         return;
+    skein_assert(replica->host->ending ||
+                 (replica->checkpoint.stream_count == 0 && replica->room.file.index == 0));
     checkpoint_path(replica->dir, snapshot.index, path, sizeof path);
     int rc = read_file(replica, path, (struct checkpoint_part){0}, &load->loaded, load->why);
     if (rc == 0 && persist_is_machines(replica))

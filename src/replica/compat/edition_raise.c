@@ -234,6 +234,9 @@ edition_tick(struct replica *replica, uint64_t now_ns)
         next = replica->edition; /* the same entry again runs the next step */
     else if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
         return;
+    skein_assert(edition_covers(next, replica->edition));
+    skein_assert(next.machine == replica->edition.machine || !migration_is_pending(replica));
+    skein_assert(!would_divide_transaction(replica, next));
     struct bytes data = entry_of_edition(next, replica_stamp(replica));
     /* Refused (too much is in flight, a successor is awaited): the next time. */
     if (raft_propose(replica->raft, data, &index, &term) == 0)

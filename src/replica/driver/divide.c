@@ -706,6 +706,7 @@ static int
 add_last_step(struct divide *divide)
 {
     struct wire_writer sessions = {0};
+    skein_assert(divide->fenced && !divide->watch.was_cleared);
     int rc = sessions_save_alone(divide->replica->sessions, &sessions);
     if (rc == 0)
         rc = add_step(divide, ALL_PARTS, DELTA_LAST, (struct bytes){0}, view_of(&sessions));
@@ -732,6 +733,7 @@ divide_collect(struct divide *divide, uint32_t generation)
 {
     struct store_watch *watch = &divide->watch;
     struct store_stats left;
+    skein_assert(divide->tapped_index == divide->replica->applied_index && !watch->failure);
     skein_assert(watch->table && !divide->snapshot && !divide_obstacle(divide));
     for (uint32_t i = 0; i < divide->options.part_count; i++)
         if (divide->deltas[i].bytes.count > 0 || divide->has_ended)

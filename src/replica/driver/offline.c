@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/audit_act.h"
 #include "disk/explain.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/fatal.h"
@@ -58,6 +59,7 @@ offline_begin_entry(struct replica *replica, uint64_t index, struct bytes data)
         .index = index, .term = replica->applied_term, .type = RAFT_ENTRY_NORMAL, .data = data};
     struct entry_reader reader;
     skein_assert(index == replica->applied_index + 1);
+    audit_act(AUDIT_ACT_REPLAYS, replica, &entry, 0);
     if (entry_open(&reader, data) < 0) {
         apply_alone(replica, &entry);
         return;

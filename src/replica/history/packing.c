@@ -2,6 +2,7 @@
 #include "replica/history/packing.h"
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "base/wire.h"
 #include "replica/history/format.h"
 #include "skein/error.h"
@@ -87,8 +88,9 @@ packing_pack(const struct iovec *parts, int part_count, uint64_t offset, bool co
     size_t plain_bytes = 0;
     for (int i = 0; i < part_count; i++)
         plain_bytes += parts[i].iov_len;
-    if (plain_bytes < (compresses ? PACKING_BYTES_MIN : PADDED_BYTES_MIN) ||
-        plain_bytes > PACKING_BYTES_MAX || !allocate(&packed, plain_bytes))
+    bool is_small = plain_bytes < (compresses ? PACKING_BYTES_MIN : PADDED_BYTES_MIN);
+    if ((is_small && !buggify("load.history_packed")) || plain_bytes > PACKING_BYTES_MAX ||
+        !allocate(&packed, plain_bytes))
         return false;
     for (int i = 0; i < part_count; i++) {
         memcpy(packed.data + packed.bytes, parts[i].iov_base, parts[i].iov_len);
@@ -99,7 +101,8 @@ packing_pack(const struct iovec *parts, int part_count, uint64_t offset, bool co
     uint8_t *prefix = packed.data + HISTORY_HEAD_BYTES;
     wire_store(prefix, plain_bytes, 4);
     wire_store(prefix + 4, packed.is_compressed ? packed.bytes - CONTENT_OFFSET : 0, 4);
-    size_t padding = packed.bytes >= PADDED_BYTES_MIN ? rest_of_page(offset + packed.bytes) : 0;
+    bool pads = packed.bytes >= PADDED_BYTES_MIN || buggify("load.history_padded");
+    size_t padding = pads ? rest_of_page(offset + packed.bytes) : 0;
     memset(packed.data + packed.bytes, 0, padding);
     packed.bytes += padding;
     *out_packed = packed;

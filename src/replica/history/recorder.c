@@ -13,6 +13,7 @@
 
 #include <errno.h>
 
+#include "base/audit_act.h"
 #include "base/crc32c.h"
 #include "base/units.h"
 #include "obs/log.h"
@@ -243,6 +244,7 @@ append(struct writing *writing, struct history_block *block, int part_count)
     struct packed packed;
     skein_assert(writing->handle >= 0 && block->count > 0);
     skein_assert(block->index == recorder->next_index);
+    audit_act(AUDIT_ACT_RECORDS, writing->replica, block, 0);
     bool compresses = recorder->uncompressed_count == 0;
     if (!compresses)
         recorder->uncompressed_count--;

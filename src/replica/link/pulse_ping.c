@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "base/amount.h"
+#include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "core/io/echo.h"
@@ -112,7 +113,7 @@ ping_until_answered(struct line *line)
     struct pulse_peer *peer = line->peer;
     const struct pulse *pulse = peer->pulse;
     uint64_t threshold_ns = pulse_meter_threshold_ns(&peer->meter, skein_now_ns());
-    uint64_t first = line->sent_count + 1;
+    uint64_t first = line->sent_count + 1, begun_ns = skein_now_ns();
     int rc;
     line->waited_ns = 0;
     while ((rc = ping_once(line, first, threshold_ns)) == -SKEIN_ETIMEDOUT && !peer->must_redial) {
@@ -121,6 +122,8 @@ ping_until_answered(struct line *line)
         if (line->waited_ns >= threshold_ns && !atomic_exchange(&peer->is_silent, true))
             obs_log(OBS_INFO, "link", "peer is silent", "node=%u peer=%u ms=%" PRIu64, pulse->node,
                     peer->node, line->waited_ns / MS_NS);
+        audit_act_if(peer->is_silent, AUDIT_ACT_SUSPECTS, NULL, NULL,
+                     (skein_now_ns() - begun_ns) * 100 / pulse->timeout_ns);
         /* After a cut, TCP's back-off would delay the answer for as long again. */
         if (line->waited_ns >= PULSE_TIMEOUTS_MAX * pulse->timeout_ns)
             return rc;

@@ -2,6 +2,7 @@
 #include "replica/peer/silence.h"
 
 #include "base/amount.h"
+#include "base/audit_act.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/units.h"
@@ -39,6 +40,7 @@ depose(struct replica *replica, const struct peer *leader)
                                                       .term = raft_term(raft)});
     } else if (replica->host->options.lease_drift_ppm == 0) {
         sometimes("silence.leader_suspected");
+        audit_act(AUDIT_ACT_DEPOSES, replica, leader, 0);
         raft_report_down(raft, raft_leader(raft));
     }
     replica_signal(replica);

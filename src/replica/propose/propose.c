@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* From the queue into the log, the read index or the leader's hands. */
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
@@ -93,6 +94,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
         request->proposal = proposal;
+        audit_act(AUDIT_ACT_PROPOSED, replica, request, 0);
         if (request->origin && wave_is_on(replica->host))
             deferred_append_hurry(replica, request->origin);
         if (fence_is_request(request)) {

@@ -27,6 +27,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "raft/membership/confchange.h"
 #include "replica/reconfig/guard.h"
 #include "replica/reconfig/keys.h"
@@ -180,6 +181,7 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     replica_log(replica, OBS_INFO, "change of members", "changes=%u result=%s", count,
                 rc < 0 ? skein_error_name(rc) : "proposed");
     if (rc == 0) {
+        audit_act(AUDIT_ACT_RECONFIGURES, replica, &next.config, 0);
         change->proposed_index = index;
         change->moved_ns = skein_now_ns();
         replica_signal(replica);

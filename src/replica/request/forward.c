@@ -8,6 +8,7 @@
  * those), or an inquiry has found it void. A read, and a write in a session, may be handed on again
  * whatever became of it.
  */
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -101,6 +102,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     list_push_back(&replica->forwarded, &request->link);
     list_push_back(bucket(host, item.id), &request->attempt_link);
     replica->counters.forwarded++;
+    audit_act(AUDIT_ACT_FORWARDS, replica, request, 0);
     return true;
 }
 

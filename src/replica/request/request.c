@@ -2,6 +2,7 @@
 /* Requests: how they come in, wait and are answered. */
 #include <errno.h>
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -57,6 +58,8 @@ leave(struct replica *replica, struct request *request, int status)
     if (is_abandoned(request, status))
         order_abandon(order_origin_of(replica), request->stamp);
     unlink_request(replica, request);
+    audit_act_if(status == -SKEIN_EUNKNOWN && !request->keeps_stamp && !may_come_late(request),
+                 AUDIT_ACT_DOUBTS, replica, &request->stamp, order_origin_of(replica)->serial);
     timing_leave(request);
     wave_leave(&replica->host->driver->wave, request);
     request->state = REQUEST_DONE;
@@ -323,6 +326,7 @@ begin(struct replica *replica, struct request *request)
     skein_waitq_init(&request->done);
     timing_begin(request, trace_may_be_on() && !request->on_done ? skein_trace_current() : NULL);
     request_enqueue(replica, request);
+    skein_assert(host->requests.pending_bytes <= host->options.pending_bytes_max);
     host->requests.local_count += !request->on_done;
     if (request->kind == REPLICA_WRITE)
         replica->counters.proposals++;

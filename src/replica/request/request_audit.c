@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests as the simulator's judge sees them (replica/audit.h). */
+#include "base/audit_act.h"
 #include "replica/audit.h"
 #include "replica/fence.h"
 #include "replica/request/request.h"
@@ -50,6 +51,7 @@ audit_recover_request(const struct request *write, struct bytes reply)
 void
 audit_begin(const struct request *request)
 {
+    audit_act(AUDIT_ACT_QUEUED, request->replica, request, 0);
     struct audit_event event = event_of(request, AUDIT_BEGIN);
     (void)audit_hook(&event);
 }
@@ -77,6 +79,7 @@ audit_end(const struct request *request, int status, struct bytes reply)
     enum audit_kind kind = request->state == REQUEST_FORWARDED ? AUDIT_RELAY : AUDIT_ANSWER;
     struct audit_event event = event_of(request, status < 0 ? audit_end_of(status) : kind);
     struct audit_request *own = &event.request;
+    audit_act_if(status == 0, AUDIT_ACT_ANSWERS, request->replica, request, 0);
     own->reply = audit_hash(reply.data, reply.count);
     if (event.kind == AUDIT_ANSWER && request->kind == REPLICA_READ && !request->is_barrier) {
         event.replica.generation = fence_generation(request->replica);

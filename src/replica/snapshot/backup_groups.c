@@ -8,6 +8,7 @@
  * transaction, so the backup has all or none of any other transaction. If this node crashes with
  * the locks held, transaction recovery releases them.
  */
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "replica/snapshot/backup.h"
@@ -77,7 +78,9 @@ take_as_applied(struct groups *groups)
 static int
 take_one_by_one(struct groups *groups)
 {
+    uint64_t asked = audit_moment();
     int rc = catch_up(groups, groups->deadline_ns);
+    audit_act_if(rc == 0, AUDIT_ACT_VOUCHES, groups->replicas[0], "a backup", asked);
     return rc < 0 ? rc : take_as_applied(groups);
 }
 
@@ -105,11 +108,13 @@ static int
 capture(void *arg, uint64_t patience_ns)
 {
     const struct groups *groups = arg;
+    uint64_t asked = audit_moment();
     int rc = catch_up(groups, skein_deadline_in(patience_ns));
     if (rc == -SKEIN_ENOLEADER || rc == -SKEIN_ETIMEDOUT)
         return -SKEIN_ESTALE;
     for (uint32_t i = 0; rc == 0 && i < groups->count; i++) {
         buggify_pause("txn.backup_between_captures");
+        audit_act(AUDIT_ACT_VOUCHES, groups->replicas[i], "a backup", asked);
         rc = replica_backup_begin(groups->replicas[i]);
     }
     return rc;

@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 #include "base/amount.h"
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "core/io/space.h"
@@ -60,10 +61,12 @@ send_stream(struct backup *backup)
 {
     struct replica *replica = backup->host->groups[0];
     struct state_stream *stream = NULL;
+    uint64_t asked = audit_moment();
     uint64_t until_ns = amount_min(backup->deadline_ns, skein_deadline_in(PROGRESS_PATIENCE_NS));
     int rc = backup->sink->is_stale ? 0 : control_catch_up(replica, until_ns);
     if (rc < 0 || (rc = state_stream_open(&stream, replica, STATE_STREAM_CHECKPOINT, "backup")) < 0)
         return rc;
+    audit_act_if(!backup->sink->is_stale, AUDIT_ACT_VOUCHES, replica, "a backup", asked);
     /* Only now, because the cluster may have been partitioned just before the capture. */
     rc = replica_check_unpartitioned(replica);
     progress_phase(&backup->task, "sending", backup->sink->expected_bytes);

@@ -14,6 +14,7 @@
  * - A Raft group writes one checkpoint at a time, and begins none while it loads a snapshot.
  */
 #include "base/amount.h"
+#include "base/audit_act.h"
 #include "base/mutation.h"
 #include "base/units.h"
 #include "core/io/space.h"
@@ -75,6 +76,7 @@ persist_now(struct replica *replica, struct raft_snapshot *out_snapshot)
     recorder_sync(replica);
     if (out_snapshot)
         *out_snapshot = info.snapshot;
+    audit_act(AUDIT_ACT_CAPTURES, replica, NULL, info.snapshot.index);
     return persist_take(replica, &info);
 }
 
@@ -120,6 +122,7 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
 static int
 save(struct replica *replica, struct save_sink *save)
 {
+    audit_act(AUDIT_ACT_CAPTURES, replica, NULL, save->info.snapshot.index);
     /* A witness's file has no content at all, so that nobody can take it for an empty store. */
     int rc = witness_is_self(replica)
                  ? 0

@@ -12,6 +12,7 @@
 
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "replica/snapshot/checkpoint.h"
@@ -97,6 +98,8 @@ save(struct state_stream *stream)
 {
     struct replica *replica = stream->replica;
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    skein_assert(!replica->load && replica->checkpoint.stream_count > 0);
+    audit_act(AUDIT_ACT_CAPTURES, replica, NULL, stream->info.snapshot.index);
     if (stream->content == STATE_STREAM_MACHINE)
         return ops->snapshot_save(replica->machine, &stream->sink);
     stream->writer = checkpoint_create_stream(&stream->info, lend, stream);

@@ -3,6 +3,7 @@
  * to blocks, and an inquiry searches those. */
 #include "replica/state/outcomes.h"
 
+#include "base/audit_act.h"
 #include "base/copy.h"
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -229,6 +230,7 @@ outcome_inquire(struct order_origin *origin, struct order_stamp stamp, uint64_t 
     skein_assert(stamp.origin == origin->id && stamp.number != 0 && index != 0);
     if (!mutation_on(MUTATION_OUTCOME_UNFENCED))
         order_abandon(origin, stamp);
+    audit_act(AUDIT_ACT_DOUBTS, NULL, &stamp, origin->serial);
     wire_store(out_body, stamp.origin, 8);
     wire_store(out_body + 8, stamp.serial, 8);
     wire_store(out_body + 16, stamp.number, 8);
@@ -319,6 +321,8 @@ outcomes_answer(struct replica *replica, struct bytes body, struct wire_writer *
     const struct record *record = find(&outcomes->records, replica_number(replica), &inquiry);
     if (!record) {
         wire_put_u8(out, is_complete(replica, &inquiry) ? OUTCOME_VOID : OUTCOME_UNDECIDED);
+        audit_act_if(out->data[out->count - 1] == OUTCOME_VOID, AUDIT_ACT_VOIDS, replica, NULL,
+                     inquiry.index);
         return;
     }
     if (record->reply_bytes == NO_REPLY)

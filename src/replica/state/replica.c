@@ -2,6 +2,7 @@
 /* What every part of a replica asks of one Raft group. */
 #include "replica/state/replica.h"
 
+#include "base/audit_act.h"
 #include "base/units.h"
 #include "replica/control.h"
 #include "replica/fence.h"
@@ -158,14 +159,18 @@ persist_machine_failed(struct replica *replica)
 uint64_t
 replica_stamp(struct replica *replica)
 {
-    return log_clock_stamp(&replica->clock, trusted_time_ms(replica), skein_now_ns());
+    uint64_t time_ms = log_clock_stamp(&replica->clock, trusted_time_ms(replica), skein_now_ns());
+    audit_act(AUDIT_ACT_TELLS_TIME, replica, NULL, time_ms);
+    return time_ms;
 }
 
 uint64_t
 replica_now_ms(struct replica *replica)
 {
     struct log_clock clock = replica->clock;
-    return log_clock_stamp(&clock, trusted_time_ms(replica), skein_now_ns());
+    uint64_t time_ms = log_clock_stamp(&clock, trusted_time_ms(replica), skein_now_ns());
+    audit_act(AUDIT_ACT_TELLS_TIME, replica, NULL, time_ms);
+    return time_ms;
 }
 
 bool

@@ -17,6 +17,7 @@
 #include "replica/txn/coordinator.h"
 
 #include "base/audit.h"
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
@@ -581,6 +582,7 @@ txn_release(struct txn *txn)
         note_lost_locks(txn);
         return -SKEIN_EAGAIN;
     }
+    audit_act(AUDIT_ACT_RELEASED, NULL, txn, 0);
     txn->phase = TXN_PHASE_SUCCEEDED;
     return 0;
 }
@@ -618,6 +620,7 @@ txn_commit(struct txn *txn)
     txn_stop_renewal(txn);
     buggify_pause("txn.before_commit");
     txn->phase = TXN_PHASE_COMMITTING;
+    audit_act(AUDIT_ACT_DECIDES, NULL, txn, 0);
     struct wire_writer participants = {0};
     uint64_t deadline_ns =
         skein_deadline_in((ROUND_MS + txn->command_bytes / BYTES_PER_MS) * MS_NS);

@@ -19,6 +19,7 @@
  */
 #include "replica/txn/participant.h"
 
+#include "base/audit_act.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
@@ -229,6 +230,7 @@ take_step(struct applying *a)
     txn_append(&a->record->participants, request->participants);
     if (request->flags & TXN_ONCE)
         txn_put_once(&a->record->once, &request->once);
+    audit_act(AUDIT_ACT_LOCKED, a->replica, request, 0);
     return TXN_HELD;
 }
 
@@ -359,6 +361,7 @@ apply_commit(struct applying *a)
         sometimes("txn.commit_after_freeze"); /* invariant 2 */
         return TXN_FROZEN;
     }
+    audit_act(AUDIT_ACT_COMMITS, a->replica, a->request, 0);
     adopt_time(a);
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
     run_each(a, txn_view(&record->commands), a->replica->host->options.machine_ops->apply);
@@ -389,6 +392,7 @@ apply_abort(struct applying *a)
         return TXN_COMMITTED;
     if (audit_is_on())
         audit_record(a, AUDIT_ABORT);
+    audit_act(AUDIT_ACT_ABORTS, a->replica, a->request, 0);
     txn_record_remove(locks_of(a->replica), a->record);
     return TXN_HELD;
 }
@@ -412,12 +416,15 @@ apply_freeze(struct applying *a)
 }
 
 static void
-forget(struct txn_locks *locks, struct bytes ids)
+forget(struct replica *replica, struct bytes ids)
 {
+    struct txn_locks *locks = locks_of(replica);
     for (struct wire_reader in = wire_reader_of(ids.data, ids.count); wire_left(&in) > 0;) {
         struct txn_record *record = txn_record_find(locks, txn_get_id(&in));
-        if (record && record->state == TXN_STATE_COMMITTED)
-            txn_record_remove(locks, record);
+        if (!record || record->state != TXN_STATE_COMMITTED)
+            continue;
+        audit_act(AUDIT_ACT_FORGETS, replica, record, 0);
+        txn_record_remove(locks, record);
     }
 }
 
@@ -445,10 +452,11 @@ txn_apply(struct replica *replica, const struct txn_request *request,
 {
     struct txn_locks *locks = locks_of(replica);
     uint64_t held_count = locks->held_count;
-    forget(locks, request->forgotten);
+    forget(replica, request->forgotten);
     struct applying a = {replica, request, *command, out != NULL,
                          txn_record_find(locks, request->id)};
     a.reply.verdict = apply_op(&a);
+    audit_act_if(request->op == TXN_FREEZE, AUDIT_ACT_FROZE, replica, request, 0);
     a.reply.list = txn_view(&a.list);
     skein_assert(request->op == TXN_LOCK || locks->held_count <= held_count);
     /* The commit stands without its replies. Those of queries have been limited by the machine. */

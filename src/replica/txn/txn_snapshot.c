@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/txn/txn_snapshot.h"
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -61,6 +62,7 @@ lock_and_capture(struct txn *txn, void *arg)
         sometimes("txn.backup_lost_locks");
         return -SKEIN_ESTALE;
     }
+    audit_act_if(rc == 0, AUDIT_ACT_RELEASED, NULL, txn, 0);
     return rc == -SKEIN_EAGAIN || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
 }
 

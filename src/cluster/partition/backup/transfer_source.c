@@ -8,6 +8,7 @@
 
 #include "base/amount.h"
 #include "base/assert.h"
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "cluster/partition/backup/transfer.h"
 #include "replica/control.h"
@@ -264,6 +265,7 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
                uint64_t deadline_ns)
 {
     struct wire_reader in = wire_reader_of(request.data, request.count);
+    uint64_t asked = audit_moment();
     uint8_t op = wire_get_u8(&in);
     if (op == TRANSFER_OPEN || op == TRANSFER_OPEN_STALE || op == TRANSFER_PREPARE)
         return serve_open(sources, shard, id, replica, op, &in, reply, deadline_ns);
@@ -282,6 +284,8 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
          * and it is not the one that has caught up. */
         if (source && op == TRANSFER_CAPTURE && source->replica != replica)
             return -SKEIN_ENOTFOUND;
+        audit_act_if(source && op == TRANSFER_CAPTURE && !source->is_wanted, AUDIT_ACT_VOUCHES,
+                     source->replica, "a backup", asked);
         rc = source ? step(source, op, offset, reply) : -SKEIN_ENOTFOUND;
         if (rc != -SKEIN_EAGAIN)
             return rc;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The map in the root: read by any node, and replaced by compare-and-swap on its epoch. */
+#include "base/audit_act.h"
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
 
@@ -11,9 +12,11 @@ serve_read(struct partition_host *host, struct wire_writer *reply, uint64_t dead
 {
     struct replica *root = host->options.root;
     struct bytes stored = {0};
+    uint64_t asked = audit_moment();
     int rc = control_catch_up(root, deadline_ns);
     if (rc < 0 || !replica_machine_is_whole(root))
         return rc < 0 ? rc : -SKEIN_ENOLEADER;
+    audit_act(AUDIT_ACT_VOUCHES, root, "the partition map", asked);
     if (fence_map(root, &stored) == 0) {
         struct partition_map *first = controller_first_map(host);
         partition_map_encode(reply, first);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The calling side: sending a call to a partition, waiting for its reply, and trying again. */
+#include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "cluster/compat/peers.h"
 #include "cluster/partition/transport/attempt.h"
@@ -702,6 +703,10 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         unlink_attempt(&attempts[i]);
         if (is_abandoned(&attempts[i]))
             order_abandon(origin_of(shard), attempts[i].stamp);
+        audit_act_if(attempts[i].stamp.origin && calls[i].call.status == -SKEIN_EUNKNOWN &&
+                         calls[i].call.kind == REPLICA_WRITE &&
+                         calls[i].call.session != TXN_SESSION && !inquires,
+                     AUDIT_ACT_DOUBTS, NULL, &attempts[i].stamp, origin_of(shard)->serial);
     }
     if (audit_is_on())
         audit_calls(calls, count, true);

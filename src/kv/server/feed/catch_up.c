@@ -2,6 +2,7 @@
 /* Clients that wait for barriers. Each waits only for the partitions that it needs, and not for one
  * that is down. The barrier of such a partition stays open, and its success ends that state. */
 #include "base/amount.h"
+#include "base/audit_act.h"
 #include "base/sometimes.h"
 #include "kv/server/feed/internal.h"
 
@@ -268,6 +269,8 @@ kv_follower_join(struct kv_server *server, enum kv_topic_kind kind, const struct
     if (wait.follower->stream_count > 0)
         feed_want_topics(wait.follower, &joiner);
     run_wait(&wait);
+    audit_act_if(kind != KV_SHARD_CHANNEL && count > 0, AUDIT_ACT_SUBSCRIBES, NULL, wait.follower,
+                 wait.version);
     list_remove(&joiner.link);
     mem_free(ranges);
 }

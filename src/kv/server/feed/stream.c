@@ -166,6 +166,7 @@ static void
 deliver(const struct feed_stream *stream, uint32_t generation, const struct kv_feed_record *record)
 {
     bool is_change = record->kind == KV_FEED_CHANGE || record->kind == KV_FEED_CHANGE_OF_ALL;
+    skein_assert(generation <= stream->generation);
     bool is_event = record->kind > KV_FEED_CHANGE_OF_ALL;
     /* Its key may now belong to a child whose stream has skipped what came next. */
     if (!is_change && generation < stream->traced_since)
@@ -175,11 +176,15 @@ deliver(const struct feed_stream *stream, uint32_t generation, const struct kv_f
 }
 
 static enum feed_outcome
-take_records(struct feed_stream *stream, struct wire_reader *in, struct kv_feed_position end)
+take_records(struct feed_stream *stream, const struct feed_reply *reply, struct wire_reader *in,
+             struct kv_feed_position end)
 {
     const struct kv_feed_position begin = stream->position;
     struct kv_feed_position at = begin;
     struct kv_feed_record record;
+    /* The position passes only entries that the reply has covered for all confirmed subscribers. */
+    skein_assert(reply->version >= stream->version_min && !feed_stream_awaits_parent(stream));
+    skein_assert(!kv_feed_precedes(begin, reply->asked) || !kv_feed_precedes(begin, end));
     while (kv_feed_next(in, &record, &at)) {
         /* Beyond a fence only the next map tells whose keys these are. */
         if (at.generation > stream->generation)
@@ -252,6 +257,6 @@ feed_stream_take(struct feed_stream *stream, const struct feed_reply *reply, boo
     stream->is_relayed = flags & KV_FEED_RELAYED;
     if (lacks[KV_FEED_OF_CHANGES])
         kv_tracking_invalidate(server, NULL, 0);
-    enum feed_outcome outcome = take_records(stream, &in, end);
+    enum feed_outcome outcome = take_records(stream, reply, &in, end);
     return outcome == FEED_CURRENT && flags & KV_FEED_MORE ? FEED_BEHIND : outcome;
 }

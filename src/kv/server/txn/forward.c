@@ -18,6 +18,7 @@
  *
  * If the edition has the bit HAS_VIEW, a u64 view follows it, and another precedes the reply.
  */
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
@@ -113,6 +114,8 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     uint64_t *told = &server->txn.views.told[id % KV_TXN_VIEW_COUNT], view = *told;
     bool has_view = kv_server_edition(server) >= KV_EDITION_ORDER;
     request->was_forwarded = true;
+    audit_act(AUDIT_ACT_BYPASSES, NULL, partition_shard_options(server->partitions)->replica.origin,
+              0);
     wire_put_u8(&out, KV_SERVE_TRANSACTION);
     wire_put_u8(&out, (uint8_t)(kv_server_edition(server) | (has_view ? HAS_VIEW : 0)));
     if (has_view)
