@@ -15,6 +15,7 @@ struct user_node {
     struct sim_host *host;
     struct sim_event restart_event;
     bool is_disk_protected;
+    uint64_t delayed_until_ns; /* a fault may hold its work up until then */
 };
 
 /* A node_main that returned an error. */
@@ -67,6 +68,8 @@ const char *user_setting_name(uint32_t number);
 bool user_setting_is_on(const struct skein_sim_options *options, uint32_t number);
 
 void user_faults_start(struct skein_sim *sim);
+/* user_faults_note_delay - a fault holds up work that @node has begun by now. */
+void user_faults_note_delay(struct user_node *node);
 /* user_faults_strike - the next fault comes at once, and is for @node. */
 void user_faults_strike(struct user_node *node);
 /* user_faults_end - all is mended. */

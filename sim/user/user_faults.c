@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/audit_act.h"
 #include "sim/hunt/coverage.h"
 #include "sim/world/disk.h"
 #include "sim/world/marks.h"
 #include "sim/world/net.h"
 #include "sim/user/user.h"
+#include "skein/shard.h"
 
 #define WEIGHT_USUAL 10
 #define LATE_NS_MAX (100 * MS_NS)
+/* No pause of a machine or a fiber, and no operation of a slow disk, takes longer. */
+#define DELAY_NS_MAX (5 * SECOND_NS)
 
 static struct user_node *
 draw_node(struct skein_sim *sim)
@@ -49,10 +53,27 @@ calm_net(struct skein_sim *sim)
     net->duplicate_per_mille = always->duplicate;
 }
 
+void
+user_faults_note_delay(struct user_node *node)
+{
+    node->delayed_until_ns = node->sim->world.now_ns + DELAY_NS_MAX;
+}
+
+static bool
+was_delayed(uint64_t within_ns)
+{
+    const struct sim_host *host = ((struct sim_backend *)skein_shard_backend())->host;
+    const struct skein_sim *sim = BASE_CONTAINER_OF(host->world, struct skein_sim, world);
+    return sim_disk_faults(host->disk)->slow_factor > 1 ||
+           sim->nodes[host->number - 1].delayed_until_ns + within_ns > sim->world.now_ns;
+}
+
 static void
 calm_machine(struct user_node *node)
 {
     const struct skein_sim_rates *always = &node->sim->options.always;
+    if (sim_disk_faults(node->host->disk)->slow_factor > 1)
+        user_faults_note_delay(node);
     *sim_disk_faults(node->host->disk) =
         (struct sim_disk_faults){.slow_factor = 1,
                                  .read_error_per_mille = always->read_error,
@@ -130,6 +151,7 @@ begin(struct skein_sim *sim, enum skein_sim_fault fault)
         lose_power(sim, fault, node);
         return;
     case SKEIN_SIM_PAUSE:
+        user_faults_note_delay(node);
         sim_host_pause(node->host, sim_draw(world, 10, 4000) * MS_NS);
         return;
     case SKEIN_SIM_PARTITION:
@@ -205,6 +227,7 @@ on_fault(struct sim_event *event)
 void
 user_faults_start(struct skein_sim *sim)
 {
+    audit_delay_hook = was_delayed;
     sim->fault_event = (struct sim_event){.fire = on_fault, .owner = sim};
     calm_net(sim);
     for (uint32_t i = 0; i < sim->options.node_count; i++)

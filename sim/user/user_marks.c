@@ -66,8 +66,12 @@ on_library_visit(struct sometimes_site *site)
                                  sim_point_fires(points, world, number, site->name))))
         return false;
     on_reached(points, number, site->name);
-    if (site->kind == SOMETIMES_PAUSE)
-        sim_point_pause(points, world, number);
+    if (site->kind != SOMETIMES_PAUSE)
+        return true;
+    const struct sim_backend *backend = (const void *)skein_shard_current()->backend;
+    if (backend->host->number <= current->sim->options.node_count)
+        user_faults_note_delay(&current->sim->nodes[backend->host->number - 1]);
+    sim_point_pause(points, world, number);
     return true;
 }
 

@@ -10,6 +10,8 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "skein/fiber.h"
+#include "skein/shard.h"
 #include "skein/table.h"
 #include "skein/upgrade.h"
 
@@ -356,6 +358,30 @@ a_new_timer_can_wait_for_the_edition(void **state)
     assert_true(timer_counts[2] > 0);
 }
 
+static void
+close_never(void *machine)
+{
+    skein_shield(true);
+    (void)!skein_sleep(SKEIN_NEVER);
+}
+
+static void
+a_shutdown_that_hangs_is_found(void **state)
+{
+    const struct skein_machine_ops first = {"counter",  counter_open, counter_apply, counter_query,
+                                            first_save, first_load,   close_never};
+    const struct skein_upgrade_version version = {&(struct skein_node_options){&first}, NULL,
+                                                  first_command};
+    const struct skein_upgrade_options upgrade = {version, version, random_query, NULL,
+                                                  skein_sim_run};
+    struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
+    struct skein_sim_result result;
+    mistake = NONE;
+    assert_int_equal(skein_upgrade_simulate(&upgrade, &options, &result), 0);
+    assert_int_equal(result.verdict, SKEIN_SIM_LIVENESS);
+    assert_non_null(strstr(result.why, "hangs although no fault delays it"));
+}
+
 int
 main(void)
 {
@@ -366,6 +392,7 @@ main(void)
         cmocka_unit_test(a_table_on_disk_restarts_in_its_migration),
         cmocka_unit_test(a_new_timer_can_wait_for_the_edition),
         cmocka_unit_test(each_mistake_is_found),
+        cmocka_unit_test(a_shutdown_that_hangs_is_found),
         cmocka_unit_test(a_new_format_of_snapshots_must_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

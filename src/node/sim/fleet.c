@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "cluster/partition/node.h"
 #include "node/service.h"
@@ -132,6 +133,19 @@ follow_orders(void *arg)
     node_interrupt(&node->node);
 }
 
+/* A pause or a slow disk can outlast a step of the shutdown, but nothing else may. A real process
+ * then ends at once, and mem_exhausted ends a simulated one. */
+static void
+stop(struct agent *agent)
+{
+    uint64_t begun_ns = skein_now_ns();
+    if (node_stop(&agent->node->node, NULL, NULL) == 0)
+        return;
+    if (!audit_delay_hook || !audit_delay_hook(skein_now_ns() - begun_ns))
+        agent->fleet->hung_node = (uint32_t)(agent->self - agent->fleet->nodes);
+    mem_exhausted("the node did not stop in time");
+}
+
 static int
 serve(struct agent *agent, char out_why[512])
 {
@@ -144,10 +158,7 @@ serve(struct agent *agent, char out_why[512])
         rc = skein_node_wait(agent->node, out_why);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    /* A pause or a slow disk can outlast a step of the shutdown. A real process then ends at once,
-     * and this is how a simulated one does. */
-    if (node_stop(&agent->node->node, NULL, NULL) < 0)
-        mem_exhausted("the node did not stop in time");
+    stop(agent);
     node_release(agent->node);
     return rc;
 }
@@ -235,6 +246,14 @@ fleet_upgrade(void *arg)
 void
 fleet_explain(const struct fleet *fleet, struct skein_sim_result *result)
 {
+    if (fleet->hung_node && result->verdict != SKEIN_SIM_SAFETY) {
+        result->verdict = SKEIN_SIM_LIVENESS;
+        snprintf(
+            result->why, sizeof result->why,
+            "the shutdown of node %u hangs although no fault delays it; its log names the step",
+            fleet->hung_node);
+        return;
+    }
     if (result->verdict != SKEIN_SIM_LIVENESS || fleet->is_done)
         return;
     snprintf(

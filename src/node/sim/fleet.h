@@ -29,6 +29,7 @@ struct fleet {
     bool is_paused;   /* the migration waits after its first step */
     bool is_migrated; /* the edition is raised, and no step remains */
     bool is_done;
+    uint32_t hung_node; /* whose shutdown ran out of time without a fault, or 0 */
     struct fleet_node nodes[SKEIN_SIM_NODES_MAX + 1];
 };
 
@@ -50,7 +51,7 @@ uint32_t fleet_current(const struct fleet *fleet);
 /* fleet_upgrade - a fiber of the workload's machine that sets is_done, unless it is cancelled. */
 void fleet_upgrade(void *arg);
 
-/* fleet_explain - if the time ran out during the upgrade, say where. */
+/* fleet_explain - fail the run if a shutdown hung. If the time ran out, say where. */
 void fleet_explain(const struct fleet *fleet, struct skein_sim_result *result);
 
 #endif
