@@ -87,8 +87,11 @@ copies_on_loaded(const struct rules_act *act)
     bool is_tool = !replica->host->options.link;
     if (witness_is_self(replica) || (is_tool && plan->group_count > 1))
         return;
+    /* Two backups from the history may end at different commands of one entry. */
+    if (is_tool && !rules_get(act, KEY(FACT_STATE, rules_log_key(replica), replica->applied_index)))
+        return;
     if (!is_tool)
-        rules_set(act, KEY(FACT_LOADED, rules_log_key(replica), replica->host->raft_id),
+        rules_set(act, KEY(FACT_LOADED, rules_log_key(replica), replica->host->raft_id, act->boot),
                   replica->applied_index);
     if (!agrees_on_state(act, replica->applied_index))
         rules_broken(act, "it has loaded another state of index %" PRIu64 " than was saved",
@@ -123,7 +126,8 @@ copies_on_replay(const struct rules_act *act)
 void
 copies_on_feed(const struct rules_act *act)
 {
-    uint64_t loaded = rules_get(act, KEY(FACT_LOADED, act->log->key, act->replica->host->raft_id));
+    uint64_t loaded =
+        rules_get(act, KEY(FACT_LOADED, act->log->key, act->replica->host->raft_id, act->boot));
     if (act->number < loaded)
         rules_broken(act, "its feed hides the gap between index %" PRIu64 " and %" PRIu64,
                      act->number, loaded);

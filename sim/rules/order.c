@@ -104,7 +104,8 @@ order_on_bypass(const struct rules_act *act)
 void
 order_on_void(const struct rules_act *act)
 {
-    uint64_t loaded = rules_get(act, KEY(FACT_LOADED, act->log->key, act->replica->host->raft_id));
+    uint64_t loaded =
+        rules_get(act, KEY(FACT_LOADED, act->log->key, act->replica->host->raft_id, act->boot));
     if (act->number < loaded)
         rules_broken(act, "it declares a write void without having executed index %" PRIu64,
                      loaded);

@@ -25,7 +25,7 @@ check_dropped_holders(const struct rules_act *act, struct partition *was, struct
             continue;
         if (has_node(&log->config, node))
             rules_broken(act, "the map drops node %u, a member of partition %u", node, now->id);
-        if (log->index == log->config_index)
+        if (log->index == rules_get(act, KEY(FACT_MEMBER_UNTIL, log->key, node)))
             rules_broken(act, "a move of partition %u ends before a majority knows it", now->id);
     }
 }
@@ -124,6 +124,9 @@ check_config(const struct rules_act *act)
     enum raft_member half = raft_config_joint(now) ? RAFT_OUTGOING : RAFT_VOTER;
     if (count_only_in(was, RAFT_VOTER, now, half) + count_only_in(now, half, was, RAFT_VOTER) > 1)
         rules_broken(act, "two configurations in a row may have disjoint majorities");
+    for (uint32_t i = 0; i < was->count; i++)
+        rules_set(act, KEY(FACT_MEMBER_UNTIL, act->log->key, replica_raft_node(was->ids[i])),
+                  act->replica->applied_index);
 }
 
 void

@@ -157,10 +157,7 @@ advance_log(const struct rules_act *act)
     log->index = replica->applied_index;
     log->generation = fence_offline_generation(replica);
     log->edition = replica->edition;
-    if (!raft_config_equal(&log->config, &replica->config)) {
-        log->config = replica->config;
-        log->config_index = log->index;
-    }
+    log->config = replica->config;
     rules_set(act, KEY(FACT_APPLIED_NS, log->key, log->index), act->now_ns);
 }
 
@@ -220,8 +217,9 @@ static uint64_t
 on_act(const struct audit_act *given)
 {
     struct sim_host *host = ((struct sim_backend *)skein_shard_backend())->host;
-    struct rules_act act = {&current,     given->replica,     NULL, given->subject, given->number,
-                            host->number, host->world->now_ns};
+    struct rules_act act = {
+        &current,     given->replica,      NULL,      given->subject, given->number,
+        host->number, host->world->now_ns, host->boot};
     skein_assert(given->kind < BASE_COUNT_OF(judges));
     if (given->kind == AUDIT_ACT_NONE || host->dying)
         return act.now_ns;

@@ -17,7 +17,7 @@ struct rules_log {
     uint64_t key;
     uint32_t partition; /* or the number of a Raft group of the root */
     /* As of the last entry that any replica has applied. */
-    uint64_t index, config_index;
+    uint64_t index;
     uint32_t generation;
     struct raft_config config;
     struct replica_edition edition;
@@ -29,7 +29,7 @@ enum rules_fact {
     FACT_EFFECT,     /* log, index: a hash of the counters after it */
     FACT_APPLIED_NS, /* log, index: when it was first applied */
     FACT_STATE,      /* log, index: a hash of the whole state */
-    FACT_LOADED,     /* log, Raft id: the index of the state that it has last loaded */
+    FACT_LOADED,     /* log, Raft id, process: the index of the state that it has last loaded */
     FACT_RUN_END,    /* log, node, run of history files: the last index */
 
     FACT_QUEUED_NS,  /* request */
@@ -47,6 +47,8 @@ enum rules_fact {
     FACT_RELEASED,      /* transaction, partition: by its coordinator */
     FACT_DECIDED,       /* transaction: its coordinator has sent COMMIT */
     FACT_DOOMED,        /* transaction: one participant can never commit it */
+
+    FACT_MEMBER_UNTIL, /* log, node: the last change of members that has found it among them */
 
     FACT_PARENT,         /* child: one more than its parent's number */
     FACT_OWED,           /* child, aspect of splits.c: a hash, as of the parent's fence */
@@ -77,6 +79,7 @@ struct rules_act {
     uint64_t number;
     uint32_t node;
     uint64_t now_ns;
+    uint64_t boot; /* tells the node's processes apart */
 };
 
 /* ---- record.c ---- */
