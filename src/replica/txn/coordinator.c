@@ -646,8 +646,10 @@ txn_commit(struct txn *txn)
     for_each_part (part, txn) {
         struct wire_writer *finished = finished_of(txn->coordinator, part->partition);
         part->may_hold = false; /* it may have been committed, so only recovery may abort it */
-        if (are_committed && finished->count < FINISHED_BYTES_MAX) /* invariant 3 */
+        if (are_committed && finished->count < FINISHED_BYTES_MAX) {
+            skein_assert(part->is_committed); /* invariant 3 */
             txn_put_id(finished, txn->id);
+        }
     }
     if (txn->phase != TXN_PHASE_SUCCEEDED) {
         sometimes("txn.outcome_unknown");
