@@ -88,6 +88,9 @@ enum mutation {
     MUTATION_SHIP_UPLOAD_UNCHECKED, /* the cursor moves past a piece whose upload has failed */
     MUTATION_SHIP_EXPIRES_NEEDED,   /* the backup that leads to the oldest kept time is removed */
 
+    MUTATION_WAITERS_RACE,  /* a leader logs the attempts of blocked clients as they arrive */
+    MUTATION_TEXT_MISTAKEN, /* a node that lacks a script's text runs another in its place */
+
     MUTATION_OUTCOME_UNFENCED,       /* an inquiry does not shut out the write that it asks about */
     MUTATION_OUTCOME_MISSED_IS_VOID, /* a replica vouches for entries that it has not executed */
     MUTATION_OUTCOME_DROPPED_IS_VOID,   /* a write whose record was dropped counts as void */

@@ -26,7 +26,7 @@ kv_server_sources = files('caller.c', 'server/local/command_local.c', 'server/co
   'group/expire.c', 'server/server.c', 'server/server_metrics.c', 'group/group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
   'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'daemon/daemon.c', 'directory.c', 'node.c', 'group/node_metrics.c',
   'command/route.c', 'settings.c', 'lua/script_cache.c')
-kv_server_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/moves.c', 'server/conn/conn_evict.c')
+kv_server_sources += files('server/blocking.c', 'server/blocking_order.c', 'server/conn/conn_block.c', 'server/conn/moves.c', 'server/conn/conn_evict.c')
 kv_server_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
 kv_server_sources += files('server/capacity.c', 'server/write_target.c', 'server/conn/conn_shortage.c', 'evictor.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/machine_divide.c')

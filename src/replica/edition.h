@@ -28,9 +28,10 @@
 #define REPLICA_EDITION_DIGESTS 5u  /* replica/digest.h; it comes with the one before */
 #define REPLICA_EDITION_RANGES 6u   /* digest_begin_range; likewise */
 #define REPLICA_EDITION_DELTAS 6u   /* replica/divide.h */
-#define REPLICA_EDITION_OUTCOMES                                     \
-    7u /* replica/outcome.h; in force as soon as all members read it \
-        */
+#define REPLICA_EDITION_OUTCOMES                                                                   \
+    7u                               /* replica/outcome.h; in force as soon as all members read it \
+                                      */
+#define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

@@ -185,6 +185,10 @@ struct replica_machine_ops {
     /* summarize - visit the operations of @command, which may be any bytes. It runs in the handler
      * of a crash too, so it must not allocate. */
     void (*summarize)(struct bytes command, command_summary_fn *visit, void *arg);
+    /* visit_texts - visit the parts of @command that many commands repeat (replica/texts.h), in
+     * order and without overlap. @command may be any bytes. */
+    void (*visit_texts)(struct bytes command, void (*visit)(void *arg, struct bytes text),
+                        void *arg);
 
     /* From this edition on, it takes part in transactions (replica/txn/participant.h); 0: never. */
     uint16_t txn_edition;

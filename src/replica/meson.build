@@ -35,7 +35,7 @@ replica_lib = static_library('skein_replica',
   'reconfig/member_change_peers.c', 'reconfig/steer.c', 'reconfig/roles.c', 'reconfig/pending_change.c',
   'peer/loading.c', 'peer/sickness.c', 'peer/silence.c',
   'peer/balance.c', 'peer/status_msg.c', 'peer/former.c', 'peer/foreign_cluster.c', 'peer/twin.c',
-  'propose/propose.c', 'propose/resolve.c',
+  'propose/propose.c', 'propose/resolve.c', 'propose/sequence.c', 'wire/texts.c',
   'snapshot/backup_size.c', 'snapshot/waste.c',
   'snapshot/backup.c', 'snapshot/backup_groups.c', 'snapshot/backup_partition.c', 'snapshot/backup_restore.c', 'snapshot/backup_save.c',
   'snapshot/checkpoint.c', 'snapshot/checkpoint_policy.c', 'snapshot/persist.c',
@@ -56,7 +56,7 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base, lz4])
 
 if build_tests
-  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['apply/fatal', 'control/exhaustion', 'history/packing', 'locks/locks', 'wire/envelope', 'wire/formats', 'wire/texts', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'link/pulse', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'reconfig/roles', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')

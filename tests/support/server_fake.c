@@ -447,6 +447,11 @@ replica_machine_is_whole(const struct replica *replica)
     return true;
 }
 
+void
+replica_set_sequencer(struct replica *replica, struct replica_sequencer *sequencer)
+{
+}
+
 void *
 replica_machine(struct replica *replica)
 {

@@ -471,6 +471,8 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 /* A u64 number follows the stamp, and a successful reply has an outcome_index after its head. */
 #define CALL_NUMBERED 0x20u
 #define CALL_OFFERS_STAMP UINT64_C(0x706d617473)
+/* The status of a MESH_PACKED_CALL that could not be unpacked, and so has had no effect. */
+#define CALL_NO_TEXT (-0xffff)
 #define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
 /* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
  */

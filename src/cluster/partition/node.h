@@ -211,6 +211,8 @@ struct partition_call {
      * the group here: nobody else is asked, and the call needs no `shard`. */
     struct replica *home;
     bool fails_fast; /* it ends with its first attempt, because the caller has another way */
+    /* Where a PARTITION_SERVE has a command of the machine, up to its end; 0 if it has none. */
+    uint32_t command_at;
 };
 
 /*

@@ -340,6 +340,38 @@ kv_batch_skim(struct kv_batch_reader *reader, struct kv_arg *out_head, uint32_t 
     return in->failed || argc <= has_rules ? -SKEIN_EPROTO : 0;
 }
 
+static bool
+takes_script(struct kv_arg name)
+{
+    const struct kv_command *command =
+        name.count >= 4 && (name.data[1] | 0x20) == 'v' ? kv_data_command_find(name) : NULL;
+    return command && command->caches_script;
+}
+
+void
+kv_batch_visit_texts(struct bytes batch, void (*visit)(void *arg, struct bytes text), void *arg)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    const uint8_t *visited = batch.data; /* a reference leads back before this */
+    if (kv_batch_open(&reader, batch) < 0)
+        return;
+    while (kv_batch_next_costly(&reader, &argv, &capacity, &argc) == 0) {
+        struct kv_arg texts[2] = {{0}, reader.context.rules};
+        if (argc > 1 && takes_script(argv[0]))
+            texts[0] = argv[1];
+        for (size_t i = 0; i < BASE_COUNT_OF(texts); i++) {
+            if (texts[i].count == 0 || texts[i].data < visited)
+                continue;
+            visit(arg, bytes_borrow(texts[i].data, texts[i].count));
+            visited = texts[i].data + texts[i].count;
+        }
+    }
+    mem_free(argv);
+}
+
 bool
 kv_batch_has_rules(struct bytes batch)
 {

@@ -82,6 +82,11 @@ uint32_t kv_batch_checksum(struct bytes batch);
  * and the user's rules by references to earlier copies. @texts is empty for a new batch, and
  * remembers those. */
 void kv_batch_share_texts(struct wire_writer *out, size_t command_at, struct wire_writer *texts);
+/* kv_batch_visit_texts - visit the scripts and the users' rules that @batch holds in full, in
+ * order.
+ * @batch may be any bytes. */
+void kv_batch_visit_texts(struct bytes batch, void (*visit)(void *arg, struct bytes text),
+                          void *arg);
 /* kv_batch_append - add the commands of @batch, which this node has made. */
 void kv_batch_append(struct wire_writer *out, struct bytes batch);
 /* kv_batch_require - raise the edition of a batch under construction. */

@@ -181,6 +181,7 @@ const struct replica_machine_ops kv_machine_ops = {
     .txn_time_edition = KV_EDITION_TXN_TIME,
     .blocker = kv_machine_blocker,
     .summarize = kv_machine_summarize,
+    .visit_texts = kv_batch_visit_texts,
     .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_prepare,
 };
@@ -206,6 +207,7 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .txn_time_edition = KV_EDITION_TXN_TIME,
     .blocker = kv_machine_blocker,
     .summarize = kv_machine_summarize,
+    .visit_texts = kv_batch_visit_texts,
     .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_disk_prepare,
     .is_full = kv_machine_disk_is_full,

@@ -25,7 +25,8 @@
  *   PAGES key request   u64 the number at which the sweep goes on, or 0 | (u64 number | list)*;
  *                       nothing if the key has changed
  *                       request: u64 its version | u64 wanted number | u64 sweep from | u64 bytes
- *   META [name]         (list: name | list: value)*, for one row that is no key or for all
+ *   META [name [hash]]  (list: name | list: value)*, for one row that is no key or for all. The
+ *                       value is left empty if it has that XXH3-128, which release 0.6.0 ignores
  *
  * The times are: u64 log time | u64 the next expiry among the keys or their fields, or UINT64_MAX.
  * With KV_FETCH_PEEK the query waits for no lock, and VERSIONS and KEYS end with a u8
@@ -61,6 +62,10 @@ enum kv_install_op { KV_INSTALL_PUT, KV_INSTALL_DELETE, KV_INSTALL_EVENT, KV_INS
 #define KV_FETCH_REQUEST_BYTES 32u
 #define KV_INSTALL_HEAD_BYTES 10u
 #define KV_FETCH_BYTES_MAX ((size_t)48 << 20)
+
+#define KV_META_HASH_BYTES 16u
+/* kv_meta_hash - by which KV_FETCH_META recognizes a @value that its sender has. */
+void kv_meta_hash(struct bytes value, uint8_t out_hash[KV_META_HASH_BYTES]);
 
 /* This bit of a key version says that the key does not exist. */
 #define KV_VERSION_ABSENT UINT64_C(1)

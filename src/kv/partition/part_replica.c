@@ -140,6 +140,7 @@ kv_part_replica_open(void *owner, uint32_t id, struct replica_options *options,
     kv_machine_place(replica_machine(replica), KV_SLOTS_NONE, skein_now_ns);
     struct kv_part_replica *part_replica = add_part_replica(kv_shard_here(shards), id, replica);
     part_replica->blocking = kv_blocking_open(kv_machine_keys(replica_machine(replica)));
+    replica_set_sequencer(replica, kv_blocking_sequencer(part_replica->blocking));
     part_replica->expirer =
         (struct kv_expirer){.timer.replica = replica,
                             .timer.group_count = 1,
@@ -177,6 +178,7 @@ kv_part_replica_close(void *owner, uint32_t id, struct replica *replica)
     skein_assert(!part_replica->is_home &&
                  !kv_machine_keys(replica_machine(replica))->expires_soon);
     skein_metrics_remove(skein_shard_metrics(), replica);
+    replica_set_sequencer(replica, NULL);
     kv_blocking_close(part_replica->blocking);
     kv_machine_close_slowly(replica_machine(replica)); /* other partitions share this shard */
     remove_part_replica(part_replica);

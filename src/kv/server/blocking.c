@@ -4,41 +4,16 @@
 #include "base/units.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/types/stream.h"
+#include "kv/server/blocking_internal.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
 
-#define BUCKET_COUNT 1024u
 /* A dispatch looks at so many released entries. Clients that claim also try again by themselves. */
 #define RELEASED_LOOKS_MAX 256u
 /* Places kept for waiters that are not adopted. Beyond that, the oldest are forgotten. */
 #define OTHER_PLACES_MAX 100000u
 
-/* Those who wait for the same thing: a list, a sorted set, or a stream through one group. */
-struct queue {
-    struct queue *next; /* in its hash chain, which depends only on the key */
-    struct skein_list places, adopted_places;
-    uint8_t db;
-    enum kv_type type;
-    struct kv_arg key, group; /* in data */
-    uint8_t data[];
-};
-
-struct kv_place {
-    struct skein_list link, adopted_link;
-    struct kv_waiter *waiter;
-    struct queue *queue;
-};
-
-struct kv_blocking {
-    struct keyspace_observer observer;
-    struct keyspace *keys;
-    uint32_t refs;            /* its opener's, and one for each request */
-    struct skein_list others; /* the waiters that are not adopted */
-    uint64_t other_place_count;
-    struct queue **queues; /* by their keys' hashes; one command can name a million keys */
-    size_t chain_count, queue_count;
-    struct kv_waiter *waiters[BUCKET_COUNT];
-};
-
-static struct queue **
+static struct kv_queue **
 chain_of(struct kv_blocking *blocking, struct kv_arg key)
 {
     return &blocking->queues[kv_keyspace_hash(key) & (blocking->chain_count - 1)];
@@ -48,13 +23,13 @@ chain_of(struct kv_blocking *blocking, struct kv_arg key)
 static void
 double_chains(struct kv_blocking *blocking)
 {
-    struct queue **old = blocking->queues;
+    struct kv_queue **old = blocking->queues;
     size_t old_count = blocking->chain_count;
     blocking->chain_count *= 2;
-    blocking->queues = mem_zalloc(blocking->chain_count * sizeof(struct queue *));
+    blocking->queues = mem_zalloc(blocking->chain_count * sizeof(struct kv_queue *));
     for (size_t i = 0; i < old_count; i++) {
-        for (struct queue *queue = old[i], *next; queue; queue = next) {
-            struct queue **end = chain_of(blocking, queue->key);
+        for (struct kv_queue *queue = old[i], *next; queue; queue = next) {
+            struct kv_queue **end = chain_of(blocking, queue->key);
             while (*end)
                 end = &(*end)->next;
             next = queue->next;
@@ -69,29 +44,35 @@ double_chains(struct kv_blocking *blocking)
 static struct kv_waiter **
 find_waiter(struct kv_blocking *blocking, uint64_t id)
 {
-    struct kv_waiter **link = &blocking->waiters[kv_keyspace_mix(id) % BUCKET_COUNT];
+    struct kv_waiter **link = &blocking->waiters[kv_keyspace_mix(id) % KV_BLOCKING_BUCKETS];
     while (*link && (*link)->id != id)
         link = &(*link)->next;
     return link;
 }
 
-static struct queue *
+struct kv_waiter *
+kv_blocking_find(struct kv_blocking *blocking, uint64_t id)
+{
+    return *find_waiter(blocking, id);
+}
+
+static struct kv_queue *
 queue_for(struct kv_blocking *blocking, const struct keyspace_waiter *wanted, struct kv_arg key)
 {
     if (blocking->queue_count > 2 * blocking->chain_count)
         double_chains(blocking);
-    struct queue **chain = chain_of(blocking, key), *queue;
+    struct kv_queue **chain = chain_of(blocking, key), *queue;
     struct kv_arg group = wanted->group;
     for (queue = *chain; queue; queue = queue->next)
         if (queue->db == wanted->db && queue->type == wanted->type &&
             kv_exec_same(queue->key, key) && kv_exec_same(queue->group, group))
             return queue;
     queue = mem_alloc(sizeof(*queue) + key.count + group.count);
-    *queue = (struct queue){.next = *chain,
-                            .db = wanted->db,
-                            .type = wanted->type,
-                            .key = {queue->data, key.count},
-                            .group = {queue->data + key.count, group.count}};
+    *queue = (struct kv_queue){.next = *chain,
+                               .db = wanted->db,
+                               .type = wanted->type,
+                               .key = {queue->data, key.count},
+                               .group = {queue->data + key.count, group.count}};
     if (key.count)
         memcpy(queue->data, key.data, key.count);
     if (group.count)
@@ -105,7 +86,7 @@ queue_for(struct kv_blocking *blocking, const struct keyspace_waiter *wanted, st
 /* The keyspace cannot be read while a command is being applied, so the first adopted waiter looks
  * at it afterwards on behalf of the queue. */
 static void
-poke(struct queue *queue)
+poke(struct kv_queue *queue)
 {
     list_for_each (link, &queue->adopted_places) {
         struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_place, adopted_link)->waiter;
@@ -117,24 +98,36 @@ poke(struct queue *queue)
 }
 
 static void
+note_change(struct kv_blocking *blocking, struct kv_queue *queue)
+{
+    poke(queue);
+    if (queue->type == KV_NONE)
+        return;
+    queue->changed_ns = skein_now_ns();
+    if (!list_is_linked(&queue->changed_link))
+        list_push_back(&blocking->changed, &queue->changed_link);
+}
+
+static void
 dequeue(struct kv_waiter *waiter)
 {
     struct kv_blocking *blocking = waiter->blocking;
     for (uint32_t i = 0; i < waiter->place_count; i++) {
         struct kv_place *place = &waiter->places[i];
-        struct queue *queue = place->queue, **link = chain_of(blocking, queue->key);
+        struct kv_queue *queue = place->queue, **link = chain_of(blocking, queue->key);
         list_remove(&place->link);
         if (waiter->request_count > 0)
             list_remove(&place->adopted_link);
         if (!list_is_empty(&queue->places)) {
             if (queue->type != KV_NONE)
-                poke(queue);
+                note_change(blocking, queue);
             continue;
         }
         skein_assert(list_is_empty(&queue->adopted_places));
         while (*link != queue)
             link = &(*link)->next;
         *link = queue->next;
+        list_remove(&queue->changed_link);
         blocking->queue_count--;
         mem_free(queue);
     }
@@ -148,9 +141,10 @@ dequeue(struct kv_waiter *waiter)
 static void
 add_places(struct kv_waiter *waiter, const struct keyspace_waiter *wanted)
 {
+    waiter->number = ++waiter->blocking->entered_count;
     waiter->places = mem_alloc(wanted->key_count * sizeof(*waiter->places));
     for (uint32_t i = 0; i < wanted->key_count; i++) {
-        struct queue *queue = queue_for(waiter->blocking, wanted, wanted->keys[i]);
+        struct kv_queue *queue = queue_for(waiter->blocking, wanted, wanted->keys[i]);
         /* A key that is named twice gets one place. */
         if (!list_is_empty(&queue->places) &&
             LIST_ENTRY(queue->places.prev, struct kv_place, link)->waiter == waiter)
@@ -193,8 +187,8 @@ poke_all(const struct kv_waiter *waiter)
         poke(waiter->places[i].queue);
 }
 
-static void
-forget(struct kv_waiter *waiter)
+void
+kv_waiter_forget(struct kv_waiter *waiter)
 {
     skein_assert(waiter->request_count == 0);
     dequeue(waiter);
@@ -213,7 +207,7 @@ forget_some(struct kv_blocking *blocking)
         if (i >= 2 && !crowded)
             return;
         if (crowded || oldest->deadline_ms <= blocking->keys->time_ms) {
-            forget(oldest);
+            kv_waiter_forget(oldest);
         } else {
             list_remove(&oldest->link);
             list_push_back(&blocking->others, &oldest->link);
@@ -226,30 +220,65 @@ on_blocked(struct keyspace_observer *observer, const struct keyspace_waiter *wan
 {
     struct kv_blocking *blocking = BASE_CONTAINER_OF(observer, struct kv_blocking, observer);
     forget_some(blocking);
-    poke_all(enqueue(blocking, wanted));
+    struct kv_waiter *waiter = enqueue(blocking, wanted);
+    waiter->is_logged = true;
+    for (uint32_t i = 0; i < waiter->place_count; i++) {
+        waiter->places[i].due_ns = 0;
+        note_change(blocking, waiter->places[i].queue);
+    }
+}
+
+/* A node that let one turn pass is taken for dead, so its other waiters cause no further delay. */
+static void
+forget_node(struct kv_blocking *blocking, uint64_t node)
+{
+    list_for_each_safe (link, &blocking->others) {
+        struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_waiter, link);
+        if (kv_waiter_node(waiter) == node)
+            kv_waiter_forget(waiter);
+    }
+}
+
+/* The first waiter of a queue, if @served has passed it after the leader's grace period; or NULL.
+ * This node has begun to count later than the leader, and so is content with half of that time. */
+static const struct kv_waiter *
+find_passed(const struct kv_waiter *served)
+{
+    if (!served->has_turn || served->place_count != 1)
+        return NULL;
+    const struct kv_waiter *first =
+        LIST_ENTRY(served->places->queue->places.next, struct kv_place, link)->waiter;
+    bool is_overdue = first->turn_ns && skein_now_ns() >= first->turn_ns + KV_BLOCKING_GRACE_NS / 2;
+    return is_overdue && kv_waiter_node(first) != kv_waiter_node(served) ? first : NULL;
 }
 
 static void
 on_unblocked(struct keyspace_observer *observer, uint64_t id)
 {
-    struct kv_waiter *waiter =
-        *find_waiter(BASE_CONTAINER_OF(observer, struct kv_blocking, observer), id);
-    if (waiter)
-        (waiter->request_count > 0 ? dequeue : forget)(waiter);
+    struct kv_blocking *blocking = BASE_CONTAINER_OF(observer, struct kv_blocking, observer);
+    struct kv_waiter *waiter = *find_waiter(blocking, id);
+    if (!waiter)
+        return;
+    /* Otherwise a dead node would delay this node's next client again. */
+    const struct kv_waiter *passed = find_passed(waiter);
+    if (passed && kv_waiter_patience_ns(passed) == KV_BLOCKING_GRACE_NS)
+        forget_node(blocking, kv_waiter_node(passed));
+    (waiter->request_count > 0 ? dequeue : kv_waiter_forget)(waiter);
 }
 
 static void
 on_changed(struct keyspace_observer *observer, uint8_t db, const struct kv_arg *key)
 {
     struct kv_blocking *blocking = BASE_CONTAINER_OF(observer, struct kv_blocking, observer);
-    if (blocking->refs == 1) /* no waiter is adopted */
+    if (blocking->queue_count == 0)
         return;
-    for (struct queue *queue = key ? *chain_of(blocking, *key) : NULL; queue; queue = queue->next)
+    for (struct kv_queue *queue = key ? *chain_of(blocking, *key) : NULL; queue;
+         queue = queue->next)
         if (queue->db == db && kv_exec_same(queue->key, *key))
-            poke(queue);
+            note_change(blocking, queue);
     for (size_t i = 0; i < blocking->chain_count && !key; i++)
-        for (struct queue *queue = blocking->queues[i]; queue; queue = queue->next)
-            poke(queue);
+        for (struct kv_queue *queue = blocking->queues[i]; queue; queue = queue->next)
+            note_change(blocking, queue);
 }
 
 /* No client can claim a released entry that has been deleted from the stream. */
@@ -269,7 +298,7 @@ count_released(struct kv_stream *stream, const struct stream_group *group)
 /* How many of the queue's waiters would get a reply now, by this node's state. Of those that claim,
  * *@out_released more would. */
 static uint64_t
-count_available(struct keyspace *keys, const struct queue *queue, uint64_t *out_released)
+count_available(struct keyspace *keys, const struct kv_queue *queue, uint64_t *out_released)
 {
     struct kv_stream stream;
     struct stream_group group;
@@ -297,21 +326,19 @@ count_available(struct keyspace *keys, const struct queue *queue, uint64_t *out_
     return count;
 }
 
-/* A node that let one turn pass is taken for dead, so its other waiters cause no further delay. */
-static void
-forget_node(struct kv_blocking *blocking, uint64_t node)
+struct kv_supply
+kv_blocking_supply(struct kv_blocking *blocking, const struct kv_queue *queue)
 {
-    list_for_each_safe (link, &blocking->others) {
-        struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_waiter, link);
-        if (waiter->id >> 32 == node)
-            forget(waiter);
-    }
+    struct kv_supply supply = {0};
+    if (!blocking->keys->loading)
+        supply.available = count_available(blocking->keys, queue, &supply.released);
+    return supply;
 }
 
 /* When the others stop waiting for a waiter that is not adopted. Its client's timeout ends a moment
  * before the log shows that, and a turn in that moment must not cost them the whole grace. */
-static uint64_t
-patience_ns(const struct kv_waiter *waiter)
+uint64_t
+kv_waiter_patience_ns(const struct kv_waiter *waiter)
 {
     uint64_t time_ms = waiter->blocking->keys->time_ms;
     uint64_t left_ms = waiter->deadline_ms > time_ms ? waiter->deadline_ms - time_ms : 0;
@@ -320,45 +347,48 @@ patience_ns(const struct kv_waiter *waiter)
 
 /* The queue has an adopted waiter, so it outlives the removal of others. */
 static uint64_t
-dispatch(struct kv_blocking *blocking, struct queue *queue, uint64_t now_ns)
+dispatch(struct kv_blocking *blocking, struct kv_queue *queue, uint64_t now_ns)
 {
-    uint64_t released = 0;
-    uint64_t available =
-        blocking->keys->loading ? 0 : count_available(blocking->keys, queue, &released);
+    struct kv_supply left = kv_blocking_supply(blocking, queue);
     uint64_t again_ns = SKEIN_NEVER;
     const struct kv_waiter *ahead = NULL;
+    bool is_sequenced = blocking->sequencer.is_in_force; /* the leader orders all so far */
+    bool is_one_node = true; /* all so far are of one node, and have got their turns here */
     skein_assert(!list_is_empty(&queue->adopted_places));
     list_for_each_safe (link, &queue->places) {
         struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_place, link)->waiter;
-        uint64_t *supply = waiter->claims && released > 0 ? &released : &available;
+        uint64_t *supply = kv_supply_for(&left, waiter);
         if (*supply == 0) {
             waiter->turn_ns = waiter->place_count > 1 ? waiter->turn_ns : 0;
-            if (released > 0)
+            if (left.released > 0)
                 continue;
             break;
         }
-        if (waiter->request_count > 0) {
-            /* The attempts of two nodes would race for the first element. The queue is poked when
-             * the one ahead leaves. */
-            if (ahead && ahead->id >> 32 != waiter->id >> 32)
-                break;
-            waiter->has_turn = true;
-            skein_wake_all(&waiter->wake);
-        } else {
+        is_sequenced &= waiter->is_logged;
+        uint64_t patience_ns = kv_waiter_patience_ns(waiter);
+        /* A waiter behind the first may be held up through no fault of its node. */
+        if (waiter->request_count == 0 && (!ahead || patience_ns < KV_BLOCKING_GRACE_NS)) {
             waiter->turn_ns = waiter->turn_ns ? waiter->turn_ns : now_ns;
-            uint64_t until_ns = waiter->turn_ns + patience_ns(waiter);
-            if (now_ns >= until_ns && patience_ns(waiter) < KV_BLOCKING_GRACE_NS) {
-                forget(waiter);
+            uint64_t until_ns = waiter->turn_ns + patience_ns;
+            if (now_ns >= until_ns && patience_ns < KV_BLOCKING_GRACE_NS) {
+                kv_waiter_forget(waiter);
                 continue;
             }
             if (now_ns >= until_ns) {
-                forget_node(blocking, waiter->id >> 32); /* this pokes the queue */
+                forget_node(blocking, kv_waiter_node(waiter)); /* this pokes the queue */
                 break;
             }
             again_ns = until_ns < again_ns ? until_ns : again_ns;
-            /* Only a turn that was given here is known to be in use. */
-            if (!waiter->has_turn)
-                break;
+        }
+        if (ahead)
+            is_one_node &= ahead->has_turn && kv_waiter_node(ahead) == kv_waiter_node(waiter);
+        /* The attempts of two nodes would race for the first element. The queue is poked when the
+         * waiter ahead leaves. */
+        if (!is_sequenced && !is_one_node)
+            break;
+        if (waiter->request_count > 0) {
+            waiter->has_turn = true;
+            skein_wake_all(&waiter->wake);
         }
         ahead = waiter;
         --*supply;
@@ -408,9 +438,9 @@ release(struct kv_blocking *blocking)
     if (--blocking->refs > 0)
         return;
     list_for_each_safe (link, &blocking->others)
-        forget(LIST_ENTRY(link, struct kv_waiter, link));
+        kv_waiter_forget(LIST_ENTRY(link, struct kv_waiter, link));
     skein_assert(blocking->other_place_count == 0);
-    for (size_t i = 0; i < BUCKET_COUNT; i++)
+    for (size_t i = 0; i < KV_BLOCKING_BUCKETS; i++)
         skein_assert(!blocking->waiters[i]);
     skein_assert(blocking->queue_count == 0);
     mem_free(blocking->queues);
@@ -433,7 +463,7 @@ kv_blocking_disown(struct kv_waiter *waiter)
     if (!reads)
         poke_all(waiter);
     if (waiter->request_count == 0 && (reads || waiter->place_count == 0))
-        forget(waiter);
+        kv_waiter_forget(waiter);
     release(blocking);
 }
 
@@ -449,10 +479,11 @@ kv_blocking_open(struct keyspace *keys)
     struct kv_blocking *blocking = mem_zalloc(sizeof(*blocking));
     blocking->observer = (struct keyspace_observer){on_changed, on_blocked, on_unblocked};
     blocking->keys = keys;
-    blocking->chain_count = BUCKET_COUNT;
-    blocking->queues = mem_zalloc(BUCKET_COUNT * sizeof(struct queue *));
+    blocking->chain_count = KV_BLOCKING_BUCKETS;
+    blocking->queues = mem_zalloc(KV_BLOCKING_BUCKETS * sizeof(struct kv_queue *));
     blocking->refs = 1;
     list_init(&blocking->others);
+    list_init(&blocking->changed);
     keys->observer = &blocking->observer;
     return blocking;
 }

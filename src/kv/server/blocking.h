@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "kv/machine/keyspace/keyspace.h"
+#include "replica/sequencer.h"
 #include "skein/fiber.h"
 
 /*
@@ -14,6 +15,10 @@
  * order, and nothing worse. The client's node asks one replica for the turn (kv/server/wait.h),
  * which has adopted the waiter for as long as the request lasts. Any other waiter that is first in
  * its queue is presumed to get its turn elsewhere, or to be using it.
+ *
+ * All waiters for which there is something get their turns at once, and the leader puts their
+ * attempts in order (blocking_order.c). It cannot do so for transactions, nor while a member runs
+ * release 0.6.0. Turns then pass from one node to the next, commit by commit.
  */
 
 /* How long a client has to use its turn before its node is taken for dead. */
@@ -35,6 +40,10 @@ struct kv_waiter {
     uint64_t deadline_ms;   /* in log time */
     uint64_t turn_ns;       /* since when others have waited for it; 0: they do not */
     bool claims;            /* as in struct keyspace_waiter */
+    bool is_logged;         /* its attempts are writes of this Raft group, and not transactions */
+    uint64_t number;        /* rises along every queue */
+    uint64_t arrived_round,
+        released_round; /* when the leader last had its attempt, and let it go */
     struct kv_place *places;
     uint32_t place_count;
 };
@@ -42,6 +51,8 @@ struct kv_waiter {
 /* kv_blocking_open - observe @keys until closed. */
 struct kv_blocking *kv_blocking_open(struct keyspace *keys);
 void kv_blocking_close(struct kv_blocking *blocking);
+/* kv_blocking_sequencer - for replica_set_sequencer. Take it from the replica before closing. */
+struct replica_sequencer *kv_blocking_sequencer(struct kv_blocking *blocking);
 /* kv_blocking_of - NULL if nobody observes @keys. */
 struct kv_blocking *kv_blocking_of(struct keyspace *keys);
 

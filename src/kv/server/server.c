@@ -373,9 +373,11 @@ kv_server_open(struct kv_server **out_server, const struct kv_server_options *op
         kv_server_free(server);
         return rc;
     }
-    for (uint32_t i = 0; i < server->group_count; i++)
-        server->blocked.groups[i] =
-            kv_blocking_open(kv_machine_keys(replica_machine(kv_server_group(server, i))));
+    for (uint32_t i = 0; i < server->group_count; i++) {
+        struct replica *group = kv_server_group(server, i);
+        server->blocked.groups[i] = kv_blocking_open(kv_machine_keys(replica_machine(group)));
+        replica_set_sequencer(group, kv_blocking_sequencer(server->blocked.groups[i]));
+    }
     if (kv_fanout_is_on(server))
         server->clients.last_id = (options->node - 1) * CLIENT_IDS_PER_NODE;
     server->pubsub.outbox_bytes_max = kv_budget_bytes(options->process_bytes_max, KV_BUDGET_OUTBOX);
@@ -447,8 +449,10 @@ kv_server_stop(struct kv_server *server, uint64_t deadline_ns)
     kv_txn_stop_serving(server);
     end_fibers(server);
     kv_server_close_workers(server);
-    for (uint32_t i = 0; i < server->group_count; i++)
+    for (uint32_t i = 0; i < server->group_count; i++) {
+        replica_set_sequencer(kv_server_group(server, i), NULL);
         kv_blocking_close(server->blocked.groups[i]);
+    }
     kv_lua_close(server->scripts.compiler);
     kv_notify_detach(server);
     kv_pubsub_deinit(&server->pubsub);

@@ -3,6 +3,7 @@
 #define KV_TXN_H
 
 #include "kv/server/txn/contention.h"
+#include "replica/texts.h"
 #include "replica/txn/coordinator.h"
 
 /* Batches for several partitions, as transactions (docs/design/0049-transactions.md). */
@@ -27,6 +28,7 @@ struct kv_server_txn {
     struct txn_coordinator coordinator;
     struct kv_contention contention;
     struct kv_txn_views views;
+    struct texts libraries;      /* as they were last fetched, by the digests of their names */
     struct kv_txn_group *groups; /* open or running, the latest first (txn/request.c) */
     uint64_t untimed_until_ns;   /* a partition has just lacked KV_EDITION_TXN_TIME */
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */

@@ -318,6 +318,8 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
     if (count > 0 && (replica->fence.holds_writes || replica->resolve_waits) &&
         !list_is_empty(&replica->queue))
         replica_signal(replica);
+    if (count > 0 && !list_is_empty(&replica->sequence.held))
+        replica_signal(replica);
     if (count > 0)
         apply_reads(replica);
 }

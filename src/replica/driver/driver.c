@@ -40,6 +40,7 @@ replica_driver_close(struct driver *driver)
     skein_scope_join(&driver->fibers);
     skein_assert(driver->idle_count == 0 && driver->dormant_count == 0 && driver->group_count == 0);
     wave_deinit(&driver->wave);
+    texts_deinit(&driver->texts);
     outcomes_deinit(&driver->outcomes);
     mem_free(driver);
 }

@@ -43,6 +43,7 @@ replica_create(struct host *host, uint32_t group)
     list_init(&replica->writes.durable);
     list_init(&replica->queue);
     list_init(&replica->parking.parked);
+    list_init(&replica->sequence.held);
     skein_waitq_init(&replica->parking.begun);
     list_init(&replica->proposals);
     list_init(&replica->reads.batches);

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* From the queue into the log, the read index or the leader's hands. */
 #include "base/audit_act.h"
+#include "base/amount.h"
 #include "base/mem.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/propose/propose.h"
+#include "replica/propose/sequence.h"
 #include "replica/propose/write_limit.h"
 #include "replica/request/forward.h"
 #include "replica/request/group_commit.h"
@@ -30,26 +32,43 @@
 #define TURN_ENTRIES 16u
 /* So much does not wait for more (group_commit.c). */
 #define GROUP_COMMIT_BYTES ((size_t)64 << 10)
-/* An entry is applied in one piece, and none of its clients is answered before its end. */
-#define FULL_ENTRY_BYTES ((size_t)96 << 10)
+/* A burst has ended when no write has come for this fraction of the time of a commit. */
+#define BURST_GAPS_PER_COMMIT 32u
+/* The requests that one entry resolves, which bounds the time that it takes to read them. */
+#define RESOLVED_BYTES_MAX ((size_t)16 << 20)
 
-/* The writes at the front that share an entry. They stay in the queue. */
+/* The writes at the front that may share an entry, and the least that they log. They stay in the
+ * queue. What replaces a script is known only once it has run, so resolve_build may take fewer. */
 static uint32_t
-measure(const struct replica *replica, size_t *out_bytes)
+measure(struct replica *replica, bool classifies, size_t *out_bytes)
 {
     uint32_t count = 0;
-    size_t bytes = ENTRY_HEADER_BYTES;
+    size_t bytes = ENTRY_HEADER_BYTES, resolved_bytes = 0;
     list_for_each (link, &replica->queue) {
-        const struct request *request = LIST_ENTRY(link, struct request, link);
+        struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
+        if (bytes >= FULL_ENTRY_BYTES || resolved_bytes >= RESOLVED_BYTES_MAX)
+            break;
+        if (classifies)
+            resolve_classify(replica, request);
         size_t more = entry_command_bytes(request->command.count, &request->stamp);
-        if (count > 0 && (bytes >= FULL_ENTRY_BYTES || bytes + more > ENTRY_BYTES_MAX))
+        if (request->resolve_need == RESOLVE_YES && !request->is_trial) {
+            more -= request->command.count;
+            resolved_bytes += request->command.count;
+        }
+        if (count > 0 && bytes + more > ENTRY_BYTES_MAX)
             break;
         bytes += more;
         count++;
         if (fence_is_request(request))
             break;
+        /* Judging by the last entry, more will not fit, and would be read ahead in vain. */
+        if (resolved_bytes >= FULL_ENTRY_BYTES && replica->filling_count > 0 &&
+            count > 2 * replica->filling_count) {
+            bytes = FULL_ENTRY_BYTES;
+            break;
+        }
     }
     *out_bytes = bytes;
     return count;
@@ -90,6 +109,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         if (ordinal == count)
             break;
         skein_assert(request->state == REQUEST_QUEUED && request->admitted_term == proposal->term);
+        skein_assert(request->sequence.state != SEQUENCE_HELD);
         list_remove(&request->link);
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
@@ -136,13 +156,41 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
     return group_commit_until(replica, last->begun_ns + GROUP_COMMIT_NS_MAX, now_ns);
 }
 
+/*
+ * A script that misses a resolved entry waits for that entry's whole commit. So the entry waits for
+ * the end of a burst of calls, but only after a pause or on slow disks. Under steady load on fast
+ * disks, it is better to commit some calls while the others are being read.
+ */
+static bool
+awaits_end_of_burst(struct replica *replica, uint32_t count, uint64_t now_ns)
+{
+    const struct returning *writers = &replica->writers;
+    uint64_t first_ns = SKEIN_NEVER, last_ns = 0;
+    bool is_alone = count == 1 && writers->awaited_count == 0;
+    if (is_alone || wave_is_on(replica->host) || !list_is_empty(&replica->proposals))
+        return false;
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        first_ns = amount_min(first_ns, request->sequence.arrived_ns);
+        last_ns = amount_max(last_ns, request->sequence.arrived_ns);
+    }
+    uint64_t wait_ns_max = amount_max(writers->round_ns / 2, GROUP_COMMIT_NS_MAX);
+    if (first_ns < writers->end_ns && wait_ns_max == GROUP_COMMIT_NS_MAX)
+        return false;
+    uint64_t until_ns = amount_min(last_ns + writers->round_ns / BURST_GAPS_PER_COMMIT,
+                                   amount_max(first_ns, writers->answered_ns) + wait_ns_max);
+    return group_commit_until(replica, until_ns, now_ns);
+}
+
 void
 propose_answered(struct replica *replica, const struct proposal *proposal)
 {
     size_t bytes;
     if (wave_is_on(replica->host))
         return;
-    uint32_t waiting = measure(replica, &bytes);
+    uint32_t waiting = measure(replica, false, &bytes);
     if (proposal->link.next != &replica->proposals)
         waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
     group_commit_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
@@ -156,16 +204,28 @@ static int
 propose_entry(struct replica *replica, uint64_t now_ns)
 {
     size_t bytes;
-    uint32_t count = fence_admits_writes(replica) ? measure(replica, &bytes) : 0;
+    uint32_t count = fence_admits_writes(replica) ? measure(replica, false, &bytes) : 0;
     if (count == 0 || is_early(replica, count, bytes, now_ns))
         return 0;
-    if (!write_limit_admits(replica, bytes, now_ns))
+    if (!write_limit_admits(replica, now_ns))
         return 0;
     uint32_t resolved_count = resolve_count(replica, count);
+    if (resolved_count > 0 && bytes >= GROUP_COMMIT_BYTES) { /* they may log far less */
+        count = measure(replica, true, &bytes);
+        if (is_early(replica, count, bytes, now_ns))
+            return 0;
+        resolved_count = resolve_count(replica, count);
+    }
+    if (resolved_count > 0 && bytes < GROUP_COMMIT_BYTES &&
+        awaits_end_of_burst(replica, count, now_ns))
+        return 0;
+    if (resolved_count > 0 && sequence_yield(replica))
+        return 1;
     struct bytes data = resolved_count ? resolve_build(replica, resolved_count, &count)
                                        : build(replica, count, bytes);
     if (!data.count)
         return 0;
+    write_limit_spend(replica, data.count);
     struct proposal *proposal = mem_zalloc(sizeof *proposal);
     int rc = raft_propose(replica->raft, data, &proposal->index, &proposal->term);
     bytes_unref(&data);
@@ -221,6 +281,7 @@ awaits_clocks(struct replica *replica, uint64_t now_ns)
 void
 propose_queue(struct replica *replica)
 {
+    sequence_begin_turn(replica);
     if (!replica->raft || list_is_empty(&replica->queue))
         return;
     uint64_t now_ns = skein_now_ns();
@@ -251,6 +312,7 @@ propose_queue(struct replica *replica)
         /* Resolving an entry may suspend, and the writes that came meanwhile are unchecked. */
         if (i > 0)
             request_admit_writes(replica);
+        sequence_writes(replica, now_ns);
         rc = propose_entry(replica, now_ns);
     }
     if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)

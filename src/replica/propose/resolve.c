@@ -28,9 +28,8 @@ struct building {
     bool has_taken_out; /* a request has left the queue without a log entry */
 };
 
-/* The machine's part of a write. It is empty if the write is the replica's own. */
-static struct bytes
-body_of(const struct request *request)
+struct bytes
+resolve_body(const struct request *request)
 {
     struct bytes command = request->command;
     if (!request->in_session)
@@ -49,7 +48,7 @@ static void
 find_need(struct replica *replica, const struct replica_resolver_ops *resolver,
           struct request *request)
 {
-    struct bytes body = body_of(request);
+    struct bytes body = resolve_body(request);
     bool is_needed = resolver->is_needed(body, replica->edition.machine);
     request->is_trial =
         !is_needed && resolver->needs_trial && resolver->needs_trial(replica->machine, body);
@@ -78,6 +77,13 @@ resolve_count(struct replica *replica, uint32_t count)
     return last;
 }
 
+void
+resolve_classify(struct replica *replica, struct request *request)
+{
+    if (request->resolve_need == RESOLVE_UNKNOWN)
+        find_need(replica, replica->host->options.machine_ops->resolver, request);
+}
+
 static enum replica_resolved
 execute(struct replica *replica, struct part *part, struct replica_command *command,
         struct wire_writer *out)
@@ -89,7 +95,7 @@ execute(struct replica *replica, struct part *part, struct replica_command *comm
                      (request->in_session ? REPLICA_RESOLVE_IN_SESSION : 0);
     if (needed)
         flags |= request->is_trial ? REPLICA_RESOLVE_TRIAL : REPLICA_RESOLVE_NEEDED;
-    command->data = body_of(request);
+    command->data = resolve_body(request);
     if (!command->data.count)
         return REPLICA_RESOLVED;
     if (needed && request->in_session)
@@ -159,16 +165,18 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
                                       .edition = replica->edition.machine,
                                       .locks = txn_held_locks(replica)};
     enum replica_resolved resolved = REPLICA_RESOLVED;
-    bool is_outdated = false; /* the scratch copy does not follow transactions */
+    /* Once the scratch copy is outdated, only writes that do not need it can follow. It knows
+     * nothing of transactions. */
+    bool is_outdated = false;
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
         is_outdated |= request->in_session && txn_is_request(request->command);
+        is_outdated |= resolved == REPLICA_RESOLVED_LAST;
         bool executes = b->count < resolved_count && !is_outdated;
-        if (b->count == count || (executes && resolved != REPLICA_RESOLVED) ||
-            (is_outdated && request->resolve_need != RESOLVE_NO) ||
-            b->entry_bytes > ENTRY_BYTES_MAX)
+        if (b->count == count || (is_outdated && request->resolve_need != RESOLVE_NO) ||
+            b->entry_bytes >= FULL_ENTRY_BYTES)
             break;
         struct part *part = &b->parts[b->count++];
         *part = (struct part){.request = request, .begin = b->replacements.count};
@@ -215,7 +223,7 @@ read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count, uin
         const struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        const struct bytes body = body_of(request);
+        const struct bytes body = resolve_body(request);
         if (body.count > 0)
             bodies[body_count++] = body;
         /* Nothing is executed after a write in a session. */
@@ -271,6 +279,7 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
             entry_add_number(&writer, i, &b.parts[i].request->stamp);
         entry = entry_end(&writer);
         *count = b.count;
+        replica->filling_count = b.entry_bytes >= FULL_ENTRY_BYTES ? b.count : 0;
     }
     wire_writer_deinit(&b.replacements);
     mem_free(b.parts);

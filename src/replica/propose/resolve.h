@@ -13,7 +13,18 @@
  * not at all. Other writes may follow it without waiting.
  */
 
+/* An entry is applied in one piece, and none of its clients is answered before its end. So it takes
+ * no further write once it logs this much. */
+#define FULL_ENTRY_BYTES ((size_t)96 << 10)
+
 struct replica;
+struct request;
+
+/* resolve_body - the machine's part of a write. It is empty if the write is the replica's own. */
+struct bytes resolve_body(const struct request *request);
+
+/* resolve_classify - set the write's resolve_need, unless it is known. Call it in queue order. */
+void resolve_classify(struct replica *replica, struct request *request);
 
 /* resolve_count - of the first @count queued writes, how many end with the last one that must be
  * resolved; 0 if none must be. */

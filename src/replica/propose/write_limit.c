@@ -93,7 +93,7 @@ survey_queue(const struct replica *replica, uint64_t *until_ns)
 }
 
 bool
-write_limit_admits(struct replica *replica, uint64_t bytes, uint64_t now_ns)
+write_limit_admits(struct replica *replica, uint64_t now_ns)
 {
     struct replica_room *room = &replica->room;
     uint64_t rate = replica->host->room.rate, until_ns = room->next_write_ns;
@@ -116,6 +116,12 @@ write_limit_admits(struct replica *replica, uint64_t bytes, uint64_t now_ns)
         room->next_write_ns =
             now_ns + amount_min(queued_bytes * 1000000 / rate, PAUSE_NS_MAX / 1000) * 1000;
     }
-    room->admitted_bytes = amount_less(room->admitted_bytes, bytes - ENTRY_HEADER_BYTES);
     return true;
+}
+
+void
+write_limit_spend(struct replica *replica, uint64_t entry_bytes)
+{
+    struct replica_room *room = &replica->room;
+    room->admitted_bytes = amount_less(room->admitted_bytes, entry_bytes - ENTRY_HEADER_BYTES);
 }

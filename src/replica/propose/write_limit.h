@@ -20,8 +20,10 @@ struct replica;
 void write_limit_tick(struct host *host, uint64_t now_ns);
 /* write_limit_on_applied - an entry has taken a group's count of logged bytes to @after_bytes. */
 void write_limit_on_applied(struct host *host, uint64_t before_bytes, uint64_t after_bytes);
-/* write_limit_admits - whether the leader may now propose an entry of @bytes. If not, the
+/* write_limit_admits - whether the leader may now propose an entry. If not, the
  * replica gets another turn when it may. */
-bool write_limit_admits(struct replica *replica, uint64_t bytes, uint64_t now_ns);
+bool write_limit_admits(struct replica *replica, uint64_t now_ns);
+/* write_limit_spend - the leader proposes an entry that was admitted. */
+void write_limit_spend(struct replica *replica, uint64_t entry_bytes);
 
 #endif

@@ -4,9 +4,9 @@
  *
  * A command is handed on as an attempt with an id of its own, never used again. It may be handed on
  * once more only when the attempt before it is known to be without effect: the answer is
- * NOT_LEADER, LOST or STALE, the attempt carried no token (the leader's process takes none of
- * those), or an inquiry has found it void. A read, and a write in a session, may be handed on again
- * whatever became of it.
+ * NOT_LEADER, LOST, STALE or NO_TEXT, the attempt carried no token (the leader's process takes none
+ * of those), or an inquiry has found it void. A read, and a write in a session, may be handed on
+ * again whatever became of it.
  */
 #include "base/audit_act.h"
 #include "base/mem.h"
@@ -51,6 +51,23 @@ kind_of(const struct request *request)
     return request->in_session ? ENVELOPE_SESSION_WRITE : ENVELOPE_WRITE;
 }
 
+/* A message without a token is not read, so a text in it would be sent in vain. */
+static void
+add_item(struct peer *peer, const struct request *request, struct envelope_forward *item)
+{
+    struct host *host = request->replica->host;
+    struct wire_writer packed = {0};
+    item->is_packed =
+        peer->takes_texts && peer->token != 0 &&
+        texts_pack(&host->driver->texts, host->options.machine_ops, request->command,
+                   request->in_session ? SESSIONS_HEAD_BYTES : 0, request->texts_form, &packed);
+    if (item->is_packed)
+        item->command = bytes_borrow(packed.data, packed.count);
+    envelope_add_forward(&peer->forwards, item);
+    if (item->is_packed)
+        wire_writer_deinit(&packed);
+}
+
 bool
 forward_request(struct replica *replica, struct request *request, uint32_t leader)
 {
@@ -91,7 +108,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     if (peer->forwards.count == 0)
         envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
                              peer->token);
-    envelope_add_forward(&peer->forwards, &item);
+    add_item(peer, request, &item);
     list_remove(&request->link);
     request->state = REQUEST_FORWARDED;
     request->attempt = item.id;
@@ -213,6 +230,11 @@ take_reply(struct request *request, const struct envelope_reply *reply)
     case ENVELOPE_STALE:
         take_stale(request, reply->reply);
         return;
+    case ENVELOPE_NO_TEXT:
+        sometimes("forward.text_missing");
+        request->texts_form++;
+        request_requeue(replica, request);
+        return;
     case ENVELOPE_PIECE:
         forward_long_on_piece(request, reply->reply);
         return;
@@ -246,6 +268,7 @@ take_token(struct host *host, struct peer *peer, const struct envelope_reply *re
     if (fits) {
         peer->token = token;
         peer->takes_stamps = reply->reply.count > 0 && reply->reply.data[0] & ENVELOPE_TAKES_STAMPS;
+        peer->takes_texts = reply->reply.count > 0 && reply->reply.data[0] & ENVELOPE_TAKES_TEXTS;
     }
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
         list_for_each_safe (link, &host->forwarding.buckets[i]) {

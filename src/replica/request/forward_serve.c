@@ -140,7 +140,7 @@ begin_session(struct peer *peer, uint64_t id)
 static void
 say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejected, uint64_t token)
 {
-    static const uint8_t features = ENVELOPE_TAKES_STAMPS;
+    static const uint8_t features = ENVELOPE_TAKES_STAMPS | ENVELOPE_TAKES_TEXTS;
     struct envelope_reply item = {rejected, ENVELOPE_SESSION, bytes_borrow(&features, 1)};
     flush_peer(host, peer);
     put_reply(host, peer, session, token, &item);
@@ -195,6 +195,21 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         replica_signal(replica);
 }
 
+static void
+take_packed(struct replica *replica, struct peer *peer, const struct envelope_items *items,
+            struct envelope_forward *item)
+{
+    struct host *host = replica->host;
+    if (texts_unpack(&host->driver->texts, item->command, &item->command)) {
+        take_request(replica, peer, items, item);
+        bytes_unref(&item->command);
+        return;
+    }
+    put_reply(host, peer, items->session, items->token,
+              &(struct envelope_reply){item->id, ENVELOPE_NO_TEXT});
+    driver_signal(host);
+}
+
 void
 forward_on_request(struct host *host, uint32_t from, struct bytes message)
 {
@@ -225,7 +240,11 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
         bool first = window_take(session->window, item.id);
         if (!replica)
             break;
-        if (first || mutation_on(MUTATION_DEDUPE_FORGOTTEN))
+        if (!first && !mutation_on(MUTATION_DEDUPE_FORGOTTEN))
+            continue;
+        if (item.is_packed)
+            take_packed(replica, peer, &items, &item);
+        else
             take_request(replica, peer, &items, &item);
     }
     if (rc != -SKEIN_ENOTFOUND)

@@ -144,6 +144,7 @@ request_requeue(struct replica *replica, struct request *request)
     unlink_request(replica, request);
     request->state = REQUEST_QUEUED;
     request->admitted_term = 0;
+    request->sequence.state = SEQUENCE_UNKNOWN;
     list_push_back(&replica->queue, &request->link);
     replica_signal(replica);
 }
@@ -218,6 +219,7 @@ request_finish_all(struct replica *replica, int queued_status)
 {
     finish_list(replica, &replica->queue, queued_status);
     finish_list(replica, &replica->parking.parked, queued_status);
+    finish_list(replica, &replica->sequence.held, queued_status);
     finish_list(replica, &replica->forwarded, queued_status);
     while (!list_is_empty(&replica->proposals)) {
         struct proposal *proposal = LIST_ENTRY(replica->proposals.next, struct proposal, link);

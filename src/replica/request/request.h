@@ -11,6 +11,7 @@
 #include "replica/replica.h"
 #include "replica/request/inquiry.h"
 #include "replica/request/timing.h"
+#include "replica/texts.h"
 #include "replica/txn/participant.h"
 #include "skein/fiber.h"
 
@@ -41,6 +42,14 @@ enum request_state {
  * RESOLVE_LONG too. */
 enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 
+/* A write's part in replica/propose/sequence.h. A free write is no waiter's attempt. */
+struct request_sequence {
+    enum { SEQUENCE_UNKNOWN, SEQUENCE_FREE, SEQUENCE_HELD, SEQUENCE_RELEASED } state;
+    uint64_t waiter;
+    uint64_t arrived_ns;     /* when a leader with a sequencer first saw it, even if it is free */
+    uint64_t released_index; /* the end of the log at its release */
+};
+
 struct request {
     struct replica *replica;
     struct skein_list link; /* the queue, a proposal, a read batch or the forwarded ones */
@@ -64,6 +73,7 @@ struct request {
     const struct proposal *proposal; /* while it is proposed */
     struct request_timing timing;
     struct txn_wait wait;
+    struct request_sequence sequence;
     struct group_commit_write wave;
 
     /* replica/order.h */
@@ -81,6 +91,7 @@ struct request {
     uint64_t attempt;
     struct skein_list attempt_link; /* host_forwarding.buckets */
     uint32_t target;
+    enum texts_form texts_form;
     uint64_t target_token;
     uint32_t refused_by; /* said NOT_LEADER ... */
     uint64_t refused_until_ns;

@@ -6,6 +6,10 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
+/* Texts do not enter the log, so they do not fill a wave. Those of a shorter write hardly matter.
+ */
+#define MEASURED_BYTES_MIN 2048u
+
 static void
 on_timer(void *wave)
 {
@@ -47,7 +51,10 @@ wave_join(struct host *host, struct request *request)
     struct wave *wave = &host->driver->wave;
     if (!wave_is_on(host) || request->kind != REPLICA_WRITE)
         return false;
-    if (group_commit_hold(&wave->commit, &request->wave, request->command.count))
+    size_t bytes = request->command.count;
+    if (bytes >= MEASURED_BYTES_MIN && !request->in_session)
+        bytes -= texts_measure(host->options.machine_ops, request->command);
+    if (group_commit_hold(&wave->commit, &request->wave, bytes))
         reschedule(wave);
     return true;
 }

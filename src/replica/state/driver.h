@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "replica/state/outcomes.h"
 #include "replica/state/requests.h"
+#include "replica/texts.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
 
@@ -35,6 +36,7 @@ struct driver {
     struct wave wave;
     struct pulse *pulse; /* the node's failure detector; may be NULL */
     struct outcomes outcomes;
+    struct texts texts; /* of the commands that it forwards, or that are forwarded to it */
     struct partner partners[PARTNER_COUNT]; /* by the hash */
 };
 

@@ -107,6 +107,8 @@ struct replica {
     struct replica_order order;
     struct replica_outcomes outcomes;
     struct txn_parking parking;
+    struct replica_sequence sequence;
+    uint32_t filling_count; /* the writes that filled the last resolved entry; 0: it had room */
 
     /* the machine */
     void *machine;

@@ -131,6 +131,13 @@ struct fence {
     struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
 };
 
+/* ---- propose/sequence.h ---- */
+
+struct replica_sequence {
+    struct replica_sequencer *sequencer; /* may be NULL */
+    struct skein_list held;              /* writes that wait for others to be logged first */
+};
+
 /* ---- txn/participant.h ---- */
 
 /* Nothing of this is replicated. */

@@ -10,6 +10,7 @@
 #include "skein/error.h"
 
 #define FORWARD_HAS_NUMBER 0x08u
+#define FORWARD_PACKED 7u /* a byte before the kind, which has no bit left */
 #define FORWARD_HAS_STAMP 0x10u
 #define FORWARD_HAS_GENERATION 0x20u
 #define FORWARD_WANTS_STAGES 0x40u
@@ -97,6 +98,8 @@ envelope_add_forward(struct wire_writer *out, const struct envelope_forward *ite
 {
     wire_put_u32(out, item->group);
     wire_put_u64(out, item->id);
+    if (item->is_packed)
+        wire_put_u8(out, FORWARD_PACKED);
     wire_put_u8(out, (uint8_t)(item->kind | (item->wants_stages ? FORWARD_WANTS_STAGES : 0) |
                                (item->trace ? FORWARD_HAS_TRACE : 0) |
                                (item->stamp.origin ? FORWARD_HAS_STAMP : 0) |
@@ -165,6 +168,9 @@ envelope_next_forward(struct envelope_items *items, struct envelope_forward *out
     struct envelope_forward item = {.group = wire_get_u32(&items->in)};
     item.id = wire_get_u64(&items->in);
     uint8_t kind = wire_get_u8(&items->in);
+    item.is_packed = kind == FORWARD_PACKED;
+    if (item.is_packed)
+        kind = wire_get_u8(&items->in);
     item.generation = kind & FORWARD_HAS_GENERATION ? wire_get_u32(&items->in) : 0;
     if (kind & FORWARD_HAS_STAMP)
         item.stamp = order_get_stamp(&items->in);

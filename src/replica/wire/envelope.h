@@ -92,6 +92,9 @@ struct envelope_forward {
     /* Unless its origin is 0, it precedes left_ns, and the kind has bit 4 set. Only for a peer that
      * has named its token with ENVELOPE_TAKES_STAMPS. Its u64 number follows if bit 3 is set. */
     struct order_stamp stamp;
+    /* The command is packed (replica/texts.h), and a u8 7 precedes the kind. Only for a peer that
+     * has named its token with ENVELOPE_TAKES_TEXTS. */
+    bool is_packed;
 };
 
 /* What became of it. */
@@ -110,11 +113,13 @@ enum envelope_outcome {
     ENVELOPE_MOVED,      /* -SKEIN_EMOVED: not applied */
     ENVELOPE_PIECE,      /* executed; only for a peer whose status message has takes_pieces */
     ENVELOPE_STALE,      /* not applied because of its stamp; the reply is a u64 term */
+    ENVELOPE_NO_TEXT,    /* not applied, because the command could not be unpacked */
     ENVELOPE_OUTCOME_END
 };
 
-/* A bit of the first byte in the reply of ENVELOPE_SESSION, which is empty up to release 0.5.0. */
+/* Bits of the first byte in the reply of ENVELOPE_SESSION, which is empty up to release 0.5.0. */
 #define ENVELOPE_TAKES_STAMPS 1u
+#define ENVELOPE_TAKES_TEXTS 2u
 
 #define ENVELOPE_STAGE_COUNT 4
 

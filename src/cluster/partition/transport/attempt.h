@@ -27,6 +27,7 @@ struct attempt {
     const struct skein_trace_context *trace; /* the caller's, or NULL */
     struct order_stamp stamp;                /* as of its last message */
     enum attempt_form form;                  /* of that message */
+    enum texts_form texts_form;
     uint64_t index;            /* the outcome_index before it; 0: no inquiry can help */
     uint32_t suspicion_count;  /* of the nodes that it has not waited for (replica/probe.h) */
     uint64_t trusted_until_ns; /* its node is not suspected earlier */

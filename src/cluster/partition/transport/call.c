@@ -150,6 +150,29 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     return ORDER_STAMP_BYTES + 8;
 }
 
+/* Packs @command if it has texts. A node that is not known to take them is asked for the next time.
+ */
+static bool
+pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes command,
+     struct wire_writer *out)
+{
+    const struct replica_machine_ops *ops = shard->part_replica_options.machine_ops;
+    size_t at = attempt->call->command_at;
+    if (command.count < at + TEXT_BYTES_MIN || attempt->node == shard->node ||
+        (attempt->call->op != PARTITION_SUBMIT && at == 0))
+        return false;
+    if (mesh_peer(shard, attempt->node)->takes_texts)
+        return texts_pack(&shard->mesh.texts, ops, command, at, attempt->texts_form, out);
+    if (texts_measure(ops, bytes_borrow(command.data + at, command.count - at)) > 0) {
+        struct mesh_head to = {MESH_OFFER_TEXTS, shard->node, attempt->lane};
+        uint8_t index[2];
+        wire_store(index, shard->index, sizeof index);
+        (void)mesh_send(shard, attempt->node, &to, bytes_borrow(index, sizeof index),
+                        (struct bytes){0}, false);
+    }
+    return false;
+}
+
 /* Sends the call to the attempt's node. It does not suspend, and returns as mesh_send. */
 static int
 transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
@@ -179,7 +202,14 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     struct bytes command = attempt->form == FORM_QUESTION ? (struct bytes){0} : call->command;
     attempt->trusted_until_ns = now_ns + probe_grace_ns(&shard->part_replica_options, command.count,
                                                         attempt->suspicion_count);
-    return mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), command, false);
+    struct wire_writer packed = {0};
+    if (pack(shard, attempt, command, &packed)) {
+        to.type = MESH_PACKED_CALL;
+        command = bytes_borrow(packed.data, packed.count);
+    }
+    int rc = mesh_send(shard, attempt->node, &to, bytes_borrow(head, head_bytes), command, false);
+    wire_writer_deinit(&packed);
+    return rc;
 }
 
 /* It leaves the attempt in ATTEMPT_NONE if the chosen node must first answer a probe. */
@@ -320,6 +350,16 @@ renew_stamp(struct partition_shard *shard, struct attempt *attempt, struct parti
         call_answer(attempt, -SKEIN_ENOLEADER);
 }
 
+static void
+resend_with_texts(struct partition_shard *shard, struct attempt *attempt)
+{
+    uint64_t now_ns = skein_now_ns();
+    sometimes("routing.text_missing");
+    attempt->texts_form++;
+    if (now_ns >= attempt->until_ns || transmit(shard, attempt, now_ns) < 0)
+        call_answer(attempt, -SKEIN_ENOLEADER);
+}
+
 void
 call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
@@ -335,6 +375,10 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     bool is_replaced = status == -SKEIN_ETOOBIG && attempt->pieces.buf;
     if ((!is_awaited && !is_late) || is_replaced)
         return;
+    if (status == CALL_NO_TEXT) {
+        resend_with_texts(shard, attempt);
+        return;
+    }
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
     if ((status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||

@@ -82,6 +82,7 @@ mesh_deinit(struct mesh *mesh)
     for (unsigned i = 0; i < mesh->hops->shard->host->shard_count; i++)
         wire_writer_deinit(&mesh->hops[i].frames);
     mem_free(mesh->hops);
+    texts_deinit(&mesh->texts);
     skein_dns_close(mesh->dns);
     skein_tls_close(mesh->tls);
     skein_tls_close(mesh->previous_tls);
@@ -385,8 +386,13 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
         mesh_on_place(shard, head.from, node == 0, message);
     } else if (partition_shard_of(shard->host, head.lane) != shard->index) {
         (void)mesh_send(shard, shard->node, &head, message, (struct bytes){0}, false);
-    } else if (head.type == MESH_CALL) {
+    } else if (head.type == MESH_CALL || head.type == MESH_PACKED_CALL) {
         serve_on_call(shard, &head, message);
+    } else if (head.type == MESH_OFFER_TEXTS) {
+        struct mesh_head back = {MESH_TAKES_TEXTS, shard->node, wire_get_u16(&in)};
+        (void)mesh_send(shard, head.from, &back, message, (struct bytes){0}, false);
+    } else if (head.type == MESH_TAKES_TEXTS) {
+        mesh_peer(shard, head.from)->takes_texts = true;
     } else if (head.type == MESH_REPLY) {
         call_on_reply(shard, &head, message);
     } else if (head.type == MESH_WORKING) {
@@ -427,6 +433,7 @@ mesh_on_lost(struct partition_shard *shard, uint32_t node)
     /* It may come back at once as another process, which has not had its chance to answer. */
     mesh_peer(shard, node)->asked_ns = 0;
     mesh_peer(shard, node)->takes_stamps = false;
+    mesh_peer(shard, node)->takes_texts = false;
     mesh_peer(shard, node)->calls.unanswered_count = 0;
     skein_wake_all(&shard->mesh.answered);
     call_on_lost(shard, node);

@@ -6,6 +6,7 @@
 #include "base/wire.h"
 #include "replica/link.h"
 #include "replica/probe.h"
+#include "replica/texts.h"
 #include "skein/fiber.h"
 
 /*
@@ -44,8 +45,11 @@ enum mesh_type {
     MESH_NOTE,
     MESH_WORKING,
     MESH_YIELD,
-    MESH_PIECE, /* of a reply that is too long for one message (serve.c) */
-    MESH_PLACE, /* where the sender listens (mesh_dial.c) */
+    MESH_PIECE,       /* of a reply that is too long for one message (serve.c) */
+    MESH_PLACE,       /* where the sender listens (mesh_dial.c) */
+    MESH_PACKED_CALL, /* a call whose command is packed (replica/texts.h) */
+    MESH_OFFER_TEXTS, /* u16 the sender's shard, which would like to send such calls */
+    MESH_TAKES_TEXTS, /* the answer to that, with the same bytes */
     MESH_TYPE_END
 };
 
@@ -78,6 +82,7 @@ struct mesh_peer {
     uint64_t suspect_until_ns; /* it has left a call unanswered */
     uint64_t heard_ns;         /* its last message for this shard; 0: none */
     bool takes_stamps;         /* it has asked for one on this connection (CALL_STAMPED) */
+    bool takes_texts;          /* it has sent MESH_TAKES_TEXTS on this connection */
     /* The first and the last probe since that message, or 0 (mesh_probe.c). */
     uint64_t asked_ns, probed_ns;
     struct peer_probe
@@ -98,6 +103,7 @@ struct mesh {
     struct skein_tls *tls;          /* NULL without a key */
     struct skein_tls *previous_tls; /* on shard 0, during a rotation */
     struct skein_waitq answered;    /* a node that was probed has been heard */
+    struct texts texts;             /* of the calls that it sends and receives */
     uint32_t inbound_count;
     uint64_t sent_bytes;
 };

@@ -294,6 +294,16 @@ find_replica(struct served *served)
     return serves ? &served->part_replica->users : NULL;
 }
 
+static int
+unpack(struct served *served)
+{
+    struct bytes packed = served->call.call.command;
+    if (!texts_unpack(&served->shard->mesh.texts, packed, &served->call.call.command))
+        return CALL_NO_TEXT;
+    bytes_unref(&packed);
+    return 0;
+}
+
 void
 serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
@@ -311,6 +321,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     if (served->part_replica)
         served->part_replica->user_count++;
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
+    if (rc == 0 && head->type == MESH_PACKED_CALL)
+        rc = unpack(served);
     if (rc == 0 && served->offers_stamp)
         rc = -SKEIN_ESTALE;
     if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_ASK &&

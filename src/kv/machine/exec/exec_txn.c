@@ -2,6 +2,8 @@
 /* What a transaction's coordinator reads from a partition, and writes to it
  * (kv/machine/txn_commands.h).
  */
+#include <xxhash.h>
+
 #include "base/mem.h"
 #include "kv/command/budget.h"
 #include "kv/machine/types/fields.h"
@@ -133,14 +135,32 @@ put_meta_row(void *out, struct kv_arg name, struct kv_arg value)
     txn_put_list(out, value.data, value.count);
 }
 
+void
+kv_meta_hash(struct bytes value, uint8_t out_hash[KV_META_HASH_BYTES])
+{
+    XXH128_hash_t hash = XXH3_128bits(value.data, value.count);
+    wire_store(out_hash, hash.low64, 8);
+    wire_store(out_hash + 8, hash.high64, 8);
+}
+
+static bool
+has_hash(struct bytes value, struct kv_arg hash)
+{
+    uint8_t own[KV_META_HASH_BYTES];
+    kv_meta_hash(value, own);
+    return kv_exec_same(hash, (struct kv_arg){own, sizeof own});
+}
+
 static void
-put_meta(struct keyspace *keys, const struct kv_arg *name, struct wire_writer *out)
+put_meta(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
     struct bytes value = {0};
-    if (!name)
+    if (argc == 0) {
         kv_keyspace_meta_each(keys, (struct kv_arg){0}, put_meta_row, out);
-    else if (name->count <= KV_KEY_BYTES_MAX && kv_keyspace_meta_get(keys, *name, &value))
-        put_meta_row(out, *name, (struct kv_arg){value.data, value.count});
+    } else if (argv[0].count <= KV_KEY_BYTES_MAX && kv_keyspace_meta_get(keys, argv[0], &value)) {
+        bool is_known = argc == 2 && has_hash(value, argv[1]);
+        put_meta_row(out, argv[0], (struct kv_arg){value.data, is_known ? 0 : value.count});
+    }
     bytes_unref(&value);
 }
 
@@ -204,7 +224,7 @@ run_fetch(struct keyspace *keys, uint8_t op, const struct kv_arg *argv, uint32_t
     if (op == KV_FETCH_PAGES && argc == 2)
         put_pages(keys, argv[0], argv[1], rest);
     else if (op == KV_FETCH_META)
-        put_meta(keys, argc > 0 ? argv : NULL, rest);
+        put_meta(keys, argv, argc, rest);
     else if (op == KV_FETCH_AT && argc == 1)
         read_at(keys, argv[0], rest);
     else if (peeks && (op == KV_FETCH_VERSIONS || op == KV_FETCH_KEYS))

@@ -24,6 +24,8 @@
  * 5. A client that has waited outlasts a missing leader, a lock and an overload.
  * 6. What an attempt has popped is sent, even after the end of the client's input, because a client
  *    that has closed only its sending side looks like one that has left.
+ * 7. The leader may hold the attempt of a client that has waited (kv/server/blocking_order.c). If
+ * the client leaves or is unblocked meanwhile, the attempt is retracted.
  *
  * For a new blocking command:
  * - Set `blocks` in its row. A new enum kv_blocks needs a case in wanted_by, and count_available in
@@ -61,12 +63,20 @@
 
 enum block_state { ATTEMPTING, WAITING, ANSWERED, GIVEN_UP, HANDED_OVER };
 
+/* What it takes to retract the attempt that is in flight (invariant 7). */
+struct retraction {
+    const struct replica_call *attempt;
+    struct skein_scope scope;
+    bool has_begun;
+};
+
 struct kv_block {
     struct kv_conn *conn;
     const struct kv_command *command;
     struct kv_slots slots;
     struct keyspace_waiter wanted;
-    struct bytes batch; /* of the next attempt */
+    struct bytes batch;            /* of the next attempt */
+    struct retraction *retraction; /* NULL unless it is possible */
     bool is_attempting;
     bool has_input_ended;
     /* Each of these times is SKEIN_NEVER unless it applies. */
@@ -155,8 +165,8 @@ wanted_by(const struct kv_conn *conn, const struct kv_command *command)
 }
 
 /* Without @argv, the batch says that the client has stopped waiting. */
-static void
-build_batch(struct kv_block *block, uint64_t waiter, const struct kv_arg *argv, uint32_t argc)
+static struct bytes
+make_batch(const struct kv_block *block, uint64_t waiter, const struct kv_arg *argv, uint32_t argc)
 {
     static const uint8_t name = KV_INTERNAL_WAITER;
     const struct kv_arg head[] = {{&name, 1}, {(const uint8_t *)&waiter, 8}, {&name, 0}};
@@ -166,9 +176,16 @@ build_batch(struct kv_block *block, uint64_t waiter, const struct kv_arg *argv, 
     struct kv_context context = kv_conn_context(block->conn);
     if (argv)
         kv_batch_add_in(&out, &context, argv, argc);
-    bytes_unref(&block->batch);
-    block->batch = spare_take(&out);
+    struct bytes batch = spare_take(&out);
     wire_writer_deinit(&out);
+    return batch;
+}
+
+static void
+build_batch(struct kv_block *block, uint64_t waiter, const struct kv_arg *argv, uint32_t argc)
+{
+    bytes_unref(&block->batch);
+    block->batch = make_batch(block, waiter, argv, argc);
 }
 
 /* XREAD's "$" means the last id at the first attempt, which that attempt reported in @ids. */
@@ -258,6 +275,46 @@ withdraw(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns
     return rc;
 }
 
+/* As in withdraw, a batch that leaves the queues competes for the attempt's number. The attempt
+ * goes on, though, so that it gets a reply of any length if it wins. */
+static void
+retract_main(void *arg)
+{
+    struct kv_block *block = arg;
+    struct replica_call leave = {.kind = REPLICA_WRITE,
+                                 .session = block->retraction->attempt->session,
+                                 .sequence = block->retraction->attempt->sequence,
+                                 .command = make_batch(block, block->wanted.id, NULL, 0)};
+    (void)kv_submit(block->conn->server, block->slots, &leave, skein_deadline_in(CANCEL_NS));
+    bytes_unref(&leave.command);
+    bytes_unref(&leave.reply);
+}
+
+static void
+retract(struct kv_block *block)
+{
+    struct retraction *own = block->retraction;
+    if (own && !own->has_begun && block->has_waited && (block->has_input_ended || block->ending))
+        own->has_begun =
+            skein_spawn(&own->scope, "blocked client", retract_main, block, SKEIN_STACK_SMALL) == 0;
+}
+
+static int
+submit_retractably(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
+{
+    struct retraction retraction = {call};
+    skein_scope_init(&retraction.scope);
+    block->retraction = &retraction;
+    retract(block); /* the client may have left while the session was opened */
+    int rc = kv_submit(block->conn->server, block->slots, call, deadline_ns);
+    skein_scope_cancel(&retraction.scope);
+    skein_scope_join(&retraction.scope);
+    block->retraction = NULL;
+    if (rc == -SKEIN_ECANCELED && block->has_input_ended)
+        return withdraw(block, call, deadline_ns);
+    return rc == -SKEIN_EINVALID && retraction.has_begun ? -SKEIN_ECANCELED : rc;
+}
+
 /* In a session, an attempt is repeated at the next leader and gets its reply from there. Without
  * one, a leader that died after the commit would take the popped element with it. */
 static int
@@ -281,9 +338,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .sequence = ++session.sequence,
                                 .command = block->batch};
     server->clients.waiting_count++;
-    rc = kv_submit(server, block->slots, &call, deadline_ns);
-    if (rc == -SKEIN_ECANCELED && block->has_input_ended)
-        rc = withdraw(block, &call, deadline_ns);
+    rc = submit_retractably(block, &call, deadline_ns);
     server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
@@ -357,7 +412,7 @@ attempt(struct kv_block *block)
         (void)skein_sleep(skein_deadline_in(RETRY_NS));
         return WAITING;
     }
-    if (rc == -SKEIN_ECANCELED && block->has_input_ended)
+    if (rc == -SKEIN_ECANCELED && (block->has_input_ended || block->ending))
         return GIVEN_UP;
     if (rc < 0) {
         kv_conn_fail(conn, rc, block->command->kind == KV_READ);
@@ -609,6 +664,7 @@ read_ahead(void *arg)
     if (conn_input_fill_ahead(conn))
         return;
     block->has_input_ended = true;
+    retract(block);
     skein_wake_all(&block->changed);
     while (!is_stranded(block))
         if (skein_sleep(skein_deadline_in(RETRY_NS)) == -SKEIN_ECANCELED)
@@ -667,6 +723,7 @@ static void
 end_wait(struct kv_block *block, const char *reply)
 {
     block->ending = reply;
+    retract(block);
     skein_wake_all(&block->changed);
 }
 

@@ -790,6 +790,7 @@ kv_txn_deinit(struct kv_server *server)
         kv_scripting_deinit(server->txn.spares[--server->txn.spare_count]);
         mem_free(server->txn.spares[server->txn.spare_count]);
     }
+    texts_deinit(&server->txn.libraries);
     mem_free(server->txn.scratch);
     mem_free(server->txn.views.versions);
     txn_coordinator_deinit(&server->txn.coordinator);

@@ -124,6 +124,7 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
     wire_put_raw(&out, batch.data, batch.count);
     struct partition_call call = {
         PARTITION_SERVE, id, 0, {.kind = REPLICA_WRITE, .command = txn_view(&out)}};
+    call.command_at = (uint32_t)(out.count - batch.count);
     partition_call_all(server->partitions, &call, 1, request->deadline_ns);
     sometimes_if(call.call.status < 0, "txn.forwarded_request_failed");
     if (call.call.status == 0 && has_view)

@@ -115,6 +115,45 @@ kv_remote_sweep(struct kv_remote *remote, uint64_t id)
         fetch_pages(remote, id, 0, SWEEP_BYTES_MAX);
 }
 
+/* Takes one row, in which an empty value stands for @known. **Returns** the value as it was sent.
+ */
+static struct bytes
+learn_meta(struct kv_remote *remote, struct wire_reader *in, struct bytes known)
+{
+    struct bytes found = txn_get_list(in), value = txn_get_list(in);
+    if (in->failed || found.count == 0 || found.count > KV_KEY_BYTES_MAX) {
+        kv_remote_fail(remote, -SKEIN_EPROTO);
+        return (struct bytes){0};
+    }
+    struct bytes_buf *buf = bytes_new(1 + found.count);
+    buf->data[0] = ROW_META;
+    memcpy(buf->data + 1, found.data, found.count);
+    learn(remote, bytes_of(buf, 1 + found.count), value.count > 0 ? value : known);
+    return value;
+}
+
+/* Every FCALL reads its library, so the partition sends only code that differs from the last. */
+static void
+fetch_meta_row(struct kv_remote *remote, struct kv_arg name)
+{
+    struct texts *libraries = &remote->attempt->conn->server->txn.libraries;
+    uint8_t digest[SHA1_BYTES], hash[KV_META_HASH_BYTES];
+    const struct kv_arg argv[] = {name, {hash, sizeof hash}};
+    struct wire_reader in = {0};
+    sha1(name.data, name.count, digest);
+    struct bytes known = texts_find(libraries, digest);
+    if (known.count > 0)
+        known = bytes_ref(known); /* the cache may change while this fiber waits */
+    kv_meta_hash(known, hash);
+    if (kv_remote_ask(remote, remote->home, 0, KV_FETCH_META, argv, 1 + (known.count > 0), &in) &&
+        wire_left(&in) > 0) {
+        struct bytes sent = learn_meta(remote, &in, known);
+        if (sent.count > 0)
+            texts_keep(libraries, digest, sent);
+    }
+    bytes_unref(&known);
+}
+
 /* A change of a library changes the partition version, so a validation without keys covers this
  * read. */
 void
@@ -126,19 +165,13 @@ kv_remote_fetch_meta(struct kv_remote *remote, const struct kv_arg *name)
     if (home->checks.count == 0)
         kv_attempt_add(remote->attempt, &home->checks, 0, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
                        NULL, 0);
-    if (remote->has_all_meta ||
-        !kv_remote_ask(remote, home, 0, KV_FETCH_META, name, name != NULL, &in))
+    if (remote->has_all_meta)
         return;
-    remote->has_all_meta = name == NULL;
-    while (!kv_remote_is_stopped(remote) && wire_left(&in) > 0) {
-        struct bytes found = txn_get_list(&in), value = txn_get_list(&in);
-        if (in.failed || found.count == 0 || found.count > KV_KEY_BYTES_MAX) {
-            kv_remote_fail(remote, -SKEIN_EPROTO);
-            return;
-        }
-        struct bytes_buf *buf = bytes_new(1 + found.count);
-        buf->data[0] = ROW_META;
-        memcpy(buf->data + 1, found.data, found.count);
-        learn(remote, bytes_of(buf, 1 + found.count), value);
+    if (name) {
+        fetch_meta_row(remote, *name);
+        return;
     }
+    remote->has_all_meta = kv_remote_ask(remote, home, 0, KV_FETCH_META, NULL, 0, &in);
+    while (remote->has_all_meta && !kv_remote_is_stopped(remote) && wire_left(&in) > 0)
+        (void)learn_meta(remote, &in, (struct bytes){0});
 }

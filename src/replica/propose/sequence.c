@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/propose/sequence.h"
+
+#include "base/mem.h"
+#include "base/sometimes.h"
+#include "replica/propose/resolve.h"
+#include "replica/request/group_commit.h"
+#include "replica/request/request.h"
+#include "replica/request/wave.h"
+#include "replica/state/replica.h"
+
+void
+replica_set_sequencer(struct replica *replica, struct replica_sequencer *sequencer)
+{
+    replica->sequence.sequencer = sequencer;
+}
+
+static struct request *
+request_at(struct skein_list *link)
+{
+    return LIST_ENTRY(link, struct request, link);
+}
+
+static void
+move_to_end(struct skein_list *list, struct request *request)
+{
+    skein_assert(request->state == REQUEST_QUEUED && request->kind == REPLICA_WRITE);
+    list_remove(&request->link);
+    list_push_back(list, &request->link);
+    request->admitted_term = 0;
+    request->resolve_need = RESOLVE_UNKNOWN;
+}
+
+void
+sequence_begin_turn(struct replica *replica)
+{
+    struct replica_sequence *sequence = &replica->sequence;
+    if (sequence->sequencer)
+        sequence->sequencer->is_in_force = replica->edition.log >= REPLICA_EDITION_SEQUENCER;
+    while (!list_is_empty(&sequence->held))
+        move_to_end(&replica->queue, request_at(sequence->held.next));
+}
+
+/* A copy of an attempt that is applied already only fetches its reply. */
+static bool
+is_repetition(struct replica *replica, const struct request *request)
+{
+    struct bytes kept = {0};
+    if (!request->in_session)
+        return false;
+    int rc = sessions_recall(replica->sessions, replica->host->options.machine_ops,
+                             request->command, &kept);
+    bytes_unref(&kept);
+    return rc != 1;
+}
+
+static void
+classify(struct replica *replica, struct request *request, uint64_t now_ns)
+{
+    uint64_t waiter = replica->sequence.sequencer->waiter_of(resolve_body(request));
+    if (waiter == 0 || is_repetition(replica, request))
+        request->sequence = (struct request_sequence){SEQUENCE_FREE, 0, now_ns};
+    else
+        request->sequence = (struct request_sequence){SEQUENCE_HELD, waiter, now_ns};
+}
+
+static void
+add_attempts(struct sequencer_round *round, size_t *capacity, struct skein_list *list)
+{
+    list_for_each (link, list) {
+        struct request *request = request_at(link);
+        const struct request_sequence *own = &request->sequence;
+        if (own->state != SEQUENCE_HELD && own->state != SEQUENCE_RELEASED)
+            continue;
+        mem_grow(&round->writes, capacity, round->count, sizeof(*round->writes));
+        round->writes[round->count] =
+            (struct sequenced_write){own->waiter, own->arrived_ns, own->state == SEQUENCE_RELEASED,
+                                     .position = round->count, .request = request};
+        round->count++;
+    }
+}
+
+static void
+gather(struct replica *replica, struct sequencer_round *round)
+{
+    size_t capacity = 0;
+    list_for_each (link, &replica->proposals)
+        add_attempts(round, &capacity, &LIST_ENTRY(link, struct proposal, link)->requests);
+    add_attempts(round, &capacity, &replica->parking.parked);
+    add_attempts(round, &capacity, &replica->sequence.held);
+    add_attempts(round, &capacity, &replica->queue);
+    round->is_settled &= replica->applied_index == raft_figures(replica->raft).last_index;
+}
+
+static void
+place(struct replica *replica, const struct sequenced_write *write)
+{
+    struct request *request = write->request;
+    if (request->sequence.state == SEQUENCE_RELEASED)
+        return;
+    if (write->is_released) {
+        request->sequence.state = SEQUENCE_RELEASED;
+        request->sequence.released_index = raft_figures(replica->raft).last_index;
+        move_to_end(&replica->queue, request);
+        return;
+    }
+    sometimes("commit.attempt_held");
+    wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
+    move_to_end(&replica->sequence.held, request);
+}
+
+void
+sequence_writes(struct replica *replica, uint64_t now_ns)
+{
+    struct replica_sequencer *sequencer = replica->sequence.sequencer;
+    bool is_in_force = sequencer && sequencer->is_in_force && !replica->load;
+    struct sequencer_round round = {
+        .is_settled = true, .now_ns = now_ns, .leader_since_ns = replica->leader_since_ns};
+    bool has_undecided = false;
+    list_for_each (link, &replica->queue) {
+        struct request *request = request_at(link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        if (!is_in_force)
+            request->sequence.state = SEQUENCE_FREE;
+        else if (request->sequence.state == SEQUENCE_UNKNOWN)
+            classify(replica, request, now_ns);
+        if (request->sequence.state == SEQUENCE_HELD) {
+            has_undecided = true;
+            request->admitted_term = 0;
+        } else {
+            round.is_settled = false;
+        }
+    }
+    if (!is_in_force)
+        return;
+    if (has_undecided) {
+        /* An attempt that cannot move to the end is refused first, so that none is released behind
+         * it. */
+        request_admit_writes(replica);
+        gather(replica, &round);
+    }
+    uint64_t until_ns = sequencer->arrange(sequencer, &round);
+    if (!has_undecided)
+        return;
+    for (size_t i = 0; i < round.count; i++)
+        place(replica, &round.writes[i]);
+    mem_free(round.writes);
+    if (!list_is_empty(&replica->sequence.held)) {
+        bool waits = group_commit_until(replica, until_ns, now_ns);
+        skein_assert(waits && until_ns != SKEIN_NEVER);
+    }
+    request_admit_writes(replica);
+}
+
+/* An attempt that has let one entry pass keeps its place, so that scripts cannot starve it. */
+static bool
+may_yield(const struct request *request, uint64_t last_index)
+{
+    return request->sequence.state == SEQUENCE_RELEASED &&
+           request->sequence.released_index == last_index;
+}
+
+bool
+sequence_yield(struct replica *replica)
+{
+    uint64_t last_index = raft_figures(replica->raft).last_index;
+    size_t count = 0;
+    bool is_in_the_way = false;
+    list_for_each (link, &replica->queue) {
+        const struct request *request = request_at(link);
+        if (may_yield(request, last_index))
+            count++;
+        else if (count > 0 && request->resolve_need == RESOLVE_YES)
+            is_in_the_way = true;
+    }
+    if (!is_in_the_way)
+        return false;
+    for (struct skein_list *link = replica->queue.next, *next; count > 0; link = next) {
+        next = link->next;
+        if (may_yield(request_at(link), last_index)) {
+            move_to_end(&replica->queue, request_at(link));
+            count--;
+        }
+    }
+    return true;
+}

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_SEQUENCER_H
+#define REPLICA_SEQUENCER_H
+
+#include <stdbool.h>
+
+#include "base/bytes.h"
+
+/*
+ * A sequencer tells a leader in which order to log the attempts of clients that have waited for
+ * their turn (docs/design/0104-shared-commits.md). It only delays and reorders writes that are
+ * concurrent and not yet in the log, so it may use knowledge that is not replicated.
+ */
+
+struct replica;
+
+struct sequenced_write {
+    uint64_t waiter;
+    uint64_t arrived_ns;
+    bool is_released; /* it is on its way into the log, or in it and not yet applied */
+    uint64_t rank;    /* for the sequencer's own use */
+    size_t position;  /* in the array as the sequencer got it */
+    struct request *request;
+};
+
+struct sequencer_round {
+    /* All attempts that the leader has. It is empty if none of them awaits its release. */
+    struct sequenced_write *writes;
+    size_t count;
+    bool is_settled; /* no other write would be applied before one that is released now */
+    uint64_t now_ns, leader_since_ns;
+};
+
+/* The callbacks run between two entries, and must not suspend. */
+struct replica_sequencer {
+    /* waiter_of - the waiter whose attempt @command is, or 0. @command may be any bytes. */
+    uint64_t (*waiter_of)(struct bytes command);
+    /* arrange - sort the writes, and release those that may be logged. It is called before every
+     * entry. **Returns** when to call it again at the latest, if any write is still held. */
+    uint64_t (*arrange)(struct replica_sequencer *sequencer, const struct sequencer_round *round);
+    /* Set by the replica, once every member would use its sequencer as the leader. */
+    bool is_in_force;
+};
+
+/* replica_set_sequencer - @sequencer is borrowed until it is replaced, and may be NULL. */
+void replica_set_sequencer(struct replica *replica, struct replica_sequencer *sequencer);
+
+#endif
