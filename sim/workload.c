@@ -498,6 +498,10 @@ clients_main(void *arg)
         int rc = skein_spawn(&scope, "prober", mains[i], cluster, SKEIN_STACK_SMALL);
         skein_assert(rc == 0);
     }
+    if (!cluster->plan.large) {
+        int rc = skein_spawn(&scope, "workers", workload_workers_main, cluster, SKEIN_STACK_SMALL);
+        skein_assert(rc == 0);
+    }
     sim_commands_spawn(cluster, &scope);
     sim_transactions_spawn(cluster, &scope);
     skein_scope_join(&scope);

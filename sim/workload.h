@@ -121,6 +121,7 @@ uint32_t workload_group_of(const struct sim_cluster *cluster, const char *key);
 void workload_expiry_main(void *arg);
 void workload_insist_main(void *arg);
 void workload_probe_main(void *arg);
+void workload_workers_main(void *arg); /* this one also runs in a calm cluster */
 
 /* ---- workload_bank.c ---- */
 /* workload_bank_turn - one transfer or audit on the client's connection. */

@@ -136,6 +136,7 @@ look_at_requests(struct finding *finding, const struct replica *replica)
     EXPECT_EMPTY(replica->forwarded);
     EXPECT_EMPTY(replica->remotes);
     EXPECT_EMPTY(replica->parking.parked);
+    EXPECT_EMPTY(replica->sequence.held);
     EXPECT_EMPTY(replica->writes.durable);
     EXPECT_EMPTY(host->forwarding.long_replies);
     EXPECT_ZERO(replica->backlog.count);

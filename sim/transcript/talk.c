@@ -2,6 +2,7 @@
 /* Connections to the client port. Each has a letter, with which its statements begin. */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "db/redis/client.h"
@@ -99,9 +100,8 @@ put_reply(struct transcript *transcript, /* NOLINT(misc-no-recursion) */
 }
 
 static void
-receive_reply(struct transcript *transcript, const struct transcript_words *words)
+receive_on(struct transcript *transcript, struct transcript_connection *connection)
 {
-    struct transcript_connection *connection = connection_of(transcript, words);
     struct wire_writer *in = &connection->in;
     uint64_t deadline_ns = skein_deadline_in(transcript->within_ns);
     struct kv_reply_scan scan = {0};
@@ -124,6 +124,12 @@ receive_reply(struct transcript *transcript, const struct transcript_words *word
     memmove(in->data, in->data + scan.position, in->count -= scan.position);
 }
 
+static void
+receive_reply(struct transcript *transcript, const struct transcript_words *words)
+{
+    receive_on(transcript, connection_of(transcript, words));
+}
+
 /* A failure shows at the next reply. */
 static void
 send_bytes(struct transcript *transcript, const struct transcript_words *words, const void *data,
@@ -135,13 +141,19 @@ send_bytes(struct transcript *transcript, const struct transcript_words *words, 
 }
 
 static void
-send_command(struct transcript *transcript, const struct transcript_words *words)
+encode_command(struct wire_writer *out, const struct transcript_words *words, uint32_t first)
 {
     struct kv_arg argv[TRANSCRIPT_WORD_COUNT_MAX];
+    for (uint32_t i = first; i < words->count; i++)
+        argv[i - first] = (struct kv_arg){(const uint8_t *)words->at[i], words->bytes[i]};
+    kv_client_encode(out, argv, words->count - first);
+}
+
+static void
+send_command(struct transcript *transcript, const struct transcript_words *words)
+{
     struct wire_writer out = {0};
-    for (uint32_t i = 1; i < words->count; i++)
-        argv[i - 1] = (struct kv_arg){(const uint8_t *)words->at[i], words->bytes[i]};
-    kv_client_encode(&out, argv, words->count - 1);
+    encode_command(&out, words, 1);
     send_bytes(transcript, words, out.data, out.count);
     wire_writer_deinit(&out);
 }
@@ -208,6 +220,48 @@ static void
 close_sending_side(struct transcript *transcript, const struct transcript_words *words)
 {
     (void)!skein_stream_shutdown(connection_of(transcript, words)->stream, SKEIN_NEVER);
+}
+
+/* workers NODES COUNT: NODES are digits, which the workers use in rotation. */
+static void
+open_workers(struct transcript *transcript, const struct transcript_words *words)
+{
+    struct transcript_connection *workers = transcript->connections + TRANSCRIPT_LETTER_COUNT;
+    for (size_t i = 0; i < transcript->worker_count; i++)
+        transcript_disconnect(&workers[i]);
+    transcript->worker_count = transcript_number(transcript, words, 2, TRANSCRIPT_WORKERS_MAX);
+    for (size_t i = 0; i < transcript->worker_count && words->bytes[1] > 0; i++)
+        if (!transcript_connect(transcript, &workers[i],
+                                (uint32_t)(words->at[1][i % words->bytes[1]] - '0'),
+                                TRANSCRIPT_CLIENT_PORT))
+            return;
+}
+
+/* workers-send MS COMMAND...: each sends the command, so long after the one before. */
+static void
+send_by_workers(struct transcript *transcript, const struct transcript_words *words)
+{
+    struct transcript_connection *workers = transcript->connections + TRANSCRIPT_LETTER_COUNT;
+    uint64_t apart_ns = strtoull(words->at[1], NULL, 10) * MS_NS;
+    struct wire_writer out = {0};
+    encode_command(&out, words, 2);
+    for (size_t i = 0; i < transcript->worker_count && workers[i].stream; i++) {
+        (void)!skein_stream_write(workers[i].stream, out.data, out.count,
+                                  skein_deadline_in(transcript->within_ns));
+        if (apart_ns > 0)
+            (void)!skein_sleep(skein_deadline_in(apart_ns));
+    }
+    wire_writer_deinit(&out);
+}
+
+static void
+receive_by_workers(struct transcript *transcript, const struct transcript_words *words)
+{
+    transcript->is_error = false;
+    for (size_t i = 0; i < transcript->worker_count && !transcript->is_error; i++) {
+        receive_on(transcript, &transcript->connections[TRANSCRIPT_LETTER_COUNT + i]);
+        transcript_print(transcript, ",");
+    }
 }
 
 static int
@@ -302,4 +356,7 @@ const struct transcript_verb transcript_talk_verbs[] = {{".@", 2, open_connectio
                                                         {".>|", 2, send_frame},
                                                         {".<<", 1, receive_raw},
                                                         {"caller", 4, call_as_program},
+                                                        {"workers", 3, open_workers},
+                                                        {"workers-send", 3, send_by_workers},
+                                                        {"workers-receive", 1, receive_by_workers},
                                                         {0}};

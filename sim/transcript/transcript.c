@@ -115,7 +115,9 @@ put_repeated(struct wire_writer *out, const char *at)
 {
     char *text, number[24];
     size_t count = strtoul(at, &text, 10);
-    const char *end = text + strcspn(text, "]\n");
+    const char *end = text;
+    for (int depth = 0; *end && *end != '\n' && (*end != ']' || depth > 0); end++)
+        depth += (*end == '[') - (*end == ']');
     if (*text != ':' && count > 0)
         memset(wire_put_space(out, count), 'x', count);
     for (size_t i = 1; *text == ':' && i <= count; i++) {

@@ -24,6 +24,8 @@
 #define TRANSCRIPT_CLIENT_PORT 7000
 #define TRANSCRIPT_HTTP_PORT 8080
 #define TRANSCRIPT_PEER_PORT 7100
+#define TRANSCRIPT_LETTER_COUNT ('z' - 'a' + 1)
+#define TRANSCRIPT_WORKERS_MAX 240
 #define TRANSCRIPT_MACHINE_COUNT 6
 #define TRANSCRIPT_WORD_COUNT_MAX 64
 #define TRANSCRIPT_VARIABLE_COUNT_MAX 64
@@ -70,7 +72,8 @@ struct transcript {
     struct wire_writer reply; /* as one line */
     size_t body_at;           /* what precedes this offset is only for "~" and "!" */
     bool is_error;            /* the reply fails a statement that has no "=>" */
-    struct transcript_connection connections['z' - 'a' + 1];
+    struct transcript_connection connections[TRANSCRIPT_LETTER_COUNT + TRANSCRIPT_WORKERS_MAX];
+    size_t worker_count; /* their connections follow those with letters */
     struct transcript_machine machines[TRANSCRIPT_MACHINE_COUNT];
     struct {
         char name[TRANSCRIPT_NAME_BYTES];
