@@ -210,6 +210,7 @@ another_value(const struct flags_row *row)
         {"peer-transport", "tls"},
         {"relay", "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef@a:1"},
         {"store", "lmdb"},
+        {"read-level", "lease"},
         {"redis-mode", "standalone"},
         {"redis-version", "8.8.0"},
         {"notify-keyspace-events", "KEA"},

@@ -44,7 +44,7 @@ static const struct page pages[] = {
       SECTIONS({"Passwords and TLS for clients", "requirepass users-file tls-*"},
                {"Memory and disk", "store maxmemory* disk-reserve-bytes"},
                {"Redis clients", "redis-mode redirect sentinel-names notify-keyspace-events "
-                                 "ordered-pipelines client* keepalive-ms"},
+                                 "ordered-pipelines read-level client* keepalive-ms"},
                {"Size limits", "key-bytes-max value-bytes-max reply-bytes-max query-bytes-max"}),
       node_help_sections}},
     {"setup",

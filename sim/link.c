@@ -289,7 +289,7 @@ impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes me
 static const char *const kinds[] = {"?",          "raft",     "forward",        "forward-reply",
                                     "snap-chunk", "snap-ack", "bootstrap",      "beat",
                                     "recovered",  "status",   "pending-change", "roster",
-                                    "roster-at",  "side",     "quarantine"};
+                                    "roster-at",  "side",     "quarantine",     "read-report"};
 static const char *const raft_types[] = {"raft.?",
                                          "raft.append",
                                          "raft.append-response",
@@ -306,7 +306,7 @@ static const char *const raft_types[] = {"raft.?",
                                          "raft.read-index",
                                          "raft.read-index-response",
                                          "raft.transfer-leader"};
-_Static_assert(BASE_COUNT_OF(kinds) == ENVELOPE_QUARANTINE + 1, "each kind of message has a name");
+_Static_assert(BASE_COUNT_OF(kinds) == ENVELOPE_READ_REPORT + 1, "each kind of message has a name");
 
 static const char *
 name_of(struct bytes message)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/partition/replica_reports.h"
+#include "kv/machine/evict.h"
 #include "replica/link/link_tcp.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
@@ -131,6 +132,8 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.snapshot_chunk_bytes = plan->snapshot_chunk_bytes;
     options->replica.append_bytes_max = plan->append_bytes_max;
     options->replica.lease_drift_ppm = plan->leases ? SIM_DRIFT_PPM : 0;
+    if (plan->leases && node->host->number % 3 == 0)
+        options->server.read_level = REPLICA_LEASE;
     options->replica.election_rank = plan->ranks ? (node->host->number - 1) % 3 : 0;
     options->replica.balance_load = plan->balance_load;
     options->replica.edition_max = sim_upgrade_edition(node);
@@ -377,6 +380,15 @@ choose_build(struct sim_node *node, struct kv_node_options *options,
         options->replica.machine_ops = out_machine;
 }
 
+/* Followers then report the keys that they read, although no limit makes the leader evict any. */
+static void
+track_usage(const struct sim_node *node)
+{
+    struct replica *root = kv_node_replica(node->kv);
+    if (root && !sim_node_is_witness(node) && node->cluster->plan.seed % 2 == 1)
+        kv_usage_track(kv_machine_keys(replica_machine(root)), KV_EVICT_ALLKEYS_LRU);
+}
+
 static int
 node_main(void *arg)
 {
@@ -406,6 +418,7 @@ node_main(void *arg)
     if (rc < 0)
         return die(node, rc);
     node->kv = process.kv;
+    track_usage(node);
     sim_delivery_attach(kv_node_server(process.kv));
     note_quarantined(node);
     sim_oracle_look_now(node->cluster);

@@ -50,9 +50,10 @@ static const struct flags_row get_rows[] = {
      FLAGS_FIELD(struct client_options, nodes)},
     {"timeout-ms", "MS", "10000", "How long to keep trying.", flags_parse_number,
      FLAGS_FIELD(struct client_options, timeout_ns), 1, 3600000, 1000000},
-    {"read-level", "LEVEL", "linearizable",
-     "The read consistency: " READ_LEVELS " (at most MS milliseconds old).", flags_parse_text,
-     FLAGS_FIELD(struct client_options, read_level)},
+    {"read-level", "LEVEL", NULL,
+     "The read consistency: " READ_LEVELS " (at most MS milliseconds old). The default is the "
+     "cluster's, which is normally linearizable.",
+     flags_parse_text, FLAGS_FIELD(struct client_options, read_level)},
     NODES_API_ROWS(struct client_options),
     NODES_ACCESS_ROWS(struct client_options),
 };
@@ -180,7 +181,8 @@ client_main(void *arg)
     kv_caller_open(&caller, nodes->list, nodes->count,
                    call->options.timeout_ns / 1000000 + SESSION_MS_MORE);
     kv_caller_set_prepare(caller, nodes_prepare);
-    kv_caller_read_level(caller, call->level, call->stale_ms);
+    if (call->options.read_level)
+        kv_caller_read_level(caller, call->level, call->stale_ms);
     int rc = kv_caller_call(caller, argv, call->argc, deadline_ns, &reply);
     if (rc < 0)
         explain(call, caller, rc);

@@ -29,6 +29,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_STALE_SNAPSHOT] = "stale-snapshot",
     [MUTATION_READ_WITHOUT_ROUND] = "read-without-round",
     [MUTATION_READ_OWN_STATE] = "read-own-state",
+    [MUTATION_LAGGING_FOLLOWER_ANSWERS] = "lagging-follower-answers",
     [MUTATION_DEDUPE_FORGOTTEN] = "dedupe-forgotten",
     [MUTATION_FORWARD_RESENT] = "forward-resent",
     [MUTATION_ABANDONED_OVERTAKES] = "abandoned-overtakes",

@@ -33,13 +33,14 @@ enum mutation {
     MUTATION_ACK_BEFORE_SYNC,       /* an append is acknowledged before it is durable */
     MUTATION_COUNT_OWN_UNSYNCED,    /* a leader counts its own log before it is durable */
     MUTATION_STALE_SNAPSHOT,        /* a snapshot older than what is committed is installed */
-    MUTATION_READ_WITHOUT_ROUND,  /* a leader answers reads without asking whether it still leads */
-    MUTATION_READ_OWN_STATE,      /* a follower answers reads out of its own state */
-    MUTATION_DEDUPE_FORGOTTEN,    /* a repeated hand-over of a write is executed again */
-    MUTATION_FORWARD_RESENT,      /* a write of unknown outcome is handed on once more */
-    MUTATION_ABANDONED_OVERTAKES, /* a leader appends a write whatever its stamp says */
-    MUTATION_CARRY_FORGOTTEN,     /* term and vote are not carried into a new segment */
-    MUTATION_CHECKPOINT_UNSYNCED, /* a checkpoint gets its name before it is durable */
+    MUTATION_READ_WITHOUT_ROUND, /* a leader answers reads without asking whether it still leads */
+    MUTATION_READ_OWN_STATE,     /* a follower answers reads out of its own state */
+    MUTATION_LAGGING_FOLLOWER_ANSWERS, /* it answers a read that it should forward */
+    MUTATION_DEDUPE_FORGOTTEN,         /* a repeated hand-over of a write is executed again */
+    MUTATION_FORWARD_RESENT,           /* a write of unknown outcome is handed on once more */
+    MUTATION_ABANDONED_OVERTAKES,      /* a leader appends a write whatever its stamp says */
+    MUTATION_CARRY_FORGOTTEN,          /* term and vote are not carried into a new segment */
+    MUTATION_CHECKPOINT_UNSYNCED,      /* a checkpoint gets its name before it is durable */
     MUTATION_LOCAL_CLOCK, /* keys expire by each node's own clock instead of the log's time */
     MUTATION_SESSIONS_FORGOTTEN, /* checkpoints hold no sessions */
     MUTATION_JOINT_SKIPPED,      /* many members change at once, without a joint configuration */

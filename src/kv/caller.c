@@ -19,6 +19,7 @@ struct kv_caller {
     struct skein_redis *redis;
     kv_caller_prepare_fn *prepare; /* may be NULL */
     enum replica_level level;
+    bool has_level; /* else the server's default applies */
     uint64_t stale_ms;
     uint32_t connect_count; /* during this call */
     uint32_t refused_count; /* connections in a row */
@@ -69,7 +70,7 @@ connect_node(void *arg, const struct redis_node *node, struct redis_wire *wire,
                           skein_error_text(rc));
     redis->options.silence_ns = backoff_doubled(
         SILENCE_NS, caller->connect_count++ / (uint32_t)redis->node_count, SKEIN_NEVER);
-    return caller->level == REPLICA_LINEARIZABLE ? 0 : set_level(caller, wire, reply, deadline_ns);
+    return caller->has_level ? set_level(caller, wire, reply, deadline_ns) : 0;
 }
 
 void
@@ -104,6 +105,7 @@ void
 kv_caller_read_level(struct kv_caller *caller, enum replica_level level, uint64_t stale_ms)
 {
     caller->level = level;
+    caller->has_level = true;
     caller->stale_ms = stale_ms;
 }
 

@@ -66,6 +66,19 @@ kv_parse_redis_mode(const struct skein_option *row, const char *text, void *fiel
 }
 
 static int
+parse_read_level(const struct skein_option *row, const char *text, void *field, char out_why[256])
+{
+    for (enum replica_level level = REPLICA_LINEARIZABLE; level <= REPLICA_LEASE; level++) {
+        if (strcasecmp(text, replica_level_name(level)) == 0) {
+            *(enum replica_level *)field = level;
+            return 0;
+        }
+    }
+    snprintf(out_why, 256, "linearizable or lease");
+    return -SKEIN_EINVALID;
+}
+
+static int
 parse_redis_version(const struct skein_option *row, const char *text, void *field,
                     char out_why[256])
 {
@@ -157,6 +170,12 @@ static const struct skein_option rows[] = {
      FIELD(store.server.orders_pipelines),
      .notes = "Each change of partition in a pipeline then costs a commit. Without it, only a "
               "command that can wake a blocked client waits for the earlier writes."},
+    {"read-level", "LEVEL", "linearizable",
+     "The read level of clients that choose none: linearizable or lease. With lease, the leader "
+     "answers without asking a majority, which needs --lease-drift-ppm.",
+     parse_read_level, FIELD(store.server.read_level), .live = true,
+     .notes = "Set it with skein cluster set, which checks that all nodes have the same timing. "
+              "Lease reads can be stale if a virtual machine is paused or migrated."},
     {"redis-mode", "MODE", "both",
      "What kind of Redis server clients find: standalone, cluster or both. Give standalone unless "
      "your clients are cluster clients, because those that detect the mode refuse commands with "
@@ -358,6 +377,18 @@ check_redirects(const struct kv_settings *settings, char out_why[256])
     return -SKEIN_EINVALID;
 }
 
+static int
+check_read_level(const struct kv_settings *settings, char out_why[256])
+{
+    if (settings->store.server.read_level != REPLICA_LEASE ||
+        settings->node.replica.lease_drift_ppm)
+        return 0;
+    snprintf(out_why, 256,
+             "--read-level: leases need a bound on the drift of clocks; start every node with "
+             "--lease-drift-ppm");
+    return -SKEIN_EINVALID;
+}
+
 /* Settings that had room for the earlier default of 1 MiB remain valid. */
 static void
 fit_value_limit(struct kv_server_options *server, uint64_t room_bytes)
@@ -420,7 +451,7 @@ static void
 complain(struct skein_config *config, void *settings)
 {
     static int (*const checks[])(const struct kv_settings *settings, char out_why[256]) = {
-        check_command_room, check_query_room, check_access, check_redirects};
+        check_command_room, check_query_room, check_access, check_redirects, check_read_level};
     char why[256];
     derive(config, settings);
     node_settings_complain(config, settings);

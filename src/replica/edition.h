@@ -32,6 +32,8 @@
     7u                               /* replica/outcome.h; in force as soon as all members read it \
                                       */
 #define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
+/* A peer that reads this edition takes ENVELOPE_READ_REPORT, whichever edition is in force. */
+#define REPLICA_EDITION_READ_REPORTS 7u
 #define REPLICA_EDITION_FIRST ((struct replica_edition){1, 1})
 
 /* edition_covers - @edition reads all that @other does. */

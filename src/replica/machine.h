@@ -40,6 +40,8 @@ struct store_size;
 struct table_range;
 struct txn_locks;
 
+#define REPLICA_USE_MARKS_BYTES_MAX ((size_t)256 << 10)
+
 struct replica_command {
     uint64_t index;    /* of the log entry; several commands may share one */
     uint64_t time_ms;  /* log time */
@@ -61,6 +63,9 @@ struct replica_command {
     uint64_t term;                 /* only for query: that of the last applied entry */
     /* Only for apply: the time of the command's transaction, which is not after time_ms; or 0. */
     uint64_t txn_time_ms;
+    /* Only for a query on a follower, and else NULL. The machine may append what the query has
+     * used, up to REPLICA_USE_MARKS_BYTES_MAX in all, for take_use_marks on the leader. */
+    struct wire_writer *use_marks;
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
@@ -218,6 +223,9 @@ struct replica_machine_ops {
     /* has_room - whether the node has the memory to pass on a long reply. If not, a read ends with
      * -SKEIN_EBUSY and a write with -SKEIN_EUNKNOWN. */
     bool (*has_room)(void *machine, uint64_t reply_bytes);
+    /* take_use_marks - learn what the queries of a follower have used. @marks may be any bytes, and
+     * must not affect the replicated state. */
+    void (*take_use_marks)(void *machine, struct bytes marks);
     /* prepare - these commands are applied or queried soon: the chance to read ahead, or to hold
      * back a little whoever writes faster than the disk. Suspends, for some milliseconds: its node
      * does nothing else meanwhile. true: it wants to be persisted soon. */

@@ -286,6 +286,9 @@ struct replica_call {
      * once a later request has been answered in the same replica_command.term. All members must
      * have the machine's txn_edition. */
     bool is_unconfirmed;
+    /* A follower may answer this REPLICA_LINEARIZABLE read itself
+     * (replica/request/follower_reads.h). */
+    bool prefers_local;
     /* Set, never cleared: an earlier copy of this write in a session may still be applied. A reply
      * with which the leader refuses it then speaks only of the last copy. */
     bool is_doubtful;
@@ -342,6 +345,7 @@ struct replica_status {
     uint64_t states_replaced;       /* quarantined states that a peer's has replaced */
     uint64_t proposals, reads, forwarded;
     uint64_t lease_reads, stale_reads; /* that asked nobody */
+    uint64_t follower_reads;           /* with prefers_local, that were not forwarded */
     uint64_t load;                     /* a leader's, in requests a second (balance_load) */
     uint64_t leaders_moved;            /* by this node, for balance */
     uint64_t forged_dropped;           /* messages whose claimed sender is not the link's */

@@ -350,9 +350,10 @@ bool admin_has_discovery(const struct skein_admin *admin);
 #define ADMIN_UNIFORM_COUNT 7
 #define ADMIN_UNIFORM_LEASE_COUNT 3
 extern const char *const admin_uniform_options[ADMIN_UNIFORM_COUNT];
-/* admin_change_has_effect - false, with the result set, if nothing in this cluster reads it. */
+/* admin_change_suits_cluster - false, with the result set, if nothing in this cluster reads the
+ * setting, or if the other nodes' options rule it out. */
 struct skein_setting;
-bool admin_change_has_effect(struct admin_call *call, struct skein_setting change);
+bool admin_change_suits_cluster(struct admin_call *call, struct skein_setting change);
 /* admin_report_settings - add to @report what this node has applied, and what contradicts that. */
 void admin_report_settings(struct skein_admin *admin, json_t *report);
 

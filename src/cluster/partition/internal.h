@@ -118,6 +118,7 @@ struct partition_shard {
         uint32_t partition, leader;
         uint64_t term;              /* for stamps, as the last refusal has named it */
         uint64_t index, learned_ns; /* a replica's outcome_index, and when it came */
+        uint64_t own_after_ns; /* until then, reads avoid this node's replica on another shard */
         bool is_set;
     } hints[PARTITION_HINT_COUNT];
 };
@@ -474,6 +475,9 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 /* The status of a MESH_PACKED_CALL that could not be unpacked, and so has had no effect. */
 #define CALL_NO_TEXT (-0xffff)
 #define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
+#define CALL_PREFERS_LOCAL                                                \
+    0x81u /* likewise prefers_local, and only between a node's own shards \
+           */
 /* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
  */
 #define REPLY_STAGES_AT 12u

@@ -92,6 +92,7 @@ await_freshness(const struct replica_call *call, uint64_t deadline_ns)
     wire_writer_deinit(&out);
     /* REPLICA_FOLLOWER is linearizable too, and is answered here. */
     empty.level = call->level == REPLICA_STALE ? REPLICA_STALE : REPLICA_FOLLOWER;
+    empty.prefers_local = false;
     replica_submit_all(&empty, 1, deadline_ns);
     bytes_unref(&empty.reply);
     bytes_unref(&empty.command);

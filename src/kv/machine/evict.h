@@ -6,8 +6,8 @@
 
 /*
  * Eviction takes two internal commands. A query asks the leader for victims, because the leader
- * serves the reads and so knows which keys are in use. A write then names those keys, so every
- * member removes the same ones.
+ * serves or hears of all reads, and so knows which keys are in use. A write then names those keys,
+ * so every member removes the same ones.
  *
  *   KV_INTERNAL_VICTIMS u8 policy, u64 bytes  ->  u8 has garbage | u8 db | ( u32 bytes | key )*
  *   KV_INTERNAL_EVICT   u8 policy, key ...    ->  the number of keys removed
@@ -34,6 +34,11 @@ const char *kv_evict_policy_name(enum kv_evict_policy policy);
 void kv_usage_track(struct keyspace *keys, enum kv_evict_policy policy);
 /* kv_usage_touch - @key is being used. keys->usage is not NULL. */
 void kv_usage_touch(struct keyspace *keys, struct kv_arg key);
+/* kv_usage_record - from now on, also append a mark of each use to @marks; NULL ends that. A mark
+ * is the low 32 bits of the key's hash. keys->usage is not NULL. */
+void kv_usage_record(struct keyspace *keys, struct wire_writer *marks);
+/* kv_usage_take_marks - count the uses that another node has recorded. */
+void kv_usage_take_marks(struct keyspace *keys, struct bytes marks);
 /* kv_usage_worth - higher for a key that was used more recently, or more often. */
 uint64_t kv_usage_worth(const struct keyspace *keys, const struct keyspace_item *item);
 

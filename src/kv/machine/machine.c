@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
+#include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/keyspace/rows.h"
 #include "kv/machine/types/fields.h"
@@ -307,7 +308,12 @@ kv_machine_query(void *opaque, const struct replica_command *command, struct wir
 {
     struct machine *machine = kv_machine_of(opaque);
     if (!command->pause) {
+        bool records = command->use_marks && machine->keys.usage;
+        if (records)
+            kv_usage_record(&machine->keys, command->use_marks);
         query(machine, command, reply);
+        if (records)
+            kv_usage_record(&machine->keys, NULL);
         return;
     }
     /* During a pause, other fibers parse batches with the machine's own arguments and database. */

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "disk/explain.h"
 #include "kv/command/edition.h"
+#include "kv/machine/evict.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
@@ -160,6 +161,12 @@ measure(void *opaque, struct store_size *size)
     return true;
 }
 
+static void
+take_use_marks(void *machine, struct bytes marks)
+{
+    kv_usage_take_marks(kv_machine_keys(machine), marks);
+}
+
 const struct replica_machine_ops kv_machine_ops = {
     .name = "kv",
     .head_bytes = KV_BATCH_LIMITS_BYTES,
@@ -175,6 +182,7 @@ const struct replica_machine_ops kv_machine_ops = {
     .digest = kv_machine_digest,
     .measure = measure,
     .has_room = kv_machine_has_room,
+    .take_use_marks = take_use_marks,
     .resolver = &kv_machine_resolver,
     .divide = &kv_machine_divide_ops,
     .txn_edition = KV_EDITION_TXN,
@@ -201,6 +209,7 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .digest = kv_machine_digest,
     .measure = measure,
     .has_room = kv_machine_has_room,
+    .take_use_marks = take_use_marks,
     .resolver = &kv_machine_resolver,
     .divide = &kv_machine_divide_ops,
     .txn_edition = KV_EDITION_TXN,

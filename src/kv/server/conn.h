@@ -45,6 +45,7 @@
 /* SKEIN READ */
 struct kv_read_mode {
     enum replica_level level;
+    bool is_chosen; /* else REPLICA_LINEARIZABLE stands for the server's default */
     uint64_t stale_ns;
 };
 
@@ -107,11 +108,19 @@ kv_conn_context(const struct kv_conn *conn)
     return context;
 }
 
+static inline enum replica_level
+kv_conn_read_level(const struct kv_conn *conn)
+{
+    if (conn->reads.is_chosen || conn->reads.level != REPLICA_LINEARIZABLE)
+        return conn->reads.level;
+    return conn->server->options.read_level;
+}
+
 static inline struct replica_call
 kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
 {
     return (struct replica_call){.kind = write ? REPLICA_WRITE : REPLICA_READ,
-                                 .level = write ? REPLICA_LINEARIZABLE : conn->reads.level,
+                                 .level = write ? REPLICA_LINEARIZABLE : kv_conn_read_level(conn),
                                  .stale_ns = write ? 0 : conn->reads.stale_ns,
                                  .command = command};
 }

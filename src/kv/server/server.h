@@ -74,7 +74,8 @@ struct kv_server_options {
     bool orders_pipelines; /* a turn has one batch (conn_turn.c) */
     bool redirects;        /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
-    uint32_t redis_version;                    /* kv/command/version.h */
+    enum replica_level read_level; /* of clients that choose none: linearizable or lease */
+    uint32_t redis_version;        /* kv/command/version.h */
     const struct kv_fanout_link *fanout_link;  /* NULL: there are no other nodes to ask */
     const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */
     bool deferred;                             /* nobody is accepted before kv_server_accept */

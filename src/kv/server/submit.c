@@ -22,6 +22,13 @@ are_long_reads(const struct kv_long_reads *reads, const struct partition_call *c
     return true;
 }
 
+static bool
+may_follower_answer(const struct kv_call *one)
+{
+    return one->call.kind == REPLICA_READ && one->call.level == REPLICA_LINEARIZABLE &&
+           !one->call.is_unconfirmed && !one->needs_leader;
+}
+
 static void
 dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
@@ -34,8 +41,9 @@ dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64
         if (!one->is_pending)
             continue;
         one->call.replica = one->part.replica;
-        inner[inner_count++] = (struct partition_call){PARTITION_SUBMIT, one->part.id, 0, one->call,
-                                                       one->part.replica};
+        inner[inner_count] = (struct partition_call){PARTITION_SUBMIT, one->part.id, 0, one->call,
+                                                     one->part.replica};
+        inner[inner_count++].call.prefers_local = may_follower_answer(one);
     }
     skein_assert(inner_count > 0);
     if (!inner->home && !server->layout->epoch && !server->options.is_member) {

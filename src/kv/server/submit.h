@@ -17,6 +17,7 @@ struct kv_call {
     struct kv_slots slots;
     struct replica_call call; /* without a replica and a generation */
     bool awaits_pruning;      /* the reply would count keys that the partition no longer owns */
+    bool needs_leader;        /* no follower may answer this linearizable read */
     struct kv_part part;      /* set: the partition that was asked last */
 
     bool is_pending; /* private */

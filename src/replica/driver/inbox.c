@@ -17,6 +17,7 @@
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/removal.h"
 #include "replica/request/forward.h"
+#include "replica/request/read_report.h"
 #include "replica/request/reads.h"
 #include "replica/send/beat.h"
 #include "replica/send/busy.h"
@@ -98,6 +99,7 @@ inbox_on_lost(void *owner, uint32_t node)
     peer->busy_until_ns = 0;
     peer->pauses = false;
     peer->takes_timing = peer->takes_pieces = peer->takes_streams = false;
+    peer->shares_timing = false;
     peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
     for (uint32_t g = 0; g < host->group_count; g++)
         read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));
@@ -191,6 +193,17 @@ note_leader(struct replica *replica, uint32_t from, const struct raft_message *m
     replica->removal.replaced_ns = 0;
 }
 
+/* The response's index echoes the leader's clock, and thereby extends its lease. A peer with other
+ * timing may have promised less than the lease assumes, so its echo does not count. */
+static void
+note_heartbeat_response(struct replica *replica, uint32_t from, struct raft_message *response)
+{
+    const struct peer *peer = host_peer(replica->host, from);
+    if (!peer || !peer->shares_timing)
+        response->index = 0;
+    read_round_on_answer(replica, from);
+}
+
 static void
 step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct bytes body)
 {
@@ -208,7 +221,10 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
     if (genuine && host->groups[0]->removal.stop_ns)
         host->groups[0]->removal.addressed_ns = skein_now_ns();
     if (genuine && message.type == RAFT_HEARTBEAT_RESPONSE)
-        read_round_on_answer(replica, from);
+        note_heartbeat_response(replica, from, &message);
+    /* A follower that answers reads needs each entry on its disk by the time of the commit. */
+    if (genuine && message.type == RAFT_READ_INDEX)
+        deferred_append_hurry(replica, from);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
         deferred_append_on_accepted(replica, from, message.index);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && replica->hold.transfer_count > 0)
@@ -310,6 +326,9 @@ dispatch(struct host *host, uint32_t from, struct bytes data)
         return;
     case ENVELOPE_SIDE:
         control_side_on_message(host, from, data);
+        return;
+    case ENVELOPE_READ_REPORT:
+        read_report_on_message(host, data);
         return;
     case ENVELOPE_QUARANTINE:
         state_copy_on_message(host, from, data);

@@ -64,6 +64,7 @@ SUM_READER(entries_applied, r->entries_applied)
 SUM_READER(proposals, r->counters.proposals)
 SUM_READER(reads, r->counters.reads)
 SUM_READER(lease_reads, r->counters.lease_reads)
+SUM_READER(follower_reads, r->counters.follower_reads)
 SUM_READER(stale_reads, r->counters.stale_reads)
 SUM_READER(sessions, session_stats_of(r).count)
 SUM_READER(session_reply_bytes, session_stats_of(r).reply_bytes)
@@ -166,8 +167,11 @@ static const struct skein_metric rows[] = {
      SKEIN_GAUGE, SKEIN_FIELD(struct host, requests.pending_bytes)},
     {"skein_replica_proposals_total", "Entries proposed here.", SKEIN_COUNTER,
      .read = read_proposals},
-    {"skein_replica_reads_total", "Linearizable reads answered by this leader.", SKEIN_COUNTER,
+    {"skein_replica_reads_total", "Reads submitted on this node.", SKEIN_COUNTER,
      .read = read_reads},
+    {"skein_replica_follower_reads_total",
+     "Linearizable reads that this follower answered instead of forwarding them.", SKEIN_COUNTER,
+     .read = read_follower_reads},
     {"skein_replica_lease_reads_total", "Lease reads answered without a round trip.", SKEIN_COUNTER,
      .read = read_lease_reads},
     {"skein_replica_stale_reads_total", "Stale reads answered without a round trip.", SKEIN_COUNTER,

@@ -20,9 +20,11 @@
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
+#include "replica/request/follower_reads.h"
 #include "replica/request/forward.h"
 #include "replica/request/group_commit.h"
 #include "replica/request/parking.h"
+#include "replica/request/read_report.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
@@ -81,6 +83,8 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         read_round_on_tick(replica);
         log_hold_tick(replica);
         forward_tick(replica, now_ns);
+        follower_reads_review(replica);
+        read_report_tick(replica);
         members_follow(replica, now_ns);
         members_turn(replica, now_ns);
         status_msg_yield(replica, now_ns);
@@ -234,6 +238,7 @@ turn(struct replica *replica)
     }
     ready_take(replica);
     tell_commit(replica);
+    follower_reads_review(replica);
     replica->reads.beat_for_all = false;
     repair_turn(replica);
     members_hasten(replica);

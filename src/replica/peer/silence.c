@@ -8,6 +8,7 @@
 #include "base/units.h"
 #include "replica/link/pulse.h"
 #include "replica/membership/indexes.h"
+#include "replica/request/follower_reads.h"
 #include "replica/request/request.h"
 #include "skein/shard.h"
 
@@ -106,6 +107,9 @@ silence_tick_group(struct replica *replica, uint64_t now_ns)
         (void)pulse_await(pulse, oldest->target, oldest->timing.sent_ns);
     }
     const struct peer *leader = leader_of(replica);
+    uint64_t asked_ns = follower_reads_asked_ns(replica);
+    if (leader && asked_ns != 0)
+        (void)pulse_await(pulse, leader->node, asked_ns);
     if (!leader || raft_asleep(replica->raft) ||
         now_ns < replica->leader_heard_ns + heartbeat_patience_ns(host))
         return;

@@ -45,6 +45,8 @@ tell(struct host *host, const struct peer *peer)
     status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
     status_msg.declines = sickness_declines(host);
     status_msg.complains = pulse_is_unreliable(host->driver->pulse, peer->node);
+    status_msg.tick_ns = host->options.tick_ns;
+    status_msg.election_ticks = host->options.election_ticks;
     status_msg.reach = reach_describe(host);
     twin_tell(host, peer, &status_msg);
     foreign_cluster_claim(host, &status_msg.claim);
@@ -86,6 +88,14 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     }
 }
 
+/* Releases up to 0.6.0 do not report their timing, and rely on the operator. */
+static bool
+shares_timing(const struct replica_options *options, const struct envelope_status_msg *status_msg)
+{
+    return status_msg->tick_ns == 0 || (status_msg->tick_ns == options->tick_ns &&
+                                        status_msg->election_ticks == options->election_ticks);
+}
+
 void
 status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
 {
@@ -112,6 +122,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->sync_us = status_msg.sync_us;
     peer->declines = status_msg.declines;
     peer->complains = status_msg.complains;
+    peer->shares_timing = shares_timing(&host->options, &status_msg);
     peer->takes_timing = status_msg.takes_timing;
     peer->takes_pieces = status_msg.takes_pieces;
     peer->takes_streams = status_msg.takes_streams;

@@ -4,8 +4,11 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "replica/fence.h"
+#include "replica/request/follower_reads.h"
 #include "replica/request/parking.h"
+#include "replica/request/read_report.h"
 #include "replica/request/read_time.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
@@ -43,6 +46,7 @@ query(struct replica *replica, struct request *request, uint64_t now_ms)
     command.pause_owner = replica->host;
     command.deadline_ns = request->deadline_ns;
     command.locks = txn_held_locks(replica);
+    command.use_marks = read_report_marks(replica);
     replica->host->running.request = request;
     ops->query(replica->machine, &command, &replica->host->reply);
     replica->host->running.request = NULL;
@@ -79,6 +83,7 @@ hold_for_log_time(struct replica *replica, struct read_batch *batch, uint64_t no
     uint64_t overdue_ns = read_time_overdue_ns(replica, now_ms);
     if (overdue_ns == 0)
         return;
+    follower_reads_forward(replica, batch); /* log time advances on the leader first */
     uint64_t now_ns = skein_now_ns();
     list_for_each_safe (link, &batch->requests) {
         const struct request *request = LIST_ENTRY(link, struct request, link);
@@ -122,6 +127,12 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
         uint64_t blocker = replica->sessions->locks.held_count && !request->is_barrier
                                ? txn_read_blocker(replica, request->command)
                                : 0;
+        /* The leader sees the lock's release first, and keeps its waiters from starving. */
+        if (blocker && request->prefers_local) {
+            sometimes("reads.follower_meets_lock");
+            request_requeue(replica, request);
+            continue;
+        }
         if (blocker) {
             txn_park(replica, request, blocker);
             continue;
@@ -132,6 +143,8 @@ answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn
             turn->is_over = true;
             return;
         }
+        sometimes_if(request->prefers_local, "reads.follower_answers");
+        replica->counters.follower_reads += request->prefers_local;
         turn->reply_bytes += out->count;
         turn->is_over = turn->reply_bytes >= TURN_REPLY_BYTES ||
                         skein_now_ns() - turn->begun_ns >= TURN_READ_NS;
@@ -177,6 +190,9 @@ balance_note(struct replica *replica, const struct request *request, size_t repl
 {
     bool led = request->state == REQUEST_PROPOSED || request->state == REQUEST_READING;
     uint64_t bytes = BALANCE_REQUEST_BYTES + request->command.count + reply_bytes;
+    /* Moving the leader would not move this load, but splitting the partition spreads it. */
+    if (led && request->prefers_local && replica->host->options.is_partition)
+        replica->reads.report.load_bytes += bytes;
     if (!led || reads_is_local(request) || !replica_is_leader(replica))
         return;
     replica->load_now.bytes += bytes;

@@ -15,6 +15,7 @@
 #include "base/spare.h"
 #include "replica/request/forward.h"
 #include "replica/membership/indexes.h"
+#include "replica/request/read_report.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
 #include "replica/send/outbox.h"
@@ -118,6 +119,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     request->refused_by = 0;
     list_push_back(&replica->forwarded, &request->link);
     list_push_back(bucket(host, item.id), &request->attempt_link);
+    read_report_send_marks(replica);
     replica->counters.forwarded++;
     audit_act(AUDIT_ACT_FORWARDS, replica, request, 0);
     return true;

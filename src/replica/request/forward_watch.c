@@ -11,6 +11,7 @@
  */
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "replica/request/follower_reads.h"
 #include "replica/request/forward.h"
 #include "replica/request/relay.h"
 #include "replica/request/request.h"
@@ -145,6 +146,9 @@ forward_tick(struct replica *replica, uint64_t now_ns)
     /* A detour ends only when the leader answers again. */
     if (replica->relay.active && now_ns < replica->relay.avoided_until_ns)
         probe(host, replica->relay.avoided, now_ns);
+    uint64_t asked_ns = follower_reads_asked_ns(replica);
+    if (asked_ns != 0 && now_ns >= asked_ns + host->options.tick_ns)
+        probe(host, beat_leader(replica), now_ns);
     list_for_each (link, &replica->forwarded) {
         const struct request *request = LIST_ENTRY(link, struct request, link);
         if (now_ns < request->timing.sent_ns + host->options.tick_ns)

@@ -7,6 +7,9 @@
  *   FOLLOWER      here, by a round of the leader's ---------------------+    answered when applied
  *   STALE         here, at once while the last round is recent enough, else by a round
  *
+ * A linearizable read with prefers_local takes the route of FOLLOWER while that is quick
+ * (follower_reads.h).
+ *
  * A transaction's first reads are unconfirmed: the leader answers them at its commit index, and
  * the transaction's next request takes the place of the round (docs/design/0049-transactions.md).
  *
@@ -17,7 +20,9 @@
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "replica/request/answer.h"
+#include "replica/request/follower_reads.h"
 #include "replica/request/group_commit.h"
+#include "replica/request/read_report.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "skein/shard.h"
@@ -74,7 +79,8 @@ join(struct read_batch *batch, struct request *request)
 bool
 reads_is_local(const struct request *request)
 {
-    return request->kind == REPLICA_READ && request->level >= REPLICA_FOLLOWER;
+    return request->kind == REPLICA_READ &&
+           (request->level >= REPLICA_FOLLOWER || request->prefers_local);
 }
 
 static bool
@@ -100,6 +106,17 @@ reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t
                             batch->begun_ns, skein_now_ns());
 }
 
+/* One round runs at a time, and the reads that come meanwhile share the next. But a forwarded read
+ * would have left at once, so a distant follower must not hold it for a whole round trip. */
+static bool
+awaits_round(struct replica *replica, const struct read_batch *running, bool replaces_forwarding,
+             uint64_t now_ns)
+{
+    if (replaces_forwarding)
+        return group_commit_until(replica, running->begun_ns + GROUP_COMMIT_NS_MAX, now_ns);
+    return now_ns - running->begun_ns < replica->host->options.tick_ns;
+}
+
 /* One round for all reads that wait; a leader's for those of other nodes, too. */
 static void
 begin_round(struct replica *replica, uint64_t now_ns)
@@ -108,8 +125,8 @@ begin_round(struct replica *replica, uint64_t now_ns)
         list_is_empty(&replica->reads.batches)
             ? NULL
             : LIST_ENTRY(replica->reads.batches.prev, struct read_batch, link);
-    /* One round of heartbeats at a time: what comes meanwhile shares the next one. */
-    if (last && last->index == 0 && now_ns - last->begun_ns < replica->host->options.tick_ns)
+    bool replaces_forwarding = follower_reads_route(replica, now_ns);
+    if (last && last->index == 0 && awaits_round(replica, last, replaces_forwarding, now_ns))
         return;
     if (!replica->reads.proof_wanted && count_waiting(replica) < replica->reads.returning.count &&
         group_commit_until(replica, replica->reads.returning.end_ns, now_ns))
@@ -129,6 +146,7 @@ begin_round(struct replica *replica, uint64_t now_ns)
     batch->begun_ns = now_ns;
     batch->begun_boot_ns = skein_boot_ns();
     replica->reads.proof_wanted = false;
+    read_report_send_marks(replica);
     if (raft_read_index(replica->raft, batch->context) < 0)
         put_back(replica, batch);
 }

@@ -18,6 +18,7 @@ struct read_batch {
     uint64_t context;
     uint64_t index; /* 0: not settled */
     uint64_t begun_ns, begun_boot_ns;
+    uint64_t apply_by_ns;       /* a follower then forwards the reads; 0: not set yet */
     uint32_t repeat_count;      /* of a follower's question */
     struct skein_list requests; /* none: for what the round shows */
 };

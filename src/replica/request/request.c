@@ -145,6 +145,7 @@ request_requeue(struct replica *replica, struct request *request)
     request->state = REQUEST_QUEUED;
     request->admitted_term = 0;
     request->sequence.state = SEQUENCE_UNKNOWN;
+    request->prefers_local = false;
     list_push_back(&replica->queue, &request->link);
     replica_signal(replica);
 }
@@ -319,6 +320,9 @@ begin(struct replica *replica, struct request *request)
 {
     struct host *host = replica->host;
     skein_assert(host->magic == REPLICA_MAGIC);
+    skein_assert(!request->prefers_local ||
+                 (request->kind == REPLICA_READ && request->level == REPLICA_LINEARIZABLE &&
+                  !request->is_unconfirmed));
     int rc = admit(replica, request);
     if (rc < 0) {
         bytes_unref(&request->command);
@@ -465,6 +469,7 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
                             .level = call->level,
                             .stale_ns = call->stale_ns,
                             .is_unconfirmed = call->is_unconfirmed,
+                            .prefers_local = call->prefers_local,
                             .generation = call->generation,
                             .in_session = in_session,
                             .is_control = is_control,

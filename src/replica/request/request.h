@@ -63,6 +63,7 @@ struct request {
     bool is_inquiry;     /* a control command that changes nothing (replica/outcome.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
     bool is_unconfirmed; /* as in replica_call */
+    bool prefers_local;  /* likewise, until it is left to the leader */
     bool keeps_stamp;    /* its caller waits elsewhere, and may have given up */
     uint32_t generation; /* replica/fence.h */
     enum resolve_need resolve_need;

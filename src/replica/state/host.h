@@ -66,6 +66,7 @@ struct peer {
     bool takes_timing;       /* as its last status message on this connection said */
     bool takes_pieces;       /* likewise */
     bool takes_streams;      /* likewise */
+    bool shares_timing;      /* likewise: it has this node's tick and election ticks */
     bool has_status_msg;     /* status_msg.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * status message was for; 0: none */

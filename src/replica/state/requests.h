@@ -3,6 +3,7 @@
 #define REPLICA_STATE_REQUESTS_H
 
 #include "base/list.h"
+#include "base/wire.h"
 #include "core/group_commit.h"
 #include "replica/order.h"
 #include "skein/fiber.h"
@@ -67,6 +68,12 @@ struct read_time {
     uint64_t next_ms, next_index; /* the machine's earliest timer, as of that applied index */
 };
 
+/* What the leader has yet to hear of a follower's reads (request/read_report.h). */
+struct read_report {
+    struct wire_writer marks;
+    uint64_t load_bytes; /* as in struct group_load */
+};
+
 /* The reads of one Raft group, and the rounds of heartbeats that confirm them. */
 struct replica_reads {
     struct skein_list batches;
@@ -79,6 +86,10 @@ struct replica_reads {
     bool beat_for_all; /* this round's heartbeats are a tick's */
     uint32_t beat_answer_count;
     struct read_time time;
+    struct read_report report;
+    /* A read was forwarded because this index was not applied in time (request/follower_reads.h).
+     */
+    uint64_t missed_index;
     struct returning returning;
 };
 

@@ -415,6 +415,8 @@ envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_ms
     wire_put_u32(out, status_msg->sync_us);
     wire_put_u8(out, status_msg->declines);
     wire_put_u8(out, status_msg->complains);
+    wire_put_u64(out, status_msg->tick_ns);
+    wire_put_u32(out, status_msg->election_ticks);
 }
 
 int
@@ -463,8 +465,11 @@ envelope_get_status_msg(struct bytes frame, struct envelope_status_msg *out_stat
         status_msg.sync_us = wire_get_u32(&in);
         status_msg.declines = wire_get_u8(&in) != 0;
     }
-    if (version >= STATUS_MSG_VERSION_COMPLAINT)
+    if (version >= STATUS_MSG_VERSION_COMPLAINT) {
         status_msg.complains = wire_get_u8(&in) != 0;
+        status_msg.tick_ns = wire_get_u64(&in);
+        status_msg.election_ticks = wire_get_u32(&in);
+    }
     bool whole = version > STATUS_MSG_VERSION ? !in.failed : wire_done(&in);
     if (!whole || version == 0 || status_msg.rank > RAFT_RANK_MAX || status_msg.edition.log == 0 ||
         status_msg.edition.machine == 0)
@@ -577,6 +582,34 @@ envelope_get_quarantine(struct bytes frame, struct envelope_quarantine *out_mess
     return 0;
 }
 
+void
+envelope_put_read_report(struct wire_writer *out, const struct envelope_read_report *report)
+{
+    wire_put_u8(out, ENVELOPE_READ_REPORT);
+    wire_put_raw(out, report->cluster, sizeof report->cluster);
+    wire_put_u32(out, report->group);
+    wire_put_u32(out, report->load_bytes);
+    wire_put_u32(out, (uint32_t)report->marks.count);
+    wire_put_raw(out, report->marks.data, report->marks.count);
+}
+
+int
+envelope_get_read_report(struct bytes frame, struct envelope_read_report *out_report)
+{
+    struct wire_reader in = wire_reader_of(frame.data, frame.count);
+    uint8_t kind = wire_get_u8(&in);
+    const uint8_t *cluster = wire_get_raw(&in, sizeof out_report->cluster);
+    out_report->group = wire_get_u32(&in);
+    out_report->load_bytes = wire_get_u32(&in);
+    uint32_t marks_bytes = wire_get_u32(&in);
+    const uint8_t *marks = wire_get_raw(&in, marks_bytes);
+    if (!wire_done(&in) || kind != ENVELOPE_READ_REPORT)
+        return -SKEIN_EPROTO;
+    memcpy(out_report->cluster, cluster, sizeof out_report->cluster);
+    out_report->marks = bytes_borrow(marks, marks_bytes);
+    return 0;
+}
+
 int
 envelope_check(struct bytes frame)
 {
@@ -616,6 +649,8 @@ envelope_check(struct bytes frame)
         return envelope_get_roster_at(frame, cluster, &(uint64_t){0}, &roster);
     case ENVELOPE_QUARANTINE:
         return envelope_get_quarantine(frame, &(struct envelope_quarantine){0});
+    case ENVELOPE_READ_REPORT:
+        return envelope_get_read_report(frame, &(struct envelope_read_report){0});
     case ENVELOPE_SIDE:
         return frame.count >= ENVELOPE_SIDE_HEADER_BYTES ? 0 : -SKEIN_EPROTO;
     }

@@ -35,7 +35,8 @@ enum envelope_kind {
     ENVELOPE_ROSTER,         /* replica/reconfig/hint.h */
     ENVELOPE_ROSTER_AT,      /* replica/reconfig/keys.h */
     ENVELOPE_SIDE,           /* replica/control/side.c */
-    ENVELOPE_QUARANTINE      /* replica/recovery/state_copy.c */
+    ENVELOPE_QUARANTINE,     /* replica/recovery/state_copy.c */
+    ENVELOPE_READ_REPORT     /* replica/request/read_report.h */
 };
 
 #define ENVELOPE_SIDE_HEADER_BYTES 17u
@@ -230,6 +231,9 @@ struct envelope_status_msg {
     uint32_t sync_us;
     bool declines;
     bool complains; /* from version 12 on: the sender finds the addressee unreliable */
+    /* From version 12 on, and else 0: the sender's options, on which leases depend. */
+    uint64_t tick_ns;
+    uint32_t election_ticks;
 };
 void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
 int envelope_get_status_msg(struct bytes frame,
@@ -276,6 +280,16 @@ struct envelope_quarantine {
 void envelope_put_quarantine(struct wire_writer *out, const struct envelope_quarantine *message);
 int envelope_get_quarantine(struct bytes frame,
                             struct envelope_quarantine *out_message) SKEIN_MUST_CHECK;
+
+/* u8 kind | 16 cluster | u32 group | u32 load bytes | u32 bytes | the machine's use marks */
+struct envelope_read_report {
+    uint8_t cluster[16];
+    uint32_t group, load_bytes;
+    struct bytes marks; /* a view */
+};
+void envelope_put_read_report(struct wire_writer *out, const struct envelope_read_report *report);
+int envelope_get_read_report(struct bytes frame,
+                             struct envelope_read_report *out_report) SKEIN_MUST_CHECK;
 
 /* envelope_check - decode whatever @frame is and drop it, as the inbox would; for the fuzzer. */
 int envelope_check(struct bytes frame);

@@ -260,12 +260,13 @@ test_status_msg_sample(void **state)
     wire_put_raw(&out, "\x03\x02\0\0\x01", 5);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
     assert_true(status_msg.sync_us == 515 && status_msg.declines && !status_msg.complains);
-    out.data[1] = 12; /* version 12 adds the complaint */
-    wire_put_raw(&out, "\x01", 1);
+    out.data[1] = 12; /* version 12 adds the complaint and the timing */
+    wire_put_raw(&out, "\x01\x04\x02\0\0\0\0\0\0\x0a\0\0\0", 13);
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
-    assert_true(status_msg.complains);
+    assert_true(status_msg.complains && status_msg.tick_ns == 516 &&
+                status_msg.election_ticks == 10);
     out.data[1] = 7;
-    out.count -= 22;
+    out.count -= 34;
     check_whole(&out);
     out.data[out.count - 26] = REPLICA_NODES_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
@@ -458,6 +459,23 @@ test_broken_frames(void **state)
     wire_writer_deinit(&out);
 }
 
+static void
+test_read_report_sample(void **state)
+{
+    static const uint8_t sample[] = "\x0f"
+                                    "0123456789abcdef"
+                                    "\x02\0\0\0\x01\x04\0\0\x04\0\0\0mark";
+    struct envelope_read_report report;
+    struct wire_writer out = {0};
+    assert_int_equal(envelope_get_read_report(bytes_borrow(sample, sizeof sample - 1), &report), 0);
+    assert_true(report.group == 2 && report.load_bytes == 1025 && report.marks.count == 4);
+    envelope_put_read_report(&out, &report);
+    assert_int_equal(out.count, sizeof sample - 1);
+    assert_memory_equal(out.data, sample, out.count);
+    check_whole(&out);
+    wire_writer_deinit(&out);
+}
+
 int
 main(void)
 {
@@ -465,6 +483,7 @@ main(void)
         cmocka_unit_test(test_timing_samples),
         cmocka_unit_test(test_status_msg),
         cmocka_unit_test(test_status_msg_sample),
+        cmocka_unit_test(test_read_report_sample),
         cmocka_unit_test(test_pending_change),
         cmocka_unit_test(test_garbage),
         cmocka_unit_test(test_broken_frames),

@@ -232,7 +232,7 @@ admin_update_config(struct admin_call *call)
         count++;
     }
     for (size_t i = 0; i < count; i++) {
-        if (!admin_change_has_effect(call, changes[i])) {
+        if (!admin_change_suits_cluster(call, changes[i])) {
             mask_secrets(config, settings);
             return;
         }

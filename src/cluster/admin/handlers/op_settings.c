@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Settings for the whole cluster, and what a node reports of its own. */
 #include <inttypes.h>
+#include <strings.h>
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/node.h"
@@ -77,13 +78,56 @@ store(struct admin_call *call, const char *name, const char *value)
         admin_reply(call, json_pack("{s:s,s:s?}", "name", name, "value", value));
 }
 
+/* False, with the result set, unless @node reports this node's values of the options for leases. */
+static bool
+shares_timing(struct admin_call *call, uint32_t node)
+{
+    const struct skein_admin *admin = call->admin;
+    const json_t *uniform = json_object_get(admin_report_of(admin, node, true), "uniform");
+    if (json_array_size(uniform) < ADMIN_UNIFORM_LEASE_COUNT) {
+        admin_fail(call, 409, "refused",
+                   "leases need the same timing on all nodes, but node %u has not reported its "
+                   "options; try again when it is up",
+                   node);
+        return false;
+    }
+    for (size_t i = 0; i < ADMIN_UNIFORM_LEASE_COUNT; i++) {
+        const char *name = admin_uniform_options[i];
+        uint64_t value = (uint64_t)json_integer_value(json_array_get(uniform, i));
+        if (value == config_number(admin->options.config, name))
+            continue;
+        admin_fail(call, 409, "refused",
+                   "leases need the same timing on all nodes, but nodes %u and %u differ in --%s; "
+                   "restart one with the other's value",
+                   admin->node, node, name);
+        return false;
+    }
+    return true;
+}
+
+static bool
+all_share_timing(struct admin_call *call)
+{
+    struct node_list nodes;
+    admin_nodes(call->admin, &nodes);
+    for (uint32_t i = 0; i < nodes.count; i++) {
+        uint32_t node = node_list_at(&nodes, i);
+        if (node != call->admin->node && !shares_timing(call, node))
+            return false;
+    }
+    return true;
+}
+
 bool
-admin_change_has_effect(struct admin_call *call, struct skein_setting change)
+admin_change_suits_cluster(struct admin_call *call, struct skein_setting change)
 {
     struct skein_config_entry entry;
     const struct skein_config *config = call->admin->options.config;
-    if (!change.value || !config || skein_config_get(config, change.name, &entry) < 0 ||
-        strcmp(entry.option->name, "voters") != 0 || strcmp(change.value, "0") == 0 ||
+    if (!change.value || !config || skein_config_get(config, change.name, &entry) < 0)
+        return true;
+    if (strcmp(entry.option->name, "read-level") == 0 && strcasecmp(change.value, "lease") == 0)
+        return all_share_timing(call);
+    if (strcmp(entry.option->name, "voters") != 0 || strcmp(change.value, "0") == 0 ||
         admin_has_discovery(call->admin))
         return true;
     admin_fail(call, 409, "refused",
@@ -104,7 +148,7 @@ admin_set_setting(struct admin_call *call)
     struct skein_setting change = {option->name, admin_text(call->args, "value")};
     if (config_check_change(call->admin->options.config, change, why) < 0)
         admin_fail(call, 409, "refused", "%s", why);
-    else if (admin_change_has_effect(call, change))
+    else if (admin_change_suits_cluster(call, change))
         store(call, change.name, change.value);
 }
 

@@ -188,6 +188,8 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     head[10] = (uint8_t)(outer->op | (attempt->trace ? CALL_TRACED : 0));
     head[11] = (uint8_t)call->kind;
     head[12] = call->is_unconfirmed ? CALL_UNCONFIRMED : (uint8_t)call->level;
+    if (call->prefers_local && attempt->node == shard->node)
+        head[12] = CALL_PREFERS_LOCAL;
     wire_store(head + 13, call->generation, 4);
     wire_store(head + 17, call->stale_ns, 8);
     wire_store(head + 25, call->session, 8);
@@ -381,6 +383,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     }
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
+    if (status < 0 && head->from == shard->node)
+        hint->own_after_ns = skein_deadline_in(SUSPECT_NS);
     if ((status == -SKEIN_ESTALE && needs_stamp(attempt->call)) ||
         (status == 0 && attempt->form == FORM_QUESTION)) {
         renew_stamp(shard, attempt, hint, status, body);

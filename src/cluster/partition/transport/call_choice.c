@@ -162,11 +162,30 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
     return suspect || !call_is_repeatable(attempt->call) ? suspect : silent;
 }
 
+/* Whether a read first tries this node's replica on another shard. That replica needs its link to
+ * @best, so any trouble there is left to the usual choice. */
+static bool
+tries_own_replica(struct partition_shard *shard, const struct attempt *attempt, uint32_t best,
+                  uint64_t now_ns)
+{
+    const struct partition_call *call = attempt->call;
+    if (!call->call.prefers_local || attempt->count > 0 || call->node || !shard->map ||
+        attempt->node != best || best == shard->node ||
+        now_ns < call_hint(shard, call->partition)->own_after_ns)
+        return false;
+    struct partition *partition = partition_map_find(shard->map, call->partition);
+    const struct partition_holder *own =
+        partition ? partition_holder(partition, shard->node) : NULL;
+    return own && own->role == PARTITION_VOTER && !partition_local(shard, call->partition);
+}
+
 void
 call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
     struct choices choices;
     list_choices(shard, attempt->call, &choices);
     attempt->node = choose(shard, &choices, attempt, now_ns);
+    if (tries_own_replica(shard, attempt, choices.nodes[0], now_ns))
+        attempt->node = shard->node;
     attempt->lane = choices.lane;
 }

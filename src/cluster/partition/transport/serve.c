@@ -239,7 +239,9 @@ decode(struct bytes body, struct served *served)
     if (trace)
         memcpy(&served->trace, trace, sizeof served->trace);
     call->is_unconfirmed = kind == REPLICA_READ && level == CALL_UNCONFIRMED;
-    level = call->is_unconfirmed ? REPLICA_LINEARIZABLE : level;
+    call->prefers_local = kind == REPLICA_READ && level == CALL_PREFERS_LOCAL;
+    if (call->is_unconfirmed || call->prefers_local)
+        level = REPLICA_LINEARIZABLE;
     if (in.failed || op >= PARTITION_OP_END || kind > REPLICA_READ || level > REPLICA_STALE ||
         (kind == REPLICA_READ ? call->session != 0 : level != REPLICA_LINEARIZABLE))
         return false;

@@ -6,9 +6,11 @@
  */
 #include "base/units.h"
 #include "kv/machine/evict.h"
+#include "replica/machine.h"
 
 #define SLOTS_MIN 4096u
 #define SLOTS_PER_KEY 2
+#define MARK_BYTES 4u
 /* A frequency is a logarithmic counter in the low byte (Morris 1978), which loses one per minute.
  * The minute of its last use is above it. */
 #define COUNTER_NEW 5u
@@ -18,6 +20,7 @@ struct keyspace_usage {
     bool by_frequency;
     uint32_t clock; /* counts uses, and may wrap around */
     uint64_t slot_count;
+    struct wire_writer *marks; /* during a follower's query; else NULL */
     uint32_t slots[];
 };
 
@@ -63,13 +66,11 @@ counter_of(const struct keyspace *keys, uint32_t slot)
     return counter > minutes ? counter - minutes : 0;
 }
 
-void
-kv_usage_touch(struct keyspace *keys, struct kv_arg key)
+static void
+touch_hash(struct keyspace *keys, uint64_t hash)
 {
-    if (keys->dbs[keys->db].key_count * SLOTS_PER_KEY > keys->usage->slot_count)
-        grow(keys);
     struct keyspace_usage *usage = keys->usage;
-    uint32_t *slot = &usage->slots[kv_keyspace_hash(key) & (usage->slot_count - 1)];
+    uint32_t *slot = &usage->slots[hash & (usage->slot_count - 1)];
     usage->clock++;
     if (!usage->by_frequency) {
         *slot = usage->clock;
@@ -82,6 +83,41 @@ kv_usage_touch(struct keyspace *keys, struct kv_arg key)
         counter +=
             kv_keyspace_mix(usage->clock) % ((counter - COUNTER_NEW) * COUNTER_FACTOR + 1) == 0;
     *slot = minute_of(keys) | counter;
+}
+
+static void
+fit_to_db(struct keyspace *keys, uint8_t db)
+{
+    if (keys->dbs[db].key_count * SLOTS_PER_KEY > keys->usage->slot_count)
+        grow(keys);
+}
+
+void
+kv_usage_touch(struct keyspace *keys, struct kv_arg key)
+{
+    struct wire_writer *marks = keys->usage->marks;
+    uint64_t hash = kv_keyspace_hash(key);
+    fit_to_db(keys, keys->db);
+    touch_hash(keys, hash);
+    if (marks && marks->count + MARK_BYTES <= REPLICA_USE_MARKS_BYTES_MAX)
+        wire_put_u32(marks, (uint32_t)hash);
+}
+
+void
+kv_usage_record(struct keyspace *keys, struct wire_writer *marks)
+{
+    keys->usage->marks = marks;
+}
+
+void
+kv_usage_take_marks(struct keyspace *keys, struct bytes marks)
+{
+    if (!keys->usage)
+        return;
+    for (uint8_t db = 0; db < KV_DB_COUNT; db++)
+        fit_to_db(keys, db);
+    for (size_t at = 0; at + MARK_BYTES <= marks.count; at += MARK_BYTES)
+        touch_hash(keys, wire_load(marks.data + at, MARK_BYTES));
 }
 
 uint64_t

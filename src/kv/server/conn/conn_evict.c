@@ -62,10 +62,12 @@ call(struct kv_server *server, struct kv_slots slots, enum kv_command_kind kind,
                                 .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
     bytes_unref(out_reply);
-    int rc = kv_submit(server, slots, &call, deadline_ns);
-    *out_reply = call.reply;
+    /* Only the leader hears of the reads on all nodes, so it chooses the victims. */
+    struct kv_call routed = {.slots = slots, .call = call, .needs_leader = true};
+    kv_submit_all(server, &routed, 1, deadline_ns);
+    *out_reply = routed.call.reply;
     bytes_unref(&call.command);
-    return rc;
+    return routed.call.status;
 }
 
 static enum outcome

@@ -205,7 +205,7 @@ kv_local_readonly(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
 void
 kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    local->conn->reads.level = REPLICA_LINEARIZABLE;
+    local->conn->reads = (struct kv_read_mode){0};
     kv_reply_simple(local->out, "OK");
 }
 

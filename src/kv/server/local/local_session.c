@@ -141,8 +141,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_conn_log_out(conn);
     conn->info.name[0] = 0;
     conn->db = 0;
-    conn->reads.level = REPLICA_LINEARIZABLE;
-    conn->reads.stale_ns = 0;
+    conn->reads = (struct kv_read_mode){0};
     conn->redirect.is_wanted = local->server->options.redirects;
     kv_reply_simple(local->out, "RESET");
 }

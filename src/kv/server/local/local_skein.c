@@ -92,7 +92,7 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     enum replica_level level = REPLICA_LINEARIZABLE;
     int64_t ms = 0;
     if (argc == 0) {
-        kv_reply_simple(local->out, replica_level_name(conn->reads.level));
+        kv_reply_simple(local->out, replica_level_name(kv_conn_read_level(conn)));
         return;
     }
     while (replica_level_name(level) && !kv_local_is(&argv[0], replica_level_name(level)))
@@ -115,6 +115,7 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     conn->reads.level = level;
+    conn->reads.is_chosen = true;
     conn->reads.stale_ns = (uint64_t)ms * 1000000;
     kv_reply_simple(local->out, "OK");
 }

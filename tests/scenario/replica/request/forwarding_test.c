@@ -10,7 +10,7 @@
 #include "tests/scenario/fixture/counter.h"
 #include "sim/world/disk.h"
 
-#define KIND_END (ENVELOPE_QUARANTINE + 1)
+#define KIND_END (ENVELOPE_READ_REPORT + 1)
 #define WINDOW_IDS UINT64_C(16384) /* docs/design/0003-peer-protocol.md */
 
 /* What a node sends to another. */

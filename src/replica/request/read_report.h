@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_READ_REPORT_H
+#define REPLICA_READ_REPORT_H
+
+#include "base/bytes.h"
+#include "base/wire.h"
+
+/*
+ * A follower tells the leader about the reads that it has answered itself, because the leader
+ * chooses which keys to evict and measures a partition's load. A report is only a hint, so one that
+ * cannot be sent is dropped.
+ */
+
+struct host;
+struct replica;
+
+/* read_report_marks - where the next query appends its use marks (replica_command.use_marks);
+ * NULL on a leader. It first sends those that have piled up. */
+struct wire_writer *read_report_marks(struct replica *replica);
+
+/* read_report_send_marks - call this before sending the leader a request. The marks then share its
+ * packet, and precede a write that may cause an eviction. */
+void read_report_send_marks(struct replica *replica);
+
+/* read_report_tick - send whatever is left. */
+void read_report_tick(struct replica *replica);
+
+/* read_report_on_message - take an ENVELOPE_READ_REPORT. */
+void read_report_on_message(struct host *host, struct bytes message);
+
+#endif
