@@ -14,6 +14,10 @@
 #define BULK_FRAME_BYTES 32
 #define HEAD_BYTES 96
 #define SCAN_COUNT 10
+/* A query costs a round trip between nodes. Without COUNT it therefore takes up to this many steps
+ * of SCAN_COUNT, while its reply is short. */
+#define QUERY_STEPS_MAX 10
+#define SHORT_REPLY_BYTES ((size_t)8 << 10)
 /* Longer patterns are refused: the bound on the work one key costs. */
 #define PATTERN_BYTES_MAX 4096
 
@@ -117,7 +121,7 @@ struct scan {
     struct kv_arg pattern;     /* data NULL: every key */
     const struct kv_arg *type; /* NULL: any */
     const char *bare_option;   /* that leaves out values or scores; NULL: there is none */
-    bool is_bare;
+    bool is_bare, has_count;
 };
 
 static bool
@@ -145,6 +149,7 @@ parse_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint3
     for (uint32_t i = first; i < argc; i += 2) {
         bool has_value = i + 1 < argc;
         if (has_value && kv_exec_is(argv[i], "count")) {
+            scan->has_count = true;
             if (!kv_exec_integer_arg(exec, argv[i + 1], &scan->count))
                 return false;
             if (scan->count < 1) {
@@ -229,27 +234,18 @@ reply_step(struct kv_exec *exec, uint64_t next, struct found *found)
     found_reply(exec, found);
 }
 
-void
-kv_exec_cmd_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
-{
-    struct scan scan = {.count = SCAN_COUNT};
-    struct found found = found_begin(exec);
-    if (parse_cursor(exec, argv[1], &scan.cursor) && parse_scan(exec, argv, argc, 2, &scan))
-        reply_step(exec, scan.cursor <= KEYSPACE_HASH_MAX ? scan_step(exec, &scan, &found) : 0,
-                   &found);
-}
-
-struct element_scan {
+struct walk {
     struct kv_exec *exec;
     struct scan scan;
     struct found found;
     enum kv_type type;
+    struct kv_object *object; /* whose elements are scanned; NULL: the keys are */
 };
 
 static void
 add_element(void *owner, const struct kv_element *element)
 {
-    struct element_scan *walk = owner;
+    struct walk *walk = owner;
     struct kv_arg pattern = walk->scan.pattern, value = element->value;
     char text[KV_DOUBLE_BYTES_MAX];
     if (pattern.data && !is_all(pattern) && !matches(walk->exec, pattern, element->name))
@@ -261,21 +257,70 @@ add_element(void *owner, const struct kv_element *element)
         walk->exec->too_large = true;
 }
 
+/* Advances the cursor, which is 0 at the end. */
+static void
+take_step(struct walk *walk)
+{
+    struct scan *scan = &walk->scan;
+    if (walk->object)
+        scan->cursor =
+            kv_elements_scan(walk->object, scan->cursor, (uint64_t)scan->count,
+                             kv_compat_scan_bits(walk->exec->edition), add_element, walk);
+    else if (scan->cursor <= KEYSPACE_HASH_MAX)
+        scan->cursor = scan_step(walk->exec, scan, &walk->found);
+    else
+        scan->cursor = 0;
+}
+
+/* A session may keep the reply of a batch in the log, so there every release takes one step. */
+static bool
+wants_more(const struct walk *walk)
+{
+    if (walk->scan.has_count || walk->exec->keys->query_ms == 0 || walk->exec->too_large)
+        return false;
+    size_t bytes = walk->found.keys.count;
+    return walk->scan.cursor != 0 && bytes < SHORT_REPLY_BYTES &&
+           bytes < walk->found.bytes_max / QUERY_STEPS_MAX;
+}
+
+static void
+walk_and_reply(struct walk *walk)
+{
+    take_step(walk);
+    for (int step = 1; step < QUERY_STEPS_MAX && wants_more(walk); step++) {
+        const struct walk before = *walk;
+        take_step(walk);
+        if (walk->exec->too_large) { /* an optional step must not make the call fail */
+            walk->exec->too_large = false;
+            walk->scan.cursor = before.scan.cursor;
+            walk->found.keys.count = before.found.keys.count;
+            walk->found.count = before.found.count;
+            break;
+        }
+    }
+    reply_step(walk->exec, walk->scan.cursor, &walk->found);
+}
+
+KV_EXEC_COMMAND(scan)
+{
+    struct walk walk = {exec, {.count = SCAN_COUNT}, found_begin(exec)};
+    if (parse_cursor(exec, argv[1], &walk.scan.cursor) &&
+        parse_scan(exec, argv, argc, 2, &walk.scan))
+        walk_and_reply(&walk);
+}
+
 static void
 scan_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, enum kv_type type)
 {
-    struct element_scan walk = {exec, {.count = SCAN_COUNT}, found_begin(exec), type};
     struct kv_object object;
+    struct walk walk = {exec, {.count = SCAN_COUNT}, found_begin(exec), type, &object};
     if (type != KV_SET)
         walk.scan.bare_option = type == KV_HASH ? "novalues" : "noscores";
     if (!parse_cursor(exec, argv[2], &walk.scan.cursor) ||
         !kv_exec_open(exec, &object, argv[1], type))
         return;
     if (object.count == 0 || parse_scan(exec, argv, argc, 3, &walk.scan))
-        reply_step(exec,
-                   kv_elements_scan(&object, walk.scan.cursor, (uint64_t)walk.scan.count,
-                                    kv_compat_scan_bits(exec->edition), add_element, &walk),
-                   &walk.found);
+        walk_and_reply(&walk);
     kv_object_close(&object);
 }
 
