@@ -475,9 +475,8 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 /* The status of a MESH_PACKED_CALL that could not be unpacked, and so has had no effect. */
 #define CALL_NO_TEXT (-0xffff)
 #define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
-#define CALL_PREFERS_LOCAL                                                \
-    0x81u /* likewise prefers_local, and only between a node's own shards \
-           */
+/* Likewise replica_call.prefers_local, which is sent only between a node's own shards. */
+#define CALL_PREFERS_LOCAL 0x81u
 /* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
  */
 #define REPLY_STAGES_AT 12u

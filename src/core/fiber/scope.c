@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "core/fiber/recall.h"
 #include "core/sched/internal.h"
 #include "skein/error.h"
 
@@ -52,6 +53,19 @@ skein_scope_cancel(struct skein_scope *scope)
     scope->cancelled = true;
     list_for_each (link, &scope->fibers)
         fiber_cancel(LIST_ENTRY(link, struct skein_fiber, scope_link));
+}
+
+void
+fiber_recall(struct skein_fiber *fiber)
+{
+    fiber_cancel(fiber);
+}
+
+void
+fiber_end_recall(void)
+{
+    struct skein_fiber *fiber = fiber_self();
+    fiber->cancelled = fiber->scope->cancelled;
 }
 
 void

@@ -41,6 +41,7 @@
 #include "base/units.h"
 #include "cluster/partition/node.h"
 #include "core/fiber/admission.h"
+#include "core/fiber/recall.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/types/stream.h"
 #include "kv/server/conn.h"
@@ -86,6 +87,7 @@ struct kv_block {
     bool has_waited;            /* the client counts as blocked */
     const char *ending;         /* the reply with which another fiber has ended the wait, or NULL */
     struct skein_waitq changed; /* one of the last three fields, or has_input_ended */
+    struct skein_fiber *asker;  /* the connection's fiber while it asks for a turn, or NULL */
 };
 
 static const char timed_out[] = "*-1\r\n";
@@ -94,6 +96,15 @@ static uint64_t
 earlier(uint64_t a_ns, uint64_t b_ns)
 {
     return a_ns < b_ns ? a_ns : b_ns;
+}
+
+static void
+note_change(void *arg)
+{
+    struct kv_block *block = arg;
+    skein_wake_all(&block->changed);
+    if (block->asker)
+        fiber_recall(block->asker);
 }
 
 /* ---- the command ---- */
@@ -371,7 +382,7 @@ count_as_blocked(struct kv_block *block)
     skein_assert(!block->has_waited);
     block->has_waited = true;
     block->conn->server->blocked.count++;
-    skein_wake_all(&block->changed);
+    note_change(block);
 }
 
 /* @reply is the first KV_BLOCKED, of an attempt that began at @begun_ns (invariant 4). */
@@ -440,7 +451,7 @@ static void
 give_turn(struct kv_block *block)
 {
     block->retry_ns = 0;
-    skein_wake_all(&block->changed);
+    note_change(block);
 }
 
 /* The keys that a client waits for in one partition. */
@@ -506,7 +517,30 @@ state_now(const struct kv_block *block)
     return now_ns >= block->retry_ns ? ATTEMPTING : WAITING;
 }
 
-/* A further fiber asks each partition. Without room for one, the client attempts in its place. */
+static uint64_t
+wait_end_ns(const struct kv_block *block)
+{
+    return earlier(block->deadline_ns, earlier(block->retry_ns, block->handover_ns));
+}
+
+/* The connection's own fiber asks, because stacks are scarce before Linux 6.13. */
+static void
+ask_until_change(struct asking *asking)
+{
+    struct kv_block *block = asking->block;
+    struct skein_timer timer;
+    skein_timer_init(&timer, note_change, block);
+    if (wait_end_ns(block) != SKEIN_NEVER)
+        skein_timer_arm(&timer, wait_end_ns(block));
+    block->asker = skein_fiber_self();
+    ask_for_turn(asking);
+    block->asker = NULL;
+    fiber_end_recall();
+    skein_timer_cancel(&timer);
+}
+
+/* Each partition after the first needs a further fiber. Without room for one, the client attempts
+ * in its place. */
 static enum block_state
 await_turn(struct kv_block *block)
 {
@@ -518,13 +552,14 @@ await_turn(struct kv_block *block)
     skein_assert(block->has_waited);
     struct asking *askings = divide_keys(block, &count);
     skein_scope_init(&scope);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 1; i < count; i++)
         if (skein_spawn(&scope, "blocked client", ask_for_turn, &askings[i], SKEIN_STACK_SMALL) < 0)
             block->retry_ns = earlier(block->retry_ns, skein_deadline_in(KV_WAIT_NS));
     block->conn->receiving = true;
+    if (count > 0)
+        ask_until_change(&askings[0]);
     while ((state = state_now(block)) == WAITING)
-        (void)!skein_wait(&block->changed, earlier(block->deadline_ns,
-                                                   earlier(block->retry_ns, block->handover_ns)));
+        (void)!skein_wait(&block->changed, wait_end_ns(block));
     block->conn->receiving = false;
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
@@ -665,7 +700,7 @@ read_ahead(void *arg)
         return;
     block->has_input_ended = true;
     retract(block);
-    skein_wake_all(&block->changed);
+    note_change(block);
     while (!is_stranded(block))
         if (skein_sleep(skein_deadline_in(RETRY_NS)) == -SKEIN_ECANCELED)
             return;
@@ -724,7 +759,7 @@ end_wait(struct kv_block *block, const char *reply)
 {
     block->ending = reply;
     retract(block);
-    skein_wake_all(&block->changed);
+    note_change(block);
 }
 
 bool
