@@ -192,7 +192,7 @@ test_status_msg(void **state)
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
     out.data[1] = 1; /* the first one ends with the port */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
-    out.count -= 83; /* the third one with the edition */
+    out.count -= 95; /* the third one with the edition */
     out.data[1] = 3;
     assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);
