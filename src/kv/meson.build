@@ -67,7 +67,7 @@ kv_server_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'serve
   'server/txn/remote_keys.c', 'server/txn/remote_pages.c', 'server/txn/remote_emit.c',
   'server/txn/contention.c', 'server/txn/explain.c', 'server/txn/request.c',
   'server/barrier.c', 'server/txn/forecast.c', 'server/txn/forward.c', 'server/txn/large.c',
-  'server/conn/turn_order.c')
+  'partition/turn_order.c', 'partition/turn_place.c', 'partition/turn_submit.c', 'server/conn/turn_plan.c')
 
 # As LMDB, these are for the program alone.
 lua = libs['lua']
@@ -109,7 +109,7 @@ if build_tests
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
-    '../compat/server/server_edition', 'fanout', 'feed/filter', 'feed/follower', 'functions', 'acl_cache', 'conn/turn_order', 'txn/attempt', 'wait']
+    '../compat/server/server_edition', 'fanout', 'feed/filter', 'feed/follower', 'functions', 'acl_cache', '../partition/turn_order', 'conn/turn_plan', 'txn/attempt', 'wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')

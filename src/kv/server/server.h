@@ -71,7 +71,7 @@ struct kv_server_options {
     uint32_t node;
     bool is_member;        /* of the root */
     bool is_witness;       /* a member without data (conn_witness.c) */
-    bool orders_pipelines; /* a turn has one batch (conn_turn.c) */
+    bool orders_pipelines; /* a turn has one batch (kv/partition/turn_place.c) */
     bool redirects;        /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
     enum replica_level read_level; /* of clients that choose none: linearizable or lease */

@@ -117,7 +117,7 @@ is_large_for_room(const struct kv_conn *conn, const struct kv_command *command,
 static bool
 may_leave_to_leader(const struct kv_conn *conn, const struct kv_turn *turn)
 {
-    return turn && turn->edition >= KV_EDITION_DIVIDED && turn->kind == KV_TURN_PARALLEL &&
+    return turn && turn->edition >= KV_EDITION_DIVIDED && !kv_turn_is_transaction(turn->kind) &&
            !conn->migration.current && kv_room_is_limited(conn->server->options.room);
 }
 
@@ -151,9 +151,9 @@ kv_conn_draw_allowance(struct kv_conn *conn, struct kv_turn *turn, const struct 
     if (command->growth != KV_GROWS_BY_ARGUMENTS) {
         uint64_t more_bytes =
             amplified_bytes(command, argv, argc, conn->server->options.limits.value_bytes_max);
-        if (may_leave_to_leader(conn, turn) &&
-            (turn->limits_growth || more_bytes > *allowance_bytes / AMPLIFIED_SHARE))
-            turn->limits_growth = true;
+        if (may_leave_to_leader(conn, turn) && (turn->traits & KV_TRAIT_LIMITS_GROWTH ||
+                                                more_bytes > *allowance_bytes / AMPLIFIED_SHARE))
+            turn->traits |= KV_TRAIT_LIMITS_GROWTH;
         else
             bytes += more_bytes;
     }

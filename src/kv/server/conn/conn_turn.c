@@ -1,72 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collecting a turn (kv/server/conn/turn.h): which batch takes a command, and when none can. */
+/* Collecting a turn (kv/server/conn/turn.h): adding commands to its batch until that is full. */
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/sometimes.h"
-#include "kv/compat/features.h"
 #include "kv/machine/exec.h"
-#include "kv/server/conn.h"
+#include "kv/server/conn/turn_partitions.h"
 #include "kv/server/conn/watch.h"
-#include "skein/timer.h"
 
 #define WIDE_COMMANDS_MAX (16 * KV_CONN_BATCH_COMMANDS)
-/* A transaction takes as long as about so many turns, so fewer are not worth its locks. */
-#define BULK_CUTS_MIN 3u
-/* It takes the CPU time of far more, when turns share their commits with other clients. */
-#define BULK_CUTS_AMONG_CLIENTS 32u
-/* A shorter bulk turn does not promise that the next window needs one too. */
-#define BULK_ENTRIES_MIN 8u
-/* After so many entries in a row that need no order, the pipeline goes on without locks. */
-#define BULK_UNORDERED_MAX 32u
 
-/* What becomes an entry. */
-struct unit {
-    const struct kv_command *command; /* NULL: a MULTI */
-    const struct kv_arg *argv;
-    uint32_t argc;
-    size_t bytes;
-    const struct kv_conn_multi *multi;
-};
-
-/* The verdict on a unit, unless it is 1 + the number of the batch that takes it. */
-enum { TURN_IS_FULL = 0, TURN_IS_CUT = -1 /* by the order among partitions */ };
-
-static struct kv_slots
-slots_of(const struct unit *unit)
-{
-    return unit->command ? kv_route(unit->command, unit->argv, unit->argc) : unit->multi->slots;
-}
-
-/* NULL if the unit is for several partitions. */
-static const struct kv_part *
-part_of(const struct kv_conn *conn, const struct unit *unit)
-{
-    const struct kv_layout *layout = conn->server->layout;
-    if (layout->count == 1)
-        return layout->parts;
-    if (unit->command && kv_routes_by_first_argument(unit->command))
-        return kv_layout_owner(layout, kv_slot(unit->argv[1]));
-    return kv_layout_find(layout, slots_of(unit));
-}
-
-/* A message often announces the writes before it, which other partitions must then have. A script
- * may use their keys, and a MULTI may do either. */
-static bool
-follows_all(const struct kv_conn *conn, const struct unit *unit)
-{
-    return !unit->command || unit->command->script || unit->command->publishes || conn->watch ||
-           conn->server->options.orders_pipelines;
-}
-
-static bool
-has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
-         uint32_t at)
+bool
+kv_turn_has_room(const struct kv_conn *conn, const struct kv_turn *turn,
+                 const struct kv_turn_unit *unit, uint32_t at)
 {
     const struct kv_command *command = unit->command;
     /* The scripts of a batch share the time that the leader gives it without warning its peers. */
-    if (turn->is_wide && turn->count >= KV_CONN_BATCH_COMMANDS &&
-        (turn->has_script || (command ? command->script : unit->multi->has_script)))
+    if (turn->traits & KV_TRAIT_WIDE && turn->count >= KV_CONN_BATCH_COMMANDS &&
+        (turn->traits & KV_TRAIT_SCRIPT || (command ? command->script : unit->multi->has_script)))
         return false;
     if (turn->count == turn->entries_max || turn->count == conn->turns.entries_max ||
         turn->commands_left < (command ? 1 : unit->multi->count))
@@ -76,23 +26,21 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct un
     return conn->server->turn.batches[at - 1].data.count + unit->bytes <= turn->bytes_max;
 }
 
-static void
-open_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_turn_kind kind)
+void
+kv_turn_open(struct kv_conn *conn, struct kv_turn *turn, enum kv_turn_kind kind)
 {
     skein_assert(!conn->server->turn.is_open); /* invariant 1 */
     conn->server->turn.is_open = true;
     turn->edition = kv_server_edition(conn->server);
     turn->kind = kind;
-    turn->has_script = turn->has_multi = turn->has_costly_multi = false;
-    turn->has_spanning_multi = turn->limits_growth = false;
-    turn->late_batches = turn->brief_count = turn->fast_read_count = turn->unordered_count = 0;
-    turn->spanning_count = 0;
+    turn->spread = (struct kv_turn_spread){0};
     turn->entries = turn->first_entries;
     turn->capacity = BASE_COUNT_OF(turn->first_entries);
-    turn->is_wide = conn->input.is_wide && turn->entries_max == KV_TURN_FIRST_TRY && !conn->watch &&
-                    kind != KV_TURN_SPANNING;
-    turn->commands_left = turn->is_wide ? WIDE_COMMANDS_MAX : KV_CONN_BATCH_COMMANDS;
-    if (turn->is_wide && kind == KV_TURN_PARALLEL)
+    bool is_wide = conn->input.is_wide && turn->entries_max == KV_TURN_FIRST_TRY && !conn->watch &&
+                   kind != KV_TURN_SPANNING;
+    turn->traits = is_wide ? KV_TRAIT_WIDE : 0;
+    turn->commands_left = is_wide ? WIDE_COMMANDS_MAX : KV_CONN_BATCH_COMMANDS;
+    if (is_wide && kind != KV_TURN_BULK)
         turn->bytes_max = KV_WINDOW_BYTES_MAX;
     else if (turn->entries_max != KV_TURN_FIRST_TRY ||
              (conn->input.is_wide && kind != KV_TURN_BULK))
@@ -101,17 +49,13 @@ open_turn(struct kv_conn *conn, struct kv_turn *turn, enum kv_turn_kind kind)
         turn->bytes_max = KV_CONN_BATCH_BYTES;
 }
 
-static int
-open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part,
-           enum kv_phase phase)
+int
+kv_turn_open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part)
 {
     struct kv_server *server = conn->server;
     struct kv_open_batch *batch = &server->turn.batches[turn->batch_count++];
     skein_assert(batch->data.count == 0);
     batch->part = (uint16_t)(part - server->layout->parts);
-    batch->phase = phase;
-    if (phase == KV_PHASE_LATE)
-        turn->late_batches |= UINT64_C(1) << (turn->batch_count - 1);
     batch->slots = part->slots;
     batch->long_count = 0;
     batch->writes = false;
@@ -119,256 +63,25 @@ open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *par
     kv_batch_begin(&batch->data, &server->options.limits);
     if (batch->is_guarded)
         kv_conn_guard(conn, &batch->data, part->slots, KV_GUARD_LOOK);
-    return server->turn.batch_of_part[batch->phase][batch->part] = (uint8_t)turn->batch_count;
+    return (int)turn->batch_count;
 }
 
-/* ---- transactions ---- */
-
-/* A guard or a redirection concerns a single command. */
-bool
-kv_turn_may_transact(const struct kv_conn *conn, const struct kv_turn *turn)
+/* Returns as kv_turn_place_among_partitions. */
+static inline int
+place(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
 {
-    return !conn->watch && !conn->redirect.is_wanted && turn->entries_max > 1 &&
-           kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
-}
-
-bool
-kv_turn_suits_bulk(const struct kv_command *command)
-{
-    return command->brief || command->publishes ||
-           (kv_command_has_keys(command) && command->reach != KV_REACH_WHOLE &&
-            command->reach != KV_REACH_SORTED && command->reach != KV_REACH_PRODUCT);
-}
-
-/* A unit that needs a silent partition would make the others wait for it. */
-static bool
-may_need_silent(const struct kv_conn *conn, const struct unit *unit, const struct kv_part *part)
-{
-    const struct kv_server *server = conn->server;
-    const struct txn_coordinator *coordinator = &server->txn.coordinator;
-    if (coordinator->silent_count == 0 || part)
-        return part && txn_is_silent(coordinator, part->id);
-    if (!unit->command)
-        return true;
-    struct kv_key_range keys = kv_command_keys(unit->command, unit->argv, unit->argc);
-    for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++) {
-        uint32_t slot = kv_slot(unit->argv[kv_key_at(keys, n)]);
-        if (txn_is_silent(coordinator, kv_layout_owner(server->layout, slot)->id))
-            return true;
-    }
-    return false;
-}
-
-/* Scripts, and small commands that the coordinator would execute anyway. */
-static bool
-joins_spanning(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
-               const struct kv_part *part)
-{
-    const struct kv_command *command = unit->command;
-    return command && (!part || command->script) && command->scatter == KV_SCATTER_REFUSED &&
-           command->kind == KV_WRITE && command->reach != KV_REACH_WHOLE &&
-           kv_command_has_keys(command) && kv_turn_may_transact(conn, turn) &&
-           !may_need_silent(conn, unit, part);
-}
-
-static bool
-joins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
-           const struct kv_part *part)
-{
-    return (unit->command ? kv_turn_suits_bulk(unit->command) : !unit->multi->is_costly) &&
-           kv_turn_may_transact(conn, turn) && !may_need_silent(conn, unit, part);
-}
-
-/* Whether the rest of the window, if it goes on as it has begun, would take so many turns that a
- * transaction is cheaper. A unit without a @part needs one anyway, but can share it with other
- * clients if its keys are contended. */
-static bool
-bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
-{
-    const struct kv_turn_history *history = &conn->turns;
-    const struct kv_server *server = conn->server;
-    uint64_t cuts_min = 0;
-    if (history->cut_count < BULK_CUTS_MIN && !history->follows_bulk)
-        return false;
-    if (skein_coarse_now_ns() < server->turn.contended_until_ns)
-        cuts_min = part ? KV_BULK_LONG_ENTRIES : KV_BULK_LONG_SPANNING;
-    else if (part && server->clients.waiting_count > 0)
-        cuts_min = BULK_CUTS_AMONG_CLIENTS;
-    uint64_t left_bytes = conn->input.end - conn->input.begin;
-    return left_bytes * history->cut_count >= cuts_min * history->parsed_bytes;
-}
-
-/* The order has ended a turn before @unit, or it needs a transaction anyway. */
-static bool
-begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
-            const struct kv_part *part)
-{
-    const struct kv_turn_history *history = &conn->turns;
-    bool writes = unit->command ? unit->command->kind == KV_WRITE : unit->multi->write;
-    return turn->entries_max == KV_TURN_FIRST_TRY &&
-           (bulk_pays(conn, part) || buggify("pipeline.is_bulk")) &&
-           (writes || conn->reads.level != REPLICA_STALE) && /* that needs no leader */
-           conn->input.begin < conn->input.end &&
-           skein_coarse_now_ns() >= history->bulk_paused_until_ns &&
-           kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES) &&
-           joins_bulk(conn, turn, unit, part);
-}
-
-void
-kv_turn_end_window(struct kv_turn_history *history)
-{
-    history->cut_count = 0;
-    history->parsed_bytes = 0;
-    history->follows_bulk = history->had_bulk;
-    history->had_bulk = false;
-}
-
-/* Messages keep their order only within a partition, so each must use the one that it would use
- * without the bulk turn. */
-static void
-direct_messages(struct wire_writer *batch, struct kv_slots slots)
-{
-    static const uint8_t name = KV_INTERNAL_SHARED;
-    uint8_t slot[2];
-    wire_store(slot, kv_slots_is_empty(slots) ? 0 : slots.first, sizeof(slot));
-    kv_batch_add(batch, (const struct kv_arg[]){{&name, 1}, {slot, sizeof(slot)}}, 2);
-}
-
-/* The few entries before a bulk turn become part of it, which saves them a commit of their own. */
-static bool
-extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
-{
-    struct kv_server *server = conn->server;
-    struct kv_open_batch *batch = server->turn.batches;
-    if (turn->kind != KV_TURN_PARALLEL || turn->batch_count > 1 || turn->count > BULK_ENTRIES_MIN ||
-        turn->has_costly_multi || turn->limits_growth ||
-        batch->data.count + unit->bytes > KV_WINDOW_BYTES_MIN || !has_room(conn, turn, unit, 1) ||
-        txn_is_silent(&server->txn.coordinator, server->layout->parts[batch->part].id) ||
-        !begins_bulk(conn, turn, unit, part_of(conn, unit)))
-        return false;
-    for (uint32_t i = 0; i < turn->count; i++)
-        if (turn->entries[i].multi_count == 0 &&
-            !kv_turn_suits_bulk(&kv_data_commands[turn->entries[i].row]))
-            return false;
-    sometimes("pipeline.rest_runs_as_transaction");
-    struct wire_writer earlier = batch->data;
-    batch->data = (struct wire_writer){0};
-    kv_batch_begin(&batch->data, &server->options.limits);
-    kv_tracking_mark(conn, &batch->data);
-    direct_messages(&batch->data, batch->slots);
-    kv_batch_append(&batch->data, bytes_borrow(earlier.data, earlier.count));
-    wire_writer_deinit(&earlier);
-    turn->kind = KV_TURN_BULK;
-    turn->bytes_max = KV_CONN_BATCH_BYTES;
-    return true;
-}
-
-/* ---- placing ---- */
-
-static int
-place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
-              const struct kv_part *part)
-{
-    bool needs_order = !part || follows_all(conn, unit) || unit->command->wakes;
-    turn->unordered_count = needs_order ? 0 : turn->unordered_count + 1;
-    turn->spanning_count += !part;
-    conn->turns.had_bulk |= turn->count >= BULK_ENTRIES_MIN;
-    if (turn->unordered_count > BULK_UNORDERED_MAX) {
-        conn->turns.had_bulk = false;
-        kv_turn_end_window(&conn->turns);
-        return TURN_IS_FULL;
-    }
-    return joins_bulk(conn, turn, unit, part) && has_room(conn, turn, unit, 1) ? 1 : TURN_IS_CUT;
-}
-
-/* A message follows all earlier commands if the only late ones are in its own partition. */
-static bool
-may_be_late_message(const struct kv_conn *conn, const struct kv_turn *turn, const struct unit *unit,
-                    size_t index)
-{
-    uint32_t own = conn->server->turn.batch_of_part[KV_PHASE_LATE][index];
-    return unit->command && unit->command->publishes && !turn->has_script && !turn->has_multi &&
-           !conn->watch && !conn->server->options.orders_pipelines &&
-           turn->late_batches == (own ? UINT64_C(1) << (own - 1) : 0);
-}
-
-static int
-place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
-                   const struct kv_part *part)
-{
-    struct kv_turn_batches *open = &conn->server->turn;
-    size_t index = (size_t)(part - conn->server->layout->parts);
-    enum kv_phase phase = KV_PHASE_EARLY;
-    bool is_late = open->batch_of_part[KV_PHASE_LATE][index] != 0;
-    bool has_other_batches = turn->batch_count > (open->batch_of_part[phase][index] != 0);
-    if (has_other_batches && (turn->has_script || turn->has_multi || follows_all(conn, unit))) {
-        if (!may_be_late_message(conn, turn, unit, index))
-            return TURN_IS_CUT;
-        is_late = true;
-    }
-    if (unit->command) {
-        phase = kv_turn_order_place(&open->order, part->id, is_late, unit->command);
-        if (phase == KV_PHASE_NEXT_TURN)
-            return TURN_IS_CUT;
-    }
-    uint32_t at = open->batch_of_part[phase][index];
-    if (turn->count > 0 && !has_room(conn, turn, unit, at))
-        return TURN_IS_FULL;
-    return at ? (int)at : open_batch(conn, turn, part, phase);
-}
-
-static int
-place_in_open_turn(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
-{
-    const struct kv_part *part = part_of(conn, unit);
-    switch (turn->kind) {
-    case KV_TURN_PARALLEL:
-        return part ? place_in_partition(conn, turn, unit, part) : TURN_IS_CUT;
-    case KV_TURN_SPANNING:
-        if (!joins_spanning(conn, turn, unit, part))
-            return TURN_IS_CUT;
-        return has_room(conn, turn, unit, 1) ? 1 : TURN_IS_FULL;
-    default:
-        return place_in_bulk(conn, turn, unit, part);
-    }
-}
-
-/* Returns 1 + the number of the unit's batch, 0 if it must run alone, or as kv_turn_end. */
-static int
-place(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit)
-{
-    int verdict = turn->count > 0 ? place_in_open_turn(conn, turn, unit) : TURN_IS_FULL;
-    if (verdict > 0)
-        return verdict;
-    if (verdict == TURN_IS_CUT) {
-        conn->turns.cut_count++;
-        if (extend_to_bulk(conn, turn, unit))
+    if (turn->count > 0 && turn->kind == KV_TURN_PLAIN) {
+        if (kv_turn_has_room(conn, turn, unit, 1))
             return 1;
+        int rc = kv_turn_end(conn, turn);
+        if (rc < 0)
+            return rc;
     }
-    int rc = kv_turn_end(conn, turn);
-    if (rc < 0)
-        return rc;
-    /* The layout changes only while this fiber is suspended, so from here on it stays. */
-    const struct kv_part *part = part_of(conn, unit);
-    bool spans = !part && joins_spanning(conn, turn, unit, part);
-    bool is_alone = !part && !spans;
-    if (is_alone && verdict != TURN_IS_CUT)
-        conn->turns.cut_count++;
-    if ((verdict == TURN_IS_CUT || is_alone) && begins_bulk(conn, turn, unit, part)) {
-        sometimes("pipeline.rest_runs_as_transaction");
-        open_turn(conn, turn, KV_TURN_BULK);
-    } else if (spans) {
-        open_turn(conn, turn, KV_TURN_SPANNING);
-    } else if (part) {
-        open_turn(conn, turn, KV_TURN_PARALLEL);
-        return place_in_partition(conn, turn, unit, part);
-    } else {
-        return 0;
-    }
-    return open_batch(conn, turn, conn->server->layout->parts, KV_PHASE_EARLY);
+    if (turn->count > 0 || conn->server->layout->count > 1)
+        return kv_turn_place_among_partitions(conn, turn, unit);
+    kv_turn_open(conn, turn, KV_TURN_PLAIN);
+    return kv_turn_open_batch(conn, turn, conn->server->layout->parts);
 }
-
-/* ---- adding ---- */
 
 static void
 grow_entries(struct kv_turn *turn)
@@ -382,21 +95,15 @@ grow_entries(struct kv_turn *turn)
 }
 
 static inline struct kv_open_batch *
-add_entry(struct kv_conn *conn, struct kv_turn *turn, const struct unit *unit,
-          struct kv_turn_entry entry)
+add_entry(struct kv_conn *conn, struct kv_turn *turn, struct kv_turn_entry entry)
 {
     struct kv_open_batch *batch = &conn->server->turn.batches[entry.batch];
     if (turn->count == turn->capacity)
         grow_entries(turn);
     entry.reply_at = (uint32_t)conn_buffer_pending(conn);
     turn->entries[turn->count++] = entry;
-    /* A coordinator must know the origin before it hands any command to a partition. */
-    if (conn->tracker &&
-        (turn->kind == KV_TURN_BULK ? turn->count == 1 : entry.writes && !batch->writes))
+    if (conn->tracker && entry.writes && !batch->writes && turn->kind != KV_TURN_BULK)
         kv_tracking_mark(conn, &batch->data);
-    if (turn->kind == KV_TURN_BULK &&
-        (!unit->command || unit->command->script || unit->command->publishes))
-        direct_messages(&batch->data, slots_of(unit));
     batch->writes |= entry.writes;
     return batch;
 }
@@ -405,49 +112,39 @@ int
 kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
 {
-    struct unit unit = {command, argv, argc, 4};
+    struct kv_turn_unit unit = {command, argv, argc, 4};
     for (uint32_t i = 0; i < argc; i++)
         unit.bytes += 4 + argv[i].count;
-    /* With one partition, only the size decides. */
-    bool fits = turn->count > 0 && conn->server->layout->count == 1 &&
-                turn->kind == KV_TURN_PARALLEL && has_room(conn, turn, &unit, 1);
-    int at = fits ? 1 : place(conn, turn, &unit);
+    int at = place(conn, turn, &unit);
     if (at <= 0)
         return at < 0 ? at : KV_TURN_ALONE;
     struct kv_turn_entry entry = {.writes = command->kind == KV_WRITE,
                                   .batch = (uint8_t)(at - 1),
                                   .row = (uint8_t)(command - kv_data_commands)};
-    struct kv_open_batch *batch = add_entry(conn, turn, &unit, entry);
+    struct kv_open_batch *batch = add_entry(conn, turn, entry);
     struct kv_context context = kv_conn_context(conn);
     kv_conn_batch_add(conn, &batch->data, &context, command, argv, argc);
-    /* Only an option can make a brief command reply at length. */
-    bool is_brief =
-        command->brief && (argc <= 3 || kv_command_replies_briefly(command, argv, argc));
-    batch->long_count += !is_brief && !command->publishes;
+    uint32_t traits = kv_turn_traits_of(command, argv, argc);
+    batch->long_count += (traits & (KV_TRAIT_NOT_BRIEF | KV_TRAIT_MESSAGE)) == KV_TRAIT_NOT_BRIEF;
     turn->commands_left--;
-    turn->has_script |= command->script;
-    turn->brief_count += is_brief;
-    turn->fast_read_count += command->kind == KV_READ && command->flags & KV_FLAG_FAST;
+    turn->traits |= traits;
     return 0;
 }
 
 int
 kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn, const struct kv_conn_multi *multi)
 {
-    const struct unit unit = {.bytes = multi->batch.count, .multi = multi};
+    const struct kv_turn_unit unit = {.bytes = multi->batch.count, .multi = multi};
     skein_assert(multi->count > 0 && multi->count <= KV_CONN_BATCH_COMMANDS);
     int at = place(conn, turn, &unit);
     if (at <= 0)
         return at < 0 ? at : KV_TURN_ALONE;
     struct kv_turn_entry entry = {
         .multi_count = multi->count & 0x7fff, .writes = multi->write, .batch = (uint8_t)(at - 1)};
-    struct kv_open_batch *batch = add_entry(conn, turn, &unit, entry);
+    struct kv_open_batch *batch = add_entry(conn, turn, entry);
     kv_batch_append(&batch->data, bytes_borrow(multi->batch.data, multi->batch.count));
     batch->long_count += multi->long_count;
     turn->commands_left -= multi->count;
-    turn->has_script |= multi->has_script;
-    turn->has_multi = true;
-    turn->has_spanning_multi |= turn->kind == KV_TURN_BULK && !part_of(conn, &unit);
-    turn->has_costly_multi |= multi->is_costly;
+    turn->traits |= KV_TRAITS_OF_MULTI | (multi->has_script ? KV_TRAIT_SCRIPT : 0);
     return 0;
 }

@@ -5,7 +5,6 @@
 #include "base/copy.h"
 #include "base/mem.h"
 #include "base/spare.h"
-#include "kv/command/edition.h"
 #include "kv/command/room.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/shared.h"
@@ -36,32 +35,25 @@ kv_turn_command_of(const struct kv_turn_entry *entry)
 
 /* ---- taking ---- */
 
-/* A wide window's turn that is hardly larger than a narrow one's can rely on the same estimate. */
-static bool
-is_long_run(const struct kv_turn_end *ending)
+static struct kv_turn_summary
+summarize(const struct kv_conn *conn, const struct kv_turn *turn)
 {
-    const struct kv_turn *turn = ending->turn;
-    if (!turn->is_wide)
-        return false;
+    uint32_t traits = turn->traits;
     size_t bytes = 0;
     for (uint32_t i = 0; i < turn->batch_count; i++)
-        bytes += ending->conn->server->turn.batches[i].data.count;
-    return turn->count > KV_CONN_BATCH_COMMANDS || bytes > 2 * KV_WINDOW_BYTES_MIN ||
-           turn->has_script || turn->edition < KV_EDITION_DIVIDED;
-}
-
-/* A script can turn its batch into a transaction. Only a mixed one checks that each message was
- * sent before it acknowledges it (kv_attempt_note_message). */
-static bool
-has_message_beside_script(const struct kv_turn_end *ending)
-{
-    const struct kv_turn *turn = ending->turn;
-    if (!turn->has_script || ending->conn->server->layout->count == 1)
-        return false;
-    for (uint32_t i = 0; i < turn->count; i++)
-        if (turn->entries[i].multi_count == 0 && kv_turn_command_of(&turn->entries[i])->publishes)
-            return true;
-    return false;
+        bytes += conn->server->turn.batches[i].data.count;
+    if (turn->count > KV_CONN_BATCH_COMMANDS || bytes > 2 * KV_WINDOW_BYTES_MIN)
+        traits |= KV_TRAIT_LONG;
+    if (turn->entries[turn->count - 1].reply_at > turn->entries[0].reply_at)
+        traits |= KV_TRAIT_LOCAL_BETWEEN;
+    if (turn->entries_max != KV_TURN_FIRST_TRY)
+        traits |= KV_TRAIT_REPEATED;
+    if (conn->watch)
+        traits |= KV_TRAIT_WATCHING;
+    if (conn->tracker)
+        traits |= KV_TRAIT_TRACKING;
+    return (struct kv_turn_summary){turn->kind, traits, turn->edition, turn->count,
+                                    turn->batch_count};
 }
 
 static void
@@ -69,10 +61,6 @@ take_local_replies(struct kv_turn_end *ending)
 {
     const struct kv_turn *turn = ending->turn;
     size_t first_at = turn->entries[0].reply_at;
-    bool has_between = turn->entries[turn->count - 1].reply_at > first_at;
-    ending->is_mixed = turn->edition >= KV_EDITION_SHARED && turn->count > 1 &&
-                       (has_between || turn->has_multi || is_long_run(ending) ||
-                        turn->kind == KV_TURN_BULK || has_message_beside_script(ending));
     if (conn_buffer_pending(ending->conn) == first_at)
         return;
     struct wire_writer *out = conn_buffer_out(ending->conn);
@@ -90,47 +78,41 @@ take_local_replies(struct kv_turn_end *ending)
     ending->local.count = bytes;
 }
 
-/* A read that finds no room for its reply cannot be repeated after a later write, nor can a script
- * after a limit. So the leader or the coordinator must find out before anything is applied. */
 static void
-mark_if_shared(const struct kv_turn_end *ending, struct kv_open_batch *batch,
-               uint64_t allowance_bytes)
+mark_batch(const struct kv_turn_summary *turn, struct kv_open_batch *batch,
+           uint64_t allowance_bytes)
 {
-    const struct kv_turn *turn = ending->turn;
-    if (!batch->writes && !(turn->kind == KV_TURN_BULK && turn->has_script))
+    enum kv_batch_check check = kv_turn_check_of(turn, batch->writes, batch->long_count);
+    if (check == KV_CHECK_NOTHING)
         return;
-    struct kv_shared marks = {.is_strict =
-                                  ending->is_mixed && (batch->long_count > 1 || turn->has_script)};
-    if (turn->limits_growth)
+    struct kv_shared marks = {.is_strict = check == KV_CHECK_STRICT};
+    if (turn->traits & KV_TRAIT_LIMITS_GROWTH)
         marks.growth_bytes_max = allowance_bytes / turn->batch_count + KV_ROOM_SMALL_BYTES;
-    else if (!marks.is_strict && batch->long_count > 1 && turn->kind == KV_TURN_PARALLEL &&
-             turn->edition >= KV_EDITION_DIVIDED)
+    else if (check == KV_CHECK_ESTIMATE)
         marks.growth_bytes_max = UINT64_MAX;
-    if (marks.is_strict || marks.growth_bytes_max)
-        kv_shared_mark(&batch->data, marks);
+    kv_shared_mark(&batch->data, marks);
 }
 
 /* Empties the server's batches, which other connections use once this one suspends. The calls
  * borrow their commands from the one buffer that is returned. It is NULL if there is no memory. */
 static struct bytes_buf *
-take_batches(struct kv_turn_end *ending)
+take_batches(struct kv_turn_end *ending, const struct kv_turn_summary *summary)
 {
     struct kv_conn *conn = ending->conn;
     struct kv_turn_batches *open = &conn->server->turn;
     struct kv_open_batch *batches = open->batches;
     uint32_t count = ending->turn->batch_count;
-    uint64_t allowance_bytes = ending->turn->limits_growth ? kv_conn_take_allowance(conn) : 0;
+    uint64_t allowance_bytes =
+        ending->turn->traits & KV_TRAIT_LIMITS_GROWTH ? kv_conn_take_allowance(conn) : 0;
     size_t bytes = 0, at = 0;
     for (struct kv_open_batch *batch = batches; batch < batches + count; batch++) {
-        skein_assert(batch->data.count > 0 && open->batch_of_part[batch->phase][batch->part] != 0);
+        skein_assert(batch->data.count > 0);
         if (batch->is_guarded)
             kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
-        if (ending->turn->count > 1)
-            mark_if_shared(ending, batch, allowance_bytes);
+        mark_batch(summary, batch, allowance_bytes);
         bytes += batch->data.count;
     }
     ending->is_guarded = batches[0].is_guarded;
-    open->order = (struct kv_turn_order){0};
     open->is_open = false;
     struct bytes whole = {0}; /* a lone large batch is not copied */
     if (count == 1 && bytes >= SPARE_LARGE_BYTES)
@@ -145,7 +127,6 @@ take_batches(struct kv_turn_end *ending)
                                      .count = data->count};
         ending->calls[i] = (struct kv_call){.slots = batches[i].slots,
                                             .call = kv_conn_call(conn, batches[i].writes, command)};
-        open->batch_of_part[batches[i].phase][batches[i].part] = 0;
         at += data->count;
         data->count = 0;
         if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (i == 0 ? 1 : 16))
@@ -210,7 +191,7 @@ was_crowded_out(const struct kv_turn_end *ending, uint32_t place, struct bytes r
         !kv_reply_has_no_room(replies, &ending->conn->server->options.limits))
         return false;
     for (const struct kv_turn_entry *later = entry; later < turn->entries + turn->count; later++)
-        if (later->writes && (later->batch == entry->batch || turn->late_batches))
+        if (later->writes && (later->batch == entry->batch || turn->spread.late_batches))
             return false;
     return true;
 }
@@ -310,7 +291,7 @@ put_replies(struct kv_turn_end *ending)
     struct kv_conn *conn = ending->conn;
     const struct kv_turn *turn = ending->turn;
     struct replica_call *first = &ending->calls->call;
-    if (ending->repeated || turn->has_multi ||
+    if (ending->repeated || turn->traits & KV_TRAIT_MULTI ||
         turn->entries[turn->count - 1].reply_at > turn->entries[0].reply_at)
         return put_each_reply(ending);
     if (turn->batch_count == 1 && first->status == 0 && !may_hold_error(first->reply) &&
@@ -357,11 +338,11 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     if (count == 0)
         return 0;
     struct kv_call one, *calls = count == 1 ? &one : mem_alloc(count * sizeof(*calls));
-    struct kv_turn_end ending = {conn, turn, calls};
-    skein_assert(count <= turn->count && turn->brief_count <= turn->count);
+    const struct kv_turn_summary summary = summarize(conn, turn);
+    struct kv_turn_end ending = {conn, turn, calls, .plan = kv_turn_plan_of(&summary)};
     take_local_replies(&ending);
     int refusal = kv_server_is_congested(server) ? -SKEIN_EBUSY : 0;
-    struct bytes commands = {.buf = take_batches(&ending)};
+    struct bytes commands = {.buf = take_batches(&ending, &summary)};
     refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
     if (refusal == 0)
         kv_turn_submit(&ending);

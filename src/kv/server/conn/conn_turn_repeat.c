@@ -105,7 +105,7 @@ read_entry(const struct kv_turn_end *ending, uint32_t place, struct repeated *ou
     for (uint32_t i = 0; i == 0 || i < entry->multi_count; i++) {
         const struct kv_command *command = read_command(again, reader);
         /* No leader limits the growth of the new turns, so they assume the worst. */
-        if (ending->turn->limits_growth && !command->script)
+        if (ending->turn->traits & KV_TRAIT_LIMITS_GROWTH && !command->script)
             out->needs_room |=
                 !kv_conn_draw_allowance(conn, NULL, command, again->argv, again->argc);
         /* The lock may be a shared one, which stops only writes. */

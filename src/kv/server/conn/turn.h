@@ -6,14 +6,16 @@
 #include "kv/command/command.h"
 #include "kv/group/layout.h"
 #include "kv/server/conn/turn_order.h"
+#include "kv/server/conn/turn_plan.h"
 #include "skein/partition.h"
 
 struct kv_conn;
 struct kv_conn_multi;
 
 /*
- * A turn: what a connection submits together (docs/design/0006-kv-commands.md). conn_turn.c
- * collects it, and turn_end.h describes the rest.
+ * A turn: what a connection submits together (docs/design/0103-turns.md). conn_turn.c collects it,
+ * turn_plan.h chooses how it is carried out, and turn_end.h describes the rest. What only a cluster
+ * with several partitions needs is behind turn_partitions.h.
  *
  * Each entry is a command of the state machine or a whole MULTI. The replies of local commands
  * between them are pending in the connection already, and an entry notes where its own belongs.
@@ -33,22 +35,11 @@ struct kv_conn_multi;
 
 /* The entries_max of a turn that repeats nothing. */
 #define KV_TURN_FIRST_TRY UINT32_MAX
-/* A bulk turn with so many entries pays even if it has to wait for its locks. Fewer are enough if
- * each would be a transaction by itself. */
-#define KV_BULK_LONG_ENTRIES 128u
-#define KV_BULK_LONG_SPANNING 16u
-
-enum kv_turn_kind {
-    KV_TURN_PARALLEL, /* a batch for each partition and phase (turn_order.h) */
-    KV_TURN_SPANNING, /* one transaction, of commands that would each need one */
-    KV_TURN_BULK      /* one transaction, in place of the many turns that the order would need */
-};
 
 struct kv_open_batch {
     struct wire_writer data;
     struct kv_slots slots;
-    uint16_t part; /* its place in the layout */
-    enum kv_phase phase;
+    uint16_t part;       /* its place in the layout */
     uint32_t long_count; /* commands whose replies may be long */
     bool writes, is_guarded;
 };
@@ -56,11 +47,11 @@ struct kv_open_batch {
 /* The batches of the turn under construction, one set for each server. */
 struct kv_turn_batches {
     struct kv_open_batch batches[KV_SERVER_BATCHES_MAX];
-    /* 1 + the index of the batch; 0: none */
+    bool is_open; /* invariant 1 */
+    /* The rest is for several partitions. 1 + the index of each one's batch, or 0. */
     uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
     struct kv_turn_order order;
     uint64_t contended_until_ns; /* a short bulk turn has just met a conflict */
-    bool is_open;                /* invariant 1 */
 };
 
 struct kv_turn_entry {
@@ -71,6 +62,14 @@ struct kv_turn_entry {
     uint8_t row; /* of a single command, in kv_data_commands */
 };
 
+/* How a turn is spread over partitions. It is zeroed in a plain turn. */
+struct kv_turn_spread {
+    uint64_t late_batches;    /* bit: this batch is of KV_PHASE_LATE */
+    uint32_t unordered_count; /* the latest entries of a bulk turn, which did not need it */
+    uint32_t spanning_count;  /* the entries of a bulk turn that are for several partitions */
+    bool has_costly_multi, has_spanning_multi;
+};
+
 struct kv_turn {
     uint32_t entries_max;
     uint32_t count, batch_count;
@@ -79,14 +78,8 @@ struct kv_turn {
     enum kv_turn_kind kind;
     uint32_t commands_left;
     size_t bytes_max; /* of one batch */
-    bool has_script, has_multi, has_costly_multi, has_spanning_multi;
-    bool limits_growth;    /* its leaders are to enforce the allowance (conn_shortage.c) */
-    bool is_wide;          /* its limits are those of a window that has grown */
-    uint64_t late_batches; /* bit: this batch is of KV_PHASE_LATE */
-    uint32_t brief_count;  /* kv_command_replies_briefly */
-    uint32_t fast_read_count;
-    uint32_t unordered_count; /* the latest entries of a bulk turn, which did not need it */
-    uint32_t spanning_count;  /* the entries of a bulk turn that are for several partitions */
+    uint32_t traits;  /* enum kv_trait */
+    struct kv_turn_spread spread;
     uint32_t capacity;
     struct kv_turn_entry *entries, first_entries[64];
 };
@@ -128,7 +121,5 @@ void kv_turn_end_window(struct kv_turn_history *history);
 
 /* kv_turn_suits_bulk - whether a transaction's coordinator can run @command cheaply. */
 bool kv_turn_suits_bulk(const struct kv_command *command);
-/* kv_turn_may_transact - whether pipelined commands of @conn may share a transaction. */
-bool kv_turn_may_transact(const struct kv_conn *conn, const struct kv_turn *turn);
 
 #endif

@@ -24,8 +24,9 @@ struct kv_turn_end {
     struct kv_call *calls; /* one for each batch */
     /* The pending replies from the first entry on, which are those of local commands. */
     struct wire_writer local;
-    bool is_mixed; /* it is more than one short run of plain commands, or must be treated so */
-    bool is_guarded, combines;
+    struct kv_turn_plan plan;
+    bool is_guarded;       /* its first batch checks watched keys */
+    bool is_traced;        /* its submission is part of a trace or of another measurement */
     bool has_lost_replies; /* some are KV_TXN_REPLY_LOST */
     bool has_met_lock;     /* a repeated batch has waited in vain for kv_conn_txn.locked_key */
     uint64_t begun_ns;     /* of the submission */

@@ -12,11 +12,11 @@
  *    that a job never arrives before its data.
  * 2. The commands for one partition keep their order.
  * 3. A message runs after every earlier command. It takes the late phase if other partitions have
- *    only early batches (conn_turn.c).
+ *    only early batches (kv/partition/turn_place.c).
  *
  * A bulk load that fills one queue thus takes two commits for a turn, not one for each push. With
  * queues in several partitions, these rules end a turn every few commands. The rest of a long
- * pipeline then runs as one transaction, which is atomic and so satisfies both (conn_turn.c).
+ * pipeline then runs as one transaction, which is atomic and so satisfies both.
  */
 
 enum kv_phase { KV_PHASE_EARLY, KV_PHASE_LATE, KV_PHASE_NEXT_TURN };

@@ -1,0 +1,334 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Collecting a turn for several partitions (kv/server/conn/turn_partitions.h): which batch takes a
+ * command, and when the rest of a pipeline becomes a transaction. */
+#include <string.h>
+
+#include "base/sometimes.h"
+#include "kv/compat/features.h"
+#include "kv/machine/exec.h"
+#include "kv/server/conn/turn_partitions.h"
+#include "skein/timer.h"
+
+/* A transaction takes as long as about so many turns, so fewer are not worth its locks. */
+#define BULK_CUTS_MIN 3u
+/* It takes the CPU time of far more, when turns share their commits with other clients. */
+#define BULK_CUTS_AMONG_CLIENTS 32u
+/* A shorter bulk turn does not promise that the next window needs one too. */
+#define BULK_ENTRIES_MIN 8u
+/* After so many entries in a row that need no order, the pipeline goes on without locks. */
+#define BULK_UNORDERED_MAX 32u
+/* No command for another partition runs beside such an entry. */
+#define ORDERED_TRAITS (KV_TRAIT_SCRIPT | KV_TRAIT_MULTI)
+
+/* The verdict on a unit, unless it is 1 + the number of the batch that takes it. */
+enum { TURN_IS_FULL = 0, TURN_IS_CUT = -1 /* by the order among partitions */ };
+
+static struct kv_slots
+slots_of(const struct kv_turn_unit *unit)
+{
+    return unit->command ? kv_route(unit->command, unit->argv, unit->argc) : unit->multi->slots;
+}
+
+/* NULL if the unit is for several partitions. */
+static const struct kv_part *
+part_of(const struct kv_conn *conn, const struct kv_turn_unit *unit)
+{
+    const struct kv_layout *layout = conn->server->layout;
+    if (layout->count == 1)
+        return layout->parts;
+    if (unit->command && kv_routes_by_first_argument(unit->command))
+        return kv_layout_owner(layout, kv_slot(unit->argv[1]));
+    return kv_layout_find(layout, slots_of(unit));
+}
+
+/* A message often announces the writes before it, which other partitions must then have. A script
+ * may use their keys, and a MULTI may do either. */
+static bool
+follows_all(const struct kv_conn *conn, const struct kv_turn_unit *unit)
+{
+    return !unit->command || unit->command->script || unit->command->publishes || conn->watch ||
+           conn->server->options.orders_pipelines;
+}
+
+/* ---- transactions ---- */
+
+/* A guard or a redirection concerns a single command. */
+bool
+kv_turn_may_transact(const struct kv_conn *conn, const struct kv_turn *turn)
+{
+    return !conn->watch && !conn->redirect.is_wanted && turn->entries_max > 1 &&
+           kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
+}
+
+bool
+kv_turn_suits_bulk(const struct kv_command *command)
+{
+    return command->brief || command->publishes ||
+           (kv_command_has_keys(command) && command->reach != KV_REACH_WHOLE &&
+            command->reach != KV_REACH_SORTED && command->reach != KV_REACH_PRODUCT);
+}
+
+/* A unit that needs a silent partition would make the others wait for it. */
+static bool
+may_need_silent(const struct kv_conn *conn, const struct kv_turn_unit *unit,
+                const struct kv_part *part)
+{
+    const struct kv_server *server = conn->server;
+    const struct txn_coordinator *coordinator = &server->txn.coordinator;
+    if (coordinator->silent_count == 0 || part)
+        return part && txn_is_silent(coordinator, part->id);
+    if (!unit->command)
+        return true;
+    struct kv_key_range keys = kv_command_keys(unit->command, unit->argv, unit->argc);
+    for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++) {
+        uint32_t slot = kv_slot(unit->argv[kv_key_at(keys, n)]);
+        if (txn_is_silent(coordinator, kv_layout_owner(server->layout, slot)->id))
+            return true;
+    }
+    return false;
+}
+
+/* Scripts, and small commands that the coordinator would execute anyway. */
+static bool
+joins_spanning(const struct kv_conn *conn, const struct kv_turn *turn,
+               const struct kv_turn_unit *unit, const struct kv_part *part)
+{
+    const struct kv_command *command = unit->command;
+    return command && (!part || command->script) && command->scatter == KV_SCATTER_REFUSED &&
+           command->kind == KV_WRITE && command->reach != KV_REACH_WHOLE &&
+           kv_command_has_keys(command) && kv_turn_may_transact(conn, turn) &&
+           !may_need_silent(conn, unit, part);
+}
+
+static bool
+joins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_turn_unit *unit,
+           const struct kv_part *part)
+{
+    return (unit->command ? kv_turn_suits_bulk(unit->command) : !unit->multi->is_costly) &&
+           kv_turn_may_transact(conn, turn) && !may_need_silent(conn, unit, part);
+}
+
+/* Whether the rest of the window, if it goes on as it has begun, would take so many turns that a
+ * transaction is cheaper. A unit without a @part needs one anyway, but can share it with other
+ * clients if its keys are contended. */
+static bool
+bulk_pays(const struct kv_conn *conn, const struct kv_part *part)
+{
+    const struct kv_turn_history *history = &conn->turns;
+    const struct kv_server *server = conn->server;
+    uint64_t cuts_min = 0;
+    if (history->cut_count < BULK_CUTS_MIN && !history->follows_bulk)
+        return false;
+    if (skein_coarse_now_ns() < server->turn.contended_until_ns)
+        cuts_min = part ? KV_BULK_LONG_ENTRIES : KV_BULK_LONG_SPANNING;
+    else if (part && server->clients.waiting_count > 0)
+        cuts_min = BULK_CUTS_AMONG_CLIENTS;
+    uint64_t left_bytes = conn->input.end - conn->input.begin;
+    return left_bytes * history->cut_count >= cuts_min * history->parsed_bytes;
+}
+
+/* The order has ended a turn before @unit, or it needs a transaction anyway. */
+static bool
+begins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_turn_unit *unit,
+            const struct kv_part *part)
+{
+    const struct kv_turn_history *history = &conn->turns;
+    bool writes = unit->command ? unit->command->kind == KV_WRITE : unit->multi->write;
+    return turn->entries_max == KV_TURN_FIRST_TRY &&
+           (bulk_pays(conn, part) || buggify("pipeline.is_bulk")) &&
+           (writes || conn->reads.level != REPLICA_STALE) && /* that needs no leader */
+           conn->input.begin < conn->input.end &&
+           skein_coarse_now_ns() >= history->bulk_paused_until_ns &&
+           kv_server_has(conn->server, KV_FEATURE_SHARED_BATCHES) &&
+           joins_bulk(conn, turn, unit, part);
+}
+
+void
+kv_turn_end_window(struct kv_turn_history *history)
+{
+    history->cut_count = 0;
+    history->parsed_bytes = 0;
+    history->follows_bulk = history->had_bulk;
+    history->had_bulk = false;
+}
+
+/* Messages keep their order only within a partition, so each must use the one that it would use
+ * without the bulk turn. */
+static void
+direct_messages(struct wire_writer *batch, struct kv_slots slots)
+{
+    static const uint8_t name = KV_INTERNAL_SHARED;
+    uint8_t slot[2];
+    wire_store(slot, kv_slots_is_empty(slots) ? 0 : slots.first, sizeof(slot));
+    kv_batch_add(batch, (const struct kv_arg[]){{&name, 1}, {slot, sizeof(slot)}}, 2);
+}
+
+/* The few entries before a bulk turn become part of it, which saves them a commit of their own. */
+static bool
+extend_to_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
+{
+    struct kv_server *server = conn->server;
+    struct kv_open_batch *batch = server->turn.batches;
+    if (turn->kind != KV_TURN_PARALLEL || turn->batch_count > 1 || turn->count > BULK_ENTRIES_MIN ||
+        turn->spread.has_costly_multi || turn->traits & KV_TRAIT_LIMITS_GROWTH ||
+        batch->data.count + unit->bytes > KV_WINDOW_BYTES_MIN ||
+        !kv_turn_has_room(conn, turn, unit, 1) ||
+        txn_is_silent(&server->txn.coordinator, server->layout->parts[batch->part].id) ||
+        !begins_bulk(conn, turn, unit, part_of(conn, unit)))
+        return false;
+    for (uint32_t i = 0; i < turn->count; i++)
+        if (turn->entries[i].multi_count == 0 &&
+            !kv_turn_suits_bulk(&kv_data_commands[turn->entries[i].row]))
+            return false;
+    sometimes("pipeline.rest_runs_as_transaction");
+    struct wire_writer earlier = batch->data;
+    batch->data = (struct wire_writer){0};
+    kv_batch_begin(&batch->data, &server->options.limits);
+    kv_tracking_mark(conn, &batch->data);
+    direct_messages(&batch->data, batch->slots);
+    kv_batch_append(&batch->data, bytes_borrow(earlier.data, earlier.count));
+    wire_writer_deinit(&earlier);
+    turn->kind = KV_TURN_BULK;
+    turn->bytes_max = KV_CONN_BATCH_BYTES;
+    return true;
+}
+
+/* ---- placing ---- */
+
+static int
+place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit,
+              const struct kv_part *part)
+{
+    bool needs_order = !part || follows_all(conn, unit) || unit->command->wakes;
+    turn->spread.unordered_count = needs_order ? 0 : turn->spread.unordered_count + 1;
+    turn->spread.spanning_count += !part;
+    conn->turns.had_bulk |= turn->count >= BULK_ENTRIES_MIN;
+    if (turn->spread.unordered_count > BULK_UNORDERED_MAX) {
+        conn->turns.had_bulk = false;
+        kv_turn_end_window(&conn->turns);
+        return TURN_IS_FULL;
+    }
+    return joins_bulk(conn, turn, unit, part) && kv_turn_has_room(conn, turn, unit, 1)
+               ? 1
+               : TURN_IS_CUT;
+}
+
+/* A message follows all earlier commands if the only late ones are in its own partition. */
+static bool
+may_be_late_message(const struct kv_conn *conn, const struct kv_turn *turn,
+                    const struct kv_turn_unit *unit, size_t index)
+{
+    uint32_t own = conn->server->turn.batch_of_part[KV_PHASE_LATE][index];
+    return unit->command && unit->command->publishes && !(turn->traits & ORDERED_TRAITS) &&
+           !conn->watch && !conn->server->options.orders_pipelines &&
+           turn->spread.late_batches == (own ? UINT64_C(1) << (own - 1) : 0);
+}
+
+static int
+place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit,
+                   const struct kv_part *part)
+{
+    struct kv_turn_batches *open = &conn->server->turn;
+    size_t index = (size_t)(part - conn->server->layout->parts);
+    enum kv_phase phase = KV_PHASE_EARLY;
+    bool is_late = open->batch_of_part[KV_PHASE_LATE][index] != 0;
+    bool has_other_batches = turn->batch_count > (open->batch_of_part[phase][index] != 0);
+    if (has_other_batches && (turn->traits & ORDERED_TRAITS || follows_all(conn, unit))) {
+        if (!may_be_late_message(conn, turn, unit, index))
+            return TURN_IS_CUT;
+        is_late = true;
+    }
+    if (unit->command) {
+        phase = kv_turn_order_place(&open->order, part->id, is_late, unit->command);
+        if (phase == KV_PHASE_NEXT_TURN)
+            return TURN_IS_CUT;
+    }
+    uint32_t at = open->batch_of_part[phase][index];
+    if (turn->count > 0 && !kv_turn_has_room(conn, turn, unit, at))
+        return TURN_IS_FULL;
+    if (at > 0)
+        return (int)at;
+    if (phase == KV_PHASE_LATE)
+        turn->spread.late_batches |= UINT64_C(1) << turn->batch_count;
+    return open->batch_of_part[phase][index] = (uint8_t)kv_turn_open_batch(conn, turn, part);
+}
+
+static int
+place_in_open_turn(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
+{
+    const struct kv_part *part = part_of(conn, unit);
+    switch (turn->kind) {
+    case KV_TURN_PARALLEL:
+        return part ? place_in_partition(conn, turn, unit, part) : TURN_IS_CUT;
+    case KV_TURN_SPANNING:
+        if (!joins_spanning(conn, turn, unit, part))
+            return TURN_IS_CUT;
+        return kv_turn_has_room(conn, turn, unit, 1) ? 1 : TURN_IS_FULL;
+    default:
+        return place_in_bulk(conn, turn, unit, part);
+    }
+}
+
+static void
+open_parallel(struct kv_conn *conn, struct kv_turn *turn)
+{
+    struct kv_turn_batches *open = &conn->server->turn;
+    kv_turn_open(conn, turn, KV_TURN_PARALLEL);
+    open->order = (struct kv_turn_order){0};
+    for (size_t phase = 0; phase < KV_PHASE_COUNT; phase++)
+        memset(open->batch_of_part[phase], 0, conn->server->layout->count);
+}
+
+static int
+place(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
+{
+    int verdict = turn->count > 0 ? place_in_open_turn(conn, turn, unit) : TURN_IS_FULL;
+    if (verdict > 0)
+        return verdict;
+    if (verdict == TURN_IS_CUT) {
+        conn->turns.cut_count++;
+        if (extend_to_bulk(conn, turn, unit))
+            return 1;
+    }
+    int rc = kv_turn_end(conn, turn);
+    if (rc < 0)
+        return rc;
+    /* The layout changes only while this fiber is suspended, so from here on it stays. */
+    const struct kv_part *part = part_of(conn, unit);
+    bool spans = !part && joins_spanning(conn, turn, unit, part);
+    bool is_alone = !part && !spans;
+    if (is_alone && verdict != TURN_IS_CUT)
+        conn->turns.cut_count++;
+    if ((verdict == TURN_IS_CUT || is_alone) && begins_bulk(conn, turn, unit, part)) {
+        sometimes("pipeline.rest_runs_as_transaction");
+        kv_turn_open(conn, turn, KV_TURN_BULK);
+    } else if (spans) {
+        kv_turn_open(conn, turn, KV_TURN_SPANNING);
+    } else if (part) {
+        open_parallel(conn, turn);
+        return place_in_partition(conn, turn, unit, part);
+    } else {
+        return 0;
+    }
+    return kv_turn_open_batch(conn, turn, conn->server->layout->parts);
+}
+
+int
+kv_turn_place_among_partitions(struct kv_conn *conn, struct kv_turn *turn,
+                               const struct kv_turn_unit *unit)
+{
+    int at = place(conn, turn, unit);
+    if (at <= 0)
+        return at;
+    turn->spread.has_costly_multi |= !unit->command && unit->multi->is_costly;
+    if (turn->kind != KV_TURN_BULK)
+        return at;
+    struct wire_writer *batch = &conn->server->turn.batches[at - 1].data;
+    /* A coordinator must know the origin before it hands any command to a partition. */
+    if (conn->tracker && turn->count == 0)
+        kv_tracking_mark(conn, batch);
+    if (!unit->command || unit->command->script || unit->command->publishes)
+        direct_messages(batch, slots_of(unit));
+    turn->spread.has_spanning_multi |= !unit->command && !part_of(conn, unit);
+    return at;
+}

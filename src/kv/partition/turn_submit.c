@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Submitting a turn to several partitions (kv/server/conn/turn_partitions.h): in parallel, in two
+ * phases, or as a transaction. */
+#include "base/mem.h"
+#include "base/sometimes.h"
+#include "kv/machine/txn_commands.h"
+#include "kv/server/conn/turn_partitions.h"
+#include "kv/server/conn/watch.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+/* Bulk turns pause for this many times the duration of one that was in vain. */
+#define BULK_PAUSE_FACTOR 10u
+/* After a conflict, only long pipelines become bulk turns for this time. */
+#define CONTENDED_NS UINT64_C(3000000000)
+/* A coordinator fetches whole values and logs them again. Beyond this much for each command, it
+ * is cheaper to send the commands to their keys. */
+#define BULK_FETCHED_BYTES (UINT64_C(8) << 10)
+
+/* ---- transactions ---- */
+
+static int
+call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
+{
+    struct kv_conn *conn = ending->conn;
+    const struct kv_turn *turn = ending->turn;
+    uint64_t deadline_ns = skein_coarse_now_ns() + conn->server->options.command_timeout_ns;
+    if (ending->plan.sharing != KV_SHARING_MIXED)
+        return kv_txn_submit(conn, call, deadline_ns);
+    if (ending->plan.route != KV_ROUTE_BULK)
+        return kv_txn_submit_alone(conn, call, deadline_ns);
+    const struct kv_txn_bulk bulk = {
+        .fetched_bytes_max =
+            call->command.count + BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
+        .yields = turn->count < KV_BULK_LONG_ENTRIES &&
+                  turn->spread.spanning_count < KV_BULK_LONG_SPANNING &&
+                  !buggify("load.conflicts_persist"),
+        .needs_one_clock = turn->spread.has_spanning_multi};
+    return kv_txn_submit_bulk(conn, call, &bulk, deadline_ns);
+}
+
+/* Runs the turn's only batch as a transaction. */
+static void
+submit_transaction(struct kv_turn_end *ending)
+{
+    struct kv_conn *conn = ending->conn;
+    struct replica_call *call = &ending->calls->call;
+    skein_assert(ending->turn->batch_count == 1);
+    bytes_unref(&call->reply);
+    int rc = call_coordinator(ending, call);
+    if (rc == -SKEIN_EUNKNOWN && call->reply.count > 0) {
+        ending->has_lost_replies = true;
+        call->status = 0;
+        return;
+    }
+    /* Some entries may not need the partition that is silent, or the key that is busy. */
+    bool may_spare = kv_turn_may_spare_entries(ending, call) || rc == -SKEIN_ENOLEADER ||
+                     (rc == -SKEIN_EBUSY && ending->plan.sharing == KV_SHARING_MIXED);
+    if (rc != -SKEIN_EMOVED && !(may_spare && ending->turn->count > 1))
+        return;
+    sometimes("pipeline.transaction_taken_apart");
+    uint64_t now_ns = skein_coarse_now_ns();
+    conn->turns.bulk_paused_until_ns = now_ns + BULK_PAUSE_FACTOR * (now_ns - ending->begun_ns);
+    if (rc == -SKEIN_EBUSY)
+        conn->server->turn.contended_until_ns = now_ns + CONTENDED_NS;
+    if (ending->turn->kind == KV_TURN_BULK) /* the order among partitions divides it */
+        kv_turn_divide(ending, 0, 1);
+    else
+        kv_turn_divide_refused(ending, 0);
+}
+
+bool
+kv_turn_reroute(struct kv_turn_end *ending, uint32_t batch)
+{
+    const struct kv_turn *turn = ending->turn;
+    const struct replica_call *call = &ending->calls[batch].call;
+    if (call->status == -SKEIN_EMOVED) {
+        if (ending->is_guarded)
+            kv_conn_assume_changed(ending->conn);
+        sometimes("pipeline.batch_moved");
+        kv_turn_divide(ending, batch, 1);
+        return true;
+    }
+    if (!(turn->traits & KV_TRAIT_SCRIPT) || !kv_reply_is_elsewhere(call->reply))
+        return false;
+    if (kv_turn_may_transact(ending->conn, turn) && !(turn->traits & KV_TRAIT_LIMITS_GROWTH))
+        submit_transaction(ending);
+    else
+        kv_turn_divide(ending, batch, turn->count);
+    return true;
+}
+
+/* ---- parallel batches ---- */
+
+void
+kv_turn_call_partitions(const struct kv_turn_end *ending, struct kv_call *calls, uint32_t count,
+                        uint64_t deadline_ns)
+{
+    struct kv_server *server = ending->conn->server;
+    while (count > 1 && buggify("pipeline.batches_in_reverse")) {
+        kv_submit_all(server, &calls[--count], 1, deadline_ns);
+        (void)!skein_sleep(skein_deadline_in(server->options.command_timeout_ns / 50));
+    }
+    /* A trace would cover the commands of other clients. */
+    if (ending->plan.route != KV_ROUTE_COMBINED || ending->is_traced ||
+        !kv_combine_all(server, calls, count, deadline_ns))
+        kv_submit_all(server, calls, count, deadline_ns);
+}
+
+/* Bulk turns avoid a silent partition, so none of them would learn that it is back. */
+static void
+note_answer(const struct kv_turn_end *ending, const struct kv_call *call)
+{
+    struct kv_server *server = ending->conn->server;
+    if (server->txn.coordinator.silent_count > 0 && call->call.status == 0 &&
+        call->call.kind == REPLICA_WRITE)
+        txn_note_answer(&server->txn.coordinator,
+                        kv_layout_owner(server->layout, call->slots.first)->id);
+}
+
+/* A read that has found no room for its reply cannot be repeated after the late batches. */
+static bool
+has_overflowed_early(const struct kv_turn_end *ending, const struct replica_call *call)
+{
+    return ending->turn->spread.late_batches && call->kind == REPLICA_READ &&
+           kv_reply_has_no_room(call->reply, &ending->conn->server->options.limits);
+}
+
+static void
+judge(struct kv_turn_end *ending, uint32_t batch)
+{
+    note_answer(ending, &ending->calls[batch]);
+    if (has_overflowed_early(ending, &ending->calls[batch].call))
+        kv_turn_divide_refused(ending, batch);
+    else
+        kv_turn_judge(ending, batch);
+}
+
+/* Submits the batches whose bits are set in @chosen. */
+static void
+submit_phase(struct kv_turn_end *ending, uint64_t chosen)
+{
+    uint32_t batch_count = ending->turn->batch_count, count = 0;
+    struct kv_call *own = mem_alloc(batch_count * sizeof(*own));
+    for (uint32_t i = 0; i < batch_count; i++)
+        if (chosen >> i & 1)
+            own[count++] = ending->calls[i];
+    skein_assert(count > 0 && !(ending->turn->traits & KV_TRAIT_SCRIPT) && !ending->is_guarded);
+    kv_turn_submit_batches(ending, own, count);
+    for (uint32_t i = batch_count; i-- > 0;) {
+        if (chosen >> i & 1) {
+            ending->calls[i] = own[--count];
+            judge(ending, i);
+        }
+    }
+    mem_free(own);
+}
+
+/* A split seldom meets a turn of a given shape. No partition has all slots, so a batch that asks
+ * for them is refused as after a split. */
+static void
+simulate_split(struct kv_turn_end *ending)
+{
+    const struct kv_turn *turn = ending->turn;
+    if (turn->count > 1 && ending->conn->server->layout->count > 1 &&
+        turn->entries_max == KV_TURN_FIRST_TRY && !ending->is_guarded &&
+        buggify("pipeline.batch_refused"))
+        ending->calls[skein_random() % turn->batch_count].slots = KV_SLOTS_ALL;
+}
+
+static void
+submit_parallel(struct kv_turn_end *ending)
+{
+    const struct kv_turn *turn = ending->turn;
+    simulate_split(ending);
+    if (!turn->spread.late_batches) {
+        kv_turn_submit_batches(ending, ending->calls, turn->batch_count);
+        for (uint32_t i = 0; i < turn->batch_count; i++)
+            judge(ending, i);
+        return;
+    }
+    submit_phase(ending, ~turn->spread.late_batches);
+    /* A late batch must follow all early ones, so it is repeated with them. */
+    if (ending->repeated)
+        ending->repeated |= turn->spread.late_batches;
+    else
+        submit_phase(ending, turn->spread.late_batches);
+}
+
+void
+kv_turn_submit_to_partitions(struct kv_turn_end *ending)
+{
+    skein_assert(ending->plan.route != KV_ROUTE_PLAIN);
+    if (ending->plan.route == KV_ROUTE_PARALLEL || ending->plan.route == KV_ROUTE_COMBINED)
+        submit_parallel(ending);
+    else
+        submit_transaction(ending);
+}
