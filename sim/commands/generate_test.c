@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The generator makes sense of every command: on a machine, each succeeds now and then. The model
- * agrees with that machine.
+ * agrees with that machine, and no reply exceeds its bound (kv/machine/reply_bound.h).
  *
  *     sim_generate_test [SEED [SCRIPTS]]
  */
@@ -17,7 +17,7 @@
 
 #include "db/redis/reply.h"
 #include "kv/command/edition.h"
-#include "kv/machine/machine.h"
+#include "kv/machine/machine_internal.h"
 
 #define ROUND_COUNT 300
 #define BEGIN_MS UINT64_C(1767225600000)
@@ -49,7 +49,9 @@ run_in(uint8_t edition, void *machine, struct sim_generator *generator,
         bytes_unref(&command.data);
         command.data = bytes_copy(batch.data, batch.count);
     }
+    uint64_t bound_bytes = kv_batch_reply_bound(kv_machine_keys(machine), command.data);
     kv_machine_ops.apply(machine, &command, &out);
+    assert_in_range(out.count, 0, bound_bytes);
     assert_int_equal(redis_scan(&scan, (const char *)out.data, out.count, KV_REPLY_BYTES_MAX), 1);
     assert_int_equal(scan.position, out.count);
     assert_int_equal(redis_build(&scan, (const char *)out.data, &reply), 0);

@@ -59,7 +59,7 @@ kv_server_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c',
 kv_server_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/past.c', 'backup/source.c')
 
 kv_machine_sources += files('acl/rules.c', 'lua/heap.c', 'lua/limits.c')
-kv_machine_sources += files('command/budget.c', 'command/room.c', 'machine/shared.c', 'machine/trial.c', 'machine/trial_resolve.c')
+kv_machine_sources += files('command/budget.c', 'command/room.c', 'machine/classify.c', 'machine/reply_bound.c', 'machine/shared.c', 'machine/trial.c', 'machine/trial_resolve.c')
 kv_server_sources += files('acl/account.c', 'server/acl_cache.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c',
   'server/conn/conn_witness.c')
 kv_machine_sources += files('machine/exec/exec_txn.c', 'machine/locking.c', 'machine/noop.c')

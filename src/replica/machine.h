@@ -96,9 +96,15 @@ enum replica_resolved {
     REPLICA_RESOLVED_TOO_LONG, /* given up: begin again with REPLICA_RESOLVE_LONG */
     REPLICA_RESOLVED_REFUSED   /* it stays out of the log, and what was appended is its reply */
 };
+/* The writes that lie between the applied state and a command that is about to be logged. */
+enum replica_preceding {
+    REPLICA_AFTER_APPLIED,    /* none */
+    REPLICA_AFTER_CLASSIFIED, /* at most the last classified command, and those before that one */
+    REPLICA_AFTER_UNKNOWN
+};
 struct replica_resolver_ops {
     uint64_t long_ms;
-    /* is_needed - whether @command, which may be any bytes, must be resolved at this @edition. */
+    /* is_needed - whether @command, which may be any bytes, can get REPLICA_RESOLVE_NEEDED. */
     bool (*is_needed)(struct bytes command, uint16_t edition);
     /* begin, end - create the scratch copy of the applied state, and discard it. */
     void (*begin)(void *machine);
@@ -112,9 +118,12 @@ struct replica_resolver_ops {
     /* original_checksum - get the checksum by which sessions recognize a retry of @command; for a
      * replacement, that of the original. If false, it is the CRC-32C behind head_bytes. */
     bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);
-    /* needs_trial - whether a command that needs no replacement is to run on the scratch copy all
-     * the same, so that it can be refused. It may be NULL. */
-    bool (*needs_trial)(void *machine, struct bytes command);
+    /* classify - REPLICA_RESOLVE_NEEDED; REPLICA_RESOLVE_TRIAL if @command is to run on the scratch
+     * copy only so that it can be refused; else 0. A leader asks in the order of its log, and may
+     * ask again. @command may be any bytes, and is empty for a write of the replica's own. If this
+     * is NULL, is_needed alone decides. */
+    unsigned (*classify)(void *machine, struct bytes command, uint16_t edition,
+                         enum replica_preceding preceding);
 };
 
 /* One of the operations in a command, as far as an operator may see it. It has no values. */

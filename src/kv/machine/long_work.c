@@ -505,6 +505,13 @@ filled_steps(const struct kv_command *command, const struct kv_arg *argv, uint32
     return smaller(bytes, limits->value_bytes_max) / STRING_STEP_BYTES;
 }
 
+bool
+kv_command_may_take_long(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    return command->reach == KV_REACH_OFFSET || command->exec == kv_exec_cmd_bitfield ||
+           can_repeat_work(command, argv, argc);
+}
+
 /* In elements. */
 struct batch_work {
     uint32_t costly_count; /* of the commands that can repeat work */

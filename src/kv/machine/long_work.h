@@ -20,6 +20,9 @@ uint64_t kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv
 bool kv_command_repeats_too_much(struct keyspace *keys, const struct kv_command *command,
                                  const struct kv_arg *argv, uint32_t argc);
 
+/* kv_command_may_take_long - false if no number of such commands makes a batch take long. */
+bool kv_command_may_take_long(const struct kv_command *command, const struct kv_arg *argv,
+                              uint32_t argc);
 /* kv_batch_may_take_long - whether so many of its commands can each visit whole keys that only a
  * trial can bound its time (trial.h). Without @keys, whether that is so in any state. */
 bool kv_batch_may_take_long(struct keyspace *keys, struct bytes batch);

@@ -4,6 +4,7 @@
 
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/machine.h"
+#include "kv/machine/reply_bound.h"
 #include "kv/machine/tap.h"
 
 /* The inside of the built-in machine, shared by kv/machine*.c. */
@@ -33,6 +34,7 @@ struct machine {
     struct kv_machine_tap *tap;     /* may be NULL */
     uint64_t tap_mark;
     struct kv_promise promise;
+    struct kv_pending_writes pending; /* of the batches that a leader has classified */
     bool closes_slowly;
     bool intercepts;             /* this is the fork, and the batch has scripts or needs a trial */
     bool replaces;               /* this is the fork, and the batch has scripts to replace */
@@ -58,6 +60,13 @@ int kv_machine_snapshot_load(void *opaque, struct replica_source *source);
 /* The first argument of the command that this thread runs, or ran last. */
 extern _Thread_local const uint8_t *kv_machine_running_name;
 void kv_machine_summarize(struct bytes batch, command_summary_fn *visit, void *arg);
+
+/* classify.c: is_needed and classify of replica_resolver_ops. */
+bool kv_batch_may_be_replaced(struct bytes batch, uint16_t edition);
+unsigned kv_machine_classify(void *opaque, struct bytes batch, uint16_t edition,
+                             enum replica_preceding preceding);
+/* kv_batch_reply_bound - the closest bound on its replies, if it is applied to exactly @keys. */
+uint64_t kv_batch_reply_bound(struct keyspace *keys, struct bytes batch);
 
 /* machine_resolve.c */
 struct kv_command;

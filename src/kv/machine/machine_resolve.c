@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader runs scripts on a fork of the machine, and replaces each by its effects (scripting.h,
  * replica/propose/resolve.h). Batches that may need much memory are tried there too (trial.h). */
+#include "base/audit.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/spare.h"
@@ -8,14 +9,12 @@
 #include "kv/command/budget.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/rehearsal.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/shared.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/options.h"
 #include "skein/error.h"
-#include "store/cold.h"
 #include "store/overlay.h"
 
 /* If fewer scripts use up the quick budget, a pipeline of them might use up the long one too. */
@@ -40,6 +39,7 @@ struct kv_fork {
     } scripts;
     struct wire_writer batch, reply;
     uint64_t reply_bytes_max; /* of a shared batch */
+    bool checks_bound;        /* by which other batches are spared their trial (reply_bound.h) */
     struct kv_trial trial;
     uint32_t batch_count;    /* that the entry has so far */
     struct kv_promise taken; /* by those */
@@ -54,50 +54,18 @@ is_script(struct kv_arg name)
     return command && command->script;
 }
 
-static bool
-is_needed(struct bytes batch, uint16_t edition)
-{
-    struct kv_batch_reader reader;
-    struct kv_arg *argv = NULL;
-    size_t capacity = 0;
-    uint32_t argc;
-    bool found = false;
-    int rc = kv_batch_open(&reader, batch);
-    if (rc < 0 || !kv_compat_resolves(reader.edition, edition))
-        return false;
-    while ((rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0)
-        found = found || is_script(argv[0]);
-    mem_free(argv);
-    return (found || kv_shared_marks_of(batch).is_strict) && rc == -SKEIN_ENOTFOUND;
-}
-
-static bool
-may_exceed_limits(struct machine *machine, struct bytes batch)
-{
-    struct keyspace *keys = &machine->keys;
-    return kv_trial_is_needed(keys, batch) ||
-           (!keys->loading &&
-            (kv_batch_may_take_long(keys, batch) || kv_shared_may_overflow(keys, batch)));
-}
-
-/* A needless trial costs less than blocking on the disk, because a trial is read ahead. */
-static bool
-needs_trial(void *opaque, struct bytes batch)
-{
-    struct machine *machine = kv_machine_of(opaque);
-    if (store_is_cold(machine->keys.table))
-        return kv_ask_or_assume(machine, may_exceed_limits, batch);
-    return may_exceed_limits(machine, batch);
-}
-
 static void
 begin(void *opaque)
 {
     struct machine *machine = kv_machine_of(opaque);
     skein_assert(!machine->fork);
     kv_trial_promise(machine, 0, 0); /* the whole log is applied */
+    machine->pending.is_unknown =
+        true; /* this entry may have writes that were classified earlier */
     struct kv_fork *fork = machine->fork = mem_alloc(sizeof(*fork));
     *fork = (struct kv_fork){.machine = *machine};
+    /* That check reads rows which nobody has fetched ahead from a disk. */
+    fork->checks_bound = audit_is_on() && !machine->keys.table->ops->disk;
     struct keyspace *keys = &fork->machine.keys;
     keys->listener = (struct keyspace_listener){0};
     keys->observer = NULL;
@@ -298,7 +266,10 @@ try_shared(struct kv_fork *fork, const struct replica_command *command, bool is_
     struct keyspace *keys = &fork->machine.keys;
     uint64_t hit_count = keys->hit_count, miss_count = keys->miss_count;
     fork->reply_bytes_max = kv_shared_reply_bytes_max(keys, &reader.limits);
+    uint64_t bound_bytes =
+        fork->checks_bound ? kv_batch_reply_bound(keys, command->data) : UINT64_MAX;
     kv_machine_apply(&fork->machine, command, &replies);
+    skein_assert(replies.count <= bound_bytes || keys->failure);
     if (fork->scripts.count == 0) { /* its reads are counted when it is applied */
         keys->hit_count = hit_count;
         keys->miss_count = miss_count;
@@ -500,13 +471,13 @@ original_checksum(struct bytes batch, uint32_t *out_checksum)
     return true;
 }
 
-const struct replica_resolver_ops kv_machine_resolver = {.is_needed = is_needed,
+const struct replica_resolver_ops kv_machine_resolver = {.is_needed = kv_batch_may_be_replaced,
                                                          .begin = begin,
                                                          .end = end,
                                                          .resolve = resolve,
                                                          .gave_up = gave_up,
                                                          .original_checksum = original_checksum,
-                                                         .needs_trial = needs_trial,
+                                                         .classify = kv_machine_classify,
                                                          .long_ms = KV_LUA_TIME_NS_MAX / 1000000};
 
 void

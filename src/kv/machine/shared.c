@@ -43,6 +43,14 @@ kv_shared_is_limit(const struct kv_arg *argv, uint32_t argc)
     return argc == 2 && is_mark(argv[0]) && argv[1].count == LIMIT_BYTES;
 }
 
+void
+kv_shared_note(struct kv_shared *marks, const struct kv_arg *argv, uint32_t argc, bool is_last)
+{
+    marks->is_strict = is_last && argc == 1 && is_mark(argv[0]);
+    if (kv_shared_is_limit(argv, argc))
+        marks->growth_bytes_max = wire_load(argv[1].data, 8);
+}
+
 /* The last byte spares most batches the reading. */
 static bool
 open_if_marked(struct kv_batch_reader *reader, struct bytes batch)
@@ -60,11 +68,8 @@ kv_shared_marks_of(struct bytes batch)
     uint32_t argc;
     if (!open_if_marked(&reader, batch))
         return marks;
-    while (kv_batch_skim(&reader, head, 2, &argc) == 0) {
-        marks.is_strict = argc == 1 && is_mark(head[0]);
-        if (kv_shared_is_limit(head, argc))
-            marks.growth_bytes_max = wire_load(head[1].data, 8);
-    }
+    while (kv_batch_skim(&reader, head, 2, &argc) == 0)
+        kv_shared_note(&marks, head, argc, reader.left == 0);
     return marks;
 }
 
@@ -77,6 +82,13 @@ kv_shared_reply_bytes_max(struct keyspace *keys, const struct kv_limits *limits)
         return bytes;
     uint64_t room_bytes = kv_room_least(keys->room) / 8 + KV_ROOM_SMALL_BYTES;
     return room_bytes < bytes ? room_bytes : bytes;
+}
+
+bool
+kv_shared_replies_fit(struct keyspace *keys, const struct kv_limits *limits, uint64_t bytes)
+{
+    return bytes <= limits->reply_bytes_max / 2 &&
+           (bytes <= KV_ROOM_SMALL_BYTES || bytes <= kv_shared_reply_bytes_max(keys, limits));
 }
 
 static uint64_t

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/machine/trial.h"
 
+#include "base/amount.h"
 #include "kv/command/budget.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/long_work.h"
@@ -81,13 +82,22 @@ may_copy_string(const struct kv_command *command)
            command->exec == kv_exec_cmd_renamenx || command->exec == kv_exec_cmd_move;
 }
 
+enum kv_amplifies
+kv_command_amplifies(const struct kv_command *command)
+{
+    if (command->growth != KV_GROWS_BY_ARGUMENTS)
+        return KV_AMPLIFIES_FREELY;
+    if (command->kind != KV_WRITE)
+        return KV_AMPLIFIES_NOTHING;
+    if (command->reach == KV_REACH_SKETCHES || command->reach == KV_REACH_UNREAD)
+        return KV_AMPLIFIES_FREELY;
+    return may_copy_string(command) ? KV_AMPLIFIES_BY_COPY : KV_AMPLIFIES_NOTHING;
+}
+
 bool
 kv_command_may_amplify(const struct kv_command *command)
 {
-    return command->growth != KV_GROWS_BY_ARGUMENTS ||
-           (command->kind == KV_WRITE &&
-            (may_copy_string(command) || command->reach == KV_REACH_SKETCHES ||
-             command->reach == KV_REACH_UNREAD));
+    return kv_command_amplifies(command) != KV_AMPLIFIES_NOTHING;
 }
 
 /* XREADGROUP and XCLAIM. Each entry that they return becomes pending, with a copy of the consumer's
@@ -156,6 +166,21 @@ kv_trial_is_large(struct kv_room *room, const struct kv_batch_reader *reader)
     uint64_t bytes = wire_left(&reader->in) + (uint64_t)reader->left * UNTRIED_COMMAND_BYTES;
     return bytes > UNTRIED_SIZE_BYTES_MIN &&
            bytes > share_of(room, UNTRIED_SIZE_SHARE, UNTRIED_SIZE_BYTES_MIN);
+}
+
+bool
+kv_trial_may_be_needed(struct keyspace *keys, const struct kv_batch_reader *reader,
+                       enum kv_amplifies most)
+{
+    if (!kv_room_is_limited(keys->room))
+        return false;
+    if (most == KV_AMPLIFIES_FREELY || kv_trial_is_large(keys->room, reader))
+        return true;
+    if (most == KV_AMPLIFIES_NOTHING)
+        return false;
+    return reader->left * amount_max(keys->string_bytes_max, keys->page_bytes_max) >
+               share_of(keys->room, UNTRIED_GROWTH_SHARE, UNTRIED_GROWTH_BYTES_MIN) &&
+           !has_room_for_all_copies(keys);
 }
 
 /* A batch that only deletes is never tried, because it is the way out of a shortage. */

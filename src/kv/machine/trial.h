@@ -34,6 +34,13 @@ bool kv_keyspace_extend(struct keyspace *keys, struct wire_writer *buffer,
  * @bytes_max, until work_bytes_max is cleared. keys->room is limited. */
 void kv_keyspace_limit_work(struct keyspace *keys, uint64_t bytes_max);
 
+/* How a command may need much more memory than its arguments have, from the least to the most. */
+enum kv_amplifies { KV_AMPLIFIES_NOTHING, KV_AMPLIFIES_BY_COPY, KV_AMPLIFIES_FREELY };
+enum kv_amplifies kv_command_amplifies(const struct kv_command *command);
+/* kv_trial_may_be_needed - false if kv_trial_is_needed is, for the batch that @reader has opened.
+ * @most is the highest answer for its commands. This reads neither the batch nor a key. */
+bool kv_trial_may_be_needed(struct keyspace *keys, const struct kv_batch_reader *reader,
+                            enum kv_amplifies most);
 /* kv_command_may_amplify - whether it may need much more memory than its arguments have. */
 bool kv_command_may_amplify(const struct kv_command *command);
 /* kv_trial_is_large - whether the rest of a batch needs a trial for its size alone. */

@@ -44,15 +44,57 @@ resolve_body(const struct request *request)
     return command;
 }
 
-static void
-find_need(struct replica *replica, const struct replica_resolver_ops *resolver,
-          struct request *request)
+static enum replica_preceding
+preceding_first(const struct replica *replica)
 {
-    struct bytes body = resolve_body(request);
-    bool is_needed = resolver->is_needed(body, replica->edition.machine);
-    request->is_trial =
-        !is_needed && resolver->needs_trial && resolver->needs_trial(replica->machine, body);
-    request->resolve_need = is_needed || request->is_trial ? RESOLVE_YES : RESOLVE_NO;
+    if (!replica->load && replica->applied_index == raft_figures(replica->raft).last_index)
+        return REPLICA_AFTER_APPLIED;
+    /* This node has not classified the entries of earlier leaders. */
+    if (replica->load || replica->applied_term != raft_term(replica->raft))
+        return REPLICA_AFTER_UNKNOWN;
+    return REPLICA_AFTER_CLASSIFIED;
+}
+
+/* **Returns** what precedes the next write. */
+static enum replica_preceding
+find_need(struct replica *replica, const struct replica_resolver_ops *resolver,
+          struct request *request, enum replica_preceding preceding)
+{
+    unsigned need = 0;
+    if (resolver->classify)
+        need = resolver->classify(replica->machine, resolve_body(request), replica->edition.machine,
+                                  preceding);
+    else if (resolver->is_needed(resolve_body(request), replica->edition.machine))
+        need = REPLICA_RESOLVE_NEEDED;
+    request->is_trial = need == REPLICA_RESOLVE_TRIAL;
+    request->resolve_need = need ? RESOLVE_YES : RESOLVE_NO;
+    return REPLICA_AFTER_CLASSIFIED;
+}
+
+/* The need for a trial depends on the earlier writes, so a write that has waited is classified
+ * again. A trial is always safe, and is reconsidered only if that may spare the scratch copy. */
+static bool
+keeps_verdict(const struct request *request, bool is_first_to_resolve)
+{
+    if (request->resolve_need == RESOLVE_YES)
+        return !request->is_trial || !is_first_to_resolve;
+    return request->resolve_need == RESOLVE_LONG;
+}
+
+/* Whether one of the first @count writes already waits for the log to be applied. */
+static bool
+has_waiting_write(const struct replica *replica, uint32_t count)
+{
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        if (count-- == 0)
+            break;
+        if (request->resolve_need == RESOLVE_YES || request->resolve_need == RESOLVE_LONG)
+            return true;
+    }
+    return false;
 }
 
 uint32_t
@@ -63,16 +105,24 @@ resolve_count(struct replica *replica, uint32_t count)
     replica->resolve_waits = false;
     if (!resolver)
         return 0;
+    enum replica_preceding preceding = preceding_first(replica);
+    bool is_applied = preceding == REPLICA_AFTER_APPLIED;
+    if (!is_applied && has_waiting_write(replica, count))
+        return count;
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
         if (seen++ == count)
             break;
-        if (request->resolve_need == RESOLVE_UNKNOWN)
-            find_need(replica, resolver, request);
+        if (keeps_verdict(request, last == 0))
+            preceding = REPLICA_AFTER_UNKNOWN;
+        else
+            preceding = find_need(replica, resolver, request, preceding);
         if (request->resolve_need != RESOLVE_NO)
             last = seen;
+        if (last && !is_applied) /* the entry must wait, and the rest is classified then */
+            break;
     }
     return last;
 }
@@ -81,7 +131,8 @@ void
 resolve_classify(struct replica *replica, struct request *request)
 {
     if (request->resolve_need == RESOLVE_UNKNOWN)
-        find_need(replica, replica->host->options.machine_ops->resolver, request);
+        (void)find_need(replica, replica->host->options.machine_ops->resolver, request,
+                        REPLICA_AFTER_UNKNOWN);
 }
 
 static enum replica_resolved

@@ -27,7 +27,8 @@ struct bytes resolve_body(const struct request *request);
 void resolve_classify(struct replica *replica, struct request *request);
 
 /* resolve_count - of the first @count queued writes, how many end with the last one that must be
- * resolved; 0 if none must be. */
+ * resolved; 0 if none must be. Until the whole log is applied, any other result means only that
+ * the entry must wait. */
 uint32_t resolve_count(struct replica *replica, uint32_t count);
 
 /*

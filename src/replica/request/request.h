@@ -67,7 +67,7 @@ struct request {
     bool keeps_stamp;    /* its caller waits elsewhere, and may have given up */
     uint32_t generation; /* replica/fence.h */
     enum resolve_need resolve_need;
-    bool is_trial; /* only replica_resolver_ops.needs_trial has asked for that */
+    bool is_trial; /* it was classified as REPLICA_RESOLVE_TRIAL */
     struct bytes command;
     uint64_t deadline_ns;
     uint32_t ordinal;                /* in its entry */

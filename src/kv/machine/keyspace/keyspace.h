@@ -130,6 +130,9 @@ struct keyspace {
     struct keyspace_deletion deletions[KEYSPACE_DELETIONS];
 
     /* The rest is not replicated. */
+    /* No string, and no page of a collection, is longer than these (kv/machine/reply_bound.h). They
+     * fall only when the table is cleared. */
+    uint64_t string_bytes_max, page_bytes_max;
     bool loading;                   /* a snapshot is half loaded, so the table must not be read */
     uint64_t hit_count, miss_count; /* of the keys that read commands looked up */
     bool reading;                   /* a read command is running */

@@ -51,6 +51,7 @@ kv_row_edit(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *ent
     }
     preserve(keys, row, 0, head_bytes);
     kv_row_put_head(keys, row, type, expiry_ms);
+    kv_row_note_length(keys, ROW_KEY, bytes_borrow(row, head_bytes + value_bytes));
     return row;
 }
 

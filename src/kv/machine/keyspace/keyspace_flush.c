@@ -58,6 +58,7 @@ kv_keyspace_meta_each(struct keyspace *keys, struct kv_arg prefix, kv_meta_fn *v
 void
 kv_row_reset_dbs(struct keyspace *keys)
 {
+    keys->string_bytes_max = keys->page_bytes_max = ROW_SHORT_BYTES;
     for (uint64_t i = 0; i < KV_DB_COUNT; i++)
         keys->dbs[i] = (struct keyspace_db){.space = i};
     keys->space_count = KV_DB_COUNT;

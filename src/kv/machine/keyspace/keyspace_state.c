@@ -2,6 +2,7 @@
 /* The keyspace's fields in snapshots and notes, and the checks on a table that is loaded. */
 #include <string.h>
 
+#include "base/amount.h"
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/keyspace/rows.h"
@@ -186,7 +187,25 @@ int
 kv_keyspace_check_entry(struct keyspace *keys, struct bytes key, struct bytes value,
                         struct keyspace_tally *tally)
 {
-    return check_row(keys, key, value, tally) ? 0 : -SKEIN_ECORRUPT;
+    if (!check_row(keys, key, value, tally))
+        return -SKEIN_ECORRUPT;
+    if (value.count > ROW_SHORT_BYTES)
+        kv_row_note_length(keys, key.data[0], value);
+    return 0;
+}
+
+_Static_assert(TREE_PAGE_BYTES <= ROW_SHORT_BYTES, "a page grows in place without a note");
+
+void
+kv_row_note_length(struct keyspace *keys, uint8_t kind, struct bytes value)
+{
+    struct keyspace_entry entry;
+    if (kind == ROW_META)
+        return;
+    if (kind != ROW_PAGE && kv_row_decode(value, &entry) && entry.type == KV_STRING)
+        keys->string_bytes_max = amount_max(keys->string_bytes_max, value.count);
+    else
+        keys->page_bytes_max = amount_max(keys->page_bytes_max, value.count);
 }
 
 int

@@ -58,9 +58,16 @@ kv_row_get(struct keyspace *keys, const uint8_t *key, size_t key_bytes, struct b
     return rc == 0;
 }
 
+/* The keyspace always assumes rows of this length, which covers pages that grow in place. */
+#define ROW_SHORT_BYTES 1536u
+/* kv_row_note_length - raise the keyspace's maxima for a row whose key begins with @kind. */
+void kv_row_note_length(struct keyspace *keys, uint8_t kind, struct bytes value);
+
 static inline void
 kv_row_put(struct keyspace *keys, const uint8_t *key, size_t key_bytes, struct bytes value)
 {
+    if (value.count > ROW_SHORT_BYTES)
+        kv_row_note_length(keys, key[0], value);
     kv_row_note(keys, keys->table->ops->put(keys->table, key, key_bytes, value));
 }
 

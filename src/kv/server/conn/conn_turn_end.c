@@ -17,7 +17,6 @@
 
 #define OK_REPLY "+OK\r\n"
 #define OK_BYTES (sizeof OK_REPLY - 1)
-#define LONG_STRING_BYTES 4096u
 /* Longer replies get fresh pages from the kernel, which costs more than making and sending them. */
 #define TURN_REPLY_BYTES ((size_t)8 << 20)
 #define LONG_READ_BYTES ((size_t)64 << 10)
@@ -137,18 +136,32 @@ take_batches(struct kv_turn_end *ending, const struct kv_turn_summary *summary)
 
 /* ---- replying ---- */
 
-/* Replies that have no line beginning with a minus sign hold no error, and need no parsing. */
+/* Whether an error is among @replies, or within one of them. Strings are passed by their length,
+ * so the time does not depend on what they hold. */
 static bool
 may_hold_error(struct bytes replies)
 {
-    /* Long strings are passed by their length. */
-    for (size_t bytes; replies.count >= LONG_STRING_BYTES && replies.data[0] == '$' &&
-                       (bytes = kv_replies_bytes(replies, 1)) >= LONG_STRING_BYTES;)
-        replies = bytes_borrow(replies.data + bytes, replies.count - bytes);
-    /* memchr is many times faster than memmem, and often finds nothing. */
-    const uint8_t *sign = replies.count ? memchr(replies.data, '-', replies.count) : NULL;
-    return sign && (sign == replies.data ||
-                    memmem(sign - 1, replies.count - (size_t)(sign - 1 - replies.data), "\n-", 2));
+    const uint8_t *data = replies.data;
+    if (replies.count == 0)
+        return false;
+    /* For many short replies memchr is faster, and it often finds nothing. */
+    bool begins_long = data[0] == '$' && kv_replies_simple_bytes(replies) == 0;
+    if (!begins_long && !memchr(data, '-', replies.count))
+        return false;
+    for (size_t at = 0; at < replies.count; at++) {
+        uint8_t kind = data[at++];
+        if (kind == '-')
+            return true;
+        if ((kind == '$' || kind == '=') && at < replies.count && data[at] != '-') {
+            uint32_t bytes = 0;
+            for (; at < replies.count && data[at] != '\r'; at++)
+                bytes = 10 * bytes + (uint32_t)(data[at] - '0');
+            at += (size_t)bytes + 3;
+        }
+        while (at < replies.count && data[at] != '\n')
+            at++;
+    }
+    return false;
 }
 
 /* Most replies are short and no errors, and so need only a copy. */

@@ -3,12 +3,17 @@
  * The time that a command is expected to take is in proportion to the elements that it visits
  * (kv/machine/long_work.h). Too little causes elections, and too much delays a failover. The price
  * of an element is a heuristic, so it is taken from the first row of each table.
+ *
+ * The bound on replies (kv/machine/reply_bound.h) is never too low, and spares usual batches a
+ * trial.
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "kv/machine/long_work.h"
+#include "kv/machine/machine_internal.h"
+#include "kv/machine/shared.h"
 #include "tests/scenario/fixture/store.h"
 
 /* Of each collection; the stream's group has read the first quarter. */
@@ -268,4 +273,96 @@ STORE_SCENARIO(a_mass_expiry_stalls_no_read)
     EXPECT_THAT(is_long_read(&rig), "DBSIZE would count all expired keys without yielding");
     EXPECT_THAT(strcmp(RIG_CALL(&rig, "DBSIZE"), ":5001\r\n") == 0, "the count is wrong");
     rig_close(&rig);
+}
+
+/* ---- the bound on replies ---- */
+
+#define LARGE "$[100000]"
+#define THRICE(commands) commands ";" commands ";" commands
+#define JOB "LPUSH waiting $[200];LMOVE waiting active RIGHT LEFT;RPOP active;INCR done"
+
+/* Commands are separated by semicolons. Two large values fit the replies, but three do not. */
+static const struct bounded {
+    bool is_tried;
+    const char *stored, *batch;
+    const char *pending; /* logged before the batch, but not yet applied */
+} bounded[] = {
+    {false, "", THRICE(JOB), THRICE(JOB)},
+    {false, "SET other " LARGE, THRICE(JOB)},
+    {false, "SET other " LARGE, THRICE("SET k $[500] EX 9;GET k;EXPIRE k 9")},
+    {false, "HSET h a 1 b 2;RPUSH other " LARGE, THRICE("HINCRBY h a 1;HGETALL h;HGET h b")},
+    {false, "ZADD z 1 a", THRICE("ZINCRBY z 1 a;ZREVRANGE z 0 9 WITHSCORES")},
+    {false, "SET k " LARGE, "GET k;GET k;DEL k"},
+    {true, "SET k " LARGE, THRICE("GET k")},
+    {true, "SET k " LARGE, "MGET k k k"},
+    {true, "SET k $[2000];SETRANGE k 100000 x", THRICE("GET k")},
+    {true, "HSET h f " LARGE, "HMGET h f f f"},
+    {true, "SADD s " LARGE, "SRANDMEMBER s -3"},
+    {true, "RPUSH l $[100:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa ]" LARGE, THRICE("LINDEX l -1")},
+    {true, "ZADD z 1 " LARGE, THRICE("ZRANGE z 0 0")},
+    {true, "XADD x * " LARGE " v", THRICE("XRANGE x - +")},
+    {true, "SET k " LARGE ";RPUSH l k k k", "SORT l BY nosort GET *"},
+    /* The batch itself makes the value, or moves it. */
+    {true, "", "SET k " LARGE ";" THRICE("GET k")},
+    {true, "", "SETRANGE k 100000 x;" THRICE("GET k")},
+    {true, "", "SETBIT k 800000 1;" THRICE("GET k")},
+    {true, "", "BITFIELD k SET u8 800000 1;" THRICE("GET k")},
+    {true, "", THRICE("APPEND k $[33000]") ";" THRICE("GET k")},
+    {true, "SET a " LARGE, "RENAME a k;" THRICE("GET k")},
+    {true, "SET a " LARGE, "COPY a k;" THRICE("GET k")},
+    {true, "SET k " LARGE ";MOVE k 1", "SWAPDB 0 1;" THRICE("GET k")},
+    {true, "RPUSH a " LARGE, "RPOPLPUSH a b;LMOVE b c LEFT LEFT;LPOP c"},
+    {true, "SADD a " LARGE, "SUNIONSTORE s a;" THRICE("SMEMBERS s")},
+    /* Another client does. */
+    {true, "", THRICE("GET k"), "SET k " LARGE},
+    {true, "SET a " LARGE, THRICE("GET k"), "RENAME a k"},
+    {true, "RPUSH a " LARGE, THRICE("LRANGE l 0 -1"), "RPOPLPUSH a l"},
+    {true, "", THRICE("GET k"), "EVAL redis.call(unpack(ARGV)) 0 setrange k 100000 x"},
+};
+
+static void
+write_all(struct rig *rig, const char *commands)
+{
+    rig_write(rig, "DEL nothing");
+    for (const char *at = commands; at && *at; at += *at == ';') {
+        int bytes = (int)strcspn(at, ";");
+        rig_write(rig, "%.*s", bytes, at);
+        at += bytes;
+    }
+}
+
+static bool
+is_tried(struct rig *rig, const char *commands, enum replica_preceding preceding)
+{
+    write_all(rig, commands);
+    kv_shared_mark(&rig->batch, (struct kv_shared){.is_strict = true});
+    struct bytes batch = rig_take_batch(rig).data;
+    unsigned need = kv_machine_classify(rig->machine, batch, rig->edition, preceding);
+    bytes_unref(&batch);
+    return need != 0;
+}
+
+STORE_SCENARIO(a_strict_batch_is_tried_only_if_it_may_overflow)
+{
+    for (const struct bounded *row = bounded; row < bounded + BASE_COUNT_OF(bounded); row++) {
+        struct rig rig;
+        rig_open(&rig);
+        rig.limits.reply_bytes_max = 500000;
+        write_all(&rig, row->stored);
+        (void)rig_apply(&rig);
+        EXPECT(is_tried(&rig, row->batch, REPLICA_AFTER_UNKNOWN));
+        (void)is_tried(&rig, row->pending, REPLICA_AFTER_APPLIED);
+        EXPECT_THAT(is_tried(&rig, row->batch, REPLICA_AFTER_CLASSIFIED) == row->is_tried,
+                    "the wrong verdict on %s", row->batch);
+        write_all(&rig, row->pending);
+        (void)rig_apply(&rig);
+        write_all(&rig, row->batch);
+        uint64_t bound =
+            kv_batch_reply_bound(rig.keys, bytes_borrow(rig.batch.data, rig.batch.count));
+        (void)rig_apply(&rig);
+        bool overflows = !kv_shared_replies_fit(rig.keys, &rig.limits, rig.reply.count);
+        EXPECT_THAT(rig.reply.count <= bound && overflows == row->is_tried, "%s returns %zu bytes",
+                    row->batch, rig.reply.count);
+        rig_close(&rig);
+    }
 }

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_REPLY_BOUND_H
+#define KV_REPLY_BOUND_H
+
+#include "kv/command/command.h"
+
+struct keyspace;
+
+/*
+ * An upper bound on the replies of a batch, with which a leader proves that they fit without
+ * executing it (docs/design/0103-turns.md). A command that this module does not understand makes
+ * the bound infinite, so a new one is safe as long as its row has the right reach and growth.
+ */
+
+/* This is above any limit on replies, and small enough that no sum overflows. */
+#define KV_UNBOUNDED_BYTES (UINT64_C(1) << 31)
+
+/* The most that writes which are not applied yet can do to the stored values. Zeroed: nothing. */
+struct kv_pending_writes {
+    uint64_t longest_bytes;  /* of a string or an element that they store */
+    uint64_t appended_bytes; /* to all strings together */
+    uint64_t added_bytes;    /* to all keys together, as they would appear in replies */
+    uint64_t moved_count;    /* elements that go from one key to another */
+    bool renames;            /* a whole value may get another key */
+    bool is_unknown;         /* they may do anything */
+};
+
+/* The most that commands return, as far as their arguments tell. Zeroed: nothing. */
+struct kv_returns {
+    uint64_t fixed_bytes; /* framing, numbers and errors */
+    uint64_t string_count, element_count;
+};
+
+/* kv_bound_add - count a command of a valid arity, which takes @bytes in its batch. */
+void kv_bound_add(struct kv_pending_writes *writes, struct kv_returns *returns,
+                  const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
+                  size_t bytes);
+/* kv_bound_by_longest - the bound if every value is as long as the longest. It reads no key. */
+uint64_t kv_bound_by_longest(const struct keyspace *keys, const struct kv_pending_writes *writes,
+                             const struct kv_returns *returns);
+/* kv_bound_by_keys - a closer bound, from the keys that @batch names. @writes include its own. */
+uint64_t kv_bound_by_keys(struct keyspace *keys, const struct kv_pending_writes *writes,
+                          struct bytes batch);
+
+#endif
