@@ -83,7 +83,10 @@ kv_turn_reroute(struct kv_turn_end *ending, uint32_t batch)
     }
     if (!(turn->traits & KV_TRAIT_SCRIPT) || !kv_reply_is_elsewhere(call->reply))
         return false;
-    if (kv_turn_may_transact(ending->conn, turn) && !(turn->traits & KV_TRAIT_LIMITS_GROWTH))
+    /* A transaction sends messages through the partition of its first key. After a split that may
+     * be another one than they would use alone, and later messages could pass them. */
+    if (kv_turn_may_transact(ending->conn, turn) &&
+        !(turn->traits & (KV_TRAIT_LIMITS_GROWTH | KV_TRAIT_MESSAGE)))
         submit_transaction(ending);
     else
         kv_turn_divide(ending, batch, turn->count);

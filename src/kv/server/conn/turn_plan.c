@@ -50,10 +50,6 @@ sharing_of(const struct kv_turn_summary *turn)
     if (has_any(turn, KV_TRAIT_WIDE) &&
         (has_any(turn, KV_TRAIT_LONG | KV_TRAIT_SCRIPT) || turn->edition < KV_EDITION_DIVIDED))
         return KV_SHARING_MIXED;
-    /* A script can turn its batch into a transaction. Only a mixed one checks that each message was
-     * sent before it acknowledges it (kv_attempt_note_message). */
-    if (turn->kind != KV_TURN_PLAIN && has_all(turn, KV_TRAIT_SCRIPT | KV_TRAIT_MESSAGE))
-        return KV_SHARING_MIXED;
     return KV_SHARING_UNIFORM;
 }
 

@@ -36,6 +36,7 @@ static const struct row {
     ROW(PLAIN, "set k v get,get", PLAIN, UNIFORM, ESTIMATE),
     ROW(PLAIN, "set,get,get", PLAIN, UNIFORM, NOTHING, .edition = 7),
     ROW(PLAIN, "eval,eval", PLAIN, UNIFORM, ESTIMATE),
+    ROW(PARALLEL, "eval,publish", PARALLEL, UNIFORM, NOTHING),
     /* Transactions, local commands and long windows make it strict. */
     ROW(PLAIN, "eval", PLAIN, ALONE, NOTHING, KV_TRAITS_OF_MULTI),
     ROW(PLAIN, "lmove,rpop", PLAIN, MIXED, STRICT, KV_TRAITS_OF_MULTI),
@@ -58,10 +59,6 @@ static const struct row {
     ROW(PLAIN, "sadd", PLAIN, ALONE, NOTHING, KV_TRAIT_REPEATED),
     ROW(PLAIN, "sadd", PLAIN, ALONE, NOTHING, KV_TRAIT_WATCHING),
     ROW(PLAIN, "sadd", PLAIN, ALONE, NOTHING, KV_TRAIT_TRACKING),
-    /* A message must not be lost when a script beside it needs another partition. */
-    ROW(PLAIN, "eval,publish", PLAIN, UNIFORM, NOTHING),
-    ROW(PARALLEL, "eval,publish", PARALLEL, MIXED, STRICT),
-    ROW(PARALLEL, "set,publish", PARALLEL, UNIFORM, NOTHING),
     /* Short batches of one kind are combined. */
     ROW(PARALLEL, "set,incr", COMBINED, UNIFORM, NOTHING, .batch_count = 2),
     ROW(PARALLEL, "get,hget", COMBINED, UNIFORM, NOTHING, .batch_count = 2),
