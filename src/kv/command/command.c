@@ -12,7 +12,9 @@ find_in(const struct kv_command *rows, size_t count, const char *name)
     size_t low = 0, high = count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        int order = strcmp(name, rows[middle].name);
+        int order = (uint8_t)name[0] - (uint8_t)rows[middle].name[0];
+        if (order == 0)
+            order = strcmp(name, rows[middle].name);
         if (order == 0)
             return &rows[middle];
         if (order < 0)

@@ -95,10 +95,14 @@ kv_keys_georadius(const struct kv_arg *argv, uint32_t argc)
 static bool
 is_set_that_reads(const struct kv_arg *argv, uint32_t argc)
 {
-    for (uint32_t i = 3; i < argc && is(argv[0], "set"); i++)
-        if (is(argv[i], "get") || is(argv[i], "ifeq") || is(argv[i], "ifne") ||
-            is(argv[i], "ifdeq") || is(argv[i], "ifdne"))
-            return true;
+    for (uint32_t i = 3; i < argc && argv[0].count == strlen("set"); i++) {
+        /* Expiries are far more common, and the first letter rules them out. */
+        uint8_t first = argv[i].count > 0 ? argv[i].data[0] | 0x20 : 0;
+        if ((first == 'g' || first == 'i') &&
+            (is(argv[i], "get") || is(argv[i], "ifeq") || is(argv[i], "ifne") ||
+             is(argv[i], "ifdeq") || is(argv[i], "ifdne")))
+            return is(argv[0], "set");
+    }
     return false;
 }
 

@@ -174,6 +174,9 @@ static const struct option *
 find_new_option(const struct kv_command *command, uint8_t edition, const struct kv_arg *argv,
                 uint32_t argc)
 {
+    /* SET key value EX seconds is by far the most common call with an option. */
+    if (command->exec == kv_exec_cmd_set && argc == PLAIN_ARGC + 2 && argv[PLAIN_ARGC].count == 2)
+        return NULL;
     for (size_t i = 0; i < BASE_COUNT_OF(options) && options[i].edition > edition; i++)
         if (options[i].exec == command->exec && options[i].find(argv, argc))
             return &options[i];

@@ -380,6 +380,16 @@ ask_nodes(struct kv_conn *conn, const struct kv_command *command)
     return kv_conn_script(conn, command);
 }
 
+/* An admin may use all data, and the anonymous role does not limit transactions. */
+static bool
+needs_no_permit(const struct kv_conn *conn, const struct kv_command *command)
+{
+    if (conn->user.preset != KV_PRESET_ADMIN || !command)
+        return false;
+    return command->kind != KV_LOCAL ||
+           (command->group == KV_GROUP_TRANSACTIONS && !conn->server->options.is_witness);
+}
+
 static int
 handle_command(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -394,9 +404,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (status < 0 || !kv_conn_settle(conn, command))
             return status;
     }
-    bool permitted =
-        (conn->user.preset == KV_PRESET_ADMIN && command && command->kind != KV_LOCAL) ||
-        kv_conn_permit(conn, &command);
+    bool permitted = needs_no_permit(conn, command) || kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
     if (arity_ok && conn->server->pubsub.monitors && !(command->flags & KV_FLAG_ADMIN))
         kv_monitor_feed(conn);
