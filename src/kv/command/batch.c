@@ -81,6 +81,30 @@ put_argument(uint8_t *to, struct kv_arg argument)
     return to + 4 + argument.count;
 }
 
+/* Raises the edition as @context needs, and returns its bits in the count of arguments. */
+static uint32_t
+put_context(struct wire_writer *out, const struct kv_context *context, bool has_rules)
+{
+    if (context->db)
+        kv_batch_require(out, KV_EDITION_TYPES);
+    if (has_rules)
+        kv_batch_require(out, KV_EDITION_USERS);
+    /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
+    bool resp3 = context->resp3 && out->data[0] >= KV_EDITION_TYPES;
+    bool admin = context->admin && out->data[0] >= KV_EDITION_FIELDS;
+    uint32_t bits = context->db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0) |
+                    (has_rules ? CONTEXT_RULES : 0);
+    uint32_t word = bits << CONTEXT_SHIFT;
+    if (out->data[0] >= KV_EDITION_REDIS_8)
+        word |= (context->in_multi ? CONTEXT_IN_MULTI << CONTEXT_SHIFT : 0) |
+                (uint32_t)context->lack << LACK_SHIFT;
+    if (context->is_joined && !context->lack && out->data[0] >= KV_EDITION_JOINED)
+        word |= JOINED << LACK_SHIFT;
+    if (context->is_traced && out->data[0] >= KV_EDITION_TRACE)
+        word |= TRACED;
+    return word;
+}
+
 void
 kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
                 const struct kv_arg *argv, uint32_t argc)
@@ -89,24 +113,11 @@ kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
     skein_assert(argc > 0 && argc <= KV_ARGC_MAX);
     skein_assert(context->db < KV_DB_COUNT);
     kv_batch_require(out, kv_edition_of(argv, argc));
-    if (context->db)
-        kv_batch_require(out, KV_EDITION_TYPES);
     bool has_rules = context->rules.count > 0 && needs_rules(argv[0]);
-    if (has_rules)
-        kv_batch_require(out, KV_EDITION_USERS);
-    /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
-    bool resp3 = context->resp3 && out->data[0] >= KV_EDITION_TYPES;
-    bool admin = context->admin && out->data[0] >= KV_EDITION_FIELDS;
-    uint32_t bits = context->db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0) |
-                    (has_rules ? CONTEXT_RULES : 0);
-    uint32_t word = (argc + has_rules) | bits << CONTEXT_SHIFT;
-    if (out->data[0] >= KV_EDITION_REDIS_8)
-        word |= (context->in_multi ? CONTEXT_IN_MULTI << CONTEXT_SHIFT : 0) |
-                (uint32_t)context->lack << LACK_SHIFT;
-    if (context->is_joined && !context->lack && out->data[0] >= KV_EDITION_JOINED)
-        word |= JOINED << LACK_SHIFT;
-    if (context->is_traced && out->data[0] >= KV_EDITION_TRACE)
-        word |= TRACED;
+    uint32_t word = argc + has_rules;
+    if (has_rules | context->db | context->resp3 | context->admin | context->in_multi |
+        context->lack | context->is_joined | context->is_traced)
+        word |= put_context(out, context, has_rules);
     size_t bytes = 4 + 4 * (size_t)argc + (has_rules ? 4 + context->rules.count : 0);
     for (const struct kv_arg *arg = argv; arg < argv + argc; arg++)
         bytes += arg->count;
@@ -228,6 +239,10 @@ take_context(struct kv_batch_reader *reader, uint32_t word, bool *out_has_rules)
 {
     uint32_t context = word >> CONTEXT_SHIFT;
     *out_has_rules = false;
+    if (word <= ARGC_MASK) { /* most commands have the default context */
+        reader->context = (struct kv_context){0};
+        return word;
+    }
     /* With a bit that its edition lacks, the count is too large to be accepted. */
     if (reader->edition < KV_EDITION_TYPES || word & ~known_bits(reader->edition))
         return word;

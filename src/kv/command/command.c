@@ -12,9 +12,7 @@ find_in(const struct kv_command *rows, size_t count, const char *name)
     size_t low = 0, high = count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        int order = (uint8_t)name[0] - (uint8_t)rows[middle].name[0];
-        if (order == 0)
-            order = strcmp(name, rows[middle].name);
+        int order = strcmp(name, rows[middle].name);
         if (order == 0)
             return &rows[middle];
         if (order < 0)
@@ -41,7 +39,12 @@ kv_command_find(struct kv_arg name)
         lower[i] = (char)(c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c);
     }
     lower[name.count] = 0;
-    return find_in(kv_local_commands, kv_local_command_count, lower);
+    /* Clients repeat a few local commands, above all MULTI and EXEC. */
+    static __thread const struct kv_command *last_of_letter[32];
+    const struct kv_command **last = &last_of_letter[(uint8_t)lower[0] % 32];
+    if (!*last || strcmp(lower, (*last)->name) != 0)
+        *last = find_in(kv_local_commands, kv_local_command_count, lower);
+    return *last;
 }
 
 /* The two tables merged. */

@@ -40,6 +40,9 @@ survey(struct bytes batch, struct kv_pending_writes *writes, struct traits *out)
     *out = (struct traits){.start = reader};
     for (const uint8_t *at = reader.in.at;
          (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0; at = reader.in.at) {
+        size_t bytes = (size_t)(reader.in.at - at);
+        if (kv_bound_add_plain(writes, &out->returns, argv[0], argc, bytes))
+            continue;
         const struct kv_command *command = kv_data_command_find(argv[0]);
         out->has_script |= command && command->script && command->exec != kv_exec_cmd_effects;
         if (!command || !kv_command_arity_ok(command, argc)) {
@@ -53,7 +56,7 @@ survey(struct bytes batch, struct kv_pending_writes *writes, struct traits *out)
             out->amplifies = amplifies;
         if (command->reach != KV_REACH_FEW)
             out->may_take_long |= kv_command_may_take_long(command, argv, argc);
-        kv_bound_add(writes, &out->returns, command, argv, argc, (size_t)(reader.in.at - at));
+        kv_bound_add(writes, &out->returns, command, argv, argc, bytes);
     }
     mem_free(argv);
     return rc == -SKEIN_ENOTFOUND;

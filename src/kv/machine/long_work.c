@@ -448,7 +448,10 @@ kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_
     if (command->exec == kv_exec_cmd_restore)
         return argv[3].count / COMMAND_US_MIN * COMMAND_US_MIN; /* a microsecond for each byte */
     uint64_t count = argc < MANY_ARGUMENTS ? 0 : argc;
-    if (command->reach != KV_REACH_FEW)
+    bool visits_few = command->reach == KV_REACH_FEW ||
+                      (command->reach == KV_REACH_NUMBER && argc == 2) ||
+                      (command->reach == KV_REACH_EDIT && !keys->table->ops->disk);
+    if (!visits_few)
         count += elements_of(keys, command, command->reach, argv, argc);
     uint64_t us = count * (command->kind == KV_WRITE ? WRITE_US : READ_US);
     return us < COMMAND_US_MIN ? 0 : us;

@@ -8,6 +8,8 @@
 /* Handed to the table at once, and what of a key counts. */
 #define PREFETCH_KEYS_MAX 64u
 #define PREFETCH_KEY_BYTES_MAX 64u
+/* A key is not fetched again if it is among so many before it. */
+#define RECENT_KEYS 3u
 /* A batch this long has enough keys of its own to overlap their cache misses. They are fetched just
  * before it runs, because the keys of a whole entry of such batches do not fit in the cache. */
 #define LONG_BATCH_COMMANDS 8u
@@ -79,7 +81,7 @@ struct prefetching {
     struct bytes keys[PREFETCH_KEYS_MAX];
     uint8_t room[PREFETCH_KEYS_MAX][PREFETCH_KEY_BYTES_MAX];
     size_t count;
-    struct kv_arg last;
+    struct kv_arg names[PREFETCH_KEYS_MAX];
 };
 
 /* Keys of one length mostly differ in their last byte. */
@@ -102,10 +104,11 @@ add_key(void *owner, const struct keyspace *keys, struct kv_arg key)
 {
     struct prefetching *prefetching = owner;
     uint8_t *room = prefetching->room[prefetching->count];
-    /* Pipelines often stay with one collection. */
-    if (prefetching->count > 0 && is_same(key, prefetching->last))
-        return;
-    prefetching->last = key;
+    /* Pipelines often stay with a few keys, such as the lists of one queue. */
+    for (size_t back = 1; back <= RECENT_KEYS && back <= prefetching->count; back++)
+        if (is_same(key, prefetching->names[prefetching->count - back]))
+            return;
+    prefetching->names[prefetching->count] = key;
     size_t bytes = kv_keyspace_table_key(keys, key, room, PREFETCH_KEY_BYTES_MAX);
     prefetching->keys[prefetching->count++] = bytes_borrow(room, bytes);
     if (prefetching->count == PREFETCH_KEYS_MAX)

@@ -25,7 +25,10 @@ static const struct rule {
 static const struct rule *
 rule_of(const struct kv_command *command)
 {
-    for (size_t i = 0; i < BASE_COUNT_OF(rules) && command->brief; i++)
+    if (!command->brief)
+        return NULL;
+#pragma GCC unroll 16 /* every write of a turn is looked up */
+    for (size_t i = 0; i < BASE_COUNT_OF(rules); i++)
         if (command->exec == rules[i].exec)
             return &rules[i];
     return NULL;

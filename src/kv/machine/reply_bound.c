@@ -113,6 +113,13 @@ handles_no_value(uint8_t name)
 }
 
 static void
+add_bytes(struct kv_pending_writes *writes, uint32_t argc, uint64_t bytes)
+{
+    writes->longest_bytes = amount_max(writes->longest_bytes, bytes);
+    writes->added_bytes += bytes + (uint64_t)argc * ARGUMENT_FRAME_BYTES;
+}
+
+static void
 add_write(struct kv_pending_writes *writes, const struct kv_command *command,
           const struct kv_arg *argv, uint32_t argc, uint64_t bytes)
 {
@@ -128,8 +135,7 @@ add_write(struct kv_pending_writes *writes, const struct kv_command *command,
         writes->moved_count += command->last_key == 2;
     else /* RENAME, MOVE or SWAPDB */
         writes->renames |= command->reach == KV_REACH_STRING || !kv_command_has_keys(command);
-    writes->longest_bytes = amount_max(writes->longest_bytes, bytes);
-    writes->added_bytes += bytes + (uint64_t)argc * ARGUMENT_FRAME_BYTES;
+    add_bytes(writes, argc, bytes);
 }
 
 void
@@ -145,6 +151,21 @@ kv_bound_add(struct kv_pending_writes *writes, struct kv_returns *returns,
     uint64_t count = value_count(command, argv, argc);
     if (count > 0)
         *(is_for_strings(command) ? &returns->string_count : &returns->element_count) += count;
+}
+
+bool
+kv_bound_add_plain(struct kv_pending_writes *writes, struct kv_returns *returns, struct kv_arg name,
+                   uint32_t argc, size_t bytes)
+{
+    /* No other name has three letters and ends so, and their arities tell the two apart. */
+    if (name.count != 3 || argc > 3 || (name.data[2] | 0x20) != 't')
+        return false;
+    if (argc == 3)
+        add_bytes(writes, argc, bytes);
+    else
+        returns->string_count++;
+    returns->fixed_bytes += fixed_bytes(argc, bytes);
+    return true;
 }
 
 static uint64_t

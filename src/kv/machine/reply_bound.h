@@ -35,6 +35,9 @@ struct kv_returns {
 void kv_bound_add(struct kv_pending_writes *writes, struct kv_returns *returns,
                   const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
                   size_t bytes);
+/* kv_bound_add_plain - the same for GET and SET without options. False for any other command. */
+bool kv_bound_add_plain(struct kv_pending_writes *writes, struct kv_returns *returns,
+                        struct kv_arg name, uint32_t argc, size_t bytes);
 /* kv_bound_by_longest - the bound if every value is as long as the longest. It reads no key. */
 uint64_t kv_bound_by_longest(const struct keyspace *keys, const struct kv_pending_writes *writes,
                              const struct kv_returns *returns);

@@ -323,7 +323,7 @@ kv_exec_parse_integer(struct kv_arg arg, int64_t *out_value)
         return false;
     for (; at < arg.count; at++) {
         uint8_t digit = (uint8_t)(arg.data[at] - '0');
-        if (digit > 9 || value > (limit - digit) / 10)
+        if (digit > 9 || (value >= INT64_MAX / 10 && value > (limit - digit) / 10))
             return false;
         value = value * 10 + digit;
     }

@@ -102,8 +102,8 @@ load_tail(struct kv_arg key, size_t count)
 }
 
 /* Fixed for ever: it orders the table, and checkpoints are in its order. */
-uint64_t
-kv_keyspace_hash(struct kv_arg key)
+static inline __attribute__((always_inline)) uint64_t
+hash_of(struct kv_arg key)
 {
     uint64_t state = 0x9e3779b97f4a7c15u ^ key.count;
     size_t at = 0;
@@ -115,12 +115,18 @@ kv_keyspace_hash(struct kv_arg key)
     return hash ? hash : 1;
 }
 
+uint64_t
+kv_keyspace_hash(struct kv_arg key)
+{
+    return hash_of(key);
+}
+
 size_t
 kv_keyspace_table_key(const struct keyspace *keys, struct kv_arg key, uint8_t *to,
                       size_t room_bytes)
 {
     size_t at = kv_row_prefix(to, ROW_KEY, keys->dbs[keys->db].space);
-    kv_store_big_endian(to + at, kv_keyspace_hash(key), KEYSPACE_HASH_BYTES);
+    kv_store_big_endian(to + at, hash_of(key), KEYSPACE_HASH_BYTES);
     at += KEYSPACE_HASH_BYTES;
     size_t count = key.count < room_bytes - at ? key.count : room_bytes - at;
     mem_copy(to + at, key.data, count);

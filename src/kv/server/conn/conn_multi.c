@@ -20,6 +20,7 @@
 
 /* The length prefix of a command or an argument in a batch. */
 #define FRAME_BYTES 4
+#define QUEUED_REPLY "+QUEUED\r\n"
 #define NAME_BYTES 32
 #define LOCALS_PER_YIELD 64u
 
@@ -86,13 +87,16 @@ refusal(const struct kv_conn *conn, size_t bytes)
 /* The machine would refuse only this command, and apply the others. False after an error. */
 static bool
 sizes_ok(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
-         uint32_t argc)
+         uint32_t argc, size_t bytes)
 {
+    const struct kv_limits *limits = &conn->server->options.limits;
+    if (bytes <= limits->key_bytes_max && bytes <= limits->value_bytes_max)
+        return true;
     /* A library or a payload is no single value. */
     if (!kv_command_may_grow(command, argv) || command->script ||
         command->group == KV_GROUP_GENERIC)
         return true;
-    struct kv_exec exec = {.limits = &conn->server->options.limits, .out = conn_buffer_out(conn)};
+    struct kv_exec exec = {.limits = limits, .out = conn_buffer_out(conn)};
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
     for (uint32_t i = 1; i < argc; i++) {
         bool is_key = i == keys.extra ||
@@ -152,20 +156,20 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     struct kv_slots slots =
         kv_slots_join(slots_so_far(conn), is_local ? KV_SLOTS_NONE : kv_route(command, argv, argc));
     bool is_divisible = !is_local && kv_multi_stays_divisible(conn, command, argv, argc);
+    size_t bytes = batch_bytes(command, argv, argc);
     const char *why =
         is_divisible || kv_layout_find(conn->server->layout, slots) || kv_conn_may_span(conn)
-            ? refusal(conn, batch_bytes(command, argv, argc))
+            ? refusal(conn, bytes)
             : kv_conn_crossslot(conn);
-    if (!why && !multi->spoilt &&
-        !spare_reserve(is_local ? &multi->locals : &multi->batch, batch_bytes(command, argv, argc)))
+    if (!why && !multi->spoilt && !spare_reserve(is_local ? &multi->locals : &multi->batch, bytes))
         why = KV_REPLY_NO_ROOM;
     if (why)
         kv_reply_error(conn_buffer_out(conn), why);
-    if (why || !sizes_ok(conn, command, argv, argc)) {
+    if (why || !sizes_ok(conn, command, argv, argc, bytes)) {
         kv_conn_multi_spoil(conn);
         return;
     }
-    kv_reply_simple(conn_buffer_out(conn), "QUEUED");
+    wire_put_raw(conn_buffer_out(conn), QUEUED_REPLY, sizeof(QUEUED_REPLY) - 1);
     if (multi->spoilt)
         return;
     size_t before = held_bytes(multi);

@@ -200,7 +200,7 @@ was_crowded_out(const struct kv_turn_end *ending, uint32_t place, struct bytes r
 {
     const struct kv_turn *turn = ending->turn;
     const struct kv_turn_entry *entry = &turn->entries[place];
-    if (place == 0 || ending->conn->watch || !may_hold_error(replies) ||
+    if (place == 0 || entry->writes || ending->conn->watch || !may_hold_error(replies) ||
         !kv_reply_has_no_room(replies, &ending->conn->server->options.limits))
         return false;
     for (const struct kv_turn_entry *later = entry; later < turn->entries + turn->count; later++)
