@@ -92,6 +92,12 @@ enum mutation {
     MUTATION_WAITERS_RACE,  /* a leader logs the attempts of blocked clients as they arrive */
     MUTATION_TEXT_MISTAKEN, /* a node that lacks a script's text runs another in its place */
 
+    MUTATION_RESTART_BREAKS_PROMISE, /* a restarted voter forgets the promise behind a lease */
+    MUTATION_SNAPSHOT_REPLACES_HELD, /* a snapshot of an entry in the log replaces that log */
+    MUTATION_UNDO_FORGETS_BASE,      /* undo does not complete what a base has committed */
+    MUTATION_UNDO_DOUBTS_RECOVERED,  /* nor what a recovered partition's base has forgotten */
+    MUTATION_GUARD_IGNORES_STOPS,    /* a change of members counts on a reserved node */
+
     MUTATION_OUTCOME_UNFENCED,       /* an inquiry does not shut out the write that it asks about */
     MUTATION_OUTCOME_MISSED_IS_VOID, /* a replica vouches for entries that it has not executed */
     MUTATION_OUTCOME_DROPPED_IS_VOID,   /* a write whose record was dropped counts as void */

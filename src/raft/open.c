@@ -2,6 +2,7 @@
 #include <skein/error.h>
 
 #include "base/mem.h"
+#include "base/mutation.h"
 #include "raft/codec.h"
 #include "raft/internal.h"
 
@@ -155,7 +156,8 @@ raft_open(struct raft **out_raft, const struct raft_options *options)
     raft->vote = options->hard_state.vote;
     replay_config(raft, options);
     raft_become_follower(raft, raft->term, RAFT_NONE);
-    raft_promise(raft, RAFT_NONE);
+    if (!mutation_on(MUTATION_RESTART_BREAKS_PROMISE))
+        raft_promise(raft, RAFT_NONE);
     raft->hard_taken = (struct raft_hard_state){raft->term, raft->vote, raft->log.commit};
     raft->seen_term = raft->term;
     *out_raft = raft;

@@ -18,6 +18,7 @@
 #include <stdio.h>
 
 #include "base/escape.h"
+#include "base/mutation.h"
 #include "base/sometimes.h"
 #include "cluster/history/track.h"
 #include "core/process/headroom.h"
@@ -86,10 +87,13 @@ find_write(struct replaying *replaying)
 
 /* ---- looking ahead ---- */
 
+/* This holds after a recovery too, because the records that it lost have numbers beyond its base.
+ */
 static bool
 has_forgotten(const struct track *track, struct txn_id id, uint64_t number)
 {
-    if (!track || number > track->base_number || track->was_recovered)
+    if (!track || number > track->base_number ||
+        (track->was_recovered && mutation_on(MUTATION_UNDO_DOUBTS_RECOVERED)))
         return false;
     for (size_t i = 0; i < track->base_id_count; i++)
         if (txn_id_equal(track->base_ids[i], id))

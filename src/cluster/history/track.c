@@ -456,7 +456,8 @@ track_open(struct replaying *replaying, const struct start_wish *given)
         note_base_record(track, LIST_ENTRY(link, struct txn_record, link));
     list_for_each (link, &locks->committed) {
         note_base_record(track, LIST_ENTRY(link, struct txn_record, link));
-        note_pending_commits(replaying, track, LIST_ENTRY(link, struct txn_record, link));
+        if (!mutation_on(MUTATION_UNDO_FORGETS_BASE))
+            note_pending_commits(replaying, track, LIST_ENTRY(link, struct txn_record, link));
     }
     return track;
 }

@@ -61,7 +61,8 @@ raft_on_snapshot(struct raft *raft, const struct raft_message *m)
         return 0;
     }
     /* We hold that entry: then all before it, too, and nothing behind it may be thrown away. */
-    if (raft_log_matches(&raft->log, snapshot->index, snapshot->term)) {
+    if (raft_log_matches(&raft->log, snapshot->index, snapshot->term) &&
+        !mutation_on(MUTATION_SNAPSHOT_REPLACES_HELD)) {
         sometimes("raft.snapshot_already_in_log");
         raft_commit_to(raft, snapshot->index);
         answer(raft, m, raft->log.commit);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mutation.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/membership/quorum.h"
@@ -126,7 +127,8 @@ doubt_of(const struct count *count, uint64_t id, enum raft_member half)
     /* A reservation never keeps its own node from being replaced. It was granted on the strength
      * of the outgoing voters, so it says nothing new about them. */
     bool stays_voter = target->roles[wanted - target->roster->peers] == RAFT_VOTER;
-    if (half == RAFT_VOTER && stays_voter && reservations_hold(&count->reservations, node))
+    if (half == RAFT_VOTER && stays_voter && reservations_hold(&count->reservations, node) &&
+        !mutation_on(MUTATION_GUARD_IGNORES_STOPS))
         return DOUBT_RESERVED;
     return DOUBT_NONE;
 }
@@ -373,7 +375,8 @@ guard_objects_to_target(const struct replica *replica, const struct guard_target
         /* A learner may be dialled at any moment, and the change can wait for that. */
         if (doubt == DOUBT_ADDRESS && !lacks_address(replica, target, wanted) &&
             !(replica->config.roles[at] & RAFT_VOTER))
-            doubt = DOUBT_NONE;
+            doubt =
+                reservations_hold(&count.reservations, wanted->node) ? DOUBT_RESERVED : DOUBT_NONE;
         add_voter(&count, wanted->node, witness_is(id), doubt);
     }
     return objects(&count, out_why) || leaves_one_copy(&count, out_why) ||
