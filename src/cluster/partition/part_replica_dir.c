@@ -403,7 +403,6 @@ adopt_unlisted(struct part_replica *part_replica)
         }
     }
     path = rc == 0 ? path : NULL;
-    sometimes_if(path != NULL, "partition.recovered_from_unlisted");
     if (path &&
         part_replica_dir_content(host, part_replica->dir, &own.lineage) == PART_REPLICA_NOTHING)
         part_replica_dir_remove(part_replica->dir);

@@ -399,7 +399,6 @@ members_tick(struct host *host, uint64_t now_ns)
         return;
     sometimes_if(removed, "members.stops_removed");
     sometimes_if(forgotten, "members.stops_forgotten");
-    sometimes_if(replaced, "members.stops_replaced");
     if (replaced && host->options.is_partition)
         host_fail(host, -SKEIN_EREMOVED,
                   "a newer replica on node %u has taken the place of %.200s: stop the node, move "

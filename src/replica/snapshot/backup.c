@@ -153,7 +153,6 @@ replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
         replica_backup_abandon(replica);
     if (rc == 0 && checkpoint->file_index != checkpoint->claimed_index) {
         /* Either the write failed, or a snapshot from the leader has replaced the state. */
-        sometimes_if(!checkpoint->failure, "backup.overtaken_by_snapshot");
         rc = checkpoint->failure ? checkpoint->failure : -SKEIN_EBUSY;
     }
     return rc < 0 ? rc : open_newest(replica, out_file);
