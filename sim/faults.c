@@ -14,6 +14,9 @@
 #include "sim/sites.h"
 #include "skein/error.h"
 
+/* With faults of links, one seed in this many holds back and repeats the rare messages. */
+#define RARE_TROUBLE_EVERY 4
+
 static const char *const names[SIM_FAULT_COUNT] = {"crash",
                                                    "crash-all",
                                                    "stop",
@@ -518,6 +521,10 @@ sim_faults_start(struct sim_cluster *cluster)
     cluster->links.on_sent = on_sent;
     cluster->links.owner = cluster;
     cluster->links.keeps_replies = cluster->plan.weights[SIM_FAULT_LATE_REPLIES] > 0;
+    if (cluster->plan.weights[SIM_FAULT_LINK] > 0 && cluster->plan.seed % RARE_TROUBLE_EVERY == 0) {
+        cluster->links.rare_per_mille = (uint32_t)sim_draw(&cluster->world, 100, 600);
+        cluster->links.rare_delay_ns_max = sim_faults_span_ns(cluster, SECOND_NS, 4 * SECOND_NS);
+    }
     cluster->world.on_write = on_write;
     cluster->faults_on = true;
     link_calm(cluster);
@@ -533,6 +540,7 @@ void
 sim_faults_stop(struct sim_cluster *cluster)
 {
     cluster->faults_on = false;
+    cluster->links.rare_per_mille = 0;
     cluster->plan.always = (struct sim_rates){0};
     sim_event_cancel(&cluster->world, &cluster->fault_event);
     sim_event_cancel(&cluster->world, &cluster->aimed_event);

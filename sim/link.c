@@ -19,6 +19,7 @@ struct mail {
     bool down;                 /* of a notice: @from seems to have ended */
     bool refusal;              /* nor this: @from does not know @to */
     bool late;                 /* sent before any partition that exists now */
+    bool held;                 /* a rare message that is late on purpose */
     uint64_t id;               /* of the message, for the trace; a copy has the same */
     enum link_verdict verdict; /* of a refusal */
     struct sim_proof *proof;   /* NULL without keys */
@@ -285,6 +286,52 @@ impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes me
     mail->proof->impostor = true;
 }
 
+/* Raft's types follow the envelopes' kinds. */
+static uint32_t
+type_of(const struct mail *mail)
+{
+    if (mail->bytes > ENVELOPE_RAFT_FIRST_BYTES && mail->data[0] == ENVELOPE_RAFT)
+        return SIM_RARITY_TYPE_COUNT / 2 + mail->data[ENVELOPE_RAFT_FIRST_BYTES];
+    return mail->bytes > 0 ? mail->data[0] : 0;
+}
+
+/* An old message does most harm where it can be taken for a new one. So some of those that are held
+ * arrive just before or after the next of their type. */
+static void
+release_held(struct sim_links *links, const struct mail *next)
+{
+    struct sim_world *world = links->world;
+    uint64_t latency_ns = next->event.at_ns - world->now_ns;
+    list_for_each (link, &links->mails) {
+        struct mail *mail = LIST_ENTRY(link, struct mail, link);
+        if (!mail->held || mail->to != next->to || type_of(mail) != type_of(next) ||
+            !sim_chance(world, 300))
+            continue;
+        mail->held = false;
+        sim_event_at(world, &mail->event, world->now_ns + sim_draw(world, 0, 2 * latency_ns));
+    }
+}
+
+static void
+disturb_if_rare(struct sim_links *links, struct mail *mail)
+{
+    struct sim_world *world = links->world;
+    if (links->rare_per_mille == 0 || !sim_rarity_count(&links->rarity, type_of(mail)))
+        return;
+    release_held(links, mail);
+    if (!sim_chance(world, links->rare_per_mille))
+        return;
+    if (sim_chance(world, 700)) {
+        struct sim_proof *proof = copy_proof(mail->proof);
+        mail =
+            post(links, mail->from, mail->from, mail->to, bytes_borrow(mail->data, mail->bytes), 0);
+        mail->proof = proof;
+        links->repeated++;
+    }
+    mail->held = mail->late = true;
+    sim_event_at(world, &mail->event, world->now_ns + sim_draw(world, 0, links->rare_delay_ns_max));
+}
+
 /* What a message is, for the trace. */
 static const char *const kinds[] = {"?",          "raft",     "forward",        "forward-reply",
                                     "snap-chunk", "snap-ack", "bootstrap",      "beat",
@@ -363,6 +410,7 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
         mail->proof = copy_proof(proof);
         if (links->keeps_replies)
             keep_if_reply(links, mail);
+        disturb_if_rare(links, mail);
         if (proof)
             impersonate(links, from, node, message, proof);
         forge(links, from, node, message);

@@ -4,6 +4,7 @@
 
 #include "replica/link.h"
 #include "sim/link_keys.h"
+#include "sim/world/rarity.h"
 #include "sim/world/world.h"
 
 /*
@@ -37,6 +38,10 @@ struct sim_links {
     struct skein_list mails;
     bool keeps_order; /* of the messages from one node to another, as a connection does */
     uint64_t last_arrival_ns[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
+    /* So many of the rare messages are held back or repeated, for up to rare_delay_ns_max. */
+    uint32_t rare_per_mille;
+    uint64_t rare_delay_ns_max;
+    struct sim_rarity rarity;
     bool keeps_replies;
     struct sim_kept_replies kept[SIM_HOST_MAX + 1][2];
     /* Called after a message was taken to be sent (for faults that aim); may be NULL. */

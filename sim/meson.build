@@ -17,6 +17,8 @@ sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])
 libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 
+subdir('small')
+
 # Counters on skein/partition.h.
 sim_counters = declare_dependency(dependencies: [sim_user, partition],
   link_with: static_library('skein_sim_counters', 'partitions/partitions_machine.c', include_directories: inc))
@@ -41,7 +43,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
 sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
   'cold.c', 'dense.c', 'hunt/kinds.c', 'transactions/crowd.c', 'transactions/abandoned.c',
   'faults_midway.c', 'node_discovery.c', 'replicas.c', 'routers.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
-  'operator/backup.c', 'operator/bucket.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',
+  'operator/backup.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',
   'operator/large.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/undo.c', 'operator/upkeep.c',
   'oracle/oracle_answers.c', 'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_health.c', 'oracle/oracle_learner.c',
@@ -59,7 +61,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'workload_tracking.c', 'workload_users.c',
   include_directories: inc, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
-  dependencies: [sim_counters, sim_world, sim_user, linear, shipping, partition, kv, db, replica, base, have_cluster ? recovery : []])
+  dependencies: [sim_counters, sim_small, sim_world, sim_user, linear, shipping, partition, kv, db, replica, base, have_cluster ? recovery : []])
 
 if build_tests
   foreach t : ['disk', 'judge', 'net', 'raft_judge']
@@ -78,10 +80,6 @@ if build_tests
     test('sim/' + fs.name(t), executable('sim_' + fs.name(t) + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  bucket_test = executable('sim_bucket_test', 'operator/bucket_test.c', 'operator/bucket.c',
-    dependencies: shipping)
-  test('sim/bucket', bucket_test, suite: 'unit', timeout: 180)
-  test('sim/bucket_soak', bucket_test, args: ['31', '2000'], suite: 'soak', timeout: 1800)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   replies_test = executable('sim_replies_test', 'commands/replies_test.c',
@@ -103,7 +101,7 @@ if build_tests
   errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c', dependencies: [sim_user, replica])
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)
-  test('sim/raft', executable('sim_raft_test', 'raft_test.c', 'oracle/oracle_raft.c',
+  test('sim/raft', executable('sim_raft_test', 'raft_test.c', 'small/raft_recount.c',
     dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])

@@ -6,7 +6,7 @@
  *
  * A second group has no faults and no delays. There each step must take as few ticks and messages
  * as the protocol needs, which a retry would hide in the first. In both, each core's counts must
- * equal a recount (oracle_raft.c), and all memory must be freed.
+ * equal a recount (small/raft_recount.c), and all memory must be freed.
  *
  *     sim_raft_test [COUNT [FIRST_SEED]]
  */
@@ -20,7 +20,8 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
-#include "sim/oracle/oracle_raft.h"
+#include "raft/public.h"
+#include "sim/small/raft_recount.h"
 #include "skein/raft.h"
 
 #define NODE_COUNT 5
@@ -201,7 +202,7 @@ take(struct group *group, struct node *node)
     struct skein_raft_ready ready;
     struct skein_raft_status status;
     skein_raft_take(node->raft, &ready);
-    const char *fault = oracle_raft_fault(node->raft);
+    const char *fault = raft_recount_fault(node->raft->core);
     require(group, !fault, fault);
     for (const struct skein_raft_send *send = ready.sends; send < ready.sends + ready.send_count;
          send++) {

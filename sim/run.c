@@ -10,6 +10,7 @@
 #include "sim/faults.h"
 #include "sim/inspection.h"
 #include "sim/routers.h"
+#include "sim/small/small.h"
 #include "sim/transactions/transactions.h"
 
 #define PHASE_SECONDS 30
@@ -635,8 +636,8 @@ run_shutdown(struct sim_cluster *cluster)
         sim_violation(cluster, SIM_LIVENESS, "node %u does not stop", running);
 }
 
-void
-sim_run(const struct sim_run_options *options, struct sim_run_result *out_result)
+static void
+run_cluster(const struct sim_run_options *options, struct sim_run_result *out_result)
 {
     struct sim_cluster cluster;
     *out_result = (struct sim_run_result){0};
@@ -689,4 +690,30 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     skein_linear_close(cluster.history);
     mem_free(cluster.clients);
     mem_free(cluster.event_times);
+}
+
+static void
+run_small(const struct sim_run_options *options, struct sim_run_result *out_result)
+{
+    static const enum sim_verdict verdicts[] = {
+        [SMALL_PASSED] = SIM_PASSED, [SMALL_UNSAFE] = SIM_SAFETY, [SMALL_STUCK] = SIM_LIVENESS};
+    struct small_result result;
+    (void)sim_sites_table(); /* numbers the marks */
+    small_run(options->world, options->seed, options->trace, options->log, &result);
+    *out_result = (struct sim_run_result){.verdict = verdicts[result.verdict],
+                                          .marks = result.marks,
+                                          .checked_ops = result.checked_count,
+                                          .simulated_ns = result.simulated_ns,
+                                          .event_count = result.event_count,
+                                          .trace_hash = result.trace_hash};
+    snprintf(out_result->reason, sizeof(out_result->reason), "%s", result.reason);
+}
+
+void
+sim_run(const struct sim_run_options *options, struct sim_run_result *out_result)
+{
+    if (options->world)
+        run_small(options, out_result);
+    else
+        run_cluster(options, out_result);
 }

@@ -19,8 +19,12 @@
  * checked.
  */
 
+struct small_world;
+
 struct sim_run_options {
     uint64_t seed;
+    /* If it is set, it runs in place of a cluster, and takes only `seed`, `trace` and `log`. */
+    const struct small_world *world;
     uint32_t node_count; /* 0: by seed, 3 or 5 */
     uint64_t seconds; /* with faults; 0: 30, or fewer if dense. The liveness phase may be as long,
                          or 30 */

@@ -61,6 +61,17 @@ static const struct flags_row rows[] = {
      .help = "Hunt only with these kinds of runs, as the report of a hunt names them.",
      .parse = flags_parse_text,
      FLAGS_FIELD(struct sim_flags, kinds)},
+    {.name = "marks",
+     .value = "FILE",
+     .help = "After a hunt, write each mark to FILE with the cheapest run that reached it.",
+     .parse = flags_parse_text,
+     FLAGS_FIELD(struct sim_flags, marks)},
+    {.name = "world",
+     .value = "NAME",
+     .help = "Run one mechanism against a model instead of a cluster: raft, log, replay, shipper "
+             "or guard.",
+     .parse = flags_parse_text,
+     FLAGS_FIELD(struct sim_flags, world)},
     {.name = "nodes",
      .value = "N",
      .fallback = "0",
@@ -243,6 +254,8 @@ print_command(const struct sim_flags *flags, const struct sim_run_options *run, 
     printf("skein sim%s%s%s%s%s --seed %" PRIu64, flags->shuffle ? " --shuffle" : "",
            run->everything ? " --everything" : "", run->partitions ? " --partitions" : "",
            run->members ? " --members" : "", flags->quiesce ? " --quiesce" : "", seed);
+    if (flags->world)
+        printf(" --world %s", flags->world);
     if (run->node_count)
         printf(" --nodes %" PRIu32, run->node_count);
     if (run->group_count)
@@ -405,6 +418,44 @@ print_features(const struct sim_run_result *result)
     printf("\n");
 }
 
+static void
+print_cluster(const struct sim_run_result *result)
+{
+    printf("  %" PRIu32 " groups, asleep at %" PRIu64 " looks; %" PRIu64
+           " leaders moved, the busiest node led %" PRIu32 " %%; %" PRIu64 " nodes upgraded\n",
+           result->group_count, result->slept, result->leaders_moved,
+           result->busiest_per_mille / 10, result->upgrades);
+    print_features(result);
+    if (result->map_epoch)
+        printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n",
+               result->group_count, result->map_epoch);
+    if (result->transaction_count)
+        printf("  %" PRIu64 " commands and transactions on many keys checked\n",
+               result->transaction_count);
+    if (result->compared_count)
+        printf("  %" PRIu64 " replies and states compared with an unreplicated machine's\n",
+               result->compared_count);
+    if (result->impostors_refused)
+        printf("  %" PRIu64 " keys rotated, %" PRIu64 " tickets redeemed, %" PRIu64
+               " tickets and %" PRIu64 " impostors refused\n",
+               result->rotations, result->tickets_redeemed, result->tickets_refused,
+               result->impostors_refused);
+    printf("  reads: %" PRIu64 " linearizable, %" PRIu64 " lease, %" PRIu64 " follower, %" PRIu64
+           " stale; %" PRIu64 " writes in sessions, sent %" PRIu64 " times\n",
+           result->reads[REPLICA_LINEARIZABLE], result->reads[REPLICA_LEASE],
+           result->reads[REPLICA_FOLLOWER], result->reads[REPLICA_STALE], result->once_ops,
+           result->once_attempts);
+    printf("  %" PRIu64 " crashes, %" PRIu64 " exits, %" PRIu64 " elections, %" PRIu64
+           " disks joined, %" PRIu64 " logs repaired, %" PRIu64 " quarantined, %" PRIu64
+           " changes of members, %" PRIu64 " blocks lost, %" PRIu64
+           " MiB at most on a node; %" PRIu64 " ms at most without a write, %" PRIu64
+           " ms at most for one\n",
+           result->crashes, result->exits, result->elections, result->joins, result->repairs,
+           result->quarantined, result->member_changes, result->lost_blocks,
+           result->memory_bytes_max >> 20, (uint64_t)(result->write_gap_ns_max / MS_NS),
+           (uint64_t)(result->write_ns_max / MS_NS));
+}
+
 static int
 run_one(const struct sim_flags *flags, struct sim_run_options *run)
 {
@@ -437,39 +488,8 @@ run_one(const struct sim_flags *flags, struct sim_run_options *run)
            " simulated seconds, %" PRIu64 " events, trace %016" PRIx64 "\n",
            result.checked_ops, result.failed_ops, result.unknown_ops,
            (uint64_t)(result.simulated_ns / SECOND_NS), result.event_count, result.trace_hash);
-    printf("  %" PRIu32 " groups, asleep at %" PRIu64 " looks; %" PRIu64
-           " leaders moved, the busiest node led %" PRIu32 " %%; %" PRIu64 " nodes upgraded\n",
-           result.group_count, result.slept, result.leaders_moved, result.busiest_per_mille / 10,
-           result.upgrades);
-    print_features(&result);
-    if (result.map_epoch)
-        printf("  %" PRIu32 " partitions after %" PRIu64 " changes of the map\n",
-               result.group_count, result.map_epoch);
-    if (result.transaction_count)
-        printf("  %" PRIu64 " commands and transactions on many keys checked\n",
-               result.transaction_count);
-    if (result.compared_count)
-        printf("  %" PRIu64 " replies and states compared with an unreplicated machine's\n",
-               result.compared_count);
-    if (result.impostors_refused)
-        printf("  %" PRIu64 " keys rotated, %" PRIu64 " tickets redeemed, %" PRIu64
-               " tickets and %" PRIu64 " impostors refused\n",
-               result.rotations, result.tickets_redeemed, result.tickets_refused,
-               result.impostors_refused);
-    printf("  reads: %" PRIu64 " linearizable, %" PRIu64 " lease, %" PRIu64 " follower, %" PRIu64
-           " stale; %" PRIu64 " writes in sessions, sent %" PRIu64 " times\n",
-           result.reads[REPLICA_LINEARIZABLE], result.reads[REPLICA_LEASE],
-           result.reads[REPLICA_FOLLOWER], result.reads[REPLICA_STALE], result.once_ops,
-           result.once_attempts);
-    printf("  %" PRIu64 " crashes, %" PRIu64 " exits, %" PRIu64 " elections, %" PRIu64
-           " disks joined, %" PRIu64 " logs repaired, %" PRIu64 " quarantined, %" PRIu64
-           " changes of members, %" PRIu64 " blocks lost, %" PRIu64
-           " MiB at most on a node; %" PRIu64 " ms at most without a write, %" PRIu64
-           " ms at most for one\n",
-           result.crashes, result.exits, result.elections, result.joins, result.repairs,
-           result.quarantined, result.member_changes, result.lost_blocks,
-           result.memory_bytes_max >> 20, (uint64_t)(result.write_gap_ns_max / MS_NS),
-           (uint64_t)(result.write_ns_max / MS_NS));
+    if (!run->world)
+        print_cluster(&result);
     if (result.verdict != SIM_PASSED)
         print_replay(flags, run, flags->seed);
     return (int)result.verdict;
@@ -671,6 +691,8 @@ take_options(const struct sim_flags *flags, struct sim_run_options *run)
                                     .quiesce = flags->quiesce,
                                     .client_count = (uint32_t)flags->clients,
                                     .fault_steps_max = (uint32_t)flags->fault_steps};
+    if (flags->world)
+        return (run->world = cmd_sim_world(flags)) != NULL;
     if (flags->scenario && sim_scenario_apply(flags->scenario, run) < 0) {
         fprintf(stderr,
                 "skein sim: --scenario %.64s: no such scenario; see: skein sim --list-scenarios\n",
@@ -715,7 +737,7 @@ cmd_sim(int argc, char **argv)
         return flags_exit(outcome);
     if (flags.list_scenarios)
         return list_scenarios();
-    if (flags.hunt || flags.cpu_seconds || flags.kinds)
+    if (flags.hunt || flags.cpu_seconds || flags.kinds || flags.marks)
         return flags.mutation && !select_mutation(flags.mutation) ? FLAGS_EXIT_USAGE
                                                                   : cmd_sim_hunt(&flags);
     if ((flags.trace || flags.history || flags.html || flags.log || flags.shrink) && !flags.seed) {

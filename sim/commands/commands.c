@@ -54,6 +54,15 @@ reconnect(struct command_client *client)
     exchange_deinit(&exchange);
 }
 
+/* With one copy of each partition, a shortage spares some of them, and the planner always has a
+ * node to which it can move the others. */
+static bool
+favours_shortage(struct command_client *client)
+{
+    const struct sim_plan *plan = &client->cluster->plan;
+    return plan->partitions && plan->replica_count == 1 && client_below(client, 4) == 0;
+}
+
 static void
 take_turn(struct command_client *client)
 {
@@ -68,7 +77,9 @@ take_turn(struct command_client *client)
     client->generator.has_transactions = sim_transactions_are_on(client->cluster);
     client->generator.mixes_tags =
         client_below(client, client->generator.has_transactions ? 2 : 8) == 0;
-    if (client->line.stream)
+    if (client->line.stream && favours_shortage(client))
+        turn_shortage(client);
+    else if (client->line.stream)
         turns[chosen].run(client);
     if (client->cluster->plan.api && client->line.node && client_below(client, 2))
         turn_api(client);

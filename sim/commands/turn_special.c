@@ -137,7 +137,8 @@ turn_shortage(struct command_client *client)
     /* The odd policies take only keys with an expiry, which no other workload relies on. */
     if (!client->may_destroy && resources.policy != KV_EVICT_NONE && resources.policy % 2 == 0)
         resources.policy--;
-    if (client_below(client, 5) == 0)
+    /* The planner relieves a node whose disk is full, but not a cache that evicts. */
+    if (client_below(client, client->cluster->plan.partitions ? 2 : 5) == 0)
         resources = (struct kv_resources){.disk_reserve_bytes = 2 * SIM_FREE_BYTES};
     (void)set_limits(node, &resources);
     /* Some last until the other nodes and the planner have heard of them. */

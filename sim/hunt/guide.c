@@ -27,8 +27,10 @@ static double
 weight_of(const struct sim_guide *guide, uint32_t kind)
 {
     double rate_sum = 0, share_sum = 0, factor = 1;
+    if (guide->kinds[kind].batch_count > 0)
+        return guide->kinds[kind].share;
     for (uint32_t i = 0; i < guide->kind_count; i++) {
-        if (guide->states[i].seed_count <= RATE_SEED_COUNT)
+        if (guide->states[i].seed_count <= RATE_SEED_COUNT || guide->kinds[i].batch_count > 0)
             continue;
         rate_sum += guide->states[i].rate * guide->kinds[i].share;
         share_sum += guide->kinds[i].share;

@@ -16,7 +16,8 @@
  * than is usual for its kind becomes a favourite, whose settings get further seeds.
  */
 
-#define SIM_KINDS_MAX 32u
+#define SIM_KINDS_MAX 48u
+#define SIM_BATCH_COUNT_MAX 256u
 #define SIM_KNOBS_MAX 24u
 #define SIM_FAVOURITES_MAX 16u
 #define SIM_TRIAL_TEXT_BYTES 1024u
@@ -30,6 +31,9 @@ struct sim_kind {
     /* Each has alternatives such as "leases=on|--nodes 5", of which a trial takes one or none. NULL
      * ends them. */
     const char *const *knobs;
+    /* If it is not 0, a trial runs this many seeds in one process, and cost_ms is for all of them.
+     * Such a kind has too few marks to compete for new pairs, so its share is fixed. */
+    uint32_t batch_count;
 };
 
 struct sim_trial {

@@ -14,16 +14,26 @@
 
 struct seed {
     struct sim_trial trial;
+    uint64_t first_number;
+    uint32_t begun_count; /* of the seeds of a batch; a failure or a crash is the last one's */
+    uint32_t names_ends[SIM_BATCH_COUNT_MAX]; /* coverage.names_bytes after each of them */
     char flags[SIM_TRIAL_TEXT_BYTES];
     struct sim_coverage coverage;
     char why[SIM_HUNT_WHY_BYTES];
+};
+
+struct pin {
+    struct sim_trial trial;
+    uint64_t seed, cpu_ns; /* the seed is 0 until the mark is reached */
 };
 
 struct hunt {
     const struct sim_hunt_options *options;
     struct sim_guide guide;
     struct sim_mark_table marks;
-    uint64_t next_seed, failed_count;
+    struct pin pins[SIM_MARKS_MAX];
+    uint64_t seed_counts[SIM_KINDS_MAX];
+    uint64_t next_seed, seed_count, failed_count;
     uint64_t begun_ns, progress_ns, cpu_ns;
     int status;
 };
@@ -46,8 +56,35 @@ in_seconds(uint64_t ns)
 /* ---- results ---- */
 
 static void
-count_marks(struct hunt *hunt, const struct sim_coverage *coverage)
+pin_if_cheaper(struct pin *pin, const struct sim_job *job, const char *name)
 {
+    const struct seed *seed = job->data;
+    uint64_t cpu_ns = job->cpu_ns / seed->begun_count;
+    uint32_t place = 0;
+    while (seed->coverage.names + seed->names_ends[place] <= name)
+        place++;
+    if (pin->seed == 0 || cpu_ns < pin->cpu_ns)
+        *pin = (struct pin){seed->trial, seed->first_number + place, cpu_ns};
+}
+
+static void
+print_pins(const struct hunt *hunt, FILE *file)
+{
+    char flags[SIM_TRIAL_TEXT_BYTES];
+    for (uint32_t i = 0; i < hunt->marks.count; i++) {
+        const struct pin *pin = &hunt->pins[i];
+        if (pin->seed == 0)
+            continue;
+        sim_guide_flags(&hunt->guide, &pin->trial, pin->seed, hunt->options->last_words, flags);
+        fprintf(file, "%s %s\n", hunt->marks.names[i], flags);
+    }
+}
+
+/* A batch counts as one run. */
+static void
+count_marks(struct hunt *hunt, const struct sim_job *job)
+{
+    const struct sim_coverage *coverage = &((const struct seed *)job->data)->coverage;
     struct sim_mark_set reached = {0};
     const char *end = coverage->names + coverage->names_bytes;
     for (const char *name = coverage->names; name < end; name += strlen(name) + 1) {
@@ -59,6 +96,8 @@ count_marks(struct hunt *hunt, const struct sim_coverage *coverage)
             number = sim_mark_declare(&hunt->marks, memcpy(mem_alloc(bytes), name, bytes));
         }
         sim_mark_set_add(&reached, number);
+        if (job->status == 0)
+            pin_if_cheaper(&hunt->pins[number], job, name);
     }
     sim_mark_count_run(&hunt->marks, &reached);
 }
@@ -68,24 +107,25 @@ print_sum(const struct hunt *hunt, const char *when)
 {
     printf("%s%" PRIu64 " seeds passed, %" PRIu64 " failed; %" PRIu64
            " pairs reached in %.0f s, with %.0f s of processor time\n",
-           when, hunt->marks.run_count - hunt->failed_count, hunt->failed_count,
-           hunt->guide.pair_count, in_seconds(sim_runner_now_ns() - hunt->begun_ns),
-           in_seconds(hunt->cpu_ns));
+           when, hunt->seed_count - hunt->failed_count, hunt->failed_count, hunt->guide.pair_count,
+           in_seconds(sim_runner_now_ns() - hunt->begun_ns), in_seconds(hunt->cpu_ns));
 }
 
 static void
 print_report(const struct hunt *hunt)
 {
-    printf("%-18s %7s %7s %8s %10s\n", "kind", "seeds", "failed", "seconds", "new pairs");
+    printf("%-24s %7s %7s %8s %10s\n", "kind", "seeds", "failed", "seconds", "new pairs");
     for (uint32_t i = 0; i < hunt->guide.kind_count; i++) {
         const struct sim_kind_state *state = &hunt->guide.states[i];
         if (hunt->guide.kinds[i].share > 0)
-            printf("%-18s %7" PRIu64 " %7" PRIu64 " %8.1f %10" PRIu64 "\n",
-                   hunt->guide.kinds[i].name, state->seed_count, state->failed_count,
+            printf("%-24s %7" PRIu64 " %7" PRIu64 " %8.1f %10" PRIu64 "\n",
+                   hunt->guide.kinds[i].name, hunt->seed_counts[i], state->failed_count,
                    in_seconds(state->cpu_ns), state->pair_count);
     }
     (void)sim_mark_report(&hunt->marks, stdout);
     print_sum(hunt, "");
+    if (hunt->options->pins)
+        print_pins(hunt, hunt->options->pins);
 }
 
 /* ---- the hunt ---- */
@@ -99,6 +139,14 @@ has_time(const struct hunt *hunt)
            (!options->cpu_seconds || hunt->cpu_ns / SECOND_NS < options->cpu_seconds);
 }
 
+static uint32_t
+count_seeds(const struct hunt *hunt, const struct sim_trial *trial)
+{
+    uint32_t count = hunt->options->kinds[trial->kind].batch_count;
+    skein_assert(count <= SIM_BATCH_COUNT_MAX);
+    return count > 0 ? count : 1;
+}
+
 /* Seeds that are running when the time is up go on, because one of them may be hanging. */
 static bool
 next_seed(void *owner, struct sim_job *job)
@@ -108,18 +156,16 @@ next_seed(void *owner, struct sim_job *job)
     if (!has_time(hunt))
         return false;
     seed->trial = sim_guide_next(&hunt->guide);
-    sim_guide_flags(&hunt->guide, &seed->trial, hunt->next_seed++, hunt->options->last_words,
-                    seed->flags);
+    seed->first_number = hunt->next_seed;
+    hunt->next_seed += count_seeds(hunt, &seed->trial);
     job->cpu_seconds_max =
         CPU_SECONDS_MIN + hunt->options->kinds[seed->trial.kind].cost_ms * COST_FACTOR_MAX / 1000;
     return true;
 }
 
 static int
-run_seed(void *owner, void *data)
+run_seed(const struct sim_hunt_options *options, struct seed *seed)
 {
-    const struct sim_hunt_options *options = ((struct hunt *)owner)->options;
-    struct seed *seed = data;
     char words[SIM_TRIAL_TEXT_BYTES], *argv[ARGC_MAX + 1] = {0}, *rest;
     int argc = 0;
     memcpy(words, seed->flags, sizeof(words));
@@ -127,8 +173,24 @@ run_seed(void *owner, void *data)
         skein_assert(argc < ARGC_MAX);
         argv[argc++] = word;
     }
-    sim_coverage_record(&seed->coverage);
     return options->run(options->owner, argc, argv, seed->why);
+}
+
+static int
+run_trial(void *owner, void *data)
+{
+    const struct hunt *hunt = owner;
+    struct seed *seed = data;
+    int status = 0;
+    sim_coverage_record(&seed->coverage);
+    for (uint32_t i = 0; status == 0 && i < count_seeds(hunt, &seed->trial); i++) {
+        seed->begun_count++;
+        sim_guide_flags(&hunt->guide, &seed->trial, seed->first_number + i,
+                        hunt->options->last_words, seed->flags);
+        status = run_seed(hunt->options, seed);
+        seed->names_ends[i] = seed->coverage.names_bytes;
+    }
+    return status;
 }
 
 static bool
@@ -137,7 +199,9 @@ on_end(void *owner, const struct sim_job *job)
     struct hunt *hunt = owner;
     struct seed *seed = job->data;
     hunt->cpu_ns += job->cpu_ns;
-    count_marks(hunt, &seed->coverage);
+    hunt->seed_count += seed->begun_count;
+    hunt->seed_counts[seed->trial.kind] += seed->begun_count;
+    count_marks(hunt, job);
     (void)sim_guide_on_result(&hunt->guide, &seed->trial, &seed->coverage, job->status == 0,
                               job->cpu_ns);
     if (job->crash[0])
@@ -165,7 +229,7 @@ sim_hunt(const struct sim_hunt_options *options)
     struct hunt *hunt = mem_zalloc(sizeof(*hunt));
     const struct sim_runner runner = {.owner = hunt,
                                       .data_bytes = sizeof(struct seed),
-                                      .run = run_seed,
+                                      .run = run_trial,
                                       .job_count = options->job_count,
                                       .next = next_seed,
                                       .on_end = on_end};

@@ -31,6 +31,9 @@ struct sim_hunt_options {
     int (*run)(const void *owner, int argc, char **argv, char out_why[SIM_HUNT_WHY_BYTES]);
     const void *owner;
     const struct sim_mark_table *marks; /* those to report even if no seed reaches them */
+    /* May be NULL. It gets a line for each mark, with the flags of the cheapest seed that has
+     * reached it and passed. */
+    FILE *pins;
 };
 
 /* sim_hunt - **Returns** 0 if all seeds have passed; else the status of the first failure, which is

@@ -50,6 +50,10 @@ const struct sim_kind sim_kinds[] = {
     {"upgrade", 15, 250, "upgrade=on", general},
     {"commands", 40, 800, "commands=on", general},
     {"partitions", 70, 1100, "--partitions", partitioned},
+    {"shortages", 30, 1300,
+     "--seconds 10 --clients 2 --faults clog,aimed dense=on partitions=on replicas=1 commands=on "
+     "buggify=on loaded=on",
+     NULL},
     {"everything", 70, 1800, "--everything", general},
     {"api", 15, 2500, "--everything api=on", general},
     {"history", 25, 1800, "--everything history=on", general},
@@ -62,6 +66,11 @@ const struct sim_kind sim_kinds[] = {
     {"many-clients", 4, 4000, "--clients 128 --seconds 10", NULL},
     {"large", 10, 4000, "large=on", NULL},
     {"long", 3, 6000, "--seconds 600", NULL},
+    {"raft", 130, 200, "--world raft", NULL, 64},
+    {"log", 50, 200, "--world log", NULL, 32},
+    {"replay", 60, 200, "--world replay", NULL, 64},
+    {"shipper", 60, 200, "--world shipper", NULL, 32},
+    {"guard", 15, 100, "--world guard", NULL, 128},
 };
 const uint32_t sim_kind_count = BASE_COUNT_OF(sim_kinds);
 _Static_assert(BASE_COUNT_OF(sim_kinds) <= SIM_KINDS_MAX, "the guide has room for each");

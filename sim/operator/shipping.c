@@ -2,13 +2,13 @@
 /*
  * The production shipper, between the simulated cluster and a faulty bucket. It is killed now and
  * then. Every time that it has reported must stay in the bucket until it expires, and a restore
- * from there is judged as undo.c judges one from the nodes. bucket_test.c covers far longer spans.
+ * from there is judged as undo.c judges one from the nodes. The world `shipper` has longer spans.
  */
 #include <stdio.h>
 
 #include "cluster/history/archive.h"
 #include "cluster/shipping/shipper.h"
-#include "sim/operator/bucket.h"
+#include "sim/small/bucket.h"
 #include "sim/operator/operator.h"
 #include "skein/file.h"
 #include "skein/memory.h"

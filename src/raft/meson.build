@@ -15,7 +15,7 @@ raft = declare_dependency(link_with: raft_lib, dependencies: [base], include_dir
 if build_tests
   foreach t : [
     'codec', 'hostile', 'leader', 'limits', 'log', 'memory', 'open', 'paper', 'public', 'quiesce',
-    'random', 'scenario', 'witness', 'election/campaign', 'election/failover', 'election/transfer',
+    'scenario', 'witness', 'election/campaign', 'election/failover', 'election/transfer',
     'membership/confchange', 'membership/config', 'membership/quorum', 'reads/lease',
     'reads/read_index', 'replication/progress', 'replication/propose', 'replication/recv_append',
     'replication/recv_snapshot', 'replication/repair', 'replication/send']

@@ -79,6 +79,10 @@ def command_lines(cluster):
         "sim --seed 1 --start 5": "seed runs one seed, and --start is about many",
         "sim --hunt 1 --partitions": "a hunt takes only",
         "sim --hunt 1 --kinds dense,nothing": "no such kind; there are: dense",
+        "sim --world nothing": "no such world; there are: raft",
+        "sim --world raft --nodes 3": "a world takes only",
+        "sim --hunt 1 --world raft": "name it with --kinds",
+        "sim --hunt 1 --kinds raft --set loss=1%": "none of these kinds takes settings",
         "sim --kinds dense": "add --hunt",
     }.items():
         refused(64, pattern, line)

@@ -5,3 +5,8 @@ shipping_lib = static_library('skein_shipping',
   'chain.c', 'maintenance.c', 'shipper.c',
   include_directories: inc)
 shipping = declare_dependency(link_with: shipping_lib, dependencies: history)
+
+if build_tests
+  test('shipping/layout', executable('shipping_layout_test', 'layout_test.c', dependencies: [shipping, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
+endif

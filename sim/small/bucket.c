@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "sim/operator/bucket.h"
+#include "sim/small/bucket.h"
 
 #include <errno.h>
 #include <stdio.h>

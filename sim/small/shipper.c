@@ -1,24 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: over many times its retention, with a faulty store, crashes, outages, new keys and lost
+ * The world `shipper`: with a faulty store, crashes, outages, wrong clocks, new keys and lost
  * clusters, the shipper keeps what it has reported, claims only what the pieces hold, and ends a
  * chain only where the nodes have. The cluster is a model with one entry for each millisecond.
  *
- *   sim_bucket_test [FIRST_SEED LAST_SEED]       with one seed, it prints the shipper's lines
+ * Each report, cursor and removal is judged at once, by what the stored pieces contain.
  */
-#include "sim/operator/bucket.h"
-
-#include <inttypes.h>
-#include <stdlib.h>
-
-#include "base/units.h"
-#include "cluster/shipping/sha256.h"
 #include "cluster/shipping/shipper.h"
-#include "tests/support/clock_cases.h"
 
-#define WINDOW_MS (15 * MINUTE_MS)
-#define KEEP_MS (40 * MINUTE_MS)
-#define LIFE_COUNT 40
+#include "sim/small/bucket.h"
+#include "sim/small/small.h"
+#include "skein/fiber.h"
+
+#define WINDOW_MS (6 * MINUTE_MS)
+#define KEEP_MS (12 * MINUTE_MS)
+#define BASE_EVERY_MS (4 * MINUTE_MS)
+#define LIFE_COUNT_MAX 40
+
+#define EXPECT(condition) small_require(condition, "the shipper breaks %s", #condition)
 
 struct content {
     uint64_t from_ms, until_ms;
@@ -27,25 +26,44 @@ struct content {
     bool has_base;
 };
 
-static bool is_verbose;
 static struct {
+    struct sim_world *sim;
     struct sim_bucket bucket;
+    struct place unjudged; /* the functions that the bucket had at first */
     struct ship_options options;
     struct content files[2]; /* "0" is the chain's, and "1" the backup's */
-    struct content reported[4096];
+    struct content reported[2048];
     size_t reported_count;
     uint8_t timeline;
     uint8_t empty_timeline; /* the last one that was not restored from the one before it */
     uint64_t founded_ms, down_until_ms, absent_until_ms;
-    uint64_t ahead_ms; /* the clock of the node that has the bases */
-    bool may_begin, is_damaged;
+    uint64_t ahead_ms;                 /* the clock of the node that has the bases */
+    uint8_t roots[LIFE_COUNT_MAX + 3]; /* by timeline: the empty one from which it descends */
+    uint8_t maintained_timeline;
+    bool lost_numbers[256]; /* of the pieces that the bucket has lost, modulo 256 */
+    bool may_begin, is_damaged, forbids_removal;
     struct ship_contents contents;
 } world;
 
 static uint64_t
 now_ms(void)
 {
-    return skein_wall_ns() / MS_NS;
+    return (SIM_WALL_START + world.sim->now_ns) / MS_NS;
+}
+
+/* Neither the cluster's clock nor the shipper's may expire anything alone. */
+static uint64_t
+oldest_kept_ms(void)
+{
+    uint64_t own_ms = skein_wall_ns() / MS_NS;
+    return (own_ms < now_ms() ? own_ms : now_ms()) - KEEP_MS;
+}
+
+/* False if the fiber is cancelled. */
+static bool
+sleep_ms(uint64_t ms)
+{
+    return skein_sleep(skein_deadline_in(ms * MS_NS)) == 0;
 }
 
 static struct ship_text
@@ -56,13 +74,118 @@ id_of(uint8_t timeline)
     return id;
 }
 
+/* ---- judging by the pieces' contents ---- */
+
+/* NULL unless @object is a stored piece that is not empty. A cursor is longer. */
+static const struct content *
+content_of(const struct sim_object *object)
+{
+    bool is_piece =
+        object && object->due_ns == 0 && object->content.count == sizeof(struct content);
+    return is_piece ? (const void *)object->content.data : NULL;
+}
+
+/* How far the pieces lead from the backups that are not later than @from_ms; 0 without any. */
+static uint64_t
+reach_from(uint8_t timeline, uint64_t from_ms)
+{
+    uint64_t reach_ms = 0, before_ms;
+    do {
+        before_ms = reach_ms;
+        for (size_t i = 0; i < world.bucket.count; i++) {
+            const struct content *piece = content_of(&world.bucket.objects[i]);
+            if (piece && piece->timeline == timeline && piece->until_ms > reach_ms &&
+                (piece->from_ms <= reach_ms || (piece->has_base && piece->from_ms <= from_ms)))
+                reach_ms = piece->until_ms;
+        }
+    } while (reach_ms != before_ms);
+    return reach_ms;
+}
+
+static void
+check_reported(size_t first)
+{
+    uint64_t oldest_ms = oldest_kept_ms();
+    struct content whole = {0};
+    for (size_t i = first; i < world.reported_count && !world.is_damaged; i++) {
+        const struct content *piece = &world.reported[i];
+        uint64_t from_ms = piece->from_ms > oldest_ms ? piece->from_ms : oldest_ms;
+        if (from_ms > piece->until_ms)
+            continue;
+        if (piece->timeline != whole.timeline || from_ms < whole.from_ms ||
+            piece->until_ms > whole.until_ms)
+            whole = (struct content){from_ms, reach_from(piece->timeline, from_ms),
+                                     .timeline = piece->timeline};
+        small_require(whole.until_ms >= piece->until_ms,
+                      "the bucket lacks a time that was reported as shipped and has not expired");
+    }
+}
+
+static uint32_t
+count_backups(void)
+{
+    uint32_t count = 0;
+    for (size_t i = 0; i < world.bucket.count; i++) {
+        const struct content *piece = content_of(&world.bucket.objects[i]);
+        count += piece && piece->has_base;
+    }
+    return count;
+}
+
+static int
+judge_removal(struct place *place, const struct place_files *files, uint64_t deadline_ns)
+{
+    uint32_t backup_count = count_backups();
+    for (size_t i = 0; i < files->count; i++) {
+        const struct content *piece =
+            content_of(sim_bucket_find(&world.bucket, files->list[i].name));
+        sim_trace_line(&world.sim->trace, 1, "remove", files->list[i].name);
+        if (!piece || !piece->has_base)
+            continue;
+        small_require(!world.forbids_removal, "a backup is removed although that is forbidden");
+        small_require(world.roots[piece->timeline] == world.roots[world.maintained_timeline],
+                      "a backup of a lost cluster is removed");
+        backup_count--;
+        small_require((backup_count > 0 && backup_count >= world.options.keep_count) ||
+                          world.is_damaged,
+                      "a removal leaves only %u backups", backup_count);
+    }
+    int rc = world.unjudged.remove(place, files, deadline_ns);
+    check_reported(0);
+    return rc;
+}
+
+static int
+judge_write(struct place *place, const char *name, struct bytes content, uint64_t deadline_ns)
+{
+    const struct content *last = &world.files[0];
+    bool is_stored = false;
+    for (size_t i = 0; i < world.bucket.count; i++) {
+        const struct content *piece = content_of(&world.bucket.objects[i]);
+        is_stored |=
+            piece && piece->timeline == last->timeline && piece->until_ms == last->until_ms;
+    }
+    small_require(is_stored || !strstr(name, "cursor") || world.is_damaged,
+                  "the cursor moves before its piece is stored");
+    return world.unjudged.write(place, name, content, deadline_ns);
+}
+
+/* ---- the cluster ---- */
+
+static bool
+may_remove(struct ship_cluster *cluster)
+{
+    return !world.forbids_removal;
+}
+
 static int
 export_piece(struct ship_cluster *cluster, struct history_export *export)
 {
     const struct history_cursor *after = export->after;
     if (!sleep_ms(1 + skein_random() % 2000) || now_ms() < world.down_until_ms)
         return -SKEIN_ETIMEDOUT;
-    EXPECT(after || world.may_begin || world.bucket.hidden_count > 0);
+    small_require(after || world.may_begin || world.bucket.hidden_count > 0,
+                  "a chain is given up although the nodes could continue it");
     if (after && after->timeline[0] != world.timeline)
         return -SKEIN_EIDENTITY;
     if (after && after->until_ms + WINDOW_MS < now_ms()) {
@@ -82,6 +205,7 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
         export->cursor.until_ms = export->from_ms + 3 * MINUTE_MS;
     export->has_data = skein_random() % 3 == 0;
     export->is_complete = true;
+    small_trace(1, "export", export->from_ms, export->cursor.until_ms, export->wants_base);
     world.files[export->path[0] - '0'] =
         (struct content){export->from_ms, export->cursor.until_ms, world.options.key,
                          world.timeline, export->wants_base};
@@ -112,6 +236,9 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
     EXPECT(progress->until_ms == world.files[0].until_ms);
     skein_assert(world.reported_count < BASE_COUNT_OF(world.reported));
     world.reported[world.reported_count++] = world.files[0];
+    if (world.ahead_ms > 0) /* the backup may begin in the middle of this piece */
+        world.reported[world.reported_count - 1].from_ms = progress->until_ms;
+    check_reported(world.reported_count - 1);
     world.may_begin = world.files[0].timeline != world.timeline;
     return 0;
 }
@@ -121,6 +248,9 @@ tell_contents(struct ship_cluster *cluster, const struct ship_contents *contents
 {
     EXPECT(contents->loss == SHIP_LOST_NONE || world.is_damaged || world.bucket.hidden_count > 0);
     world.contents = *contents;
+    for (uint8_t timeline = 1; timeline <= world.timeline; timeline++)
+        if (strcmp(contents->timeline, id_of(timeline).text) == 0)
+            world.maintained_timeline = timeline;
 }
 
 static void
@@ -133,9 +263,11 @@ tell_backup(struct ship_cluster *cluster, const char *timeline, const struct shi
 static void
 say(struct place *place, enum place_priority priority, const char *text)
 {
-    if (is_verbose)
-        printf("%s %s\n", ship_time(now_ms()).text, text);
+    if (world.sim->log)
+        fprintf(stderr, "%s %s\n", ship_time(now_ms()).text, text);
 }
+
+/* ---- judging what a restore would choose ---- */
 
 /* **Returns** whether the bucket claims that time. If so, its pieces must have it. */
 static bool
@@ -151,44 +283,60 @@ restores(const struct ship_inventory *inventory, uint8_t timeline, uint64_t time
     }
     struct ship_piece *pieces = ship_choice_pieces(&choice, &count);
     uint64_t reach_ms = 0;
+    /* The numbers do not show that a piece is lost if a shorter one with its number is left over.
+     * Only the replay notices that. */
+    bool may_hide_loss = false;
     /* A replay takes the logs in any order. */
-    for (size_t i = 0; i < 2 * count; i++) {
+    for (size_t i = 0; i < count || (i < 2 * count && reach_ms < choice.time_ms); i++) {
         const struct ship_text name = ship_piece_path(choice.timeline->id, &pieces[i % count]);
-        struct content content;
-        memcpy(&content, sim_bucket_find(&world.bucket, name.text)->content.data, sizeof content);
+        const struct content *stored = content_of(sim_bucket_find(&world.bucket, name.text));
+        const struct content content = stored ? *stored : (struct content){0};
+        may_hide_loss |= world.lost_numbers[(uint8_t)pieces[i % count].number];
         EXPECT(content.timeline == timeline && (!key || content.key == key));
         EXPECT(i > 0 || (content.has_base && content.from_ms <= choice.time_ms));
         if ((i == 0 || content.from_ms <= reach_ms) && content.until_ms > reach_ms)
             reach_ms = content.until_ms;
     }
-    if (!EXPECT(reach_ms >= choice.time_ms))
+    if (!EXPECT(reach_ms >= choice.time_ms || may_hide_loss))
         say(NULL, PLACE_INFO, ship_time(choice.time_ms).text);
     mem_free(pieces);
     return true;
 }
 
+/* A file system that has crashed may also leave an empty file. */
 static void
-audit(bool loses_backup)
+lose(const char *name, uint8_t number)
+{
+    world.is_damaged = world.lost_numbers[number] = true;
+    if (small_one_in(2))
+        sim_bucket_find(&world.bucket, name)->content.count = 0;
+    else
+        sim_bucket_drop(&world.bucket, name);
+}
+
+static void
+audit(bool loses_pieces)
 {
     struct ship_inventory inventory;
-    uint32_t failed_count = clock_cases.check.failed_count;
     EXPECT(ship_inventory_read(&world.bucket.truth, false, &inventory) == 0);
     for (size_t i = 0; i < world.reported_count; i++) {
         const struct content *piece = &world.reported[i];
         uint64_t time_ms =
             piece->until_ms - skein_random() % (piece->until_ms - piece->from_ms + 1);
-        if (time_ms + KEEP_MS >= now_ms())
+        if (time_ms >= oldest_kept_ms() && small_one_in(4))
             EXPECT(restores(&inventory, piece->timeline, time_ms, NULL) || world.is_damaged);
     }
     (void)restores(&inventory, world.timeline, SHIP_LATEST, NULL);
-    for (size_t i = 0; clock_cases.check.failed_count > failed_count && i < world.bucket.count; i++)
+    for (size_t i = 0; small_has_failed() && i < world.bucket.count; i++)
         say(NULL, PLACE_INFO, world.bucket.objects[i].name);
     const struct ship_timeline *own = ship_inventory_find(&inventory, id_of(world.timeline).text);
-    for (size_t i = 0; loses_backup && own && i < own->range_count; i++)
-        sim_bucket_drop(&world.bucket, ship_piece_path(own->id, &own->ranges[i].base).text);
-    world.is_damaged |= loses_backup;
+    for (size_t i = 0; loses_pieces && own && i < own->piece_count; i++)
+        if (small_one_in(own->pieces[i].kind == SHIP_LOG ? own->piece_count : 2))
+            lose(ship_piece_path(own->id, &own->pieces[i]).text, (uint8_t)own->pieces[i].number);
     ship_inventory_deinit(&inventory);
 }
+
+/* ---- lives ---- */
 
 static void
 ship_main(void *arg)
@@ -202,6 +350,7 @@ found_cluster(void)
     world.timeline++;
     if (world.timeline == 1 || skein_random() % 2 == 0)
         world.empty_timeline = world.timeline;
+    world.roots[world.timeline] = world.empty_timeline;
     world.founded_ms = now_ms();
     world.may_begin = true;
 }
@@ -214,14 +363,14 @@ live(uint64_t life_ms, bool has_faults)
     skein_scope_init(&scope);
     EXPECT(skein_spawn(&scope, "ship", ship_main, NULL, SKEIN_STACK_LARGE) == 0);
     sleep_ms(life_ms / 2);
-    uint64_t dice = has_faults ? skein_random() % 40 : UINT64_MAX;
+    uint64_t dice = has_faults ? skein_random() % 20 : UINT64_MAX;
     if (dice == 0)
         found_cluster();
-    else if (dice < 5)
+    else if (dice < 3)
         world.down_until_ms = now_ms() + skein_random() % (2 * WINDOW_MS);
-    else if (dice < 9 && world.absent_until_ms + WINDOW_MS < now_ms())
+    else if (dice < 6 && world.absent_until_ms + WINDOW_MS < now_ms())
         world.absent_until_ms = now_ms() + MINUTE_MS;
-    audit(has_faults && skein_random() % 200 == 0);
+    audit(has_faults && skein_random() % 50 == 0);
     sleep_ms(life_ms / 2);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
@@ -237,8 +386,13 @@ check_end(void)
     EXPECT(world.contents.loss != SHIP_LOST_NEWEST);
     EXPECT(strcmp(world.contents.keys, world.options.key) == 0);
     ship_inventory_deinit(&inventory);
+}
 
-    /* All that the faults have left behind goes in time. */
+/* All that the faults have left behind goes in time. */
+static void
+check_expiry(void)
+{
+    struct ship_inventory inventory;
     live(2 * KEEP_MS, false);
     EXPECT(ship_inventory_read(&world.bucket.truth, false, &inventory) == 0);
     for (size_t i = 0; i < inventory.count; i++)
@@ -270,8 +424,8 @@ check_restarted_numbering(void)
     world.may_begin = true;
     world.is_damaged = false;
     world.reported_count = 0;
-    uint64_t before_ms = now_ms() - 10 * MINUTE_MS;
-    live(MINUTE_MS + skein_random() % (15 * MINUTE_MS), false);
+    uint64_t before_ms = now_ms() - 2 * MINUTE_MS;
+    live(MINUTE_MS + skein_random() % (4 * MINUTE_MS), false);
     for (size_t i = 0; i < bucket->count; i++)
         bucket->objects[i].due_ns = 0;
     audit(false);
@@ -283,6 +437,7 @@ check_restarted_numbering(void)
     EXPECT(own->reused_number > 0 && present && present->base.number > own->reused_number);
     ship_inventory_deinit(&inventory);
     check_end();
+    check_expiry();
 }
 
 /* The first backup begins after its piece ends. No shipper may report a time before that. */
@@ -298,127 +453,60 @@ check_late_backup(void)
     EXPECT(ship_run(&world.options) == SHIP_FAILED);
     EXPECT(ship_run(&world.options) == SHIP_FAILED);
     EXPECT(world.reported_count == 0);
-    sleep_ms(2 * world.ahead_ms);
+    sleep_ms(world.ahead_ms + 1);
     EXPECT(ship_run(&world.options) == SHIP_DONE && world.reported_count > 0);
 }
 
-static void
-run_seed(uint64_t seed)
+static int
+shipper_main(void *arg)
 {
-    static struct ship_cluster cluster = {export_piece, discard, tell_progress, tell_contents,
-                                          tell_backup};
+    static struct ship_cluster cluster = {export_piece,  discard,     tell_progress,
+                                          tell_contents, tell_backup, may_remove};
     static const char *const keys[] = {"first", "second", SHIP_KEY_NONE};
-    static const uint32_t fault_rates[] = {10, 60, 250};
-    memset(&world, 0, sizeof world);
+    int64_t *wall_offset_ns = &world.sim->hosts[0]->wall_offset_ns;
     sim_bucket_init(&world.bucket);
+    world.unjudged = world.bucket.place;
+    world.bucket.place.remove = judge_removal;
+    world.bucket.place.write = judge_write;
     world.bucket.load = load;
     world.bucket.place.say = say;
     world.bucket.place.patience_ns = 2 * MINUTE_MS * MS_NS;
-    world.bucket.fault_per_mille = fault_rates[seed % BASE_COUNT_OF(fault_rates)];
-    world.bucket.lists_late = seed % 2 == 1;
+    world.bucket.fault_per_mille = SMALL_PICK(10, 60, 250);
+    world.bucket.lists_late = small_one_in(2);
     world.options = (struct ship_options){
-        &world.bucket.place, &cluster, "0", "1", keys[0], MINUTE_MS, 12 * MINUTE_MS, KEEP_MS,
-        skein_random() % 3};
+        &world.bucket.place,   &cluster, "0", "1", keys[0], MINUTE_MS, BASE_EVERY_MS, KEEP_MS,
+        SMALL_PICK(0, 1, 2, 5)};
     found_cluster();
-    for (int i = 0; i < LIFE_COUNT; i++) {
+    if (small_one_in(3))
+        *wall_offset_ns = ((int64_t)small_draw(0, 2 * KEEP_MS) - (int64_t)KEEP_MS) * (int64_t)MS_NS;
+    for (uint32_t left = small_one_in(16) ? LIFE_COUNT_MAX : 10; left > 0; left--) {
+        world.forbids_removal = small_one_in(10);
         if (skein_random() % 10 == 0)
             world.options.key = keys[skein_random() % BASE_COUNT_OF(keys)];
         world.options.is_once = skein_random() % 5 == 0;
-        live(skein_random() % (skein_random() % 2 ? MINUTE_MS : 20 * MINUTE_MS), true);
+        live(skein_random() % (skein_random() % 2 ? MINUTE_MS : 10 * MINUTE_MS), true);
     }
     world.bucket.fault_per_mille = 0;
     world.down_until_ms = 0;
     world.options.key = "last";
-    world.options.is_once = false;
+    world.options.is_once = world.forbids_removal = false;
+    world.options.keep_count = 2;
+    *wall_offset_ns = 0;
     live(10 * MINUTE_MS, false);
     check_end();
-    check_restarted_numbering();
-    check_late_backup();
+    if (small_one_in(8)) {
+        check_expiry();
+        check_restarted_numbering();
+        check_late_backup();
+    }
     sim_bucket_deinit(&world.bucket);
-}
-
-static int
-seed_main(void *seed)
-{
-    run_seed(*(uint64_t *)seed);
     return 0;
 }
 
-/* Version 0.5.0 wrote the first line with sha256sum, and so without the notes. */
-static void
-check_stored_cursors(void)
+void
+small_shipper(struct sim_world *sim)
 {
-    static const char *const first_lines[] = {"", " efa17372 parent= 7=age1key",
-                                              " 0 parent= 7=age1key"};
-    static const char *const keys[] = {SHIP_KEY_UNKNOWN, "age1key", SHIP_KEY_UNKNOWN};
-    for (size_t i = 0; i < BASE_COUNT_OF(keys); i++) {
-        struct ship_head head;
-        char text[512];
-        size_t count = (size_t)snprintf(
-            text, sizeof text,
-            "699d1b36f906696193003eba98b552296804ff056d5c9617180bc2d887818ec2  -%s\n"
-            "0000000007_2027-01-31T031500.123Z_2027-01-31T031530.000Z_01000000.log.age\n"
-            "skein-history-cursor 1 01000000000000000000000000000000 1801365330000\nend\n",
-            first_lines[i]);
-        for (size_t cut = 0; cut < count; cut++)
-            EXPECT(!ship_head_parse(id_of(1).text, bytes_borrow(text, cut), &head));
-        EXPECT(!ship_head_parse(id_of(2).text, bytes_borrow(text, count), &head));
-        EXPECT(ship_head_parse(id_of(1).text, bytes_borrow(text, count), &head));
-        EXPECT(head.last.number == 7 && head.last.until_ms == head.cursor.until_ms);
-        EXPECT(strcmp(ship_head_key(&head, &head.last), keys[i]) == 0);
-        ship_head_deinit(&head);
-    }
-    /* At 56 bytes the padding first needs another block. */
-    static const char zeros[56];
-    char sum[SHA256_TEXT_BYTES];
-    EXPECT(strncmp(sha256_text(zeros, 55, sum), "02779466cdec1638", 16) == 0);
-    EXPECT(strncmp(sha256_text(zeros, 56, sum), "d4817aa5497628e7", 16) == 0);
-}
-
-/* However many gaps there were, the stored cursor covers each of them. */
-static void
-check_many_gaps(void)
-{
-    const uint64_t first_ms = UINT64_C(1800000000000), count = 3 * SHIP_GAP_COUNT_MAX;
-    struct ship_head head = {{1, first_ms, first_ms}, {{1}, first_ms}}, stored;
-    struct wire_writer text = {0};
-    for (uint64_t from_ms = first_ms; from_ms < first_ms + 10 * count; from_ms += 10) {
-        ship_head_add_gap(&head, (struct ship_gap){from_ms, from_ms + 5});
-        ship_head_add_gap(&head, (struct ship_gap){from_ms + 1, from_ms + 2});
-    }
-    ship_head_format(id_of(1).text, &head, &text);
-    EXPECT(ship_head_parse(id_of(1).text, bytes_borrow(text.data, text.count), &stored));
-    EXPECT(stored.gap_count == SHIP_GAP_COUNT_MAX);
-    for (uint64_t from_ms = first_ms; from_ms < first_ms + 10 * count; from_ms += 10) {
-        bool is_covered = false;
-        for (size_t i = 0; i < stored.gap_count; i++)
-            is_covered |=
-                stored.gaps[i].from_ms <= from_ms && from_ms + 5 <= stored.gaps[i].until_ms;
-        EXPECT(is_covered);
-    }
-    ship_head_deinit(&stored);
-    wire_writer_deinit(&text);
-}
-
-int
-main(int argc, char **argv)
-{
-    uint64_t seed = argc > 2 ? strtoull(argv[1], NULL, 10) : 1;
-    uint64_t last_seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 30;
-    is_verbose = seed == last_seed;
-    check_stored_cursors();
-    check_many_gaps();
-    for (; seed <= last_seed && clock_cases.check.failed_count == 0; seed++) {
-        clock_world_open(&clock_cases.world);
-        prng_init(&clock_cases.world.random, seed);
-        clock_cases.world.now_ns = UINT64_C(1800000000000) * MS_NS;
-        checked_heap_begin();
-        EXPECT(clock_world_run(&clock_cases.world, (struct skein_shard_options){0}, seed_main,
-                               &seed) == 0);
-        EXPECT(checked_heap_end());
-        clock_world_close(&clock_cases.world);
-        if (clock_cases.check.failed_count > 0)
-            fprintf(stderr, "replay: %s %" PRIu64 " %" PRIu64 "\n", argv[0], seed, seed);
-    }
-    return clock_cases.check.failed_count > 0;
+    memset(&world, 0, sizeof world);
+    world.sim = sim;
+    small_run_fiber(shipper_main, NULL);
 }

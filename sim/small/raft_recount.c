@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Raft recovers from most mistakes in its bookkeeping by sending again, so they show only here. */
-#include "sim/oracle/oracle_raft.h"
+#include "sim/small/raft_recount.h"
 
 #include "raft/internal.h"
-#include "raft/public.h"
 
 #define HOLDS(condition)                        \
     do {                                        \
@@ -51,9 +50,8 @@ progress_fault(const struct raft *raft, const struct raft_progress *p)
 }
 
 const char *
-oracle_raft_fault(const struct skein_raft *outer)
+raft_recount_fault(const struct raft *raft)
 {
-    const struct raft *raft = outer->core;
     const struct raft_config *config = &raft->config;
     bool leads = raft->role == RAFT_LEADER;
     const char *fault = log_fault(raft);
