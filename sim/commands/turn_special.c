@@ -137,13 +137,17 @@ turn_shortage(struct command_client *client)
     /* The odd policies take only keys with an expiry, which no other workload relies on. */
     if (!client->may_destroy && resources.policy != KV_EVICT_NONE && resources.policy % 2 == 0)
         resources.policy--;
-    /* The planner relieves a node whose disk is full, but not a cache that evicts. */
-    if (client_below(client, client->cluster->plan.partitions ? 2 : 5) == 0)
+    if (client_below(client, 5) == 0)
         resources = (struct kv_resources){.disk_reserve_bytes = 2 * SIM_FREE_BYTES};
+    /* Some last until the other nodes and the planner have heard of them. The planner relieves
+     * only a node that refuses writes, and no cache that evicts. */
+    bool lasts = client->cluster->faults_on && client->cluster->plan.partitions &&
+                 client_below(client, 3) == 0;
+    if (lasts && client_below(client, 4) != 0)
+        resources =
+            (struct kv_resources){.maxmemory_bytes = maxmemory_bytes / 2, .policy = KV_EVICT_NONE};
     (void)set_limits(node, &resources);
-    /* Some last until the other nodes and the planner have heard of them. */
-    if (client->cluster->faults_on && client->cluster->plan.partitions &&
-        client_below(client, 3) == 0)
+    if (lasts)
         (void)!skein_sleep(skein_deadline_in(1500 * MS_NS));
     for (int round = 0; round < 3; round++) {
         struct exchange exchange = {0};

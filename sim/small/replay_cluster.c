@@ -8,7 +8,7 @@
 #include "replica/control.h"
 #include "sim/small/replay.h"
 
-#define START_MS UINT64_C(1000000)
+#define START_MS (1000 * SECOND_NS / MS_NS)
 #define TRANSACTION_COUNT 3u
 #define PART_COUNT_MAX 3u
 #define CLOCK_COUNT 16u
