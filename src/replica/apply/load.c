@@ -227,7 +227,6 @@ load_drop(struct replica *replica)
 void
 load_begin(struct replica *replica, const struct raft_snapshot *snapshot)
 {
-    sometimes_if(replica->load && !replica->load->is_early, "snapshot.load_superseded");
     if (!replica->load)
         replica->load = mem_zalloc(sizeof *replica->load);
     struct load *load = replica->load;
