@@ -36,7 +36,7 @@ static struct {
     size_t reported_count;
     uint8_t timeline;
     uint8_t empty_timeline; /* the last one that was not restored from the one before it */
-    uint64_t founded_ms, down_until_ms, absent_until_ms;
+    uint64_t founded_ms, chain_from_ms, down_until_ms, absent_until_ms;
     uint64_t ahead_ms;                 /* the clock of the node that has the bases */
     uint8_t roots[LIFE_COUNT_MAX + 3]; /* by timeline: the empty one from which it descends */
     uint8_t maintained_timeline;
@@ -205,6 +205,8 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
         export->cursor.until_ms = export->from_ms + 3 * MINUTE_MS;
     export->has_data = skein_random() % 3 == 0;
     export->is_complete = true;
+    if (!after)
+        world.chain_from_ms = export->from_ms;
     small_trace(1, "export", export->from_ms, export->cursor.until_ms, export->wants_base);
     world.files[export->path[0] - '0'] =
         (struct content){export->from_ms, export->cursor.until_ms, world.options.key,
@@ -236,7 +238,9 @@ tell_progress(struct ship_cluster *cluster, struct ship_progress *progress)
     EXPECT(progress->until_ms == world.files[0].until_ms);
     skein_assert(world.reported_count < BASE_COUNT_OF(world.reported));
     world.reported[world.reported_count++] = world.files[0];
-    if (world.ahead_ms > 0) /* the backup may begin in the middle of this piece */
+    /* A log begins before its chain's first backup if a clock is ahead, or if an old cursor has
+     * arrived late. The shipper does not claim those earlier times. */
+    if (world.files[0].from_ms < world.chain_from_ms)
         world.reported[world.reported_count - 1].from_ms = progress->until_ms;
     check_reported(world.reported_count - 1);
     world.may_begin = world.files[0].timeline != world.timeline;
