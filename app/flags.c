@@ -119,7 +119,7 @@ flags_parse(const struct flags_command *command, int argc, char **argv, void *op
         return FLAGS_USAGE;
     }
     if (*out_count > command->argument_max)
-        return usage(command, argv[command->argument_max], "an argument too many");
+        return usage(command, argv[command->argument_max], "unexpected argument");
     if (*out_count < command->argument_min)
         return usage(command, "too few arguments", command->usage);
     return FLAGS_RUN;

@@ -12,7 +12,7 @@
 #define CONNECT {"connect", "the nodes to ask, separated by commas"}
 #define JSON {"json", "print JSON"}
 #define LOGIN {"password-file", "log in with the password in this file"}, \
-    {"tls-ca", "use TLS, and trust these authorities"}
+    {"tls-ca", "use TLS, and trust these certificate authorities"}
 #define API {"connect", "the URL of a node's --http port"}, \
     {"token-file", "log in with the token in this file"}
 /* clang-format on */
@@ -24,7 +24,7 @@ struct page {
 };
 
 static const struct help_section login_sections[] = {
-    {"Logging in", "context token* client-key relay user password* tls*"},
+    {"Connecting and logging in", "timeout-ms context token* client-key relay user password* tls*"},
     {0},
 };
 
@@ -35,7 +35,8 @@ static const struct page pages[] = {
      {COMMON({"nodes", "the number of nodes"}, {"data", "where the nodes keep their data and logs"},
              {"base-port", "the first client port"},
              {"partitions", "split the keys into this many partitions"},
-             {"replicas", "keep each partition on this many nodes"})}},
+             {"replicas", "keep each partition on this many nodes"}),
+      SECTIONS({"The nodes", "store groups shards redis-mode plaintext no-restart"})}},
     {"serve",
      "  $ skein serve --node 1 --peers 1=127.0.0.1:7101 --data node-1\n"
      "  $ skein serve --config /etc/skein/node.toml\n"
@@ -43,7 +44,7 @@ static const struct page pages[] = {
      {node_help_common,
       SECTIONS({"Passwords and TLS for clients", "requirepass users-file tls-*"},
                {"Memory and disk", "store maxmemory* disk-reserve-bytes"},
-               {"Redis clients", "redis-mode redirect sentinel-names notify-keyspace-events "
+               {"Redis clients", "redis-* redirect sentinel-names notify-keyspace-events "
                                  "ordered-pipelines read-level client* keepalive-ms"},
                {"Size limits", "key-bytes-max value-bytes-max reply-bytes-max query-bytes-max"}),
       node_help_sections}},
@@ -55,16 +56,20 @@ static const struct page pages[] = {
      "  $ skein setup passwords\n",
      {COMMON({"program", "new: skein, skein-etcd, or your own service"},
              {"set", "give the new nodes an option, as in store=lmdb"},
-             {"ca-cert", "new: use this authority"}, {"ca-key", "that authority's key"},
+             {"ca-cert", "new: use this certificate authority"}, {"ca-key", "that authority's key"},
              {"offline", "do not ask the cluster for its members"}),
       SECTIONS({"Certificates", "ca-* days names authority"},
-               {"A new cluster", "program set env-prefix client-port peer-port http-port"})}},
+               {"A new cluster", "program set env-prefix client-port peer-port http-port"},
+               {"An existing cluster", "finish force"})}},
     {"config",
      "  $ skein config check node.toml\n"
      "  $ skein config show --preset production\n"
      "  $ skein config convert node.toml --to yaml\n",
-     {COMMON({"to", "convert: the format to write"}, JSON)}},
-    {"get", "  $ skein get greeting\n", {COMMON(CONNECT, LOGIN)}},
+     {COMMON({"to", "convert: the format to write"}, JSON),
+      SECTIONS({"Converting", "from tagged"})}},
+    {"get",
+     "  $ skein get greeting\n",
+     {COMMON(CONNECT, LOGIN), SECTIONS({"Consistency", "read-level"})}},
     {"set", "  $ skein set greeting hello\n", {COMMON(CONNECT, LOGIN)}},
     {"del", "  $ skein del greeting\n", {COMMON(CONNECT, LOGIN)}},
     {"backup",
@@ -72,7 +77,7 @@ static const struct page pages[] = {
      "  $ skein backup list\n"
      "  $ skein backup rehearse\n"
      "  $ skein backup restore --at '10 minutes ago'\n",
-     {COMMON({"at", "take the state at this moment"},
+     {COMMON({"at", "use the state as of this moment"},
              {"lost", "restore: the machines that are permanently lost"}, CONNECT),
       SECTIONS({"Choosing a state", "timeline program into stale"},
                {"Restoring", "attempt remove-replaced force yes"})}},
@@ -81,19 +86,21 @@ static const struct page pages[] = {
      "  $ skein undo --key greeting --replace\n"
      "  $ skein undo --at '10 minutes ago' --match 'user:*' --dry-run\n",
      {COMMON({"keep", "add only the keys that the cluster lacks"},
-             {"replace", "also overwrite the keys that it has"}, {"key", "undo only this key"},
-             {"match", "undo only the keys of a pattern"}, {"at", "go back to this moment"},
-             {"dry-run", "only show what would change"}, CONNECT),
-      SECTIONS({"Finding the write", "until shipped"},
+             {"replace", "also overwrite the keys that the cluster has"},
+             {"key", "undo only this key"}, {"match", "undo only the keys that match a pattern"},
+             {"at", "go back to this moment"}, {"dry-run", "only show what would change"}, CONNECT),
+      SECTIONS({"Finding the write", "until shipped timeline"},
                {"Loading", "db prefix to-db list-kept yes"})}},
     {"history",
      "  $ skein history list --key user:42\n"
      "  $ skein history list --around '10 minutes ago'\n"
      "  $ skein history hold\n",
      {COMMON(CONNECT, {"key", "list: only the writes on this key"},
-             {"match", "list: only those on the keys of a pattern"},
+             {"match", "list: only the writes on keys that match a pattern"},
              {"around", "list: the writes around this time"}, JSON, LOGIN),
-      login_sections}},
+      SECTIONS({"Listing", "deletions since until limit history"},
+               {"Holding and erasing", "hold-ms yes"},
+               {"Exporting", "after base cursor bytes-max"})}},
     {"cluster",
      "  $ skein cluster members\n"
      "  $ skein cluster restart 'ssh root@$HOST systemctl restart skein@$NODE'\n"
@@ -104,7 +111,7 @@ static const struct page pages[] = {
      {COMMON(CONNECT, {"wait", "wait until the change is complete"},
              {"timeout-ms", "how long to keep trying and waiting"}, JSON),
       SECTIONS(
-          {"Members", "force valid-seconds learner"},
+          {"Members", "force valid-seconds learner"}, {"Stopping a node", "reserve*"},
           {"Partitions", "partitions replicas read-replicas bytes-per-second moves no-wait"},
           {"Founding and recovering",
            "data node cluster groups accept-loss lost yes attempt remove-replaced free-bytes"})}},
@@ -113,11 +120,12 @@ static const struct page pages[] = {
      {COMMON(CONNECT, JSON, LOGIN)}},
     {"top",
      "  $ skein top --connect http://127.0.0.1:7201\n",
-     {COMMON(API, {"once", "print one screen and exit"})}},
+     {COMMON(API, {"once", "print one screen and exit"}), SECTIONS({"Display", "interval-ms"})}},
     {"events",
      "  $ skein events --last 20 --no-follow\n",
      {COMMON(API, {"last", "begin with this many past events"}, {"types", "show only these types"},
-             {"no-follow", "exit instead of waiting for more"}, JSON)}},
+             {"no-follow", "exit instead of waiting for more"}, JSON),
+      SECTIONS({"Selecting events", "node after"})}},
     {"api",
      "  $ skein api\n"
      "  $ skein api create-token name=prometheus role=monitor --field token\n",
@@ -127,10 +135,12 @@ static const struct page pages[] = {
     {"relay",
      "  $ skein relay --listen 0.0.0.0:7400 --key relay.key --allow keys.txt\n",
      {COMMON({"listen", "the address to listen on"}, {"key", "the relay's private key"},
-             {"allow", "the public keys that may use the relay"})}},
+             {"allow", "the public keys that may use the relay"}),
+      SECTIONS({"Access and limits", "allow-any-key rate max-clients"})}},
     {"iotune",
      "  $ skein iotune --dir /var/lib/skein --out io.properties\n",
-     {COMMON({"dir", "a directory on the disk to measure"}, {"out", "where to write the result"})}},
+     {COMMON({"dir", "a directory on the disk to measure"}, {"out", "where to write the result"}),
+      SECTIONS({"Measuring", "file-bytes seconds"})}},
     {"metrics",
      "  $ skein metrics --connect http://127.0.0.1:7201 --format json\n",
      {COMMON({"connect", "the URL of --http, or the address of --metrics"},
@@ -142,12 +152,15 @@ static const struct page pages[] = {
      "  $ skein snapshot load today.snap --match 'user:*' --keep --dry-run\n",
      {COMMON(CONNECT, {"data", "restore: the new node's data directory"},
              {"replace", "load: accept a cluster that has keys"}),
-      SECTIONS({"Restoring", "node cluster groups store reset-clock without-keys"},
+      SECTIONS({"Saving", "stale at history program"}, {"Input and output", "skip-modules json"},
+               {"Restoring", "node cluster groups store reset-clock without-keys"},
                {"Loading", "match db prefix to-db keep list-kept replace dry-run"})}},
     {"follow",
      "  $ skein follow --source redis://old:6379 --connect db1:7001\n",
      {COMMON({"source", "the Redis or Valkey to copy"}, {"connect", "the nodes to write to"},
-             {"cut-over", "finish the move"}, {"replace", "accept a cluster that has keys"})}},
+             {"cut-over", "finish the move"}, {"replace", "accept a cluster that has keys"}),
+      SECTIONS({"Copying", "skip-modules temporary-dir buffer-bytes"},
+               {"Cutting over", "writers-stopped failover-stopped"})}},
     {"log",
      "  $ skein log verify skein-data/node-1\n",
      {COMMON({"entries", "inspect: list every entry"}, JSON)}},
@@ -162,8 +175,8 @@ static const struct page pages[] = {
       SECTIONS({"Sending and receiving",
                 "whole prefix interval-ms timeout-ms peers overflow routing-id json"},
                {"Proxies", "back-*"},
-               {"Security", "token secret plain curve-* tls-* key pin allow-tls12"},
-               {"Tuning", "compress* max-message profile poll quic-*"},
+               {"Security", "token secret plain curve-* tls-* key pin allow-tls12 ipc-mode"},
+               {"Limits", "max-*"}, {"Tuning", "compress* profile poll quic-*"},
                {"Benchmarks", "size outstanding warmup"})}},
     {"sim",
      "  $ skein sim --seeds 100\n"
@@ -176,10 +189,12 @@ static const struct page pages[] = {
       SECTIONS(
           {"The cluster and its clients", "nodes groups quiesce store clients members partitions"},
           {"Faults", "seconds scenario list-scenarios fault* set plan shuffle mutation"},
+          {"Hunting", "hunt cpu-seconds kinds"},
           {"Running and reporting", "start jobs first trace history html json"})}},
     {"check-history",
      "  $ skein check-history history.jsonl\n",
-     {COMMON({"model", "the kind of object that the clients used"}, JSON)}},
+     {COMMON({"model", "the kind of object that the clients used"}, JSON),
+      SECTIONS({"Limits", "timeout memory"})}},
     {"completion", "  $ skein completion fish > ~/.config/fish/completions/skein.fish\n"},
     {"bench",
      "  $ skein bench redis://127.0.0.1:7001 SET key:{key} {body} --size 256\n"
@@ -188,7 +203,7 @@ static const struct page pages[] = {
      "  $ skein bench tcp://127.0.0.1:7000 --size 64\n",
      {COMMON({"duration-ms", "how long to send requests"},
              {"connections", "the number of connections"},
-             {"rate", "requests a second, instead of as many as possible"},
+             {"rate", "requests per second, instead of as many as possible"},
              {"size", "send a body of this size"}),
       SECTIONS({"Load", "shape low-percent timeout-ms"},
                {"Requests", "data* keys pipeline method header http2 tls-ca dialect"},
@@ -196,14 +211,18 @@ static const struct page pages[] = {
     {"netem",
      "  $ skein netem run --hosts a,b --link 'a:b delay=20ms loss=1%'\n",
      {COMMON({"hosts", "run: the hosts to create"},
-             {"link", "a rule for the links between two ends"},
+             {"link", "a rule for the links between two hosts or regions"},
              {"listen", "proxy: the address for the client"},
-             {"to", "proxy: the address of the server"})}},
+             {"to", "proxy: the address of the server"}),
+      SECTIONS({"The network", "preset seed udp control"})}},
     {"chaos",
      "  $ skein chaos --seed 7 --rounds 10\n",
      {COMMON({"seed", "the seed that chooses the faults"},
              {"rounds", "the number of rounds of faults"}, {"nodes", "the number of nodes"},
-             {"faults", "inject only these kinds"})}},
+             {"faults", "inject only these kinds"}),
+      SECTIONS({"Further faults", "link damage wipe"},
+               {"The cluster", "serve-within-ms transport program"},
+               {"Results", "report history keep"})}},
 };
 
 static struct page

@@ -11,6 +11,7 @@ output_may_replace(const char *command, const char *path)
     if (stat(path, &there) < 0 || S_ISREG(there.st_mode))
         return true;
     fprintf(stderr, "skein %s: %s is %s: name a file to write\n", command, path,
-            S_ISDIR(there.st_mode) ? "a directory" : "a device or a pipe, which would be replaced");
+            S_ISDIR(there.st_mode) ? "a directory"
+                                   : "a device or a pipe, which this command would replace");
     return false;
 }

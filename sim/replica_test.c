@@ -148,7 +148,7 @@ open_with_bad_options(struct skein_sim *sim, const struct skein_replica_options 
     bad[count++].segment_bytes = (1 << 30) + 4096;
     bad[count++].migrate_to_keys = true;
     bad[count++].peer_listen = "no port";
-    bad[count++].ticket = "no ticket";
+    bad[count++].ticket = "not a ticket";
     for (size_t i = 0; i < count; i++) {
         char why[SKEIN_REPLICA_WHY_BYTES] = "";
         struct skein_replica *replica;

@@ -124,7 +124,7 @@ check_commands(struct check *check)
     advance(a, true);
     advance(b, false);
     return require(check, digest(a) == digest(b),
-                   "apply has another effect when its reply is NULL");
+                   "apply has a different effect when its reply is NULL");
 }
 
 /* ---- snapshots ---- */

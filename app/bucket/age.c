@@ -51,8 +51,8 @@ bucket_say_stored(struct bucket *bucket, const char *what)
         place_say(&bucket->place, PLACE_INFO,
                   "stored %s, NOT encrypted, because BACKUP_RECIPIENTS is not set", what);
     else
-        place_say(&bucket->place, PLACE_INFO, "stored %s, encrypted for %zu of age's keys: %s",
-                  what, bucket->recipients.count, bucket->settings.key);
+        place_say(&bucket->place, PLACE_INFO, "stored %s, encrypted for %zu age key(s): %s", what,
+                  bucket->recipients.count, bucket->settings.key);
 }
 
 /* It may be a pipe, which skein_file_load cannot read. */
@@ -100,8 +100,9 @@ bucket_need_identity(struct bucket *bucket, const char *name)
     }
     if (!read_identity(path, &bucket->identity)) {
         place_say(place, PLACE_ERROR, "cannot read BACKUP_IDENTITY, %s",
-                  strstr(path, "AGE-SECRET-KEY") ? "which must name a file, and not be the key"
-                                                 : path);
+                  strstr(path, "AGE-SECRET-KEY")
+                      ? "which must name a file, not contain the key itself"
+                      : path);
         return FLAGS_EXIT_USAGE;
     }
     const char *text = tool_text(&bucket->identity);

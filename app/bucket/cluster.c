@@ -207,7 +207,7 @@ bucket_tell_rehearsal(struct bucket *bucket, const struct bucket_restore *restor
                              (json_int_t)seconds, "keys", restore->keys);
     json_t *answer = tell(bucket, "record-rehearsal", args, &errors);
     if (!answer)
-        place_say(&bucket->place, PLACE_WARNING, "the cluster was not told of the rehearsal: %s",
+        place_say(&bucket->place, PLACE_WARNING, "the cluster was not told about the rehearsal: %s",
                   tool_text(&errors));
     json_decref(answer);
     json_decref(args);
@@ -231,7 +231,7 @@ bucket_tell_backup(struct bucket *bucket, const char *name)
     wire_writer_deinit(&errors);
     if (status != 0)
         place_say(&bucket->place, PLACE_WARNING,
-                  "the cluster was not told of %s, so it cannot report that backup's age", name);
+                  "the cluster was not told about %s, so it cannot report that backup's age", name);
 }
 
 static void

@@ -34,28 +34,31 @@ static const struct flags_row rows[] = {
      "minutes "
      "ago\", \"latest\", or \"before ID\".",
      flags_parse_text, FIELD(restore.at), .env = "backup-at"},
-    {"timeline", "ID", NULL, "Use this cluster's history, if the bucket has that of several.",
+    {"timeline", "ID", NULL,
+     "Use the history with this timeline ID, if the bucket holds the histories of several "
+     "clusters.",
      flags_parse_text, FIELD(restore.timeline), .env = "backup-timeline"},
     {"program", "PATH", NULL,
-     "The program that replays the history of another service than the store. The default is that "
-     "of "
-     "the folder of skein setup.",
+     "The program that replays the history, for a service other than the store. By default it is "
+     "the program named in the folder of skein setup.",
      flags_parse_text, FIELD(restore.program)},
     {"into", "FOLDER", NULL, "fetch: only decrypt the pieces of the history into this new folder.",
      flags_parse_text, FIELD(restore.into), .env = "backup-into"},
     {"stale", NULL, NULL,
-     "save FILE: do without a majority. The backup may lack acknowledged writes.",
+     "save FILE: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FIELD(stale), .env = "backup-stale"},
     {"lost", "LIST", NULL, "restore: the machines that are permanently lost, separated by commas.",
      flags_parse_text, FIELD(cluster.options.lost)},
     {"attempt", "N", "1",
-     "restore: a repetition only finishes an earlier run. A higher number begins anew.",
+     "restore: the attempt number. Repeating a number only finishes that earlier run, and a higher "
+     "number starts a new restore.",
      flags_parse_number, FIELD(cluster.options.attempt), 1, 1000000},
     {"remove-replaced", NULL, NULL, "restore: delete the machines' old data instead of keeping it.",
      flags_parse_switch, FIELD(cluster.options.removes_replaced)},
-    {"force", NULL, NULL, "restore: go on with files that are outdated or fail their check.",
+    {"force", NULL, NULL,
+     "restore: continue even if the configuration files are outdated or fail their check.",
      flags_parse_switch, FIELD(cluster.options.force)},
-    {"yes", NULL, NULL, "restore and remove: do not ask.", flags_parse_switch,
+    {"yes", NULL, NULL, "restore and remove: do not ask for confirmation.", flags_parse_switch,
      FIELD(cluster.options.yes)},
     {"connect", "LIST", NODES_DEFAULT,
      "The nodes, separated by commas: client addresses, or URLs of the management API.",
@@ -297,7 +300,7 @@ find_mistake(const struct job *job)
     if (job->argument && (action->traits & LISTS))
         return "that action takes no argument";
     if (job->argument && action->run == ship && strcmp(job->argument, "once") != 0)
-        return "ship takes no other argument than once";
+        return "the only argument that ship takes is \"once\"";
     if (job->stale && !saves_file)
         return "only save FILE takes --stale";
     if (action->run != restore &&
@@ -316,7 +319,7 @@ find_mistake(const struct job *job)
         strlen(wanted->timeline) >= SHIP_TIMELINE_BYTES)
         return "--timeline takes an ID as skein backup list prints it";
     if (wanted->into && !(action->traits & PRINTS_BACKUP))
-        return "--into is for fetch";
+        return "--into is only for fetch";
     if (wanted->into && access(wanted->into, F_OK) == 0)
         return "that folder exists; give --into a new one";
     if (!wanted->into && (action->traits & PRINTS_BACKUP) && isatty(STDOUT_FILENO))
@@ -340,7 +343,7 @@ use_folder(struct job *job)
         return 0;
     return status ? status
                   : tool_error(FLAGS_EXIT_USAGE,
-                               "restore works in a folder of skein setup; without one, "
+                               "restore works in a folder of skein setup; without such a folder, "
                                "skein snapshot restore makes the first node's directory");
 }
 

@@ -69,14 +69,15 @@ bucket_has_arrived(struct bucket *bucket, const char *path, const char *name, in
     struct skein_stat stat;
     if (skein_file_stat(path, &stat) < 0) {
         place_say(&bucket->place, PLACE_WARNING,
-                  "%s was listed, but is missing now, or there is no right to read it", name);
+                  "%s was listed, but is missing now, or this user has no permission to read it",
+                  name);
         return false;
     }
     if (bytes < 0 || stat.size_bytes == (uint64_t)bytes)
         return true;
     place_say(&bucket->place, PLACE_WARNING,
-              "%s has arrived with %" PRIu64 " of its %" PRId64 " bytes", name, stat.size_bytes,
-              bytes);
+              "%s was downloaded with only %" PRIu64 " of its %" PRId64 " bytes", name,
+              stat.size_bytes, bytes);
     return false;
 }
 
@@ -110,8 +111,8 @@ unpack(struct bucket *bucket, const struct ship_timeline *timeline, const struct
     if (!bucket_has_arrived(bucket, from.text, stored.text, piece->bytes))
         return NOT_ARRIVED;
     place_say(&bucket->place, PLACE_ERROR,
-              "cannot decrypt %s: it is damaged, or for another key; its key is %s", stored.text,
-              key);
+              "cannot decrypt %s: it is damaged, or encrypted for another key; its key is %s",
+              stored.text, key);
     return piece->kind == SHIP_LOG ? BUCKET_EXIT_DAMAGED : BASE_UNREADABLE;
 }
 
@@ -151,7 +152,7 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
         status = unpack(bucket, timeline, &pieces[i], folder.text);
         if (status == BUCKET_EXIT_DAMAGED && is_dispensable(choice, &pieces[i])) {
             place_say(&bucket->place, PLACE_INFO,
-                      "going on without it, since it is of later times");
+                      "continuing without that piece, since it covers only later times");
             status = 0;
             *out_count = i;
         }
@@ -192,8 +193,8 @@ check_reach(struct bucket *bucket, const struct bucket_restore *restore)
     if (until_ms >= restore->time_ms)
         return 0;
     return tool_error(BUCKET_EXIT_DAMAGED,
-                      "the names of the pieces promise %s, but writes are missing: the latest time "
-                      "that can be restored from them is %s",
+                      "the names of the pieces indicate a history up to %s, but writes are "
+                      "missing: the latest time that can be restored from them is %s",
                       ship_time(restore->time_ms).text, ship_time(until_ms).text);
 }
 
@@ -317,7 +318,8 @@ remove_timeline(struct bucket *bucket, const struct ship_inventory *inventory, c
     json_decref(cluster);
     if (!is_spare)
         return tool_error(
-            1, "timeline %.8s is removed only while the cluster answers, and has another", id);
+            1, "timeline %.8s is removed only while the cluster answers, and has another timeline",
+            id);
     for (size_t i = 0; i < inventory->count; i++) {
         struct ship_timeline *part = &inventory->timelines[i];
         if (strcmp(part->id, id) != 0)

@@ -39,7 +39,7 @@ bucket_remove(struct bucket *bucket, const struct place_files *paths, bool is_co
 {
     struct place *place = &bucket->place;
     if (!is_confirmed && strcmp(tool_ask("Type yes to DELETE this permanently").text, "yes") != 0)
-        return tool_error(1, "not confirmed, so nothing was removed; a script gives --yes");
+        return tool_error(1, "not confirmed, so nothing was removed; in a script, give --yes");
     if (place->remove(place, paths, place_long_deadline(place)) < 0)
         return tool_error(1, "not all files were removed; repeat the command");
     printf("files removed: %zu\n", paths->count);
@@ -94,11 +94,10 @@ remove_old(struct bucket *bucket, const char *stored, const json_t *cluster)
     else
         place_say(place, PLACE_ERROR, "BACKUP_TO does not list %s", stored);
     for (size_t i = 0; i < spared.count; i++)
-        place_say(
-            place, PLACE_WARNING,
-            "%s stays, because later backups have at most half its size, as after the loss of "
-            "a cluster; skein backup remove deletes it",
-            spared.list[i].name);
+        place_say(place, PLACE_WARNING,
+                  "%s is kept, because later backups have at most half its size, which can happen "
+                  "after the loss of a cluster; skein backup remove deletes it",
+                  spared.list[i].name);
     if (old.count > 0 && !bucket_may_remove(bucket, cluster, find_gap_ms(&files, now_ms)))
         is_done = false;
     for (size_t i = 0; is_done && i < old.count; i++) {

@@ -68,7 +68,7 @@ fetch_newest(struct bucket *bucket, struct bucket_restore *restore,
         return fetch_latest(bucket, restore);
     const struct place_file *newest = bucket_newest_backup(bucket, backups);
     if (!newest)
-        return history_ms > 0 ? tool_error(1, "--at latest takes the shipped history instead") : 1;
+        return history_ms > 0 ? tool_error(1, "--at latest uses the shipped history instead") : 1;
     if (!is_after(newest, history_ms))
         return fetch_latest(bucket, restore);
     if (history_ms > 0)
@@ -76,7 +76,7 @@ fetch_newest(struct bucket *bucket, struct bucket_restore *restore,
                   "the shipped history ends at %s, before the newest backup; --at latest takes it",
                   ship_time(history_ms).text);
     if (bucket_has_shrunk(bucket, backups, newest))
-        return tool_error(1, "%s may be of a new, empty cluster; name the backup that you mean",
+        return tool_error(1, "%s may come from a new, empty cluster; name the backup that you mean",
                           newest->name);
     return fetch_backup(bucket, restore, newest->name);
 }
@@ -89,7 +89,7 @@ fetch_dated(struct bucket *bucket, struct bucket_restore *restore,
     for (size_t i = 0; i < backups->count; i++)
         if (ship_backup_parse(backups->list[i].name, &time_ms) && time_ms == restore->end_ms)
             return fetch_backup(bucket, restore, backups->list[i].name);
-    return tool_error(1, "the backup of %s has gone; name another",
+    return tool_error(1, "the backup of %s no longer exists; name another",
                       ship_time(restore->end_ms).text);
 }
 
@@ -251,7 +251,7 @@ adopt_choice(struct source *source, const char *id)
     if (restore->moment.kind == MOMENT_TIME) /* it may have been "10 minutes ago" */
         restore->moment.time_ms = restore->end_ms;
     printf("Continuing with the state that an earlier run has chosen; a higher --attempt chooses "
-           "anew.\n");
+           "the state again.\n");
 }
 
 static bool

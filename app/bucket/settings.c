@@ -146,7 +146,7 @@ choose_destination(struct bucket *bucket)
     if (mistake)
         return tool_error(FLAGS_EXIT_USAGE, "%s", mistake);
     if (strlen(to) > ROOT_BYTES_MAX)
-        return tool_error(FLAGS_EXIT_USAGE, "BACKUP_TO has over %u bytes", ROOT_BYTES_MAX);
+        return tool_error(FLAGS_EXIT_USAGE, "BACKUP_TO is longer than %u bytes", ROOT_BYTES_MAX);
     snprintf(bucket->root, sizeof bucket->root, "%s%s", to, matches(to, "*[:/]") ? "" : "/");
     if (bucket_is_folder(bucket))
         bucket_use_folder(bucket);
@@ -184,7 +184,7 @@ prepare_storing(struct bucket *bucket)
     bool may_want_encryption = false;
     /* A missing folder may be a missing mount, so it is not created. */
     if (bucket_is_folder(bucket) && access(bucket->root, W_OK) < 0)
-        return tool_error(1, "%s is no folder that this user can write to", bucket->root);
+        return tool_error(1, "%s is not a folder that this user can write to", bucket->root);
     bucket->recipients = backups_recipients(variable("BACKUP_RECIPIENTS"));
     read_file(bucket);
     for (size_t i = 0; i < bucket->ignored.count; i++) {

@@ -97,7 +97,7 @@ work_run(const char *parent, int (*run)(void *arg, const char *folder), void *ar
     folder = bucket_text("%s/" WORK_PREFIX "XXXXXX", absolute ? absolute : parent);
     free(absolute);
     if (strlen(folder.text) > PATH_BYTES_MAX)
-        return tool_error(FLAGS_EXIT_USAGE, "TMPDIR has over %u bytes", PATH_BYTES_MAX);
+        return tool_error(FLAGS_EXIT_USAGE, "TMPDIR is longer than %u bytes", PATH_BYTES_MAX);
     remove_abandoned(parent);
     if (!mkdtemp(folder.text))
         return tool_error(1, "cannot write to %s: %s; see TMPDIR", parent, strerror(errno));

@@ -118,7 +118,9 @@ print_reply(const struct client_call *call, const struct kv_reply *reply)
     case KV_REPLY_ARRAY:
         break;
     }
-    fprintf(stderr, "skein %s: an array came, which answers no such command\n", call->name);
+    fprintf(stderr,
+            "skein %s: the server sent an array, which is not a valid reply to this command\n",
+            call->name);
     return 1;
 }
 
@@ -137,7 +139,7 @@ explain(const struct client_call *call, const struct kv_caller *caller, int rc)
         return;
     }
     if (rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ECANCELED)
-        what = "it may or may not have been executed: read to see";
+        what = "it may or may not have been executed: read the key to find out";
     else if (rc == -SKEIN_EREPEATED)
         what = "executed, but the reply was lost";
     fprintf(stderr, "skein %s: %s; %s\n", call->name,

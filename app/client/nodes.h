@@ -65,9 +65,7 @@ flags_parse_fn nodes_parse_relay;
 #define NODES_ACCESS_TEXT(type, name, value, member, help, ...) \
     {name, value, NULL, help, flags_parse_text, FLAGS_FIELD(type, nodes.access.member), __VA_ARGS__}
 #define NODES_ACCESS_ROWS(type) \
-    NODES_ACCESS_TEXT(type, "context", "DIR", context, "Take the nodes, the authority and the " \
-        "password from this folder of skein setup. The default is the current directory, if it " \
-        "is one.", 0), \
+    NODES_ACCESS_TEXT(type, "context", "DIR", context, "Take the nodes, the certificate authority and the password from this folder of skein setup. The default is the current directory, if it is one.", 0), \
     NODES_ACCESS_TEXT(type, "user", "NAME", user, "Authenticate as this user instead of " \
         "\"default\".", 1, KV_USER_NAME_BYTES_MAX), \
     NODES_ACCESS_TEXT(type, "password", "PASSWORD", password, "Authenticate with this password. " \
@@ -77,7 +75,7 @@ flags_parse_fn nodes_parse_relay;
     {"tls", NULL, NULL, "Use TLS. The other --tls flags and rediss:// in --connect imply this.", \
         flags_parse_switch, FLAGS_FIELD(type, nodes.access.tls)}, \
     NODES_ACCESS_TEXT(type, "tls-ca", "FILE", tls_ca_file, \
-        "Trust these authorities instead of the system's.", 0), \
+        "Trust these certificate authorities instead of the system's.", 0), \
     NODES_ACCESS_TEXT(type, "tls-name", "NAME", tls_name, \
         "The name that the nodes' certificates must cover, instead of the host in --connect.", 0), \
     NODES_ACCESS_TEXT(type, "tls-cert", "FILE", tls_certificate_file, \

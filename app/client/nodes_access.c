@@ -81,7 +81,7 @@ nodes_error_text(int rc)
 {
     if (rc == NODES_ELOADING && run.loading[0])
         return run.loading;
-    return rc == NODES_EWITNESS ? "a witness, which does not know the cluster's users"
+    return rc == NODES_EWITNESS ? "it is a witness, which does not know the cluster's users"
                                 : skein_error_text(rc);
 }
 

@@ -138,7 +138,7 @@ cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result)
     if (last_word[0])
         fprintf(stderr, "  the last node said: %s\n", last_word);
     if (last_word[0] && cluster->route == CLUSTER_ROUTE_REFERRED)
-        fprintf(stderr, "  if a node leads, add its address to --connect\n");
+        fprintf(stderr, "  if another node is the leader, add its address to --connect\n");
     return NULL;
 }
 

@@ -89,9 +89,9 @@ bool cluster_keeps_waiting(struct cluster *cluster, unsigned kinds);
 void cluster_tell(struct cluster *cluster, const char *note);
 /* cluster_members - the result of list-members at node @at, or NULL. */
 json_t *cluster_members(struct cluster *cluster, uint32_t at);
-#define CLUSTER_ONLY_A_WITNESS                                                                 \
-    "the node is a witness, and has named no leader that we can reach; give --connect a node " \
-    "with data"
+#define CLUSTER_ONLY_A_WITNESS                                                                    \
+    "the node is a witness, and has named no leader that we can reach; name a node with data in " \
+    "--connect"
 /* cluster_ask_leader - ask every node for the action's operation until one leads. If none does, it
  * prints why, and the status is negative. */
 json_t *cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result);

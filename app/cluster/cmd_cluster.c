@@ -43,9 +43,10 @@ static const struct flags_row rows[] = {
      "Make the change even if a majority of the new voters is unreachable. No acknowledged write "
      "is lost, but the cluster is unavailable until a majority is up. In a partitioned cluster, "
      "also remove a member that a partition needs, which may lose its keys. rebalance: partition "
-     "two nodes and a witness, which then survive no failure. put-back: accept a successor that "
-     "has asked to be admitted, if no leader has reached it. restart, restore and recover: go on "
-     "with files that are outdated or fail their check.",
+     "two nodes and a witness, which then survive no failure. put-back: proceed although the "
+     "replacement replica has asked to be admitted, provided that no leader has reached it. "
+     "restart, restore and recover: continue even if the configuration files are outdated or fail "
+     "their check.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
@@ -71,11 +72,11 @@ static const struct flags_row rows[] = {
      "restore and recover: the machines that are permanently lost, separated by commas. All others "
      "must be reachable.",
      flags_parse_text, FLAGS_FIELD(struct cluster_options, lost)},
-    {"yes", NULL, NULL, "restore, recover and remove-replaced: do not ask.", flags_parse_switch,
-     FLAGS_FIELD(struct cluster_options, yes)},
+    {"yes", NULL, NULL, "restore, recover and remove-replaced: do not ask for confirmation.",
+     flags_parse_switch, FLAGS_FIELD(struct cluster_options, yes)},
     {"attempt", "N", "1",
-     "restore: a repetition only finishes an earlier run. A higher number goes back to the same "
-     "backup again.",
+     "restore: the attempt number. Repeating a number only finishes that earlier run, and a higher "
+     "number restores the same backup again.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, attempt), 1, 1000000},
     {"remove-replaced", NULL, NULL,
      "restore and set-aside: delete the old data instead of keeping it.", flags_parse_switch,
@@ -89,8 +90,8 @@ static const struct flags_row rows[] = {
     {"learner", NULL, NULL, "invite and add: the new node stays a learner and does not vote.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, learner)},
     {"reserve", NULL, NULL,
-     "can-stop: after a yes, the cluster counts the node as lost until it has restarted and caught "
-     "up, so that nobody stops a second node meanwhile.",
+     "can-stop: if the answer is yes, the cluster counts the node as lost until it has restarted "
+     "and caught up, so that nobody stops a second node meanwhile.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, reserve)},
     {"reserve-seconds", "N", "600",
      "can-stop and restart: the reservation ends after this time at the latest.",
@@ -134,12 +135,12 @@ static const struct flags_command cluster_command = {
         "promote NODE...              turn learners into voters\n"
         "demote NODE...               turn voters into learners\n"
         "replace NODE NODE=ADDR:PORT  replace a member with a new node\n"
-        "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n"
-        "\nSettings:\n"
+        "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n\n"
+        "Settings:\n"
         "set NAME VALUE               set a reloadable option on all nodes, permanently\n"
         "unset NAME                   let each node use its own value again\n"
-        "settings                     list those options and their stored values\n"
-        "\nLeaders and maintenance:\n"
+        "settings                     list those options and their stored values\n\n"
+        "Leaders and maintenance:\n"
         "transfer NODE                make this node the leader wherever it votes\n"
         "stepdown [NODE]              move leadership off this node (default: the leader)\n"
         "restart [COMMAND] [NODE...]  restart the nodes one at a time, the leader last; sh\n"
@@ -153,17 +154,17 @@ static const struct flags_command cluster_command = {
         "record-backup NAME SECONDS   note that a backup has been stored, and report a\n"
         "                             problem unless the next follows in time; 0 ends that\n"
         "record-shipping SECONDS [UNTIL_MS [GAP_FROM_MS]] [place=PLACE]\n"
-        "                             the same for the end of the shipped history\n"
-        "\nPartitions:\n"
+        "                             the same for the end of the shipped history\n\n"
+        "Partitions:\n"
         "partitions                   show the partition map, and each replica's lag\n"
         "rebalance                    even out the shares; first use partitions the cluster\n"
         "drain NODE                   move all replicas off a node\n"
         "undrain NODE                 let a drained node hold replicas again\n"
         "split PARTITION [SLOT]       split a partition in the middle, or before SLOT\n"
         "move PARTITION NODE NODE     move a replica from the first node to the second\n"
-        "attach NODE=ADDR:PORT        admit a data node, which is no member of the root\n"
-        "detach NODE                  forget a data node that has been drained\n"
-        "\nAfter a lost majority, or at an entry that crashes the nodes:\n"
+        "attach NODE=ADDR:PORT        admit a data node, which is not a member of the root\n"
+        "detach NODE                  forget a data node that has been drained\n\n"
+        "After a lost majority, or at an entry that crashes the nodes:\n"
         "retry-entry [GROUP]          let halted replicas apply their fatal entry again\n"
         "put-back --data DIR          undo the quarantine of a stopped node's state\n"
         "restore FILE                 in a folder of skein setup: replace all data with a backup\n"
@@ -178,13 +179,11 @@ static const struct flags_command cluster_command = {
         "                             show what each replica holds; with --accept-loss,\n"
         "                             restart a partition that has permanently lost its\n"
         "                             majority from one replica, by default the best\n"
-        "recover-partition all        the same for every partition without a leader\n"
-        "\n"
+        "recover-partition all        the same for every partition without a leader\n\n"
         "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
         "it, with --join and with itself and the members in --peers. A change applies to\n"
         "all Raft groups. Exit status: 0 done, or started without --wait; 1 refused or\n"
-        "failed. In a folder of skein setup, a machine's name can stand for its node.\n"
-        "\n"
+        "failed. In a folder of skein setup, a machine's name can stand for its node.\n\n"
         "Changes of the partition map wait until it has settled, unless --no-wait is given.\n"
         "The cluster remembers the flags of rebalance. Partitioning cannot be undone, and\n"
         "older versions can no longer join.",
@@ -474,8 +473,8 @@ flags_fit(const struct cluster *cluster)
     bool recovers_partition = strcmp(cluster->action, "recover-partition") == 0;
     if (needs_data != has_data ||
         (cluster->options.accept_loss && !recovers && !recovers_partition)) {
-        fprintf(stderr, "skein cluster: recover needs --data DIR, as init and put-back do, and "
-                        "nothing else has it\n");
+        fprintf(stderr, "skein cluster: recover needs --data DIR, and so do init and put-back; "
+                        "this flag does not apply to other actions\n");
         return false;
     }
     if (cluster->options.reserve && strcmp(cluster->action, "can-stop") != 0 &&
@@ -504,7 +503,7 @@ rebuild_fits(const struct cluster *cluster)
     fprintf(stderr,
             "skein cluster: %s; the form for a whole cluster works in a folder of skein setup, "
             "without --data, --json and --accept-loss\n",
-            cluster->argument ? "skein snapshot restore makes one directory"
+            cluster->argument ? "skein snapshot restore restores a single data directory"
                               : "recover needs --data DIR");
     return false;
 }

@@ -51,13 +51,13 @@ static const struct flags_command status_command = {
     .name = "status",
     .usage = "[--json] [OPTION...]",
     .summary = "show the state of each node, and the cluster's health",
-    .details =
-        "CURRENT counts the node's replicas that have every acknowledged write, of all that it\n"
-        "should have, and LAG the log entries that the others lack.\n\nExit status: 0 a listed "
-        "node leads; 1 none leads, none answers, some keys are\n"
-        "unavailable, or the nodes belong to different clusters. With relays, the leader need not "
-        "be\n"
-        "listed.",
+    .details = "CURRENT counts the node's replicas that have every acknowledged write, out of all "
+               "that it\n"
+               "should have, and LAG counts the log entries that the others lack.\n\n"
+               "Exit status: 0 a listed node leads; 1 none leads, none answers, some keys are\n"
+               "unavailable, or the nodes belong to different clusters. With relays, the leader "
+               "need not be\n"
+               "listed.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -332,8 +332,8 @@ suggest_api(const struct nodes *nodes, const int *results)
                       results[i] == -SKEIN_EEOF;
     }
     if (is_foreign && nodes->path == NODES_RESP)
-        fprintf(stderr, "skein status: no address answered as a store does; for another service, "
-                        "give its --http address as --connect http://HOST:PORT\n");
+        fprintf(stderr, "skein status: no address answered as a node of the store; for another "
+                        "service, give its --http address as --connect http://HOST:PORT\n");
 }
 
 static bool
@@ -432,7 +432,7 @@ explain_failure(const struct status *status, const json_t *nodes)
     else if (!is_reached)
         fprintf(stderr, "skein status: no node answers at --connect\n");
     else if (is_unavailable(status))
-        fprintf(stderr, "skein status: the cluster is unavailable; its problems say why\n");
+        fprintf(stderr, "skein status: the cluster is unavailable; the listed problems say why\n");
     else if (leader)
         fprintf(stderr,
                 "skein status: no node at --connect leads; node %" PRId64

@@ -34,7 +34,7 @@ static int
 complain(const char *dir, int rc)
 {
     fprintf(stderr, "skein cluster: %s: %s\n", dir,
-            rc == -EWOULDBLOCK ? "a node runs on it, or a restore; stop that first"
+            rc == -EWOULDBLOCK ? "a node or a restore is using it; stop that process first"
                                : skein_error_text(rc));
     return 1;
 }

@@ -178,7 +178,8 @@ cluster_show_map(struct cluster *cluster)
         return 1;
     }
     if (!admin_is_true(map, "current"))
-        fprintf(stderr, "skein cluster: the root does not answer, so this may be out of date\n");
+        fprintf(stderr,
+                "skein cluster: the root Raft group does not answer, so this may be out of date\n");
     if (cluster->options.json)
         cluster_print_json(map);
     else if (admin_is_true(map, "partitioned"))

@@ -8,7 +8,7 @@
 #define PAUSE_NS (50 * MS_NS)
 /* A leader that is to leave has handed over by then, or tries no more. */
 #define HAND_OVER_NS (1000 * MS_NS)
-#define AS_WANTED "the members are as wanted"
+#define AS_WANTED "the membership is as requested"
 
 static int
 finish(struct cluster *cluster, const char *result, const char *note, int status)
@@ -48,7 +48,7 @@ judge(struct cluster *cluster, const json_t *view, const char *id)
         return CHANGE_DONE;
     }
     if (!same && running) {
-        snprintf(cluster->note, sizeof(cluster->note), "another change took its place");
+        snprintf(cluster->note, sizeof(cluster->note), "another change has replaced it");
         return CHANGE_FAILED;
     }
     if (!same || (cluster_field_is(change, "state", "failed") &&
@@ -80,7 +80,7 @@ await(struct cluster *cluster, const char *id)
             break;
     }
     snprintf(cluster->note, sizeof(cluster->note),
-             "it is not executed yet; the cluster goes on with it");
+             "the change has not finished yet; the cluster continues it in the background");
     return CHANGE_FAILED;
 }
 
@@ -172,8 +172,8 @@ finish_partitions(struct cluster *cluster)
         if (demotes && rc < 0 && rc != -SKEIN_EREFUSED)
             continue;
         if (is_partitioned && !demotes && !cluster->options.json)
-            fprintf(stderr, "skein cluster: replicas follow in the background; skein cluster "
-                            "rebalance waits for them\n");
+            fprintf(stderr, "skein cluster: the replicas are moved in the background; skein "
+                            "cluster rebalance waits for them\n");
         if (vote_count == 0 && copy_count == 0)
             return finish(cluster, "done", done, 0);
         if (vote_count > 0)
@@ -223,11 +223,10 @@ cluster_change_members(struct cluster *cluster)
         else if (!is_done && left_behind(cluster, id))
             cluster->options.wait = true;
         else
-            return finish(
-                cluster, "begun",
-                "skein cluster members shows how it comes on; when its leader goes, it is "
-                "lost with what is left to do, and members says so (--wait goes on)",
-                0);
+            return finish(cluster, "begun",
+                          "follow the progress with skein cluster members; a leader change aborts "
+                          "the remaining steps unless you use --wait",
+                          0);
         progress_bar_clear(&cluster->wait.bar);
         if (progress == CHANGE_DONE)
             return finish_partitions(cluster);

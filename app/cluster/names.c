@@ -31,7 +31,7 @@ cluster_resolve_names(const struct folder *folder, char **words, int count)
         const struct folder_machine *machine = folder_find_host(&folder->machines, words[i]);
         if (!machine && isalpha((unsigned char)words[i][0]) && strcasecmp(words[i], "force") != 0)
             return folder_say(folder,
-                              "\"%.64s\" is no machine of this folder; skein setup show lists "
+                              "\"%.64s\" is not a machine in this folder; skein setup show lists "
                               "them, and skein setup add prepares a new one",
                               words[i]);
         if (!machine)
@@ -56,5 +56,6 @@ cluster_update_folder(const struct cluster *cluster)
         return;
     const struct folder folder = *nodes->folder; /* folder_sync opens the context again */
     if (!folder_sync("cluster", folder.dir))
-        folder_say(&folder, "the folder may be out of date until the next restart or change");
+        folder_say(&folder,
+                   "the folder may be out of date until the next restart or membership change");
 }

@@ -244,7 +244,7 @@ await(struct cluster *cluster, const struct progress *before)
             !is_action(cluster, "recover-partition")) {
             progress_bar_clear(&cluster->wait.bar);
             snprintf(cluster->note, sizeof(cluster->note),
-                     "%s; the cluster goes on once there is room", now.obstacle);
+                     "%s; the cluster continues once there is enough space", now.obstacle);
             return finish(cluster, "failed");
         }
         describe(&now, note);
@@ -260,8 +260,8 @@ await(struct cluster *cluster, const struct progress *before)
                 "cluster drain %u\n",
                 down_node, down_node);
     snprintf(cluster->note, sizeof(cluster->note),
-             "not finished within --timeout-ms (%.255s); the cluster goes on, and skein cluster "
-             "partitions shows how far it is",
+             "not finished within --timeout-ms (%.255s); the cluster continues, and skein cluster "
+             "partitions shows the progress",
              note);
     return finish(cluster, "failed");
 }
@@ -343,8 +343,9 @@ cluster_await_current_map(struct cluster *cluster)
     if (rc < 0)
         finish(cluster, rc == -SKEIN_EREFUSED ? "refused" : "failed");
     else
-        finish_with(cluster, "failed",
-                    "the root has no leader; check that a majority of the members is up");
+        finish_with(
+            cluster, "failed",
+            "the root Raft group has no leader; check that a majority of the members is up");
     return NULL;
 }
 
@@ -378,8 +379,9 @@ cluster_change_map(struct cluster *cluster)
     if (status != 0)
         return status;
     if (is_action(cluster, "attach"))
-        return finish_with(cluster, "done",
-                           "the node is admitted, and gets its share once it runs");
+        return finish_with(
+            cluster, "done",
+            "the node is admitted, and gets its share of the partitions once it runs");
     if (is_action(cluster, "detach"))
         return finish_with(cluster, "done", "the node is no longer part of the cluster");
     if (cluster->options.no_wait)

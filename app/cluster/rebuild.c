@@ -280,8 +280,8 @@ print_next_steps(const struct rebuild *rebuild)
                "skein-ship\n",
                host.text, host.text);
     else if (host.text[0])
-        printf("The backups, which %s took, need the present machines: run skein setup backups "
-               "again.\n",
+        printf("The backups, which %s took, must be set up for the current machines: run skein "
+               "setup backups again.\n",
                host.text);
 }
 
@@ -289,7 +289,7 @@ static bool
 run(struct rebuild *rebuild)
 {
     const struct folder *folder = &rebuild->folder;
-    printf("The machines are reached as skein setup commands has it:\n");
+    printf("The machines are reached with these commands (see skein setup commands):\n");
     remote_print(&rebuild->remote, REMOTE_COUNT, stdout);
     if (!rebuild_check(rebuild) || !rebuild_choose(rebuild) || !rebuild_ask(rebuild))
         return folder_say(folder, "nothing was changed");

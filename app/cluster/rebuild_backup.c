@@ -141,7 +141,7 @@ check_file(struct rebuild *rebuild)
     else if (strcmp(origin.machine, NODE_MACHINE_PREFIX "etcd") == 0)
         kind = FOLDER_ETCD;
     return kind == folder->kind ||
-           folder_say(folder, "%s is no backup of %s", rebuild->backup, folder->program);
+           folder_say(folder, "%s is not a backup of %s", rebuild->backup, folder->program);
 }
 
 bool
@@ -219,17 +219,17 @@ print_space(struct rebuild *rebuild)
         uint64_t wanted_bytes = rebuild_wanted_bytes(rebuild, site);
         if (!removes && fact_bytes(site, "free_bytes") < wanted_bytes &&
             fact_bytes(site, "spare_bytes") > 0)
-            printf("%s gives up as much as %" PRIu64 " MiB of those.\n", site->machine.host,
+            printf("%s will delete up to %" PRIu64 " MiB of those files.\n", site->machine.host,
                    (fact_bytes(site, "spare_bytes") >> 20) + 1);
         if (available_bytes(rebuild, site) < wanted_bytes)
-            printf("warning: %s has %" PRIu64
-                   " MiB for the restored node, which may refuse writes with "
-                   "less than %" PRIu64 " MiB; %s\n",
-                   site->machine.host, available_bytes(rebuild, site) >> 20,
-                   (wanted_bytes >> 20) + 1,
-                   removes || !has_old_files
-                       ? "enlarge the disk"
-                       : "skein cluster remove-replaced frees the rest afterwards");
+            printf(
+                "warning: %s has %" PRIu64
+                " MiB for the restored node, which may refuse writes with "
+                "less than %" PRIu64 " MiB; %s\n",
+                site->machine.host, available_bytes(rebuild, site) >> 20, (wanted_bytes >> 20) + 1,
+                removes || !has_old_files
+                    ? "enlarge the disk"
+                    : "skein cluster remove-replaced frees the space of the old files afterwards");
     }
 }
 
@@ -288,7 +288,7 @@ compare_records(json_t *restored, json_t *present, struct lines *differences)
         if (!present)
             lines_add(differences, "%s is as in the backup", label);
         else if (!json_object_get(present, label))
-            lines_add(differences, "%s RETURNS, which has been deleted since", label);
+            lines_add(differences, "%s RETURNS, although it was deleted after the backup", label);
         else if (!json_equal(json_object_get(present, label), json_object_iter_value(at)))
             lines_add(differences, "%s has changed since, and GOES BACK to how it was", label);
     }

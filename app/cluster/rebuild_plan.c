@@ -78,8 +78,8 @@ agrees_with_node(struct rebuild *rebuild, const char *host, const json_t *view)
     const struct folder *folder = &rebuild->folder;
     if (is_lost(rebuild, host))
         return folder_say(
-            folder, "%s is named as lost, but its node answers; stop it, or leave it out of --lost",
-            host);
+            folder,
+            "%s is listed as lost, but its node answers; stop it, or leave it out of --lost", host);
     rebuild_for_each (site, rebuild)
         if (strcasecmp(site->machine.host, host) == 0 && !admin_is_true(site->facts, "used"))
             return folder_say(
@@ -149,8 +149,8 @@ static bool
 refuse_two_clusters(const struct rebuild *rebuild, const struct site *site)
 {
     return folder_say(&rebuild->folder,
-                      "%s and %s have different clusters; on the one that you do not want, stop "
-                      "the node and run: skein cluster set-aside unwanted --data DIR",
+                      "%s and %s belong to different clusters; on the one that you do not want, "
+                      "stop the node and run: skein cluster set-aside unwanted --data DIR",
                       site->machine.host, rebuild->founder->machine.host);
 }
 
@@ -342,7 +342,7 @@ rebuild_ask(struct rebuild *rebuild)
         printf("All nodes stop, and WRITES THAT ONLY THE LOST DISKS HELD ARE LOST.\n"
                "The old files stay in the data directories.\n");
     if (rebuild->is_founded && rebuild->backup)
-        printf("To replace all data once more instead, give --attempt %lu.\n",
+        printf("To replace all data again instead, give --attempt %lu.\n",
                rebuild_attempt_of(rebuild, rebuild->founder) + 1);
     return rebuild_is_confirmed(rebuild);
 }
@@ -356,5 +356,5 @@ rebuild_is_confirmed(const struct rebuild *rebuild)
     printf("Type yes to go on: ");
     fflush(stdout);
     return (fgets(answer, sizeof(answer), stdin) && strcasecmp(lines_trim(answer), "yes") == 0) ||
-           folder_say(&rebuild->folder, "not confirmed; a script gives --yes");
+           folder_say(&rebuild->folder, "not confirmed; in a script, give --yes");
 }

@@ -46,7 +46,7 @@ site_survey(const struct rebuild *rebuild, struct site *site)
     site->facts = answer ? json_loads(answer, JSON_DISABLE_EOF_CHECK, NULL) : NULL;
     if (!site->facts)
         return folder_say(&rebuild->folder,
-                          "cannot look at %s, which must be up and have this version of skein. If "
+                          "cannot inspect %s, which must be up and have this version of skein. If "
                           "it is permanently lost, make sure that it stays off, and give --lost %s",
                           site->machine.host, folder_bare_host(site->machine.host).text);
     int64_t node = admin_integer_or(site->facts, "node", site->machine.node);

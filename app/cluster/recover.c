@@ -70,14 +70,19 @@ print_replica_report(const struct rescue_report *report)
 static void
 print_warning(void)
 {
-    printf("\nNothing was changed. A recovery makes this node the only voter of a new cluster that "
-           "begins with\nwhat is listed above. WRITES THAT WERE ACKNOWLEDGED MAY BE LOST: those "
-           "that only nodes hold which are\nlost, and one disk cannot tell which they are. So:\n"
-           "  - Recover only when a majority of the voters is lost for ever, or no node can apply\n"
-           "    an entry. If the majority can come back, wait for it.\n"
-           "  - Look at every node that is left, and recover the one with the highest LAST TERM, "
-           "among those with\n    the highest LAST INDEX. Empty the others' directories.\n"
-           "  - Never start a lost node with its old directory again.\n");
+    printf(
+        "\n"
+        "Nothing was changed. A recovery makes this node the only voter of a new cluster that "
+        "begins with\n"
+        "what is listed above. WRITES THAT WERE ACKNOWLEDGED MAY BE LOST: those that only the lost "
+        "nodes held.\n"
+        "This disk cannot tell which writes those are. Therefore:\n"
+        "  - Recover only when a majority of the voters is lost permanently, or no node can apply\n"
+        "    an entry. If the majority can come back, wait for it.\n"
+        "  - Look at every node that is left, and recover the one with the highest LAST TERM, and "
+        "among those the one\n"
+        "    with the highest LAST INDEX. Empty the others' directories.\n"
+        "  - Never start a lost node with its old directory again.\n");
 }
 
 static void
@@ -92,7 +97,7 @@ print_done(const struct cluster *cluster, const struct rescue_report *report)
     if (!getenv(CLUSTER_REBUILD_VARIABLE)) /* which takes these steps itself */
         printf("Start it as before, and add the others, with emptied directories and --join: skein "
                "cluster add\n");
-    printf("The former state is in %s/%s; remove it when nothing of it is missed.\n",
+    printf("The former state is in %s/%s; remove it once you are sure that no data is missing.\n",
            cluster->options.data_dir, report->former_dir);
 }
 

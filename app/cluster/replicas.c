@@ -147,7 +147,7 @@ cluster_ask_can_stop(struct cluster *cluster)
         bool is_older = manage_lacks_operation(&result);
         if (result.status > 0)
             snprintf(note, sizeof(cluster->note), "%.383s",
-                     is_older ? "the node runs an older version; give --connect an upgraded one"
+                     is_older ? "the node runs an older version; name an upgraded node in --connect"
                               : result.why);
         else if (!note[0])
             snprintf(note, sizeof(cluster->note), "no node answers at --connect (%s)",

@@ -219,8 +219,10 @@ try_to_reserve(struct restart *restart, size_t *out_remaining_count)
         return -SKEIN_EAGAIN;
     }
     if (!cluster->options.json)
-        fprintf(stderr, "skein cluster: nothing is reserved, so let nobody else stop a node: %s\n",
-                cluster->note);
+        fprintf(
+            stderr,
+            "skein cluster: nothing is reserved, so make sure that nobody else stops a node: %s\n",
+            cluster->note);
     return 0;
 }
 
@@ -237,7 +239,8 @@ reserve_next(struct restart *restart, size_t *out_remaining_count)
         continue;
     progress_bar_clear(&restart->wait.bar);
     if (rc == -SKEIN_EAGAIN && has_problem(restart->view, "reserved", 0))
-        restart_fail(restart, "%s; if nobody works on that node, run skein cluster release-stop",
+        restart_fail(restart,
+                     "%s; if nobody is working on that node, run skein cluster release-stop",
                      cluster->note);
     return rc == 0;
 }

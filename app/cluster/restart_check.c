@@ -82,8 +82,9 @@ restart_check_folder(struct restart *restart)
         return true;
     revision_refuse(folder, lacking);
     if (lacking == FOLDER_BACKUPS)
-        return restart_fail(restart, "this folder lacks a change of the backups' files");
-    return restart_fail(restart, "this folder lacks a change of node %u", lacking);
+        return restart_fail(restart,
+                            "this folder lacks a change that was made to the backup job's files");
+    return restart_fail(restart, "this folder lacks a change that was made to node %u", lacking);
 }
 
 static bool
@@ -101,8 +102,8 @@ show_differences(const struct restart *restart, uint32_t node, const char *host)
     for (size_t i = 0; i < differences.count; i++)
         fprintf(output_of(restart), "%s: %s\n", host, differences.list[i]);
     if (node == FOLDER_BACKUPS && differences.count > 0)
-        fprintf(output_of(restart), "%s: restart skein-ship afterwards, which then reads this\n",
-                host);
+        fprintf(output_of(restart),
+                "%s: restart skein-ship afterwards, so that it reads this file\n", host);
     lines_deinit(&differences);
 }
 
@@ -124,7 +125,7 @@ check_and_show_files(struct restart *restart)
     }
     return ok || restart->cluster->options.force ||
            restart_fail(restart, "nothing was copied or restarted; correct the files, or if they "
-                                 "are right, give --force");
+                                 "are correct, give --force");
 }
 
 /* Another restart from this folder holds the lock only for a moment. */
@@ -157,7 +158,7 @@ choose_command(struct restart *restart)
         return true;
     if (!remote_load(&remote, folder_of(restart)))
         return restart_fail(restart, "the folder's commands cannot be read");
-    fprintf(output_of(restart), "For each node, as skein setup commands has it:\n");
+    fprintf(output_of(restart), "For each node, these commands run (see skein setup commands):\n");
     remote_print(&remote, REMOTE_RUN, output_of(restart));
     for (size_t i = 0; i < REMOTE_RUN; i++)
         folder_append(&restart->checks.command, " && ",
@@ -195,7 +196,8 @@ find_logins(struct restart *restart)
 {
     const struct nodes *nodes = &restart->cluster->options.nodes;
     struct restart_checks *checks = &restart->checks;
-    struct folder_text why = {"there are no credentials of one without a folder of skein setup"};
+    struct folder_text why = {
+        "an application's credentials are known only in a folder of skein setup"};
     struct manage_result result;
     for (uint32_t at = 0; at < nodes->count; at++) {
         const struct folder_machine *machine =
@@ -245,7 +247,8 @@ restart_check_login(struct restart *restart)
                                 restart->node, result.why);
     return !checks->logs_in || !machine || restart->cluster->options.force ||
            check_login(folder_of(restart), machine, checks->names_files, &why) ||
-           restart_fail(restart, "%s is back, but applications cannot log in (--force goes on): %s",
+           restart_fail(restart,
+                        "%s is back, but applications cannot log in (--force continues anyway): %s",
                         machine->host, why.text);
 }
 

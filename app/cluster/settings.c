@@ -28,7 +28,7 @@ complain(const struct cluster *cluster, struct manage_result *result)
 {
     if (manage_lacks_operation(result))
         snprintf(result->why, sizeof(result->why),
-                 "the node runs an older version; give --connect an upgraded one");
+                 "the node runs an older version; name an upgraded node in --connect");
     cluster_print_result(
         cluster, result->status >= 400 && result->status < 500 ? "refused" : "failed", result->why);
     return manage_complain(result);
@@ -80,12 +80,14 @@ is_applied(struct cluster *cluster, const json_t *stored)
         if (cluster_field_is(setting, "name", name))
             found = setting;
     if (!found) {
-        snprintf(note, sizeof(cluster->note), "it is stored, but unconfirmed: %.300s", result.why);
+        snprintf(note, sizeof(cluster->note), "the setting is stored, but unconfirmed: %.300s",
+                 result.why);
     } else if (!json_equal(json_object_get(found, "value"), value)) {
-        snprintf(note, sizeof(cluster->note), "another change of %.64s took its place", name);
+        snprintf(note, sizeof(cluster->note), "another change of %.64s has replaced this one",
+                 name);
     } else if (list_nodes(found, "pending", nodes)[0]) {
         snprintf(note, sizeof(cluster->note),
-                 "it is stored, but node %s has not applied it; see skein status", nodes);
+                 "the setting is stored, but node %s has not applied it; see skein status", nodes);
     } else {
         int at = snprintf(note, sizeof(cluster->note), "%.64s is %.100s on every node", name,
                           json_is_null(value) ? "the node's own again" : json_string_value(value));
@@ -120,7 +122,8 @@ cluster_change_setting(struct cluster *cluster)
         fprintf(stderr, "skein cluster: spares become voters in the background, and no voter is "
                         "demoted; skein cluster members shows the result\n");
     if (cluster->options.no_wait)
-        cluster_print_result(cluster, "begun", "it is stored, and the nodes are applying it");
+        cluster_print_result(cluster, "begun",
+                             "the setting is stored, and the nodes are applying it");
     else
         cluster_print_result(cluster, "done", cluster->note);
     return 0;

@@ -18,17 +18,17 @@ test_tell(void **state)
     assert_false(tell_is_due(&tell, "", now_ns));
     assert_true(tell_is_due(&tell, "has begun", now_ns));
     assert_false(tell_is_due(&tell, "has begun", now_ns + 2 * TELL_NS));
-    assert_true(tell_is_due(&tell, "node 4 catches up: 0 of 90 entries", now_ns));
+    assert_true(tell_is_due(&tell, "node 4 is catching up: 0 of 90 entries", now_ns));
     uint32_t said = 0;
     for (uint32_t i = 1; i <= 1000; i++) {
         char note[64];
-        snprintf(note, sizeof(note), "node 4 catches up: %u of %u entries", i, 90 + i);
+        snprintf(note, sizeof(note), "node 4 is catching up: %u of %u entries", i, 90 + i);
         said += tell_is_due(&tell, note, now_ns += TELL_NS / 200);
     }
     assert_int_equal(said, 5);
-    assert_true(tell_is_due(&tell, "node 5 catches up: 0 of 90 entries", now_ns));
+    assert_true(tell_is_due(&tell, "node 5 is catching up: 0 of 90 entries", now_ns));
     assert_true(tell_is_due(&tell, "node 5", now_ns));
-    assert_true(tell_is_due(&tell, "the members are as wanted", now_ns));
+    assert_true(tell_is_due(&tell, "the membership is as requested", now_ns));
 }
 
 int

@@ -170,8 +170,8 @@ steer_partitions(struct cluster *cluster, const struct goal *goal)
     json_decref(answer);
     if (is_older) {
         snprintf(cluster->note, sizeof(cluster->note),
-                 "only in the root: the node runs an older version, which leaves the partitions' "
-                 "leaders as they are");
+                 "only in the root Raft group: the node runs an older version, which leaves the "
+                 "partitions' leaders as they are");
         return -SKEIN_EFORMAT;
     }
     snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
@@ -246,8 +246,8 @@ done(struct cluster *cluster, const struct goal *goal, const struct view *view)
     else if (view->groups == 1 && view->leader)
         snprintf(cluster->note, sizeof(cluster->note), "node %" PRIu64 " leads", view->leader);
     else
-        snprintf(cluster->note, sizeof(cluster->note), "others lead what node %" PRIu64 " led",
-                 goal->node);
+        snprintf(cluster->note, sizeof(cluster->note),
+                 "other nodes now lead everything that node %" PRIu64 " led", goal->node);
     cluster_print_result(cluster, "done", cluster->note);
     return 0;
 }
@@ -261,7 +261,8 @@ failed(struct cluster *cluster, const struct view *view)
     else if (!view->knows_leader)
         why = "no node at --connect knows a leader; check that a majority is up";
     else if (cluster->route == CLUSTER_ROUTE_REFERRED)
-        why = "the node does not forward this order, so --connect has to name the nodes that lead";
+        why =
+            "the node does not forward this request, so --connect has to name the nodes that lead";
     else if (!cluster->note[0])
         why = "leadership was not taken over; skein status shows whether a node lags or is down";
     if (why)
@@ -324,14 +325,15 @@ finish_root(struct cluster *cluster, const struct goal *goal, const struct view 
         layout = fetch_layout(cluster, goal);
     if (!layout.is_answered) {
         snprintf(cluster->note, sizeof(cluster->note),
-                 "no node at --connect gave the partition map within --timeout-ms, so only the "
-                 "root's leader is known to be as wanted");
+                 "no node at --connect returned the partition map within --timeout-ms, so the "
+                 "change is confirmed only for the root Raft group");
         return cluster_failed(cluster);
     }
     /* It is no failure, because a cluster without partitions needs no right to see the map. */
     if (layout.is_withheld)
-        fprintf(stderr, "skein cluster: any partitions keep their leaders, because the map is "
-                        "refused; use a login that may run skein cluster partitions\n");
+        fprintf(stderr,
+                "skein cluster: any partitions keep their leaders, because this login may not read "
+                "the partition map; use a login that may run skein cluster partitions\n");
     if (!layout.is_current && !layout.is_partitioned && !view->is_witness &&
         hides_partitions(cluster)) {
         snprintf(cluster->note, sizeof(cluster->note), CLUSTER_ONLY_A_WITNESS);
@@ -339,7 +341,7 @@ finish_root(struct cluster *cluster, const struct goal *goal, const struct view 
     }
     if (!view->is_member && !layout.is_data_node) {
         struct manage_result result = {.status = 404};
-        snprintf(result.why, sizeof(result.why), "node %" PRIu64 " is no member", goal->node);
+        snprintf(result.why, sizeof(result.why), "node %" PRIu64 " is not a member", goal->node);
         return cluster_refused(cluster, &result);
     }
     return layout.is_partitioned ? finish_partitions(cluster, goal) : done(cluster, goal, view);

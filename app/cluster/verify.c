@@ -64,7 +64,8 @@ print_outcome(const struct cluster *cluster, json_t *state)
     cluster_for_each (finding, state, "findings")
         fprintf(stderr, "skein cluster: %s\n", admin_text(finding, "message"));
     if (finding_count > 0)
-        fprintf(stderr, "skein cluster: skein status lists that until it has been repaired\n");
+        fprintf(stderr,
+                "skein cluster: skein status lists this problem until it has been repaired\n");
     else if (differed > 0)
         fprintf(stderr,
                 "skein cluster: %" PRId64
@@ -95,8 +96,8 @@ cluster_verify(struct cluster *cluster)
     progress_bar_clear(&cluster->wait.bar);
     if (!state) {
         snprintf(cluster->note, sizeof(cluster->note),
-                 "the comparison has not ended within --timeout-ms; it goes on, and skein api "
-                 "get-verification shows how far it is");
+                 "the comparison has not ended within --timeout-ms; it continues, and skein api "
+                 "get-verification shows the progress");
         return cluster_failed(cluster);
     }
     int status = print_outcome(cluster, state);

@@ -54,8 +54,9 @@ static const struct flags_row rows[] = {
     {"replicas", "R", "0", "Keep each partition on this many nodes. 0 means every node.",
      flags_parse_number, FLAGS_FIELD(struct dev_options, replicas), 0,
      SKEIN_PARTITION_REPLICAS_MAX},
-    {"redis-mode", "MODE", "both", "What clients find: standalone, cluster or both.",
-     parse_redis_mode, FLAGS_FIELD(struct dev_options, redis_mode), .max = 16},
+    {"redis-mode", "MODE", "both",
+     "The kind of Redis server that clients see: standalone, cluster or both.", parse_redis_mode,
+     FLAGS_FIELD(struct dev_options, redis_mode), .max = 16},
     {"plaintext", NULL, NULL,
      "Let the nodes talk plain TCP. By default they talk QUIC, each with a key in DIR/node-N.key.",
      flags_parse_switch, FLAGS_FIELD(struct dev_options, plaintext)},
@@ -87,8 +88,8 @@ check_port(uint32_t port)
     int handle = rc < 0 ? rc : skein_socket_listen(&addr, 1);
     if (handle < 0) {
         fprintf(stderr,
-                "skein dev: port %" PRIu32 ": %s; end what uses it (another skein dev?) or choose "
-                "other ports with --base-port\n",
+                "skein dev: port %" PRIu32 ": %s; stop the program that uses it (another skein "
+                                           "dev?) or choose other ports with --base-port\n",
                 port, skein_error_text(handle));
         return handle;
     }
@@ -135,8 +136,8 @@ prepare(struct dev *dev)
     rc = skein_file_mkdir(dev->options.data_dir, 0700);
     if (rc < 0 && rc != -EEXIST) {
         fprintf(stderr,
-                "skein dev: %s: cannot be made: %s; choose another folder with --data (its parent "
-                "has to be there)\n",
+                "skein dev: %s: cannot be created: %s; choose another folder with --data (its "
+                "parent must exist)\n",
                 dev->options.data_dir, skein_error_text(rc));
         return rc;
     }

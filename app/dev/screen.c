@@ -117,8 +117,9 @@ dev_greet(struct dev *dev)
            connect);
     printf("Dashboard: http://127.0.0.1:%" PRIu32 "/\n",
            options->base_port + DEV_METRICS_PORT_OFFSET);
-    printf("Kill one (kill -9 %d) and go on. Ctrl-C ends the cluster and keeps the data.\n",
-           (int)dev->nodes[dev->leader - 1].pid);
+    printf(
+        "Kill a node (kill -9 %d) and keep working. Ctrl-C ends the cluster and keeps the data.\n",
+        (int)dev->nodes[dev->leader - 1].pid);
     if (!in_path("redis-cli"))
         printf("(With redis-cli installed: redis-cli -p %" PRIu32 " set k v)\n",
                options->base_port);

@@ -188,8 +188,8 @@ may_issue(const struct authority *authority, const char *path)
     if (gnutls_x509_crt_get_ca_status(authority->chain[0], NULL) <= 0 ||
         !(usage & GNUTLS_KEY_KEY_CERT_SIGN))
         return folder_say(authority->folder,
-                          "%s is not the certificate of an authority: it needs CA:TRUE, and the "
-                          "right to sign certificates",
+                          "%s is not the certificate of a certificate authority: it needs CA:TRUE, "
+                          "and the right to sign certificates",
                           path);
     for (unsigned i = 0; i < authority->count; i++) {
         time_t from_s = gnutls_x509_crt_get_activation_time(authority->chain[i]);
@@ -222,7 +222,8 @@ authority_load(struct authority *out_authority, const struct folder *folder,
     input_close(&certificates);
     input_close(&key);
     if (ok && !is_root(out_authority->chain[out_authority->count - 1]))
-        folder_say(folder, "%s lacks its root; clients that use OpenSSL need that root too",
+        folder_say(folder,
+                   "%s lacks its root certificate; clients that use OpenSSL need that root too",
                    certificate_path);
     return ok;
 }
@@ -600,7 +601,7 @@ authority_issue(const struct authority *authority, const struct authority_reques
             until_s = gnutls_x509_crt_get_expiration_time(chain[1 + i]);
     }
     if (until_s + DAY_S < wanted_s)
-        folder_say(folder, "the certificate of %s ends with its authority, on %s", request->name,
+        folder_say(folder, "the certificate of %s expires with its authority, on %s", request->name,
                    authority_day(until_s).text);
     int rc = begin(&chain[0], &key, folder_bare_host(request->name).text, until_s);
     rc = rc ? rc : sign(authority, chain[0], request);

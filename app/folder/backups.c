@@ -125,7 +125,8 @@ backups_check_destination(const char *to)
     if (to[0] == '/')
         return NULL;
     if (strstr(to, "://"))
-        return "BACKUP_TO is no URL; set up a remote with rclone config, and write REMOTE:PATH";
+        return "BACKUP_TO cannot be a URL; set up a remote with rclone config, and write "
+               "REMOTE:PATH";
     if (!strchr(to, ':'))
         return "set BACKUP_TO to an absolute folder, or to REMOTE:PATH for rclone";
     return NULL;
@@ -193,7 +194,7 @@ judge_line(const struct lines *env, const char *line)
     if (is_misspelt(variable.name, true))
         return "there is no such setting";
     if (strncmp(variable.name, "KEEP_", strlen("KEEP_")) == 0 && !variable.value[0])
-        return "it has no value, so the default applies";
+        return "the line has no value, so the default applies";
     return is_overridden(env, &variable) ? "a later line replaces it" : NULL;
 }
 
@@ -365,7 +366,7 @@ backups_check(const struct folder *folder)
     lines_unfold(&env);
     backups_find_ignored(folder_path(folder, FOLDER_BACKUP_ENV).text, &ignored);
     for (size_t i = 0; i < ignored.count; i++)
-        folder_say(folder, "warning: %s; no old backup is removed until you correct that",
+        folder_say(folder, "warning: %s; no old backup is removed until you correct this problem",
                    ignored.list[i]);
     bool ok = backups_read(&env, &(struct backups){0}, &why) ||
               folder_say(folder, FOLDER_BACKUP_ENV ": %s", why.text);

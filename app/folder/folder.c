@@ -373,7 +373,8 @@ folder_init(struct folder *out_folder, const char *command, const char *dir, con
                               .peer_port = 7101,
                               .http_port = 7201};
     if (strlen(dir) >= sizeof(folder->dir))
-        return folder_say(folder, "the folder's path has over %d bytes", FOLDER_DIR_BYTES - 1);
+        return folder_say(folder, "the folder's path is longer than %d bytes",
+                          FOLDER_DIR_BYTES - 1);
     snprintf(folder->dir, sizeof(folder->dir), "%s", dir);
     snprintf(folder->program, sizeof(folder->program), "%s", program);
     const char *name = program_name(folder);
@@ -382,8 +383,8 @@ folder_init(struct folder *out_folder, const char *command, const char *dir, con
         program[strspn(program, LOWER UPPER DIGITS "-_./")] || strchr(name, '.') ||
         !isalpha((unsigned char)name[0]) || strlen(name) > 48 || is_miscased(name))
         return folder_say(folder,
-                          "\"%.64s\" is no program: give skein, skein-etcd, or your service's name "
-                          "or absolute path, of letters, digits, - and _",
+                          "\"%.64s\" is not a valid program: give skein, skein-etcd, or your "
+                          "service's name or absolute path, using only letters, digits, - and _",
                           program);
     snprintf(folder->env_prefix, sizeof(folder->env_prefix), "%.48s_", name);
     spell_as_variable(folder->env_prefix);
@@ -516,7 +517,7 @@ folder_open(struct folder *out_folder, const char *command, const char *dir)
     struct folder_list missing;
     if (folder_survey(dir, &missing) == 0)
         return folder_say(folder,
-                          "%s is no folder of skein setup, which has " FOLDER_PEERS
+                          "%s is not a folder of skein setup, which has " FOLDER_PEERS
                           ", " FOLDER_AUTHORITY " and " FOLDER_PASSWORD
                           "; enter yours, give --context DIR, or make one with: skein setup new",
                           place);

@@ -305,7 +305,7 @@ issued_revoke(const struct authority *authority, const char *name)
     if (ok && foreign.text[0])
         ok = folder_say(folder,
                         "%s has revocations that this folder's authority has not made; move it "
-                        "away to end them",
+                        "away to discard them",
                         foreign.text);
     for (size_t i = list.count; ok && i-- > 0;) {
         if (!parse(list.list[i], &one) || strcmp(one.kind, "server") == 0 ||

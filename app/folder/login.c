@@ -124,7 +124,7 @@ check_login(const struct folder *folder, const struct folder_machine *machine, b
         folder_setting(folder, machine->node, "tls-client-ca").text[0])
         (void)folder_list_files(folder, "client-", ".pem", &clients);
     bool ok = is_store ? folder_has(folder, FOLDER_APP_PASSWORD) : clients.count > 0;
-    fail(&login, "the folder has no credentials of one");
+    fail(&login, "the folder has no credentials for an application");
     ok = ok && open_stream(&login, clients.count ? clients.list[0] : NULL) &&
          (is_store ? log_in_to_store(&login, has_new_files) : log_in_to_etcd(&login));
     if (login.stream)

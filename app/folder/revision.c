@@ -214,6 +214,6 @@ revision_refuse(const struct folder *folder, uint32_t node)
         "  Replace this folder with that copy, and make your own edits again; skein setup show "
         "lists\n"
         "  what differs. If that copy is lost, see OUTDATED COPIES in man skein-setup.\n"
-        "  In an emergency, --force goes on with the files here, which undoes the other changes.",
+        "  In an emergency, --force continues with the files here, which undoes the other changes.",
         machine ? machine->host : "the backups' machine");
 }

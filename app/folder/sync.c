@@ -37,7 +37,7 @@ folder_lock(const struct folder *folder)
     /* Some network file systems cannot lock a directory, which must not make them unusable. */
     if (flock(lock, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK)
         return lock;
-    folder_say(folder, "another command is changing the folder; try again when it has ended");
+    folder_say(folder, "another command is changing the folder; try again when it has finished");
     close(lock);
     return -1;
 }
@@ -280,8 +280,8 @@ follow_key(const struct folder *folder, const struct folder_machine *member)
         return true;
     if (strcmp(member->key, key) != 0) {
         folder_say(folder,
-                   "node %u on %s has another key than this folder; do not copy its files from "
-                   "here, but find the newer folder",
+                   "node %u on %s has a different key from the one in this folder; do not copy its "
+                   "files from here, but find the newer folder",
                    member->node, member->host);
         return true;
     }
@@ -299,7 +299,7 @@ folder_adopt(struct folder *folder, const struct folder_machines *members)
             continue;
         if (machine->is_awaited && folder_insert(&machines, machine))
             continue;
-        folder_say(folder, "node %u on %s is no member, and has left the folder's list",
+        folder_say(folder, "node %u on %s is not a member, and was removed from the folder's list",
                    machine->node, machine->host);
         if (!folder_delete(folder, FOLDER_UNFINISHED)) /* see app/setup/plan.c */
             return false;

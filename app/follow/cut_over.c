@@ -247,8 +247,8 @@ follow_cut_over(struct follow *follow)
     if (follow_keys_count(follow->left_out) > 0)
         printf("data of modules is left out, as listed above\n");
     if (!follow->options->writers_stopped)
-        printf("the source has taken no writes for %" PRIu64 " ms, and takes none for a day; "
-               "CLIENT UNPAUSE ends that\n",
+        printf("the source has accepted no writes for %" PRIu64
+               " ms, and stays paused for a day; CLIENT UNPAUSE resumes it\n",
                (skein_now_ns() - paused_ns) / 1000000);
     printf("users, settings and cached scripts are not copied\n");
     printf("point the applications at the cluster now\n");

@@ -324,7 +324,8 @@ commit_attempt(struct follow *follow, void *arg)
     bool has_changed = strcmp(found, follow->target.marker) != 0;
     if (has_changed && *found && *commit->marker && !follow->target.is_predecessor_done) {
         follow->target.is_predecessor_done = true;
-        return follow_fail(follow, FOLLOW_OVERTAKEN, "an earlier run has stored another position");
+        return follow_fail(follow, FOLLOW_OVERTAKEN,
+                           "an earlier run has stored a different position");
     }
     if (has_changed)
         return follow_fail(follow, -SKEIN_EREFUSED,

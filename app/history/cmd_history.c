@@ -47,15 +47,18 @@ static const struct flags_row rows[] = {
      FIELD(listing.only_deletions)},
     {"around", "TIME", NULL, "list: the writes just before and after this time, not the last ones.",
      flags_parse_text, FIELD(around)},
-    {"since", "TIME", NULL, "list: no earlier writes.", flags_parse_text, FIELD(since)},
-    {"until", "TIME", NULL, "list: no later writes.", flags_parse_text, FIELD(until)},
-    {"limit", "N", "30", "list: the most writes to show.", flags_parse_number,
+    {"since", "TIME", NULL, "list: omit the writes before this time.", flags_parse_text,
+     FIELD(since)},
+    {"until", "TIME", NULL, "list: omit the writes after this time.", flags_parse_text,
+     FIELD(until)},
+    {"limit", "N", "30", "list: the maximum number of writes to show.", flags_parse_number,
      FIELD(listing.count_max), 1, 1000000},
     {"history", "PATH", NULL,
-     "list: read this piece, folder of pieces or stopped node's directory, and no cluster.",
+     "list: read this piece, folder of pieces or stopped node's directory, instead of asking a "
+     "cluster.",
      flags_parse_text, FIELD(listing.history)},
-    {"hold-ms", "MS", "86400000", "hold: for how long.", flags_parse_number, FIELD(hold_ms), 1000,
-     UINT64_C(30) * 86400000},
+    {"hold-ms", "MS", "86400000", "hold: how long to keep the history from expiring.",
+     flags_parse_number, FIELD(hold_ms), 1000, UINT64_C(30) * 86400000},
     {"yes", NULL, NULL, "erase: do it.", flags_parse_switch, FIELD(yes)},
     {"after", "PATH", NULL,
      "export: continue after this cursor, this piece, or the last piece in this folder.",
@@ -79,13 +82,11 @@ static const struct flags_command history_command = {
         "Without an action, it shows how far back the history reaches. list shows writes with an\n"
         "ID each, and skein snapshot save FILE --at \"before ID\" makes a backup of the state "
         "just\n"
-        "before one. hold keeps the history from expiring until release. erase deletes it on all\n"
-        "nodes. export writes a piece of it to a file. time prints a TIME in ms since 1970.\n"
-        "\n"
-        "A TIME is written as \"2027-01-31 14:03:00\", \"14:03 UTC\" or \"10 minutes ago\".\n"
-        "\n"
+        "before it. hold keeps the history from expiring until release. erase deletes it on all\n"
+        "nodes. export writes a piece of it to a file. time prints a TIME in ms since 1970.\n\n"
+        "A TIME is written as \"2027-01-31 14:03:00\", \"14:03 UTC\" or \"10 minutes ago\".\n\n"
         "Exit status: 0 done; 1 failure, or a node was not reached; 2 a piece is damaged or\n"
-        "foreign; 3 the entries after the cursor are gone; 4 the cursor is of another timeline.",
+        "foreign; 3 the entries after the cursor are gone; 4 the cursor is from another timeline.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_max = 2,
@@ -169,7 +170,7 @@ hold(void *arg)
 {
     const struct history_options *options = arg;
     return call_all(options, "hold-history", hold_arguments(options->hold_ms / 1000),
-                    "so its history is not held; the others' is");
+                    "so its history is not held; the other nodes hold theirs");
 }
 
 static int
@@ -219,7 +220,8 @@ read_cursor(const char *path, struct history_cursor *out_cursor, char out_why[51
     if (rc == 0)
         rc = archive_cursor(&archive, out_cursor, out_why);
     else if (rc == -SKEIN_ECORRUPT && archive.piece_count == 1)
-        snprintf(out_why, 512, "%.300s is neither a whole cursor nor a whole piece", path);
+        snprintf(out_why, 512,
+                 "%.300s is neither a complete cursor nor a complete piece of history", path);
     archive_close(&archive);
     return rc == -SKEIN_EIDENTITY ? -SKEIN_ECORRUPT : rc;
 }
@@ -247,7 +249,7 @@ print_export(const struct history_export *export, bool json)
                export->has_more ? "more follows: export again\n" : "",
                export->is_complete ? "" : "some partition has no leader\n");
         if (export->gap_until_ms > 0)
-            printf("a new partition has no base before %s\n",
+            printf("a new partition has no checkpoint before %s\n",
                    moment_format_time(export->gap_until_ms, until));
         return;
     }

@@ -32,11 +32,12 @@ struct undo {
 static const struct flags_row rows[] = {
     {"keep", NULL, NULL, "Add only the keys that the cluster lacks. Use it after a deletion.",
      flags_parse_switch, FIELD(keep)},
-    {"replace", NULL, NULL, "Also overwrite the keys that it has. Use it after wrong values.",
+    {"replace", NULL, NULL,
+     "Also overwrite the keys that the cluster has. Use it after wrong values were written.",
      flags_parse_switch, FIELD(replace)},
     {"key", "KEY", NULL, "Undo the last deletion of this key, or with --replace its last write.",
      flags_parse_text, FIELD(listing.key), .max = KEY_BYTES_MAX, .env = "undo-key"},
-    {"match", "PATTERN", NULL, "Look at and put back only the keys that match, as for SCAN.",
+    {"match", "PATTERN", NULL, "Search and restore only the keys that match, as for SCAN.",
      flags_parse_text, FIELD(listing.pattern)},
     {"at", "TIME", NULL,
      "Go back to this moment, such as \"14:03 UTC\", \"10 minutes ago\", or \"before ID\" with an "
@@ -46,14 +47,15 @@ static const struct flags_row rows[] = {
     {"until", "TIME", NULL, "Look for the write only before this time.", flags_parse_text,
      FIELD(until)},
     {"shipped", NULL, NULL,
-     "Use the bucket's history, from the last backup before --at or --until, and not the nodes'.",
+     "Use the bucket's history, from the last backup before --at or --until, instead of the "
+     "history on the nodes.",
      flags_parse_switch, FIELD(shipped)},
     {"timeline", "ID", NULL,
-     "With --shipped, use this cluster's history if the bucket has several.", flags_parse_text,
-     FIELD(timeline), .env = "undo-timeline"},
+     "With --shipped, use the history with this timeline ID if the bucket has several.",
+     flags_parse_text, FIELD(timeline), .env = "undo-timeline"},
     {"db", "N", NULL, "Put back only the keys of this database.", flags_parse_number, FIELD(db), 0,
      KV_DB_COUNT - 1},
-    {"prefix", "TEXT", NULL, "Put this before the name of each key.", flags_parse_text,
+    {"prefix", "TEXT", NULL, "Add this prefix to the name of each key.", flags_parse_text,
      FIELD(prefix), .env = "load-prefix"},
     {"to-db", "N", NULL, "Put the keys into this database.", flags_parse_number, FIELD(target_db),
      0, KV_DB_COUNT - 1},
@@ -140,12 +142,11 @@ find_write(struct undo *undo)
     if (status != 0)
         return status;
     if (!suspect.id[0])
-        return tool_error(
-            1,
-            "no write stands out, so nothing was changed. Name its ID, its --key, or a "
-            "time with --at; --replace also lists other writes than deletions%s",
-            undo->shipped ? ", and --until looks at an earlier day"
-                          : ", and --shipped looks further back");
+        return tool_error(1,
+                          "no write stands out, so nothing was changed. Name its ID, its --key, or "
+                          "a time with --at; --replace also lists writes other than deletions%s",
+                          undo->shipped ? ", and --until looks at an earlier day"
+                                        : ", and --shipped looks further back");
     undo->moment = bucket_text("before %s", suspect.id);
     memcpy(undo->earlier_id, suspect.earlier_id, sizeof undo->earlier_id);
     /* Elsewhere, the load would bring back keys that were rightly deleted since. */
@@ -232,13 +233,12 @@ put_back(struct undo *undo)
     if (undo->dry_run)
         return 0;
     if (!is_confirmed(undo))
-        return tool_error(
-            1, "not confirmed, so nothing was changed; a script gives --yes, with --keep "
-               "or --replace");
+        return tool_error(1, "not confirmed, so nothing was changed; in a script, give --yes, with "
+                             "--keep or --replace");
     int status = load(undo, false);
     if (status == 0)
-        printf(
-            "done. The history stays held, in case you miss more, and then expires by itself.\n");
+        printf("done. The history stays held, in case more keys are missing, and then expires by "
+               "itself.\n");
     else /* a load that has begun is in the history too, and could pass for the mistake */
         tool_error(0, "to try again with the same state, give --at \"%s\"", undo->moment.text);
     return status;

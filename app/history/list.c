@@ -332,7 +332,8 @@ choose_suspect(const struct lister *lister, struct history_suspect *out_suspect)
         out_suspect->db = row->db;
     if (burst && burst > large->list)
         moment_format_write(burst[-1].first.time_ms, &burst[-1].first.id, out_suspect->earlier_id);
-    printf("\nGoing back to just before this write; --at \"before ID\" chooses another:\n");
+    printf("\n"
+           "Going back to just before this write; --at \"before ID\" chooses another write:\n");
     print_row(row, burst);
 }
 

@@ -63,7 +63,7 @@ send_survey(const struct api_source *source, const struct admin_request *call,
     snprintf(out_result->why, sizeof out_result->why,
              "the node reaches no majority, which the management API needs for an admin. For the "
              "store, give client addresses in --connect. For another service, first start its "
-             "nodes again, or recover it on this node; the history outlasts both");
+             "nodes again, or recover it on this node; the history is kept in either case");
     return false;
 }
 
@@ -71,7 +71,7 @@ static int
 explain(const struct manage_result *result, char out_why[512])
 {
     if (manage_lacks_operation(result)) {
-        snprintf(out_why, 512, "the node is of a version without history; ask another");
+        snprintf(out_why, 512, "the node runs a version that keeps no history; ask another node");
         return -SKEIN_EREFUSED;
     }
     bool is_denied = result->status == 401 || result->status == 403;

@@ -60,15 +60,16 @@ static const struct flags_row rows[] = {
     ROW("duration-ms", "MS", flags_parse_number, options.duration_ns, "How long to send requests.",
         .fallback = "10s", .min = 1, .max = 604800000, .scale = MS_NS),
     ROW("connections", "N", flags_parse_number, options.connection_count,
-        "Connections, each with one request or pipeline outstanding.", .fallback = "50", .min = 1,
-        .max = 10000),
+        "The number of connections, each with one request or pipeline outstanding.",
+        .fallback = "50", .min = 1, .max = 10000),
     ROW("rate", "N", flags_parse_number, options.rate,
-        "Send N requests a second in an open loop, and count latency from when each was due. "
+        "Send N requests per second in an open loop, and count latency from when each was due. "
         "Without this, each connection sends as fast as it is answered.",
         .min = 1, .max = 100000000),
     ROW("shape", "NAME", parse_shape, options.shape,
-        "constant; ramp, from the low level to the full load; or spike, the full load in the "
-        "middle fifth. It varies the rate, or without one the busy connections.",
+        "The shape of the load: constant; ramp, which rises from the low level to the full load; "
+        "or spike, which has the full load in the middle fifth of the run. The shape varies the "
+        "rate, or without --rate the number of busy connections.",
         .fallback = "constant"),
     ROW("low-percent", "N", flags_parse_number, options.low_percent,
         "The low level of a ramp or spike.", .fallback = "10", .min = 1, .max = 100),
@@ -86,7 +87,7 @@ static const struct flags_row rows[] = {
     ROW("pipeline", "N", flags_parse_number, request.pipeline_count,
         "RESP: send N commands at once.", .min = 1, .max = 10000),
     ROW("method", "NAME", flags_parse_text, request.method,
-        "HTTP: the method, instead of GET, or POST with a body.", .min = 0),
+        "HTTP: the request method. The default is GET, or POST if there is a body.", .min = 0),
     ROW("header", "TEXT", kit_parse_list, headers,
         "HTTP and gRPC: send \"name: value\". May be repeated.", .repeats = true),
     ROW("http2", NULL, flags_parse_switch, request.http2, "HTTP: speak HTTP/2.", .min = 0),

@@ -37,15 +37,17 @@ parse_faults(const struct flags_row *row, const char *text, void *field, char ou
 #define ROW(...) KIT_ROW("chaos", struct chaos_options, __VA_ARGS__)
 
 static const struct flags_row rows[] = {
-    ROW("seed", "N", flags_parse_number, seed, "Decides the faults, their victims and their times.",
-        .fallback = "1", .max = UINT64_MAX),
+    ROW("seed", "N", flags_parse_number, seed,
+        "The seed that chooses the faults, their targets and their times.", .fallback = "1",
+        .max = UINT64_MAX),
     ROW("rounds", "N", flags_parse_number, round_count, "The number of faults, one at a time.",
         .fallback = "14", .max = 10000),
     ROW("nodes", "N", flags_parse_number, node_count, "The size of the cluster.", .fallback = "3",
         .min = 3, .max = CHAOS_NODE_COUNT_MAX),
     ROW("faults", "LIST", parse_faults, faults,
-        "Only these of kill, kill-all, pause, partition, disk-full, cpu and memory. By default "
-        "all, except that partition and disk-full are skipped without root.",
+        "Inject only these kinds of faults: kill, kill-all, pause, partition, disk-full, cpu and "
+        "memory. By default all are used, except that partition and disk-full are skipped without "
+        "root.",
         .min = 0),
     ROW("link", "RULE", kit_parse_list, links,
         "Degrade the network between client, node-1, node-2 and so on, as in skein netem. Needs "
@@ -57,8 +59,8 @@ static const struct flags_row rows[] = {
     ROW("wipe", NULL, flags_parse_switch, wipe,
         "Afterwards, empty a follower's disk and wait until it has caught up.", .min = 0),
     ROW("serve-within-ms", "MS", flags_parse_number, serve_within_ns,
-        "Fail if the cluster takes longer to accept writes again.", .fallback = "20s", .min = 1,
-        .max = 60000, .scale = MS_NS),
+        "Fail if the cluster takes longer than this to accept writes again.", .fallback = "20s",
+        .min = 1, .max = 60000, .scale = MS_NS),
     ROW("transport", "NAME", flags_parse_text, transport,
         "Give the nodes keys, and connect them by quic or tls instead of plain TCP.", .min = 0),
     ROW("program", "FILE", flags_parse_text, program,
@@ -70,7 +72,7 @@ static const struct flags_row rows[] = {
     ROW("history", "FILE", flags_parse_text, history_path,
         "Write the clients' history, for skein check-history.", .min = 0),
     ROW("keep", NULL, flags_parse_switch, keep,
-        "Keep the folder with the logs and data also if everything passes.", .min = 0),
+        "Keep the folder with the logs and data even if everything passes.", .min = 0),
 };
 
 static const struct flags_command command = {
@@ -160,7 +162,7 @@ static int
 damage_was_repaired(struct chaos *chaos, char *message)
 {
     return CHAOS_FAIL(chaos->repair_count ? 0 : -SKEIN_ENOTFOUND, message,
-                      "%u of %u damaged logs needed one", chaos->repair_count,
+                      "%u of %u damaged logs needed a repair", chaos->repair_count,
                       chaos->options.damage_count);
 }
 

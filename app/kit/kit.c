@@ -17,7 +17,7 @@ kit_parse_list(const struct flags_row *row, const char *text, void *field, char 
 {
     struct kit_list *list = field;
     if (!*text || list->count == KIT_LIST_COUNT_MAX) {
-        snprintf(out_why, 256, "one of at most %d texts that are not empty", KIT_LIST_COUNT_MAX);
+        snprintf(out_why, 256, "one of at most %d non-empty values", KIT_LIST_COUNT_MAX);
         return -SKEIN_EINVALID;
     }
     list->items[list->count++] = text;

@@ -39,14 +39,18 @@ struct emulator {
 
 static const struct flags_row rows[] = {
     ROW("hosts", "LIST", flags_parse_text, hosts,
-        "run: names separated by commas. They get 10.77.0.1, 10.77.0.2 and so on.", .min = 0),
+        "run: the names of the hosts, separated by commas. They get 10.77.0.1, 10.77.0.2 and so "
+        "on.",
+        .min = 0),
     ROW("preset", "NAME", flags_parse_text, preset,
-        "run: two-regions, three-regions or five-regions. Without --hosts, one host in each.",
+        "run: two-regions, three-regions or five-regions. Without --hosts, each region gets one "
+        "host.",
         .min = 0),
     ROW("link", "RULE", kit_parse_list, links,
         "run and proxy: start with this rule. May be repeated.", .repeats = true),
-    ROW("seed", "N", flags_parse_number, seed, "run and proxy: decides which packets are hit.",
-        .fallback = "1", .max = UINT64_MAX),
+    ROW("seed", "N", flags_parse_number, seed,
+        "run and proxy: the seed that chooses which packets are affected.", .fallback = "1",
+        .max = UINT64_MAX),
     ROW("listen", "ADDR:PORT", flags_parse_address, listen,
         "proxy: where clients connect. Port 0 picks a free one.", .fallback = "127.0.0.1:0"),
     ROW("to", "ADDR:PORT", flags_parse_address, to, "proxy: the server.", .min = 0),

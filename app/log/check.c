@@ -101,7 +101,7 @@ check_state(const char *data_dir, uint32_t group, const struct wal_inspect *log,
         rc = check_table(data_dir, dir, out_why);
     else if (rc == 0 && start_index > 0 && !has_checkpoint(dir, start_index) &&
              !has_own_state(data_dir, dir))
-        rc = missing(dir, "the checkpoint or table that the log continues", out_why);
+        rc = missing(dir, "the checkpoint or table on which the log builds", out_why);
     mem_free(dir);
     return rc;
 }

@@ -51,16 +51,16 @@ static const char *const verdicts[] = {
     [WAL_INSPECT_INTACT] = "whole",
     [WAL_INSPECT_TORN] = "torn at the end, which was never acknowledged",
     [WAL_INSPECT_REPAIRABLE] = "damaged; its peers can repair it",
-    [WAL_INSPECT_DAMAGED] = "damaged; cannot be repaired in its place",
+    [WAL_INSPECT_DAMAGED] = "damaged; cannot be repaired in place",
 };
 static const char *const remedies[] = {
     [WAL_INSPECT_INTACT] = NULL,
     [WAL_INSPECT_TORN] = NULL,
-    [WAL_INSPECT_REPAIRABLE] = "start the node while its peers run; one that has none needs a "
+    [WAL_INSPECT_REPAIRABLE] = "start the node while its peers run; a node without peers needs a "
                                "backup (skein snapshot restore)",
-    [WAL_INSPECT_DAMAGED] = "start the node while its peers run: it sets the log aside and joins "
-                            "anew, or says why not; one that has none needs a backup (skein "
-                            "snapshot restore)",
+    [WAL_INSPECT_DAMAGED] =
+        "start the node while its peers run: it sets the log aside and rejoins, or says why not; a "
+        "node without peers needs a backup (skein snapshot restore)",
 };
 static const char *const verdict_names[] = {"whole", "torn", "repairable", "damaged"};
 static const int verdict_exits[] = {0, 0, 2, 3};
@@ -92,7 +92,7 @@ print_group(const struct wal_group_recovery *group, const struct log_options *op
 {
     const struct raft_hard_state *state = &group->hard_state;
     printf("group %u: term %" PRIu64 ", vote %" PRIx64 ", commit %" PRIu64
-           "; begins behind index %" PRIu64 " of term %" PRIu64 "; ",
+           "; begins after index %" PRIu64 " of term %" PRIu64 "; ",
            group->group, state->term, state->vote, state->commit, group->start_index,
            group->start_term);
     if (group->entry_count > 0)
@@ -342,7 +342,8 @@ cmd_log(int argc, char **argv)
     options.verify = strcmp(arguments[0], "verify") == 0;
     options.dir = arguments[1];
     if (!options.verify && strcmp(arguments[0], "inspect") != 0) {
-        fprintf(stderr, "skein log: inspect or verify, not \"%.40s\"\n", arguments[0]);
+        fprintf(stderr, "skein log: the action must be inspect or verify, not \"%.40s\"\n",
+                arguments[0]);
         return FLAGS_EXIT_USAGE;
     }
     return world_run("log", log_main, &options);

@@ -330,7 +330,7 @@ manage_complain(const struct manage_result *result)
         return 1;
     fprintf(stderr, "skein %s: %s%s\n", run.command, result->why,
             result->status == -ECONNREFUSED && is_http
-                ? "; does a node serve --http there (skein dev)? --connect names others"
+                ? "; does a node serve --http there (skein dev)? --connect selects other nodes"
             : result->status == 401 ? " (--token, --token-file)"
                                     : "");
     return 1;

@@ -19,8 +19,9 @@ struct api_options {
 };
 
 static const struct flags_row rows[] = {
-    {"field", "NAME", NULL, "Print only this field of the result, and a text without quotes.",
-     flags_parse_text, FLAGS_FIELD(struct api_options, field)},
+    {"field", "NAME", NULL,
+     "Print only this field of the result. A string is printed without quotes.", flags_parse_text,
+     FLAGS_FIELD(struct api_options, field)},
     MANAGE_ROWS(struct api_options),
 };
 

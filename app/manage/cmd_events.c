@@ -24,9 +24,9 @@ struct events_options {
 #define FIELD(member) FLAGS_FIELD(struct events_options, member)
 static const struct flags_row rows[] = {
     {"types", "LIST", NULL,
-     "Only events of these types or their subtypes, such as leader,member.unhealthy,app.",
+     "Show only events of these types or their subtypes, such as leader,member.unhealthy,app.",
      flags_parse_text, FIELD(types)},
-    {"node", "N", NULL, "Only events about this node.", flags_parse_number, FIELD(node), 1,
+    {"node", "N", NULL, "Show only events about this node.", flags_parse_number, FIELD(node), 1,
      UINT16_MAX, .env = "events-node"},
     {"last", "N", "20", "Begin with this many past events.", flags_parse_number, FIELD(last), 0,
      PAGE_COUNT},
@@ -42,8 +42,8 @@ static const struct flags_command events_command = {
     .name = "events",
     .usage = "[OPTION...]",
     .summary = "follow elections, members, snapshots and other events",
-    .details = "When its node fails, it continues on the next one of --connect. Exit status: 0\n"
-               "done; 1 refused, or no node has answered for --timeout-ms.",
+    .details = "If the node fails, the command continues with the next node in --connect.\n"
+               "Exit status: 0 done; 1 refused, or no node has answered for --timeout-ms.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };

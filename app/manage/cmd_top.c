@@ -40,7 +40,7 @@ struct top {
 static const struct flags_row rows[] = {
     {"once", NULL, NULL, "Print one screen and exit, as when the output is not a terminal.",
      flags_parse_switch, FLAGS_FIELD(struct top, once)},
-    {"interval-ms", "MS", "1000", "The time between two screens.", flags_parse_number,
+    {"interval-ms", "MS", "1000", "The time between screen updates.", flags_parse_number,
      FLAGS_FIELD(struct top, interval_ns), 100, 3600000, 1000000},
     MANAGE_ROWS(struct top),
 };

@@ -63,8 +63,8 @@ manage_send_patiently(const struct admin_request *request, unsigned kinds, uint6
     progress_bar_clear(&wait.bar);
     if (has_stalled && out_result->status <= 0)
         snprintf(out_result->why, sizeof out_result->why,
-                 "no answer and no progress for %" PRIu64 " s; the work may still go on, and skein "
-                 "status shows it",
+                 "no answer and no progress for %" PRIu64
+                 " s; the work may still be running, and skein status shows it",
                  patience_ns / 1000000000);
     return out_result->response != NULL;
 }

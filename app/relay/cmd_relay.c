@@ -51,7 +51,7 @@ static const struct flags_row rows[] = {
      flags_parse_text, FIELD(allow_file), .env = "relay-allow"},
     {"allow-any-key", NULL, NULL, "let anybody who can reach the relay use it", flags_parse_switch,
      FIELD(allow_any_key), .env = "relay-allow-any-key"},
-    {"rate", "BYTES", "8M", "what each key may send in a second", flags_parse_bytes,
+    {"rate", "BYTES", "8M", "how many bytes each key may send per second", flags_parse_bytes,
      FIELD(bytes_per_second), 1024, UINT64_C(1) << 40, .env = "relay-rate"},
     {"max-clients", "N", "1024", "how many keys may be connected at once", flags_parse_number,
      FIELD(client_count_max), 2, 50000, .env = "relay-max-clients"},

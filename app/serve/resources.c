@@ -73,7 +73,7 @@ serve_resources_find(struct kv_node_options *options)
     serve_headroom_find(resources);
     uint32_t clients = kv_resources_clients_max(resources, groups);
     if (clients < options->server.client_count_max)
-        obs_log(OBS_WARN, "serve", "fewer descriptors than clients permitted",
+        obs_log(OBS_WARN, "serve", "the file descriptor limit is too low for the permitted clients",
                 "descriptors=%" PRIu32 " clients_max=%" PRIu32 " fix=\"raise ulimit -n\"",
                 resources->descriptor_count, clients);
 }

@@ -200,7 +200,8 @@ cmd_check_history(int argc, char **argv)
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
     if (flags.model && !(options.model = skein_linear_model_find(flags.model))) {
-        fprintf(stderr, "skein check-history: --model %.64s: there are register, kv and store\n",
+        fprintf(stderr,
+                "skein check-history: --model %.64s: the models are register, kv and store\n",
                 flags.model);
         return FLAGS_EXIT_USAGE;
     }

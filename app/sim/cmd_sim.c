@@ -43,7 +43,7 @@ static const struct flags_row rows[] = {
      .max = UINT64_MAX / 4},
     {.name = "hunt",
      .value = "SECONDS",
-     .help = "Run fresh seeds of all kinds for so long, and favour the settings that reach new "
+     .help = "Run fresh seeds of all kinds for this long, and favour the settings that reach new "
              "pairs of marks and faults.",
      .parse = flags_parse_number,
      FLAGS_FIELD(struct sim_flags, hunt),
@@ -51,7 +51,7 @@ static const struct flags_row rows[] = {
      .max = 10000000},
     {.name = "cpu-seconds",
      .value = "N",
-     .help = "Hunt until the seeds have used so much processor time.",
+     .help = "Hunt until the seeds have used this much processor time.",
      .parse = flags_parse_number,
      FLAGS_FIELD(struct sim_flags, cpu_seconds),
      .min = 1,
@@ -116,7 +116,7 @@ static const struct flags_row rows[] = {
      .max = SIM_CLIENTS_MAX},
     {.name = "scenario",
      .value = "NAME",
-     .help = "Concentrate on one kind of trouble. Other options override the scenario's choices.",
+     .help = "Concentrate on one kind of failure. Other options override the scenario's choices.",
      .parse = flags_parse_text,
      FLAGS_FIELD(struct sim_flags, scenario)},
     {.name = "list-scenarios",
@@ -575,7 +575,7 @@ shrink_one(struct sim_flags *flags, struct sim_run_options *run)
     int rc = sim_shrink(run, on_smaller, flags, &shrunk);
     if (rc == -SKEIN_ENOTFOUND) {
         printf(flags->json ? "{\"seed\":%" PRIu64 ",\"verdict\":\"passed\"}\n"
-                           : "seed %" PRIu64 " passes: there is nothing to shrink\n",
+                           : "seed %" PRIu64 " passes, so there is nothing to shrink\n",
                flags->seed);
         return SIM_PASSED;
     }
@@ -625,7 +625,7 @@ select_mutation(const char *name)
 #ifdef SKEIN_MUTATIONS
     enum mutation mutation = mutation_find(name);
     if (mutation == MUTATION_COUNT) {
-        fprintf(stderr, "skein sim: --mutation: no such bug: \"%.64s\"; there are:", name);
+        fprintf(stderr, "skein sim: --mutation: no such bug: \"%.64s\"; the bugs are:", name);
         for (enum mutation m = MUTATION_NONE; m < MUTATION_COUNT; m++)
             fprintf(stderr, " %s", mutation_name(m));
         fprintf(stderr, "\n");
@@ -741,7 +741,7 @@ cmd_sim(int argc, char **argv)
         return flags.mutation && !select_mutation(flags.mutation) ? FLAGS_EXIT_USAGE
                                                                   : cmd_sim_hunt(&flags);
     if ((flags.trace || flags.history || flags.html || flags.log || flags.shrink) && !flags.seed) {
-        fprintf(stderr, "skein sim: --%s needs --seed: it is about one run\n",
+        fprintf(stderr, "skein sim: --%s needs --seed: it applies to a single run\n",
                 flags.trace     ? "trace"
                 : flags.history ? "history"
                 : flags.html    ? "html"
@@ -751,7 +751,8 @@ cmd_sim(int argc, char **argv)
     }
     if (flags.seed && (flags.seeds || flags.start)) {
         fprintf(stderr,
-                "skein sim: --seed runs one seed, and --%s is about many: leave one of them out\n",
+                "skein sim: --seed runs one seed, and --%s applies to many seeds: leave one of "
+                "them out\n",
                 flags.seeds ? "seeds" : "start");
         return FLAGS_EXIT_USAGE;
     }

@@ -80,7 +80,7 @@ are_usable(const struct sim_flags *flags)
     char why[SIM_SETTINGS_WHY_BYTES];
     if (!flags->hunt && !flags->cpu_seconds)
         return refuse(flags->kinds ? "--kinds" : "--marks",
-                      "this is for a hunt; add --hunt SECONDS");
+                      "this option is only for a hunt; add --hunt SECONDS");
     if (flags->world)
         return refuse("--world", "to hunt in one world, name it with --kinds");
     if (has_foreign_flags(flags))
@@ -103,7 +103,7 @@ cmd_sim_hunt(const struct sim_flags *flags)
     if (!are_usable(flags))
         return FLAGS_EXIT_USAGE;
     if (!sim_kinds_select(flags->kinds, kinds)) {
-        fprintf(stderr, "skein sim: --kinds %.128s: no such kind; there are:", flags->kinds);
+        fprintf(stderr, "skein sim: --kinds %.128s: no such kind; the kinds are:", flags->kinds);
         for (uint32_t i = 0; i < sim_kind_count; i++)
             fprintf(stderr, " %s", sim_kinds[i].name);
         fprintf(stderr, "\n");

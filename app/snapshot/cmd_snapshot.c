@@ -73,7 +73,8 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct snapshot_options, nodes)},
     {"timeout-ms", "MS", "60000", "save, load: give up after this long without progress.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
-    {"stale", NULL, NULL, "save: do without a majority. The backup may lack acknowledged writes.",
+    {"stale", NULL, NULL,
+     "save: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, stale)},
     {"at", "TIME", NULL,
      "save: the state at an earlier moment, such as \"2027-01-31 14:03:00\", \"10 minutes ago\", "
@@ -84,7 +85,8 @@ static const struct flags_row rows[] = {
      "without a cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, past.history)},
     {"program", "PATH", NULL,
-     "save --at: the program that replays, if the service is not the store; such as skein-etcd.",
+     "save --at: the program that replays the history of a service other than the store, such as "
+     "skein-etcd.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, past.program)},
     {"data", "DIR", NULL,
      "restore: the new node's data directory, which must hold no node's state.", flags_parse_text,
@@ -97,8 +99,8 @@ static const struct flags_row rows[] = {
      "restore: the number of Raft groups for an RDB file. A backup keeps its own.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
     {"store", "NAME", "memory",
-     "restore: with lmdb, build the store's table now, which takes less room than at the first "
-     "start.",
+     "restore: with lmdb, build the store's table now, which takes less disk space than building "
+     "it at the first start.",
      kv_parse_store, FLAGS_FIELD(struct snapshot_options, store)},
     {"reset-clock", NULL, NULL,
      "restore: if a wrong clock has left the backup's log time in the future, set it back to now.",
@@ -115,8 +117,9 @@ static const struct flags_row rows[] = {
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, pattern)},
     {"db", "N", NULL, "load: take only the keys of this database, and no functions.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, db), 0, KV_DB_COUNT - 1},
-    {"prefix", "TEXT", NULL, "load: put this before the name of each key, and take no functions.",
-     flags_parse_text, FLAGS_FIELD(struct snapshot_options, prefix), .env = "load-prefix"},
+    {"prefix", "TEXT", NULL,
+     "load: add this prefix to the name of each key, and take no functions.", flags_parse_text,
+     FLAGS_FIELD(struct snapshot_options, prefix), .env = "load-prefix"},
     {"to-db", "N", NULL, "load: put the keys into this database, and take no functions.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, target_db), 0, KV_DB_COUNT - 1},
     {"list-kept", NULL, NULL, "load: list the keys that are skipped because the cluster has them.",
@@ -705,7 +708,7 @@ cmd_snapshot(int argc, char **argv)
         return FLAGS_EXIT_USAGE;
     /* --program may stand in the environment of all commands, as it does in the chart. */
     if ((options.at && options.action != save) || (options.past.history && !options.at)) {
-        fprintf(stderr, "skein snapshot: --at is for save, and --history needs --at\n");
+        fprintf(stderr, "skein snapshot: --at is only for save, and --history needs --at\n");
         return FLAGS_EXIT_USAGE;
     }
     limits_raise_descriptors(); /* each partition that is replayed on disk keeps files open */

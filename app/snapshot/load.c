@@ -206,7 +206,7 @@ check_no_conflict(const struct snapshot_load *load, struct kv_import *import, ch
     if (rc < 0 || changes.kept_count == 0)
         return rc;
     snprintf(out_why, 512,
-             "the cluster has another value, or one too large to compare, for %" PRIu64
+             "the cluster has a different value, or one too large to compare, for %" PRIu64
              " of the selected keys; give --replace to overwrite them, or --keep to add only the "
              "%" PRIu64 " that it lacks; nothing was loaded",
              changes.kept_count, changes.added_count);

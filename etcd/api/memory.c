@@ -242,7 +242,7 @@ etcd_memory_warning(const struct etcd_memory *memory)
 {
     if (memory->is_full)
         return "the alarm NOSPACE is raised, because a voter has reached its memory limit or "
-               "filled its disk; delete keys, or give it more";
+               "filled its disk; delete keys, or give that voter more memory or disk space";
     if (memory->compacted_ns &&
         (skein_now_ns() - memory->compacted_ns) / 1000000000 < WARNING_SECONDS)
         return "history is compacted early to keep within the memory limit; raise that limit, or "

@@ -77,11 +77,12 @@ check_settings(struct skein_config *config, void *arg)
 {
     const struct settings *settings = arg;
     if (!settings->from.cert_file != !settings->from.key_file)
-        skein_config_complain(config, "--from-cert and --from-key need each other");
+        skein_config_complain(config, "--from-cert and --from-key must be given together");
     if (!settings->to.cert_file != !settings->to.key_file)
-        skein_config_complain(config, "--to-cert and --to-key need each other");
+        skein_config_complain(config, "--to-cert and --to-key must be given together");
     if (!settings->from.user != !settings->from.password_file)
-        skein_config_complain(config, "--from-user and --from-password-file need each other");
+        skein_config_complain(config,
+                              "--from-user and --from-password-file must be given together");
 }
 
 static const struct skein_config_schema schema = {.options = rows,
@@ -300,7 +301,7 @@ copy_keys(struct import *import, int64_t expected_count)
     etcd_buffer_deinit(&next);
     if (ok && import->key_count != expected_count)
         return etcd_remote_fail(&import->from,
-                                "it counts %" PRId64 " keys, but %" PRId64 " were read",
+                                "it reports %" PRId64 " keys, but %" PRId64 " were read",
                                 expected_count, import->key_count);
     return ok;
 }
@@ -384,8 +385,8 @@ run(struct import *import)
         !(settings->allows_changes || check_unchanged(import)) ||
         !load(import, (Skeinetcd__LoadRequest){.last = true}))
         return etcd_remote_fail(&import->to,
-                                "it refuses clients until the import is finished; to go on, repeat "
-                                "the command with --revision %" PRId64,
+                                "it refuses clients until the import is finished; to continue, "
+                                "repeat the command with --revision %" PRId64,
                                 import->revision);
     printf("done: %s serves clients\n", import->to.address);
     return true;

@@ -64,25 +64,29 @@ static const struct skein_option rows[] = {
      "memory. It is fixed when the data directory is created.",
      parse_store, FIELD(machine.is_on_disk)},
     {"store-buffer-bytes", "BYTES", "64M",
-     "With --store lmdb, the changes that are collected in memory before they are written.",
+     "With --store lmdb, how many bytes of changes are collected in memory before they are "
+     "written.",
      skein_option_bytes, FIELD(machine.buffer_bytes), 4096, PEBIBYTE},
     {"quota-bytes", "BYTES", "2G",
-     "The limit of the current keys, values and leases. The leader's value counts.",
+     "The size limit for the current keys, values and leases. The leader's setting applies to the "
+     "whole cluster.",
      skein_option_bytes, FIELD(limits.quota_bytes), 1024, PEBIBYTE, .live = true},
     {"history-bytes", "BYTES", "1G",
      "The oldest revisions are compacted while replaced and deleted values take more than this. "
-     "The leader's value counts.",
+     "The leader's setting applies to the whole cluster.",
      skein_option_bytes, FIELD(limits.history_bytes), 1024, PEBIBYTE, .live = true},
     {"max-request-bytes", "BYTES", "1536K", "The largest request.", skein_option_bytes,
      FIELD(limits.request_bytes), 1024, 15 << 20},
-    {"max-txn-ops", "N", "128", "The most compares, or operations in a branch, of a transaction.",
+    {"max-txn-ops", "N", "128",
+     "The maximum number of comparisons in a transaction, and of operations in each of its "
+     "branches.",
      skein_option_number, FIELD(limits.txn_op_count), 1, 8192, .live = true},
     {"watch-progress-ms", "MS", "600000",
      "How often an idle watch with progress_notify is told the revision.", skein_option_number,
      FIELD(limits.progress_ns), 10, 86400000, MS_NS, .live = true},
     {"auth-token-ms", "MS", "86400000",
      "How long the token of a login is valid, or never for clients that log in only once. A new "
-     "password ends it in either case.",
+     "password invalidates the token in either case.",
      parse_lifetime, FIELD(limits.token_ns), 1000, UINT64_C(366) * 86400000, MS_NS, .live = true},
     {"tls-cert", "FILE", NULL,
      "Serve clients with TLS, with this certificate and its intermediates as PEM. Changes to the "
@@ -103,7 +107,7 @@ check_access(const struct settings *settings, struct skein_node *node,
 {
     const char *problem = NULL;
     if (!settings->cert_file != !settings->key_file)
-        problem = "--tls-cert and --tls-key need each other";
+        problem = "--tls-cert and --tls-key must be given together";
     else if (settings->client_ca_file && !settings->cert_file)
         problem = "--tls-client-ca needs --tls-cert and --tls-key";
     else if (settings->crl_file && !settings->client_ca_file)

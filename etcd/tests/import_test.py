@@ -39,7 +39,7 @@ class Import(Case):
         closed = f"127.0.0.1:{free_port()}"
         self.addresses = [f"--to={closed}"]
         self.imports(64, "--from")
-        self.imports(64, "need each other", f"--from={closed}", "--from-user=root")
+        self.imports(64, "must be given together", f"--from={closed}", "--from-user=root")
         self.imports(1, "check the address", f"--from={closed}")
         self.imports(1, "not a list", f"--from={closed},{closed}")
         self.imports(1, "need https://", f"--from=http://{closed}", "--from-ca=ca.pem")

@@ -175,7 +175,8 @@ put_message(struct etcd_buffer *out, const ProtobufCMessageDescriptor *type, con
             continue;
         if (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) {
             if (has_choice)
-                return refuse(out_why, field, "excludes another field that is given");
+                return refuse(out_why, field,
+                              "cannot be combined with another field that is given");
             has_choice = true;
         }
         if (field->label != PROTOBUF_C_LABEL_REPEATED) {

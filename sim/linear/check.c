@@ -53,7 +53,7 @@ search(struct check *check, const uint8_t *uses, struct budget *budget, uint64_t
     uint64_t used = base_bytes(check) + values->bytes;
     if (!layout_init(&layout, check->model, values, check->history->ops, check->indices, uses,
                      check->count, used < budget->bytes_max ? budget->bytes_max - used : 0)) {
-        budget->why = "the limit of memory was reached";
+        budget->why = "the memory limit was reached";
         return (struct search_result){.verdict = SKEIN_LINEAR_UNDECIDED};
     }
     struct search_result result = search_key(values, &layout, base_bytes(check), budget);
@@ -288,7 +288,7 @@ check_keys(struct check *check, const struct skein_linear_options *options,
             verdict = one;
         if (verdict != SKEIN_LINEAR_VIOLATION && at < count && check->budget.stop &&
             check->budget.stop(check->budget.owner)) {
-            check->budget.why = "the time was up";
+            check->budget.why = "the time limit was reached";
             verdict = SKEIN_LINEAR_UNDECIDED;
             break;
         }

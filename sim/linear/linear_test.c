@@ -303,7 +303,7 @@ many_clients_stay_within_the_memory(void **state)
         wrote(h, op);
     assert_int_equal(skein_linear_check(h, &options, &result), SKEIN_LINEAR_UNDECIDED);
     assert_in_range(result.bytes_max, 0, options.memory_bytes_max);
-    assert_string_equal(result.why, "the limit of memory was reached");
+    assert_string_equal(result.why, "the memory limit was reached");
     skein_linear_result_deinit(&result);
     skein_linear_close(h);
 }

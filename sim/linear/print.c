@@ -115,7 +115,7 @@ print_violation(const struct skein_linear_history *history, const struct skein_l
     if (result->other_count)
         fprintf(file,
                 "(%zu other operations of the key may take effect at any time after their call, or "
-                "were not asked: no order helps)\n",
+                "were not examined; no order of them makes the history valid)\n",
                 result->other_count);
     struct scale scale = {.at = mem_alloc(2 * result->op_count * sizeof(uint64_t))};
     for (size_t i = 0; i < result->op_count; i++) {

@@ -128,16 +128,17 @@ on_invoke(struct reader *reader, struct read_open *open, const struct read_event
 {
     bool takes = event->kind != SKEIN_LINEAR_READ && event->kind != SKEIN_LINEAR_DELETE;
     if (open->line)
-        return reader_fails(
-            reader, "process %" PRIu32 " calls while its operation of line %" PRIu32 " is open",
-            event->process, open->line);
+        return reader_fails(reader,
+                            "process %" PRIu32
+                            " starts an operation while its operation of line %" PRIu32 " is open",
+                            event->process, open->line);
     if (takes && !event->value.is_text)
         return reader_fails(reader, "a %s without a value", skein_linear_kind_name(event->kind));
     if (!takes && event->value.is_text)
         return reader_fails(reader, "a %s is called with a value",
                             skein_linear_kind_name(event->kind));
     if (event->has_observed)
-        return reader_fails(reader, "a call has observed something");
+        return reader_fails(reader, "an invocation cannot have an observed value");
     open->op = skein_linear_call(reader->history, event->process, event->kind, key_of(event),
                                  as_value(&event->value), as_value(&event->value2), event->time_ns);
     open->line = reader->line;
@@ -158,14 +159,14 @@ check_return(struct reader *reader, const struct read_open *open, const struct r
                             skein_linear_kind_name(event->kind), skein_linear_kind_name(op->kind),
                             open->line);
     if (!same_value(key_of(event), value_at(values, op->key)))
-        return reader_fails(reader, "another key than that of line %" PRIu32, open->line);
+        return reader_fails(reader, "the key differs from that of line %" PRIu32, open->line);
     bool echoes = event->kind != SKEIN_LINEAR_READ && event->type != READ_INFO;
     if (echoes && event->has_value && !event->value.timed_out &&
         (!same_value(as_value(&event->value), value_at(values, op->arg)) ||
          !same_value(as_value(&event->value2), value_at(values, op->arg2))))
-        return reader_fails(reader, "another value than that of line %" PRIu32, open->line);
+        return reader_fails(reader, "the value differs from that of line %" PRIu32, open->line);
     if (event->type == READ_OK && event->value.timed_out)
-        return reader_fails(reader, "done and timed out");
+        return reader_fails(reader, "the operation is marked both as done and as timed out");
     if (event->type == READ_OK && event->kind == SKEIN_LINEAR_READ && !event->has_value)
         return reader_fails(reader, "a read returns without a value");
     return 0;
@@ -297,7 +298,7 @@ read_all(struct reader *reader, const char *text, size_t count)
             return rc;
     }
     if (reader->history->op_count == 0)
-        return reader_fails(reader, "the file ends, and there was no operation in it");
+        return reader_fails(reader, "the file contains no operation");
     return 0;
 }
 

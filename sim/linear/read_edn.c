@@ -136,7 +136,7 @@ read_string(struct edn *in, struct read_value *out)
     }
     out->count = count;
     if (in->at == in->end)
-        return reader_fails(in->reader, "a string without an end");
+        return reader_fails(in->reader, "a string has no closing quote");
     in->at++;
     return 0;
 }
@@ -175,7 +175,7 @@ read_scalar(struct edn *in, struct scalar *out)
         out->token = TOKEN_INTEGER;
     else
         return reader_fails(in->reader, in->at == in->end
-                                            ? "the map has no end"
+                                            ? "the map has no closing brace"
                                             : "neither a keyword, a number, a string nor nil");
     return 0;
 }
@@ -186,7 +186,7 @@ as_value(struct edn *in, struct scalar *scalar, struct read_value *out)
 {
     if (out->owned || out->is_text || out->timed_out) {
         mem_free(scalar->text.owned);
-        return reader_fails(in->reader, "a key stands twice in the map");
+        return reader_fails(in->reader, "a key appears twice in the map");
     }
     if (scalar->token == TOKEN_STRING) {
         *out = scalar->text;
@@ -194,7 +194,8 @@ as_value(struct edn *in, struct scalar *scalar, struct read_value *out)
     }
     if (scalar->token == TOKEN_KEYWORD) {
         out->timed_out = scalar->count == 9 && memcmp(scalar->at, "timed-out", 9) == 0;
-        return out->timed_out ? 0 : reader_fails(in->reader, "a keyword where a value belongs");
+        return out->timed_out ? 0
+                              : reader_fails(in->reader, "expected a value, but found a keyword");
     }
     if (scalar->token == TOKEN_NIL)
         return 0;
@@ -228,7 +229,7 @@ read_value_or_pair(struct edn *in, struct read_event *event)
     int rc = read_value(in, &event->value2);
     if (rc == 0 && take(in, '[')) {
         if (event->has_key)
-            return reader_fails(in->reader, "a key stands twice in the map");
+            return reader_fails(in->reader, "a key appears twice in the map");
         event->has_key = true;
         event->key = event->value2;
         event->value2 = (struct read_value){0};
@@ -236,12 +237,12 @@ read_value_or_pair(struct edn *in, struct read_event *event)
         if (rc == 0)
             rc = read_value(in, &event->value);
         if (rc == 0 && !take(in, ']'))
-            rc = reader_fails(in->reader, "a vector of two has no end");
+            rc = reader_fails(in->reader, "a vector of two elements has no closing bracket");
     } else if (rc == 0) {
         rc = read_value(in, &event->value);
     }
     if (rc == 0 && !take(in, ']'))
-        rc = reader_fails(in->reader, "a vector of two has no end");
+        rc = reader_fails(in->reader, "a vector of two elements has no closing bracket");
     return rc;
 }
 
@@ -257,9 +258,9 @@ read_number(struct edn *in, uint64_t max, uint64_t *out)
     for (size_t i = 0; i < scalar.count && scalar.token == TOKEN_INTEGER; i++)
         if (scalar.at[i] == '-' || __builtin_mul_overflow(*out, 10, out) ||
             __builtin_add_overflow(*out, (uint64_t)(scalar.at[i] - '0'), out))
-            return reader_fails(in->reader, "a number out of its range");
+            return reader_fails(in->reader, "a number is out of range");
     if (scalar.token != TOKEN_INTEGER || *out > max)
-        return reader_fails(in->reader, "a number out of its range");
+        return reader_fails(in->reader, "a number is out of range");
     return 0;
 }
 
@@ -270,7 +271,7 @@ read_keyword(struct edn *in, struct scalar *out)
     if (rc == 0 && out->token == TOKEN_KEYWORD)
         return 0;
     mem_free(out->text.owned);
-    return rc < 0 ? rc : reader_fails(in->reader, "no keyword where one belongs");
+    return rc < 0 ? rc : reader_fails(in->reader, "expected a keyword");
 }
 
 static bool
@@ -318,11 +319,11 @@ skip_form(struct edn *in)
         else if ((bracket - brackets) % 2 == 1 && (depth == 0 || closes[--depth] != c))
             return reader_fails(in->reader, "a %c that closes nothing", c);
         else if ((bracket - brackets) % 2 == 0 && depth == NESTING_MAX)
-            return reader_fails(in->reader, "more than %d brackets in each other", NESTING_MAX);
+            return reader_fails(in->reader, "brackets are nested more than %d deep", NESTING_MAX);
         else if ((bracket - brackets) % 2 == 0)
             closes[depth++] = bracket[1];
     }
-    return reader_fails(in->reader, "the map has no end");
+    return reader_fails(in->reader, "the map has no closing brace");
 }
 
 enum field {
@@ -423,7 +424,7 @@ read_map(struct edn *in, struct read_event *event, struct scalar *out_f, uint32_
             return rc;
     }
     skip_space(in);
-    return in->at == in->end ? 0 : reader_fails(in->reader, "more behind the map");
+    return in->at == in->end ? 0 : reader_fails(in->reader, "unexpected text after the map");
 }
 
 /* What breaks things on purpose says so in any form: it is looked at only when a line cannot be
@@ -454,7 +455,7 @@ key_out_of_pair(struct reader *reader, struct read_event *event)
     if (!event->has_pair || event->kind == SKEIN_LINEAR_CAS)
         return 0;
     if (event->has_key || reader->own)
-        return reader_fails(reader, "a vector where a value belongs");
+        return reader_fails(reader, "expected a value, but found a vector");
     event->has_key = true;
     event->key = event->value2;
     event->value2 = (struct read_value){0};
@@ -476,7 +477,7 @@ read_edn(struct reader *reader, const char *line, size_t count, struct read_even
     if (rc < 0 || nemesis)
         return rc;
     if (seen >> FIELD_INDEX & 1 && out_event->index < reader->next_index)
-        return reader_fails(reader, "the :index is not larger than that of a line before");
+        return reader_fails(reader, "the :index is not larger than that of an earlier line");
     if (seen >> FIELD_INDEX & 1)
         reader->next_index = out_event->index + 1;
     for (uint32_t field = FIELD_PROCESS; field <= FIELD_F; field++)

@@ -153,7 +153,7 @@ read_jepsen(struct reader *reader, const char *line, size_t count, struct read_e
     if (rc < 0)
         return rc;
     if (value.left == 0 || next_word(&rest).left > 0)
-        return reader_fails(reader, "not exactly one value");
+        return reader_fails(reader, "expected exactly one value");
     if (out_event->type == READ_INFO) /* whatever it says, nobody knows */
         return 1;
     return read_value(reader, value, out_event);

@@ -155,7 +155,7 @@ what_is_no_history_is_refused_with_its_line(void **state)
         {"line 1: a ] that closes nothing", KV("0", "invoke", "get", "nil, :odd (]")},
         {"line 1: a ) that closes nothing", KV("0", "invoke", "get", "nil, :odd [1 {:a 2)]")},
         {"line 1: a ] that closes nothing", KV("0", "invoke", "get", "nil, :odd 1]")},
-        {"line 1: the map has no end", "{:process 0, :type :invoke, :f :get, :value"},
+        {"line 1: the map has no closing brace", "{:process 0, :type :invoke, :f :get, :value"},
         {"line 2: the :index",
          KV("0", "invoke", "put", "\"a\", :index 7") KV("0", "ok", "put", "\"a\", :index 7")},
         {"line 2: the :index",

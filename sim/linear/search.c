@@ -132,7 +132,7 @@ grow_memories(struct search *s)
     size_t wanted = s->memory_capacity ? s->memory_capacity * 2 : 1024;
     uint64_t bytes = used_bytes(s, wanted + s->memory_capacity);
     if (bytes > s->budget->bytes_max || wanted > UINT32_MAX / 2) {
-        give_up(s, "the limit of memory was reached");
+        give_up(s, "the memory limit was reached");
         return false;
     }
     s->memories = mem_realloc(s->memories, wanted * s->memory_bytes);
@@ -155,7 +155,7 @@ count_step(struct search *s)
     struct budget *budget = s->budget;
     budget->steps++;
     if (budget->steps_left == 0)
-        give_up(s, "the limit of steps was reached");
+        give_up(s, "the step limit was reached");
     else
         budget->steps_left--;
     if (budget->steps % ASK_EVERY != 0)
@@ -164,9 +164,9 @@ count_step(struct search *s)
     if (bytes > budget->bytes_used_max)
         budget->bytes_used_max = bytes;
     if (bytes > budget->bytes_max)
-        give_up(s, "the limit of memory was reached");
+        give_up(s, "the memory limit was reached");
     if (budget->stop && budget->stop(budget->owner))
-        give_up(s, "the time was up");
+        give_up(s, "the time limit was reached");
 }
 
 /* Whether a configuration at least as good was tried; if not, this one is remembered. */

@@ -221,9 +221,9 @@ is_refused(const struct skein_sim_options *options, char out_why[SKEIN_SIM_WHY_B
         {options->shard_count > SKEIN_SIM_SHARDS_MAX,
          "shard_count is larger than SKEIN_SIM_SHARDS_MAX"},
         {options->faults & ~(uint32_t)SKEIN_SIM_FAULTS_ALL,
-         "faults has a bit that is none of enum skein_sim_fault"},
+         "faults has a bit that is not in enum skein_sim_fault"},
         {!has_valid_weights(options), "a weight is larger than SKEIN_SIM_WEIGHT_MAX"},
-        {!has_valid_rates(options), "a rate of always is larger than 1000 per mille"},
+        {!has_valid_rates(options), "a rate in `always` is larger than 1000 per mille"},
         {options->fault_gap_ns_max < SKEIN_SIM_FAULT_GAP_NS_MIN,
          "fault_gap_ns_max is less than SKEIN_SIM_FAULT_GAP_NS_MIN, a millisecond"},
         {options->faults_ns > SKEIN_SIM_TIME_NS_MAX ||
@@ -315,7 +315,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
         sim.result.verdict = SKEIN_SIM_LIVENESS;
         snprintf(sim.result.why, sizeof(sim.result.why),
                  within ? "the workload has not ended after %llu simulated seconds"
-                        : "something goes round in circles after %llu simulated seconds",
+                        : "the run loops without making progress after %llu simulated seconds",
                  (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SECOND_NS);
     }
     explain_exits(&sim);

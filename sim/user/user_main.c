@@ -23,9 +23,9 @@ static const char help[] =
     "  --aim            Aim faults at marks, and arm the fault points of Skein's own code.\n"
     "  --trace          Print every event and log line.\n"
     "  --shrink         Search for a smaller failure of the seed, with fewer and shorter faults.\n"
-    "  --hunt SECONDS   Run fresh seeds for so long, and favour the settings that reach new\n"
+    "  --hunt SECONDS   Run fresh seeds for this long, and favour the settings that reach new\n"
     "                   pairs of marks and faults.\n"
-    "  --cpu-seconds N  Hunt until the seeds have used so much processor time.\n"
+    "  --cpu-seconds N  Hunt until the seeds have used this much processor time.\n"
     "  --jobs N         Seeds at a time (default 1; in a hunt, one per processor).\n"
     "  --first          Stop at the first seed that fails.\n";
 
@@ -117,7 +117,7 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
              (strlen(flags->set) > SIM_HUNT_WORDS_BYTES_MAX / 2 || strchr(flags->set, ' ')))
         why = "--set: a hunt takes at most 128 bytes, without spaces";
     else if (flags->shrinks && (hunts || flags->seed_count || !flags->has_seed))
-        why = "--shrink is about one run; give --seed, and neither --seeds nor a hunt";
+        why = "--shrink applies to a single run; give --seed, and neither --seeds nor a hunt";
     else if (!hunts && flags->job_count && (!flags->seed_count || flags->traces))
         why = "--jobs is for many seeds without --trace; add --seeds N or --hunt SECONDS";
     if (why)

@@ -137,8 +137,8 @@ take(void *owner, const char *text, char out_why[SETTING_WHY_BYTES])
         return 0;
     if (known)
         snprintf(out_why, SETTING_WHY_BYTES,
-                 "%s=%s: the value is to be off, on or a weight up to %d of a kind of fault, a "
-                 "percentage of a rate, a number of a time",
+                 "%s=%s: the value must be off, on or a weight up to %d for a fault, a percentage "
+                 "for a rate, or a number for a time",
                  name, value, SKEIN_SIM_WEIGHT_MAX);
     else
         snprintf(out_why, SETTING_WHY_BYTES, "there is no setting \"%s\"", name);

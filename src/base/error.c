@@ -16,7 +16,7 @@ static const struct {
     {SKEIN_EAGAIN, "EAGAIN", "a bounded queue is full, try again"},
     {SKEIN_EBUSY, "EBUSY", "busy"},
     {SKEIN_ECLOSED, "ECLOSED", "closed"},
-    {SKEIN_EEOF, "EEOF", "the bytes end too early"},
+    {SKEIN_EEOF, "EEOF", "the data ends too early"},
     {SKEIN_ECORRUPT, "ECORRUPT", "damaged bytes"},
     {SKEIN_EFORMAT, "EFORMAT", "a format this version does not read"},
     {SKEIN_EPROTO, "EPROTO", "the peer broke the protocol"},

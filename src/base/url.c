@@ -67,7 +67,8 @@ url_split_host(struct url_span host, struct url_span *out_name, uint16_t *out_po
         number = is_digit ? number * 10 + (uint32_t)(port.data[i] - '0') : UINT32_MAX;
     }
     if (port.data && (number < 1 || number > UINT16_MAX))
-        return "a port is a number from 1 to 65535; in a password, write / as %2F and ? as %3F";
+        return "a port must be a number from 1 to 65535; in a password, write / as %2F and ? as "
+               "%3F";
     *out_name = host;
     *out_port = (uint16_t)number;
     return host.count > 0 ? NULL : "a host name is empty";

@@ -19,7 +19,8 @@ objection(const struct skein_config *config, size_t index, bool has_equals, cons
         return has_equals && option->parse != skein_option_switch ? "takes no value" : NULL;
     if (has_equals || (next && !is_flag(next)))
         return NULL;
-    return next ? "needs a value; one that begins with -- is joined by =" : "needs a value";
+    return next ? "needs a value; if the value begins with --, join it to the flag with ="
+                : "needs a value";
 }
 
 /* Returns whether @next was used as the flag's value. */
@@ -64,7 +65,7 @@ config_read_arguments(struct skein_config *config, int argc, char **argv, int *o
         else if (out_count)
             argv[count++] = argv[i];
         else
-            config_report(config, 0, "%.64s: an argument too many", argv[i]);
+            config_report(config, 0, "%.64s: unexpected argument", argv[i]);
     }
     if (out_count)
         *out_count = count;

@@ -152,6 +152,9 @@ help_print_options(const struct skein_config_schema *schema, const struct help_l
         print_sections(&listing, layout->more_sections);
         listing.title = layout->common ? "Other options" : "Options";
         print_named(&listing, "*", NULL);
+        /* The title is still pending if every option has its own heading. */
+        if (listing.title && layout->common)
+            listing.title = "Help";
         print_title(&listing);
         fputs("  --help, -h\n      This text, or with -h a summary.\n", to);
     }

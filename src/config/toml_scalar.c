@@ -65,7 +65,8 @@ read_number(struct toml *toml, struct value *value, char *word)
     if (!at || *at)
         return false;
     if (*start == '0' && whole_end > start + 1)
-        return toml_fail(toml, "a number has no leading zeros; remove them, or put it in quotes");
+        return toml_fail(toml,
+                         "a number cannot have leading zeros; remove them, or put it in quotes");
     document_set_number(toml->document, value, at == whole_end ? VALUE_INTEGER : VALUE_FLOAT, word,
                         strlen(word));
     errno = 0;

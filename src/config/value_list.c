@@ -99,7 +99,7 @@ store_position(void *field, size_t field_bytes, uint32_t position)
         *(uint64_t *)field = position;
         break;
     default:
-        usage_fail("skein_option_choice", "the option's field is no integer; make it an enum");
+        usage_fail("skein_option_choice", "the option's field is not an integer; make it an enum");
     }
 }
 

@@ -46,10 +46,10 @@ config_find_unknown_variables(const struct skein_config *config,
         const char *nearest = config_nearest(config, name + strlen(prefix));
         if (nearest)
             snprintf(
-                text, sizeof(text), "%s is no option, and is ignored; did you mean %s?", name,
+                text, sizeof(text), "%s is not an option, and is ignored; did you mean %s?", name,
                 config_env_name(prefix, &schema->options[config_find(config, nearest)], meant));
         else
-            snprintf(text, sizeof(text), "%s is no option, and is ignored", name);
+            snprintf(text, sizeof(text), "%s is not an option, and is ignored", name);
         warn(arg, text);
     }
 }

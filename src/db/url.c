@@ -57,7 +57,7 @@ parse_query(struct db_url *url, struct url_span param)
         next = url_cut(&param, '&');
         struct url_span value = url_cut(&param, '=');
         if (!value.data)
-            return "a parameter is written name=value";
+            return "a parameter must be written name=value";
         const char *name = take(url, param);
         if (db_url_param(url, name))
             return "a parameter is given twice";

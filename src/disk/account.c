@@ -233,8 +233,9 @@ account_start(struct account *account)
 {
     static const struct skein_metric rows[] = {
         {"skein_disk_room_bytes",
-         "The disk space that writes may still take, including that of the history.", SKEIN_GAUGE,
-         .read = read_room},
+         "The disk space that writes may still use, including the space that deleting the history "
+         "would free.",
+         SKEIN_GAUGE, .read = read_room},
         {"skein_disk_needed_bytes", "The disk space that is kept free for the next checkpoints.",
          SKEIN_GAUGE, .read = read_needed},
         {"skein_writes_slowed_milliseconds_total",

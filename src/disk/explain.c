@@ -27,7 +27,7 @@ static const struct remedy remedies[] = {
     {-ELOOP, "too many symbolic links: correct the path of the data directory"},
     {-EMFILE, "too many open files: raise the limit (ulimit -n)"},
     {-ENFILE, "too many open files on this machine: raise fs.file-max"},
-    {-ENOMEM, "out of memory: give the machine or the container more"},
+    {-ENOMEM, "out of memory: give the machine or the container more memory"},
     {-EFBIG, "the file would be too large: raise the limit (ulimit -f)"},
     {-EIO,
      "the disk reports an error: look at the kernel's log, replace the disk, and start with an "
@@ -36,14 +36,14 @@ static const struct remedy remedies[] = {
     {-EWOULDBLOCK, "another process uses it: stop that process, or use another data directory"},
     {-SKEIN_EBUSY, "another process uses it: stop that process, or use another data directory"},
     {-SKEIN_ECORRUPT, "it is damaged; nothing was changed"},
-    {-SKEIN_EFORMAT, "written by another version of this program: use that one"},
-    {-SKEIN_ENOMEM, "out of memory: give the machine or the container more"},
+    {-SKEIN_EFORMAT, "written by another version of this program: use that version"},
+    {-SKEIN_ENOMEM, "out of memory: give the machine or the container more memory"},
 };
 
 int
 disk_explain(int code, const char *what, const char *path, char out_why[512])
 {
-    const char *text = "see the cause named before";
+    const char *text = "see the cause reported earlier";
     skein_assert(code != 0);
     for (size_t i = 0; i < BASE_COUNT_OF(remedies); i++) {
         if (remedies[i].code == code) {

@@ -31,7 +31,7 @@ http_blame_server(struct skein_http_exchange *x, int rc)
     const struct failure *failure = failure_find(rc);
     const char *cause = failure ? failure->cause : skein_error_text(rc);
     if (x->out.refused)
-        cause = "an invalid header, or a body that contradicts its length";
+        cause = "an invalid header, or a body that does not match its declared length";
     if (x->blame == HTTP_BLAME_SERVER)
         return;
     x->blame = HTTP_BLAME_SERVER;

@@ -54,7 +54,7 @@ static int
 explain_spawn(int rc, char out_why[512])
 {
     if (rc < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
 

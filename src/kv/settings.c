@@ -177,7 +177,7 @@ static const struct skein_option rows[] = {
      .notes = "Set it with skein cluster set, which checks that all nodes have the same timing. "
               "Lease reads can be stale if a virtual machine is paused or migrated."},
     {"redis-mode", "MODE", "both",
-     "What kind of Redis server clients find: standalone, cluster or both. Give standalone unless "
+     "What kind of Redis server clients see: standalone, cluster or both. Give standalone unless "
      "your clients are cluster clients, because those that detect the mode refuse commands with "
      "several keys on a cluster.",
      kv_parse_redis_mode, FIELD(store.server.redis_mode),
@@ -264,8 +264,9 @@ static const struct skein_option rows[] = {
      "The keyspace notifications that this node sends to its subscribers, in Redis' letters, such "
      "as KEA. By default there are none.",
      parse_events, FIELD(store.server.event_mask), .live = true},
-    {"clients-max", "N", "10000", "The most client connections; further ones get an error.",
-     skein_option_number, FIELD(store.server.client_count_max), 1, 1000000, .live = true},
+    {"clients-max", "N", "10000",
+     "The maximum number of client connections; further ones get an error.", skein_option_number,
+     FIELD(store.server.client_count_max), 1, 1000000, .live = true},
     {"keepalive-ms", "MS", "60000",
      "Close a client connection whose host has not answered TCP keepalive probes or data for this "
      "long. Idle clients are not affected. 0 disables it.",
@@ -275,8 +276,9 @@ static const struct skein_option rows[] = {
      "blocked. 0 disables it.",
      skein_option_number, FIELD(store.server.idle_ns), 0, INT32_MAX, 1000 * MS_NS, .live = true},
     {"query-bytes-max", "BYTES", "auto",
-     "The most unparsed input of one client; a client that exceeds it is disconnected. auto has "
-     "room for the largest key and value, which is about 62M, and is at least 32M.",
+     "The maximum amount of unparsed input from one client; a client that exceeds it is "
+     "disconnected. auto has room for the largest key and value, which is about 62M, and is at "
+     "least 32M.",
      parse_room, FIELD(store.server.query_bytes_max), KIB, GIB},
     {"slowlog-us", "US", "10000",
      "Add a command to SLOWLOG if it takes this long, including the wait for the disk and the "
@@ -307,8 +309,9 @@ check_room(const struct kv_settings *settings, const char *flag, uint64_t bytes,
     if (bytes >= largest_set_bytes(&settings->store.server))
         return 0;
     snprintf(out_why, 256,
-             "%s: %" PRIu64 " has no room for a key and a value of the permitted sizes; give at "
-             "least %" PRIu64 ", or lower --value-bytes-max",
+             "%s: %" PRIu64
+             " is too small for a key and a value of the permitted sizes; give at least %" PRIu64
+             ", or lower --value-bytes-max",
              flag, bytes, largest_set_bytes(&settings->store.server));
     return -SKEIN_EINVALID;
 }

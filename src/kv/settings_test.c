@@ -87,7 +87,7 @@ limits_follow(void **state)
     assert_string_equal(load("--command-bytes-max 4M", &options), "");
     assert_int_equal(limits->value_bytes_max, 4 * MIB - 65 * KIB);
     assert_non_null(strstr(load("--command-bytes-max 4M --value-bytes-max 4M", &options),
-                           "has no room for a key and a value"));
+                           "is too small for a key and a value"));
 }
 
 /* The longest value is a sixteenth of the memory limit, but at least 16 MiB. */

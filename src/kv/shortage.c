@@ -678,7 +678,7 @@ static const struct skein_metric rows[] = {
      "there is none.",
      SKEIN_GAUGE, .read = read_limit},
     {"skein_kv_memory_room_bytes",
-     "Memory that large writes may take, on the voter that has the least.", SKEIN_GAUGE,
+     "Memory available to large writes, on the voter that has the least of it.", SKEIN_GAUGE,
      offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
     {"skein_kv_disk_free_bytes", "Free space on the file system of the data directory.",
      SKEIN_GAUGE, .read = read_free},

@@ -76,7 +76,7 @@ net_addr_parse(const char *text, struct skein_addr *out_addr, char out_why[128])
     const char *begin = bracketed ? text + 1 : text;
     const char *end = strrchr(text, ':');
     if (!end || (bracketed && (end == text + 1 || end[-1] != ']')))
-        return refuse(out_why, "an address is HOST:PORT, with IPv6 as [HOST]:PORT");
+        return refuse(out_why, "an address must be HOST:PORT, with IPv6 as [HOST]:PORT");
     size_t host_count = (size_t)(end - begin) - (bracketed ? 1 : 0);
     char host[NET_ADDR_TEXT_BYTES];
     if (host_count == 0 || host_count >= sizeof(host))
@@ -85,10 +85,10 @@ net_addr_parse(const char *text, struct skein_addr *out_addr, char out_why[128])
     host[host_count] = '\0';
     int port = parse_port(end + 1);
     if (port < 0)
-        return refuse(out_why, "the port is a number from 0 to 65535");
+        return refuse(out_why, "the port must be a number from 0 to 65535");
     struct skein_addr addr = {.port = (uint16_t)port};
     if (!parse_host(host, bracketed, &addr))
-        return refuse(out_why, "the host is an IPv4 address, [an IPv6 address] or localhost");
+        return refuse(out_why, "the host must be an IPv4 address, [an IPv6 address] or localhost");
     *out_addr = addr;
     return 0;
 }
@@ -142,7 +142,7 @@ skein_net_parse(const char *text, struct skein_endpoint *out_endpoint, char out_
     const char *path = text + sizeof(prefix) - 1;
     size_t count = strlen(path);
     if (count == 0 || strcmp(path, "@") == 0 || count >= SKEIN_UNIX_PATH_BYTES)
-        return refuse(out_why, "a Unix socket is unix:PATH or unix:@NAME, of 1 to 107 bytes");
+        return refuse(out_why, "a Unix socket must be unix:PATH or unix:@NAME, of 1 to 107 bytes");
     endpoint.is_unix = true;
     memcpy(endpoint.unix_addr.path, path, count);
     *out_endpoint = endpoint;

@@ -380,7 +380,7 @@ skein_listener_start(struct skein_listener **out_listener,
         return why_fail(-SKEIN_EINVALID,
                         "a listener takes a TCP address; for a Unix socket, use skein_net_listen");
     if (options->option_count > OPTION_COUNT_MAX)
-        return why_fail(-SKEIN_EINVALID, "option_count is at most %d", (int)OPTION_COUNT_MAX);
+        return why_fail(-SKEIN_EINVALID, "option_count must be at most %d", (int)OPTION_COUNT_MAX);
     struct skein_listener *listener = mem_zalloc(sizeof(*listener));
     OBJECT_OPEN(listener);
     listener->count = skein_shard_count();

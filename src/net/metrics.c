@@ -16,15 +16,16 @@
 /* ---- names ---- */
 
 static const struct skein_metric dns_rows[] = {
-    {"skein_dns_queries_total", "Questions put to name servers.", SKEIN_COUNTER,
+    {"skein_dns_queries_total", "Queries made to name servers.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.query_count)},
     {"skein_dns_messages_total", "Messages sent to name servers.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.message_count)},
-    {"skein_dns_hits_total", "Questions answered by the cache, or by one that was in flight.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct skein_dns, stats.hit_count)},
+    {"skein_dns_hits_total",
+     "Queries answered from the cache, or by an identical query that was in flight.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_dns, stats.hit_count)},
     {"skein_dns_lies_total", "Answers dropped as mismatched or malformed.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.lie_count)},
-    {"skein_dns_tcp_total", "Questions asked again over TCP.", SKEIN_COUNTER,
+    {"skein_dns_tcp_total", "Queries repeated over TCP.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.tcp_count)},
     {"skein_dns_timeouts_total", "Name servers that did not answer in time.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.timeout_count)},
@@ -77,10 +78,10 @@ static const struct skein_metric pool_rows[] = {
     {"skein_pool_closed_dead_total",
      "Connections that the peer closed, or that failed their check.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_pool, stats.dead_count)},
-    {"skein_pool_retries_total", "Rounds over the targets after the first.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct skein_pool, stats.retry_count)},
-    {"skein_pool_refused_total", "Callers refused: too many wait.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct skein_pool, stats.refused_count)},
+    {"skein_pool_retries_total", "Times that all targets were tried again after a failed round.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_pool, stats.retry_count)},
+    {"skein_pool_refused_total", "Callers refused because too many were already waiting.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_pool, stats.refused_count)},
 };
 
 void
@@ -138,8 +139,8 @@ static const struct skein_metric balancer_rows[] = {
     {"skein_balancer_picks_total", "Requests that were given a target.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_balancer, pick_count)},
     {"skein_balancer_picks_failed_total",
-     "Picks that found no target that is up and was not tried.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct skein_balancer, no_target_count)},
+     "Times that the balancer found no target that was up and had not been tried yet.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct skein_balancer, no_target_count)},
 };
 
 int

@@ -33,7 +33,7 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
         if (!own->name || !own->name[0] || own->name[0] == '-') {
             snprintf(out_why, 512,
                      "options.options[%zu] needs a name without dashes in front, such as "
-                     "\"workers\"; option_count counts no closing row",
+                     "\"workers\"; option_count must not count a terminating row",
                      i);
             return -SKEIN_EINVALID;
         }
@@ -44,7 +44,7 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
             problem = "lies outside options.settings; set that and settings_bytes";
         for (size_t k = 0; k < node_count; k++)
             if (!schema->options[k].yields && strcmp(own->name, schema->options[k].name) == 0)
-                problem = "is one of every node; give yours another name";
+                problem = "is an option that every node already has; give yours another name";
         if (problem) {
             snprintf(out_why, 512, "the option --%.100s %s", own->name, problem);
             return -SKEIN_EINVALID;

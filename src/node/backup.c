@@ -217,7 +217,8 @@ write_file(struct backup *backup, struct root_access *root)
     int rc = root_access_snapshot(root, skein_deadline_in(backup->fetch.timeout_ns), &registry,
                                   cluster_id);
     if (rc < 0) {
-        snprintf(backup->fetch.why, 512, "the root is unavailable; try again when it has a leader");
+        snprintf(backup->fetch.why, 512,
+                 "the root Raft group is unavailable; try again when it has a leader");
         return rc;
     }
     const struct backup_state state = {.ops = &ops,

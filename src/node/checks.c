@@ -203,7 +203,7 @@ check_partitions(const struct node_settings *settings, char out_why[256])
     const char *why = NULL;
     if (settings->partitions.zone && strpbrk(settings->partitions.zone, " \t\r\n") &&
         !settings->discovery.discover)
-        why = "--zone: a name without spaces";
+        why = "--zone: the name must not contain spaces";
     else if (!settings->partitions.is_data_node)
         return 0;
     else if (settings->discovery.discover || node_keys_has_ticket(&settings->keys) ||

@@ -116,7 +116,7 @@ node_credentials_use_passwords(struct node_credentials *credentials, const char 
     credentials->password_file = path;
     int rc = load_passwords(credentials, out_why);
     if (rc == 0 && (rc = start_reloading(credentials)) < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
 

@@ -84,7 +84,7 @@ resume(struct node_departure *departure)
 {
     departure->is_drained = false;
     departure->noticed_ns = 0;
-    obs_log(OBS_INFO, "serve", "the removal was given up; serving clients again", NULL);
+    obs_log(OBS_INFO, "serve", "the removal was abandoned; serving clients again", NULL);
     while (departure->on_leave(departure->arg, false) < 0)
         if (skein_sleep(skein_deadline_in(SECOND_NS)) < 0)
             return;

@@ -176,7 +176,7 @@ node_discovery_on_end(struct node_settings *settings, struct replica *replica, i
     for (uint32_t i = replica_members(replica, members); i-- > 0;)
         was_away |= members[i].node == settings->replica.node;
     snprintf(why, 512,
-             "node %u is no member any more; at its next start it moves its data to %.300s/removed "
+             "node %u is no longer a member; at its next start it moves its data to %.300s/removed "
              "and becomes a spare",
              settings->replica.node, settings->replica.data_dir);
     return was_away ? -SKEIN_EAGAIN : failure;

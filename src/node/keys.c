@@ -78,8 +78,8 @@ check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
         !memcmp(identity.map.cluster, ticket->cluster, sizeof ticket->cluster))
         return 0;
     snprintf(out_why, 512,
-             "%.300s: belongs to another cluster than the ticket; give the ticket of this node's "
-             "first start, or an empty directory",
+             "%.300s: belongs to a different cluster than the ticket; give the ticket of this "
+             "node's first start, or an empty directory",
              dir);
     return -SKEIN_EIDENTITY;
 }

@@ -292,7 +292,7 @@ open_admin(struct node *node, char out_why[512])
         admin_use_files(node->admin, node->files);
     if (rc == 0 && node->admin &&
         (rc = admin_start_verifier(node->admin, &settings->admin.verification)) < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     if (rc == 0 && options.http_listen)
         obs_log(OBS_INFO, "serve", "dashboard", "url=%s", skein_admin_url(node->admin));
     return rc;
@@ -353,7 +353,7 @@ node_start(struct node *node, char out_why[512])
     if (rc == 0 && node->settings->discovery.discover)
         rc = skein_spawn(&node->watch, "cluster", watch_cluster, node, SKEIN_STACK_LARGE);
     if (rc < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
 

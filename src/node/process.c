@@ -308,7 +308,7 @@ process_main(void *arg)
         rc = run_node(process);
     const struct node_stop telemetry = {SKEIN_SHUTDOWN_METRICS, "telemetry", stop_telemetry};
     if (node_stop(node, &telemetry, process) == -SKEIN_EBUSY) {
-        obs_log(OBS_ERROR, "serve", "something does not end, ending at once", NULL);
+        obs_log(OBS_ERROR, "serve", "the shutdown is stuck; exiting at once", NULL);
         _exit(1);
     }
     node_telemetry_close(&process->telemetry, 0);

@@ -63,10 +63,11 @@ put_back_log(struct job *job, const char *path)
 {
     if (is_absent(path))
         return change_suffix(job, path, ASIDE_SUFFIX, "");
-    snprintf(job->why, sizeof job->why,
-             "%.250s: nothing was changed, because it holds successors that may have been "
-             "admitted. If a partition has lost its majority, see skein cluster recover-partition",
-             path);
+    snprintf(
+        job->why, sizeof job->why,
+        "%.250s: nothing was changed, because it holds replacement replicas that may have been "
+        "admitted. If a partition has lost its majority, see skein cluster recover-partition",
+        path);
     return -SKEIN_EREFUSED;
 }
 

@@ -50,7 +50,7 @@ node_replicas_open(struct node_replicas *replicas, const struct replica_options 
     if (is_data_node && rc >= 0)
         crash_log_attach(replicas->crash_log, options->data_dir, true);
     if (rc >= 0 && (rc = account_start(replicas->account)) < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     if (partitions->loading)
         node_loading_end(partitions->loading);
     root_access_init(&replicas->access, replicas->root);
@@ -128,7 +128,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
     if (rc == 0 &&
         ((rc = root_access_start(&replicas->access, partition_host_shard(replicas->host))) < 0 ||
          (rc = history_keeper_start(replicas->history, replicas->root, replicas->host)) < 0))
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
 

@@ -242,7 +242,7 @@ manage(struct node *node, struct skein_admin_options *options, char out_why[512]
     /* Only now, because a binding describes its commands in `start`. */
     int rc = node_versions_start(user);
     if (rc < 0) {
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
         return rc;
     }
     if (user->credentials.password_file)

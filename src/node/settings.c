@@ -138,7 +138,7 @@ static const struct skein_option common_rows[] = {
      skein_option_text, FIELD(keys.previous_path), .max = 4096},
     {"peer-transport", "NAME", NULL,
      "How a node with a key dials its peers: quic (the default), or tls over TCP for networks that "
-     "block UDP. It accepts both.",
+     "block UDP. It accepts connections of both kinds.",
      replica_parse_transport, FIELD(keys.transport)},
     {"relay", "KEY@HOST:PORT", NULL,
      "Also reach the other nodes through this relay, so that nodes behind NATs need no address. If "
@@ -147,7 +147,7 @@ static const struct skein_option common_rows[] = {
      .notes = "Any two nodes need a relay in common. A ticket carries the relays of the leader "
               "that issued it, and this flag adds to those."},
     {"migrate-to-keys", NULL, NULL,
-     "Also talk plaintext, until every member has been restarted with its key. For moving a "
+     "Also allow plaintext, until every member has been restarted with its key. Use it to move a "
      "running cluster to keys without an outage.",
      skein_option_switch, FIELD(keys.migrate),
      .notes = "After that the flag has no effect on those members."},
@@ -168,7 +168,7 @@ static const struct skein_option common_rows[] = {
      "semicolons. The ports are gossip ports. The default of --data becomes skein-node.",
      skein_option_text, FIELD(discovery.discover)},
     {"expect", "N", NULL,
-     "With --discover, the number of voters. The cluster forms once so many nodes have found "
+     "With --discover, the number of voters. The cluster forms once that many nodes have found "
      "each other; further nodes are spares, which take a voter's place when it is free.",
      skein_option_number, FIELD(discovery.expect_count), 1, REPLICA_NODES_MAX},
     {"voters", "N", "0",
@@ -192,12 +192,12 @@ static const struct skein_option common_rows[] = {
      "serves clients. By default a spare is a standby, which only gossips until it is needed.",
      skein_option_switch, FIELD(discovery.learner)},
     {"replace-after-ms", "MS", "0",
-     "A node that has been silent for this long is gone. Other nodes take over its replicas of "
-     "partitions. With --discover, a spare replaces such a voter, and such a learner is removed. "
-     "0 replaces replicas after five minutes, and leaves members to the operator.",
+     "A node that has been silent for this long is considered lost. Other nodes take over its "
+     "replicas of partitions. With --discover, a spare replaces such a voter, and such a learner "
+     "is removed. 0 replaces replicas after five minutes, and leaves members to the operator.",
      skein_option_number, FIELD(partitions.replace_after_ns), 0, 2592000000, 1000000,
-     .notes = "A time below 3 s counts as 3 s. The value of the node that leads the members "
-              "counts, so give all the same."},
+     .notes = "A time below 3 s counts as 3 s. The setting of the members' leader applies, so give "
+              "every node the same value."},
     {"witness", NULL, NULL,
      "Vote, but hold no data and never lead. Two full members and a witness survive the loss of "
      "any one of them. It is fixed when the data directory is created.",
@@ -207,7 +207,7 @@ static const struct skein_option common_rows[] = {
      "default, once a majority serves without it, the node quarantines its state as *.damaged "
      "and rejoins as a new replica.",
      skein_option_switch, FIELD(replica.refuse_damaged),
-     .notes = "It does so only once, until you delete those files."},
+     .notes = "The node quarantines its state only once, until you delete those files."},
     {"listen", "ADDR:PORT", "127.0.0.1:7001", "The address for clients. Port 0 picks a free port.",
      parse_listen, FIELD(listen)},
     {"advertise", "ADDR:PORT", NULL,
@@ -254,7 +254,7 @@ static const struct skein_option common_rows[] = {
      "How often the replicas' data is compared. 0 means only on skein cluster verify.",
      skein_option_number, FIELD(admin.verification.interval_ns), 0, UINT64_C(365) * 86400000,
      1000000, .live = true, .yields = true,
-     .notes = "The leader's value counts, as for the next option."},
+     .notes = "The leader's setting applies, here and for the next option."},
     {"verify-bytes-per-second", "BYTES", "32M",
      "The rate at which each replica reads its data for that comparison. 0 means no limit.",
      skein_option_bytes, FIELD(admin.verification.bytes_per_second), 0, UINT64_C(64) << 30,
@@ -283,15 +283,14 @@ static const struct skein_option common_rows[] = {
      skein_option_number, FIELD(partitions.history.window_ms), 0, UINT64_C(366) * 86400000,
      .live = true, .yields = true},
     {"history-disk-bytes", "BYTES", "0",
-     "The most disk space for that history, including its checkpoints. 0 means a quarter of what "
+     "The maximum disk space for the history, including its checkpoints. 0 means a quarter of what "
      "would be free without it, or four times the node's data if that is more. History is always "
      "deleted when the disk runs short.",
      skein_option_bytes, FIELD(partitions.history.budget_bytes), 0, UINT64_C(1) << 50, .live = true,
      .yields = true},
     {"files-revision", "TEXT", NULL,
-     "Names the files that this node was started with. skein setup sets it and the node reports "
-     "it, "
-     "so that an outdated folder is refused.",
+     "The revision of the configuration files that this node was started with. skein setup sets it "
+     "and the node reports it, so that an outdated folder is refused.",
      skein_option_text, FIELD(files_revision), .max = 64, .yields = true},
     {"log-level", "LEVELS", "info",
      "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
@@ -350,11 +349,11 @@ static const struct skein_option partition_rows[] = {
      "Split a partition that holds more than this, and place replicas by their size. 0 turns both "
      "off.",
      skein_option_bytes, FIELD(partitions.limits.bytes), 0, UINT64_MAX,
-     .notes = "A cluster's only partition is never split by itself. The value of the node that "
-              "leads the members counts, so give all the same."},
+     .notes = "A cluster's only partition is never split automatically. The setting of the "
+              "members' leader applies, so give every node the same value."},
     {"split-requests", "N", "20000",
-     "Split a partition that answers more requests a second, if that lets more cores work, and "
-     "place replicas and leaders by their requests. 0 turns both off.",
+     "Split a partition that answers more requests per second than this, if that lets more cores "
+     "work, and place replicas and leaders by their requests. 0 turns both off.",
      skein_option_number, FIELD(partitions.limits.requests_per_second), 0, UINT32_MAX,
      .notes = "A pipeline counts as one request, and so does each KiB of commands and replies."},
     {"data-node", NULL, NULL,
@@ -369,7 +368,7 @@ static const struct skein_option process_rows[] = {
      "share the busy client connections and the partitions. It may change at any restart.",
      skein_option_number, FIELD(shard_count), 0, 256,
      .notes = "Each partition runs on one shard, so writes use all cores only with --partitions. "
-              "With 0, connections are shared only while one core is too few for the process."},
+              "With 0, connections are shared only while one core is not enough for the process."},
     {"io-properties", "FILE", NULL,
      "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "
      "scheduling groups by their shares. By default disk I/O is not limited.",
@@ -383,7 +382,7 @@ static const struct skein_option process_rows[] = {
      "With io_uring and many busy clients, wait up to this long to batch their commands. This "
      "saves wake-ups and adds at most this much latency. 0 disables it.",
      parse_gather, FIELD(backend.gather_ns), 0, 1000, 1000,
-     .notes = "It applies from eight busy clients on."},
+     .notes = "It applies when at least eight clients are busy."},
 };
 
 _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +

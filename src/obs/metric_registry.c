@@ -45,8 +45,9 @@ struct skein_metrics {
 static const struct skein_metric own_rows[] = {
     {"skein_metrics_series", "Series registered.", SKEIN_GAUGE,
      SKEIN_FIELD(struct skein_metrics, count)},
-    {"skein_metrics_refused_total", "Registrations refused by a limit of series or a bad name.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct skein_metrics, refused)},
+    {"skein_metrics_refused_total",
+     "Registrations refused because of the series limit or an invalid name.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_metrics, refused)},
 };
 
 struct skein_metrics *

@@ -370,7 +370,7 @@ rpc_read_end(struct skein_rpc_call *call, bool strict)
             return rpc_end_on(call, (int)n);
         if (n > 0 && strict)
             return rpc_end(call, SKEIN_RPC_INTERNAL,
-                           "a second message came where the method has one");
+                           "a second message arrived, but the method allows only one");
         call->receiving_ended = n == 0;
     }
     return 0;

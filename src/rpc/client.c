@@ -51,11 +51,12 @@ skein_rpc_channel_open(struct skein_rpc_channel **out_channel, const char *targe
     host = is_unix ? "localhost" : host ? host : target;
     if (!host[0] || strlen(target) > RPC_TARGET_BYTES_MAX || strpbrk(host, "/?#@ \t\r\n"))
         return why_fail(-SKEIN_EINVALID,
-                        "the target is HOST:PORT, dns:///HOST:PORT, unix:PATH or "
+                        "the target must be HOST:PORT, dns:///HOST:PORT, unix:PATH or "
                         "unix-abstract:NAME, not \"%.100s\"",
                         target);
     if (is_unix && (options->http.backend_count > 0 || options->http.connect))
-        return why_fail(-SKEIN_EINVALID, "a Unix target excludes http.backends and http.connect");
+        return why_fail(-SKEIN_EINVALID,
+                        "a Unix target cannot be combined with http.backends and http.connect");
     struct skein_rpc_channel *channel = mem_zalloc(sizeof(*channel));
     OBJECT_OPEN(channel);
     channel->shard = skein_shard_current();
@@ -140,7 +141,7 @@ skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait)
     OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     USAGE_REQUIRE(call->channel != NULL,
-                  "the call is a server's; in a handler, return a status instead");
+                  "the call belongs to a server; in a handler, return a status instead");
     OBJECT_CHECK(call->channel);
     call->wait_for_ready = wait;
 }
@@ -199,7 +200,7 @@ skein_rpc_end_sending(struct skein_rpc_call *call)
     OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     USAGE_REQUIRE(call->channel != NULL,
-                  "the call is a server's; in a handler, return a status instead");
+                  "the call belongs to a server; in a handler, return a status instead");
     OBJECT_CHECK(call->channel);
     if (call->sending_ended)
         return 0;
@@ -364,7 +365,8 @@ skein_rpc_unary(struct skein_rpc_call *call, const void *request, void **out_res
     OBJECT_CHECK(call->channel);
     int rc = rpc_encode(call, request);
     if (call->method->client_streams || call->method->server_streams)
-        rpc_end(call, SKEIN_RPC_INTERNAL, "%s streams; use skein_rpc_send and skein_rpc_recv",
+        rpc_end(call, SKEIN_RPC_INTERNAL,
+                "%s is a streaming method; use skein_rpc_send and skein_rpc_recv",
                 call->method->path);
     else if (rc < 0)
         rpc_end(call, SKEIN_RPC_INTERNAL, "the request cannot be encoded: %s",
@@ -433,7 +435,7 @@ skein_rpc_cancel(struct skein_rpc_call *call)
     OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     USAGE_REQUIRE(call->channel != NULL,
-                  "the call is a server's; in a handler, return a status instead");
+                  "the call belongs to a server; in a handler, return a status instead");
     OBJECT_CHECK(call->channel);
     rpc_end(call, SKEIN_RPC_CANCELLED, "the caller cancelled the call");
 }

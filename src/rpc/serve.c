@@ -128,8 +128,9 @@ void
 skein_rpc_set_value(struct skein_rpc_call *call, const struct skein_local *key, void *value)
 {
     OBJECT_CHECK(call);
-    USAGE_REQUIRE(call->server != NULL,
-                  "the call is a client's; attach values in a server's interceptor or handler");
+    USAGE_REQUIRE(
+        call->server != NULL,
+        "the call belongs to a client; attach values in a server's interceptor or handler");
     skein_http_set_value(call->x, key, value);
 }
 

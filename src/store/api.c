@@ -391,7 +391,7 @@ skein_table_allow_waits(struct skein_table *table)
 {
     OBJECT_CHECK(table);
     OWNER_CHECK(table->shard);
-    USAGE_REQUIRE(table->origin, "the table is no snapshot; take one with skein_table_snapshot");
+    USAGE_REQUIRE(table->origin, "the table is not a snapshot; take one with skein_table_snapshot");
     store_snapshot_may_wait(table->store, table->snapshot);
 }
 

@@ -623,7 +623,7 @@ overlay_close(struct store_table *table)
     close_layer(&overlay->layer);
     /* The base would keep a change that is in no log entry. */
     if (roll_back(overlay, &overlay->of_base, 0) < 0)
-        mem_exhausted("no memory to take back what a script has tried");
+        mem_exhausted("no memory to roll back the trial run of a script");
     store_gaps_clear(&overlay->gaps);
     if (overlay->copied)
         overlay->copied->ops->close(overlay->copied);

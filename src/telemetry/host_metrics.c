@@ -53,7 +53,7 @@ static const struct skein_metric rows[] = {
     {"process_virtual_memory_bytes", "Address space of this process.", SKEIN_GAUGE,
      FIELD(virtual_bytes)},
     {"process_threads", "Threads of this process.", SKEIN_GAUGE, FIELD(thread_count)},
-    {"process_start_time_seconds", "When this process started, since 1970.", SKEIN_GAUGE,
+    {"process_start_time_seconds", "When this process started, in Unix time.", SKEIN_GAUGE,
      FIELD(start_s)},
     {"process_open_fds", "Open file descriptors.", SKEIN_GAUGE, FIELD(descriptor_count)},
     {"process_max_fds", "The limit on file descriptors.", SKEIN_GAUGE, FIELD(descriptor_count_max)},

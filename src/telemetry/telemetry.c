@@ -193,7 +193,7 @@ check(const struct skein_telemetry_options *options)
     if (!(options->sample_ratio >= 0 && options->sample_ratio <= 1))
         return why_fail(-SKEIN_EINVALID, "sample_ratio is 0 to 1");
     if (options->queue_spans_max > QUEUE_SPANS_MAX)
-        return why_fail(-SKEIN_EINVALID, "queue_spans_max is at most 1048576");
+        return why_fail(-SKEIN_EINVALID, "queue_spans_max must be at most 1048576");
     return 0;
 }
 

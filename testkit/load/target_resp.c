@@ -109,7 +109,8 @@ encode_batch(struct resp_target *target, const struct skein_load_request *reques
             for (end = first; end < word_count && strcmp(words[end], THEN) != 0;)
                 end++;
             if (end == first)
-                return FAIL_WITH(-SKEIN_EINVALID, out_why, THEN " must stand between two commands");
+                return FAIL_WITH(-SKEIN_EINVALID, out_why,
+                                 THEN " must appear between two commands");
             put_header(&target->batch, '*', end - first);
             for (size_t i = first; i < end; i++)
                 put_word(target, request, words[i]);
@@ -197,7 +198,8 @@ receive(struct connection *c, uint32_t count, uint64_t deadline_ns, char out_why
         input->count = have + (size_t)n;
     }
     if (begin < input->count)
-        return FAIL_WITH(-SKEIN_EPROTO, out_why, "the server sent more than one reply a command");
+        return FAIL_WITH(-SKEIN_EPROTO, out_why,
+                         "the server sent more than one reply to a command");
     return error_count;
 }
 

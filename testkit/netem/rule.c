@@ -101,7 +101,7 @@ parse_word(struct rule *rule, char *word, char out_why[WHY_BYTES])
                          settings[i].name, value, settings[i].quantity->expected);
     }
     return FAIL_WITH(-SKEIN_EINVALID, out_why,
-                     "no such setting: \"%.32s\"; there are delay, jitter, loss, duplicate, "
+                     "no such setting: \"%.32s\"; the settings are delay, jitter, loss, duplicate, "
                      "reorder, rate, queue, partition, one-way and clear",
                      word);
 }
@@ -212,9 +212,10 @@ netem_preset_find(const char *name, char out_why[WHY_BYTES])
     for (size_t i = 0; i < BASE_COUNT_OF(presets); i++)
         if (strcasecmp(name, presets[i].name) == 0)
             return &presets[i];
-    snprintf(out_why, WHY_BYTES,
-             "no such preset: \"%.32s\"; there are two-regions, three-regions and five-regions",
-             name);
+    snprintf(
+        out_why, WHY_BYTES,
+        "no such preset: \"%.32s\"; the presets are two-regions, three-regions and five-regions",
+        name);
     return NULL;
 }
 

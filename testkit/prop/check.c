@@ -169,7 +169,10 @@ report_failure(struct skein_prop *t, const char *name, uint64_t seed, uint64_t c
     if (prop_replay(t, choices, count) == PROP_FAILED)
         fprintf(file, "%s: %s\n", t->record->site, t->record->message);
     else
-        fprintf(file, "%s\nThe case passed when repeated: it depends on more than it draws.\n",
+        fprintf(file,
+                "%s\n"
+                "The case passed when repeated: it depends on something other than its generated "
+                "inputs.\n",
                 first);
     mem_free(choices);
 }

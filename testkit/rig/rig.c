@@ -141,7 +141,7 @@ check_service(struct skein_rig *rig, const struct skein_rig_service *s)
     size_t count = s->name ? strlen(s->name) : 0;
     if (count == 0 || count > 63 || strspn(s->name, NAME_CHARACTERS) < count)
         return FAIL_WITH(-SKEIN_EINVALID, rig->why,
-                         "a service's name has 1 to 63 letters, digits, '-' and '_'");
+                         "a service's name must have 1 to 63 letters, digits, '-' and '_'");
     if (find(rig, s->name, count))
         return FAIL_WITH(-SKEIN_EEXIST, rig->why, "two services are called %s", s->name);
     if (rig->service_count == RIG_SERVICE_COUNT_MAX)

@@ -34,7 +34,7 @@ def move_leaders(store, ask):
     store.ctl("transfer", 2, "--wait")
     assert json.loads(ask("transfer", 1, "--json"))["result"] == "begun"
     ask("transfer", 1, "--wait")
-    assert "no member" in ask("transfer", 9, status=1)
+    assert "not a member" in ask("transfer", 9, status=1)
     until(lambda: all(member.get("answers") for member in json.loads(ask("members", "--json"))["members"]),
           "the list shows what the leader knows")
 

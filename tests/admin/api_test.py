@@ -263,7 +263,7 @@ def a_failure_shows_and_events_go_on(cluster):
                         "--types", "app") as stream:
         assert next(stream)["message"] == "0"
         cluster.kill(1)
-        until(lambda: not {1, None} & leaders(cluster, 2), "others lead")
+        until(lambda: not {1, None} & leaders(cluster, 2), "other nodes now lead")
         for number in "123":
             publish(cluster, 3, number)
         notes = (event["message"] for event in stream if event["type"] != "events.lost")

@@ -37,7 +37,7 @@ def defaults():
 
 def slips(store):
     for at in (store.address(), store.url(2)):
-        store.refused("node 99 is no member", "stepdown", 99, at=at)
+        store.refused("node 99 is not a member", "stepdown", 99, at=at)
         store.refused("no effect without --discover", "set", "voters", 5, at=at)
     store.refused("skein cluster stepdown NODE", "stepdown", "--node", 2)
     store.refused("only add and invite take --learner", "promote", 2, "--learner")

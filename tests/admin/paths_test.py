@@ -101,11 +101,11 @@ def rows():
         print(f"{len(table)} operations on 3 paths, {len(syntaxes)} with a syntax of their own")
 
 
-PEER = 'a node is a number from 1 to 65535 or like 4=127.0.0.1:7104: "%s"'
+PEER = 'a node must be a number from 1 to 65535 or look like 4=127.0.0.1:7104: "%s"'
 NO_MAP = "-REFUSED the cluster is not partitioned; skein cluster rebalance partitions it"
 REPLIES = {
     "MEMBERS 1": "-ERR wrong number of arguments for 'skein|members' command",
-    "ADD 4=127.0.0.1": '-ERR "127.0.0.1" is no address with a port',
+    "ADD 4=127.0.0.1": '-ERR "127.0.0.1" is not a valid address with a port',
     "ADD 0": "-ERR " + PEER % "0",
     "ADD 4x": "-ERR " + PEER % "4x",
     "remove 2,3": "-ERR " + PEER % "2,3",
@@ -119,15 +119,15 @@ REPLIES = {
     "INVITE 60 LEARNER 4 5": "-ERR INVITE takes <seconds> [LEARNER] [<node>]",
     "INVITE 60 x": "-ERR " + PEER % "x",
     "DRAIN": "-ERR wrong number of arguments for 'skein|drain' command",
-    "DRAIN x": '-ERR a node is a number from 1 to 65535, not "x"',
+    "DRAIN x": '-ERR a node must be a number from 1 to 65535, not "x"',
     "DRAIN 2": NO_MAP,
     "undrain 2": NO_MAP,
-    "SPLIT -1": '-ERR a partition is a number from 0 to 2147483647, not "-1"',
-    "SPLIT 0 16384": '-ERR a slot is a number from 1 to 16383, not "16384"',
-    "MOVE 0 1 0": '-ERR a node is a number from 1 to 65535, not "0"',
+    "SPLIT -1": '-ERR a partition must be a number from 0 to 2147483647, not "-1"',
+    "SPLIT 0 16384": '-ERR a slot must be a number from 1 to 16383, not "16384"',
+    "MOVE 0 1 0": '-ERR a node must be a number from 1 to 65535, not "0"',
     "ATTACH 16": "-ERR the node needs its peer address, as in 16=127.0.0.1:7116",
     "ATTACH 16=127.0.0.1:9": NO_MAP,
-    "REBALANCE read-replicas 5": '-ERR READ-REPLICAS is a number from 0 to 4, not "5"',
+    "REBALANCE read-replicas 5": '-ERR READ-REPLICAS must be a number from 0 to 4, not "5"',
     "REBALANCE MOVES": "-ERR REBALANCE takes PARTITIONS, REPLICAS, READ-REPLICAS, BYTES-PER-SECOND "
         "and MOVES, each with a number, and FORCE true",
 }

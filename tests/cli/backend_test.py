@@ -39,4 +39,4 @@ if "backend io_uring: available" in run(SKEIN, "version").stdout:
     serves("info.*backend name=io_uring", "--backend", "auto")
 serves('info.*backend name=epoll why="asked for"', "--backend", "epoll")
 serves('warn.*backend name=epoll why="io_uring: .*(seccomp|disabled)', wrap=[REFUSE, "EPERM"])
-serves('warn.*backend name=epoll why="io_uring: .*kernel has no io_uring', wrap=[REFUSE, "ENOSYS"])
+serves('warn.*backend name=epoll why="io_uring: .*kernel has no usable io_uring', wrap=[REFUSE, "ENOSYS"])

@@ -189,7 +189,7 @@ def case_outdated_root():
         store.start(4, "--data-node")
         now = until(lambda: (now := store.map())["nodes"][-1]["state"] == "active" and now, "node 4 is back")
         assert now["epoch"] < newest["epoch"]
-        store.refused("has not taken the root's map", "recover-partition", now["partitions"][0]["id"], "--accept-loss")
+        store.refused("has not adopted the root's map", "recover-partition", now["partitions"][0]["id"], "--accept-loss")
         while store.map()["epoch"] <= newest["epoch"]:
             store.ctl("rebalance", "--no-wait")
         until(lambda: "unlisted" in states(store.map(), 4), "node 4 keeps its replica")
@@ -539,7 +539,7 @@ def case_withdrawn_add():
         store.ctl("add", f"2={store.peer(2)}")
         until(lambda: store.ctl("remove", 2, "--wait", check=False).returncode == 0, "it is withdrawn")
         assert "waits for node 2" not in store.ctl("members").stdout
-        store.refused("no member", "remove", 2)
+        store.refused("not a member", "remove", 2)
 
 
 def case_upgrade():

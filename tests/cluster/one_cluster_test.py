@@ -134,7 +134,7 @@ def scale_up():
         site.signal([1, 2, 3], signal.SIGSTOP)
         for node in (4, 5, 6, 7):
             site.start(node, "--spare-learner", seeds=range(1, 8))
-        until(lambda: all("found=4 expected=3 listed=7 why=\"so many listed" in site.log(node)
+        until(lambda: all("found=4 expected=3 listed=7 why=\"too many of the listed" in site.log(node)
                           for node in (4, 5, 6, 7)), "the new nodes wait")
         site.signal([1, 2, 3], signal.SIGCONT)
         for node in (4, 5, 6, 7):

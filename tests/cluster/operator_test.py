@@ -120,7 +120,7 @@ def check_cluster_commands(store, node, now):
 def check_refusals(store, at):
     for why, words in [("no such partition", ["split", 999]), ("no such node", ["drain", 9]),
                        ("no such node", ["detach", 9]), ("member of the root", ["detach", 1]),
-                       ("not a point inside", ["split", store.map()["partitions"][0]["id"], SLOTS - 1]),
+                       ("point is not inside", ["split", store.map()["partitions"][0]["id"], SLOTS - 1]),
                        ("this number", ["attach", f"1={store.peer(30)}"]),
                        ("this address", ["attach", f"30={store.peer(1)}"]),
                        ("have keys", ["attach", f"30=127.0.0.1:{store.base + 130}"]),

@@ -69,11 +69,11 @@ def bad_input():
         assert cause in skein("setup", "new", *words, status=1), words
     for words, cause in ((["--set", "stor=lmdb"], "no such option"), (["--set", "store=disk"], "lmdb"),
                          (["--set", "peers=1=a:1"], "choose this"), (["--set", "zone=a\nb"], "control"),
-                         (["--program", "Skein"], "no program"), (["--finish"], "only passwords")):
+                         (["--program", "Skein"], "not a valid program"), (["--finish"], "only passwords")):
         assert cause in skein("setup", "new", "a", *words, status=64), words
     assert not os.listdir()
-    assert "no folder of skein setup" in skein("setup", "renew", status=1)
-    assert "no folder of skein setup" in skein("status", "--context", "missing", status=64)
+    assert "not a folder of skein setup" in skein("setup", "renew", status=1)
+    assert "not a folder of skein setup" in skein("status", "--context", "missing", status=64)
 
 
 def own_authority():
@@ -125,13 +125,13 @@ def other_authority():
         return skein("setup", "new", host, "--ca-cert", certificate, "--ca-key", key, *more, "--program",
                      "skein-etcd", status=status)
     assert "belongs to no certificate" in new("root.pem", "issuer.key")
-    assert "not the certificate of an authority" in new("leaf.pem", "leaf.key")
+    assert "not the certificate of a certificate authority" in new("leaf.pem", "leaf.key")
     assert "cannot read a private key" in new("root.pem", "root.pem")
     assert "give --ca-password-file" in new("bundle.pem", "locked.key")
     assert "does not open it" in new("bundle.pem", "locked.key", "--ca-password-file", "root.pem")
     assert "would refuse" in new("bundle.pem", "issuer.key", host="a.example.com")
     assert not os.path.exists("skein-admin")
-    assert "ends with its authority" in new("bundle.pem", "locked.key", "--ca-password-file", "password", status=0)
+    assert "expires with its authority" in new("bundle.pem", "locked.key", "--ca-password-file", "password", status=0)
     skein("setup", "renew", "--offline", "--ca-password-file", "../password", cwd="skein-admin")
     for purpose, file in (("sslserver", "etcd-1.secrets/tls.pem"), ("sslclient", "client-root.pem")):
         openssl(f"verify -purpose {purpose} -CAfile root.pem -untrusted skein-admin/{file} skein-admin/{file}")

@@ -418,7 +418,7 @@ def case_split():
 
 
 def case_downloads():
-    """rclone succeeds without having fetched anything, as it does without the right to read."""
+    """rclone succeeds without having fetched anything, as it does without the permission to read."""
     with Store(SKEIN, 1, *SMALL) as store:
         place = Place(store, BACKUP_TO=f":local,nounc=true:{store.dir}/place")
         for words in (["ship", "once"], ["ship", "once"], []):
@@ -428,7 +428,7 @@ def case_downloads():
         (store.dir / "rclone").chmod(0o755)
         path, stored = f"{store.dir}:{place.variables['PATH']}", place.pieces()
         for skipped, *words in (("copy", "fetch"), ("copy", "fetch", "--at=latest"), ("cat", "times"), ("cat", "ship", "once")):
-            assert not place.run(*words, status=1, says="right to read", PATH=path, SKIPPED=skipped)
+            assert not place.run(*words, status=1, says="permission to read", PATH=path, SKIPPED=skipped)
         assert place.pieces() == stored
         on_terminal("age -p -o ~/locked ~/backup.key", place.variables)
         assert on_terminal(f"BACKUP_IDENTITY=~/locked {SCRIPT} fetch --at latest >~/backup", place.variables) == 1

@@ -397,7 +397,7 @@ def case_upgrade():
             store.pipeline(1, ["SET released kept", "SAVE"])
             too_early, _ = write(1, "old")
             store.skein, moments, files = SKEIN, [], []
-            skein(store, "history", "list", status=1, says="a version without history")
+            skein(store, "history", "list", status=1, says="a version that keeps no history")
             for node in (3, 2, 1):
                 store.stop(node)
                 store.start(node)

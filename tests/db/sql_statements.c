@@ -30,8 +30,8 @@ try_url(const char *address, const char *wanted_text)
 static void
 urls(void)
 {
-    EQUAL(try_url("oracle://secret@host", "begins with"), -SKEIN_EINVALID);
-    EQUAL(try_url(NULL, "begins with"), -SKEIN_EINVALID);
+    EQUAL(try_url("oracle://secret@host", "must begin with"), -SKEIN_EINVALID);
+    EQUAL(try_url(NULL, "must begin with"), -SKEIN_EINVALID);
     OK(try_url(text("\xef\xbb\xbf%s\r\n", url), ""));
     if (kind == SKEIN_DB_SQLITE) {
         OK(try_url("sqlite::memory:", ""));

@@ -150,7 +150,7 @@ class Release:
     def supervise(self):
         for pod in self.pods.values():
             if pod.process.poll() is not None:
-                assert "no member any more" in pod.log().splitlines()[-1]
+                assert "no longer a member" in pod.log().splitlines()[-1]
                 pod.start()
         return True
 

@@ -39,6 +39,7 @@ for command in $commands; do
         fault "skein $command --help does not show $option"
     done
     [ "$("$skein" help "$command")" = "$help" ] || fault "skein help $command differs from --help"
+    [[ $help != *"Other options:"* ]] || fault "skein $command --help has an option under no heading; see app/help.c"
     twice=$(echo "$help" | awk '/^  --/ { print $1 }' | sort | uniq -d)
     [ -z "$twice" ] || fault "skein $command --help repeats $twice"
     brief=$("$skein" "$command" -h) || fault "skein $command -h fails"

@@ -134,7 +134,7 @@ def refusals(c):
     refused_node(11, 3, None, "plaintext", "plaintext as node 3")
 
     until(lambda: c.ctl("remove", 4, "--wait", check=False).returncode == 0, "node 4 is removed")
-    until(lambda: all("no peer any more" in c.log(n) for n in (1, 2, 3)), "it is dropped")
+    until(lambda: all("a node is no longer a peer" in c.log(n) for n in (1, 2, 3)), "it is dropped")
     refused_ticket(12, ticket, "ticket_used", "has been used")
     before = c.denied(leader, "unknown_node")
     c.serve(4, "--ticket", ticket)

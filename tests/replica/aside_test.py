@@ -35,7 +35,7 @@ def damaged_end(cluster, data):
     flip(data / f"wal/{number:08}.wal", blocks * BLOCK_BYTES + 100)
     cluster.run("log", "verify", data, status=3)
     comes_back(cluster)
-    assert "is quarantined; this node joins anew" in cluster.log(3) and (data / "wal.damaged").exists()
+    assert "is quarantined; this node rejoins" in cluster.log(3) and (data / "wal.damaged").exists()
 
 
 def damaged_checkpoint(cluster, data):
@@ -47,7 +47,7 @@ def damaged_checkpoint(cluster, data):
     assert str(checkpoint) in cluster.run("log", "verify", data, status=3).output
     cluster.start(3)
     refusal = cluster.last_words(3)
-    assert "it was done before" in refusal and "move the data directory" not in refusal
+    assert "it was quarantined once before" in refusal and "move the data directory" not in refusal
     run("rm", "-r", *data.glob("*.damaged"))
     cluster.start(3, "--refuse-damaged")
     assert "move the data directory away" in cluster.last_words(3)

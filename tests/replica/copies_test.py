@@ -81,7 +81,7 @@ def a_replaced_machine_returns(cluster):
     cluster.logged(4, 'replica "was admitted"')
     cluster.processes[1].send_signal(signal.SIGCONT)
     # With status 0, a service manager does not start it again.
-    assert "goes on with another disk" in cluster.last_words(1, status=0)
+    assert "now runs with another disk" in cluster.last_words(1, status=0)
     cluster.await_serving(4)
 
 

@@ -91,7 +91,7 @@ def an_absent_node_learns_of_its_removal(cluster):
 
 
 def refusals(cluster):
-    assert "node 9 is no member" in cluster.ctl("remove", 9, status=1).stderr
+    assert "node 9 is not a member" in cluster.ctl("remove", 9, status=1).stderr
     cluster.kill(1)
     until(lambda: re.search("member:1 .* answers=0", cluster.ask(cluster.first_leader(), "SKEIN MEMBERS")),
           "the leader misses node 1")

@@ -83,7 +83,7 @@ def leadership_and_votes_move_in_every_group(shape):
 def stepdown_lasts_for_a_node_that_leads_nothing_yet(shape):
     node = groups(shape)[-1][1][0]
     shape.kill(node)
-    until(lambda: all(leader and leader != node for leader, _ in groups(shape)), "others lead")
+    until(lambda: all(leader and leader != node for leader, _ in groups(shape)), "other nodes now lead")
     shape.ctl("stepdown", node, "--wait")
     assert node not in [voters[0] for _, voters in groups(shape)[1:]]
 

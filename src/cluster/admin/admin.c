@@ -24,8 +24,9 @@ static const struct skein_metric metrics[] = {
      SKEIN_FIELD(struct skein_admin, events.follower_count)},
     {"skein_admin_auth_failures_total", "Management requests with wrong credentials.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_admin, credentials.login_failure_count)},
-    {"skein_admin_token_expiry_seconds", "When the first token expires, since 1970; 0 for none.",
-     SKEIN_GAUGE, SKEIN_FIELD(struct skein_admin, credentials.token_expiry_s)},
+    {"skein_admin_token_expiry_seconds",
+     "When the first token expires, in Unix time; 0 if there is none.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct skein_admin, credentials.token_expiry_s)},
 };
 
 static const struct skein_metric tls_metrics[] = {
@@ -33,7 +34,7 @@ static const struct skein_metric tls_metrics[] = {
      "Times that the changed TLS files of the HTTP port could not be used.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_admin, credentials.reload_failure_count)},
     {"skein_admin_tls_certificate_expiry_seconds",
-     "When the certificate of the HTTP port expires, since 1970.", SKEIN_GAUGE,
+     "When the certificate of the HTTP port expires, in Unix time.", SKEIN_GAUGE,
      SKEIN_FIELD(struct skein_admin, credentials.tls.certificate_expiry_s)},
 };
 
@@ -133,9 +134,9 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
            const struct skein_admin_options *options, char out_why[512])
 {
     if (options->timeout_ns == 0 || (unsigned)options->anonymous_role > SKEIN_ROLE_ADMIN) {
-        snprintf(
-            out_why, 512,
-            "timeout_ns is 0 or anonymous_role is no role; begin with SKEIN_ADMIN_OPTIONS_INIT");
+        snprintf(out_why, 512,
+                 "timeout_ns is 0 or anonymous_role is not a valid role; begin with "
+                 "SKEIN_ADMIN_OPTIONS_INIT");
         return -SKEIN_EINVALID;
     }
     struct skein_admin *admin = create(root, options);

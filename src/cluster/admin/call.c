@@ -92,7 +92,7 @@ admin_fail_with(struct admin_call *call, int rc, const char *why)
         int rc, status;
         const char *code, *text;
     } failures[] = {
-        {-SKEIN_ENOTFOUND, 404, "not_found", "there is no such thing"},
+        {-SKEIN_ENOTFOUND, 404, "not_found", "the requested item does not exist"},
         {-SKEIN_EINVALID, 409, "refused", "the request cannot be executed"},
         {-SKEIN_EREFUSED, 409, "refused", "the request was refused"},
         {-EOPNOTSUPP, 409, "unsupported", "this build lacks a feature that the request needs"},
@@ -101,10 +101,10 @@ admin_fail_with(struct admin_call *call, int rc, const char *why)
         {-SKEIN_ENOLEADER, 503, "no_leader",
          "this node reaches no leader, and nothing was changed; check that a majority is up"},
         {-SKEIN_EBUSY, 503, "busy", "too many requests are waiting; try again"},
-        {-SKEIN_ECLOSED, 503, "stopping", "this node is stopping; ask another"},
-        {-SKEIN_ELATCHED, 503, "failed", "this node's disk has failed; ask another"},
+        {-SKEIN_ECLOSED, 503, "stopping", "this node is stopping; ask another node"},
+        {-SKEIN_ELATCHED, 503, "failed", "this node's disk has failed; ask another node"},
         {-SKEIN_EFORMAT, 503, "not_yet",
-         "its first use needs every member up and on a version that supports it"},
+         "the first use of this feature needs every member up and on a version that supports it"},
         {-SKEIN_EUNKNOWN, 504, "outcome_unknown", "the change may or may not have been made"},
         {-SKEIN_ECANCELED, 504, "outcome_unknown", "the change may or may not have been made"},
         {-SKEIN_ETIMEDOUT, 504, "outcome_unknown", "the work did not finish in time"},
@@ -235,13 +235,13 @@ refuse(struct admin_call *call, int rc)
                      !admin_report_of(admin, control_figures(admin->replica).leader, false);
     if ((rc == -SKEIN_EAGAIN || may_be_right || is_untold) && admin_is_witness(admin)) {
         admin_fail(call, 503, "witness",
-                   "this node is a witness, which has no roles or data; ask another");
+                   "this node is a witness, which has no roles or data; ask another node");
         if (may_be_right)
             admin_count_failed_login(call);
         return;
     }
     if (rc == -SKEIN_EAGAIN) {
-        admin_fail(call, 503, "busy", "this node has not loaded its state yet; ask another");
+        admin_fail(call, 503, "busy", "this node has not loaded its state yet; ask another node");
         return;
     }
     if (rc < 0)

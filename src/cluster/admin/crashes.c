@@ -187,9 +187,9 @@ judge_halted(struct health *health, const struct health_node *node, const json_t
     if (group >= health->admin->group_count)
         snprintf(recover, sizeof recover, "recover-partition %" PRId64, group);
     snprintf(fix, sizeof fix,
-             "it copies the state of any replica that has applied the entry; if none has, start a "
-             "fixed version, or give it more memory and run skein cluster retry-entry, or leave "
-             "the entry out with skein cluster %s",
+             "the node copies the state of any replica that has applied the entry; if no replica "
+             "has, start a fixed version, or give the node more memory and run skein cluster "
+             "retry-entry, or leave the entry out with skein cluster %s",
              recover);
     word_halted(node->number, halted, message);
     health_add(health, (struct health_problem){PROBLEM_FATAL_ENTRY, node->number, fix}, "%s%s",

@@ -253,8 +253,8 @@ has_wanted_types(struct admin_call *call)
                              (bytes == strlen("audit") && strncmp(type, "audit", bytes) == 0);
         if (is_replicated && admin_is_witness(call->admin)) {
             admin_fail(call, 503, "witness",
-                       "this node is a witness, which gets no %.*s events; ask another", (int)bytes,
-                       type);
+                       "this node is a witness, which gets no %.*s events; ask another node",
+                       (int)bytes, type);
             return false;
         }
         type += strcspn(type, ",");
@@ -281,7 +281,7 @@ admin_may_follow(struct admin_call *call)
 {
     if (call->admin->events.follower_count < FOLLOWER_COUNT_MAX)
         return admin_accept(call) && has_wanted_types(call);
-    admin_fail(call, 503, "busy", "%d clients follow this node's events already; ask another",
+    admin_fail(call, 503, "busy", "%d clients follow this node's events already; ask another node",
                FOLLOWER_COUNT_MAX);
     return false;
 }

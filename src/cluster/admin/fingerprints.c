@@ -76,5 +76,5 @@ admin_list_fingerprints(struct admin_call *call)
     if (registry)
         admin_reply(call, json_pack("{s:o}", "records", admin_fingerprints(registry)));
     else
-        admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another");
+        admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another node");
 }

@@ -29,9 +29,9 @@ static const struct {
     {"Error", "`error` is a code for programs, such as no_leader or outcome_unknown.",
      "error:string message:string"},
     {"Cluster",
-     "`node` is the member whose view this is. `health` is ok, degraded or unavailable. So many "
-     "more nodes as `failures_tolerated` can fail, whichever they are. Only a store has slow "
-     "commands and keys to browse.",
+     "`node` is the member whose view this is. `health` is ok, degraded or unavailable. "
+     "`failures_tolerated` is how many more nodes can fail, whichever they are. Only a store has "
+     "slow commands and keys to browse.",
      "name:string id:string node:integer phase:string health:string problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
@@ -39,9 +39,9 @@ static const struct {
      "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
      "clock_skew_ms:integer work:Task[]"},
     {"Task",
-     "Long work on a node. `kind` is load, receive, send, backup, split, verify, checkpoint or "
-     "history. The bytes and `seconds_left` are those of the present `phase`, and may be "
-     "estimates.",
+     "A long-running task on a node. `kind` is load, receive, send, backup, split, verify, "
+     "checkpoint or history. The bytes and `seconds_left` are those of the present `phase`, and "
+     "may be estimates.",
      "node:integer kind:string group:integer peer:integer? phase:string done_bytes:integer "
      "total_bytes:integer? elapsed_seconds:integer seconds_left:integer?"},
     {"Problem",
@@ -53,7 +53,8 @@ static const struct {
      "`transactions` are those across partitions that it has begun, and `conflicts` their repeated "
      "attempts. Its replicas without a vote are at most `copy_lag_seconds` behind.",
      MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
-    {"DataNode", "A node that holds partitions and is no member. Its figures are as a member's.",
+    {"DataNode",
+     "A node that holds partitions and is not a member. Its figures are the same as for a member.",
      "node:integer " REPORTED},
     {"Link", "Two nodes of a cluster with relays. `path` is direct, relayed or down.",
      "from:integer to:integer path:string"},
@@ -63,7 +64,7 @@ static const struct {
      "port:string kind:string expires:integer"},
     {"Standby", "A node that waits to replace a member. `address` is that of gossip.",
      "name:string key:string address:string zone:string? witness:boolean up:boolean"},
-    {"ContendedKeys", "Those of the last ten seconds, with the most waits first.",
+    {"ContendedKeys", "The contended keys of the last ten seconds, with the most waits first.",
      "keys:ContendedKey[]"},
     {"ContendedKey",
      "A key, escaped and cut after 63 bytes, and how many commands have waited for it.",
@@ -75,7 +76,7 @@ static const struct {
      "node:integer time_ms:integer command:string more:integer total_us:integer cause:string "
      "queue_us:integer sync_us:integer replicate_us:integer apply_us:integer forward_us:integer "
      "other_us:integer partitions:integer conflicts:integer"},
-    {"KeyPage", "The last page has no `cursor`. Another one may be empty.",
+    {"KeyPage", "The last page has no `cursor`. Any other page may be empty.",
      "cursor:string? keys:KeySummary[]"},
     {"KeySummary",
      "`id` is null for a key of over 2,048 bytes. `size` is in bytes for a string, and otherwise "
@@ -94,12 +95,13 @@ static const struct {
      "text:string? hex:string? shown:integer bytes:integer"},
     {"Partition", "A Raft group.",
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
-    {"Map", "The partition map. It is `current` if the root has confirmed that none is newer.",
+    {"Map",
+     "The partition map. It is `current` if the root Raft group has confirmed that none is newer.",
      "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
      "partitions:Range[] nodes:Host[] outlook:Outlook replicas:Replica[] best_replica:integer?"},
     {"Outlook",
-     "What splits and moves still have to copy, the room that they wait for, and how many splits "
-     "in a row were aborted.",
+     "What splits and moves still have to copy, the memory or disk space that they wait for, and "
+     "how many splits in a row were aborted.",
      "left_bytes:integer? lack:string? aborts:integer? abort_reason:string?"},
     {"Replica",
      "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
@@ -117,7 +119,7 @@ static const struct {
      "findings:Finding[]"},
     {"Finding", "A replica that differs. `node` is null if no majority agrees.",
      "group:integer node:integer? message:string"},
-    {"Reservation", "After a yes that reserves nothing, `reason` says why.",
+    {"Reservation", "If the answer is yes but nothing was reserved, `reason` says why.",
      "node:integer can_stop:boolean reserved:boolean reason:string?"},
     {"Release", "The node is no longer reserved for a stop.", "node:integer"},
     {"FatalEntry",
@@ -125,8 +127,8 @@ static const struct {
      "set. Only list-fatal-entries fills `writes`.",
      "node:integer group:integer index:integer deaths:integer cause:string retry_seconds:integer? "
      "writes:string[]"},
-    {"FatalEntries", "Of the nodes that have answered.", "entries:FatalEntry[]"},
-    {"Policy", "As last given to rebalance; 0 selects the default.",
+    {"FatalEntries", "The fatal entries of the nodes that have answered.", "entries:FatalEntry[]"},
+    {"Policy", "The values that were last given to rebalance; 0 selects the default.",
      "partitions:integer replicas:integer read_replicas:integer bytes_per_second:integer "
      "moves:integer"},
     {"Range",
@@ -147,7 +149,7 @@ static const struct {
      "members:Member[]"},
     {"Member", "`answers`, `match_index` and `progress` are known only to the leader.",
      MEMBER "raft_id:string answers:boolean match_index:integer progress:string"},
-    {"Change", "`state` is none, running, done or failed.",
+    {"Change", "A membership change. `state` is none, running, done or failed.",
      "id:string state:string failure:string note:string"},
     {"Ticket", "A secret for skein serve --ticket.", "ticket:string"},
     {"Transfer",
@@ -156,28 +158,31 @@ static const struct {
     {"Config", "A node's configuration.", "options:Option[]"},
     {"Option", "A `live` option can change at run time.",
      "name:string value:string? source:string live:boolean needs_restart:boolean"},
-    {"Settings", "One for each live option.", "settings:Setting[]"},
+    {"Settings", "One item for each live option.", "settings:Setting[]"},
     {"Setting",
      "`value` is null if each node uses its own. The `pending` nodes have yet to apply it. The "
      "`absent` ones are down, are witnesses or run an older version.",
      "name:string value:string? pending:integer[] absent:integer[]"},
     {"Stored", "A setting that the nodes now apply.", "name:string value:string?"},
     {"Health", "A node's health.", "live:boolean ready:boolean checks:Check[]"},
-    {"Check", "`probe` is live or ready.", "name:string probe:string ok:boolean detail:string"},
+    {"Check", "A health check. `probe` is live or ready.",
+     "name:string probe:string ok:boolean detail:string"},
     {"Probe", "The probe has passed.", "status:string"},
     {"Log", "`bytes` counts the entries from `first_index` on.",
      "group:integer term:integer first_index:integer last_index:integer commit_index:integer "
      "applied_index:integer checkpoint_index:integer bytes:integer edition:string"},
-    {"Entries", "In the order of the log.", "entries:Entry[]"},
+    {"Entries", "The entries, in log order.", "entries:Entry[]"},
     {"Entry", "One log entry, which may hold many commands.",
      "index:integer term:integer type:string committed:boolean bytes:integer time_ms:integer? "
      "commands:integer metadata:Metadata[]"},
-    {"Metadata", "Of the entry's command with the number `command`.",
+    {"Metadata", "The metadata of the entry's command with the number `command`.",
      "command:integer origin:string correlation_id:string priority:string"},
-    {"Snapshots", "One for each Raft group and partition on this node.", "snapshots:Snapshot[]"},
-    {"Snapshot", "`index` is 0 if there is none. `error` explains a failure of the last attempt.",
+    {"Snapshots", "One item for each Raft group and partition on this node.",
+     "snapshots:Snapshot[]"},
+    {"Snapshot",
+     "A checkpoint. `index` is 0 if there is none. `error` explains a failure of the last attempt.",
      "group:integer index:integer bytes:integer? time_ms:integer? error:string?"},
-    {"Backups", "In the order of their names.", "backups:Backup[]"},
+    {"Backups", "The backups, sorted by name.", "backups:Backup[]"},
     {"LastBackup", "The last backup that was stored.",
      "name:string time_ms:integer max_age_seconds:integer"},
     {"KeptHistory",
@@ -189,20 +194,21 @@ static const struct {
      "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
      "rehearsals:Rehearsal[] now_ms:integer backup_gap_ms:integer backup_files:BackupFiles "
      "backup_name:string backup_place:string"},
-    {"BackupFiles", "The newest settings of the backups. What is unknown is 0 or empty.",
+    {"BackupFiles", "The newest settings of the backups. Unknown values are 0 or empty.",
      "place:string revision:string keep_days:integer keep_count:integer keys:string"},
     {"Place",
      "What a bucket or folder can restore. `missing` is none, older or newest as of `listed_ms`, "
-     "or "
-     "unknown. The newest time needs `keys`. What is unknown is 0 or empty.",
+     "or unknown. `keys` are needed to decrypt the newest state. Unknown values are 0 or empty.",
      "place:string timeline:string from_ms:integer until_ms:integer keys:string missing:string "
      "listed_ms:integer max_lag_seconds:integer gap_from_ms:integer gap_until_ms:integer "
      "orphans:string"},
     {"Inventory",
-     "The last listing of a place. At `shrunk_ms`, unless 0, its oldest pieces had gone.",
+     "The last listing of a backup destination. `shrunk_ms` is when its oldest pieces were found "
+     "to be gone, or 0.",
      "place:string timeline:string missing:string from_ms:integer keys:string shrunk_ms:integer "
      "time_ms:integer"},
-    {"Rehearsal", "The last attempt to restore from a place. `outcome` is restored or failed.",
+    {"Rehearsal",
+     "The last attempt to restore from a backup destination. `outcome` is restored or failed.",
      "place:string outcome:string source:string moment_ms:integer seconds:integer keys:string "
      "time_ms:integer"},
     {"NodeHistory", "A node that was not reached has only an `error`.",
@@ -211,18 +217,19 @@ static const struct {
     {"Shipping", "How far the history is stored, and its last gap; 0 if there was none.",
      "max_lag_seconds:integer until_ms:integer gap_from_ms:integer gap_until_ms:integer "
      "parent_timeline:string? rehearsal_failed_ms:integer?"},
-    {"Backup", "A file on the node.", "name:string bytes:integer time_ms:integer"},
-    {"Events", "Oldest first. Pass `cursor` as `after` to continue.",
+    {"Backup", "A backup file on the node.", "name:string bytes:integer time_ms:integer"},
+    {"Events", "A page of events, oldest first. Pass `cursor` as `after` to continue.",
      "events:Event[] cursor:string"},
     {"Event", "Something that happened to `node`.",
      "cursor:string time_ms:integer type:string node:integer message:string data:object"},
-    {"Caller", "Whom the node takes the caller for.", "name:string role:string"},
+    {"Caller", "The identity under which the node has authenticated the caller.",
+     "name:string role:string"},
     {"Access", "Who has which role.", "anonymous:string grants:Grant[] tokens:Token[]"},
     {"Fingerprints", "For each record's description, a text that changes whenever the record does.",
      "records:object"},
     {"Grant", "The role of a key.", "key:string name:string role:string created:integer"},
-    {"Token", "Times are seconds since 1970.", TOKEN},
-    {"NewToken", "`token` is the secret.", TOKEN " token:string"},
+    {"Token", "A token. Its times are seconds since 1970.", TOKEN},
+    {"NewToken", "A new token. `token` is its secret.", TOKEN " token:string"},
 };
 
 static const struct {
@@ -231,7 +238,7 @@ static const struct {
     {"400", "The request is malformed."},
     {"401", "Credentials are missing or invalid."},
     {"403", "The caller's role or origin does not allow this."},
-    {"404", "There is no such thing."},
+    {"404", "The requested item does not exist."},
     {"409", "The request was refused, and nothing was changed."},
     {"413", "The request is too large."},
     {"503", "The cluster is unavailable, and nothing was changed."},

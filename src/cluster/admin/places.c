@@ -121,9 +121,10 @@ store_report(struct admin_call *call, const char *kind, const json_t *record, bo
     json_decref(all);
     if (other_count < PLACE_COUNT_MAX)
         return write_record(call, name_of(kind, admin_text(record, "place")), record, is_audited);
-    admin_fail(call, 409, "refused",
-               "the cluster knows %u places; skein cluster record-shipping 0 forgets them",
-               PLACE_COUNT_MAX);
+    admin_fail(
+        call, 409, "refused",
+        "the cluster already knows %u destinations; skein cluster record-shipping 0 forgets them",
+        PLACE_COUNT_MAX);
     return false;
 }
 

@@ -340,8 +340,9 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
     uint32_t foreign_cluster = admin->replica ? replica_foreign_cluster_node(admin->replica) : 0;
     if (foreign_cluster)
         json_array_append_new(
-            texts, admin_json_format("it hears a node %u of another cluster of this name",
-                                     foreign_cluster));
+            texts, admin_json_format(
+                       "it receives messages from node %u of another cluster with the same name",
+                       foreign_cluster));
     int rc = admin->partitions ? partition_disk_state(admin->partitions).checkpoint_failure : 0;
     for (uint32_t i = 0; rc == 0 && i < admin->group_count; i++)
         rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;

@@ -47,10 +47,10 @@ objection(const struct skein_cluster_options *options)
     if (options->expect_count && !options->data_dir)
         return "expect_count needs data_dir, because votes must survive a restart";
     if (options->data_dir && (!options->data_dir[0] || strlen(options->data_dir) > 4000))
-        return "the path of the data directory has 1 to 4000 bytes";
+        return "the path of the data directory must have 1 to 4000 bytes";
     if (options->probe_ns && (options->probe_ns < 10 * MS_NS || options->probe_ns > 60000 * MS_NS))
-        return "the probe interval is from 10 ms to 1 minute";
-    return options->member_count_max > 16384 ? "member_count_max is at most 16384" : NULL;
+        return "the probe interval must be from 10 ms to 1 minute";
+    return options->member_count_max > 16384 ? "member_count_max must be at most 16384" : NULL;
 }
 
 static int
@@ -213,8 +213,9 @@ redeem_ticket(struct skein_cluster *cluster, const char *text,
     if (rc < 0)
         return cluster_explain(
             out_why, rc, "the ticket's issuer at %s: %s", net_addr_format(&invitation.addr, addr),
-            rc == -SKEIN_EIDENTITY ? "the ticket is used, expired or from before a restart"
-                                   : skein_error_text(rc));
+            rc == -SKEIN_EIDENTITY
+                ? "the ticket has been used, has expired, or was issued before a restart"
+                : skein_error_text(rc));
     skein_stream_close(stream);
     if (cluster->data_dir)
         rc = cluster_file_store(cluster->data_dir, CLUSTER_KEY_FILE,
@@ -293,7 +294,9 @@ add_metrics(struct skein_cluster *cluster)
             SKEIN_COUNTER, gossip_stats, malformed_count),
         ROW("skein_cluster_overflow_total", "Members and broadcasts dropped at a limit.",
             SKEIN_COUNTER, gossip_stats, overflow_count),
-        ROW("skein_cluster_health_score", "0 to 8; above 0, this node doubts its own connectivity.",
+        ROW("skein_cluster_health_score",
+            "This node's local health score, from 0 to 8. Above 0, the node suspects its own "
+            "connectivity.",
             SKEIN_GAUGE, gossip_stats, health_score),
     };
     static const struct skein_metric counts[] = {

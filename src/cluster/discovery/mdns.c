@@ -150,7 +150,8 @@ scan_interfaces(struct mdns *mdns)
         use_interface(mdns, &found[i]);
     if (!mdns->interface_count && !mdns->has_warned)
         obs_log(OBS_WARN, "cluster", "mDNS waits for an interface",
-                "why=\"the gossip address is on none that is up, with IPv4 and multicast\"");
+                "why=\"the gossip address is not on an interface that is up, with IPv4 and "
+                "multicast\"");
     mdns->has_warned = true;
 }
 

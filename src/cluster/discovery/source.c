@@ -40,7 +40,7 @@ parse_place(char *text, struct source_item *item)
         *port++ = '\0';
         unsigned long number = strtoul(port, &end, 10);
         if (*port < '0' || *port > '9' || *end || number < 1 || number > UINT16_MAX)
-            return "the port is a number from 1 to 65535, and an IPv6 address needs brackets";
+            return "the port must be a number from 1 to 65535, and an IPv6 address needs brackets";
         item->port = (uint16_t)number;
     }
     if (!strchr(host, ':') && dns_name_check(host, checked) < 0)

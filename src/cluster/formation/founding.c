@@ -142,7 +142,8 @@ refresh_view(struct skein_cluster *cluster)
     }
     if (!founding->obstacle &&
         formation_may_miss_cluster(cluster->self.expect_count, view->listed_count, answered_count))
-        founding->obstacle = "so many listed addresses are silent that they may have a cluster";
+        founding->obstacle =
+            "too many of the listed addresses do not answer, and they may already form a cluster";
     view->candidates = founding->candidates;
     if (digest != founding->view_digest)
         view->changed_ns = skein_now_ns();

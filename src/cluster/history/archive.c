@@ -12,10 +12,10 @@ static int
 explain(const struct archive_piece *piece, uint64_t offset, int rc, char out_why[512])
 {
     if (rc == -SKEIN_EFORMAT)
-        snprintf(out_why, 512, "%.300s is of a later version of Skein", piece->path);
+        snprintf(out_why, 512, "%.300s was written by a later version of Skein", piece->path);
     else if ((rc == -SKEIN_ECORRUPT || rc == -SKEIN_EEOF) && offset == 0)
         snprintf(out_why, 512,
-                 "%.300s is no piece of history, or is damaged; if it is encrypted, decrypt it",
+                 "%.300s is not a piece of history, or is damaged; if it is encrypted, decrypt it",
                  piece->path);
     else if (rc == -SKEIN_ECORRUPT || rc == -SKEIN_EEOF)
         snprintf(out_why, 512, "the piece %.300s is %s at byte %" PRIu64, piece->path,
@@ -68,8 +68,8 @@ read_begin(struct archive *archive, size_t piece, uint64_t *out_offset, char out
         archive->group_count = block.count;
     } else if (memcmp(archive->timeline, block.chain.lineage, sizeof archive->timeline) != 0) {
         snprintf(out_why, 512,
-                 "the piece %.160s is of timeline %s, and %.160s of timeline %s; keep each in a "
-                 "folder of its own",
+                 "the piece %.160s belongs to timeline %s, and %.160s to timeline %s; keep each in "
+                 "a folder of its own",
                  archive->pieces[piece].path, history_lineage_format(block.chain.lineage, own),
                  archive->pieces[0].path, history_lineage_format(archive->timeline, first));
         rc = -SKEIN_EIDENTITY;

@@ -261,8 +261,8 @@ survey_until_ready(struct run *run)
             return rc;
         if (after && memcmp(after->timeline, survey->timeline, sizeof after->timeline) != 0) {
             snprintf(run->fetcher.why, 512,
-                     "the cursor is of timeline %s, and the cluster has timeline %s, as after a "
-                     "restore or a recovery; begin a new folder, and export without --after",
+                     "the cursor belongs to timeline %s, and the cluster has timeline %s, as after "
+                     "a restore or a recovery; begin a new folder, and export without --after",
                      history_lineage_format(after->timeline, before),
                      history_lineage_format(survey->timeline, now));
             return -SKEIN_EIDENTITY;

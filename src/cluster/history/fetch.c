@@ -147,7 +147,8 @@ describe_doubt(const struct leaderless *leaderless, char out[256])
                  leaderless->partition, moment_format_time(leaderless->first_end_ms - 1, text));
     else
         snprintf(out, 256,
-                 "partition %" PRIu32 " has no leader, and no node that answers has a write of it",
+                 "partition %" PRIu32
+                 " has no leader, and no node that answers has any of its writes",
                  leaderless->partition);
 }
 

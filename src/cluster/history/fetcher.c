@@ -36,7 +36,7 @@ fetcher_survey(struct fetcher *fetcher)
         is_kept |= survey->nodes[i].window_ms > 0;
         if (survey->nodes[i].status < 0 && !fetcher->trouble[0])
             snprintf(fetcher->trouble, sizeof fetcher->trouble,
-                     "node %" PRIu32 " is down, or of an older version", survey->nodes[i].node);
+                     "node %" PRIu32 " is down, or runs an older version", survey->nodes[i].node);
     }
     if (rc == 0 && !is_kept && survey->files.count == 0) {
         snprintf(fetcher->why, 512, "the nodes keep no history, because --history-ms is 0");

@@ -80,7 +80,7 @@ find_write(struct replaying *replaying)
             rc = read_write(replaying, &chain);
     if (rc != -SKEIN_EEOF)
         return rc;
-    snprintf(replaying->why, 512, "the history has no write %s, or no base before it",
+    snprintf(replaying->why, 512, "the history has no write %s, or no checkpoint before it",
              moment_format_write(moment->time_ms, &moment->write, id));
     return -SKEIN_ENOTFOUND;
 }
@@ -276,7 +276,8 @@ settle(struct replaying *replaying)
             behind = extend_lagging(replaying);
     } while (replaying->has_moved && !replaying->failure);
     if (behind)
-        refuse(replaying, behind->partition, "cannot match what another's base already contains");
+        refuse(replaying, behind->partition,
+               "cannot match what another partition's checkpoint already contains");
     /* At the very end of the history, whatever waits is simply not part of it yet. */
     if (replaying->exhausted && replaying->job->moment.kind != MOMENT_LATEST)
         refuse(replaying, replaying->exhausted->partition,
@@ -306,7 +307,7 @@ check_write_reached(struct replaying *replaying)
     const struct moment *moment = &replaying->job->moment;
     const struct track *track = track_find(replaying, moment->write.partition);
     if (moment->kind == MOMENT_BEFORE && (!track || track->state != TRACK_STOPPED))
-        refuse(replaying, moment->write.partition, "does not get to that write");
+        refuse(replaying, moment->write.partition, "does not reach that write");
 }
 
 /* Runs before the pending commits, which then complete invariant 1. */

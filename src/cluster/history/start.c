@@ -144,8 +144,9 @@ start_choose(const struct archive *archive, const struct start_wish *wish, struc
         return 0;
     if (!baseless || furthest.last || archive->piece_count == 1)
         return explain(archive, wish, &furthest, out_why);
-    snprintf(out_why, 512,
-             "a piece is missing before %.300s: none has the base of partition %" PRIu32,
-             archive->pieces[baseless->piece].path, wish->partition);
+    snprintf(
+        out_why, 512,
+        "a piece is missing before %.300s: no piece has the first checkpoint of partition %" PRIu32,
+        archive->pieces[baseless->piece].path, wish->partition);
     return -SKEIN_ECORRUPT;
 }

@@ -42,7 +42,8 @@ identify(struct history_survey *survey, const char *dir, char out_why[512])
         return 0;
     if (survey->group_count > 0 &&
         memcmp(survey->timeline, identity.map.cluster, sizeof survey->timeline) != 0) {
-        snprintf(out_why, 512, "%.300s is of another cluster than the directories before it", dir);
+        snprintf(out_why, 512,
+                 "%.300s belongs to a different cluster than the directories before it", dir);
         return -SKEIN_EIDENTITY;
     }
     memcpy(survey->timeline, identity.map.cluster, sizeof survey->timeline);

@@ -206,7 +206,7 @@ track_follow_map(struct replaying *replaying)
     if (epoch == replaying->map_epoch)
         return;
     if (!map) {
-        snprintf(replaying->why, 512, "the partition map is of a later version of Skein");
+        snprintf(replaying->why, 512, "the partition map was written by a later version of Skein");
         replaying->failure = -SKEIN_EFORMAT;
         return;
     }
@@ -413,7 +413,8 @@ load_base(struct replaying *replaying, struct track *track)
         rc = offline_load(track->replica, replaying->archive->pieces[base->piece].path,
                           archive_base_part(base), replaying->why);
     if (rc == 0 && offline_index(track->replica) != base->block.index) {
-        snprintf(replaying->why, 512, "the piece %.300s is damaged: a base has another index",
+        snprintf(replaying->why, 512,
+                 "the piece %.300s is damaged: a checkpoint has an unexpected index",
                  replaying->archive->pieces[base->piece].path);
         rc = -SKEIN_ECORRUPT;
     }

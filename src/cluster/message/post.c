@@ -18,7 +18,7 @@ static const struct skein_metric metrics[] = {
         SKEIN_GAUGE, bytes),
     ROW("skein_cluster_delivered_total", "Messages that their addressee acknowledged.",
         SKEIN_COUNTER, delivered_count),
-    ROW("skein_cluster_undelivered_total", "Messages that were given up.", SKEIN_COUNTER,
+    ROW("skein_cluster_undelivered_total", "Messages whose delivery was abandoned.", SKEIN_COUNTER,
         undelivered_count),
     ROW("skein_cluster_received_total", "Messages that the program accepted.", SKEIN_COUNTER,
         received_count),

@@ -302,7 +302,8 @@ admission_main(void *arg)
                    skein_now_ns() >= until_ns && !admission->yields &&
                    (!admission->foreign_ns ||
                     skein_now_ns() - admission->foreign_ns > CONFIRM_NS)) {
-            obs_log(OBS_WARN, "partition", "the root does not answer; serving by the saved map",
+            obs_log(OBS_WARN, "partition",
+                    "the root Raft group does not answer; using the saved partition map",
                     "node=%u epoch=%u", shard->node, shard->map->epoch);
             atomic_store(&admission->state, PARTITION_SERVING);
         } else {

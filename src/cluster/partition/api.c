@@ -341,7 +341,7 @@ skein_partitions_stop(struct skein_partitions *node, uint64_t deadline_ns)
     if (!node)
         return;
     USAGE_REQUIRE(!node->is_lent,
-                  "the handle is that of skein_node_partitions; call skein_node_close instead");
+                  "the handle comes from skein_node_partitions; call skein_node_close instead");
     if (node->host)
         partition_host_stop(node->host, deadline_ns);
     if (node->root)

@@ -310,7 +310,7 @@ start(struct partition_host *host, char out_why[512])
         snprintf(out_why, 512, "cannot listen for peers on port %u: %s", link->listen_port,
                  skein_error_text(rc));
     else if ((rc = agent_start(host)) < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
 

@@ -219,7 +219,7 @@ check_returning(const struct partition_map *map, const struct replica_change *ch
     if (!returning || !leaving)
         return 0;
     snprintf(out_why, 512,
-             "partitions still count on the replicas that node %u had before its removal; add it "
+             "partitions still depend on the replicas that node %u had before its removal; add it "
              "first, and then remove node %u",
              returning, leaving);
     return -SKEIN_EREFUSED;
@@ -239,10 +239,11 @@ check_demotion(const struct partition_map *map, const struct replica_change *cha
     }
     if (!voter || remaining_count >= map->policy.replica_count)
         return 0;
-    snprintf(out_why, 512,
-             "each partition has %u voters, and no other node can take the votes of node %u; add a "
-             "node or lower --replicas first; forced, the learner keeps those votes until then",
-             map->policy.replica_count, voter);
+    snprintf(
+        out_why, 512,
+        "each partition has %u voters, and no other node can take the votes of node %u; add a node "
+        "or lower --replicas first; with --force, the learner keeps those votes until then",
+        map->policy.replica_count, voter);
     return -SKEIN_EREFUSED;
 }
 
@@ -259,7 +260,7 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
         const struct partition_node *node = partition_map_node(map, change->peers[i].node);
         if (node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE))) {
             snprintf(out_why, 512,
-                     "node %u is a data node, not a member; drain and detach remove it",
+                     "node %u is a data node, not a member; to remove it, drain and detach it",
                      node->peer.node);
             return -SKEIN_EINVALID;
         }

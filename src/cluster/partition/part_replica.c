@@ -526,7 +526,7 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
                          part_replica, SKEIN_STACK_LARGE);
     if (rc < 0) {
         mem_free(part_replica);
-        partition_fail(host, rc, "no room for the fiber of another partition");
+        partition_fail(host, rc, "cannot start the fiber of another partition");
         return;
     }
     part_replica->dir = partition_replica_dir(host->options.replica.data_dir, part_replica->id,

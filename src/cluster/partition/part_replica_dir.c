@@ -260,7 +260,8 @@ part_replica_dir_quarantine(const struct partition_host *host, uint32_t id, cons
     if (rc == 0)
         rc = skein_file_sync_directory(host->data_dir);
     obs_log(OBS_WARN, "partition", rc == 0 ? "replica quarantined" : "cannot quarantine a replica",
-            "node=%u partition=%u dir=%s why=\"%s\" fix=\"delete it when no key is missed\"",
+            "node=%u partition=%u dir=%s why=\"%s\" fix=\"delete it once you are sure that no key "
+            "is missing\"",
             host->options.replica.node, id,
             obs_quote(quoted, sizeof quoted, renamed, strlen(renamed)), why);
 }

@@ -114,7 +114,7 @@ a_node_can_stop_if_a_current_majority_remains(void **state)
     assert_true(can_stop("ccu", "111", 3));
     assert_true(can_stop("ccccu", "11111", 1));
     assert_false(can_stop("cccbu", "11111", 1));
-    /* The map lists node 3, which is no member yet or only a learner. */
+    /* The map lists node 3, which is not a member yet or only a learner. */
     assert_false(can_stop("ccc", "11", 1));
     assert_false(can_stop("ccc", "114", 1));
     assert_true(can_stop("cbc", "114", 3));

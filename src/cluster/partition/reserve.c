@@ -207,7 +207,8 @@ partition_reserve_stop(struct partition_shard *shard, uint32_t node, uint32_t va
         }
         uint32_t older = find_older(shard, &wanted);
         if (older) {
-            snprintf(out_why, 512, "node %u runs an older version, or has not been heard", older);
+            snprintf(out_why, 512, "node %u runs an older version, or has not been heard from",
+                     older);
             return 0;
         }
         rc = store(shard->host->options.root, &context.reservations, &wanted, out_why);

@@ -157,7 +157,7 @@ judge_all(struct partition_host *host)
         else if (verdict == VERDICT_QUARANTINE)
             part_replica_dir_quarantine(
                 host, dir->id, dir->path,
-                "the partition's replicas do not descend from it, as after a recovery");
+                "the partition's current replicas were not copied from it, as after a recovery");
     }
     part_replica_dirs_deinit(&dirs);
     partition_map_unref(map);

@@ -179,7 +179,7 @@ feed(struct split *split)
     if (split->seeding && split->state != SPLIT_ELECTING && split_goes_on(split))
         divide_read_ahead(seeding_divide(split->seeding));
     if (!split_goes_on(split))
-        return split_give_up(split, -SKEIN_ECANCELED, "it was called off");
+        return split_give_up(split, -SKEIN_ECANCELED, "it was cancelled");
     split->is_idle = true;
     for (uint32_t i = 0; i < split->child_count; i++)
         wire_put_u64(&split->children[i].batch, split->children[i].term);
@@ -203,7 +203,8 @@ feed_until(struct split *split, bool (*is_done)(const struct split *split))
         if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns &&
             fence_generation(split->replica) != split->fence_generation) {
             sometimes("split.fence_late");
-            return split_give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the source");
+            return split_give_up(split, -SKEIN_ETIMEDOUT,
+                                 "the source has not applied the split's fence entry");
         }
         if (split->state == SPLIT_ELECTING)
             rc = skein_sleep(until_ns);
@@ -336,7 +337,7 @@ write_first_states(struct split *split)
     if (rc < 0 || (rc = open_seeding(split)) < 0)
         return split_give_up(split, rc, "the parent is not ready");
     rc = seeding_run(split->seeding, split->why);
-    return split_goes_on(split) ? rc : split_give_up(split, -SKEIN_ECANCELED, "it was called off");
+    return split_goes_on(split) ? rc : split_give_up(split, -SKEIN_ECANCELED, "it was cancelled");
 }
 
 /* A crash leaves files that no replica has opened, and that the next start deletes. */

@@ -26,7 +26,7 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
             split_give_up(split, -SKEIN_EAGAIN, "the source has installed a snapshot");
     if (split->copy.tail_bytes > split->shard->part_replica_options.catchup_log_bytes)
         split->copy.broken =
-            split_give_up(split, -SKEIN_ETOOBIG, "more is written than --catchup-log-bytes");
+            split_give_up(split, -SKEIN_ETOOBIG, "the writes exceed --catchup-log-bytes");
     /* The child's members may be too old for the edition that this entry announces. */
     if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
         split->copy.broken =

@@ -50,8 +50,9 @@ find_in_discovery(const struct skein_cluster *cluster, const struct sink *sink)
     const char *why = discovery_failure(cluster->discovery, &name);
     if (why)
         say(sink,
-            (struct admin_finding){"discovery", false, name,
-                                   "check that name and the resolver; new nodes need them"},
+            (struct admin_finding){
+                "discovery", false, name,
+                "check that name and the resolver; new nodes need discovery to join"},
             "discovery gets no answer for %s: %s", name, why);
     if (!is_recent(cluster->refusal.time_ns, REFUSAL_NS))
         return;
@@ -88,7 +89,7 @@ say_stuck(const struct profile *spare, const struct sink *sink)
         (struct admin_finding){"standby_unusable", true, addr,
                                "read its log, and let the members reach that peer address over UDP "
                                "and TCP; or stop it"},
-        "the standby at %s was called, but has not joined", addr);
+        "the standby at %s was asked to join, but has not joined", addr);
 }
 
 static void

@@ -52,8 +52,8 @@ choose_timeline(const struct ship_inventory *inventory, const char *prefix,
             snprintf(out_why, 512, "timelines %.8s and %.8s %s; choose one with --timeline",
                      choice->timeline->id, timeline->id,
                      time_ms == SHIP_LATEST
-                         ? "could both be meant: the later is not known to continue the earlier, "
-                           "and may be a new, empty cluster"
+                         ? "could both be meant: the later one is not known to continue the "
+                           "earlier one, and may be a new, empty cluster"
                          : "were both shipped at that time");
             return -SKEIN_EIDENTITY;
         }

@@ -193,8 +193,8 @@ take_files(struct place *place, bool warns, const struct place_files *files,
             timeline->has_parts = true;
         } else if (warns && !is_cursor(name) && foreign_count++ < FOREIGN_COUNT_MAX) {
             place_say(place, PLACE_WARNING,
-                      "'history/%s/%s' is foreign: it is no piece of that timeline, and is neither "
-                      "used nor removed",
+                      "'history/%s/%s' is foreign: it is not a piece of that timeline, and is "
+                      "neither used nor removed",
                       timeline->id, name);
         }
     }
@@ -302,7 +302,7 @@ add_timeline(struct place *place, bool warns, const char *id, struct ship_invent
     if (rc == -ENODATA)
         place_say(
             place, PLACE_ERROR,
-            "history/%s/cursor is listed, but cannot be read; check the right to read objects",
+            "history/%s/cursor is listed, but cannot be read; check the permission to read objects",
             timeline.id);
     if (rc == -ENOENT) {
         place_say(place, PLACE_ERROR, "history/%s exists, but the store answers \"not found\"",

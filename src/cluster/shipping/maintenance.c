@@ -142,13 +142,14 @@ is_base_due(const struct shipper *shipper, const struct look *look)
         if (timeline && timeline->hole_count > 0)
             what = ship_hole_text(&timeline->holes[timeline->hole_count - 1]);
         place_say(place, PLACE_ERROR,
-                  "pieces have gone from BACKUP_TO, so a new backup follows: %s", what.text);
+                  "pieces have disappeared from BACKUP_TO, so a new backup follows: %s", what.text);
         return true;
     }
     const struct ship_piece *base = &look->present->base;
     if (base->number <= timeline->reused_number &&
         timeline->reused_number < timeline->last_number) {
-        place_say(place, PLACE_WARNING, "the numbering had begun again, so a new backup follows");
+        place_say(place, PLACE_WARNING,
+                  "the numbering of the pieces had restarted, so a new backup follows");
         return true;
     }
     if (needs_other_key(shipper, look)) {

@@ -49,8 +49,8 @@ remedy(int rc)
 {
     switch (rc) {
     case -ENOSYS:
-        return "the kernel has no io_uring that suffices (Linux 6.1 or newer), or a filter hides "
-               "it";
+        return "the kernel has no usable io_uring (Linux 6.1 or newer is needed), or a filter "
+               "hides it";
     case -EPERM:
     case -EACCES:
         return "the kernel refuses io_uring to this process (sysctl kernel.io_uring_disabled, or a "

@@ -54,7 +54,7 @@ skein_map_open(struct skein_map **out_map, int handle, uint64_t offset, uint64_t
                   "`offset` is not aligned; round it down as skein/file_map.h says");
     USAGE_REQUIRE(bytes > 0, "the size is 0; pass at least 1");
     USAGE_REQUIRE(flags == SKEIN_FILE_RDONLY || flags == SKEIN_FILE_RDWR,
-                  "the flags are no access mode; pass SKEIN_FILE_RDONLY or SKEIN_FILE_RDWR");
+                  "the flags are not an access mode; pass SKEIN_FILE_RDONLY or SKEIN_FILE_RDWR");
     struct skein_map *map = mem_zalloc(sizeof(*map));
     *map = (struct skein_map){.handle = handle, .flags = flags, .offset = offset, .bytes = bytes};
     OBJECT_OPEN(map);

@@ -58,7 +58,7 @@ parse_line(const char *line, size_t bytes, struct skein_io_properties *propertie
         return NULL;
     const char *equals = memchr(line, '=', bytes);
     if (!equals)
-        return "a line is: name = number";
+        return "each line must be: name = number";
     const char *name = line, *value = equals + 1;
     size_t name_bytes = (size_t)(equals - line), value_bytes = bytes - name_bytes - 1;
     trim(&name, &name_bytes);
@@ -68,9 +68,9 @@ parse_line(const char *line, size_t bytes, struct skein_io_properties *propertie
             continue;
         uint64_t number = number_of(value, value_bytes);
         if (seen[i])
-            return "the name stands there twice";
+            return "the name appears twice";
         if (number == 0)
-            return "the number is a whole one above 0, of at most 18 digits";
+            return "the number must be a whole number above 0, of at most 18 digits";
         seen[i] = true;
         memcpy((char *)properties + fields[i].offset, &number, sizeof(number));
         return NULL;

@@ -13,7 +13,7 @@
 int
 skein_socket_listen(const struct skein_addr *addr, int backlog)
 {
-    USAGE_REQUIRE(backlog > 0, "`backlog` is below 1; pass 128, say");
+    USAGE_REQUIRE(backlog > 0, "`backlog` is below 1; pass a number such as 128");
     struct backend_op op = {.kind = BACKEND_LISTEN, .addr = *addr, .backlog = backlog};
     return (int)await_op(&op, SKEIN_NEVER);
 }

@@ -317,7 +317,7 @@ skein_child_read(struct skein_child *child, enum skein_child_stream stream, void
         "only the output of a child can be read; pass SKEIN_CHILD_STDOUT or SKEIN_CHILD_STDERR");
     USAGE_REQUIRE(
         child->pipes[stream] >= 0,
-        "that stream of the child is no pipe; open the child with SKEIN_CHILD_PIPE for it");
+        "that stream of the child is not a pipe; open the child with SKEIN_CHILD_PIPE for it");
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     for (;;) {

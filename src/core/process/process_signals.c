@@ -136,7 +136,7 @@ skein_signals_open(struct skein_signals **out_signals, const int *numbers, size_
 {
     sigset_t set, before;
     if (skein_shard_current() && skein_shard_backend()->ops->virtual_time) {
-        obs_log(OBS_INFO, "sim", "signals are not simulated", "fix=\"go on without them\"");
+        obs_log(OBS_INFO, "sim", "signals are not simulated", "fix=\"continue without them\"");
         return -ENOSYS;
     }
     sigemptyset(&set);

@@ -199,7 +199,7 @@ skein_group_open(struct skein_group **out_group, const struct skein_group_option
         return why_fail(-SKEIN_EINVALID, "set the name of the group, with 1 to %d bytes",
                         SKEIN_GROUP_NAME_BYTES_MAX);
     if (options->shares > SKEIN_GROUP_SHARES_MAX)
-        return why_fail(-SKEIN_EINVALID, "shares is at most %u", SKEIN_GROUP_SHARES_MAX);
+        return why_fail(-SKEIN_EINVALID, "shares must be at most %u", SKEIN_GROUP_SHARES_MAX);
     if (!parent_ok(options->parent))
         return why_fail(-SKEIN_EINVALID, "the parent must be a top-level group without fibers");
     if (find(shard, options->name))

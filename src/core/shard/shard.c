@@ -291,7 +291,7 @@ skein_hurry(bool on)
 {
     struct backend *backend = skein_shard_backend();
     USAGE_REQUIRE(on || backend->hurry_count > 0,
-                  "it is not on; match each false with an earlier true");
+                  "the setting is not enabled; match each false with an earlier true");
     backend->hurry_count = on ? backend->hurry_count + 1 : backend->hurry_count - 1;
 }
 

@@ -121,7 +121,7 @@ narrow(bool *allowed, const char *cpus, char why[SKEIN_WHY_BYTES])
 {
     bool wanted[PLACEMENT_CPU_MAX];
     if (placement_list_parse(cpus, wanted, PLACEMENT_CPU_MAX) < 0) {
-        snprintf(why, SKEIN_WHY_BYTES, "cpus: \"%.100s\" is no list of processors like 0-3,8",
+        snprintf(why, SKEIN_WHY_BYTES, "cpus: \"%.100s\" is not a list of processors like 0-3,8",
                  cpus);
         return -SKEIN_EINVALID;
     }

@@ -43,10 +43,11 @@ remedy_for(int code)
     case -ENOMEM:
         return "raise the limit of memory (cgroup, ulimit -l) or use fewer shards";
     case -ENOSYS:
-        return "io_uring is missing here: Linux 6.1 or later has it; or let the backend be chosen";
+        return "io_uring is missing here: Linux 6.1 or later has it; or let the backend be chosen "
+               "automatically";
     case -EPERM:
         return "io_uring is refused here (sysctl kernel.io_uring_disabled, seccomp); or let the "
-               "backend be chosen";
+               "backend be chosen automatically";
     default:
         return "";
     }

@@ -12,7 +12,7 @@ read_mapped_bytes(const void *object)
 static const struct skein_metric rows[] = {
     {"skein_stacks_used", "Stacks of live fibers.", SKEIN_GAUGE,
      SKEIN_FIELD(struct stack_class_state, used_count)},
-    {"skein_stacks_free", "Stacks kept with their pages.", SKEIN_GAUGE,
+    {"skein_stacks_free", "Unused stacks that are cached with their memory.", SKEIN_GAUGE,
      SKEIN_FIELD(struct stack_class_state, free_count)},
     {"skein_stacks_mapped_bytes", "Address space of all stacks, guards included.", SKEIN_GAUGE,
      .read = read_mapped_bytes},

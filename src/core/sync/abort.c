@@ -38,7 +38,7 @@ void
 skein_abort_request_with(struct skein_abort *abort_source, int reason)
 {
     USAGE_INITIALIZED(abort_source, subscriptions.next, "skein_abort_init");
-    USAGE_REQUIRE(reason < 0, "the reason is no error code; pass a negative one");
+    USAGE_REQUIRE(reason < 0, "the reason is not an error code; pass a negative one");
     if (!abort_source->requested)
         abort_source->reason = reason;
     skein_abort_request(abort_source);

@@ -102,19 +102,20 @@ read_url(struct skein_db *db, struct db_url *url, int64_t *out_timeout_s)
     if (!why && (url->host_count > 0) == (db_url_param(url, "socket") != NULL))
         why = "it needs either hosts or ?socket=PATH";
     if (!why && timeout && !db_parse_int(timeout, strlen(timeout), out_timeout_s))
-        why = "connect_timeout is a number of seconds";
+        why = "connect_timeout must be a number of seconds";
     if (!why && target && strcmp(target, "any") != 0 && strcmp(target, "read-write") != 0)
-        why = "target_session_attrs is any or read-write";
+        why = "target_session_attrs must be any or read-write";
     const char *counted = db_url_param(url, "row_count");
     if (!why && counted && strcmp(counted, "matched") != 0 && strcmp(counted, "changed") != 0)
-        why = "row_count is matched or changed";
+        why = "row_count must be matched or changed";
     if (why)
         return db_fail(db, -SKEIN_EINVALID, "malformed MySQL URL: %s", why);
     if (db_url_unknown_param(url, known))
-        return db_fail(db, -SKEIN_EINVALID,
-                       "unknown URL parameter \"%s\"; there are socket, sslmode, sslrootcert, "
-                       "sslcert, sslkey, row_count, connect_timeout and target_session_attrs",
-                       db_url_unknown_param(url, known));
+        return db_fail(
+            db, -SKEIN_EINVALID,
+            "unknown URL parameter \"%s\"; the parameters are socket, sslmode, sslrootcert, "
+            "sslcert, sslkey, row_count, connect_timeout and target_session_attrs",
+            db_url_unknown_param(url, known));
     return 0;
 }
 

@@ -110,7 +110,8 @@ db_mysql_set_tls(struct mariadb *my, const struct db_url *url, const char *host)
     const my_bool yes = 1, verifies = strcmp(mode, "verify-full") == 0 ? 1 : 0;
     my->tls = verifies || strcmp(mode, "require") == 0;
     if (!my->tls && strcmp(mode, "disable") != 0)
-        return db_fail(&my->base, -SKEIN_EINVALID, "sslmode is disable, require or verify-full");
+        return db_fail(&my->base, -SKEIN_EINVALID,
+                       "sslmode must be disable, require or verify-full");
     if (ca && !verifies)
         return db_fail(&my->base, -SKEIN_EINVALID, "sslrootcert needs sslmode=verify-full");
     mysql_options(my->conn, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verifies);

@@ -354,7 +354,8 @@ postgres_start_copy(struct postgres *pg, const char *sql, ExecStatusType directi
     if (rc == 0 && PQresultStatus(result) != direction) {
         rc = drain(pg, check_result(pg, result));
         if (rc == 0)
-            rc = db_fail(&pg->base, -SKEIN_EINVALID, "the COPY has run, but not with the client");
+            rc = db_fail(&pg->base, -SKEIN_EINVALID,
+                         "the COPY has run, but it transferred no data to or from the client");
     }
     PQclear(result);
     return rc;

@@ -67,7 +67,7 @@ redis_configure(struct skein_redis *redis, const char *text, struct skein_redis_
     const struct skein_redis_options *options = &redis->options;
     struct db_url *url = &redis->url;
     if (options->protocol != 2 && options->protocol != 3)
-        return redis_fail(reply, -SKEIN_EINVALID, "the option `protocol` is 2 or 3");
+        return redis_fail(reply, -SKEIN_EINVALID, "the option `protocol` must be 2 or 3");
     const char *why = db_url_parse(url, text);
     if (why)
         return malformed(reply, why);
@@ -76,13 +76,14 @@ redis_configure(struct skein_redis *redis, const char *text, struct skein_redis_
     if (!secure && !is_unix && strcmp(url->scheme, "redis") != 0)
         return malformed(reply, "it must begin with redis://, rediss:// or redis+unix://");
     if (db_url_unknown_param(url, known))
-        return redis_fail(reply, -SKEIN_EINVALID,
-                          "unknown URL parameter \"%s\"; there are db, cacert, cert and key",
-                          db_url_unknown_param(url, known));
+        return redis_fail(
+            reply, -SKEIN_EINVALID,
+            "unknown URL parameter \"%s\"; the parameters are db, cacert, cert and key",
+            db_url_unknown_param(url, known));
     const char *database = !is_unix && *url->path ? url->path : db_url_param(url, "db");
     int64_t number = 0;
     if (database && (!db_parse_int(database, strlen(database), &number) || number < 0))
-        return malformed(reply, "the database is a number");
+        return malformed(reply, "the database must be a number");
     redis->database = number > 0 ? database : NULL;
     int rc = add_nodes(redis, is_unix, reply);
     return rc < 0 ? rc : set_tls(redis, secure, reply);

@@ -73,7 +73,7 @@ db_check_target(const char *url, const struct db_driver **out_driver,
     }
     return db_error_set(
         out_error, -SKEIN_EINVALID,
-        "a database URL begins with postgresql://, mysql://, mariadb:// or sqlite:");
+        "a database URL must begin with postgresql://, mysql://, mariadb:// or sqlite:");
 }
 
 static void

@@ -192,7 +192,7 @@ block_next(struct checkpoint_reader *reader)
         return 0;
     /* The buffer holds more than a footer, so it would show any trailing bytes. */
     if (reader->buffer_bytes != reader->next_at)
-        return reader_fail(reader, -SKEIN_ECORRUPT, "there are bytes behind the footer");
+        return reader_fail(reader, -SKEIN_ECORRUPT, "there are bytes after the footer");
     return -SKEIN_EEOF;
 }
 
@@ -248,12 +248,12 @@ checkpoint_finish(struct checkpoint_reader *reader)
     if (reader->failed < 0)
         return reader->failed;
     if (reader->content_bytes > 0)
-        return reader_fail(reader, -SKEIN_ECORRUPT, "there is more content than was wanted");
+        return reader_fail(reader, -SKEIN_ECORRUPT, "there is more content than expected");
     int rc = block_next(reader);
     if (rc == -SKEIN_EEOF)
         return 0;
     if (rc == 0)
-        return reader_fail(reader, -SKEIN_ECORRUPT, "there is more content than was wanted");
+        return reader_fail(reader, -SKEIN_ECORRUPT, "there is more content than expected");
     return rc;
 }
 

@@ -68,7 +68,7 @@ decode(const uint8_t *head, uint64_t file_bytes, const char *path, struct checkp
         lay_out(head, file_bytes, set))
         return 0;
     snprintf(out_why, 512, "%.300s is damaged at byte 0: %s", path,
-             intact ? "the parts are not as long as the file"
+             intact ? "the sizes of the parts do not add up to the size of the file"
                     : "the head's checksum does not match");
     return -SKEIN_ECORRUPT;
 }

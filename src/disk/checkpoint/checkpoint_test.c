@@ -169,7 +169,7 @@ refused_main(void *arg)
     memcpy(longer, file, bytes);
     disk_test_write(path, longer, bytes + 1);
     assert_int_equal(checkpoint_try(path, 5000, why), -SKEIN_ECORRUPT);
-    assert_non_null(strstr(why, "behind the footer"));
+    assert_non_null(strstr(why, "after the footer"));
     file[12] = 9;
     uint32_t crc = crc32c(0, file + 4, 4092);
     wire_store(file, crc, 4);

@@ -63,7 +63,7 @@ fault_of(const struct skein_http_client_options *options)
 {
     const char *agent = options->user_agent;
     if (options->protocol > SKEIN_HTTP_2)
-        return "protocol is no enum skein_http_protocol";
+        return "protocol is not a value of enum skein_http_protocol";
     if (options->head_bytes_max < 256 || options->head_bytes_max > 1 << 20)
         return "head_bytes_max is 256 to 1048576";
     if (options->backend_count > options->pool.target_count_max)
@@ -119,12 +119,12 @@ skein_http_client_open(struct skein_http_client **out_client,
     bool direct = options->backend_count > 0 || options->connect;
     int rc = direct ? 0 : http_proxies_init(&client->proxies, options);
     if (rc < 0)
-        why_fail(
-            rc,
-            "a proxy, in the options or the environment, is http://[USER:PASSWORD@]HOST[:PORT]");
+        why_fail(rc, "a proxy, in the options or the environment, must be "
+                     "http://[USER:PASSWORD@]HOST[:PORT]");
     for (uint32_t i = 0; i < options->backend_count; i++)
         if (!http_backend_parse(options->backends[i], &client->backends[i]))
-            rc = why_fail(-SKEIN_EINVALID, "a backend is HOST:PORT or unix:PATH, not \"%.100s\"",
+            rc = why_fail(-SKEIN_EINVALID,
+                          "a backend must be HOST:PORT or unix:PATH, not \"%.100s\"",
                           options->backends[i]);
     /* The caller's TLS options are only borrowed for this call. */
     if (rc == 0 && options->tls)

@@ -30,7 +30,7 @@ skein_http_limiter_open(struct skein_http_limiter **out_limiter,
     if (!(options->per_second >= 0.0001 && options->per_second <= 1e9))
         return why_fail(-SKEIN_EINVALID, "set per_second to a rate from 0.0001 to 1e9");
     if (burst / options->per_second > 1e9)
-        return why_fail(-SKEIN_EINVALID, "burst_count is at most 1e9 times per_second");
+        return why_fail(-SKEIN_EINVALID, "burst_count must be at most 1e9 times per_second");
     struct skein_http_limiter *limiter = mem_zalloc(sizeof(*limiter));
     OBJECT_OPEN(limiter);
     limiter->paid_ns = mem_zalloc(sizeof(*limiter->paid_ns) << BUCKET_BITS);

@@ -28,8 +28,9 @@ static const struct skein_metric front_rows[] = {
      SKEIN_COUNTER, SKEIN_FIELD(struct http_front, stats.flood_count)},
     {"skein_http_handshake_failures_total", "Connections whose TLS handshake failed.",
      SKEIN_COUNTER, SKEIN_FIELD(struct http_front, stats.handshake_failed_count)},
-    {"skein_http_buffered_bytes", "Memory of heads and bodies, within memory_bytes_max.",
-     SKEIN_GAUGE, SKEIN_FIELD(struct http_front, budget.used_bytes)},
+    {"skein_http_buffered_bytes",
+     "Memory used by headers and bodies, which is limited by memory_bytes_max.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct http_front, budget.used_bytes)},
     {"skein_http_memory_refusals_total", "Allocations refused by memory_bytes_max.", SKEIN_COUNTER,
      SKEIN_FIELD(struct http_front, budget.refused_count)},
 };
@@ -45,8 +46,9 @@ struct http_route_stats {
 };
 
 static const struct skein_metric duration_row = {
-    "skein_http_route_duration_seconds", "Time from a request's head to the end of its response.",
-    SKEIN_HISTOGRAM, SKEIN_FIELD(struct http_route_stats, duration), .decimals = 9};
+    "skein_http_route_duration_seconds",
+    "Time from the arrival of a request's headers to the end of its response.", SKEIN_HISTOGRAM,
+    SKEIN_FIELD(struct http_route_stats, duration), .decimals = 9};
 static const struct skein_metric route_responses_row = {
     "skein_http_route_responses_total", "Responses, by route and by the class of their status.",
     SKEIN_COUNTER, 0, 8};

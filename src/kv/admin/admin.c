@@ -149,7 +149,7 @@ has_room(struct kv_server *server, struct skein_admin_key_call *call)
     if (admission == ADMISSION_ADMIT)
         return true;
     shortage->refused_total++;
-    snprintf(call->why, sizeof(call->why), "a node is short of %s; delete keys or make room",
+    snprintf(call->why, sizeof(call->why), "a node is short of %s; delete keys or add capacity",
              kv_target_lack(server, &target) == KV_LACKS_DISK ? "disk space" : "memory");
     return false;
 }

@@ -350,7 +350,7 @@ read_range(struct reader *reader, const struct type *type, struct kv_arg key, co
     char last[24];
     if (!kv_resp_integer(cursor, strlen(cursor), &first) || first < 0 ||
         first > ADMIN_INTEGER_MAX) {
-        fail(reader, -SKEIN_EREFUSED, "the cursor is not one of this key");
+        fail(reader, -SKEIN_EREFUSED, "the cursor does not belong to this key");
         return json_null();
     }
     /* The range is inclusive, and its extra element shows whether there is another page. */

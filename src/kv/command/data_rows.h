@@ -302,9 +302,9 @@ ROW("pexpireat", pexpireat, -3, WRITE, F_WRITE | F_FAST, ONE, GENERIC, "key unix
 ROW("pexpiretime", pexpiretime, 2, READ, F_READONLY | F_FAST, ONE, GENERIC, "key",
     "Get a key's expiry in milliseconds.")
 ROW("pfadd", pfadd, -2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HYPERLOGLOG, "key [element]+",
-    "Add elements to an estimate.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
+    "Add elements to a HyperLogLog.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("pfcount", pfcount, -2, READ, F_READONLY, ALL, HYPERLOGLOG, "key+",
-    "Estimate the distinct elements.", .edition = 3, .reach = KV_REACH_SKETCHES)
+    "Estimate the number of distinct elements.", .edition = 3, .reach = KV_REACH_SKETCHES)
 ROW("pfmerge", pfmerge, -2, WRITE, F_WRITE | F_DENYOOM, ALL, HYPERLOGLOG, "destination [source]+",
     "Merge estimates.", .edition = 3, .uses = {RW | ACCESS | INSERT, RO | ACCESS},
     .reach = KV_REACH_SKETCHES)
@@ -437,7 +437,7 @@ ROW("xautoclaim", xautoclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "Take over idle pending entries.", .edition = 3, .uses = {RW | DELETE},
     .reach = KV_REACH_COUNTED, .growth = KV_GROWS_UNKNOWN)
 ROW("xcfgset", xcfgset, -2, WRITE, F_WRITE | F_FAST, ONE, STREAM,
-    "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "Set how much XADD IDMP remembers.",
+    "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "Set how many IDs XADD IDMP remembers, and for how long.",
     .edition = 7, .uses = {RW | UPDATE}, .reach = KV_REACH_PENDING, .brief = true)
 ROW("xclaim", xclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group consumer min-idle-ms id+ [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] "
@@ -446,7 +446,7 @@ ROW("xclaim", xclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
 ROW("xdel", xdel, -3, WRITE, F_WRITE | F_FAST, ONE, STREAM, "key id+", "Delete entries.",
     .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("xdelex", xdelex, -5, WRITE, F_WRITE | F_FAST, ONE, STREAM,
-    "key [KEEPREF|DELREF|ACKED] IDS numids id+", "Delete entries, with regard to their groups.",
+    "key [KEEPREF|DELREF|ACKED] IDS numids id+", "Delete entries, and choose what happens to references in consumer groups.",
     .edition = 6, .uses = {RW | DELETE})
 ROW("xgroup", xgroup, -2, WRITE, F_WRITE | F_DENYOOM, SECOND, STREAM,
     "<CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER> key group [arg]+", "Manage consumer groups.",

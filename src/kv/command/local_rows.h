@@ -70,7 +70,7 @@ ROW("lastsave", lastsave, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, SERVER, "",
     "Get the time up to which acknowledged writes are on disk.", .categories = ADMIN | READ_ONLY,
     .needs = KV_NEEDS_DATA)
 ROW("latency", latency, -2, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
-    "<LATEST|HISTORY|RESET> [event]+", "Read when commands were slow.",
+    "<LATEST|HISTORY|RESET> [event]+", "Report the recorded latency spikes.",
     SUBCOMMANDS({"history/3 latest/2 reset"},
                 {"help/2", ADMIN_ONLY}))
 ROW("module", module, -2, F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER, "LIST",
@@ -104,7 +104,7 @@ ROW("readwrite", readwrite, 1, F_LOADING | F_STALE | F_FAST, NO_KEYS, CLUSTER, "
 ROW("replconf", replconf, -1, F_ADMIN | F_NOSCRIPT | F_LOADING | F_STALE, NO_KEYS, SERVER,
     "[option value]+", "Prepare a connection for SYNC.")
 ROW("reset", reset, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST | F_NO_AUTH | F_ALLOW_BUSY,
-    NO_KEYS, CONNECTION, "", "Make the connection like a new one.", .for_subscribers = true)
+    NO_KEYS, CONNECTION, "", "Reset the connection to its initial state.", .for_subscribers = true)
 ROW("role", role, 1, F_NOSCRIPT | F_LOADING | F_STALE | F_FAST, NO_KEYS, SERVER, "",
     "Report that this node takes writes.", .categories = ADMIN | READ_ONLY, .needs = KV_NEEDS_DATA)
 ROW("save", save, 1, F_ADMIN | F_NOSCRIPT | F_NO_MULTI, NO_KEYS, SERVER, "",

@@ -150,7 +150,7 @@ read_node(struct loading *loading)
     next_integer(loading, &packed);
     for (; count > 0 && !reader->failure; count--)
         read_entry(loading, &packed, base);
-    require(loading, !wire_left(&packed.in), "more entries than it says");
+    require(loading, !wire_left(&packed.in), "more entries than it declares");
 }
 
 static void

@@ -39,16 +39,16 @@ static const struct skein_metric tls_rows[] = {
     {"skein_kv_tls_handshakes_pending", "TLS handshakes in progress.", SKEIN_GAUGE,
      FIELD(tls_stats.pending_count)},
     {"skein_kv_tls_certificate_expiry_seconds",
-     "When the certificate or an intermediate expires, since 1970.", SKEIN_GAUGE,
+     "When the certificate or an intermediate expires, in Unix time.", SKEIN_GAUGE,
      FIELD(tls_watch.certificate_expiry_s)},
 };
 
 static const struct skein_metric authority_row = {
     "skein_kv_tls_authority_expiry_seconds",
-    "When the first valid authority of client certificates expires, since 1970.", SKEIN_GAUGE,
+    "When the first valid authority of client certificates expires, in Unix time.", SKEIN_GAUGE,
     FIELD(tls_watch.authority_expiry_s)};
 static const struct skein_metric crl_row = {
-    "skein_kv_tls_crl_expiry_seconds", "When the first revocation list is overdue, since 1970.",
+    "skein_kv_tls_crl_expiry_seconds", "When the first revocation list is overdue, in Unix time.",
     SKEIN_GAUGE, FIELD(tls_watch.crl_expiry_s)};
 
 static const struct skein_metric failure_row = {"skein_kv_tls_failures_total",

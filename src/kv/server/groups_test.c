@@ -171,8 +171,9 @@ walk(void **state)
     assert_int_equal(fake_run_groups(walk_body, GROUPS), 0);
 }
 
-#define UNKNOWN                                                                                   \
-    "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader or the way " \
+#define UNKNOWN                                                                               \
+    "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader or the " \
+    "connection "                                                                             \
     "to it was lost); it may or may not have been applied\r\n"
 #define NOLEADER "-NOLEADER no leader within 5000 ms; the command was not applied, try again\r\n"
 

@@ -15,7 +15,7 @@ read_migrated_commands(const void *object)
 }
 
 static const struct skein_metric rows[] = {
-    {"skein_kv_commands_lent_total", "Commands served by another shard than the first.",
+    {"skein_kv_commands_lent_total", "Commands served by a shard other than the first.",
      SKEIN_COUNTER, .read = read_migrated_commands},
     {"skein_kv_connections", "Clients connected.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, clients.count)},

@@ -110,10 +110,11 @@ divided_mset(struct fake *fake)
                   "+OK\r\n+QUEUED\r\n" CROSSSLOT
                   "-EXECABORT Transaction discarded because of previous errors.\r\n");
     fake->rc_of[2] = -SKEIN_ENOLEADER;
-    fake_exchange(fake, "multi\r\nmset foo 1 bar 2\r\nexec\r\n",
-                  "+OK\r\n+QUEUED\r\n-UNKNOWN the outcome of this write is unknown (no answer in "
-                  "time, or the leader or the way to it was lost); it may or may not have been "
-                  "applied\r\n");
+    fake_exchange(
+        fake, "multi\r\nmset foo 1 bar 2\r\nexec\r\n",
+        "+OK\r\n+QUEUED\r\n-UNKNOWN the outcome of this write is unknown (no answer in "
+        "time, or the leader or the connection to it was lost); it may or may not have been "
+        "applied\r\n");
 }
 
 static void

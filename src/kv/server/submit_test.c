@@ -128,8 +128,9 @@ unfinished_commands(struct fake *fake)
     skein_close(handle);
 }
 
-#define UNKNOWN                                                                                   \
-    "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader or the way " \
+#define UNKNOWN                                                                               \
+    "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader or the " \
+    "connection "                                                                             \
     "to it was lost); it may or may not have been applied\r\n"
 #define NO_ANSWER "-NOLEADER no answer from a leader within 5000 ms; try again\r\n"
 

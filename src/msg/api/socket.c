@@ -167,13 +167,13 @@ fault_of(const struct skein_msg_options *options, enum skein_msg_pattern pattern
     if ((unsigned)options->compression > SKEIN_MSG_COMPRESS_LZ4)
         return "the compression algorithm is unknown";
     if (options->message_bytes_max > MESSAGE_BYTES_MAX)
-        return "message_bytes_max is at most 1 GiB";
+        return "message_bytes_max must be at most 1 GiB";
     if (options->request_count_max > REQUEST_COUNT_MAX)
-        return "request_count_max is at most 268,435,456";
+        return "request_count_max must be at most 268,435,456";
     if (options->reconnect_ns_min > options->reconnect_ns_max)
         return "reconnect_ns_min exceeds reconnect_ns_max";
     if (options->heartbeat_ns < MS_NS)
-        return "heartbeat_ns is at least one millisecond";
+        return "heartbeat_ns must be at least one millisecond";
     if (options->heartbeat_ns != SKEIN_NEVER &&
         options->heartbeat_timeout_ns <= options->heartbeat_ns)
         return "heartbeat_timeout_ns must exceed heartbeat_ns";
@@ -231,7 +231,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     struct skein_shard *shard = skein_shard_current();
     if (!shard)
         return msg_explain(-SKEIN_EINVALID, out_why,
-                           "this thread is no shard; use skein/msg_thread.h, or open the socket "
+                           "this thread is not a shard; use skein/msg_thread.h, or open the socket "
                            "within skein_runtime_run");
     struct skein_msg_options filled = options ? *options : (struct skein_msg_options){0};
     fill_defaults(&filled, pattern);
@@ -294,7 +294,7 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
     case SKEIN_MSG_IPC_MODE:
         if (value > 0777)
             return msg_explain(-SKEIN_EINVALID, out_why,
-                               "ipc_mode is at most 0777; write it in octal");
+                               "ipc_mode must be at most 0777; write it in octal");
         socket->given.ipc_mode = (uint32_t)value;
         break;
     default:

@@ -93,8 +93,9 @@ run_client(struct exchange *exchange, const char *name)
         return fail(exchange, -EACCES, "the peer refused the secret");
     if ((rc = get(exchange, proof, PROOF_BYTES)) < 0)
         return rc;
-    return proves(exchange, 'S', proof) ? 0
-                                        : fail(exchange, -EACCES, "the peer has another secret");
+    return proves(exchange, 'S', proof)
+               ? 0
+               : fail(exchange, -EACCES, "the peer has a different secret");
 }
 
 static int

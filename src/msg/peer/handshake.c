@@ -90,7 +90,8 @@ sniff(struct msg_peer *peer, uint8_t *out_byte, uint64_t *deadline_ns)
 {
     ssize_t n = read_first_byte(peer, out_byte, deadline_ns);
     if (n == 0)
-        return msg_peer_fail(peer, -SKEIN_EEOF, "the peer closed the connection without a word");
+        return msg_peer_fail(peer, -SKEIN_EEOF,
+                             "the peer closed the connection without sending anything");
     if (n == -SKEIN_ETIMEDOUT)
         return msg_peer_fail(peer, (int)n, "the peer sent nothing within handshake_ns");
     if (n < 0)

@@ -209,7 +209,8 @@ check_in(enum skein_dns_family family, const struct skein_msg_place *place, char
         rc = skein_msg_address_split(place->address, host, &port, out_why);
     if (rc == 0 && msg_address_literal_in(host, port, family, &addr) &&
         !msg_address_has_family(&addr, family))
-        return msg_explain(-SKEIN_EINVALID, out_why, "this is no IPv%d address; tcp:// takes both",
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "this is not an IPv%d address; tcp:// takes both",
                            family == SKEIN_DNS_V4 ? 4 : 6);
     return rc;
 }

@@ -194,7 +194,8 @@ prepare(void *arg, struct skein_stream **stream, char out_why[SKEIN_MSG_WHY_BYTE
     *stream = !ws ? NULL : speaks_sp(ws) ? ws_stream_of_records(ws) : skein_ws_stream(ws);
     if (ws)
         return 0;
-    snprintf(out_why, SKEIN_MSG_WHY_BYTES, "no WebSocket request for this path and pattern came");
+    snprintf(out_why, SKEIN_MSG_WHY_BYTES,
+             "no WebSocket request for this path and pattern arrived");
     return skein_cancelled()               ? -SKEIN_ECANCELED
            : skein_now_ns() >= deadline_ns ? -SKEIN_ETIMEDOUT
                                            : -SKEIN_EPROTO;

@@ -306,7 +306,8 @@ on_unusual(struct msg_peer *peer, const struct frame *frame, const uint8_t *body
         if (!peer->endpoint->place.listens || peer->state == PEER_HANDSHAKE || peer->extended)
             msg_control_on_frame(peer, frame, body);
         else
-            msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a control frame without an offer");
+            msg_peer_fail(peer, -SKEIN_EPROTO,
+                          "the peer sent a control frame without having offered extensions");
         return false;
     }
     if (peer->state == PEER_HANDSHAKE && peer->endpoint->place.listens &&

@@ -37,9 +37,9 @@ skein_dns_open(struct skein_dns **out_dns, const struct skein_dns_options *optio
     const struct skein_dns_options own = dns_options_complete(options);
     options = &own;
     if (options->server_count > DNS_SERVERS_MAX)
-        return why_fail(-SKEIN_EINVALID, "server_count is at most %d", (int)DNS_SERVERS_MAX);
+        return why_fail(-SKEIN_EINVALID, "server_count must be at most %d", (int)DNS_SERVERS_MAX);
     if (options->attempt_count > 100)
-        return why_fail(-SKEIN_EINVALID, "attempt_count is at most 100");
+        return why_fail(-SKEIN_EINVALID, "attempt_count must be at most 100");
     struct skein_dns *dns = mem_zalloc(sizeof(*dns));
     OBJECT_OPEN(dns);
     dns->shard = skein_shard_current();

@@ -28,9 +28,10 @@ skein_balancer_open(struct skein_balancer **out_balancer,
     const struct skein_balancer_options own = balancer_options_complete(options);
     options = &own;
     if (options->kind > SKEIN_BALANCER_RESPONSE_TIME)
-        return why_fail(-SKEIN_EINVALID, "the balancer's kind is no enum skein_balancer_kind");
+        return why_fail(-SKEIN_EINVALID,
+                        "the balancer's kind is not a value of enum skein_balancer_kind");
     if (options->target_count_max > SKEIN_BALANCER_TARGETS_MAX)
-        return why_fail(-SKEIN_EINVALID, "target_count_max is at most 1024");
+        return why_fail(-SKEIN_EINVALID, "target_count_max must be at most 1024");
     struct skein_balancer *balancer =
         mem_zalloc(sizeof(*balancer) + options->target_count_max * sizeof(struct balancer_target));
     OBJECT_OPEN(balancer);

@@ -68,12 +68,14 @@ pool_options_fault(const struct skein_pool_options *options)
     if (options->conn_count_min > options->conn_count_max)
         return "conn_count_min exceeds conn_count_max";
     if (options->target_count_max > SKEIN_BALANCER_TARGETS_MAX)
-        return "target_count_max is at most 1024";
+        return "target_count_max must be at most 1024";
     if (options->net.backlog < 0)
         return "net.backlog is negative";
     if (skein_breaker_init(&breaker, &options->breaker, 0) < 0)
-        return "breaker.failure_per_mille is at most 1000, and breaker.open_ns at most open_ns_max";
+        return "breaker.failure_per_mille must be at most 1000, and breaker.open_ns at most "
+               "open_ns_max";
     if (skein_retry_init(&retry, &options->retry) < 0)
-        return "retry.ratio_per_mille is at most 1000, and retry.delay_ns at most delay_ns_max";
+        return "retry.ratio_per_mille must be at most 1000, and retry.delay_ns at most "
+               "delay_ns_max";
     return NULL;
 }

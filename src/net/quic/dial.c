@@ -127,7 +127,7 @@ check(struct skein_quic *quic, const struct quic_dial *dial, struct skein_tls_er
                        "the peer needs an address, or a key and an endpoint that uses a relay");
     if (!quic_budget_has_room(quic))
         return explain(error, SKEIN_TLS_OVERLOAD, -SKEIN_ENOMEM,
-                       "the endpoint's budget_bytes are promised to other connections");
+                       "the endpoint's budget_bytes are reserved for other connections");
     return 0;
 }
 

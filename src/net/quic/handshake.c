@@ -93,7 +93,7 @@ on_handshake_completed(ngtcp2_conn *ng, void *arg)
     struct quic_listener *listener = NULL;
     if (!note_protocol(conn) ||
         (!conn->dialed && !(listener = quic_find_listener(quic, conn->protocol)))) {
-        quic_conn_explain(conn, SKEIN_TLS_ALPN, "the peer named no application protocol of ours");
+        quic_conn_explain(conn, SKEIN_TLS_ALPN, "the peer named none of our application protocols");
         return refuse(conn, -SKEIN_EPROTO, GNUTLS_A_NO_APPLICATION_PROTOCOL);
     }
     compat_tolerate_retired_ids(ng);

@@ -155,12 +155,12 @@ tls_expiry_metrics_add(struct tls_expiry_metrics *metrics, struct skein_tls *tls
     /* A port may be registered twice, by its server and by its node, and times must not add up. */
     static const struct skein_metric rows[] = {
         {"skein_tls_certificate_expiry_seconds",
-         "When the certificate or an intermediate expires, since 1970.", SKEIN_GAUGE,
+         "When the certificate or an intermediate expires, in Unix time.", SKEIN_GAUGE,
          .merge = SKEIN_MERGE_MAX, .read = read_certificate},
         {"skein_tls_authority_expiry_seconds",
-         "When the first valid authority of client certificates expires, since 1970.", SKEIN_GAUGE,
-         .merge = SKEIN_MERGE_MAX, .read = read_authority},
-        {"skein_tls_crl_expiry_seconds", "When the first revocation list is overdue, since 1970.",
+         "When the first valid authority of client certificates expires, in Unix time.",
+         SKEIN_GAUGE, .merge = SKEIN_MERGE_MAX, .read = read_authority},
+        {"skein_tls_crl_expiry_seconds", "When the first revocation list is overdue, in Unix time.",
          SKEIN_GAUGE, .merge = SKEIN_MERGE_MAX, .read = read_crl},
     };
     const struct skein_label label = {"port", port};

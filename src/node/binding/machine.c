@@ -407,7 +407,7 @@ skein_binding_report_unreadable(const char *why)
     struct binding *binding = current();
     char quoted[SKEIN_WHY_BYTES_MAX + 100];
     USAGE_REQUIRE(binding && why,
-                  "no callback runs, or `why` is NULL; pass a text from a callback");
+                  "no callback is running, or `why` is NULL; pass a text from a callback");
     adapter_note_unreadable();
     if (binding->checks) {
         binding->checks->fail(binding->checks, why, NULL);
@@ -593,7 +593,7 @@ binding_objection(const struct skein_binding_machine *machine,
     if ((extras->project || extras->description_bytes) &&
         !(extras->project && extras->encode_again && extras->description &&
           extras->description_bytes))
-        return "a description and project need each other, and the callback encode_again";
+        return "a description and project must be given together, with the callback encode_again";
     return extras->description_bytes > NODE_DESCRIPTION_BYTES_MAX
                ? "a description has at most 256 KiB"
                : NULL;

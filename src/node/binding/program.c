@@ -159,7 +159,8 @@ skein_binding_main_with(const struct skein_binding_program *program,
     USAGE_REQUIRE(program->machine && program->start && program->stop,
                   "the machine, `start` or `stop` is NULL; all are required");
     USAGE_INITIALIZED(program->gateway, internal, "skein_gateway_init");
-    USAGE_REQUIRE(!atomic_flag_test_and_set(&was_called), "a process runs one node; call it once");
+    USAGE_REQUIRE(!atomic_flag_test_and_set(&was_called),
+                  "a process can run only one node; call this function only once");
     binding_require_free_thread("skein_binding_main");
     const char *objection = binding_objection(program->machine, extras);
     if (objection) {

@@ -128,7 +128,8 @@ take_connection(const struct node_protocol *protocol, struct skein_quic_conn *co
     const struct replica_peer *peer = find_node(protocol->node, 0, &served->key);
     served->from = peer ? peer->node : 0;
     if (!is_allowed(served))
-        refuse(served, SKEIN_NODE_CLOSE_FORBIDDEN, "the key is not a node's, and lacks the role");
+        refuse(served, SKEIN_NODE_CLOSE_FORBIDDEN,
+               "the key does not belong to a node, and lacks the required role");
     else if (!has_room(cluster, served->from == 0) ||
              skein_spawn(&cluster->waits, "protocol", served_main, served, SKEIN_STACK_LARGE) < 0)
         refuse(served, SKEIN_NODE_CLOSE_UNAVAILABLE, "the node has too many connections");
@@ -172,7 +173,7 @@ explain(int rc)
     case -EOPNOTSUPP:
         return "it needs a build with QUIC, and a node with --key, a ticket or --discover";
     case -SKEIN_EINVALID:
-        return "a name has 1 to 31 bytes, and does not begin with \"" RESERVED_PREFIX "\"";
+        return "a name must have 1 to 31 bytes, and must not begin with \"" RESERVED_PREFIX "\"";
     case -SKEIN_EEXIST:
         return "it is being served already";
     case -SKEIN_ETOOBIG:

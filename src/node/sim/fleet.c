@@ -259,6 +259,6 @@ fleet_explain(const struct fleet *fleet, struct skein_sim_result *result)
     snprintf(
         result->why, sizeof result->why, "%s",
         fleet->has_only_new && !fleet->is_migrated
-            ? "the migration does not end"
-            : "the upgrade does not end, because a node no longer serves; see the nodes' logs");
+            ? "the migration does not finish"
+            : "the upgrade does not finish, because a node no longer serves; see the nodes' logs");
 }

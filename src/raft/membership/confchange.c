@@ -9,7 +9,7 @@ raft_refusal_text(enum raft_refusal refusal)
 {
     switch (refusal) {
     case RAFT_REFUSAL_NONE:
-        return "nothing stands against it";
+        return "the change is allowed";
     case RAFT_REFUSAL_ALREADY_JOINT:
         return "a joint change is in progress";
     case RAFT_REFUSAL_NO_VOTERS_TO_JOIN:
@@ -19,11 +19,11 @@ raft_refusal_text(enum raft_refusal refusal)
     case RAFT_REFUSAL_SIMPLE_WHILE_JOINT:
         return "a joint change is in progress and has to end first";
     case RAFT_REFUSAL_MORE_THAN_ONE:
-        return "more than one voter would come or go without a joint configuration";
+        return "more than one voter would be added or removed without a joint configuration";
     case RAFT_REFUSAL_NO_VOTERS_LEFT:
         return "no voter with the data would be left";
     case RAFT_REFUSAL_WITNESS:
-        return "a witness stays one, and a member with data does not become one";
+        return "a witness cannot become a member with data, nor the reverse";
     case RAFT_REFUSAL_TOO_MANY:
         return "there would be too many members";
     }

@@ -237,8 +237,8 @@ open_user(const struct adapter *adapter, const char *group_dir, void **out_user)
     if (adapter->extras.persist && skein_file_stat(dir, &stat) == 0) {
         return skein_machine_fail(
             -SKEIN_EIDENTITY,
-            "the state is on disk, but this node is to keep it in memory; "
-            "give the flags that it had, such as --store lmdb, or an empty directory");
+            "the state is on disk, but this node is configured to keep it in memory; give the "
+            "flags that it had, such as --store lmdb, or an empty directory");
     }
     return adapter->user.open(out_user, adapter->config);
 }
@@ -488,7 +488,7 @@ adapter_failure(void *machine, char out_why[512])
     if (rc == 0 && adapted->adapter->extras.failure)
         rc = adapted->adapter->extras.failure(adapted->user, out_why);
     if (rc < 0 && !out_why[0])
-        snprintf(out_why, 512, "the state machine cannot go on: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "the state machine cannot continue: %s", skein_error_text(rc));
     return rc;
 }
 

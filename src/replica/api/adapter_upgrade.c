@@ -172,7 +172,7 @@ adapter_problems(const struct adapter *adapter,
         out[count] = (struct adapter_problem){"old_edition", edition_fix};
         snprintf(out[count++].message, sizeof out->message,
                  "its program has edition %u, and applied commands of edition %u without asking "
-                 "for theirs",
+                 "for their edition",
                  adapter->user.edition, (unsigned)upgrade->old_edition);
     }
     if (is_recent(upgrade->slow_at_ns)) {

@@ -25,7 +25,7 @@
 #define REQUIRE_NOT_LENT(replica)  \
     USAGE_REQUIRE(                 \
         !(replica)->node->is_lent, \
-        "the handle is that of skein_node_replica; use the calls of skein/node.h instead")
+        "the handle comes from skein_node_replica; use the calls of skein/node.h instead")
 
 static int
 check(const struct skein_replica_options *options, const struct replica_peers *peers,
@@ -37,14 +37,14 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
     for (uint32_t i = 0; i < peers->count; i++)
         listed |= peers->list[i].node == options->node;
     if (name_bytes == 0 || name_bytes > 64)
-        what = "the cluster's name has 1 to 64 bytes";
+        what = "the cluster's name must have 1 to 64 bytes";
     else if (!listed)
         what = "this node's number is not among the peers";
     else if (!options->data_dir || !options->data_dir[0])
         what = "there is no data directory";
     else if (options->tick_ns &&
              (options->tick_ns < MS_NS || options->tick_ns > REPLICA_TICK_MS_MAX * MS_NS))
-        what = "a tick has 1 ms to 1 minute";
+        what = "a tick must last 1 ms to 1 minute";
     else if (options->command_bytes_max > REPLICA_COMMAND_BYTES_MAX)
         what = "commands may have at most 63 MiB";
     else if (options->election_ticks == 1 || options->election_ticks > REPLICA_ELECTION_TICKS_MAX)
@@ -52,7 +52,7 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
     else if (options->segment_bytes % 4096 != 0 ||
              options->segment_bytes > REPLICA_SEGMENT_BYTES_MAX ||
              (options->segment_bytes && options->segment_bytes < REPLICA_SEGMENT_BYTES_MIN))
-        what = "a segment has 64 KiB to 1 GiB, in whole 4 KiB";
+        what = "a segment must have 64 KiB to 1 GiB, in multiples of 4 KiB";
     else if (!options->key && (options->previous_key || options->peer_transport ||
                                options->migrate_to_keys || options->ticket))
         what = "previous_key, peer_transport, migrate_to_keys and ticket need a key";

@@ -39,7 +39,7 @@ skein_members_change(struct skein_replica *replica, enum skein_members_kind kind
     struct replica_peers peers = {.count = 0};
     char reason[256] = "";
     if ((unsigned)kind > SKEIN_MEMBERS_SET) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "no kind of change: %d", (int)kind);
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "unknown kind of change: %d", (int)kind);
         return -SKEIN_EINVALID;
     }
     int rc = replica_peers_parse_some(nodes ? nodes : "", &peers, reason);

@@ -135,7 +135,7 @@ change(enum skein_members_kind kind, const char *who)
     write_one();
 }
 
-/* Whether @node is a member with (@votes) or without a vote; -1: it is no member. */
+/* Whether @node is a member with (@votes) or without a vote; -1: it is not a member. */
 static void
 expect(uint32_t node, int votes)
 {
@@ -160,7 +160,7 @@ expect_refusals(void)
         {SKEIN_MEMBERS_ADD, NULL, -SKEIN_EINVALID, "a list"},
         {SKEIN_MEMBERS_ADD, "4", -SKEIN_EINVALID, "address"},
         {SKEIN_MEMBERS_ADD, "4=127.0.0.1", -SKEIN_EINVALID, "port"},
-        {SKEIN_MEMBERS_REMOVE, "9", -SKEIN_ENOTFOUND, "no member"},
+        {SKEIN_MEMBERS_REMOVE, "9", -SKEIN_ENOTFOUND, "not a member"},
         {SKEIN_MEMBERS_REMOVE, "1,2,3", -SKEIN_EINVALID, "no voter"},
         {SKEIN_MEMBERS_REMOVE, "2x", -SKEIN_EINVALID, "2x"},
         {SKEIN_MEMBERS_PROMOTE, "2,2", -SKEIN_EINVALID, "once"},

@@ -144,7 +144,7 @@ api_remote(struct api_call *call)
     int64_t rc = call->function < API_STATUS ? call_once(call, shard) : call_surely(call, shard);
     atomic_fetch_sub(&node->remote_count, 1);
     if (rc < 0 && !call->started && call->out_why)
-        snprintf(call->out_why, SKEIN_REPLICA_WHY_BYTES, "the replica's shard took no call: %s",
-                 skein_error_text((int)rc));
+        snprintf(call->out_why, SKEIN_REPLICA_WHY_BYTES,
+                 "the replica's shard did not accept the call: %s", skein_error_text((int)rc));
     return rc;
 }

@@ -95,7 +95,7 @@ read_state(struct replica *replica, struct checkpoint_reader *reader, const char
     }
     if (info->note_bytes &&
         roster_decode(bytes_borrow(info->note, info->note_bytes), &out_loaded->roster) < 0) {
-        snprintf(out_why, 512, "%.400s: its list of nodes makes no sense", path);
+        snprintf(out_why, 512, "%.400s: its list of nodes is invalid", path);
         checkpoint_close(source.reader);
         return -SKEIN_ECORRUPT;
     }
@@ -120,8 +120,8 @@ read_state(struct replica *replica, struct checkpoint_reader *reader, const char
         disk_explain(rc, "cannot store the state that is being loaded in", replica->dir, out_why);
     else if (rc < 0)
         snprintf(out_why, 512,
-                 "%.280s: the state machine does not take its state (%s): it may be another "
-                 "program's or a later build's, or snapshot_load may not read exactly what "
+                 "%.280s: the state machine does not accept the stored state (%s): it may be "
+                 "another program's or a later build's, or snapshot_load may not read exactly what "
                  "snapshot_save wrote",
                  path, skein_error_name(rc));
     skein_shield(true);

@@ -35,8 +35,8 @@ edition_explain(const struct host *host, struct replica_edition edition, char ou
     struct replica_edition known = edition_known(host);
     snprintf(
         out_why, 512,
-        "%.300s: the cluster writes entries of edition %u.%u, which a newer version brought, and "
-        "this one reads them up to %u.%u; start this node with the newer version",
+        "%.300s: the cluster writes entries of edition %u.%u, which a newer version introduced, "
+        "and this one reads them up to %u.%u; start this node with the newer version",
         host->data_dir, edition.log, edition.machine, known.log, known.machine);
     return -SKEIN_EFORMAT;
 }

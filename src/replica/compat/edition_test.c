@@ -70,7 +70,7 @@ REPLICA_SCENARIO(all_have_to_read_it, 3)
     restart(cluster, 3, 1);
     test_wait(cluster, has_failed, 3);
     EXPECT(replica_failure(cluster->nodes[2].replica, why) == -SKEIN_EFORMAT);
-    EXPECT(strstr(why, ".2, which a newer version brought"));
+    EXPECT(strstr(why, ".2, which a newer version introduced"));
     test_stop(cluster, 3);
     test_empty(cluster, 3);
     EXPECT(test_start(cluster, 3, why) == 0);
@@ -106,7 +106,7 @@ REPLICA_SCENARIO(stops_at_the_entry, 1)
     edition_apply(cluster->nodes[0].replica, &entry);
     bytes_unref(&data);
     EXPECT(replica_failure(cluster->nodes[0].replica, why) == -SKEIN_EFORMAT);
-    EXPECT(strstr(why, "1.9, which a newer version brought"));
+    EXPECT(strstr(why, "1.9, which a newer version introduced"));
 }
 
 /* The log no longer tells what edition it is: the checkpoint does. */
@@ -124,7 +124,7 @@ REPLICA_SCENARIO(checkpoints_carry_it, 1)
     test_stop(cluster, 1);
     cluster->editions[0] = 2;
     EXPECT(test_start(cluster, 1, why) == -SKEIN_EFORMAT);
-    EXPECT(strstr(why, ".3, which a newer version brought"));
+    EXPECT(strstr(why, ".3, which a newer version introduced"));
 }
 
 SCENARIO(test_entry)

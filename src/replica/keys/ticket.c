@@ -215,7 +215,7 @@ ticket_parse(const char *text, size_t count, struct ticket *out_ticket, struct b
         snprintf(out_why, 256, "the ticket is from a newer version of Skein; use that version");
     else
         snprintf(out_why, 256,
-                 "this is no ticket: %s; copy the whole line that skein cluster invite printed",
+                 "this is not a ticket: %s; copy the whole line that skein cluster invite printed",
                  why ? why : "it is cut short or was changed");
     wire_writer_deinit(&out);
     return rc;

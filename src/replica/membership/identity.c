@@ -140,8 +140,8 @@ identity_check(const struct identity *identity, const struct replica_options *op
     if (witness_is(identity->incarnation) != options->witness)
         snprintf(out_why, 512,
                  options->witness
-                     ? "%.300s: holds data, so it cannot become a witness's; leave out --witness, "
-                       "or give an empty directory"
+                     ? "%.300s: holds data, so it cannot become a witness's directory; leave out "
+                       "--witness, or give an empty directory"
                      : "%.300s: belongs to a witness and holds no data; give --witness, or an "
                        "empty directory",
                  dir);

@@ -45,7 +45,7 @@ replica_place_parse(const char *text, struct replica_peer *peer, char out_reason
     }
     if (rc < 0 || peer->addr.port != 0)
         return rc;
-    snprintf(out_reason, 128, "the port is 1 to 65535");
+    snprintf(out_reason, 128, "the port must be 1 to 65535");
     return -SKEIN_EINVALID;
 }
 

@@ -159,7 +159,7 @@ balance_turn(struct host *host, uint64_t now_ns)
     host->balance.next_ns = now_ns + KNOWN_MS * MS_NS;
     host->balance.leaders_moved += rc == 0;
     replica_signal(best.replica);
-    replica_log(best.replica, OBS_INFO, "hands over to a node that has less to do",
+    replica_log(best.replica, OBS_INFO, "transferring leadership to a less busy node",
                 "to=%u load=%" PRIu64 " of=%" PRIu64 " result=%s", replica_raft_node(best.heir),
                 best.load, host->balance.load, rc < 0 ? skein_error_name(rc) : "begun");
 }

@@ -138,12 +138,13 @@ foreign_cluster_on_message(struct host *host, uint32_t from,
 void
 foreign_cluster_explain_yield(const char *dir, char out_why[512])
 {
-    snprintf(out_why, 512,
-             "%.120s: its cluster has met an older cluster of the same name, and serves no more. "
-             "To join the older one, empty this directory. To keep this cluster, or to save a "
-             "backup of it, stop the older one or cut it off, and delete the file " YIELDED_NAME
-             " in each node's data directory",
-             dir);
+    snprintf(
+        out_why, 512,
+        "%.120s: its cluster has met an older cluster of the same name, and has stopped serving. "
+        "To join the older one, empty this directory. To keep this cluster, or to save a backup of "
+        "it, stop the older one or cut it off, and delete the file " YIELDED_NAME
+        " in each node's data directory",
+        dir);
 }
 
 int

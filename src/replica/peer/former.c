@@ -82,10 +82,10 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
     if (!host->former.had_leader || is_stuck) {
         host_fail(host, -SKEIN_EREMOVED,
                   "node %u was left behind: its cluster had lost its quorum and was recovered on "
-                  "node %u, as another cluster; what only this disk holds is not in it. To let the "
-                  "node in, empty its data directory and add it as a new node",
+                  "node %u, as another cluster; writes that only this disk holds are not in that "
+                  "cluster. To let the node in, empty its data directory and add it as a new node",
                   host->options.node, from);
         return;
     }
-    say_two(host, from, "this cluster was recovered elsewhere, and serves here");
+    say_two(host, from, "this cluster was recovered elsewhere, but is still serving here");
 }

@@ -150,11 +150,11 @@ hand_over(struct replica *replica, bool needs_faster_disk, uint64_t now_ns)
     replica_signal(replica);
     replica->host->sickness.handed_over_ns = now_ns;
     if (needs_faster_disk)
-        obs_log(OBS_WARN, "replica", "hands over to a node with a faster disk",
+        obs_log(OBS_WARN, "replica", "transferring leadership to a node with a faster disk",
                 "node=%u group=%u to=%u sync_us=%u its_sync_us=%u result=%s", host->options.node,
                 group, best->node, own_us, best->sync_us, result);
     else
-        obs_log(OBS_INFO, "replica", "hands over to a more reliable node",
+        obs_log(OBS_INFO, "replica", "transferring leadership to a more reliable node",
                 "node=%u group=%u to=%u result=%s", host->options.node, group, best->node, result);
 }
 

@@ -360,6 +360,7 @@ status_msg_yield(struct replica *replica, uint64_t now_ns)
     status_msg_has_yielded(replica, now_ns);
     int rc = raft_transfer(replica->raft, heir);
     replica_signal(replica);
-    replica_log(replica, OBS_INFO, "hands over to a node of higher priority", "to=%u result=%s",
-                replica_raft_node(heir), rc < 0 ? skein_error_name(rc) : "begun");
+    replica_log(replica, OBS_INFO, "transferring leadership to a node of higher priority",
+                "to=%u result=%s", replica_raft_node(heir),
+                rc < 0 ? skein_error_name(rc) : "begun");
 }

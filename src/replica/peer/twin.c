@@ -47,8 +47,8 @@ end_as_second(struct host *host, uint32_t by)
 {
     host_fail(
         host, -SKEIN_EIDENTITY,
-        "another process runs as node %u, says node %u, and was there before this one: one of "
-        "their data directories is a copy of the other's, or --node is wrong. Keep one of the "
+        "another process runs as node %u, according to node %u, and started before this one: one "
+        "of their data directories is a copy of the other's, or --node is wrong. Keep one of the "
         "two; to have another node, give it a number and an empty directory of its own",
         host->options.node, by);
 }
@@ -84,7 +84,7 @@ twin_heard(struct host *host, struct peer *peer, const struct envelope_status_ms
     }
     if (peer->has_twin)
         host_log(host, OBS_ERROR, "two processes run as one node",
-                 "twice=%u remedy=\"the one that came last is told to end: keep one of them\"",
+                 "twice=%u remedy=\"the newer process is told to exit; keep only one of them\"",
                  peer->node);
     return other_named || peer->has_twin;
 }

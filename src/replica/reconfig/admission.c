@@ -248,7 +248,7 @@ object(const struct host *host, const struct replica_invitation *invitation)
     if (!skein_public_key_equal(&self->key, &host->keys.own->key))
         return "the leader's new key is not recorded yet: try again";
     if (invitation->valid_s == 0 || invitation->valid_s > REPLICA_TICKET_VALID_S_MAX)
-        return "a ticket is valid for 1 second to 30 days";
+        return "a ticket must be valid for 1 second to 30 days";
     if (replica_key_is_set(&invitation->invited.key))
         return "a ticket names no key: a node whose key is known needs only skein cluster add";
     if (roster->count == REPLICA_NODES_MAX)

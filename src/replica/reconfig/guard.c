@@ -205,8 +205,8 @@ objects(const struct count *count, char out_why[512])
     else
         snprintf(out_why, 512,
                  "of its %u voters only %u would answer (%s) and nothing could be written or read: "
-                 "bring those back or remove them first; forced, no acknowledged write is lost, "
-                 "but the cluster stands still until a majority answers",
+                 "bring those back or remove them first; with --force, no acknowledged write is "
+                 "lost, but the cluster is unavailable until a majority answers",
                  quorum->voter_count, quorum->current_count, doubts);
     return true;
 }
@@ -225,8 +225,8 @@ locks_out(const struct replica *replica, const struct guard_target *target,
         return false;
     if (lacks_key(replica, wanted)) {
         snprintf(out_why, 512,
-                 "node %u runs with another key than the one given, and would be locked out; skein "
-                 "cluster members shows its key; to replace that key, stop the node first",
+                 "node %u runs with a different key from the one given, and would be locked out; "
+                 "skein cluster members shows its key; to replace that key, stop the node first",
                  wanted->node);
         return true;
     }
@@ -333,7 +333,8 @@ strands_member(const struct replica *replica, const struct guard_target *target,
             finds_cluster(replica, target, id))
             continue;
         if (answers)
-            snprintf(out_why, 512, "node %u has yet to reach one of the members that stay", node);
+            snprintf(out_why, 512, "node %u has not yet reached any of the remaining members",
+                     node);
         else
             snprintf(out_why, 512,
                      "node %u does not answer, and might find none of the members that it knows "

@@ -113,8 +113,8 @@ join_wait_own(const struct host *host)
     if (first->phase != REPLICA_FORMING)
         return NULL;
     if (is_current(host->keys.put_off_ns))
-        return "none of the members that answer can admit it; if a node that its ticket does not "
-               "list leads, get a new ticket";
+        return "none of the members that answer can admit it; if the leader is not listed in its "
+               "ticket, get a new ticket";
     return "no member in its ticket answers; check that they run, and that this machine reaches "
            "them";
 }

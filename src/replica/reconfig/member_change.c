@@ -169,8 +169,8 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     if (!roster_is_plain(&all) && edition_bars_names(replica) && roster_drop_names(&change->target))
         (void)roster_drop_names(&all);
     if (!roster_is_plain(&all) && replica->edition.log < REPLICA_EDITION_KEYS) {
-        note(change, "waits until every member is up and runs a version that knows keys and host "
-                     "names");
+        note(change,
+             "waits until every member is up and runs a version that supports keys and host names");
         return STAGE_WAITING;
     }
     roster_encode(&out, &all);
@@ -267,7 +267,7 @@ add_learners(struct replica *replica)
             add.type = RAFT_CHANGE_ADD_WITNESS;
             change->target_roles[i] = RAFT_VOTER;
         }
-        note(change, "takes node %u in as a %s", peer->node,
+        note(change, "adds node %u as a %s", peer->node,
              witness_is(candidate) ? "witness" : "learner");
         return propose(replica, &add, 1, &roster);
     }
@@ -319,7 +319,7 @@ wait_for_learners(struct replica *replica)
             if (peer->id != replica->config.ids[at] ||
                 members_is_caught_up(replica, i, peer, status.last_index))
                 continue;
-            note(change, "node %u catches up: %" PRIu64 " of %" PRIu64 " entries", node,
+            note(change, "node %u is catching up: %" PRIu64 " of %" PRIu64 " entries", node,
                  peer->match, status.last_index);
             return STAGE_WAITING;
         }
@@ -401,7 +401,7 @@ hands_over(struct replica *replica, const struct raft_change *changes, uint32_t 
         return false;
     replica_signal(replica);
     sometimes("members.leader_hands_over");
-    note(change, "leadership is handed over to node %u, which is to be asked",
+    note(change, "leadership is handed over to node %u; send the change to that node",
          replica_raft_node(successor));
     end(replica, -SKEIN_ENOTLEADER);
     return true;
@@ -453,7 +453,7 @@ change_voters(struct replica *replica, uint64_t now_ns)
         return STAGE_WAITING;
     }
     if (count == 0 && roster_equal(present, &change->target)) {
-        note(change, "the members are as wanted");
+        note(change, "the membership is as requested");
         return STAGE_COMPLETE;
     }
     if (count == 0) /* only an address or a key changes */
@@ -503,7 +503,7 @@ step(struct replica *replica, uint64_t now_ns)
     change->waits_for_groups = false;
     if (!replica_is_leader(replica)) {
         sometimes("members.leader_lost_during_change");
-        note(change, "leadership was lost: the next leader is to be asked");
+        note(change, "leadership was lost: send the change to the next leader");
         return -SKEIN_ENOTLEADER;
     }
     change->term = raft_term(replica->raft);

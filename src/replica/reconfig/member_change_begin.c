@@ -118,7 +118,7 @@ want_role(struct wanted *wanted, uint32_t node, uint8_t role)
 {
     const struct replica_peer *known = roster_find(&wanted->roster, node);
     if (!known)
-        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is no member", node);
+        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is not a member", node);
     struct replica_peer peer = *known;
     peer.to_promote = false;
     want(wanted, &peer, role);
@@ -130,7 +130,7 @@ want_moved(struct wanted *wanted, const struct replica_peer *peer)
 {
     const struct replica_peer *known = roster_find(&wanted->roster, peer->node);
     if (!known)
-        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is no member", peer->node);
+        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is not a member", peer->node);
     struct replica_peer *moved = &wanted->roster.peers[known - wanted->roster.peers];
     moved->addr = peer->addr;
     memcpy(moved->host, peer->host, sizeof moved->host);
@@ -162,7 +162,7 @@ want_removed(struct wanted *wanted, uint32_t node)
         (is_leaving(wanted->replica, node) || is_awaited(wanted->replica, node)))
         return 0;
     if (!roster_find(&wanted->roster, node))
-        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is no member", node);
+        return complain(wanted, -SKEIN_ENOTFOUND, "node %u is not a member", node);
     unwant(wanted, node);
     return 0;
 }
@@ -219,9 +219,10 @@ want_replaced(struct wanted *wanted, const struct replica_peer *old,
     /* A witness votes at once, and so before a leader that it replaces has handed over. */
     if (at >= 0 && (config->roles[at] & RAFT_VOTER) && successor_at >= 0 &&
         (config->roles[successor_at] & RAFT_VOTER) && !witness_is(config->ids[successor_at]))
-        return complain(wanted, -SKEIN_EINVALID,
-                        "node %u is a voter already: remove the other one, if that is meant",
-                        successor->node);
+        return complain(
+            wanted, -SKEIN_EINVALID,
+            "node %u is a voter already: if you only want to drop the other node, remove it",
+            successor->node);
     int rc = want_removed(wanted, old->node);
     return rc < 0 ? rc : want_added(wanted, successor, role);
 }
@@ -268,7 +269,7 @@ want_change(struct wanted *wanted, const struct replica_change *change)
 {
     if (change->peer_count == 0 || change->peer_count > REPLICA_NODES_MAX ||
         (change->kind == REPLICA_REPLACE && change->peer_count != 2))
-        return complain(wanted, -SKEIN_EINVALID, "not that many nodes: %u", change->peer_count);
+        return complain(wanted, -SKEIN_EINVALID, "invalid number of nodes: %u", change->peer_count);
     int rc = check_numbers(wanted, change);
     if (rc < 0)
         return rc;
@@ -352,7 +353,7 @@ may_begin(const struct replica *replica, char out_why[512])
         return -SKEIN_EBUSY;
     }
     if (raft_config_joint(&replica->config)) {
-        snprintf(out_why, 512, "a joint configuration is being left");
+        snprintf(out_why, 512, "the cluster is still leaving a joint configuration");
         return -SKEIN_EBUSY;
     }
     return 0;
@@ -424,7 +425,7 @@ replica_transfer(struct replica *replica, uint32_t node, char out_why[512])
     if (node == replica->host->options.node)
         snprintf(out_why, 512, "node %u leads already", node);
     else if (node && at < 0)
-        snprintf(out_why, 512, "node %u is no member", node);
+        snprintf(out_why, 512, "node %u is not a member", node);
     else if (node && !(replica->config.roles[at] & RAFT_VOTER))
         snprintf(out_why, 512, "node %u is a learner: promote it first", node);
     else if (node && witness_is(replica->config.ids[at]))

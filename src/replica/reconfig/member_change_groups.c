@@ -99,7 +99,7 @@ members_follow(struct replica *replica, uint64_t now_ns)
     sometimes_if(replica->change.status.state == REPLICA_CHANGE_RUNNING,
                  "members.group_target_superseded");
     replica->change = wanted;
-    replica_log(replica, OBS_INFO, "follows the first group's members", "nodes=%u",
+    replica_log(replica, OBS_INFO, "adopting the members of the first Raft group", "nodes=%u",
                 wanted.target.count);
     members_sync_peers(replica->host);
 }

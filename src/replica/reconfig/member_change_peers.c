@@ -48,7 +48,7 @@ forget_peer(struct host *host, struct peer *peer)
     for (uint32_t i = 0; i < host->group_count; i++)
         forward_lost(host->groups[i], peer->node);
     peer->gone = true;
-    host_log(host, OBS_INFO, "no peer any more", "peer=%u", peer->node);
+    host_log(host, OBS_INFO, "a node is no longer a peer", "peer=%u", peer->node);
 }
 
 /* Whether no snapshot transfer still uses the peer slot @slot. */
@@ -95,8 +95,8 @@ take_peer(struct host *host, const struct replica_peer *wanted)
     peer->leaving_ns = 0;
     int rc = host->link->ops->set_peer ? host->link->ops->set_peer(host->link, wanted) : 0;
     if (rc < 0)
-        host_log(host, OBS_ERROR, "no way to a peer", "peer=%u error=%s", wanted->node,
-                 skein_error_name(rc));
+        host_log(host, OBS_ERROR, "cannot set up a link to a peer", "peer=%u error=%s",
+                 wanted->node, skein_error_name(rc));
 }
 
 /* Frees a peer slot by dropping a node of the cluster from which this one was recovered. */
@@ -408,9 +408,9 @@ members_tick(struct host *host, uint64_t now_ns)
         host_retire(host);
     else if (replaced)
         host_fail(host, -SKEIN_EREMOVED,
-                  "node %u goes on with another disk, which took the place of this one: do not "
-                  "start it with %.200s again; to have one more node, give it a number and an "
-                  "empty directory of its own",
+                  "node %u now runs with another disk, which has replaced this one: do not start "
+                  "it with %.200s again; to have one more node, give it a number and an empty "
+                  "directory of its own",
                   host->options.node, host->data_dir);
     else
         host_fail(host, -SKEIN_EREMOVED,

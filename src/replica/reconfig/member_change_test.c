@@ -97,13 +97,13 @@ REPLICA_SCENARIO(refusals, 4)
     uint64_t id;
     EXPECT(replica_change_begin(replica_of(cluster, leader % 3 + 1), &add, &id, why) ==
            -SKEIN_ENOTLEADER);
-    EXPECT(refused(cluster, REPLICA_REMOVE, "node 9 is no member", TEST_NODES(9)) ==
+    EXPECT(refused(cluster, REPLICA_REMOVE, "node 9 is not a member", TEST_NODES(9)) ==
            -SKEIN_ENOTFOUND);
-    EXPECT(refused(cluster, REPLICA_PROMOTE, "no member", TEST_NODES(4)) == -SKEIN_ENOTFOUND);
+    EXPECT(refused(cluster, REPLICA_PROMOTE, "not a member", TEST_NODES(4)) == -SKEIN_ENOTFOUND);
     EXPECT(refused(cluster, REPLICA_ADD, "needs an address", TEST_NODES(77)) == -SKEIN_EINVALID);
     EXPECT(refused(cluster, REPLICA_REMOVE, "no voter", TEST_NODES(1, 2, 3)) == -SKEIN_EINVALID);
-    EXPECT(refused(cluster, REPLICA_REMOVE, "not that many", 0, NULL) == -SKEIN_EINVALID);
-    EXPECT(refused(cluster, REPLICA_REPLACE, "not that many", TEST_NODES(1)) == -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_REMOVE, "invalid number", 0, NULL) == -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_REPLACE, "invalid number", TEST_NODES(1)) == -SKEIN_EINVALID);
     EXPECT(refused(cluster, REPLICA_ADD, "no node's number", TEST_NODES(70000)) == -SKEIN_EINVALID);
     /* A slip of the hand that would leave fewer voters than anybody asked for. */
     EXPECT(refused(cluster, REPLICA_SET, "node 1 is named twice", TEST_NODES(1, 1, 2)) ==

@@ -84,7 +84,7 @@ replica_change_status(const struct replica *replica, struct replica_change_statu
     out_status->state = REPLICA_CHANGE_FAILED;
     out_status->failure = -SKEIN_ENOTLEADER;
     snprintf(out_status->note, sizeof out_status->note,
-             "node %u, which executed it, lost leadership: give it to node %u again for what is "
-             "left to do (when last heard: %.100s)",
+             "node %u, which ran the change, lost leadership: send it to node %u again to finish "
+             "it (last status: %.100s)",
              replica->pending_change.heard_from, leader, heard->note);
 }

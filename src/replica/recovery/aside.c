@@ -16,9 +16,9 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define REMEDY_ANEW                                                                               \
-    "nothing was changed; move the data directory away and start the node again: the others let " \
-    "it in anew and give it their state"
+#define REMEDY_ANEW                                                                           \
+    "nothing was changed; move the data directory away and start the node again: the others " \
+    "readmit it and send it their state"
 #define REMEDY_EITHER                                                                              \
     "nothing was changed; if other nodes have the data, move the directory away and start again; " \
     "if none has, restore a backup (skein snapshot restore)"
@@ -126,9 +126,9 @@ check_first_time(const struct host *host, char why[512])
     skein_names_deinit(&names);
     if (!done_before)
         return rc;
-    return refuse(host, why, "it was done before",
-                  "look at the disk, and remove the *" ASIDE_SUFFIX
-                  " of that time if the cluster is healthy without this node");
+    return refuse(host, why, "it was quarantined once before",
+                  "check the disk, and remove the *" ASIDE_SUFFIX
+                  " files from that time if the cluster is healthy without this node");
 }
 
 int
@@ -155,7 +155,7 @@ aside_take(const struct host *host, const struct identity *damaged, const char w
 {
     skein_assert(host->lock >= 0 && !host->groups[0]->raft && !host->groups[0]->machine);
     tell_simulator(host, damaged, AUDIT_QUARANTINE);
-    host_log(host, OBS_ERROR, "the damaged directory is quarantined; this node joins anew",
+    host_log(host, OBS_ERROR, "the damaged directory is quarantined; this node rejoins",
              "raft_id=%" PRIx64 " why=\"%.400s\"",
              bootstrap_raft_id(damaged->node, damaged->incarnation), why);
     int rc = become_new(host, damaged);

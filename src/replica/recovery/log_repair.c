@@ -99,7 +99,7 @@ repair_on_damage(void *owner, const struct wal_damage *damage)
         replica->promise.start_index = before.start_index;
     if (again && is_later(&before.hard_state, &damage->hard_state))
         replica->promise.hard_state = before.hard_state;
-    replica_log(replica, OBS_WARN, "the log is damaged; its peers are to repair it",
+    replica_log(replica, OBS_WARN, "the log is damaged; its peers will repair it",
                 "term=%" PRIu64 " last_index=%" PRIu64 " why=\"%.300s\"",
                 replica->promise.hard_state.term, replica->promise.last_index, damage->why);
     /* Further damage never takes back a promise. */

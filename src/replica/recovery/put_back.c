@@ -57,7 +57,7 @@ static int
 refuse(const char *dir, const char *more, char out_why[512])
 {
     snprintf(out_why, 512,
-             "%.150s: nothing was changed, because the cluster may have admitted a successor of "
+             "%.150s: nothing was changed, because the cluster may have admitted a replacement for "
              "the quarantined replica. If a majority is lost, see skein cluster recover, or "
              "recover-partition for a partition%s",
              dir, more);
@@ -79,8 +79,8 @@ put_back_check_successor(const char *dir, bool force, char out_why[512])
     if (force)
         return 0;
     return refuse(dir,
-                  ". No leader has reached this successor, so if the cluster has had none since "
-                  "the quarantine, add --force",
+                  ". No leader has reached the replacement, so if the cluster has had no leader "
+                  "since the quarantine, add --force",
                   out_why);
 }
 
@@ -141,7 +141,8 @@ vacate(const char *dir, const char *folder, const struct skein_names *names, boo
         return rc;
     rc = move_successor(dir, folder, names,
                         has_successor && out_successor->state != BOOTSTRAP_UNINITIALIZED);
-    return rc < 0 ? disk_explain(rc, "cannot move the successor's files in", dir, out_why) : 0;
+    return rc < 0 ? disk_explain(rc, "cannot move the replacement replica's files in", dir, out_why)
+                  : 0;
 }
 
 /* Steps 3 and 4. */

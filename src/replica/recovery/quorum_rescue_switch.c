@@ -239,7 +239,7 @@ rescue_switch(struct rescue *rescue)
         rc = move_new(rescue);
     if (rc == 0)
         rc = clean_up(rescue);
-    return rc < 0 ? disk_explain(rc, "cannot put the recovered state in its place in",
+    return rc < 0 ? disk_explain(rc, "cannot install the recovered state in",
                                  rescue->options->data_dir, rescue->why)
                   : 0;
 }

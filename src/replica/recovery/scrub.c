@@ -72,7 +72,7 @@ scrub_group(struct replica *replica)
         return;
     sometimes("checkpoint.scrub_found_corruption");
     replica->counters.scrub_findings++;
-    replica_log(replica, OBS_ERROR, "the checkpoint is damaged, another one is made",
+    replica_log(replica, OBS_ERROR, "the checkpoint is damaged; writing a new one",
                 "index=%" PRIu64 " cause=%s", index, skein_error_name(rc));
     scrub_on_rot(host, replica->group);
 }

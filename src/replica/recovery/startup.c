@@ -52,12 +52,11 @@ judge_failed_load(const struct replica *replica, const char *path, int code, cha
         return rc;
     if (code != -SKEIN_ECORRUPT)
         return code;
-    snprintf(
-        why, 512,
-        "%.250s is intact, but the state machine does not take its state; nothing was changed; "
-        "run the version that wrote it, or one whose snapshot_load reads exactly what that "
-        "snapshot_save wrote",
-        path);
+    snprintf(why, 512,
+             "%.250s is intact, but the state machine does not accept the stored state; nothing "
+             "was changed; run the version that wrote it, or one whose snapshot_load reads exactly "
+             "what that snapshot_save wrote",
+             path);
     return -SKEIN_EFORMAT;
 }
 
@@ -288,14 +287,15 @@ check_start(const struct replica *replica, const struct wal_group_recovery *log,
     }
     if (log->start_index > snapshot->index) {
         snprintf(out_why, 512,
-                 "%.250s: the log begins behind index %" PRIu64 " and the newest checkpoint is at "
-                 "%" PRIu64 ": a checkpoint file or the table is missing; put it back",
+                 "%.250s: the log begins after index %" PRIu64
+                 " and the newest checkpoint is at %" PRIu64
+                 ": a checkpoint file or the table is missing; put it back",
                  replica->host->wal_dir, log->start_index, snapshot->index);
         return -SKEIN_ECORRUPT;
     }
     if (replica->repairing && replica->promise.start_index > snapshot->index) {
         snprintf(out_why, 512,
-                 "%.300s: the damaged log began behind a checkpoint at %" PRIu64
+                 "%.300s: the damaged log began after a checkpoint at %" PRIu64
                  " or later and the newest checkpoint is at %" PRIu64 ": put it back",
                  replica->host->wal_dir, replica->promise.start_index, snapshot->index);
         return -SKEIN_ECORRUPT;

@@ -87,8 +87,8 @@ persist_load(struct replica *replica, struct checkpoint_info *out_info, struct r
     bytes_unref(&note);
     if (rc == -SKEIN_EIDENTITY)
         snprintf(out_why, 512,
-                 "%.300s: the table belongs to another cluster than the rest of the directory; put "
-                 "the right one back, or empty the directory to join again with a new disk",
+                 "%.300s: the table belongs to a different cluster than the rest of the directory; "
+                 "put the right one back, or empty the directory to join again with a new disk",
                  replica->host->data_dir);
     else if (rc < 0 && rc != -SKEIN_ENOTFOUND && !out_why[0])
         disk_explain(rc, "the table's note cannot be read in", replica->host->data_dir, out_why);

@@ -202,7 +202,7 @@ check_own_file(struct snapshot_send *send)
     if (rc != -SKEIN_ECORRUPT && rc != -ENOENT)
         return;
     if (rc == -SKEIN_ECORRUPT)
-        replica_log(replica, OBS_ERROR, "a checkpoint is damaged, another one is made", "why=%s",
+        replica_log(replica, OBS_ERROR, "a checkpoint is damaged; writing a new one", "why=%s",
                     obs_quote(quoted, sizeof quoted, why, strlen(why)));
     sometimes("snapshot.own_file_unusable");
     want_file(replica);

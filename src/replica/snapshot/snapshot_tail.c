@@ -318,10 +318,10 @@ snapshot_tail_send(struct snapshot_send *send)
     sometimes_if(has_snapshot && tail.count > 0, "snapshot.tail_from_disk");
     const char *text = "missed entries sent from the disk";
     if (is_gone)
-        text = "a snapshot took so long that the log behind it is gone; another one follows (see "
+        text = "a snapshot took so long that the log after it is gone; another one follows (see "
                "--catchup-log-bytes)";
     else if (has_snapshot)
-        text = "entries behind a snapshot sent from the disk";
+        text = "entries after a snapshot sent from the disk";
     if (tail.count > 0 || is_gone || rc == -SKEIN_ECORRUPT)
         replica_log(replica, rc == 0 ? OBS_INFO : OBS_WARN, text,
                     "to=%u result=%s entries=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64, send->node,

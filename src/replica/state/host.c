@@ -70,7 +70,7 @@ host_retire(struct host *host)
     skein_assert(host->options.is_partition);
     if (host->failure < 0)
         return;
-    snprintf(host->why, sizeof host->why, "partition %u goes on without this replica",
+    snprintf(host->why, sizeof host->why, "partition %u continues without this replica",
              host->options.partition);
     host_log(host, OBS_INFO, "the replica has left its partition", "partition=%u",
              host->options.partition);

@@ -185,7 +185,8 @@ pin_check(struct replica_pin *pin, uint64_t done_bytes, char *out_why, size_t wh
              replica->host->options.node, missing_bytes / MIB + 1,
              pin->is_of_disk ? "disk space" : "memory", pin->what);
     if (!pin->is_too_much)
-        replica_log(replica, OBS_WARN, "background work is given up for lack of room",
+        replica_log(replica, OBS_WARN,
+                    "background work was abandoned for lack of memory or disk space",
                     "pinned_bytes=%" PRIu64 " why=\"%s\"", pin->pinned_bytes, why);
     pin->is_too_much = true;
     if (out_why)

@@ -24,7 +24,7 @@ quarantine_begin(struct replica *replica, enum quarantine_cause cause, const cha
     quarantine->distrusted_count = quarantine->source = 0;
     quarantine->source_until_ns = quarantine->next_announcement_ns = 0;
     quarantine->useless_since_ns = quarantine->hopeless_since_ns = 0;
-    replica_log(replica, OBS_ERROR, "the state is quarantined until a peer's replaces it",
+    replica_log(replica, OBS_ERROR, "the state is quarantined until a peer's state replaces it",
                 "applied=%" PRIu64 " dir=%s why=%s", replica->applied_index, replica->dir,
                 obs_quote(quoted, sizeof quoted, why, strlen(why)));
     replica_signal(replica);

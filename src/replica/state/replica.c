@@ -150,7 +150,7 @@ persist_machine_failed(struct replica *replica)
     why[0] = '\0'; /* not all of it: this runs after each command */
     int rc = ops->failure ? ops->failure(replica->machine, why) : 0;
     if (rc < 0 && quarantine_can_repair(replica, rc))
-        quarantine_begin(replica, QUARANTINE_DAMAGED, "a command has met a damaged value");
+        quarantine_begin(replica, QUARANTINE_DAMAGED, "a command has found a damaged value");
     else if (rc < 0)
         host_fail(replica->host, rc, "%s", why);
     return rc < 0;

@@ -244,10 +244,10 @@ link_verdict_text(enum link_verdict verdict)
     case LINK_WRONG_VERSION:
         return "it speaks another version of the peer protocol";
     case LINK_WRONG_CLUSTER:
-        return "it belongs to a cluster of another name (--cluster)";
+        return "it belongs to a cluster with a different name (--cluster)";
     case LINK_WRONG_NODE:
-        return "one of the two does not know the other: it was removed from the cluster, or is not "
-               "in it yet (skein cluster members), or --node or --peers is wrong";
+        return "one of the two nodes does not know the other: it was removed from the cluster, or "
+               "is not in it yet (skein cluster members), or --node or --peers is wrong";
     case LINK_WRONG_KEY:
         return "the member list has another key for that node: start it with the listed key "
                "(skein cluster members), or name that key as --previous-key";
@@ -255,7 +255,7 @@ link_verdict_text(enum link_verdict verdict)
         return "plaintext is not accepted from that node: start it with its --key, and with the "
                "keys of the others in --peers";
     case LINK_NOT_YET:
-        return "the ticket waits for the leader";
+        return "the ticket has not been checked by the leader yet";
     case LINK_TICKET_INVALID:
         return "the ticket is not for this cluster, or not signed by a current member";
     case LINK_TICKET_EXPIRED:

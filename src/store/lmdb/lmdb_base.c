@@ -249,7 +249,7 @@ open_work(void *arg)
     rc = map(opening->table);
     if (rc < 0)
         return rc;
-    opening->what = "shorter than it says itself";
+    opening->what = "the file is shorter than its header says";
     rc = lmdb_length_check(opening->table->env, file_bytes(opening->table));
     if (rc < 0)
         return rc;

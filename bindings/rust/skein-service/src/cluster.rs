@@ -51,7 +51,7 @@ pub struct Event {
     pub node: u32,
     /// When it happened.
     pub time: SystemTime,
-    /// A line for a person.
+    /// A human-readable message of one line.
     pub message: String,
     /// Details, as the text of a JSON object.
     pub data: String,

@@ -49,7 +49,7 @@ admin_get_access(struct admin_call *call)
     enum skein_role anonymous;
     struct access_view view = root_access_view(call->admin->root);
     if (!access_anonymous_role(view, &anonymous)) {
-        admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another");
+        admin_fail_with(call, -SKEIN_EBUSY, "this node is loading a snapshot; ask another node");
         return;
     }
     json_t *grants = json_array(), *tokens = json_array();
@@ -87,7 +87,8 @@ store(struct admin_call *call, const char *prefix, const char *text,
     int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
     wire_writer_deinit(&value);
     if (rc == -SKEIN_EAGAIN)
-        admin_fail(call, 409, "refused", "the cluster has %u tokens, grants and users; revoke some",
+        admin_fail(call, 409, "refused",
+                   "the cluster already has %u tokens, grants and users; revoke some",
                    REGISTRY_RECORD_COUNT_MAX);
     else if (rc < 0)
         admin_fail_with(call, rc, rc == -SKEIN_ENOTFOUND ? "there is no such token or grant" : "");

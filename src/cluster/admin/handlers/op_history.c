@@ -36,7 +36,7 @@ describe_node(const struct history_node *node)
     bool has_answered = node->status == 0;
     const char *error = skein_error_text(node->status);
     if (node->status == -SKEIN_ENOLEADER || node->status == -SKEIN_EPROTO)
-        error = "it is down, or of an older version";
+        error = "it is down, or runs an older version";
     return json_pack(
         "{s:i,s:s?,s:o,s:o,s:o,s:o}", "node", (int)node->node, "error", has_answered ? NULL : error,
         "window_ms", admin_json_count(has_answered ? (int64_t)node->window_ms : -1), "bytes",

@@ -154,7 +154,7 @@ change_members(struct admin_call *call, const char *action, json_t *nodes)
         uint32_t leader = admin_ask_leader(call, "change-members", args);
         if (again && removes && admin_failed_as(call, "not_found")) /* the last attempt did it */
             admin_reply(call, json_pack("{s:s,s:s,s:s,s:s}", "id", "", "state", "done", "failure",
-                                        "", "note", "the members are as wanted"));
+                                        "", "note", "the membership is as requested"));
         else if (again && call->status == 503)
             admin_fail_with(call, -SKEIN_EUNKNOWN, "");
         uint64_t until_ns = is_quick ? call->deadline_ns : skein_deadline_in(SETTLE_NS);
@@ -266,7 +266,7 @@ ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partitio
     json_int_t begun = 0;
     member_list_read(call->admin->replica, &members);
     if (!member_list_find(&members, node)) {
-        admin_fail(call, 404, "not_found", "node %u is no member", node);
+        admin_fail(call, 404, "not_found", "node %u is not a member", node);
         return;
     }
     for (uint32_t i = 0; i < members.count; i++) {

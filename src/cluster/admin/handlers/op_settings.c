@@ -186,7 +186,7 @@ admin_list_settings(struct admin_call *call)
     struct skein_admin *admin = call->admin;
     if (admin_is_witness(admin)) {
         admin_fail(call, 503, "witness",
-                   "this node is a witness, which stores no settings; ask another");
+                   "this node is a witness, which stores no settings; ask another node");
         return;
     }
     int rc = root_access_sync(admin->root, call->deadline_ns);
@@ -242,15 +242,15 @@ report_policy(struct skein_config *config, const struct partition_map *map, json
             continue;
         bool promises_more_copies =
             strcmp(name, "replicas") == 0 && stored[i] != 0 && own > stored[i];
-        add_conflict(report, promises_more_copies,
-                     admin_json_format("--%s %" PRIu64
-                                       " has no effect, because the cluster has stored %u",
-                                       name, own, stored[i]),
-                     promises_more_copies
-                         ? admin_json_format("run skein cluster rebalance --%s %" PRIu64
-                                             ", or correct the flag",
-                                             name, own)
-                         : admin_json_format("remove the flag there, or make it %u", stored[i]));
+        add_conflict(
+            report, promises_more_copies,
+            admin_json_format("--%s %" PRIu64 " has no effect, because the cluster has stored %u",
+                              name, own, stored[i]),
+            promises_more_copies
+                ? admin_json_format("run skein cluster rebalance --%s %" PRIu64
+                                    ", or correct the flag",
+                                    name, own)
+                : admin_json_format("remove the flag on that node, or make it %u", stored[i]));
     }
 }
 
@@ -270,11 +270,13 @@ report_applied(const struct skein_config *config, json_t *report)
                 report, false,
                 admin_json_format(
                     "--%s has no effect, because the cluster has stored another value", name),
-                admin_json_format("remove the option there, or run skein cluster unset %s", name));
+                admin_json_format("remove the option on that node, or run skein cluster unset %s",
+                                  name));
         if (state.runtime_value)
-            add_conflict(report, false,
-                         admin_json_format("a change at run time overrides the cluster's %s", name),
-                         admin_json_format("run skein cluster set %s VALUE to end that", name));
+            add_conflict(
+                report, false,
+                admin_json_format("a change at run time overrides the cluster's %s", name),
+                admin_json_format("run skein cluster set %s VALUE to remove the override", name));
     }
     json_object_set_new(report, "settings", applied);
 }
@@ -299,8 +301,9 @@ admin_report_settings(struct skein_admin *admin, json_t *report)
     report_applied(config, report);
     if (config_number(config, "voters") && !admin_has_discovery(admin) &&
         admin_integer(report, "uptime_seconds") > REPORTS_KNOWN_S)
-        add_conflict(report, false, json_string("--voters has no effect without --discover"),
-                     json_string("remove the option there, or run skein cluster unset voters"));
+        add_conflict(
+            report, false, json_string("--voters has no effect without --discover"),
+            json_string("remove the option on that node, or run skein cluster unset voters"));
     if (map)
         report_policy(config, map, report);
     if (admin->settings.refusal[0])

@@ -89,7 +89,8 @@ reply_from_group(struct admin_call *call, int64_t group, job_fn *work)
         admin_fail(call, 404, "not_found", "there is no Raft group %u; the last one is %u",
                    job.group, admin->group_count - 1);
     else
-        admin_fail(call, 404, "not_found", "a data node has no log of the root; ask a member");
+        admin_fail(call, 404, "not_found",
+                   "a data node has no log of the root Raft group; ask a member");
 }
 
 /* ---- the log ---- */
@@ -347,7 +348,8 @@ write_backup(struct admin_call *call, const char *name)
     if (call->status >= 400)
         return;
     if (json_array_size(json_object_get(call->json, "backups")) >= BACKUP_COUNT_MAX) {
-        admin_fail(call, 409, "refused", "this node has %d backups; delete one", BACKUP_COUNT_MAX);
+        admin_fail(call, 409, "refused", "this node already has %d backups; delete one",
+                   BACKUP_COUNT_MAX);
         return;
     }
     if (skein_file_stat(backup_path(call, name, path), &stat) == 0) {

@@ -15,8 +15,9 @@
 #define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_figures, member)
 
 static const struct skein_metric metrics[] = {
-    {"skein_cluster_health", "The verdict: 0 ok, 1 degraded, 2 unavailable.", FIGURE(worst)},
-    {"skein_cluster_problems", "Problems in the verdict, including notices.",
+    {"skein_cluster_health", "The cluster's health: 0 ok, 1 degraded, 2 unavailable.",
+     FIGURE(worst)},
+    {"skein_cluster_problems", "The number of health problems, including notices.",
      FIGURE(problem_count)},
     {"skein_cluster_failures_tolerated", "How many more nodes can fail, whichever they are.",
      FIGURE(tolerated_count)},
@@ -255,7 +256,7 @@ health_gauges_init(struct skein_admin *admin)
                                               .merge = SKEIN_MERGE_MAX, .read = note_reader};
     static const struct skein_metric lag = {
         "skein_copy_lag_seconds",
-        "How far this node's replicas without a vote are behind at most; -1 if unknown.",
+        "An upper bound on how far this node's non-voting replicas lag; -1 if unknown.",
         SKEIN_GAUGE, .read = health_copy_lag_seconds};
     admin->gauges.admin = admin;
     if (admin->partitions)

@@ -81,9 +81,10 @@ health_judge_discovery(struct health *health)
         health_node(health, control_figures(health->admin->replica).leader);
     if (leader && json_is_false(json_object_get(leader->report, "discovery")) &&
         admin_has_discovery(health->admin))
-        health_add(health,
-                   (struct health_problem){PROBLEM_DISCOVERY, leader->number,
-                                           "run skein cluster transfer for a node that has it"},
-                   "node %u leads without --discover, so no spare is added and no voter replaced",
-                   leader->number);
+        health_add(
+            health,
+            (struct health_problem){PROBLEM_DISCOVERY, leader->number,
+                                    "run skein cluster transfer to a node that has --discover"},
+            "node %u leads without --discover, so no spare is added and no voter replaced",
+            leader->number);
 }

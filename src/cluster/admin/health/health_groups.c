@@ -189,23 +189,23 @@ judge_replicas_of(struct health *health, const struct health_node *node)
         unknown += replica->state == REPLICA_REPORT_UNKNOWN;
     }
     struct health_problem behind = {PROBLEM_BEHIND, node->number,
-                                    "if that lasts, check the node, its disk and its network"};
+                                    "if this persists, check the node, its disk and its network"};
     if (lagging && !node->has_warning)
         health_add(health, behind, "node %u: %u of its replicas have not caught up", node->number,
                    lagging);
     if (unknown && !node->has_warning)
-        health_add(health, behind, "node %u has not answered for its replicas", node->number);
+        health_add(health, behind, "node %u has not reported on its replicas", node->number);
     if (quarantined)
         health_add(health, (struct health_problem){PROBLEM_QUARANTINED, node->number},
                    "node %u has quarantined %u of its replicas; delete partitions/*.quarantined "
-                   "there when no key is missed",
+                   "there once you are sure that no key is missing",
                    node->number, quarantined);
     if (votes && member && member->roles == RAFT_LEARNER)
         health_add(
             health,
             (struct health_problem){PROBLEM_LEARNER_VOTES, node->number,
-                                    "a voter with room must replace it: add one, lower --replicas "
-                                    "with skein cluster rebalance, or promote the node"},
+                                    "a voter with enough space must replace it: add one, lower "
+                                    "--replicas with skein cluster rebalance, or promote the node"},
             "node %u is a learner, but still votes in %u partitions", node->number, votes);
 }
 
@@ -219,9 +219,9 @@ list_reservations(struct health *health)
         uint32_t node = health->nodes[i].number;
         if (reservations_hold(&context->reservations, node))
             health_add(health,
-                       (struct health_problem){PROBLEM_RESERVED, node,
-                                               "if it is not to be stopped after all, run skein "
-                                               "cluster release-stop"},
+                       (struct health_problem){
+                           PROBLEM_RESERVED, node,
+                           "if you no longer plan to stop it, run skein cluster release-stop"},
                        "node %u is reserved for a stop, and counts as lost until it is back", node);
     }
 }
@@ -327,7 +327,8 @@ list_risks(struct health *health, const struct findings *found)
     if (found->short_of_voters.count)
         health_add(health, missing, "%u of %u partitions have fewer than %u voting copies",
                    found->short_of_voters.count, map->count, map->policy.replica_count);
-    missing.fix = "skein cluster partitions lists them; bring their nodes back, or drain those";
+    missing.fix =
+        "skein cluster partitions lists them; bring their nodes back, or drain those nodes";
     if (found->short_of_copies.count)
         health_add(health, missing, "%u of %u partitions have copies that are not current",
                    found->short_of_copies.count, map->count);
@@ -386,7 +387,7 @@ judge_learners(struct health *health)
     if (learner_count > 0 && copied_count < health->map.count)
         health_add(health,
                    (struct health_problem){PROBLEM_MISSING_COPIES, 0,
-                                           "skein cluster rebalance waits for them"},
+                                           "run skein cluster rebalance to wait for the copies"},
                    "the learners have no copy of %u of %u partitions yet",
                    health->map.count - copied_count, health->map.count);
 }

@@ -93,8 +93,9 @@ judge_old_files(struct health *health, const struct health_node *node)
     if (bytes > 0)
         health_add(
             health,
-            (struct health_problem){PROBLEM_OLD_FILES, node->number,
-                                    "once you miss nothing, run skein cluster remove-replaced"},
+            (struct health_problem){
+                PROBLEM_OLD_FILES, node->number,
+                "once you are sure that no data is missing, run skein cluster remove-replaced"},
             "node %u keeps %" PRId64 " MiB of its former state in replaced-* or before-*",
             node->number, (bytes >> 20) + 1);
 }

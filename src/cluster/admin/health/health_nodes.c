@@ -90,7 +90,7 @@ judge_presence(struct health *health, const struct health_node *node)
         if (lag > LAG_ENTRIES_MAX)
             health_add(
                 health,
-                problem_of(node, PROBLEM_BEHIND, "if that lasts, check its disk and network"),
+                problem_of(node, PROBLEM_BEHIND, "if this persists, check its disk and network"),
                 "node %u is %" PRId64 " entries behind", number, lag);
     } else if (node->is_member) {
         health_add(health,
@@ -171,7 +171,7 @@ judge_resources(struct health *health, const struct health_node *node)
     if (fragmented)
         health_add(health,
                    problem_of(node, PROBLEM_MEMORY_FRAGMENTED,
-                              "look for a backup that does not end and for clients with large "
+                              "look for a backup that does not finish and for clients with large "
                               "buffers; otherwise restart the node"),
                    "node %u keeps %" PRId64 " MiB resident for %" PRId64 " MiB of data",
                    node->number, admin_integer(fragmented, "resident_mib"),
@@ -180,9 +180,9 @@ judge_resources(struct health *health, const struct health_node *node)
     if (wasted_mib > 0)
         health_add(health,
                    problem_of(node, PROBLEM_DISK_WASTED,
-                              "new data reuses them; to get the space back, if skein cluster "
-                              "can-stop allows, stop the node, empty its data directory and start "
-                              "it; a single node needs a backup and a restore"),
+                              "new data reuses those pages; to get the space back, if skein "
+                              "cluster can-stop allows, stop the node, empty its data directory "
+                              "and start it; a single node needs a backup and a restore"),
                    "node %u wastes %" PRId64 " MiB on free pages in LMDB files that cannot shrink",
                    node->number, wasted_mib);
     int64_t missing_mib = admin_integer(report, "snapshot_missing_mib");

@@ -63,12 +63,13 @@ judge_place(struct health *health, const json_t *place)
     const struct health_shipping figures = figures_of(place);
     const char *name = admin_text(place, "place"), *to = name[0] ? " to " : "";
     if (figures.lag_s > figures.lag_s_max)
-        health_add(health,
-                   (struct health_problem){PROBLEM_SHIPPING_LAG, 0,
-                                           "read the log of skein backup ship; if you have given "
-                                           "the place up, run skein cluster record-shipping 0"},
-                   "the history of the last %" PRId64 " min %" PRId64 " s has not been shipped%s%s",
-                   figures.lag_s / 60, figures.lag_s % 60, to, name);
+        health_add(
+            health,
+            (struct health_problem){PROBLEM_SHIPPING_LAG, 0,
+                                    "read the log of skein backup ship; if you no longer use that "
+                                    "destination, run skein cluster record-shipping 0"},
+            "the history of the last %" PRId64 " min %" PRId64 " s has not been shipped%s%s",
+            figures.lag_s / 60, figures.lag_s % 60, to, name);
     if (figures.gap_s > 0)
         health_add(health, (struct health_problem){PROBLEM_SHIPPING_GAP, 0, TIMES},
                    "the shipped history%s%s has a gap of %" PRId64 " min %" PRId64 " s",
@@ -81,16 +82,18 @@ judge_place(struct health *health, const json_t *place)
                    "%s keeps the history of another cluster, which never expires: timeline %s",
                    name, admin_text(place, "orphans"));
     if (says(place, "missing", "newest"))
-        health_add(health,
-                   (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
-                                           "skein backup ship stores a new backup; read its log"},
-                   "%s has lost pieces of the history, and cannot restore the present", name);
+        health_add(
+            health,
+            (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
+                                    "skein backup ship will store a new backup; read its log"},
+            "%s has lost pieces of the history, and cannot restore the present", name);
     else if (figures.damaged_count > 0)
-        health_add(health,
-                   (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
-                                           "find out what removes files there; " TIMES,
-                                           .is_mild = true},
-                   "%s has lost pieces of the history, which earlier times need", name);
+        health_add(
+            health,
+            (struct health_problem){PROBLEM_SHIPPING_DAMAGED, 0,
+                                    "find out what removes files from that destination; " TIMES,
+                                    .is_mild = true},
+            "%s has lost pieces of the history, which are needed to restore earlier times", name);
 }
 
 void
@@ -101,13 +104,13 @@ health_judge_shipping(struct health *health)
         judge_place(health, admin_json_at(places, i));
     for (size_t i = 0; i < json_array_size(rehearsals); i++)
         if (says(admin_json_at(rehearsals, i), "outcome", "failed"))
-            health_add(
-                health,
-                (struct health_problem){PROBLEM_REHEARSAL_FAILED, 0,
-                                        "correct what skein backup rehearse names, and run "
-                                        "it again; skein cluster record-shipping 0 forgets it"},
-                "the last rehearsal of a restore from %s has failed",
-                admin_text(admin_json_at(rehearsals, i), "place"));
+            health_add(health,
+                       (struct health_problem){
+                           PROBLEM_REHEARSAL_FAILED, 0,
+                           "correct the error that skein backup rehearse reports, and run it "
+                           "again; skein cluster record-shipping 0 clears the record"},
+                       "the last rehearsal of a restore from %s has failed",
+                       admin_text(admin_json_at(rehearsals, i), "place"));
     json_decref(places);
     json_decref(rehearsals);
 }

@@ -74,7 +74,7 @@ health_judge_zones(struct health *health)
 {
     const struct replica_reports *all = &health->map.replica_reports;
     struct health_problem of_root = {PROBLEM_ZONE_MAJORITY, 0,
-                                     "replace a member there with one in another zone",
+                                     "replace a member in that zone with one in another zone",
                                      .is_mild = true};
     const char *root_zone = NULL, *first_zone = NULL;
     uint32_t count = 0, first = 0;
@@ -94,13 +94,14 @@ health_judge_zones(struct health *health)
         }
     }
     if (count > 0 && has_enough_zones(health, false))
-        health_add(health,
-                   (struct health_problem){
-                       PROBLEM_ZONE_MAJORITY, 0,
-                       "give each zone running nodes with room, and run skein cluster rebalance"},
-                   "%u of %u partitions would stop with the loss of one zone, such as number %u "
-                   "with zone %s",
-                   count, health->map.count, first, first_zone);
+        health_add(
+            health,
+            (struct health_problem){
+                PROBLEM_ZONE_MAJORITY, 0,
+                "give each zone running nodes with enough space, and run skein cluster rebalance"},
+            "%u of %u partitions would stop with the loss of one zone, such as number %u "
+            "with zone %s",
+            count, health->map.count, first, first_zone);
     if (root_zone)
         health_add(health, of_root, "zone %s has a majority of the voting members", root_zone);
 }

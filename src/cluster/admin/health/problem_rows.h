@@ -13,8 +13,7 @@
 ROW(UNAVAILABLE, "unavailable", CRITICAL, "recovery.md",
     "A Raft group has no leader or no working majority, as the answering node sees it.")
 ROW(WAITING, "waiting", CRITICAL, "lost-cluster.md",
-    "The cluster has not formed, or waits for lost disks. It is a warning while there is a "
-    "leader.")
+    "The cluster has not formed, or is waiting for nodes that have lost their disks. It is a warning while there is a leader.")
 ROW(NO_REDUNDANCY, "no_redundancy", WARNING, "recovery.md#a-node-is-down",
     "One more failure would stop a Raft group, as it always would with one or two voters.")
 ROW(NODE_DOWN, "node_down", WARNING, "recovery.md#a-node-is-down",
@@ -24,17 +23,16 @@ ROW(ZONE_MAJORITY, "zone_majority", WARNING, "scaling.md#zones",
     "The nodes name at least three zones, but one zone has the majority of a Raft group. It is a "
     "notice if that group holds only the partition map.")
 ROW(LINK_DOWN, "link_down", WARNING, "recovery.md#a-node-is-down",
-    "A node is up, but another has not heard it for 3 s.")
+    "A node is up, but another node has not heard from it for 3 s.")
 ROW(UNRELIABLE, "unreliable", WARNING, "health.md#an-unreliable-node",
     "A node keeps hanging, is starved of CPU or loses packets, so it declines to lead. It is a "
     "notice once that has stopped.")
 ROW(RELAY_DOWN, "relay_down", WARNING, "relays.md#when-a-relay-is-down",
     "A node is registered with no relay. It is a notice if the node has another relay.")
 ROW(LOADING, "loading", WARNING, "health.md#a-node-that-is-loading",
-    "A node is reading its data.")
+    "A node is loading its data.")
 ROW(UNDIALABLE, "undialable", WARNING, "recovery.md#a-node-is-down",
-    "A node runs, but for 4 s another could not open a TCP connection to its peer address, so it "
-    "cannot prove that it is current.")
+    "A node runs, but for 4 s another node could not open a TCP connection to its peer address, so it cannot prove that it is current.")
 ROW(BEHIND, "behind", WARNING, "recovery.md#a-node-stays-behind",
     "A replica fails its read barrier, or a member is over 5,000 log entries behind.")
 ROW(RESERVED, "reserved", NOTICE, "operations.md#stopping-a-node",
@@ -45,7 +43,7 @@ ROW(JOIN_WAITS, "join_waits", NOTICE, "keys.md#a-node-that-waits",
 ROW(CRASH, "crash", NOTICE, "crashes.md",
     "A node has crashed within a day.")
 ROW(FATAL_ENTRY, "fatal_entry", WARNING, "crashes.md#a-fatal-entry",
-    "A replica has halted at an entry that ends its process.")
+    "A replica has halted at an entry that crashes its process.")
 ROW(DISK_HUNG, "disk_hung", WARNING, "disks.md",
     "A node's log has completed no write for 5 s, though one is waiting.")
 ROW(DISK_SLOW, "disk_slow", WARNING, "health.md#a-slow-disk",
@@ -69,8 +67,7 @@ ROW(DIVERGED, "diverged", WARNING, "disks.md#replicas-that-differ",
 ROW(REPLACED, "replaced", NOTICE, "disks.md#replicas-that-differ",
     "A replica that differed was given a peer's data in the last 24 hours.")
 ROW(NODE_CHECK, "node_check", WARNING, "recovery.md",
-    "A node is not ready, cannot write checkpoints, refuses writes for lack of room, gives up "
-    "data for its memory limit, has trouble with credentials, or hears another cluster.")
+    "A node is not ready, cannot write checkpoints, refuses writes for lack of memory or disk space, evicts data to stay within its memory limit, has trouble with credentials, or receives messages from another cluster.")
 ROW(CLOCK_SKEW, "clock_skew", WARNING, "recovery.md#wrong-clocks",
     "A clock differs from the median by over 2 s.")
 ROW(SETTING, "setting", WARNING, "configuration.md#settings-for-the-whole-cluster",
@@ -96,7 +93,7 @@ ROW(ORPHANED_HISTORY, "orphaned_history", NOTICE, "history.md#the-bucket",
 ROW(OLD_FILES, "old_files", NOTICE, "lost-cluster.md#disk-space",
     "A node keeps the files that a restore or a recovery has set aside.")
 ROW(HISTORY_STOPPED, "history_stopped", WARNING, "history.md#what-is-kept",
-    "A node should record its history, but cannot write it or has no room.")
+    "A node should record its history, but cannot write it or has no disk space for it.")
 ROW(NO_UNDO, "no_undo", NOTICE, "sizing.md#disk",
     "A node cannot keep a checkpoint to undo from, and no history is shipped. A history that is "
     "merely short is no problem.")
@@ -106,37 +103,33 @@ ROW(MISSING_COPIES, "missing_copies", WARNING, "scaling.md#growing-and-shrinking
     "A partition has fewer current voters than `--replicas`, or there are learners and none has "
     "it.")
 ROW(NO_ROOM, "no_room", WARNING, "scaling.md#room",
-    "A split, a repair, a drain or the relief of a full node waits for room.")
+    "A split, a repair, a drain or a move away from a full node is waiting for memory or disk space.")
 ROW(SPLIT_ABORTS, "split_aborts", WARNING, "scaling.md#room",
     "Three splits in a row were aborted. The message has the last reason.")
 ROW(LEARNER_VOTES, "learner_votes", WARNING, "scaling.md#learners",
-    "A learner has not been replaced as a voter yet.")
+    "A node that is now a learner still votes in some partitions, because no voter has replaced it yet.")
 ROW(QUARANTINED, "quarantined", WARNING, "partitions-recovery.md#recovering-a-partition",
-    "A node keeps replicas that a recovery did not choose.")
+    "A node keeps replicas that a recovery did not choose to continue from.")
 ROW(PARTIAL_VIEW, "partial_view", NOTICE, "witnesses.md",
-    "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also "
-    "describe only the root. Ask another.")
+    "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also describe only the root. Ask another node.")
 
 /* ---- With discovery ---- */
 ROW(WRONG_SECRET, "wrong_secret", WARNING, "cluster.md#discovery",
-    "Within 20 s, discovery has met a node with another secret or cluster name.")
+    "In the last 20 s, discovery has found a node with another secret or cluster name.")
 ROW(DISCOVERY, "discovery", NOTICE, "cluster.md#discovery",
-    "A source of `--discover` has no answer, or the leader runs without that flag.")
+    "A source of `--discover` does not answer, or the leader runs without that flag.")
 ROW(VOTERS_MISSING, "voters_missing", NOTICE, "cluster.md#spares-and-automatic-recovery",
     "Fewer members vote than `--expect` or `voters` asks for.")
 ROW(STANDBY_UNUSABLE, "standby_unusable", WARNING, "cluster.md#spares-and-automatic-recovery",
-    "A standby was called and has not joined for 10 s. As a notice: it has failed within ten "
-    "minutes, or is a witness where data is needed.")
+    "A standby was asked to join 10 s ago and has not joined. It is a notice if a standby has failed in the last ten minutes, or is a witness where a node with data is needed.")
 ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-recovery",
-    "For 10 s the leader has refused a change of automatic recovery.")
+    "For 10 s the leader has refused a membership change that automatic recovery has requested.")
 
 /* ---- A service of your own ---- */
 ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
     "A service's new version has applied older commands without asking for their edition.")
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
-    "A service's callback, which is named, has held up its node for over 500 ms within the last "
-    "day.")
+    "A service's callback has blocked its node for over 500 ms within the last day. The message names the callback.")
 ROW(UNREADABLE_VALUE, "unreadable_value", NOTICE, "../library/upgrades.md",
-    "A write or a comparison of replicas has met a value that the service's program cannot "
-    "decode.")
+    "A write or a comparison of replicas has found a value that the service's program cannot decode.")
 /* clang-format on */

@@ -67,7 +67,7 @@ admin_command_run(const struct admin_subject *subject, const struct admin_operat
     if (operation->role > SKEIN_ROLE_MONITOR && subject->replica &&
         control_is_witness(subject->replica))
         admin_fail(&call, 503, "not_leader",
-                   "this node is a witness, which makes no changes; ask another");
+                   "this node is a witness, which makes no changes; ask another node");
     else if (!admin_command_read(operation, words, count, call.args, why))
         admin_fail(&call, 400, "invalid", "%s", why);
     else
@@ -103,7 +103,7 @@ read_arguments(struct admin_call *call, const struct admin_api_command *command)
         call->value = command->last_word;
     if (call->value.count <= limit)
         return true;
-    admin_fail(call, 413, "too_large", "a value may have %" PRIu64 " bytes", limit);
+    admin_fail(call, 413, "too_large", "a value may have at most %" PRIu64 " bytes", limit);
     return false;
 }
 
@@ -199,8 +199,8 @@ read_error(const struct admin_operation *operation, bool as_api, char *text, int
     char *rest = text;
     *out_status = 409;
     if (strncmp(text, UNKNOWN_SUBCOMMAND, strlen(UNKNOWN_SUBCOMMAND)) == 0)
-        return error_of("older_version", "the node runs an older version, which does not have "
-                                         "this command; upgrade it, or ask another");
+        return error_of("older_version", "the node runs an older version, which does not have this "
+                                         "command; upgrade it, or ask another node");
     const char *word = strsep(&rest, " ");
     if (!rest)
         return error_of("refused", word);

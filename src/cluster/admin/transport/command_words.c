@@ -136,8 +136,8 @@ read_value(struct reader *reader, const struct admin_param *param, const char *w
     json_object_set_new(reader->args, param->name, value ? value : json_null());
     if (param->type != ADMIN_INTEGER || is_number)
         return true;
-    snprintf(reader->why, 512, "%s is a number from %" PRId64 " to %" PRId64 ", not \"%.*s\"", what,
-             param->min, param->max, QUOTED_BYTES_MAX, word);
+    snprintf(reader->why, 512, "%s must be a number from %" PRId64 " to %" PRId64 ", not \"%.*s\"",
+             what, param->min, param->max, QUOTED_BYTES_MAX, word);
     return false;
 }
 
@@ -158,10 +158,11 @@ parse_peer(const char *word, struct replica_peer *out_peer, char out_why[512])
     size_t number_bytes = strcspn(word, "=");
     if (replica_peer_parse(word, number_bytes, true, out_peer, reason) < 0)
         snprintf(out_why, 512,
-                 "a node is a number from 1 to 65535 or like 4=127.0.0.1:7104: \"%.*s\"",
+                 "a node must be a number from 1 to 65535 or look like 4=127.0.0.1:7104: \"%.*s\"",
                  QUOTED_BYTES_MAX, word);
     else if (replica_peer_parse(word, strlen(word), true, out_peer, reason) < 0)
-        snprintf(out_why, 512, "\"%.100s\" is no %saddress with a port", word + number_bytes + 1,
+        snprintf(out_why, 512, "\"%.100s\" is not a valid %saddress with a port",
+                 word + number_bytes + 1,
                  strchr(word, '@') ? "public key of 64 hexadecimal digits, then @ and an " : "");
     else
         return true;

@@ -152,7 +152,7 @@ read_body(struct admin_call *call, struct skein_http_exchange *x)
     skein_http_limit_body(x, limit, ADMIN_WRITE_NS);
     int rc = skein_http_body(x, &body, &bytes, SKEIN_NEVER);
     if (rc == -SKEIN_ETOOBIG)
-        admin_fail(call, 413, "too_large", "the body may have %" PRIu64 " bytes", limit);
+        admin_fail(call, 413, "too_large", "the body may have at most %" PRIu64 " bytes", limit);
     else if (rc < 0)
         admin_fail(call, 400, "invalid", "cannot read the body: %s", skein_error_text(rc));
     else if (is_value)

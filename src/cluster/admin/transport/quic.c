@@ -103,7 +103,7 @@ read_value(struct admin_call *call, struct exchange *exchange)
         wire_put_raw(&exchange->value, piece, count > 0 ? (size_t)count : 0);
     }
     if (count > 0)
-        admin_fail(call, 413, "too_large", "a value may have %" PRIu64 " bytes", limit);
+        admin_fail(call, 413, "too_large", "a value may have at most %" PRIu64 " bytes", limit);
     else if (count < 0)
         admin_fail(call, 400, "invalid", "cannot read the value: %s", skein_error_text((int)count));
     call->value = bytes_borrow(exchange->value.data, exchange->value.count);

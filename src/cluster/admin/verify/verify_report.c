@@ -93,7 +93,7 @@ catch_up(struct admin_call *call)
     const struct skein_admin *admin = call->admin;
     if (admin_is_witness(admin)) {
         admin_fail(call, 503, "witness",
-                   "this node is a witness, which has no data to compare; ask another");
+                   "this node is a witness, which has no data to compare; ask another node");
         return false;
     }
     if (!admin->verification) {
@@ -161,10 +161,11 @@ health_judge_digests(struct health *health)
         const struct verify_finding *finding = &record.findings[i];
         struct health_problem problem = {PROBLEM_DIVERGED, finding->node};
         if (finding->node)
-            problem.fix = "it gets a peer's state once all nodes run one version and skein "
-                          "cluster can-stop allows its node; check that node's memory and disk";
+            problem.fix =
+                "the replica gets a peer's state once all nodes run one version and skein cluster "
+                "can-stop allows its node to stop; check that node's memory and disk";
         else
-            problem.fix = "start every node that is down; if that does not decide it, empty the "
+            problem.fix = "start every node that is down; if that gives no majority, empty the "
                           "data directory of the node that you distrust";
         health_add(health, problem, "%s", verify_describe(health->admin, finding, text));
     }

@@ -236,7 +236,8 @@ transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part,
         snprintf(fetch->why, 512,
                  "this node has no partition map yet; try again when it has joined");
     else if (part->request.parts == TRANSFER_ROOT)
-        snprintf(fetch->why, 512, "the root is unavailable (%s); try again when it has a leader",
+        snprintf(fetch->why, 512,
+                 "the root Raft group is unavailable (%s); try again when it has a leader",
                  skein_error_name(rc));
     else if (part->pruning && fetch->awaits_pruning)
         snprintf(fetch->why, 512,

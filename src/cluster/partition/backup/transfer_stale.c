@@ -54,7 +54,7 @@ give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
         snprintf(name, sizeof name, "partition %" PRIu32 " (slots %u-%u)", part->id,
                  part->request.first_slot, part->request.last_slot);
     if (!part->node)
-        cause = "no node that answers has its data; start one that has";
+        cause = "no node that answers has its data; start a node that has the data";
     else if (rc == -SKEIN_EMOVED)
         cause = "its best replica and this node's map disagree about a split; ask another node, or "
                 "recover the cluster";

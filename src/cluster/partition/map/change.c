@@ -93,7 +93,7 @@ set_policy(struct partition_map *map, const struct skein_partition_policy *polic
 {
     const char *objection = partition_policy_objection(policy);
     if (objection || policy->partition_count > map->count_max)
-        return objection ? objection : "this cluster cannot have so many partitions";
+        return objection ? objection : "this cluster cannot have that many partitions";
     map->policy = *policy;
     map->rebalancing |= !policy->manual;
     return NULL;
@@ -155,7 +155,7 @@ attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys
         return NULL;
     }
     if (!(node = partition_map_add_node(map, peer->node)))
-        return "the cluster has as many nodes as it can have";
+        return "the cluster already has the maximum number of nodes";
     node->peer = *peer;
     node->flags = PARTITION_NODE_NO_DATA;
     return NULL;
@@ -199,7 +199,7 @@ move(struct edit *edit, struct partition_map *map, struct partition *partition)
 {
     const struct partition_order *order = edit->order;
     if (reservations_hold(&edit->reservations, order->to))
-        return "the second node is reserved for a stop";
+        return "the destination node is reserved for a stop";
     struct partition_load load = measure_ask(edit->host, map);
     const struct partition_lack lack = partition_plan_move_lack(map, &load, partition, order->to);
     partition_load_deinit(&load);
@@ -302,7 +302,7 @@ refuse_source(struct edit *edit, const char *problem, const struct replica_repor
         return refuse(edit, "%s; start a node that has its data, or recover it empty", problem);
     return refuse(edit,
                   "%s; node %u has the best replica (%s, up to entry %" PRIu64
-                  "), so recover from that",
+                  "), so recover from that node",
                   problem, best->node, replica_report_state_name(best->state), best->last_index);
 }
 
@@ -352,8 +352,8 @@ choose_source(struct edit *edit, const struct replica_reports *replica_reports, 
     if (chosen->has_other_map)
         return refuse(
             edit,
-            "node %u has not taken the root's map, whose epoch may be lower than its own; "
-            "repeat skein cluster rebalance --no-wait until it has, or name another node",
+            "node %u has not adopted the root's map, whose epoch may be lower than its own; repeat "
+            "skein cluster rebalance --no-wait until it has, or name another node",
             chosen->node);
     edit->source = chosen->node;
     return 0;
@@ -373,10 +373,11 @@ check_fatal_entry(struct partition_shard *shard, struct edit *edit,
     for (size_t i = 0; i < replica_reports->count; i++) {
         const struct replica_report *one = replica_reports_at(replica_reports, i);
         if (replica_report_is_listed(one) && one->applied_index >= index)
-            return refuse(edit,
-                          "node %u has applied entry %" PRIu64 ", at which node %u has halted; "
-                          "wait until that has copied its state",
-                          one->node, index, edit->source);
+            return refuse(
+                edit,
+                "node %u has applied entry %" PRIu64
+                ", at which node %u has halted; wait until the halted node has copied that state",
+                one->node, index, edit->source);
     }
     return 0;
 }
@@ -438,8 +439,8 @@ check_key(struct partition_shard *shard, struct edit *edit)
     if (local_presence_ask(shard, peer->node, false, &presence) == -SKEIN_ENOLEADER)
         return 0;
     return refuse(edit,
-                  "node %u runs with another key than the one given, and would be locked out; to "
-                  "replace its key, stop the node first",
+                  "node %u runs with a different key from the one given, and would be locked out; "
+                  "to replace its key, stop the node first",
                   peer->node);
 }
 
@@ -463,7 +464,7 @@ check_change(void *arg)
     } else if (order->kind == PARTITION_ORDER_ATTACH) {
         check->status = check_key(shard, check->edit);
     } else if (!partition_node_is_up(shard, order->to)) {
-        check->edit->objection = "the second node is down";
+        check->edit->objection = "the destination node is down";
         check->status = -SKEIN_EREFUSED;
     }
     return 0;

@@ -413,7 +413,7 @@ splitting_ends_at_one_slot_or_at_the_limit(void **state)
         strstr(partition_plan_split(map, health, &map->partitions[0], NULL), "no keys"));
     map->count_max = 3;
     assert_non_null(
-        strstr(partition_plan_split(map, health, &map->partitions[2], NULL), "as many"));
+        strstr(partition_plan_split(map, health, &map->partitions[2], NULL), "maximum number"));
     map->count_max = 4;
     assert_null(partition_plan_split(map, health, &map->partitions[2], NULL));
     /* A recovery of the parent ends the split. */

@@ -396,7 +396,7 @@ leaves_too_few(const struct replica *root, const struct partition_map *map, cons
     if (!leaving || remaining_count >= wanted_count)
         return false;
     snprintf(out_why, 512,
-             "each partition is to have %u copies, and without node %u only %u nodes could hold "
+             "each partition must have %u copies, and without node %u only %u nodes could hold "
              "them; add a node or lower --replicas first",
              wanted_count, leaving, remaining_count);
     return true;
@@ -432,8 +432,8 @@ controller_objects(struct fence_guard *guard, const struct roster *wanted, const
         if ((objects = partition != NULL))
             snprintf(out_why, 512,
                      "without node %u, partition %u would lack a majority of its replicas; drain "
-                     "the node first (skein cluster drain %u) and wait until it is empty; forced, "
-                     "the partition stops until it is recovered, which may lose writes",
+                     "the node first (skein cluster drain %u) and wait until it is empty; with "
+                     "--force, the partition stops until it is recovered, which may lose writes",
                      node, partition->id, node);
     }
     partition_map_unref(map);

@@ -301,17 +301,17 @@ partition_plan_move(struct partition_map *map, struct partition *partition, uint
     if (partition_is_home(map, partition))
         return "this partition is still on every node; rebalance first";
     if (partition->moving || is_splitting(map, partition) || partition == &map->split.child)
-        return "this partition is being moved or split; wait for that";
+        return "this partition is being moved or split; wait until that has finished";
     if (!holder)
-        return "the first node has no replica of this partition";
+        return "the source node has no replica of this partition";
     if ((target && (target->flags & PARTITION_NODE_LEARNER)) ||
         (holder->role == PARTITION_LEARNER &&
          (partition_map_node(map, from)->flags & PARTITION_NODE_LEARNER)))
         return "a learner has a copy of every partition and no vote; promote or drain it instead";
     if (!target || !partition_node_may_vote(target))
-        return "the second node is unknown, draining or without storage";
+        return "the destination node is unknown, draining or without storage";
     if (partition_holder(partition, to) || partition->holder_count == PARTITION_HOLDERS_MAX)
-        return "the second node has a replica of this partition already";
+        return "the destination node has a replica of this partition already";
     planner_replace_holder(map, partition, holder, to);
     return NULL;
 }

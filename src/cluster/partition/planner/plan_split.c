@@ -224,7 +224,7 @@ static const char *
 check_parent(const struct planner *p, const struct partition *parent)
 {
     if (p->map->split.pending || parent->moving || parent->pruning)
-        return "a split or move is in progress; wait for that";
+        return "a split or move is in progress; wait until that has finished";
     if (p->load && p->load->holds_splits)
         return "the last split was aborted a moment ago";
     return partition_is_empty(p->map, parent) ? "this partition owns no keys" : NULL;
@@ -246,9 +246,9 @@ planner_split(const struct planner *p, struct partition *parent, const struct pa
         return objection;
     bool whole = partition_bound_compare(start, &parent->start) == 0;
     if (partition_map_owner(map, start) != parent || (whole && !partition_is_home(map, parent)))
-        return "that is not a point inside this partition";
+        return "the split point is not inside this partition";
     if (!whole && partition_map_owning_count(map) >= map->count_max)
-        return "the cluster has as many partitions as it can have";
+        return "the cluster already has the maximum number of partitions";
     /* Nothing tells how much of a range of keys lies above a point. */
     if (splits_in_place(p) && map->scheme != SKEIN_PARTITION_RANGES && !whole)
         division.part = (double)(last_position(&range) - partition_bound_number(start)) /

@@ -17,12 +17,13 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
     case -SKEIN_EUNKNOWN:
     case -SKEIN_ECANCELED:
         if (!read) {
-            kv_reply_errorf(out,
-                            "UNKNOWN the outcome of this write is unknown (%s); it may or may not "
-                            "have been applied",
-                            rc == -SKEIN_ECANCELED
-                                ? "this node is stopping"
-                                : "no answer in time, or the leader or the way to it was lost");
+            kv_reply_errorf(
+                out,
+                "UNKNOWN the outcome of this write is unknown (%s); it may or may not "
+                "have been applied",
+                rc == -SKEIN_ECANCELED
+                    ? "this node is stopping"
+                    : "no answer in time, or the leader or the connection to it was lost");
             return;
         }
         kv_reply_errorf(out, "NOLEADER no answer from a leader within %" PRIu64 " ms; try again",
@@ -84,19 +85,21 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         return;
     case -SKEIN_ESTALE:
         kv_reply_error(out, "STALE this node cannot show that its state is as fresh as this read "
-                            "asks for; try again, or another node");
+                            "asks for; try again, or use another node");
         return;
     case -SKEIN_ESESSION:
         kv_reply_error(out, "NOSESSION no such session, or it has expired; whether an earlier copy "
                             "of this write was applied is not known");
         return;
     case -SKEIN_EREPEATED:
-        kv_reply_error(out, "REPEATED this sequence was applied, or passed over, before; its reply "
-                            "is not kept");
+        kv_reply_error(
+            out,
+            "REPEATED this sequence number was already applied or skipped; its reply is not kept");
         return;
     case -SKEIN_EINVALID:
-        kv_reply_error(out, "ERR another command was applied under this sequence; this one was not "
-                            "applied");
+        kv_reply_error(
+            out,
+            "ERR another command was applied under this sequence number; this one was not applied");
         return;
     default:
         kv_reply_errorf(out, "ERR the command was not applied: %s (%s)", skein_error_text(rc),

@@ -91,7 +91,7 @@ errors_body(struct fake *fake)
     fake_exchange(fake, "multi\r\nset a b\r\nget c\r\nexec\r\nexec\r\n",
                   OK QUEUED QUEUED
                   "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader "
-                  "or the way to it was lost); it may or may not have been applied\r\n"
+                  "or the connection to it was lost); it may or may not have been applied\r\n"
                   "-ERR EXEC without MULTI\r\n");
     fake->rc = -SKEIN_ENOLEADER;
     fake_exchange(fake, "multi\r\nget c\r\nexec\r\n",

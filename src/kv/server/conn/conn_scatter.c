@@ -360,8 +360,8 @@ kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
     /* Only an old member excuses a write in pieces. */
     if (command->kind == KV_WRITE && kv_server_owes_txn(conn->server)) {
         kv_reply_error(conn_buffer_out(conn),
-                       "NOTYET a Raft group needs a leader and all its members once before it has "
-                       "transactions; the command was not applied, try again");
+                       "NOTYET a Raft group supports transactions only after it has had a leader "
+                       "with all its members up; the command was not applied, try again");
         return;
     }
     if (command->key_step == 2)

@@ -74,7 +74,7 @@ open_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     if (argc == 1 && (!kv_resp_integer(argv[0].data, argv[0].count, &ttl_ms) ||
                       ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)) {
         kv_reply_errorf(conn_buffer_out(conn),
-                        "ERR a session's time is %u to %u milliseconds without use",
+                        "ERR a session's idle timeout must be %u to %u milliseconds",
                         SESSIONS_TTL_MS_MIN, SESSIONS_TTL_MS_MAX);
         return;
     }
@@ -100,7 +100,7 @@ close_session(struct kv_conn *conn, const struct kv_arg *argv)
 {
     uint64_t id;
     if (!parse_id(&argv[0], &id)) {
-        kv_reply_error(conn_buffer_out(conn), "ERR a session has 16 hexadecimal digits");
+        kv_reply_error(conn_buffer_out(conn), "ERR a session id must have 16 hexadecimal digits");
         return;
     }
     struct replica *replica = conn->server->options.replica;
@@ -218,8 +218,9 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     int64_t sequence;
     if (!parse_id(&argv[0], &id) || !kv_resp_integer(argv[1].data, argv[1].count, &sequence) ||
         sequence < 1) {
-        kv_reply_error(conn_buffer_out(conn), "ERR SKEIN ONCE takes a session of 16 hexadecimal "
-                                              "digits, a sequence from 1 on, and a command");
+        kv_reply_error(conn_buffer_out(conn),
+                       "ERR SKEIN ONCE takes a session id of 16 hexadecimal digits, a sequence "
+                       "number of at least 1, and a command");
         return;
     }
     argv += 2;

@@ -397,7 +397,7 @@ change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, u
         kv_reply_errorf(local->out, "ERR the cluster has %u users, tokens and grants; remove some",
                         REGISTRY_RECORD_COUNT_MAX);
     else if (rc == -SKEIN_EFORMAT)
-        kv_reply_error(local->out, "NOTYET the first user needs every member to be up");
+        kv_reply_error(local->out, "NOTYET creating the first user needs every member to be up");
     else if (rc < 0)
         kv_conn_error(local->out, rc == -SKEIN_ENOTFOUND ? -SKEIN_EBUSY : rc, false,
                       server->options.command_timeout_ns);
@@ -411,7 +411,7 @@ acl_setuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     bool was_kept = own->is_kept;
     if (!kv_account_name_ok(argv[2])) {
         kv_reply_error(local->out, argv[2].count == 0 || argv[2].count > KV_USER_NAME_BYTES_MAX
-                                       ? "ERR a user's name has 1 to 64 bytes"
+                                       ? "ERR a user's name must have 1 to 64 bytes"
                                        : "ERR Usernames can't contain spaces or null characters");
         return;
     }

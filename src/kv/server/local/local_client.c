@@ -377,7 +377,7 @@ kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         {"setname", 3, client_setname, "<name>", "Name this connection."},
         {"tracking", -3, kv_local_tracking,
          "ON|OFF [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN|OPTOUT] [NOLOOP]",
-         "Be told when keys change, for a cache in the client."},
+         "Receive invalidations when keys change, for client-side caching."},
         {"trackinginfo", 2, kv_local_trackinginfo, "", "Describe this connection's tracking."},
         {"unblock", -3, client_unblock, "<id> [TIMEOUT|ERROR]",
          "End the blocking command of a connection.", KV_ON_ANSWERING_NODES},

@@ -253,11 +253,13 @@ kv_local_command(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
 {
     static const struct kv_subcommand rows[] = {
         {"count", 2, command_total, "", "Count the commands."},
-        {"docs", -2, command_docs, "[<command> ...]", "Return the syntax of commands, or of all."},
+        {"docs", -2, command_docs, "[<command> ...]",
+         "Return the syntax of the named commands, or of all commands."},
         {"getkeys", -3, command_getkeys, "<command> [<arg> ...]", "Return the keys in a command."},
         {"getkeysandflags", -3, command_getkeys, "<command> [<arg> ...]",
          "Return the keys in a command, and what it does with each."},
-        {"info", -2, command_info, "[<command> ...]", "Return details about commands, or all."},
+        {"info", -2, command_info, "[<command> ...]",
+         "Return details about the named commands, or about all commands."},
         {"list", -2, command_list, "[FILTERBY ACLCAT <category> | FILTERBY PATTERN <pattern>]",
          "List the names of the commands."}};
     if (argc == 1)

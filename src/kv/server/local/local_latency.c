@@ -88,7 +88,8 @@ kv_local_latency(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
         {"history", 3, latency_history, "<event>",
          "Return the time and milliseconds of each sample. The only event is \"" EVENT "\"."},
         {"latest", 2, latency_latest, "", "Return each event's newest sample and its maximum."},
-        {"reset", -2, latency_reset, "[<event> ...]", "Remove the samples of events, or of all."}};
+        {"reset", -2, latency_reset, "[<event> ...]",
+         "Remove the samples of the named events, or of all events."}};
     kv_server_collect_stats(local->server);
     kv_local_dispatch(local, "LATENCY", rows, BASE_COUNT_OF(rows), argv, argc);
 }

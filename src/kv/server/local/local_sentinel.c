@@ -310,7 +310,7 @@ sentinel_ckquorum(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
                          "OK %u usable Sentinels. Quorum and failover authorization can be reached",
                          shard->up_count);
     else
-        kv_reply_errorf(local->out, "NOQUORUM %u usable Sentinels, which is no majority",
+        kv_reply_errorf(local->out, "NOQUORUM %u usable Sentinels, which is not a majority",
                         shard->up_count);
     mem_free(shard);
 }

@@ -14,15 +14,15 @@ static const char *const help[] = {
     "API <operation> [<name>=<argument> ...] [<value>]",
     "    Run any operation of the management API, and return its result.",
     "LEADER",
-    "    Return where the leader's clients connect; nil when that is not known, or there are "
+    "    Return the leader's client address, or nil if it is unknown or there are several Raft "
     "groups.",
     "READ [LINEARIZABLE|LEASE|FOLLOWER|STALE <milliseconds>]",
-    "    How fresh this connection's reads are; without an argument, return it.",
+    "    Set how fresh this connection's reads must be. Without an argument, return the current "
+    "level.",
     "SESSION OPEN [<milliseconds>] | CLOSE <session>",
-    "    A session for writes that are applied once, kept so long without use.",
+    "    Manage a session for exactly-once writes. It expires after being idle for the given time.",
     "ONCE <session> <sequence> <command> [<arg> ...]",
-    "    Apply a write unless its sequence was applied in the session before; the same reply "
-    "again.",
+    "    Apply a write once. Repeating its sequence number in the session returns the first reply.",
     "SLOT <key> [<key> ...]",
     "    Return the slot of each key, its group or partition, and the node that leads it (0: "
     "nobody).",
@@ -102,16 +102,16 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         (stale &&
          (!kv_resp_integer(argv[1].data, argv[1].count, &ms) || ms < 0 || ms > STALE_MS_MAX))) {
         kv_reply_errorf(local->out,
-                        "ERR a read is LINEARIZABLE, LEASE, FOLLOWER or STALE <0 to %d "
-                        "milliseconds>",
+                        "ERR the read level must be LINEARIZABLE, LEASE, FOLLOWER or STALE <0 to "
+                        "%d milliseconds>",
                         STALE_MS_MAX);
         return;
     }
     /* A data node cannot tell; the partition then refuses the read itself. */
     const struct replica *root = local->server->options.replica;
     if (level == REPLICA_LEASE && root && !replica_has_leases(root)) {
-        kv_reply_error(local->out, "REFUSED this node was not told by how much clocks may differ: "
-                                   "start every node with --lease-drift-ppm");
+        kv_reply_error(local->out, "REFUSED lease reads need a bound on clock drift: start every "
+                                   "node with --lease-drift-ppm");
         return;
     }
     conn->reads.level = level;

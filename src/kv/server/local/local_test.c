@@ -342,8 +342,8 @@ once_body(struct fake *fake)
         "-BUSY no session was opened: 16384 are in use (SKEIN SESSION CLOSE ends one), or "
         "too many commands are waiting; try again later\r\n");
     fake->rc = 0;
-    static const char usage[] = "-ERR SKEIN ONCE takes a session of 16 hexadecimal digits, a "
-                                "sequence from 1 on, and a command\r\n";
+    static const char usage[] = "-ERR SKEIN ONCE takes a session id of 16 hexadecimal digits, a "
+                                "sequence number of at least 1, and a command\r\n";
     static const char *const malformed[] = {
         "skein once 00000000000feed 7 set k v\r\n",   "skein once 000000000000feeg 7 set k v\r\n",
         "skein once 0000000000000000 7 set k v\r\n",  "skein once 000000000000feed 0 set k v\r\n",
@@ -361,8 +361,8 @@ once_body(struct fake *fake)
                   "-ERR wrong number of arguments for 'set' command\r\n"
                   "-ERR SKEIN SESSION takes OPEN [milliseconds] or CLOSE <session>\r\n"
                   "-ERR SKEIN SESSION takes OPEN [milliseconds] or CLOSE <session>\r\n"
-                  "-ERR a session's time is 1000 to 604800000 milliseconds without use\r\n"
-                  "-ERR a session has 16 hexadecimal digits\r\n"
+                  "-ERR a session's idle timeout must be 1000 to 604800000 milliseconds\r\n"
+                  "-ERR a session id must have 16 hexadecimal digits\r\n"
                   "-ERR 'skein' writes nothing: it needs no session\r\n");
     CHECK(&fake->check, fake->batch_count == count);
     fake->rc = -SKEIN_ESESSION;
@@ -371,7 +371,7 @@ once_body(struct fake *fake)
                   "write was applied is not known\r\n");
     fake->rc = -SKEIN_EREPEATED;
     fake_exchange(fake, "skein once 000000000000feed 7 set k v\r\n",
-                  "-REPEATED this sequence was applied, or passed over, before; its reply is not "
+                  "-REPEATED this sequence number was already applied or skipped; its reply is not "
                   "kept\r\n");
     fake->rc = 0;
 }
@@ -385,8 +385,9 @@ once(void **state)
 static void
 levels_body(struct fake *fake)
 {
-    static const char wrong[] = "-ERR a read is LINEARIZABLE, LEASE, FOLLOWER or STALE <0 to "
-                                "3600000 milliseconds>\r\n";
+    static const char wrong[] =
+        "-ERR the read level must be LINEARIZABLE, LEASE, FOLLOWER or STALE <0 to "
+        "3600000 milliseconds>\r\n";
     static const char *const malformed[] = {
         "skein read fresh\r\n",         "skein read stale\r\n",     "skein read stale -1\r\n",
         "skein read stale 3600001\r\n", "skein read stale 1 1\r\n", "skein read follower 1\r\n"};
@@ -400,7 +401,7 @@ levels_body(struct fake *fake)
     fake_exchange(fake, "skein read follower\r\nget k\r\n", "+OK\r\n$1\r\nk\r\n");
     CHECK(&fake->check, fake->level == REPLICA_FOLLOWER && fake->stale_ns == 0);
     fake_exchange(fake, "skein read lease\r\nget k\r\n",
-                  "-REFUSED this node was not told by how much clocks may differ: start every node "
+                  "-REFUSED lease reads need a bound on clock drift: start every node "
                   "with --lease-drift-ppm\r\n$1\r\nk\r\n");
     CHECK(&fake->check, fake->level == REPLICA_LINEARIZABLE);
     fake->has_leases = true;
@@ -409,7 +410,7 @@ levels_body(struct fake *fake)
     fake->rc = -SKEIN_ESTALE;
     fake_exchange(fake, "get k\r\n",
                   "-STALE this node cannot show that its state is as fresh as this read asks for; "
-                  "try again, or another node\r\n");
+                  "try again, or use another node\r\n");
     fake->rc = 0;
 }
 

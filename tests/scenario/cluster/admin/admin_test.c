@@ -188,7 +188,7 @@ HOST_SCENARIO(full_registry)
               SECOND_NS);
     }
     snprintf(line, sizeof line, "grant-role role=admin key=%064d", 1);
-    SAYS(admin, line, "409 refused: the cluster has 1024 tokens, grants and users");
+    SAYS(admin, line, "409 refused: the cluster already has 1024 tokens, grants and users");
     SAYS(admin, "create-token name=t role=admin", "409 refused: the cluster has 1024");
     stop();
 }

@@ -321,7 +321,7 @@ HOST_SCENARIO(passing_troubles)
     admin->replica->host->foreign_cluster.met_node = 9;
     admin->replica->host->foreign_cluster.met_ns = skein_now_ns();
     (void)next_report();
-    SAYS(admin, "get-cluster", "node 1: it hears a node 9 of another cluster");
+    SAYS(admin, "get-cluster", "node 1: it receives messages from node 9 of another cluster");
     raft_become_follower(second->raft, raft_term(second->raft), RAFT_NONE);
     SAYS(admin, "get-cluster", "1 of 2 partitions have no leader");
     stop();

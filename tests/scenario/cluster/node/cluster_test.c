@@ -316,7 +316,8 @@ HOST_SCENARIO(tickets)
     for (int i = 2; i <= 65; i++)
         EXPECT_IS(skein_cluster_invite(a.cluster, SECOND_NS, next), i <= 64 ? 0 : -SKEIN_EAGAIN);
     sleep_ns(SECOND_NS);
-    REFUSED(-SKEIN_EIDENTITY, "10.0.0.1:7301: the ticket is used, expired", .ticket = next);
+    REFUSED(-SKEIN_EIDENTITY, "10.0.0.1:7301: the ticket has been used, has expired",
+            .ticket = next);
     snprintf(wrapped, sizeof wrapped, "\xef\xbb\xbf%.40s\r\n %s\n", ticket, ticket + 40);
     OPEN(&b, 2, .ticket = wrapped, .key = &key);
     AWAIT(sees(&a, &b, SKEIN_CLUSTER_ALIVE), 20 * MS_NS);
@@ -575,7 +576,7 @@ HOST_SCENARIO(founders)
     sleep_ns(2 * SECOND_NS);
     skein_cluster_close(peers[2].cluster);
     open_founder(peers, 2, 3, &source);
-    expect_waiting(peers, "so many listed addresses are silent");
+    expect_waiting(peers, "too many of the listed addresses do not answer");
     source.rc = -EIO;
     expect_waiting(peers, "discovery has not answered");
     source = (struct source){.first = 1, .count = 3, .listed_count = 3};
@@ -622,7 +623,7 @@ HOST_SCENARIO(founders)
     source = (struct source){.first = 1, .count = 3, .listed_count = 3};
     open_founder(peers, 0, 1, &source);
     open_founder(peers, 1, 1, &source);
-    expect_waiting(peers, "so many listed addresses are silent");
+    expect_waiting(peers, "too many of the listed addresses do not answer");
     open_founder(peers, 2, 0, &source);
     EXPECT_IS(skein_cluster_founders(peers[0].cluster, &other, skein_deadline_in(10 * SECOND_NS)),
               0);

@@ -123,7 +123,7 @@ HOST_SCENARIO(remote_calls)
         sleep_ns(SOON);
         EXPECT_IS(replicas_write(1, SECOND_NS), -SKEIN_EBUSY);
         EXPECT(skein_members_transfer(replicas[1], 0, replicas_why) == -SKEIN_EBUSY &&
-               strstr(replicas_why, "took no call"));
+               strstr(replicas_why, "did not accept the call"));
         EXPECT(skein_now_ns() - begun_ns < 2 * SOON);
         if (stops)
             replicas_stop(1);

@@ -50,7 +50,7 @@ PARTITION_SCENARIO(return_after_removal, {1, .manual = true}, SKEIN_PARTITION_RA
     set_running(4, true);
     sleep_ms(5000);
     EXPECT(!is_ready(4) && strstr(t.why, "it was removed"));
-    EXPECT(logged_count("serving by the saved map") == 0);
+    EXPECT(logged_count("using the saved partition map") == 0);
     EXPECT(mesh_uses_seeds(partitions_of(4)->shards[0])); /* the members may all be others by now */
     admit_strangers(true);
     heal();

@@ -164,9 +164,9 @@ PARTITION_SCENARIO(sweep_leftovers, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     set_running(holder, true);
     sleep_ms(2500);
     EXPECT(!is_ready(holder) && strstr(t.why, "waits for the partition map"));
-    EXPECT(logged_count("serving by the saved map") == 0);
+    EXPECT(logged_count("using the saved partition map") == 0);
     sleep_ms(2000);
-    EXPECT(logged_count("serving by the saved map") == 1);
+    EXPECT(logged_count("using the saved partition map") == 1);
     increment_all();
 }
 
@@ -250,7 +250,7 @@ PARTITION_SCENARIO(doubt_reports, {2, .manual = true}, SKEIN_PARTITION_RANGES)
     partition_holder(owner_of(0), 4)->since--;
     EXPECT(replica_report_of(id, 4, REPLICA_REPORT_UNLISTED).has_other_map);
     EXPECT(!replica_report_of(id, 4, REPLICA_REPORT_EMPTY).has_other_map);
-    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 has not taken the root's map");
+    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 has not adopted the root's map");
     partition_holder(owner_of(0), 4)->since++;
     EXPECT(recover_from(id, PARTITION_BEST) == 0);
     increment_all();

@@ -265,7 +265,7 @@ PARTITION_SCENARIO(split_ranges, {0}, SKEIN_PARTITION_RANGES)
     (void)settle(ROOT_COUNT);
     EXPECT(t.status.partition_count == 1 && t.all[0].share == 1 && t.all[0].start_bytes == 0);
     EXPECT_REFUSED(split_at(0, NULL, 0), "has no middle");
-    EXPECT_REFUSED(split_at(0, "", 0), "not a point inside");
+    EXPECT_REFUSED(split_at(0, "", 0), "point is not inside");
     EXPECT_REFUSED(split_at(0, key, sizeof key), "at most 63 bytes");
     EXPECT(split_at(0, "\10", 1) == 0);
     list();
@@ -276,8 +276,8 @@ PARTITION_SCENARIO(split_ranges, {0}, SKEIN_PARTITION_RANGES)
     EXPECT_REFUSED(skein_partitions_split(t.node, t.all[0].id + 1, "\11", 1, soon(), t.why),
                    "no such partition");
     (void)settle(ROOT_COUNT);
-    EXPECT_REFUSED(split_at(0, "\10", 1), "not a point inside");
-    EXPECT_REFUSED(split_at(1, "\10", 1), "not a point inside");
+    EXPECT_REFUSED(split_at(0, "\10", 1), "point is not inside");
+    EXPECT_REFUSED(split_at(1, "\10", 1), "point is not inside");
     EXPECT(split_at(1, key, sizeof key - 1) == 0);
     (void)settle(ROOT_COUNT);
 
@@ -374,7 +374,7 @@ PARTITION_SCENARIO(place_by_hand, {.replica_count = 2, .manual = true})
     EXPECT(settle(4) > 0 && holds(4) == 0 && t.status.partition_count == count);
     EXPECT(strcmp(partition_map_node(partition_api_shard(t.node)->map, 4)->zone, "b") == 0);
     uint32_t first = t.all[0].nodes[0], second = t.all[0].nodes[1];
-    EXPECT_REFUSED(move(4, first), "first node has no replica");
+    EXPECT_REFUSED(move(4, first), "source node has no replica");
     EXPECT_REFUSED(move(first, second), "already");
     EXPECT_REFUSED(move(first, 5), "unknown, draining");
     EXPECT_REFUSED(skein_partitions_move(t.node, 0, 1, 4, soon(), t.why), "still on every node");

@@ -40,7 +40,7 @@ PARTITION_SCENARIO(start_short_of_fibers, {1, .manual = true}, SKEIN_PARTITION_R
     (void)settle(4);
     sleep_ms(200);
     start_with_few_fibers(4);
-    EXPECT(logged_count("no room for the fiber of another partition") > 0);
+    EXPECT(logged_count("cannot start the fiber of another partition") > 0);
     increment_all();
 }
 

@@ -230,7 +230,7 @@ PARTITION_SCENARIO(outrun_the_child, {.manual = true})
             increment_all();
         await_rest();
         EXPECT(t.status.partition_count == partition_count);
-        EXPECT(logged_count("more is written than --catchup-log-bytes (ETOOBIG)") == 1);
+        EXPECT(logged_count("the writes exceed --catchup-log-bytes (ETOOBIG)") == 1);
     }
     increment_all();
 }

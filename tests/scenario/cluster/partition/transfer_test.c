@@ -262,7 +262,7 @@ PARTITION_SCENARIO(fail_sources, {.partition_count = 2})
     EXPECT_ERROR(fetch_half(HALF), -EIO, "(slots 8192-16383) is unavailable (EIO)");
     EXPECT(now.write_count == 8);
     EXPECT_ERROR(transfer_fetch_one(&fetch, TRANSFER_ROOT, 0, &next_slot), -EIO,
-                 "the root is unavailable (EIO)");
+                 "the root Raft group is unavailable (EIO)");
     end();
 
     /* With a consistent snapshot only the spare can help, and a silent source is not waited for

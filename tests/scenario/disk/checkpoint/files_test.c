@@ -66,7 +66,7 @@ REPLICA_SCENARIO(reading, 1)
     EXPECT_HAS(fixture_why, "belongs to another cluster");
     EXPECT(checkpoint_open(&reader, path, NULL, &info, fixture_why) == 0);
     EXPECT(checkpoint_finish(reader) == -SKEIN_ECORRUPT);
-    EXPECT_HAS(checkpoint_reader_why(reader), "more content than was wanted");
+    EXPECT_HAS(checkpoint_reader_why(reader), "more content than expected");
     EXPECT(checkpoint_read(reader, content, 1) == -SKEIN_ECORRUPT);
     checkpoint_close(reader);
     EXPECT(checkpoint_open(&reader, path, NULL, &info, fixture_why) == 0);
@@ -163,7 +163,7 @@ REPLICA_SCENARIO(sets, 1)
     EXPECT(open_set(1, 2 * UNIT) == 0);
     EXPECT(open_set(CHECKPOINT_SET_MAX, (CHECKPOINT_SET_MAX + 1) * UNIT) == 0);
     EXPECT(open_set(2, 2 * UNIT) == -SKEIN_ECORRUPT);
-    EXPECT_HAS(fixture_why, "the parts are not as long as the file");
+    EXPECT_HAS(fixture_why, "the sizes of the parts do not add up to the size of the file");
     put_file("/test/set", "REDIS0011", 9, 9);
     EXPECT(checkpoint_set_open("/test/set", &set, fixture_why) == -SKEIN_EFORMAT);
     EXPECT_HAS(fixture_why, "is not a Skein backup: it is a Redis RDB file");
@@ -320,7 +320,7 @@ REPLICA_SCENARIO(damaged_blocks, 1)
     encode_file(file + 3 * UNIT, 1);
     EXPECT(memcmp(file, file + 3 * UNIT, 3 * UNIT) == 0);
     const uint32_t seed = checkpoint_header_seed(file);
-    expect_damage(4 * UNIT, "at byte 12288: there are bytes behind the footer");
+    expect_damage(4 * UNIT, "at byte 12288: there are bytes after the footer");
     file[UNIT + 100] ^= 1;
     expect_damage(3 * UNIT, "at byte 4096: checksum does not match");
     checkpoint_block_seal(file + UNIT, seed, 1, 1);

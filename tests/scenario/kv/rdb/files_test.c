@@ -220,7 +220,7 @@ static const struct {
     {"2 0 1 f 0  2 0 0 v 4  2 0 0 v 4", COUNTERS " 0", "IDs out of order"},
     {"2 0 1 f 0  2 0 0 v 4  0 1 0 0 4", COUNTERS " 0", "an entry without fields"},
     {"2 0 1 f 0  2 0 0 v 4  2 1 s v 4", COUNTERS " 0", "a string in place of a number"},
-    {NODE " 2", COUNTERS " 0", "more entries than it says"},
+    {NODE " 2", COUNTERS " 0", "more entries than it declares"},
     {NODE, "2  2 0  1 0  0 0  1 0", "a wrong count of added entries"},
     {NODE, "2  2 0  1 0  0 0  9223372036854775808 0", "a wrong count of added entries"},
     {NODE, "2  2 0  1 0  0 0  9223372036854775807 0", ""},

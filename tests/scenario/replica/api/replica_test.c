@@ -66,9 +66,9 @@ HOST_SCENARIO(bad_options)
             .key = &key, .migrate_to_keys = true);
     REFUSED(-SKEIN_EINVALID, "peer_transport", .key = &key, .peer_transport = SKEIN_PEER_TLS + 1);
     REFUSED(-SKEIN_EINVALID, "need a key", .previous_key = &key, .segment_bytes = 1 << 30);
-    REFUSED(-SKEIN_EINVALID, "a segment has", .segment_bytes = (1 << 30) + 4096);
-    REFUSED(-SKEIN_EINVALID, "name has 1 to 64 bytes", .cluster_name = "");
-    REFUSED(-SKEIN_EINVALID, "name has 1 to 64 bytes", .cluster_name = fixture_text(65));
+    REFUSED(-SKEIN_EINVALID, "a segment must have", .segment_bytes = (1 << 30) + 4096);
+    REFUSED(-SKEIN_EINVALID, "name must have 1 to 64 bytes", .cluster_name = "");
+    REFUSED(-SKEIN_EINVALID, "name must have 1 to 64 bytes", .cluster_name = fixture_text(65));
     REFUSED(-SKEIN_EINVALID, "peer_listen: ", .peer_listen = "x");
     EXPECT(replicas_open(1, 1, 0, OPTIONS(.peer_listen = "absent:7101")) < 0 && why[0]);
     EXPECT_IS(skein_file_remove_tree("/1"), 0);
@@ -200,8 +200,8 @@ ask(uint32_t node, enum skein_members_kind kind, const char *nodes, bool force)
 #define DENIED(kind, nodes, code, words) \
     EXPECT(ask(1, SKEIN_MEMBERS_##kind, nodes, false) == (code) && strstr(why, words))
 #define BEGIN(kind, nodes) EXPECT_IS(ask(1, SKEIN_MEMBERS_##kind, nodes, false), 0)
-#define CHANGE(kind, nodes, members)                                                         \
-    (BEGIN(kind, nodes), await_change(1, SKEIN_MEMBERS_DONE, 0, "as wanted", 2 * SECOND_NS), \
+#define CHANGE(kind, nodes, members)                                                            \
+    (BEGIN(kind, nodes), await_change(1, SKEIN_MEMBERS_DONE, 0, "as requested", 2 * SECOND_NS), \
      EXPECT(has_members(1, members)))
 
 static bool
@@ -258,7 +258,8 @@ HOST_SCENARIO(refusals)
     EXPECT(reports(1, SKEIN_MEMBERS_NONE, 0, "") && reports(2, SKEIN_MEMBERS_NONE, 0, ""));
     EXPECT(ask(2, SKEIN_MEMBERS_REMOVE, "3", false) == -SKEIN_ENOTLEADER &&
            strstr(why, "node 1 leads"));
-    EXPECT(ask(1, SKEIN_MEMBERS_SET + 1, "3", false) == -SKEIN_EINVALID && strstr(why, "no kind"));
+    EXPECT(ask(1, SKEIN_MEMBERS_SET + 1, "3", false) == -SKEIN_EINVALID &&
+           strstr(why, "unknown kind"));
     DENIED(ADD, NULL, -SKEIN_EINVALID, "the nodes are not");
     DENIED(ADD, "4", -SKEIN_EINVALID, "node 4 needs an address");
     DENIED(SET, "1,4", -SKEIN_EINVALID, "node 4 needs an address");
@@ -266,16 +267,16 @@ HOST_SCENARIO(refusals)
     DENIED(ADD, "4=10.0.0.1:7104,5=10.0.0.1:7103", -SKEIN_EINVALID, "node 3 has that address");
     DENIED(ADD, replicas_list(4, 16, false), -SKEIN_EINVALID, "more than 15 nodes");
     DENIED(SET, replicas_list(3, 16, false), -SKEIN_EINVALID, "together would be more than 15");
-    DENIED(REMOVE, "4,3", -SKEIN_ENOTFOUND, "node 4 is no member");
-    DENIED(DEMOTE, "4", -SKEIN_ENOTFOUND, "node 4 is no member");
-    DENIED(REPLACE, "4,5=10.0.0.1:7105", -SKEIN_ENOTFOUND, "node 4 is no member");
+    DENIED(REMOVE, "4,3", -SKEIN_ENOTFOUND, "node 4 is not a member");
+    DENIED(DEMOTE, "4", -SKEIN_ENOTFOUND, "node 4 is not a member");
+    DENIED(REPLACE, "4,5=10.0.0.1:7105", -SKEIN_ENOTFOUND, "node 4 is not a member");
     DENIED(REPLACE, "2,3", -SKEIN_EINVALID, "node 3 is a voter already");
     EXPECT(skein_members_transfer(replicas[2], 3, why) == -SKEIN_ENOTLEADER &&
            strstr(why, "node 1 leads"));
     EXPECT(skein_members_transfer(replicas[1], 1, why) == -SKEIN_EINVALID &&
            strstr(why, "leads already"));
     EXPECT(skein_members_transfer(replicas[1], 4, why) == -SKEIN_EINVALID &&
-           strstr(why, "node 4 is no member"));
+           strstr(why, "node 4 is not a member"));
     EXPECT(skein_members_invite(replicas[2], NULL, false, 1, ticket, why) == -SKEIN_ENOTLEADER &&
            strstr(why, "not lead"));
     EXPECT_IS(skein_members_key(replicas[1], 1, &(struct skein_public_key){0}), -SKEIN_ENOTFOUND);
@@ -325,8 +326,8 @@ HOST_SCENARIO(patience)
     await_change(3, SKEIN_MEMBERS_RUNNING, 0, "waits for node 4", 2 * SECOND_NS);
     sleep_ns(2 * SECOND_NS);
     CHANGE(REMOVE, "4", "1 2 3"); /* after 5 s another takes its place */
-    await_change(3, SKEIN_MEMBERS_DONE, 0, "as wanted", 200 * MS_NS);
-    AWAIT(logged_count("\"no peer any more\" node=1 ") == 12, 3 * SECOND_NS);
+    await_change(3, SKEIN_MEMBERS_DONE, 0, "as requested", 200 * MS_NS);
+    AWAIT(logged_count("\"a node is no longer a peer\" node=1 ") == 12, 3 * SECOND_NS);
 
     BEGIN(ADD_LEARNER, replicas_list(20, 31, false)); /* they get the places of those before */
     uint64_t begun_ns = skein_now_ns();
@@ -374,7 +375,7 @@ change_with_groups(uint32_t group_count)
     AWAIT(replicas_status(6).leads, SOON);
     sleep_ns(200 * MS_NS); /* a follower that lags would learn of its removal only much later */
     EXPECT_IS(ask(6, SKEIN_MEMBERS_REMOVE, "1,5,7", false), 0);
-    await_change(6, SKEIN_MEMBERS_DONE, 0, "as wanted", 2 * SECOND_NS);
+    await_change(6, SKEIN_MEMBERS_DONE, 0, "as requested", 2 * SECOND_NS);
     EXPECT(has_members(6, "6") && replicas_write(6, SOON) == 3);
     for (uint32_t group = 1; group < group_count; group++)
         EXPECT_IS(skein_replica_write(skein_replica_group(replicas[6], group), "", 0, NULL, 0,
@@ -383,7 +384,9 @@ change_with_groups(uint32_t group_count)
     await_removal(1, "node 1 was removed from the cluster;", 3 * SECOND_NS);
     await_removal(5, "node 5 was removed", SECOND_NS);
     await_removal(7, "node 7 was removed", SECOND_NS);
-    EXPECT_IS(logged_count("taken out of the cluster") + logged_count("no way to a peer"), 0);
+    EXPECT_IS(logged_count("taken out of the cluster") +
+                  logged_count("cannot set up a link to a peer"),
+              0);
     replicas_stop_all();
 }
 

@@ -477,7 +477,7 @@ REPLICA_SCENARIO(own_state, 1)
     test_stop(cluster, 1);
     table.bytes = foreign_bytes;
     EXPECT(open_table(cluster, 2) == -SKEIN_EIDENTITY);
-    EXPECT_HAS(fixture_why, "the table belongs to another cluster");
+    EXPECT_HAS(fixture_why, "the table belongs to a different cluster");
 }
 
 /* ---- clocks, and disks that have gone back ---- */

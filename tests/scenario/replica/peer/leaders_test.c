@@ -126,7 +126,7 @@ REPLICA_SCENARIO(load_is_spread, 3)
     }
     for (uint32_t node = 1; node <= 3; node++)
         EXPECT(led_count(cluster, node) == GROUP_COUNT / 3);
-    EXPECT(status.leaders_moved == 4 && logged_count("has less to do") == 4);
+    EXPECT(status.leaders_moved == 4 && logged_count("less busy node") == 4);
     sleep_ms(25000);
     EXPECT_IN(fixture_replica(cluster, 1)->host->balance.load, 0, 2);
 }
@@ -146,7 +146,7 @@ REPLICA_SCENARIO(load_stays, 3)
     fixture_await(cluster, first_leads_all, 0);
     fixture_mute(2);
     work(cluster, 3, REPLICA_READ, 8);
-    EXPECT(led_count(cluster, 1) == GROUP_COUNT && logged_count("has less to do") == 0);
+    EXPECT(led_count(cluster, 1) == GROUP_COUNT && logged_count("less busy node") == 0);
     fixture_mute(0);
     work(cluster, 3, REPLICA_READ, 16);
     EXPECT(led_count(cluster, 1) == 3 && led_count(cluster, 2) == 3);

@@ -379,7 +379,7 @@ REPLICA_SCENARIO(recovered_beside, 3)
         fixture_inject(cluster, 3, 2, &out);
     }
     sleep_ms(1);
-    EXPECT(logged_count("was recovered elsewhere, and serves here") == 1);
+    EXPECT(logged_count("was recovered elsewhere, but is still serving here") == 1);
     EXPECT(!fixture_has_failed(cluster, 2));
 }
 
@@ -618,7 +618,7 @@ REPLICA_SCENARIO(first_member_counts, 3)
     test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
     (void)test_begin(cluster, 2, &promote);
     sleep_ms(FIXTURE_TIMEOUT_MS);
-    EXPECT_HAS(leader->change.status.note, "node 1 catches up");
+    EXPECT_HAS(leader->change.status.note, "node 1 is catching up");
 }
 
 static bool

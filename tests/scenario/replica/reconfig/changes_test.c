@@ -78,10 +78,10 @@ REPLICA_SCENARIO(targets, 3)
     for (all.peer_count = 0; all.peer_count < REPLICA_NODES_MAX; all.peer_count++)
         all.peers[all.peer_count].node = 20 + all.peer_count;
     EXPECT(replica_change_begin(leader, &all, &id, fixture_why) == -SKEIN_ENOTFOUND);
-    REFUSED(-SKEIN_ENOTFOUND, "node 65535 is no member", REMOVE, 65535);
+    REFUSED(-SKEIN_ENOTFOUND, "node 65535 is not a member", REMOVE, 65535);
     REFUSED(-SKEIN_EINVALID, "no node's number: 65536", REMOVE, 65536);
     REFUSED(-SKEIN_EINVALID, "node 9 is named twice", ADD, 8, 9, 9);
-    REFUSED(-SKEIN_ENOTFOUND, "node 9 is no member", MOVE, 9);
+    REFUSED(-SKEIN_ENOTFOUND, "node 9 is not a member", MOVE, 9);
     REFUSED(-SKEIN_EINVALID, "node 2 is a voter already", REPLACE, 1, 2);
     REFUSED(-SKEIN_EINVALID, "node 1 is a voter already", REPLACE, 2, 1);
     REFUSED(-SKEIN_EINVALID, "node 9 has that address already", ADD, 9, 1009);
@@ -102,7 +102,7 @@ REPLICA_SCENARIO(targets, 3)
         BEGIN(REPLACE, node, 4 - node);
         expect_target(cluster, node == 1 ? "2 3" : "1 2");
         *role = RAFT_VOTER | RAFT_OUTGOING;
-        REFUSED(-SKEIN_EBUSY, "a joint configuration is being left", ADD, 9);
+        REFUSED(-SKEIN_EBUSY, "the cluster is still leaving a joint configuration", ADD, 9);
         *role = RAFT_VOTER;
     }
 }
@@ -134,8 +134,8 @@ REPLICA_SCENARIO(learner_catches_up, 3)
     test_write_ids(cluster, 1, 0, 2);
     BEGIN(PROMOTE, 3);
     sleep_ms(4000);
-    expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
-    REFUSED(-SKEIN_EBUSY, "in progress (node 3 catches up", REMOVE, 2);
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 is catching up: ");
+    REFUSED(-SKEIN_EBUSY, "in progress (node 3 is catching up", REMOVE, 2);
 
     /* It reaches the end of that round much too late, and lags again by then. */
     struct member_change *change = &leader->change;
@@ -147,7 +147,7 @@ REPLICA_SCENARIO(learner_catches_up, 3)
     starve(3);
     test_write_ids(cluster, 1, 2, 3);
     sleep_ms(2 * FIXTURE_TICK_MS);
-    expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 is catching up: ");
     EXPECT(change->round_index[2] == first_round + 1 && change->moved_ns > moved_ns);
     EXPECT(change->round_begun_ns[2] > moved_ns);
     moved_ns = change->moved_ns;
@@ -155,7 +155,7 @@ REPLICA_SCENARIO(learner_catches_up, 3)
     EXPECT(change->moved_ns == moved_ns);
     starve(0);
     sleep_ms(FIXTURE_TIMEOUT_MS);
-    expect_state(cluster, REPLICA_CHANGE_DONE, "the members are as wanted");
+    expect_state(cluster, REPLICA_CHANGE_DONE, "the membership is as requested");
 }
 
 /* The heir is the voter with the longest log. One that must first be probed is waited for. */
@@ -264,7 +264,7 @@ REPLICA_SCENARIO(joint_change, 5)
     leader->host->options.is_partition = true;
     members_hasten(leader);
     leader->host->options.is_partition = false;
-    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as requested");
     /* A node that finds itself listed again does not stop. */
     leader->removal.stop_ns = SKEIN_NEVER;
     members_note_removed(leader);
@@ -294,7 +294,7 @@ REPLICA_SCENARIO(steps_follow_events, 3)
     BEGIN(ADD, 9);
     (void)fixture_take_signal(leader);
     EXPECT(members_on_applicant(leader, bootstrap_raft_id(9, 2)) && leader->ready);
-    EXPECT(step(cluster, "takes node 9 in as a learner"));
+    EXPECT(step(cluster, "adds node 9 as a learner"));
 }
 
 /* While a member knows neither keys nor host names, a change with keys waits, and one with names
@@ -307,7 +307,7 @@ REPLICA_SCENARIO(older_member, 3)
     leader->edition.log = host_peer(leader->host, 2)->edition.log = REPLICA_EDITION_KEYS - 1;
     BEGIN(REMOVE, 3);
     memset(&wanted->key, 1, sizeof wanted->key);
-    EXPECT(!step(cluster, "runs a version that knows keys and host names"));
+    EXPECT(!step(cluster, "runs a version that supports keys and host names"));
     memset(&wanted->key, 0, sizeof wanted->key);
     snprintf(wanted->host, sizeof wanted->host, "second");
     EXPECT(step(cluster, "changes 1 of the members") && !wanted->host[0]);
@@ -331,7 +331,7 @@ REPLICA_SCENARIO(witness_joins, 2)
     leader->change.target.peers[1].to_promote = true;
     fixture_start(cluster, 2);
     sleep_ms(5000);
-    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as requested");
     EXPECT(replica_assignment(leader, 2).roles == (RAFT_VOTER | RAFT_WITNESS));
 }
 
@@ -378,7 +378,7 @@ REPLICA_SCENARIO(second_group_follows, 3)
     members_follow(second, skein_now_ns());
     EXPECT(second->follow.led_boot_ns >= begun_ns && second->change.status.id == 0);
     sleep_ms(FIXTURE_TIMEOUT_MS);
-    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as requested");
     EXPECT(second->change.status.id != 0 && second->config.count == 2);
 
     /* A change that runs is not begun again. */
@@ -433,7 +433,7 @@ REPLICA_SCENARIO(last_step, 3)
     expect_state(cluster, REPLICA_CHANGE_RUNNING, "only 1 would answer (silent: node 2)");
     fixture_mute(0);
     sleep_ms(FIXTURE_TIMEOUT_MS);
-    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as requested");
 }
 
 REPLICA_SCENARIO(goals, 3)
@@ -495,7 +495,7 @@ REPLICA_SCENARIO(state_is_reported, 3)
 
     inject_state(cluster, term, 2, false);
     inject_state(cluster, term + 1, 4, true);
-    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as requested");
     inject_state(cluster, term + 1, 6, false);
     inject_state(cluster, term, 8, false);
     for (uint32_t leader = 1; leader <= 2; leader++) {
@@ -504,9 +504,8 @@ REPLICA_SCENARIO(state_is_reported, 3)
         EXPECT(replica_transfer(fixture_replica(cluster, leader), 3 - leader, fixture_why) == 0);
         sleep_ms(FIXTURE_TIMEOUT_MS);
     }
-    expect_state(cluster, REPLICA_CHANGE_FAILED, "node 3, which executed it, lost leadership");
-    expect_state(cluster, REPLICA_CHANGE_FAILED,
-                 "node 1 again for what is left to do (when last heard: busy)");
+    expect_state(cluster, REPLICA_CHANGE_FAILED, "node 3, which ran the change, lost leadership");
+    expect_state(cluster, REPLICA_CHANGE_FAILED, "node 1 again to finish it (last status: busy)");
     EXPECT(status_of(cluster, 1).failure == -SKEIN_ENOTLEADER);
 }
 
@@ -576,7 +575,7 @@ REPLICA_SCENARIO(hints, 2)
                   10200 + LINGER_MS);
         EXPECT(is_peer(cluster, 2) && !is_peer(cluster, first + 12));
     }
-    EXPECT(logged_count("no peer any more") == 26);
+    EXPECT(logged_count("a node is no longer a peer") == 26);
 }
 
 /* The newest list counts, and only while this node's log is behind it. A node that the list lacks
@@ -634,7 +633,7 @@ REPLICA_SCENARIO(replaced, 3)
             beat_for_successor(cluster, node, replica->applied_index + 1);
         EXPECT_IN(clock_ms() - begun_ms, LINGER_MS, LINGER_MS + 2 * FIXTURE_TICK_MS);
         EXPECT_HAS(fixture_why,
-                   node == 1 ? "goes on with another disk" : "a newer replica on node 2");
+                   node == 1 ? "now runs with another disk" : "a newer replica on node 2");
     }
 }
 

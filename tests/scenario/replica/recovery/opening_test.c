@@ -180,7 +180,7 @@ REPLICA_SCENARIO(missing_files, 1)
     uint8_t promise[48] = {[24] = 200}; /* its log began behind index 200 */
     test_copy("/copy", fixture_path(1, ""));
     EXPECT(smallfile_write(fixture_path(1, ""), "repair", "SKEINREP", 1, promise, 48) == 0);
-    REFUSES((void)o, -SKEIN_ECORRUPT, "began behind a checkpoint at 200 or later");
+    REFUSES((void)o, -SKEIN_ECORRUPT, "began after a checkpoint at 200 or later");
     EXPECT(smallfile_write(fixture_path(1, ""), "repair", "SKEINREP", 1, promise, 47) == 0);
     REFUSES((void)o, -SKEIN_ECORRUPT, "/test/1/repair: too short");
     EXPECT(smallfile_write(fixture_path(1, ""), "repair", "SKEINTST", 1, promise, 48) == 0);
@@ -216,9 +216,9 @@ REPLICA_SCENARIO(foreign_checkpoint, 1)
     snprintf(path, sizeof path, "%s", fixture_checkpoint_path(cluster, 1));
     test_stop(cluster, 1);
     REFUSES(cluster->machine_ops[0].snapshot_load = load_too_little, -SKEIN_EFORMAT,
-            ".skc is intact, but the state machine does not take its state");
+            ".skc is intact, but the state machine does not accept the stored state");
     REFUSES(cluster->machine_ops[0].snapshot_load = load_never, -SKEIN_EFORMAT,
-            ".skc: the state machine does not take its state");
+            ".skc: the state machine does not accept the stored state");
     REFUSES(o.edition_max.machine = 2, -SKEIN_EFORMAT, "this one reads them up to 7.2");
     REFUSES(o.edition_max.log = 1, -SKEIN_EFORMAT, "this one reads them up to 1.3");
     EXPECT(checkpoint_open(&reader, path, NULL, &info, fixture_why) == 0);
@@ -287,7 +287,7 @@ REPLICA_SCENARIO(quarantined_once, 3)
         EXPECT(fixture_file_count(fixture_path(1, ""), ".skc.damaged") == 1);
         EXPECT(test_exists(fixture_path(1, "wal.damaged")));
     }
-    REFUSES((void)o, -SKEIN_ECORRUPT, "it was done before); look at the disk");
+    REFUSES((void)o, -SKEIN_ECORRUPT, "it was quarantined once before); check the disk");
 }
 
 /* Whichever fiber finds no room, the start fails with a reason and leaves the directory usable. */

@@ -251,9 +251,9 @@ REPLICA_SCENARIO(damaged_backups, 1)
     forge_head(12, 2);
     expect_refused(-SKEIN_EFORMAT, "has format version 2");
     forge_head(16, GROUP_COUNT - 1);
-    expect_refused(-SKEIN_ECORRUPT, "not as long as the file");
+    expect_refused(-SKEIN_ECORRUPT, "do not add up");
     forge_head(16, CHECKPOINT_SET_MAX + 1);
-    expect_refused(-SKEIN_ECORRUPT, "not as long as the file");
+    expect_refused(-SKEIN_ECORRUPT, "do not add up");
     test_flip(BACKUP, CHECKPOINT_SET_HEAD_BYTES + 2 * FILE_BYTES + 100);
     expect_refused(-SKEIN_ECORRUPT, "at byte 1077248: the header's checksum");
     test_flip(BACKUP, CHECKPOINT_SET_HEAD_BYTES + 2 * FILE_BYTES - 100);

@@ -155,7 +155,7 @@ REPLICA_SCENARIO(without_loss, 3)
     EXPECT(test_status(cluster, t.follower).snapshots_resumed == 0);
     EXPECT(test_status(cluster, t.follower).checkpoint_index == sender.checkpoint_index);
     EXPECT(logged_count("result=whole from=0 bytes=536576 ") == 1);
-    EXPECT(logged_count("behind a snapshot") == 0);
+    EXPECT(logged_count("after a snapshot") == 0);
     /* The file is its checkpoint, and needs no successor. */
     sleep_ms(2000);
     EXPECT(test_status(cluster, t.follower).checkpoints_taken == 0);
@@ -480,7 +480,7 @@ expect_tail_sent(struct test_cluster *cluster, uint32_t count)
 {
     expect_installed_once(cluster, 10 + count);
     sleep_ms(FIXTURE_TICK_MS);
-    EXPECT(logged_count("entries behind a snapshot sent from the disk") == 1);
+    EXPECT(logged_count("entries after a snapshot sent from the disk") == 1);
     EXPECT(logged_count("result=whole entries=") == 1);
     EXPECT(test_status(cluster, t.leader).snapshots_sent == 1);
     /* The log no longer keeps them. */
@@ -537,7 +537,7 @@ REPLICA_SCENARIO(tail_too_long, 3)
     sleep_ms(FIXTURE_TICK_MS);
     EXPECT_IN(fixture_file_count(fixture_path(t.leader, "wal"), ".wal"), 2, 3);
     fixture_await(cluster, has_installed, 2);
-    EXPECT(logged_count("the log behind it is gone") == 1 && t.append_bytes == 0);
+    EXPECT(logged_count("the log after it is gone") == 1 && t.append_bytes == 0);
     EXPECT(test_machine(cluster, t.follower)->total == 40);
     wire_writer_deinit(&t.lost);
 }
@@ -550,7 +550,7 @@ REPLICA_SCENARIO(tail_from_memory, 3)
     EXPECT(test_status(cluster, t.leader).raft.first_index == t.last.snapshot.index + 1);
     fixture_await(cluster, has_installed, 1);
     expect_installed_once(cluster, 40);
-    EXPECT(logged_count("behind a snapshot") == 0);
+    EXPECT(logged_count("after a snapshot") == 0);
     EXPECT_IN(t.append_bytes, 30 * ENTRY_BYTES, 31 * ENTRY_BYTES);
     /* The log is kept from the first entry that the follower has not acknowledged. */
     sleep_ms(FIXTURE_TICK_MS);
@@ -588,7 +588,8 @@ REPLICA_SCENARIO(load_fails, 3)
     start_follower(cluster);
     cluster->machine_ops[t.follower - 1].snapshot_load = load_never;
     EXPECT_IN(fixture_await(cluster, fixture_has_failed, t.follower), 0, FIXTURE_TICK_MS);
-    EXPECT_HAS(fixture_why, "out of memory: give the machine or the container more (ENOMEM)");
+    EXPECT_HAS(fixture_why,
+               "out of memory: give the machine or the container more memory (ENOMEM)");
     EXPECT(test_write(cluster, t.follower, 1) == -SKEIN_ELATCHED);
 }
 
