@@ -65,7 +65,7 @@ struct skein_admin_key_call {
 struct skein_admin_usage {
     uint64_t request_count; /* since the start; preset to the commands submitted on this node */
     int64_t key_count;      /* preset to -1, which means that there is no such number */
-    const char *warning; /* a problem to show that is no reason to fail a probe; preset to NULL */
+    const char *warning;    /* a problem to show without failing a probe; preset to NULL */
     /* Durations of all requests since the start, in nanoseconds. Borrowed; preset to NULL. */
     const struct skein_histogram *latencies[SKEIN_ADMIN_LATENCY_COUNT];
 };
@@ -78,7 +78,8 @@ struct skein_admin_options {
      * `trust_network` is set, it applies only if `http_listen` is a loopback address. */
     enum skein_role anonymous_role;
     bool trust_network;
-    bool loopback_peers_only;    /* refuse to add members elsewhere, unless the cluster has keys */
+    /* refuse to add members outside loopback, unless the cluster has keys */
+    bool loopback_peers_only;
     const char *backup_dir;      /* NULL: "backups" in the data directory */
     uint64_t timeout_ns;         /* for an operation that needs a leader */
     uint64_t value_bytes_max;    /* of a value to put */
@@ -122,7 +123,7 @@ const char *skein_admin_url(const struct skein_admin *admin);
 /*
  * skein_admin_publish - add an event of the type "app.@type" to the replicated state, from where
  * every node delivers it. Suspends.
- * @type: 1 to 64 letters, digits, ".", "-" and "_". @message: a line for a person, in UTF-8.
+ * @type: 1 to 64 letters, digits, ".", "-" and "_". @message: a human-readable line, in UTF-8.
  * @data: the text of a JSON object, or NULL.
  * **Returns** 0; -SKEIN_EINVALID; -SKEIN_ETOOBIG beyond 8 KiB; an error of skein_replica_propose.
  */

@@ -22,7 +22,8 @@ extern "C" {
  * **No callback of this header runs on a fiber's stack, and none is ever suspended.** Each runs to
  * its end on a stack of SKEIN_BINDING_STACK_BYTES that belongs to its thread. A callback that calls
  * a function which suspends, or that overflows this stack, ends the process with a message. So a
- * simulated crash abandons no frame of a callback, and two callbacks never have one state at once.
+ * simulated crash abandons no frame of a callback, and two callbacks never use the same state at
+ * the same time.
  *
  * A callback with `out_why` gets an empty string there, and reports a failure by writing a line.
  * The crates in bindings/rust are built on this header; see docs/design/0083-rust.md.
@@ -47,7 +48,7 @@ struct skein_binding_machine {
     void (*save)(void *state, struct skein_reply *out, char out_why[SKEIN_WHY_BYTES_MAX]);
     void (*close)(void *state);
 
-    /* A failure of `apply` or `on_timer` is a fatal entry. One of `query` is only logged. */
+    /* A failure of `apply` or `on_timer` is a fatal entry. A failure of `query` is only logged. */
     skein_binding_run_fn *apply, *query;
     /* on_timer - like `apply`, with an empty command, once next_timer_ms has passed. */
     skein_binding_run_fn *on_timer;
@@ -60,7 +61,8 @@ struct skein_binding_machine {
                           char out_why[SKEIN_WHY_BYTES_MAX]);
 };
 
-/* What some bytes encode. SKEIN_BINDING_STORED is the state, or in a table one value. */
+/* The kind of value that a byte string encodes. SKEIN_BINDING_STORED is the state, or in a table
+ * one value. */
 enum skein_binding_type {
     SKEIN_BINDING_COMMAND,
     SKEIN_BINDING_REPLY,
@@ -71,8 +73,8 @@ enum skein_binding_type {
 /* Whether another version can decode a command. */
 enum skein_binding_fit { SKEIN_BINDING_UNFIT, SKEIN_BINDING_FIT, SKEIN_BINDING_UNSURE };
 
-/* What a machine has for its later versions (docs/design/0093-service-upgrades.md). Every callback
- * may be NULL. */
+/* The callbacks that let a machine be upgraded to later versions
+ * (docs/design/0093-service-upgrades.md). Every callback may be NULL. */
 struct skein_binding_extras {
     size_t struct_bytes; /* set by SKEIN_BINDING_EXTRAS_INIT, so that the struct can grow */
     /* migrate - as in skein/machine.h. A failure is a fatal entry. */
@@ -85,12 +87,13 @@ struct skein_binding_extras {
      * false if they cannot be decoded. */
     bool (*encode_again)(enum skein_binding_type type, const void *data, size_t count,
                          struct skein_reply *out);
-    /* project - put @command without the parts that the version with @description, which may be any
-     * bytes, does not know. After SKEIN_BINDING_UNSURE, a node of that version is asked. It needs
-     * `encode_again` and `description`. */
+    /* project - put @command, leaving out the parts that another version does not know.
+     * @description describes that version, and may be any bytes. After SKEIN_BINDING_UNSURE, a node
+     * of that version is asked. It needs `encode_again` and `description`. */
     enum skein_binding_fit (*project)(const void *description, size_t description_bytes,
                                       const void *command, size_t count, struct skein_reply *out);
-    /* Of the type of the commands, in at most 256 KiB. Equal descriptions mean equal types. */
+    /* A description of the commands' type, in at most 256 KiB. Equal descriptions mean equal
+     * types. */
     const void *description;
     size_t description_bytes;
     uint16_t state_tag; /* a hash of the stored type */
@@ -143,7 +146,7 @@ enum skein_gateway_kind {
     SKEIN_GATEWAY_EVENTS
 };
 
-/* The caller owns a call and its bytes, and leaves them alone until `done`. */
+/* The caller owns a call and its bytes, and must not change them until `done`. */
 struct skein_gateway_call {
     enum skein_gateway_kind kind;
     uint32_t node; /* in a simulation, the node to ask */
@@ -156,7 +159,7 @@ struct skein_gateway_call {
     /* done - called once, on the node's thread, with a borrowed reply. @status is 0 or an error of
      * skein_node_request; -SKEIN_EFORMAT if the edition did not come in time, or a node would
      * misread the command. Of a write's errors, only -SKEIN_EUNKNOWN, -SKEIN_ESESSION and
-     * -SKEIN_EREPEATED leave its outcome open. */
+     * -SKEIN_EREPEATED mean that it may have been applied. */
     void (*done)(struct skein_gateway_call *call, int status, const void *reply, size_t count);
 
     /* Internal. */
@@ -192,8 +195,8 @@ struct skein_binding_program {
     void *arg;
     /* start - begin to serve clients at @listen, on other threads. Return the port. */
     uint16_t (*start)(void *arg, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX]);
-    /* stop - begin to stop serving. The node goes on until skein_gateway_finish, and at most for
-     * --shutdown-timeout-ms. */
+    /* stop - begin to stop serving. The node keeps running until skein_gateway_finish, and at most
+     * for --shutdown-timeout-ms. */
     void (*stop)(void *arg);
     skein_binding_log_fn *log; /* may be NULL; runs on any thread */
     bool authenticates;        /* otherwise skein_node_check_open_port applies */
@@ -235,9 +238,9 @@ struct skein_binding_simulation {
     /* Set this to skein_sim_run, so that only programs which simulate need libskein-sim. */
     int (*run)(const struct skein_sim_options *options, struct skein_sim_result *out_result);
     void *arg;
-    /* poll - let the clients go on. It is called at the start, after calls have ended, and at the
-     * time that it last returned, which is on the clock of @now_ns or SKEIN_NEVER. Return 0 to end
-     * the run. */
+    /* poll - let the clients make progress. It is called at the start, after calls have ended, and
+     * at the time that it last returned, which is on the clock of @now_ns or SKEIN_NEVER. Return 0
+     * to end the run. */
     uint64_t (*poll)(void *arg, struct skein_sim *sim, uint64_t now_ns);
     /* fail - call skein_sim_fail. @command, which may be NULL, is the one that is to blame. */
     void (*fail)(void *arg, struct skein_sim *sim, const char *why,
@@ -251,8 +254,8 @@ struct skein_binding_simulation {
  * skein_binding_simulate - run the machine on every node of a simulation. The clients are on the
  * workload's machine, and their calls cross the simulated network. The run also fails if two
  * replicas differ in a command's reply or in the state or the next timer after it, or if a query
- * has another answer on a copy of the state. When it returns, all values are closed and all calls
- * are done.
+ * gives a different answer on a copy of the state. When it returns, all values are closed and all
+ * calls are done.
  * @options: its functions and `arg` are ignored. **Returns** the same as skein_sim_run.
  */
 int skein_binding_simulate(const struct skein_binding_simulation *simulation,

@@ -68,7 +68,7 @@ enum skein_cluster_guarantee {
     SKEIN_CLUSTER_AT_MOST_ONCE,  /* transmitted once; may be lost, but is never repeated */
     SKEIN_CLUSTER_AT_LEAST_ONCE, /* transmitted until it is acknowledged; may be repeated */
     /* Transmitted until it is acknowledged. The receiving process handles each once, in the order
-     * of sending. After its restart it may get again what it had handled last before. */
+     * of sending. After its restart it may receive the last messages that it had handled again. */
     SKEIN_CLUSTER_ORDERED,
 };
 
@@ -76,8 +76,9 @@ enum skein_cluster_guarantee {
 struct skein_cluster_message {
     struct skein_public_key from; /* proved by TLS */
     enum skein_cluster_guarantee guarantee;
-    /* These name the message: a random number of the process that sent it first, and an id that
-     * rises within that. Store them with its effect to skip repeats after a restart too. */
+    /* These two fields identify the message: a random number of the process that sent it first, and
+     * an id that increases within that process. Store them with its effect to skip repeats after a
+     * restart too. */
     uint64_t stream, id;
     const void *data;
     size_t count;
@@ -116,7 +117,8 @@ struct skein_cluster_options {
 
     /* Take part in choosing this many founders (skein_cluster_founders). It needs data_dir. */
     uint32_t expect_count;
-    bool witness; /* a founder only if it is needed or adds a zone, and only in a minority */
+    /* Become a founder only if needed or to add a zone. Such founders stay a minority. */
+    bool witness;
 
     uint64_t probe_ns;         /* 500 ms, from 10 ms to 1 min; at least 3 round trips */
     uint64_t forget_ns;        /* a node that failed or left stays listed for this long; 1 h */
@@ -182,7 +184,7 @@ int skein_cluster_invite(struct skein_cluster *cluster, uint64_t valid_ns,
 
 enum skein_cluster_state {
     SKEIN_CLUSTER_ALIVE,
-    SKEIN_CLUSTER_SUSPECT, /* it has missed a probe, and has some seconds to object */
+    SKEIN_CLUSTER_SUSPECT, /* it has missed a probe, and has some seconds to refute that */
     SKEIN_CLUSTER_FAILED,
     SKEIN_CLUSTER_LEFT,
 };
@@ -225,7 +227,8 @@ enum skein_cluster_event_kind {
 
 struct skein_cluster_event {
     enum skein_cluster_event_kind kind;
-    /* As it was at the event. The origin of a broadcast may be known only by its id. */
+    /* The member as it was at the time of the event. The origin of a broadcast may be known only by
+     * its id. */
     struct skein_cluster_member member;
     uint64_t missed_count; /* events dropped before this one, because 1,024 were waiting */
     size_t count;

@@ -34,8 +34,9 @@ extern "C" {
  *     struct settings settings = {0};
  *     config = skein_config_load_or_exit(&schema, argc, argv, &settings, NULL);
  *
- * A flag beats the environment, which beats the file, the preset and the default, in that order. A
- * configuration is used by one thread at a time, and can be loaded before any shard exists.
+ * A flag overrides the environment, which overrides the file, the preset and the default, in that
+ * order. A configuration is used by one thread at a time, and can be loaded before any shard
+ * exists.
  */
 
 struct skein_option;
@@ -57,14 +58,15 @@ struct skein_option {
     size_t field_offset; /* into the settings */
     size_t field_bytes;  /* 4 or 8 for a number */
     uint64_t min, max;   /* of a number, in the option's own unit */
-    uint64_t scale;      /* a number is stored times this, such as 1000000 for ms to ns; 0 is 1 */
-    bool required;       /* loading fails if the option has no value */
-    const char *env;     /* the name from which the variable is derived, if not `name` */
-    bool repeats;        /* may be given several times; the parser sees each value */
-    bool secret;         /* the value is masked in listings, messages and logs */
-    bool live;           /* may change at run time (skein_config_set, skein_config_reload) */
-    const char *notes;   /* further sentences for the manual, or NULL */
-    bool yields;         /* the row is ignored if another row has its name */
+    /* multiplies a number when it is stored, such as 1000000 for ms to ns; 0 is 1 */
+    uint64_t scale;
+    bool required;     /* loading fails if the option has no value */
+    const char *env;   /* the name from which the variable is derived, if not `name` */
+    bool repeats;      /* may be given several times; the parser sees each value */
+    bool secret;       /* the value is masked in listings, messages and logs */
+    bool live;         /* may change at run time (skein_config_set, skein_config_reload) */
+    const char *notes; /* further sentences for the manual, or NULL */
+    bool yields;       /* the row is ignored if another row has its name */
 };
 
 /* Expands to the field_offset and field_bytes of a positional row initializer. */
@@ -201,8 +203,8 @@ struct skein_config *skein_config_load_or_exit(const struct skein_config_schema 
                                                int *out_argument_count);
 
 /*
- * skein_config_problem - get a problem of the last load or reload, as one line with its place, its
- * cause and the fix. At most 100 are kept.
+ * skein_config_problem - get a problem of the last load or reload, as one line with its location,
+ * its cause and the fix. At most 100 are kept.
  * **Returns** the line, or NULL if @index is past the last problem.
  */
 const char *skein_config_problem(const struct skein_config *config, size_t index);
@@ -217,7 +219,7 @@ void skein_config_complain(struct skein_config *config, const char *format, ...)
 
 /* ---- inspecting ---- */
 
-/* Where a value comes from. Up to SKEIN_CONFIG_RUNTIME, the weakest is first. */
+/* Where a value comes from. Up to SKEIN_CONFIG_RUNTIME, the lowest precedence is first. */
 enum skein_config_source {
     SKEIN_CONFIG_UNSET,
     SKEIN_CONFIG_DEFAULT,
@@ -269,8 +271,8 @@ void skein_config_on_change(struct skein_config *config,
 
 /*
  * skein_config_set - change `live` options, either all of them or none, and log each change. A
- * value lasts until the process ends or a reload finds a new one in the file; a NULL value ends it
- * at once. The strings are copied. It does not suspend.
+ * value lasts until the process ends or a reload finds a new one in the file; a NULL value removes
+ * the override at once. The strings are copied. It does not suspend.
  * **Returns** 0, or one of these with a line in @out_why: -SKEIN_ENOTFOUND for an unknown option;
  * -SKEIN_EREFUSED for an option that is not `live`; -SKEIN_EINVALID for a bad value or relation.
  */

@@ -382,7 +382,8 @@ void skein_db_pool_stats_read(const struct skein_db_pool *pool,
  * code, the COPY is stopped and the call returns that code.
  */
 
-/* Writes up to @count bytes, cut anywhere, and returns their number, or 0 at the end. */
+/* Writes up to @count bytes, which need not end at a row's boundary, and returns their number, or 0
+ * at the end. */
 typedef ssize_t skein_db_source_fn(void *arg, void *data, size_t count, uint64_t deadline_ns);
 /* Receives one row, borrowed for the call, and returns 0. */
 typedef int skein_db_sink_fn(void *arg, const void *data, size_t count, uint64_t deadline_ns);
@@ -397,8 +398,8 @@ int64_t skein_db_copy_in(struct skein_db *db, const char *sql, skein_db_source_f
 
 /*
  * skein_db_copy_out - run one COPY ... TO STDOUT. @sink has seen all rows only if the call
- * succeeds. Outside a transaction it has one of its own, which commits after @sink has taken the
- * last row. **Returns** as skein_db_copy_in.
+ * succeeds. Outside a transaction it runs in a transaction of its own, which commits after @sink
+ * has taken the last row. **Returns** as skein_db_copy_in.
  */
 int64_t skein_db_copy_out(struct skein_db *db, const char *sql, skein_db_sink_fn *sink, void *arg,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -425,8 +426,9 @@ struct skein_db_listener_options {
 
 /* The strings are borrowed until the next skein_db_listener_recv. */
 struct skein_db_notification {
-    /* This is no notification: some may have been lost here. Every channel is being listened to,
-     * so read the state that you follow from the database again now. */
+    /* This marks a gap instead of a notification: some notifications may have been lost here. Every
+     * channel is being listened to, so read the state that you follow from the database again
+     * now. */
     bool gap;
     const char *channel, *payload;
     int sender_pid; /* the pg_backend_pid() of the session that sent it */
@@ -453,7 +455,8 @@ void skein_db_listener_close(struct skein_db_listener *listener);
 int skein_db_listen(struct skein_db_listener *listener, const char *channel,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_db_unlisten - remove a channel. What is on its way still arrives. Does not suspend. */
+/* skein_db_unlisten - remove a channel. Notifications that are in flight still arrive. Does not
+ * suspend. */
 void skein_db_unlisten(struct skein_db_listener *listener, const char *channel);
 
 /*

@@ -29,7 +29,7 @@ extern "C" {
  * An answer is accepted only if it comes from the queried server and matches the query's id and
  * question. Other answers are dropped and counted. Only records that the question leads to, through
  * at most 8 aliases, are used. An answer is cached for its TTL, and a negative answer for the
- * zone's (RFC 2308). Concurrent lookups of one name share a query.
+ * zone's negative TTL (RFC 2308). Concurrent lookups of one name share a query.
  *
  * resolv.conf and the hosts file are read at open. Lookups check them for changes every 5 seconds,
  * and a change clears the cache. If a file disappears, its last contents stay in effect.

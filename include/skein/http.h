@@ -249,7 +249,7 @@ bool skein_http_draining(const struct skein_http_exchange *x);
 /*
  * skein_http_wait_gone - wait until an HTTP/1 client has closed its side of the connection, which a
  * handler that sends nothing would not notice. It counts as reading, and the body must have been
- * read. It sees nothing behind a pipelined request, or on HTTP/2, which cancels the handler
+ * read. It cannot detect a close after a pipelined request, or on HTTP/2, which cancels the handler
  * instead.
  * **Returns** 0; -SKEIN_EINVALID on a client or with an unread body; -SKEIN_ETIMEDOUT;
  * -SKEIN_ECANCELED; -SKEIN_ENOMEM.
@@ -263,8 +263,8 @@ int skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns) SK
  * exchange ends when the handler returns; join any fibers that use it first. The fiber is cancelled
  * when the server stops and, on HTTP/2, when the stream is reset or the connection is lost.
  *
- * Nothing of a request outlives it. Its fiber-local values are destroyed, and the fiber gets back
- * its scheduling group, its name and its deadline.
+ * No state of a request outlives the request. Its fiber-local values are destroyed, and the fiber
+ * gets back its scheduling group, its name and its deadline.
  *
  * After a result of 0 or more the response is ended, unless the handler did that. An error aborts a
  * response that has begun, and otherwise becomes a status:

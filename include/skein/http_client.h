@@ -50,10 +50,11 @@ struct skein_http_client_options {
     void *arg;
     uint32_t redirect_count_max; /* of one fetch; 0: return redirects to the caller */
     bool decompress;             /* ask for gzip and decode it */
-    uint32_t origin_count_max;   /* then the origin that was unused longest is closed */
+    uint32_t origin_count_max;   /* beyond it, the least recently used origin is closed */
     uint32_t head_bytes_max;     /* of a response head, and of trailers; 256 to 1 MiB */
     uint64_t body_bytes_max;     /* of a response body, after decompression */
-    /* Of each origin. `retry` also governs repeated requests; `prepare` and `arg` are not used. */
+    /* The options of each origin's pool. `retry` also governs repeated requests; `prepare` and
+     * `arg` are not used. */
     struct skein_pool_options pool;
 
     bool require_tls13;     /* refuse servers that have only TLS 1.2 */
@@ -76,7 +77,8 @@ struct skein_http_client_options {
     }
 
 /*
- * skein_http_client_open - @options may be NULL. No connection is made yet. **Runs on** a fiber.
+ * skein_http_client_open - create a client. @options may be NULL. No connection is made yet.
+ * **Runs on** a fiber.
  * **Returns** 0; -SKEIN_EINVALID if an option is out of range or a backend or proxy is malformed;
  * -EOPNOTSUPP for SKEIN_HTTP_2 in a build without it; an error of skein_tls_open, which is logged.
  * **Old form.** skein_http_client_open_why also says why it failed.

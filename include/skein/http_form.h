@@ -160,9 +160,9 @@ struct skein_http_cookie_options {
 /*
  * skein_http_set_cookie - add a Set-Cookie header to the response. @options may be NULL.
  * **Returns** as skein_http_add_header; -SKEIN_EINVALID for a cookie that would not arrive as
- * given: @name is no token; @value has a space, a quote, a comma, a semicolon, a backslash or other
- * than printable ASCII; the two exceed 4096 bytes; or the options do not satisfy SameSite=None or
- * the prefix __Secure- or __Host-.
+ * given: @name is not a token; @value has a space, a quote, a comma, a semicolon, a backslash or a
+ * byte that is not printable ASCII; the two exceed 4096 bytes; or the options do not satisfy
+ * SameSite=None or the prefix __Secure- or __Host-.
  */
 int skein_http_set_cookie(struct skein_http_exchange *x, const char *name, const char *value,
                           const struct skein_http_cookie_options *options) SKEIN_MUST_CHECK;
@@ -180,9 +180,9 @@ struct skein_http_proxies {
 /*
  * skein_http_remote - get the address of the client. It starts from the connection's peer and,
  * while that is a trusted proxy, goes on to the address that this proxy has added to the header. So
- * what a client itself puts in the header is never believed. The port is 0 if the proxy omits it.
+ * what a client itself puts in the header is never trusted. The port is 0 if the proxy omits it.
  * **Returns** 0; -SKEIN_EINVALID if `trusted` is malformed; -SKEIN_EPROTO if a trusted proxy gives
- * something else than an address, such as "unknown"; an error of skein_http_peer.
+ * something other than an address, such as "unknown"; an error of skein_http_peer.
  */
 int skein_http_remote(struct skein_http_exchange *x, const struct skein_http_proxies *proxies,
                       struct skein_endpoint *out_endpoint) SKEIN_MUST_CHECK;

@@ -74,7 +74,8 @@ struct skein_http_main_options {
     uint32_t shard_count;   /* 0: one for each processor */
     uint64_t stop_delay_ns; /* after SIGTERM, keep serving this long while /readyz fails */
     uint64_t drain_ns;      /* then the requests in flight get this long; 0: 10 s */
-    /* Of the log on standard error. They do not apply if the thread already has a sink. */
+    /* These configure the log on standard error. They do not apply if the thread already has a
+     * sink. */
     enum skein_log_format log_format;
     struct skein_log_levels log_levels;
 };
@@ -125,8 +126,8 @@ int skein_http_main_with(const struct skein_http_main_options *options);
 /* skein_http_main_state - the current shard's state, from its `start` hook to its `stop` hook. */
 void *skein_http_main_state(void);
 
-/* skein_http_main_health - the current shard's health checks, for the same time. The handlers below
- * run those of all shards. */
+/* skein_http_main_health - the current shard's health checks, which exist as long as its state. The
+ * handlers below run those of all shards. */
 struct skein_health *skein_http_main_health(void);
 
 /*

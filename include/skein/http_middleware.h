@@ -24,7 +24,7 @@ extern "C" {
 
 /* skein_http_access_log - middleware: log each request at level info, in the module "http". The
  * query is left out. The sink's `lines_per_second` does not apply. A program with its own runtime
- * needs a sink (skein/log.h) before it starts that. */
+ * needs a sink (skein/log.h) before it starts the runtime. */
 int skein_http_access_log(struct skein_http_exchange *x, void *unused);
 
 /* skein_http_measure - middleware: count responses and time them by route, in
@@ -54,9 +54,10 @@ struct skein_http_auth_options {
     const char *realm;           /* NULL: "restricted" */
     const char *token;           /* bearer: the token that is accepted */
     const char *user, *password; /* basic: the account that is accepted */
-    /* Decides instead of those. @user is NULL for a bearer token. It may suspend, and may
-     * pass what it has found on to the handler with skein_http_set_value. If it returns false
-     * after a database or a back end has failed it, the answer is a 5xx instead of 401. */
+    /* If set, this checks the credentials instead of the fields above. @user is NULL for a bearer
+     * token. It may suspend, and may pass what it has found on to the handler with
+     * skein_http_set_value. If it returns false after a database or a back end has returned an
+     * error to it, the answer is a 5xx instead of 401. */
     bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
     void *arg;
 };
@@ -105,7 +106,8 @@ int skein_http_limiter_open(struct skein_http_limiter **out_limiter,
 int skein_http_limiter_open_why(struct skein_http_limiter **out_limiter,
                                 const struct skein_http_limiter_options *options,
                                 char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
-/* skein_http_limiter_close - after its servers have stopped. @limiter may be NULL. */
+/* skein_http_limiter_close - free the limiter, after its servers have stopped. @limiter may be
+ * NULL. */
 void skein_http_limiter_close(struct skein_http_limiter *limiter);
 /* skein_http_rate_limit - middleware: answer 429, with Retry-After, to a client over the limit. */
 int skein_http_rate_limit(struct skein_http_exchange *x, void *limiter);

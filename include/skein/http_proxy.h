@@ -31,7 +31,7 @@ struct skein_http_proxy_options {
      * "/", that path replaces what precedes the route's wildcard. */
     const char *url;
     bool keep_host; /* send the client's Host header, and not the host of `url` */
-    /* The proxies before this one, whose forwarding headers are believed. By default, none. */
+    /* The proxies in front of this one, whose forwarding headers are trusted. By default, none. */
     struct skein_http_proxies proxies;
     uint64_t timeout_ns; /* for each wait for the backend; 0: 60 s */
     uint64_t idle_ns;    /* a WebSocket or an event stream may be silent this long; 0: 1 hour */

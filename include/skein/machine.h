@@ -10,9 +10,9 @@ extern "C" {
 #endif
 
 /*
- * What a state machine of skein/replica.h may have beyond its six callbacks: state on disk, timers
- * in log time, and a way to fail. Pass the extras to skein_node_main_with, skein_node_open_with or
- * skein_replica_open_with.
+ * Optional features of a state machine of skein/replica.h, beyond its six callbacks: state on disk,
+ * timers in log time, and a way to fail. Pass the extras to skein_node_main_with,
+ * skein_node_open_with or skein_replica_open_with.
  *
  *     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
  *     extras.open_durable = open_database;
@@ -36,8 +36,8 @@ struct skein_machine_extras {
     /* A durable machine has the first three of these. */
 
     /* open_durable - in place of `open`, which may then be NULL: open the state of the last
-     * `persist`, or an empty one. @dir exists, is this machine's alone, and is borrowed. It may
-     * suspend. Return 0 or a negative code. */
+     * `persist`, or an empty one. @dir exists, belongs only to this machine, and is borrowed. It
+     * may suspend. Return 0 or a negative code. */
     int (*open_durable)(void **out_machine, const char *dir, void *config);
     /* persist - make the state as it is at the call durable, atomically with @position. It may
      * suspend, and commands are applied meanwhile. It may be called from within skein_sink_put. An
@@ -54,18 +54,20 @@ struct skein_machine_extras {
     bool (*is_full)(void *machine);
     /* is_durable - for a program that chooses by a flag. It is asked once the flags are read. If it
      * returns false, `open` is used, and the five callbacks above are ignored. A machine that is a
-     * table has only this one, or none, and then its node has the flag --store. */
+     * table needs none of those five. If it lacks this callback too, its node gets the flag
+     * --store. */
     bool (*is_durable)(void *config);
 
-    /* failure - 0, or why this node's machine cannot go on, such as a disk error, with a line in
-     * @out_why. It is asked after each apply and query. After a failure their reply is dropped and
-     * the node stops. What all nodes would refuse alike belongs in the reply instead. */
+    /* failure - return 0, or the error that keeps this node's machine from continuing, such as a
+     * disk error, with a line in @out_why. It is asked after each apply and query. After a failure
+     * their reply is dropped and the node stops. An error that would be the same on all nodes
+     * belongs in the reply instead. */
     int (*failure)(void *machine, char out_why[SKEIN_REPLICA_WHY_BYTES]);
 
     /* next_timer_ms - the log time at which the machine next has work, or UINT64_MAX. The leader
      * asks after each apply, so it must be quick. From that time on, the leader writes
-     * timer_command until the answer is later. `apply` must compare the command's time_ms with its
-     * own deadlines, because the command may come more than once. */
+     * timer_command until this callback returns a later time. `apply` must compare the command's
+     * time_ms with its own deadlines, because the command may come more than once. */
     uint64_t (*next_timer_ms)(void *machine);
     const void *timer_command;
     size_t timer_command_bytes;
@@ -83,8 +85,8 @@ struct skein_machine_extras {
      * does. If a new version writes other bytes, raise the machine's edition. Return 0, the sink's
      * error, or -SKEIN_ECORRUPT if the state cannot be read. A replica that differs from the
      * majority is given a peer's snapshot. So is one whose `failure` is -SKEIN_ECORRUPT, instead of
-     * stopping the node, so snapshot_load must end that failure. A machine that is a table needs no
-     * such callback. */
+     * stopping the node, so snapshot_load must clear that failure. A machine that is a table needs
+     * no such callback. */
     int (*digest)(void *machine, struct skein_sink *sink);
     /* digest_value - for a machine that is a table, whose versions may store one value as different
      * bytes: put the value's canonical form, which replicas then compare. Return false if it cannot
@@ -93,14 +95,14 @@ struct skein_machine_extras {
 
     /* migrate - change the state for @edition. It runs like `apply`, on every replica at the log
      * entry that puts the edition in force, and for each edition from 2 on in order, also in a new
-     * cluster. To go on in a later step, put a cursor of up to 128 KiB into @next. That step has it
-     * as its `data`, which is empty in the first. Commands run between the steps, under the new
+     * cluster. To continue in a later step, put a cursor of up to 128 KiB into @next. That step has
+     * it as its `data`, which is empty in the first. Commands run between the steps, under the new
      * edition. See skein_table_migrate and docs/library/upgrades.md. */
     void (*migrate)(void *machine, uint16_t edition, const struct skein_command *step,
                     struct skein_reply *next);
-    /* convert - for a machine that is a table, and was none in an earlier version. It is offered
-     * each snapshot, with an empty table. If skein_source_peek shows the earlier format, read the
-     * snapshot into the table and return 1. Otherwise return 0, or a negative code. */
+    /* convert - for a machine that is a table, but was not a table in an earlier version. It is
+     * offered each snapshot, with an empty table. If skein_source_peek shows the earlier format,
+     * read the snapshot into the table and return 1. Otherwise return 0, or a negative code. */
     int (*convert)(void *table, struct skein_source *source);
 };
 
@@ -124,7 +126,8 @@ int skein_replica_recover_with(const char *data_dir, const struct skein_machine_
 
 /*
  * skein_machine_fail - in `open` or `open_durable`, say why the machine cannot be opened. The text
- * becomes part of the node's message. That of a failed skein_table_open does so by itself.
+ * becomes part of the node's message. The message of a failed skein_table_open is included
+ * automatically.
  * **Returns** @code, for the callback to return.
  */
 int skein_machine_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -169,8 +172,9 @@ typedef void skein_table_visit_fn(void *arg, struct skein_bytes key, struct skei
 
 /*
  * skein_table_migrate - in `migrate`, call @visit for the next 256 entries of @table, and ask for
- * another step if there are more. @visit borrows the entry, and may change the table. It also meets
- * entries that were written since the migration began, so it must recognize the new form.
+ * another step if there are more. @visit borrows the entry, and may change the table. It is also
+ * called for entries that were written since the migration began, so it must recognize the new
+ * form.
  * **Returns** 0, or the table's error. If the machine is that table, the node deals with the error.
  */
 int skein_table_migrate(struct skein_table *table, const struct skein_command *step,
@@ -186,7 +190,8 @@ void *skein_reply_reserve(struct skein_reply *reply, size_t count);
  * with a new id. So a machine that saves the first id, and finds on loading that the second one
  * differs, knows that its clients may have seen a later state. Every node finds that at the same
  * point of the log, so snapshot_load may change the state in response, for example to raise a
- * counter. Each partition has an id of its own, so a split looks like a restore to the new one.
+ * counter. Each partition has an id of its own, so a split looks like a restore to the new
+ * partition.
  */
 uint64_t skein_sink_cluster_id(const struct skein_sink *sink);
 uint64_t skein_source_cluster_id(const struct skein_source *source);

@@ -124,7 +124,7 @@ int skein_members_invite(struct skein_replica *replica, const char *node, bool l
                          char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /* skein_members_key - get the public key that the member list has for @node.
- * **Returns** 0; -SKEIN_ENOTFOUND if @node is no member or has no key. */
+ * **Returns** 0; -SKEIN_ENOTFOUND if @node is not a member or has no key. */
 int skein_members_key(struct skein_replica *replica, uint32_t node,
                       struct skein_public_key *out_key) SKEIN_MUST_CHECK;
 

@@ -98,7 +98,7 @@ enum skein_msg_dialect {
 /* In skein_msg.flags: the body starts with the topic, so SP and ZMTP do not send it again, and
  * prefix filters are compared with the body. A publication without a topic is treated alike. */
 #define SKEIN_MSG_TOPIC_IN_BODY 2u
-/* In skein_msg.flags: the topic is empty, and yet a part of its own in ZMTP. */
+/* In skein_msg.flags: the topic is empty, but is still sent as a separate part in ZMTP. */
 #define SKEIN_MSG_TOPIC_EMPTY 4u
 /* In skein_msg.flags, when sending: the body and the parts stay unchanged, so those that are
  * counted or lent (skein_msgt_send_lent) need no copy. */
@@ -220,7 +220,7 @@ enum skein_msg_event_kind {
     SKEIN_MSG_DISCONNECTED,
     SKEIN_MSG_FAILED, /* an attempt to connect, or a handshake in either direction */
     /* This socket or its peer refused a subscription, a message or a routing id, and the connection
-     * goes on. Each reason is reported at most once a second for each peer. A message that could
+     * stays open. Each reason is reported at most once a second for each peer. A message that could
      * not be sent has no peer and no identity, and the endpoint -1. */
     SKEIN_MSG_REFUSED,
 };
@@ -330,8 +330,8 @@ struct skein_msg_handshake {
 
 /*
  * Any handshake that precedes the messages. `run` is called in the connection's own fiber, after
- * every connect or accept, and must not read beyond its own protocol. It returns 0 to go on, or an
- * error (-EACCES for a refusal) to close the connection. `arg` outlives the endpoint.
+ * every connect or accept, and must not read beyond its own protocol. It returns 0 to continue, or
+ * an error (-EACCES for a refusal) to close the connection. `arg` outlives the endpoint.
  */
 struct skein_msg_hook {
     int (*run)(void *arg, struct skein_msg_handshake *handshake, uint64_t deadline_ns);
@@ -371,7 +371,8 @@ struct skein_msg_endpoint_options {
     /* Borrowed until the endpoint is closed; the transport names the type. For tcp:// and ipc:// it
      * is a struct skein_net_options, or NULL. */
     const void *transport_options;
-    /* connect, at a ROUTER: the routing id of the peer, whatever that calls itself; copied. */
+    /* connect, at a ROUTER: the routing id of the peer, overriding the one that the peer announces;
+     * copied. */
     const char *peer_routing_id;
 };
 
@@ -425,7 +426,7 @@ int skein_msg_listen(struct skein_msg_socket *socket, const char *url,
 /*
  * skein_msg_connect - keep a connection to @url. It connects in the background, also to a listener
  * that starts later, and reconnects until the endpoint is closed. A PUB or SUB that repeats a URL
- * and its options gets the same endpoint, and must close it as often. Does not suspend.
+ * and its options gets the same endpoint, and must close it once for each call. Does not suspend.
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option, which @out_why
  * explains; an error of skein_spawn.
  */
@@ -641,7 +642,8 @@ struct skein_msg_stats {
     struct skein_msg_traffic traffic;
     struct skein_msg_latency latency;
     /* Written to a connection that then broke, so they may or may not have arrived. When the same
-     * two Skein sockets reconnect they settle this: the count falls, and DROP_LOST rises. */
+     * two Skein sockets reconnect they work out which messages arrived: the count falls, and
+     * DROP_LOST rises. */
     uint64_t unconfirmed_count;
     uint64_t unmatched_count; /* PUB, BUS and SURVEYOR: messages that had no addressee */
     uint64_t request_count;   /* outstanding now */

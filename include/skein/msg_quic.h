@@ -29,8 +29,8 @@ extern "C" {
 struct skein_msg_quic_options {
     struct skein_quic_options quic;
     struct skein_tls_peer server; /* whom a dialer expects; a NULL name means HOST */
-    /* No kernel goes on sending for QUIC, so closing waits up to this long for the peer to
-     * acknowledge what was written. 0 means 5 s. */
+    /* The kernel does not deliver QUIC data after a close, so closing waits up to this long for the
+     * peer to acknowledge what was written. 0 means 5 s. */
     uint64_t drain_ns;
 };
 

@@ -32,12 +32,13 @@ extern "C" {
  *
  * On Linux, a signal whose handler was installed without SA_RESTART makes a waiting call return
  * -EINTR, as it does read(2). No message was then sent or taken, except that a request may have
- * left. (signal(3) sets SA_RESTART, so use sigaction.) skein_msgt_poll ends with every signal.
+ * left. (signal(3) sets SA_RESTART, so use sigaction.) skein_msgt_poll is interrupted by every
+ * signal.
  *
  * One background thread serves all these sockets while any of them is open, and inproc:// connects
  * them with each other. Hooks and callbacks run on that thread, where a call that would wait
- * returns -EDEADLK. While one blocks, say on the lock of a logger that writes to a socket, sends
- * exceed their queue by up to 16 MiB, and beyond that return -EDEADLK after 10 s.
+ * returns -EDEADLK. While a callback blocks, say on the lock of a logger that writes to a socket,
+ * sends exceed their queue by up to 16 MiB, and beyond that return -EDEADLK after 10 s.
  *
  * Messages pass to and from the thread through queues of up to 256 KiB in each
  * direction, so a burst costs one wake-up and not one for each message. Close a socket before the
@@ -105,11 +106,12 @@ int skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message,
                     int timeout_ms) SKEIN_MUST_CHECK;
 
 /*
- * skein_msgt_send_lent - skein_msgt_send without copying the body, which pays from about 32 KiB.
- * After success the body must stay unchanged until @release(@arg) is called. That happens once, on
- * any thread, and @release must be quick and must not use a socket. It may be NULL for a body that
- * never changes. After an error it is not called. The queue to the background thread takes up to
- * 1 MiB of lent bodies. With the flag SKEIN_MSG_SHARE_PARTS the bytes of the parts are lent too.
+ * skein_msgt_send_lent - skein_msgt_send without copying the body, which is worthwhile from about
+ * 32 KiB. After success the body must stay unchanged until @release(@arg) is called. That happens
+ * once, on any thread, and @release must be quick and must not use a socket. It may be NULL for a
+ * body that never changes. After an error it is not called. The queue to the background thread
+ * takes up to 1 MiB of lent bodies. With the flag SKEIN_MSG_SHARE_PARTS the bytes of the parts are
+ * lent too.
  * **Returns** as skein_msgt_send.
  */
 int skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,

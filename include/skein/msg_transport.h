@@ -29,7 +29,8 @@ extern "C" {
  * write may hold several messages or end within one.
  */
 
-/* What a transport is told about an endpoint. It stays valid and unchanged until that is closed. */
+/* What a transport is told about an endpoint. It stays valid and unchanged until the endpoint is
+ * closed. */
 struct skein_msg_place {
     const char *address; /* the URL after "://" */
     const void *options; /* the endpoint's transport_options */

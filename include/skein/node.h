@@ -41,8 +41,8 @@ struct skein_node_options {
      * has none of its keys. It joins the partitions of a backup when that is restored. */
     bool (*drop)(void *machine, const struct skein_partition_range *keep);
     int (*merge)(void *machine, struct skein_source *source);
-    /* count_bytes - about how large the state is. It must be quick. Without it, partitions are
-     * split and placed by their requests alone, and --split-bytes has no effect. */
+    /* count_bytes - return the approximate size of the state. It must be quick. Without it,
+     * partitions are split and placed by their requests alone, and --split-bytes has no effect. */
     uint64_t (*count_bytes)(void *machine);
 
     /* The following callbacks run on shard 0, get `arg`, and may be NULL. */
@@ -66,7 +66,8 @@ struct skein_node_options {
     size_t option_count;
     void *settings;
     size_t settings_bytes;
-    const char *env_prefix; /* "JOBS_" makes JOBS_DATA of --data; NULL ignores the environment */
+    /* "JOBS_" gives --data the variable JOBS_DATA; NULL ignores the environment */
+    const char *env_prefix;
 
     /* For transactions on skein_node_partitions, as in skein/partition.h. */
     size_t (*key_of)(const void *command, size_t count, const void **out_key);
@@ -80,8 +81,8 @@ struct skein_node_options {
  * --help, starts the runtime, logs to standard error, exports telemetry, reloads its file on
  * SIGHUP, and stops gracefully on SIGTERM or SIGINT. "PROGRAM recover DIR --accept-loss" runs
  * skein_node_recover, and "PROGRAM put-back DIR" undoes the quarantine of a damaged directory.
- * **Runs on** the main thread, before any other exists. **Returns** the exit status: 0; 1 after a
- * failure; 64 for a bad command line.
+ * **Runs on** the main thread, before any other thread exists. **Returns** the exit status: 0; 1
+ * after a failure; 64 for a bad command line.
  */
 int skein_node_main(const struct skein_node_options *options, int argc, char **argv);
 
@@ -175,12 +176,14 @@ void skein_node_status(struct skein_node *node, struct skein_node_status *out_st
 
 /*
  * skein_node_exchange_room - tell the other members how much more memory this node's machine may
- * take, and learn the same of them. Every member applies every write, so a service that has a limit
- * should refuse, before it submits it, what the member with the least room cannot take.
+ * take, and learn how much theirs may take. Every member applies every write, so a service that has
+ * a limit should refuse a write, before submitting it, if the member with the least available
+ * memory cannot hold it.
  * @room_bytes: 0 for no limit. Each change costs a message to every member, so round it.
  * **Runs on** shard 0, and does not suspend.
- * **Returns** the least that another voter that is up has told, or that the disk of this node or of
- * such a voter can still take once that is below 512 MiB; else, and on a data node, UINT64_MAX.
+ * **Returns** the lowest figure that any other running voter has reported. The available disk space
+ * of this node and of those voters counts too, once it is below 512 MiB. If there is no such
+ * figure, and on a data node, the result is UINT64_MAX.
  */
 uint64_t skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes);
 
@@ -199,8 +202,9 @@ const char *skein_node_data_dir(struct skein_node *node);
 
 /*
  * skein_node_client_address - get the "host:port" at which clients reach member @number, from its
- * --advertise or --listen. Members tell each other, so it is unknown for one that has been down
- * since this node started. **Runs on** shard 0. **Returns** 0; -SKEIN_ENOTFOUND if it is unknown.
+ * --advertise or --listen. Members announce their addresses to each other, so the address is
+ * unknown for a member that has been down since this node started. **Runs on** shard 0. **Returns**
+ * 0; -SKEIN_ENOTFOUND if it is unknown.
  */
 int skein_node_client_address(struct skein_node *node, uint32_t number,
                               char out_address[SKEIN_NODE_ADDRESS_BYTES]) SKEIN_MUST_CHECK;
@@ -213,17 +217,17 @@ bool skein_node_is_witness(struct skein_node *node, uint32_t number);
  * skein_node_on_leave - be told before this node is removed, so that its clients can move to other
  * members without errors. Call it once, in `start`. @on_leave runs in a fiber on shard 0, may
  * suspend, and has returned before `stop` is called.
- * With @is_leaving, close the port and finish the requests in flight; the removal waits up to 4 s
- * for that. Without it, the removal was given up, so open the port again; after a negative result
- * that call is repeated. A forced removal gives no notice, and a data node gets none.
+ * If @is_leaving is true, close the port and finish the requests in flight; the removal waits up to
+ * 4 s for that. If it is false, the removal was abandoned, so open the port again; after a negative
+ * result that call is repeated. A forced removal gives no notice, and a data node gets none.
  * **Returns** 0; an error of skein_spawn.
  */
 int skein_node_on_leave(struct skein_node *node, int (*on_leave)(void *arg, bool is_leaving),
                         void *arg) SKEIN_MUST_CHECK;
 
 /*
- * skein_node_watch_tls - have the node look after the context of your client port, in place of any
- * earlier one. It reloads the files every second, exports when they expire as metrics with the
+ * skein_node_watch_tls - have the node maintain the TLS context of your client port, in place of
+ * any earlier one. It reloads the files every second, exports when they expire as metrics with the
  * label port="client", and reports an expiry or a failed reload in the cluster's health.
  * @tls: the node takes a reference of its own. NULL does nothing. **Runs on** shard 0.
  * **Returns** 0; an error of skein_spawn.

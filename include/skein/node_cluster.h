@@ -47,7 +47,7 @@ struct skein_node_view {
  * skein_node_wait_view - suspend until the leader or the members differ from @view, and update it.
  * A zeroed view is filled at once. Any number of fibers may wait, and one wake-up may stand for
  * several changes. A leader that is cut off notices that only after up to two election timeouts, so
- * `leads` is no lock. **Runs on** any shard.
+ * `leads` must not be used as a lock. **Runs on** any shard.
  * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ECLOSED.
  */
 int skein_node_wait_view(struct skein_node *node, struct skein_node_view *view,
@@ -72,9 +72,9 @@ typedef void skein_node_event_fn(void *arg, const struct skein_node_event *event
 /*
  * skein_node_wait_events - suspend until there are events after @cursor, pass up to 1,000 of them
  * to @on_event, and advance @cursor. @on_event runs in another fiber, and may suspend.
- * @types: types or their beginnings, as in "leader,member.added"; NULL selects all.
- * @cursor: "" stands for the present. It is also set after a timeout, so a call whose @deadline_ns
- * is 0 subscribes without waiting. **Runs on** shard 0.
+ * @types: event types or their prefixes, as in "leader,member.added"; NULL selects all.
+ * @cursor: "" selects the events from now on. It is also set after a timeout, so a call whose
+ * @deadline_ns is 0 subscribes without waiting. **Runs on** shard 0.
  * **Returns** the number of events; -SKEIN_ETIMEDOUT; -SKEIN_ECLOSED; -SKEIN_EINVALID if @types or
  * @cursor is malformed; -SKEIN_EAGAIN within `start` itself; -EOPNOTSUPP for "app" or "audit" on a
  * witness, and in a build without the `json` feature.
@@ -136,8 +136,8 @@ typedef void skein_node_protocol_fn(void *arg, struct skein_quic_conn *conn, uin
  * port. @handler runs for each in a fiber of its own, and the node closes the connection when it
  * returns. The node cancels and joins these fibers before it calls `stop`. It serves 64 connections
  * at a time, of which at most 32 come from outside the cluster. **Runs on** shard 0.
- * @role: what a key needs unless it is a node's. SKEIN_ROLE_NONE admits anybody. A connection ends
- * within a second after this node has learned that its key has lost that right.
+ * @role: the role that a key needs unless it belongs to a node. SKEIN_ROLE_NONE admits anybody. A
+ * connection ends within a second after this node has learned that its key has lost that right.
  * **Returns** 0, or with a line in @out_why: -EOPNOTSUPP if the node has no key or the build no
  * QUIC; -SKEIN_EINVALID if the name is empty, too long, or begins with "skein-"; -SKEIN_EEXIST;
  * -SKEIN_ETOOBIG beyond SKEIN_NODE_PROTOCOL_COUNT_MAX; -SKEIN_ECLOSED; an error of skein_spawn.

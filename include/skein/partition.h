@@ -41,7 +41,7 @@ extern "C" {
 #define SKEIN_PARTITION_BOUND_BYTES 63
 #define SKEIN_PARTITION_ZONE_BYTES 64
 
-/* In the first two, only the {tag} of a key counts if it has one, as in Redis Cluster. */
+/* In the first two schemes, only the {tag} of a key counts if it has one, as in Redis Cluster. */
 enum skein_partition_scheme {
     SKEIN_PARTITION_SLOTS, /* ranges of Redis Cluster's hash slots */
     SKEIN_PARTITION_RING,  /* consistent hashing: arcs of a ring of 2^64 positions */
@@ -92,8 +92,9 @@ struct skein_partitions_options {
     void *admit_arg;
 
     /* Transactions need both of these. key_of - point @out_key at the key of a command or query,
-     * and return its length. Leave it NULL for one that is about a whole partition. It must be
-     * deterministic, take any bytes, and agree with the key by which the command is routed. */
+     * and return its length. Leave *@out_key NULL for a command that concerns a whole partition. It
+     * must be deterministic, take any bytes, and agree with the key by which the command is
+     * routed. */
     size_t (*key_of)(const void *command, size_t count, const void **out_key);
     /* The machine's first edition that has transactions, which is 1 in a new program. A program
      * that adds them raises its edition, so that they begin only when all nodes know them. */
@@ -140,7 +141,7 @@ ssize_t skein_partitions_read(struct skein_partitions *node, const void *key, si
                               const void *command, size_t count, void *reply, size_t capacity,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* One command with all its choices. */
+/* One command with all its options. */
 struct skein_partition_request {
     const void *key, *command;
     size_t key_bytes, command_bytes;
@@ -179,7 +180,7 @@ int skein_partitions_session_close(struct skein_partitions *node, uint64_t sessi
 
 /* ---- transactions ---- */
 
-/* Of the queries, their replies and the commands of one transaction. */
+/* The size limit for the queries, their replies and the commands of one transaction. */
 #define SKEIN_TRANSACTION_BYTES_MAX (8u << 20)
 
 struct skein_transaction;
@@ -223,7 +224,7 @@ ssize_t skein_transaction_read(struct skein_transaction *transaction, const void
 
 /*
  * skein_transaction_write - add a command that the commit applies, in the order of these calls
- * within each partition. Its reply is dropped, so read whatever decides about it first.
+ * within each partition. Its reply is dropped, so read and check its preconditions first.
  * **Returns** 0, or an error as skein_transaction_read. It does not suspend.
  */
 int skein_transaction_write(struct skein_transaction *transaction, const void *command,
@@ -305,9 +306,9 @@ int skein_partitions_set_policy(struct skein_partitions *node,
  * skein_partitions_recover - restart partition @id after it has permanently lost the majority of
  * its voters. It continues from its replica on node @from, or empty on this node if @from is 0, and
  * the other replicas are replaced. **Acknowledged writes that the replica lacks are lost.** The
- * call first waits 2 s for the partition, and is refused if that answers. It is also refused if
- * @from does not answer or has none of the data, or is 0 while another replica has some. The
- * replaced replicas are kept as `partitions/ID-EPOCH.quarantined`.
+ * call first waits 2 s for the partition, and is refused if the partition answers. It is also
+ * refused if @from does not answer or has none of the data, or is 0 while another replica has some.
+ * The replaced replicas are kept as `partitions/ID-EPOCH.quarantined`.
  */
 int skein_partitions_recover(struct skein_partitions *node, uint32_t id, uint32_t from,
                              uint64_t deadline_ns,

@@ -33,8 +33,8 @@ struct skein_signal {
 /*
  * skein_signals_open - block the signals in @numbers, and deliver them as events instead. Call it
  * before the process starts other threads, which inherit the signal mask. SIGKILL, SIGSTOP and
- * signals raised by faults are not allowed. Use each signal in only one object at a time: only one
- * of two would receive it, and closing either would unblock it.
+ * signals raised by faults are not allowed. Use each signal in only one object at a time: of two
+ * objects, only one would receive it, and closing either would unblock it.
  * **Returns** 0; -SKEIN_EINVALID for a bad number; -EMFILE; -ENOSYS in the simulator.
  */
 int skein_signals_open(struct skein_signals **out_signals, const int *numbers,

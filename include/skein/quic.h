@@ -81,8 +81,8 @@ struct skein_quic_options {
      * connection. Writers wait when half as much is unacknowledged. */
     size_t stream_window_bytes;
     size_t connection_window_bytes;
-    /* The buffers of all connections together; 512 MiB. Once half is promised, new connections get
-     * smaller windows, down to 64 KiB, and once all is promised they are refused. */
+    /* The buffers of all connections together; 512 MiB. Once half is reserved, new connections get
+     * smaller windows, down to 64 KiB, and once all is reserved they are refused. */
     size_t budget_bytes;
     uint32_t stream_count_max;     /* streams that a peer may have open on a connection; 1024 */
     uint32_t connection_count_max; /* accepted connections; 4096 */
@@ -263,7 +263,7 @@ enum skein_quic_priority {
 void skein_quic_stream_set_priority(struct skein_stream *stream, enum skein_quic_priority priority);
 
 /* skein_quic_stream_reset - discard what the stream has not delivered, and fail the peer's reads.
- * Unlike a close, the peer cannot take this for the end of the data. It must still be closed. */
+ * Unlike a close, the peer cannot mistake this for the end of the data. It must still be closed. */
 void skein_quic_stream_reset(struct skein_stream *stream);
 
 /* ---- datagrams (RFC 9221), which may be lost or reordered ---- */
@@ -293,7 +293,7 @@ struct skein_quic_pool_options {
 
 #define SKEIN_QUIC_POOL_OPTIONS_INIT SKEIN_ZEROED
 
-/* skein_quic_pool_open - @options may be NULL. Does not fail. */
+/* skein_quic_pool_open - create a pool. @options may be NULL. Does not fail. */
 struct skein_quic_pool *skein_quic_pool_open(struct skein_quic *quic,
                                              const struct skein_quic_pool_options *options);
 
@@ -308,7 +308,8 @@ int skein_quic_pool_stream(struct skein_quic_pool *pool, const struct skein_quic
                            struct skein_tls_error *out_error,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_quic_pool_close - no call on the pool may be in progress. Open streams keep working. */
+/* skein_quic_pool_close - free the pool. No call on it may be in progress. Open streams keep
+ * working. */
 void skein_quic_pool_close(struct skein_quic_pool *pool);
 
 /* ---- NAT traversal ---- */

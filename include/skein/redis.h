@@ -42,7 +42,7 @@ extern "C" {
  * - -SKEIN_ECANCELED: the fiber was cancelled; a write may still be applied.
  * - -SKEIN_EIDENTITY: the password or a certificate was refused.
  * - -SKEIN_EINVALID: the command is empty, or would change a shared connection's state.
- * - -SKEIN_ETOOBIG: the command exceeds queue_bytes_max, or a read's reply reply_bytes_max.
+ * - -SKEIN_ETOOBIG: the command exceeds queue_bytes_max, or a read's reply exceeds reply_bytes_max.
  * - -SKEIN_EPROTO, -SKEIN_ENOMEM.
  */
 
@@ -87,11 +87,12 @@ void skein_redis_reply_deinit(struct skein_redis_reply *reply);
 struct skein_redis_options {
     unsigned protocol; /* 2 or 3 */
     bool sessions;     /* use Skein's sessions; the first write finds out if the server has them */
-    struct skein_tls *tls;  /* for rediss://; retained; NULL: made from the URL's parameters */
-    struct skein_dns *dns;  /* borrowed; NULL: the client opens its own when it needs one */
-    uint64_t connect_ns;    /* for one attempt, with its handshake */
-    uint64_t silence_ns;    /* drop a connection that owes a reply and sends nothing for so long */
-    uint64_t retry_ns;      /* start no new attempt after so long, whatever the deadline */
+    struct skein_tls *tls; /* for rediss://; retained; NULL: made from the URL's parameters */
+    struct skein_dns *dns; /* borrowed; NULL: the client opens its own when it needs one */
+    uint64_t connect_ns;   /* for one attempt, with its handshake */
+    /* drop a connection that owes a reply and sends nothing for this long */
+    uint64_t silence_ns;
+    uint64_t retry_ns;      /* start no new attempt after this long, whatever the deadline */
     size_t queue_bytes_max; /* of a connection's unanswered commands; further callers wait */
     size_t reply_bytes_max; /* of one reply in memory */
 };
@@ -206,8 +207,8 @@ enum skein_redis_subscription {
 
 /* The strings end with a NUL, and are borrowed until the next call on the subscriber. */
 struct skein_redis_message {
-    /* This is no message: the connection was lost and every subscription is renewed. What was
-     * published in between is gone. */
+    /* This marks a gap instead of a message: the connection was lost and every subscription is
+     * renewed. What was published in between is gone. */
     bool gap;
     const char *channel;
     const char *pattern; /* the pattern that matched, or NULL */

@@ -95,7 +95,7 @@ struct skein_machine_ops {
     uint16_t edition;
 };
 
-/* The most nodes in a cluster, and the size of an error message. */
+/* The maximum number of nodes in a cluster, and the size of an error message. */
 #define SKEIN_REPLICA_NODES_MAX 15
 #define SKEIN_REPLICA_WHY_BYTES 512
 
@@ -185,10 +185,10 @@ struct skein_option;
  * skein_replica_option_rows - write rows for skein/config.h that fill a struct
  * skein_replica_options, with the names, defaults and limits of `skein serve`: --node, --peers,
  * --data, --cluster, --join, --key, --ticket, --peer-transport, --peer-listen and their like, and
- * the tuning options. Where a row of yours has one of the names from --key on, yours counts.
- * skein/node.h has all options of `skein serve`.
+ * the tuning options. Where a row of yours has one of the names from --key on, your row takes
+ * precedence. skein/node.h has all options of `skein serve`.
  * @out_rows: has room for SKEIN_REPLICA_OPTION_ROWS_MAX rows.
- * @offset: of that struct within your settings.
+ * @offset: the offset of that struct within your settings.
  * **Returns** the number of rows.
  */
 size_t skein_replica_option_rows(struct skein_option *out_rows, size_t offset);
@@ -196,9 +196,10 @@ size_t skein_replica_option_rows(struct skein_option *out_rows, size_t offset);
 /*
  * skein_replica_open - lock and read the data directory, and start the node. It suspends until the
  * directory is read; there may be no leader yet. With a damaged directory it also waits, for up to
- * 30 election timeouts, until a majority serves without this node, and only then sets it aside.
+ * 30 election timeouts, until a majority serves without this node, and only then quarantines the
+ * directory.
  * @options: borrowed for the call, except machine and machine_config, which must outlive the node.
- * @out_why: on failure, one line with the place, the cause and the fix.
+ * @out_why: on failure, one line with the location, the cause and the fix.
  * **Returns** 0; -SKEIN_EINVALID for a bad option; -SKEIN_EBUSY if another process uses the
  * directory; -SKEIN_EIDENTITY if it belongs to another cluster, node or state machine;
  * -SKEIN_EFORMAT if this build cannot read it; -SKEIN_ECORRUPT if it has corruption that peers

@@ -65,7 +65,7 @@ enum skein_rpc_code {
     SKEIN_RPC_UNAUTHENTICATED
 };
 
-/* skein_rpc_code_name - "OK", "NOT_FOUND" and so on; "UNKNOWN" for a number that is no code. */
+/* skein_rpc_code_name - "OK", "NOT_FOUND" and so on; "UNKNOWN" for a number that is not a code. */
 const char *skein_rpc_code_name(int code);
 
 /*
@@ -177,7 +177,7 @@ int skein_rpc_recv(struct skein_rpc_call *call, void **out_message) SKEIN_MUST_C
  * first message is sent. If @key ends in "-bin" the value may be any bytes, else printable ASCII.
  * **Returns** 0; -SKEIN_EINVALID for such a value, or a key that is reserved or not made of a-z,
  * 0-9, '_', '-' and '.'; -SKEIN_ECLOSED if it is too late; -SKEIN_ENOMEM; on a server,
- * -SKEIN_ETOOBIG if the head would exceed 64 KiB, and the call goes on without the entry.
+ * -SKEIN_ETOOBIG if the head would exceed 64 KiB, and the call continues without the entry.
  */
 int skein_rpc_add_metadata(struct skein_rpc_call *call, const char *key, const void *value,
                            size_t count) SKEIN_MUST_CHECK;

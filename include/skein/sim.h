@@ -260,7 +260,7 @@ struct skein_sim_program {
  * With --hunt SECONDS it runs fresh seeds on all processors. It varies the gaps between faults and
  * the weights of those in options.faults, aims faults at marks, and spends more seeds on the
  * settings under which new pairs of marks and faults occur close together. Skein's own marks count
- * too. It prints each failure with the command that replays it, and at last the marks that no seed
+ * too. It prints each failure with the command that replays it, and finally the marks that no seed
  * has reached. With --seed N --shrink it searches for a smaller run that still fails.
  * **Returns** the exit status: 0 if all seeds have passed, 1 if one has failed, 64 for a mistake in
  * the flags or the options, and 71 if no process could be started.

@@ -185,7 +185,8 @@ struct skein_stream_reader {
     bool ended;        /* the peer has shut down */
 };
 
-/* skein_stream_reader_init - @bytes, at least 1, limits lines and records. Does not suspend. */
+/* skein_stream_reader_init - set up a reader. @bytes, at least 1, limits lines and records. Does
+ * not suspend. */
 void skein_stream_reader_init(struct skein_stream_reader *reader, struct skein_stream *stream,
                               void *buffer, size_t bytes);
 
@@ -247,7 +248,7 @@ struct skein_stream_writer {
     int failure;
 };
 
-/* skein_stream_writer_init - @bytes is at least 1. Does not suspend. */
+/* skein_stream_writer_init - set up a writer. @bytes is at least 1. Does not suspend. */
 void skein_stream_writer_init(struct skein_stream_writer *writer, struct skein_stream *stream,
                               void *buffer, size_t bytes);
 

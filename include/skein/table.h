@@ -150,7 +150,7 @@ void skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key,
  * skein_table_cursor_next - get the next entry in ascending order. The views hold no reference, and
  * last until the cursor is next used or invalidated. Copy them before passing them to a change.
  * @out_value may be NULL, and a large value is then neither read from the disk nor checked. On disk
- * a cursor reads ahead, the more the further it goes.
+ * a cursor reads ahead, and increases the amount as it advances.
  * **Returns** 0; -SKEIN_ENOTFOUND at the end; a storage error.
  */
 int skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *out_key,
@@ -204,8 +204,9 @@ int skein_table_note(struct skein_table *table, struct skein_bytes *out_note) SK
 int skein_table_throttle(struct skein_table *table) SKEIN_MUST_CHECK;
 
 /*
- * skein_table_is_full - check whether changes should wait for the running persist. Their room grows
- * with its progress, up to twice buffer_bytes, so ask again soon. The table still accepts them.
+ * skein_table_is_full - check whether changes should wait for the running persist. The memory that
+ * they may use grows as the persist advances, up to twice buffer_bytes, so ask again soon. The
+ * table still accepts them.
  */
 bool skein_table_is_full(struct skein_table *table);
 
@@ -229,7 +230,8 @@ void skein_table_allow_waits(struct skein_table *table);
  * and whose changes are dropped. @step must have no other effects, and must close its cursors.
  *
  * Calls on @scratch may suspend, or fail with -SKEIN_EAGAIN or -SKEIN_ECANCELED. After a failure
- * the step's changes are taken back, and what all steps have missed is fetched together. Suspends.
+ * the step's changes are rolled back, and the pages that all the steps lacked are fetched together.
+ * Suspends.
  */
 void skein_table_rehearse(struct skein_table *table,
                           void (*step)(void *arg, struct skein_table *scratch, size_t index),

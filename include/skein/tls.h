@@ -128,8 +128,8 @@ struct skein_tls_options {
     bool no_resumption; /* neither issue nor use session tickets; raw keys never use them */
 
     uint64_t handshake_timeout_ns; /* 0 means 10 s; a caller's earlier deadline also applies */
-    /* Unfinished server handshakes on each shard; 0 means 1,024. One more drops the slowest, so
-     * stalled clients cannot lock others out. */
+    /* Unfinished server handshakes on each shard; 0 means 1,024. A further handshake drops the
+     * slowest one, so stalled clients cannot lock others out. */
     uint32_t handshake_count_max;
 };
 

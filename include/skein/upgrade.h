@@ -24,7 +24,7 @@ extern "C" {
  * rolled back and upgraded again. Then the last one is upgraded, and the state is migrated. A node
  * restarts during the migration, and one after it. The run fails if:
  *
- * - a command has another reply on another replica, or when it is replayed by either version;
+ * - a command gets a different reply on another replica, or when it is replayed by either version;
  * - after a command, two replicas answer a query differently;
  * - a step of the migration changes the answer to a query;
  * - a version cannot load what the other has stored, or the migration does not end.
@@ -35,7 +35,8 @@ extern "C" {
 #define SKEIN_UPGRADE_REQUEST_BYTES_MAX 4096
 
 struct skein_upgrade_version {
-    const struct skein_node_options *node; /* its `arg` and the callbacks with that are ignored */
+    /* its `arg` and the callbacks that take it are ignored */
+    const struct skein_node_options *node;
     const struct skein_machine_extras *extras; /* may be NULL */
     /* command - write a command that this version would submit while skein_node_status reports
      * @edition, and return its length. It may depend only on the arguments. */
@@ -52,7 +53,7 @@ struct skein_upgrade_options {
     int (*run)(const struct skein_sim_options *options, struct skein_sim_result *out_result);
     const char *const *flags; /* further flags for every node, such as "--store=lmdb" */
     size_t flag_count;
-    bool migration_changes_answers; /* on purpose, so that is not checked */
+    bool migration_changes_answers; /* set this if the migration is meant to change answers */
 };
 
 #define SKEIN_UPGRADE_OPTIONS_INIT SKEIN_ZEROED

@@ -84,8 +84,8 @@ struct skein_ws_options {
 
 /*
  * skein_ws_accept - upgrade the request of an HTTP handler. @options may be NULL. A request that is
- * refused has been answered: with 426 if it is no WebSocket request of version 13, with 400 if it
- * is malformed, and with 403 if it comes from a foreign origin. Suspends.
+ * refused has been answered: with 426 if it is not a WebSocket request of version 13, with 400 if
+ * it is malformed, and with 403 if it comes from a foreign origin. Suspends.
  * **Ownership**: close *@out_ws with skein_ws_close; it may outlive the handler.
  * **Returns** 0; -SKEIN_EPROTO after 426 or 400; -SKEIN_EREFUSED after 403; an error of
  * skein_http_upgrade.

@@ -8,9 +8,10 @@
 #include "base/assert.h"
 
 /*
- * A node's account of disk space and memory (docs/design/0036-shortage.md). It alone measures the
- * data directory's disk. Whoever will need room, or has some that it could give up, posts that
- * here.
+ * A node's account of disk space and memory (docs/design/0036-shortage.md). It measures the data
+ * directory's disk regularly, although code that needs a fresh figure, as before receiving a
+ * snapshot, also measures for itself. Each module posts here how much space it will need, and how
+ * much it could give up.
  *
  *   |--- in use ---|-- history, held logs --|------ room ------|-- needed --|-- reserve --|
  *                  |----------------- slack -------------------|

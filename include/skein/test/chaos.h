@@ -22,7 +22,7 @@ extern "C" {
  *     options.faults = 1u << SKEIN_FAULT_KILL | 1u << SKEIN_FAULT_PAUSE;
  *     rc = skein_fault_run(rig, &options, report);
  *
- * The seed fixes the order of the faults, their victims and their times. What the processes make of
+ * The seed fixes the order of the faults, their victims and their times. How the processes react to
  * them still varies from run to run; skein/sim.h has fully repeatable runs. Waiting and errors are
  * as in skein/test/rig.h.
  */

@@ -105,7 +105,8 @@ enum skein_load_shape {
     SKEIN_LOAD_SPIKE /* the full load in the middle fifth, and the low level around it */
 };
 
-/* Of one interval or of the whole run. Percentiles are within 1 %, and include failed requests. */
+/* The results of one interval or of the whole run. Percentiles are within 1 %, and include failed
+ * requests. */
 struct skein_load_stats {
     uint64_t begin_ns, end_ns; /* since the start of the run */
     uint64_t ok_count, error_count;
@@ -122,7 +123,8 @@ struct skein_load_options {
     uint64_t rate;             /* requests a second, at most 100 million; 0: a closed loop */
     enum skein_load_shape shape;
     uint32_t low_percent; /* the low level, of the full load; 10 */
-    /* Of a request; 5 s. In an open loop, one that has waited this long unsent fails too. */
+    /* The timeout of a request; 5 s. In an open loop, a request that has waited this long unsent
+     * fails too. */
     uint64_t timeout_ns;
     uint64_t interval_ns; /* 1 s, or a twentieth of a shorter run, or 1/3600 of a longer one */
     const pid_t *pids;    /* local processes whose CPU time and memory are measured */

@@ -18,7 +18,7 @@ extern "C" {
  *     options.query = random_query;
  *     rc = skein_machine_check(&options, why);
  *
- * It checks determinism; that queries change nothing; that a snapshot is of one instant and
+ * It checks determinism; that queries change nothing; that a snapshot captures one instant and
  * replaces the whole state; that a failed load leaves the state empty; that timers end; and that a
  * durable machine reopens with exactly the state and position of its last `persist`. It closes
  * machines but does not crash them: use skein/sim.h or skein/test/rig.h for that.

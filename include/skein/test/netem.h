@@ -140,7 +140,7 @@ int skein_netem_enter(const struct skein_netem *netem, const char *host) SKEIN_M
 int skein_netem_apply(struct skein_netem *netem, const char *rule,
                       char out_why[SKEIN_NETEM_WHY_BYTES]) SKEIN_MUST_CHECK;
 
-/* Of one direction. For a TCP proxy a packet is what one read returned. */
+/* The counters of one direction. For a TCP proxy a packet is what one read returned. */
 struct skein_netem_stats {
     uint64_t delivered_count, delivered_bytes;
     uint64_t lost_count, partitioned_count, overflow_count; /* dropped, by reason */
