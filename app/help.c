@@ -189,8 +189,8 @@ static const struct page pages[] = {
       SECTIONS(
           {"The cluster and its clients", "nodes groups quiesce store clients members partitions"},
           {"Faults", "seconds scenario list-scenarios fault* set plan shuffle mutation"},
-          {"Hunting", "hunt cpu-seconds kinds"},
-          {"Running and reporting", "start jobs first trace history html json"})}},
+          {"Hunting", "hunt cpu-seconds kinds marks"},
+          {"Running and reporting", "world start jobs first trace history html json"})}},
     {"check-history",
      "  $ skein check-history history.jsonl\n",
      {COMMON({"model", "the kind of object that the clients used"}, JSON),

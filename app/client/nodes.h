@@ -65,7 +65,9 @@ flags_parse_fn nodes_parse_relay;
 #define NODES_ACCESS_TEXT(type, name, value, member, help, ...) \
     {name, value, NULL, help, flags_parse_text, FLAGS_FIELD(type, nodes.access.member), __VA_ARGS__}
 #define NODES_ACCESS_ROWS(type) \
-    NODES_ACCESS_TEXT(type, "context", "DIR", context, "Take the nodes, the certificate authority and the password from this folder of skein setup. The default is the current directory, if it is one.", 0), \
+    NODES_ACCESS_TEXT(type, "context", "DIR", context,                                             \
+        "Take the nodes, the certificate authority and the password from this folder of skein "    \
+        "setup. The default is the current directory, if it is one.", 0),                          \
     NODES_ACCESS_TEXT(type, "user", "NAME", user, "Authenticate as this user instead of " \
         "\"default\".", 1, KV_USER_NAME_BYTES_MAX), \
     NODES_ACCESS_TEXT(type, "password", "PASSWORD", password, "Authenticate with this password. " \

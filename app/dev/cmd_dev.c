@@ -89,7 +89,7 @@ check_port(uint32_t port)
     if (handle < 0) {
         fprintf(stderr,
                 "skein dev: port %" PRIu32 ": %s; stop the program that uses it (another skein "
-                                           "dev?) or choose other ports with --base-port\n",
+                "dev?) or choose other ports with --base-port\n",
                 port, skein_error_text(handle));
         return handle;
     }

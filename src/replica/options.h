@@ -58,7 +58,9 @@
     {"checkpoints-kept", "N", "1", \
         "How many of the newest checkpoint files to keep. Each one is a valid backup.", \
         skein_option_number, SKEIN_OPTION_FIELD(type, in checkpoints_kept), 1, 1000, .live = true, \
-        .notes = "One more file of up to 256 MiB may be kept under a temporary name, for the next checkpoint to overwrite. Older files are deleted early if the next one would not fit."}, \
+        .notes =                                                                                   \
+        "One more file of up to 256 MiB may be kept under a temporary name, for the next "         \
+        "checkpoint to overwrite. Older files are deleted early if the next one would not fit."},  \
     {"catchup-log-bytes", "BYTES", "256M", \
         "How much log to keep in memory for a follower that is absent or receiving a snapshot. " \
         "The disk keeps up to the size of the data. With 0, no log from before a checkpoint " \
@@ -81,7 +83,8 @@
         skein_option_number, SKEIN_OPTION_FIELD(type, in snapshot_sends_max), \
         1, 64, .live = true}, \
     {"pending-bytes-max", "BYTES", "64M", \
-        "The maximum total size of the requests that may wait on this node; further requests fail with BUSY (backpressure).", \
+        "The maximum total size of the requests that may wait on this node; further requests "     \
+        "fail with BUSY (backpressure).",                                                          \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in pending_bytes_max), \
         1 << 20, UINT64_C(16) << 30}, \
     {"command-bytes-max", "BYTES", "16M", "The size of the largest command.", \

@@ -25,13 +25,16 @@
 #define PUBLIC_KEY(required) {"key", ADMIN_HEX, required, "An Ed25519 public key.", 64, 64}
 #define BACKUP(required, more) {"name", ADMIN_NAME, required, "The backup's name" more "."}
 #define PLACE(required) {"place", ADMIN_TEXT, required, "The bucket or folder.", 1, 200}
-#define TIMELINE {"timeline", ADMIN_HEX, false, "Refuse the request unless the cluster has this timeline.", 32, 32}
-#define AGE_KEYS {"keys", ADMIN_TEXT, false, "The public keys for which the backup is encrypted.", 1, 256}
+#define TIMELINE {"timeline", ADMIN_HEX, false,                                                    \
+    "Refuse the request unless the cluster has this timeline.", 32, 32}
+#define AGE_KEYS {"keys", ADMIN_TEXT, false,                                                       \
+    "The public keys for which the backup is encrypted.", 1, 256}
 #define UNIX_MS(name, help) {name, ADMIN_INTEGER, false, help, 1, INT64_C(1) << 52}
 #define OPTION {"name", ADMIN_NAME, true, "The option, such as maxmemory."}
 #define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
 #define DATABASE {"db", ADMIN_INTEGER, false, "The database; 0 by default.", 0, 15}
-#define STALE {"stale", ADMIN_BOOLEAN, false, "Save even without a majority. The store supports this only over RESP."}
+#define STALE {"stale", ADMIN_BOOLEAN, false,                                                      \
+    "Save even without a majority. The store supports this only over RESP."}
 #define PAGE {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 1, 48}
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
@@ -73,8 +76,8 @@ const struct admin_operation admin_operations[] = {
     {"reserve-stop", "POST", V1 "/stops", MANAGER, 200, "Reservation", admin_reserve_stop,
      "Check as can-stop does, and if the node can stop, count it as lost until it is back.", 0,
      {NODE(true, "A member or a data node."),
-      {"valid_seconds", ADMIN_INTEGER, false, "The maximum duration of the reservation; 600 by default.", 1,
-       PARTITION_RESERVE_S_MAX},
+      {"valid_seconds", ADMIN_INTEGER, false,
+       "The maximum duration of the reservation; 600 by default.", 1, PARTITION_RESERVE_S_MAX},
       {"exclusive", ADMIN_BOOLEAN, false, "Answer no if this node is reserved already."}},
      .syntax = {"RESERVE-STOP <node> [EXCLUSIVE] [<valid_seconds>]"}},
     {"release-stop", "DELETE", V1 "/stops/{node}", MANAGER, 200, "Release", admin_release_stop,
@@ -90,10 +93,11 @@ const struct admin_operation admin_operations[] = {
      .syntax = {"ADD|LEARNER|REMOVE|PROMOTE|DEMOTE|REPLACE|SET [FORCE] <peer>..."}},
     {"invite", "POST", V1 "/invitations", MANAGER, 201, "Ticket", admin_invite,
      "Make a ticket with which one new node can join.", ADMIN_ON_LEADER,
-     {{"node", ADMIN_TEXT, false, "The new node's number, or NUMBER=HOST:PORT; the next free one by default.",
+     {{"node", ADMIN_TEXT, false,
+      "The new node's number, or NUMBER=HOST:PORT; the next free one by default.",
        1, 256},
-      LEARNER, {"valid_seconds", ADMIN_INTEGER, false, "How long the ticket is valid; an hour by default.", 1,
-       REPLICA_TICKET_VALID_S_MAX}},
+      LEARNER, {"valid_seconds", ADMIN_INTEGER, false,
+       "How long the ticket is valid; an hour by default.", 1, REPLICA_TICKET_VALID_S_MAX}},
      .syntax = {"INVITE <valid_seconds> [LEARNER] [<peer>]",
        "INVITE takes <seconds> [LEARNER] [<node>]"}},
     {"transfer-leader", "POST", V1 "/leader/transfer", MANAGER, 202, "Transfer",
@@ -150,7 +154,8 @@ const struct admin_operation admin_operations[] = {
     {"attach-node", "POST", V1 "/partitions/attach", MANAGER, 202, "Map", admin_attach,
      "Admit a data node.", 0,
      {NODE(true, "The new node's number."),
-      {"address", ADMIN_TEXT, true, "The node's peer address, as HOST:PORT.", 1, 135}, PUBLIC_KEY(false)},
+      {"address", ADMIN_TEXT, true,
+       "The node's peer address, as HOST:PORT.", 1, 135}, PUBLIC_KEY(false)},
      .syntax = {"ATTACH <peer>"}},
     {"detach-node", "POST", V1 "/partitions/detach", MANAGER, 202, "Map", admin_detach,
      "Forget a data node that has been drained.", 0, {NODE(true, "The node.")},
@@ -158,8 +163,8 @@ const struct admin_operation admin_operations[] = {
     {"recover-partition", "POST", V1 "/partitions/recover", ADMIN, 202, "Map", admin_recover,
      "Restart a partition that has permanently lost its majority. Writes may be lost.", 0,
      {PARTITION, {"from", ADMIN_INTEGER, false,
-       "The node whose replica the partition continues from, by default the best; with 0 it starts empty.", 0,
-       UINT16_MAX}},
+       "The node whose replica the partition continues from, by default the best; with 0 it starts "
+       "empty.", 0, UINT16_MAX}},
      .syntax = {"RECOVER <partition> [<from>]"}},
     {"verify", "POST", V1 "/verification", ADMIN, 202, "Verification", admin_verify,
      "Begin to compare the replicas of every Raft group and partition."},
@@ -244,26 +249,31 @@ const struct admin_operation admin_operations[] = {
        "Report a problem once the stored history lags by more than this. 0 removes the record.", 0,
        INT64_C(3650) * 86400},
       {"until_ms", ADMIN_INTEGER, false,
-       "Where the stored history ends, in Unix time. The default is the recorded time, or now if there is no record.", 1,
-       INT64_C(1) << 52},
+       "Where the stored history ends, in Unix time. The default is the recorded time, or now if "
+       "there is no record.", 1, INT64_C(1) << 52},
       {"gap_from_ms", ADMIN_INTEGER, false, "The history from here to until_ms is lost.", 1,
        INT64_C(1) << 52}, PLACE(false), TIMELINE,
-      {"orphans", ADMIN_TEXT, false, "The timelines at that destination from which the cluster's timeline does not descend.", 1,
+      {"orphans", ADMIN_TEXT, false,
+       "The timelines at that destination from which the cluster's timeline does not descend.", 1,
        80}}},
     {"record-backup-files", "PUT", V1 "/backup-files", ADMIN, 200, "BackupFiles",
      admin_record_backup_files, "Record the newest settings that the backups have been given.",
      ADMIN_SELF_AUDITED,
-     {PLACE(true), {"revision", ADMIN_TEXT, true, "The revision of the files from skein setup.", 1, 64},
+     {PLACE(true), {"revision", ADMIN_TEXT, true,
+      "The revision of the files from skein setup.", 1, 64},
       {"keep_days", ADMIN_INTEGER, false, "Their KEEP_DAYS.", 0, INT32_MAX},
       {"keep_count", ADMIN_INTEGER, false, "Their KEEP_COUNT.", 0, INT32_MAX}, AGE_KEYS}},
     {"record-inventory", "PUT", V1 "/inventory", ADMIN, 200, "Inventory", admin_record_inventory,
      "Record what a listing of the shipped history has shown.", ADMIN_ROUTINE,
-     {PLACE(true), {"missing", ADMIN_CHOICE, true, "Which times cannot be restored because pieces are missing.",
+     {PLACE(true), {"missing", ADMIN_CHOICE, true,
+      "Which times cannot be restored because pieces are missing.",
        .choices = "none older newest"},
       UNIX_MS("from_ms", "The earliest time that can be restored, if there is one."),
-      UNIX_MS("expired_ms", "The history before this time is removed on purpose."), AGE_KEYS, TIMELINE}},
+      UNIX_MS("expired_ms",
+          "The history before this time is removed on purpose."), AGE_KEYS, TIMELINE}},
     {"record-rehearsal", "PUT", V1 "/rehearsal", ADMIN, 200, "Rehearsal", admin_record_rehearsal,
-     "Record that a restore from a backup destination has just been tried.", LOCAL | ADMIN_SELF_AUDITED,
+     "Record that a restore from a backup destination has just been tried.",
+     LOCAL | ADMIN_SELF_AUDITED,
      {PLACE(true), {"outcome", ADMIN_CHOICE, true, "How it went.", .choices = "restored failed"},
       {"source", ADMIN_TEXT, false, "The backup or the timeline that was restored.", 1, 160},
       UNIX_MS("moment_ms", "The time that was restored."),
@@ -273,7 +283,8 @@ const struct admin_operation admin_operations[] = {
      "Show how far back a restore can reach, and each node's history.", LOCAL},
     {"hold-history", "PUT", V1 "/history/hold", ADMIN, 200, "KeptHistory", admin_hold_history,
      "Keep every node's history from expiring.", LOCAL,
-     {{"seconds", ADMIN_INTEGER, false, "How long to hold the history; a day by default. 0 ends a hold.", 0,
+     {{"seconds", ADMIN_INTEGER, false,
+      "How long to hold the history; a day by default. 0 ends a hold.", 0,
        INT64_C(30) * 86400}, STALE},
      .same_as = "SKEIN SNAPSHOT"},
     {"erase-history", "DELETE", V1 "/history", ADMIN, 200, "KeptHistory", admin_erase_history,
@@ -284,10 +295,12 @@ const struct admin_operation admin_operations[] = {
      LOCAL | ADMIN_GIVES_BYTES,
      {NODE(false, "The node that has the file or the partition."),
       {"file", ADMIN_TEXT, false, "The file to read.", 1, 127},
-      {"offset", ADMIN_INTEGER, false, "The offset in the file at which to begin.", 0, ADMIN_INTEGER_MAX},
+      {"offset", ADMIN_INTEGER, false,
+       "The offset in the file at which to begin.", 0, ADMIN_INTEGER_MAX},
       {"index", ADMIN_INTEGER, false, "Skip the entries before this one.", 0,
        ADMIN_INTEGER_MAX},
-      {"partition", ADMIN_INTEGER, false, "Store a checkpoint of this partition, even if that exceeds the history's disk budget.",
+      {"partition", ADMIN_INTEGER, false,
+       "Store a checkpoint of this partition, even if that exceeds the history's disk budget.",
        0, INT32_MAX}, STALE},
      .same_as = "SKEIN SNAPSHOT"},
 
@@ -307,7 +320,8 @@ const struct admin_operation admin_operations[] = {
       {"type", ADMIN_CHOICE, false, "Only keys of this type.",
        .choices = "string list set zset hash stream"}}},
     {"browse-value", "GET", V1 "/browse/value", ADMIN, 200, "ValuePage", admin_browse_value,
-     "Read a page of a value of any type, with the same rights as for listing keys.", LOCAL | ADMIN_AS_CLIENT,
+     "Read a page of a value of any type, with the same rights as for listing keys.",
+     LOCAL | ADMIN_AS_CLIENT,
      {DATABASE, PAGE, {"key", ADMIN_TEXT, false, "The key as text.", 0, 1024},
       {"id", ADMIN_TEXT, false, "The key in hexadecimal, as browse-keys gives it.", 0, 4096}}},
     {"list-slow-commands", "GET", V1 "/slow-commands", OBSERVER, 200, "SlowCommands",
@@ -318,8 +332,8 @@ const struct admin_operation admin_operations[] = {
 
     {"list-events", "GET", V1 "/events", OBSERVER, 200, "Events", admin_list_events,
      "List events, or follow them with Accept: text/event-stream or a WebSocket.", ADMIN_FOLLOWS,
-     {POSITION, {"types", ADMIN_TEXT, false, "Event types or their prefixes, such as leader,member.added.", 0,
-       512},
+     {POSITION, {"types", ADMIN_TEXT, false,
+       "Event types or their prefixes, such as leader,member.added.", 0, 512},
       NODE(false, "Show only events about this node.")}},
     {"publish-event", "POST", V1 "/events", ADMIN, 204, NULL, admin_publish_event,
      "Publish an event of the application.", LOCAL | ADMIN_SELF_AUDITED,

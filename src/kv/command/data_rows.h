@@ -437,7 +437,8 @@ ROW("xautoclaim", xautoclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "Take over idle pending entries.", .edition = 3, .uses = {RW | DELETE},
     .reach = KV_REACH_COUNTED, .growth = KV_GROWS_UNKNOWN)
 ROW("xcfgset", xcfgset, -2, WRITE, F_WRITE | F_FAST, ONE, STREAM,
-    "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "Set how many IDs XADD IDMP remembers, and for how long.",
+    "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
+    "Set how many IDs XADD IDMP remembers, and for how long.",
     .edition = 7, .uses = {RW | UPDATE}, .reach = KV_REACH_PENDING, .brief = true)
 ROW("xclaim", xclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
     "key group consumer min-idle-ms id+ [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] "
@@ -446,7 +447,8 @@ ROW("xclaim", xclaim, -6, WRITE, F_WRITE | F_FAST, ONE, STREAM,
 ROW("xdel", xdel, -3, WRITE, F_WRITE | F_FAST, ONE, STREAM, "key id+", "Delete entries.",
     .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("xdelex", xdelex, -5, WRITE, F_WRITE | F_FAST, ONE, STREAM,
-    "key [KEEPREF|DELREF|ACKED] IDS numids id+", "Delete entries, and choose what happens to references in consumer groups.",
+    "key [KEEPREF|DELREF|ACKED] IDS numids id+",
+    "Delete entries, and choose what happens to references in consumer groups.",
     .edition = 6, .uses = {RW | DELETE})
 ROW("xgroup", xgroup, -2, WRITE, F_WRITE | F_DENYOOM, SECOND, STREAM,
     "<CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER> key group [arg]+", "Manage consumer groups.",

@@ -13,7 +13,8 @@
 ROW(UNAVAILABLE, "unavailable", CRITICAL, "recovery.md",
     "A Raft group has no leader or no working majority, as the answering node sees it.")
 ROW(WAITING, "waiting", CRITICAL, "lost-cluster.md",
-    "The cluster has not formed, or is waiting for nodes that have lost their disks. It is a warning while there is a leader.")
+    "The cluster has not formed, or is waiting for nodes that have lost their disks. It is a "
+    "warning while there is a leader.")
 ROW(NO_REDUNDANCY, "no_redundancy", WARNING, "recovery.md#a-node-is-down",
     "One more failure would stop a Raft group, as it always would with one or two voters.")
 ROW(NODE_DOWN, "node_down", WARNING, "recovery.md#a-node-is-down",
@@ -32,7 +33,8 @@ ROW(RELAY_DOWN, "relay_down", WARNING, "relays.md#when-a-relay-is-down",
 ROW(LOADING, "loading", WARNING, "health.md#a-node-that-is-loading",
     "A node is loading its data.")
 ROW(UNDIALABLE, "undialable", WARNING, "recovery.md#a-node-is-down",
-    "A node runs, but for 4 s another node could not open a TCP connection to its peer address, so it cannot prove that it is current.")
+    "A node runs, but for 4 s another node could not open a TCP connection to its peer address, so "
+    "it cannot prove that it is current.")
 ROW(BEHIND, "behind", WARNING, "recovery.md#a-node-stays-behind",
     "A replica fails its read barrier, or a member is over 5,000 log entries behind.")
 ROW(RESERVED, "reserved", NOTICE, "operations.md#stopping-a-node",
@@ -67,7 +69,9 @@ ROW(DIVERGED, "diverged", WARNING, "disks.md#replicas-that-differ",
 ROW(REPLACED, "replaced", NOTICE, "disks.md#replicas-that-differ",
     "A replica that differed was given a peer's data in the last 24 hours.")
 ROW(NODE_CHECK, "node_check", WARNING, "recovery.md",
-    "A node is not ready, cannot write checkpoints, refuses writes for lack of memory or disk space, evicts data to stay within its memory limit, has trouble with credentials, or receives messages from another cluster.")
+    "A node is not ready, cannot write checkpoints, refuses writes for lack of memory or disk "
+    "space, evicts data to stay within its memory limit, has trouble with credentials, or receives "
+    "messages from another cluster.")
 ROW(CLOCK_SKEW, "clock_skew", WARNING, "recovery.md#wrong-clocks",
     "A clock differs from the median by over 2 s.")
 ROW(SETTING, "setting", WARNING, "configuration.md#settings-for-the-whole-cluster",
@@ -103,15 +107,18 @@ ROW(MISSING_COPIES, "missing_copies", WARNING, "scaling.md#growing-and-shrinking
     "A partition has fewer current voters than `--replicas`, or there are learners and none has "
     "it.")
 ROW(NO_ROOM, "no_room", WARNING, "scaling.md#room",
-    "A split, a repair, a drain or a move away from a full node is waiting for memory or disk space.")
+    "A split, a repair, a drain or a move away from a full node is waiting for memory or disk "
+    "space.")
 ROW(SPLIT_ABORTS, "split_aborts", WARNING, "scaling.md#room",
     "Three splits in a row were aborted. The message has the last reason.")
 ROW(LEARNER_VOTES, "learner_votes", WARNING, "scaling.md#learners",
-    "A node that is now a learner still votes in some partitions, because no voter has replaced it yet.")
+    "A node that is now a learner still votes in some partitions, because no voter has replaced it "
+    "yet.")
 ROW(QUARANTINED, "quarantined", WARNING, "partitions-recovery.md#recovering-a-partition",
     "A node keeps replicas that a recovery did not choose to continue from.")
 ROW(PARTIAL_VIEW, "partial_view", NOTICE, "witnesses.md",
-    "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also describe only the root. Ask another node.")
+    "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also describe "
+    "only the root. Ask another node.")
 
 /* ---- With discovery ---- */
 ROW(WRONG_SECRET, "wrong_secret", WARNING, "cluster.md#discovery",
@@ -121,7 +128,8 @@ ROW(DISCOVERY, "discovery", NOTICE, "cluster.md#discovery",
 ROW(VOTERS_MISSING, "voters_missing", NOTICE, "cluster.md#spares-and-automatic-recovery",
     "Fewer members vote than `--expect` or `voters` asks for.")
 ROW(STANDBY_UNUSABLE, "standby_unusable", WARNING, "cluster.md#spares-and-automatic-recovery",
-    "A standby was asked to join 10 s ago and has not joined. It is a notice if a standby has failed in the last ten minutes, or is a witness where a node with data is needed.")
+    "A standby was asked to join 10 s ago and has not joined. It is a notice if a standby has "
+    "failed in the last ten minutes, or is a witness where a node with data is needed.")
 ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-recovery",
     "For 10 s the leader has refused a membership change that automatic recovery has requested.")
 
@@ -129,7 +137,9 @@ ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-
 ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
     "A service's new version has applied older commands without asking for their edition.")
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
-    "A service's callback has blocked its node for over 500 ms within the last day. The message names the callback.")
+    "A service's callback has blocked its node for over 500 ms within the last day. The message "
+    "names the callback.")
 ROW(UNREADABLE_VALUE, "unreadable_value", NOTICE, "../library/upgrades.md",
-    "A write or a comparison of replicas has found a value that the service's program cannot decode.")
+    "A write or a comparison of replicas has found a value that the service's program cannot "
+    "decode.")
 /* clang-format on */

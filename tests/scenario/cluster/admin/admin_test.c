@@ -189,7 +189,7 @@ HOST_SCENARIO(full_registry)
     }
     snprintf(line, sizeof line, "grant-role role=admin key=%064d", 1);
     SAYS(admin, line, "409 refused: the cluster already has 1024 tokens, grants and users");
-    SAYS(admin, "create-token name=t role=admin", "409 refused: the cluster has 1024");
+    SAYS(admin, "create-token name=t role=admin", "409 refused: the cluster already has 1024");
     stop();
 }
 
