@@ -96,6 +96,7 @@ if libraries_only
 endif
 subdir('testkit')
 subdir('sim')
+subdir('kv')
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
 # Raise soversion in a release that changes the layout of a public struct.
@@ -191,4 +192,7 @@ if python_headers.found() and have_msg and not meson.is_cross_build()
     build_by_default: build_tests)
 endif
 subdir('tests')
+if build_tests
+  subdir('kv/tests')
+endif
 subdir('bench')

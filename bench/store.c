@@ -21,7 +21,7 @@
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
-#include "store/lmdb/lmdb_table.h"
+#include "table/lmdb/lmdb_table.h"
 
 #define KEY_BYTES 23
 #define GETS 500000u

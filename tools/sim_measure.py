@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-FOLDERS = ("src/raft", "src/disk", "src/replica", "src/cluster", "src/kv")
+FOLDERS = ("src/raft", "src/disk", "src/replica", "src/cluster", "kv")
 
 
 def lines_of(name: str) -> list[str]:
@@ -18,13 +18,20 @@ def lines_of(name: str) -> list[str]:
 
 def sources(folder: str) -> list[str]:
     paths = (ROOT / folder).rglob("*.c")
-    return sorted(str(p.relative_to(ROOT)) for p in paths if not p.name.endswith("_test.c"))
+    return sorted(str(p.relative_to(ROOT)) for p in paths if not p.name.endswith("_test.c")
+                  and not p.is_relative_to(ROOT / "kv/sim") and not p.is_relative_to(ROOT / "kv/tests"))
+
+
+def scenario_file(path: str) -> pathlib.Path:
+    if path.startswith("kv/"):
+        return ROOT / "kv/tests/scenario" / path.removeprefix("kv/")
+    return ROOT / "tests/scenario" / path
 
 
 def scenarios() -> list[str]:
     """The command of each scenario test, with the names that tests/scenario/meson.build gives."""
     paths = [line.split()[0] for line in lines_of("../tests/scenario/TESTS")]
-    return [f"tests/scenario/transcript_test {shlex.quote(str(ROOT / 'tests/scenario' / path))} SEED"
+    return [f"tests/scenario/transcript_test {shlex.quote(str(scenario_file(path)))} SEED"
             if path.endswith(".txt")
             else f"tests/scenario/{path.removeprefix('src/').removesuffix('.c').replace('/', '_')} SEED"
             for path in paths]

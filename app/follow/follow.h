@@ -8,7 +8,7 @@
 #include "base/units.h"
 #include "kv/command/route.h"
 #include "resp/resp.h"
-#include "store/table.h"
+#include "table/table.h"
 
 /*
  * skein follow: copies a running Redis, the source, into a cluster, the target, as a replica would.

@@ -11,12 +11,12 @@
 #include "app/sim/cmd_sim.h"
 #include "base/escape.h"
 #include "base/mutation.h"
-#include "sim/draw.h"
-#include "sim/faults.h"
+#include "kv/sim/draw.h"
+#include "kv/sim/faults.h"
 #include "sim/runner/runner.h"
-#include "sim/scenario.h"
-#include "sim/shrink.h"
-#include "sim/sweep.h"
+#include "kv/sim/scenario.h"
+#include "kv/sim/shrink.h"
+#include "kv/sim/sweep.h"
 #include "skein/error.h"
 
 static const struct flags_row rows[] = {

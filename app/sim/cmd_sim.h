@@ -3,7 +3,7 @@
 #define APP_CMD_SIM_H
 
 #include "sim/hunt/hunt.h"
-#include "sim/run.h"
+#include "kv/sim/run.h"
 
 struct sim_flags {
     uint64_t seed, seeds, start, nodes, groups, seconds, clients, fault_steps, jobs, hunt,

@@ -5,7 +5,7 @@
 
 #include "app/flags.h"
 #include "app/sim/cmd_sim.h"
-#include "sim/hunt/kinds.h"
+#include "kv/sim/kinds.h"
 #include "sim/small/small.h"
 
 static bool

@@ -13,7 +13,7 @@
 #include "kv/rdb/rdb.h"
 #include "replica/snapshot/backup_size.h"
 #include "skein/file.h"
-#include "store/disk_size.h"
+#include "table/disk_size.h"
 
 /* An RDB file is compressed, but hardly ever by more than this. */
 #define RDB_FACTOR 32u

@@ -15,7 +15,7 @@
 #include <cmocka.h>
 
 #include "sim/hunt/hunt.h"
-#include "sim/hunt/kinds.h"
+#include "kv/sim/kinds.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 #include "skein/sim.h"

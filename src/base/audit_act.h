@@ -8,9 +8,10 @@
 
 /*
  * The steps that a safety rule governs (docs/design/0106-safety-rules.md). A node reports such an
- * act when it takes it, and the simulator of the store then inspects the node (sim/rules/rules.h).
- * Report the act itself, and not the test that allows it, so that the report outlives a mistake in
- * that test. Outside a simulation each report is one branch that is never taken.
+ * act when it takes it, and the simulator of the store then inspects the node
+ * (kv/sim/rules/rules.h). Report the act itself, and not the test that allows it, so that the
+ * report outlives a mistake in that test. Outside a simulation each report is one branch that is
+ * never taken.
  */
 
 struct replica;

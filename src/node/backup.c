@@ -11,7 +11,7 @@
 #include "replica/snapshot/backup.h"
 #include "replica/snapshot/state_stream.h"
 #include "skein/shard.h"
-#include "store/table.h"
+#include "table/table.h"
 
 #define PARTS_STATE 1
 #define HEAD_BYTES 10u

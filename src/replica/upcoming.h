@@ -6,7 +6,7 @@
 
 /*
  * What a machine on disk may ask during its `prepare`, in order to rehearse the commands
- * (store/cold.h). That may take long: for as long as pages keep arriving, the replica tells its
+ * (table/cold.h). That may take long: for as long as pages keep arriving, the replica tells its
  * peers that it is busy.
  */
 

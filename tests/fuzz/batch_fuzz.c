@@ -19,7 +19,7 @@
 #include "kv/command/command.h"
 #include "kv/machine/machine.h"
 #include "skein/error.h"
-#include "store/table_stream.h"
+#include "table/table_stream.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,7 +4,7 @@
  * Whatever an update stores must be accepted from a checkpoint again.
  */
 #include "cluster/admin/access.h"
-#include "store/table.h"
+#include "table/table.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
 

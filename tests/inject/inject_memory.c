@@ -20,7 +20,7 @@
 #include "skein/file_map.h"
 #include "skein/listener.h"
 #include "skein/metrics.h"
-#include "store/table_stream.h"
+#include "table/table_stream.h"
 
 #define SHARDS 3
 #define CLIENTS 24

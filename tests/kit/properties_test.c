@@ -9,7 +9,7 @@
 #include "resp/resp.h"
 #include "resp/resp_reply.h"
 #include "skein/test/property.h"
-#include "store/table.h"
+#include "table/table.h"
 #ifdef SKEIN_HAVE_MSG
 #include "msg/topic/topic.h"
 #include "msg/codec/compress.h"

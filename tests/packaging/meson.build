@@ -55,10 +55,10 @@ foreach name, arguments : {
     'upgrade_0.2.0_can_stop': ['with', '0.2.0', files('../cluster/mishaps_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.2.0_data_node': ['with', '0.2.0', files('../cluster/data_node_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.2.0_and_back': ['with', '0.2.0', files('../cluster/shard_log_test.py'), skein_exe, 'downgrade'],
-    'upgrade_0.2.0_editions': ['with', '0.2.0', files('../kv/redis_editions.py'), skein_exe],
-    'upgrade_0.2.0_editions_partitions': ['with', '0.2.0', files('../kv/redis_editions.py'), skein_exe, '--partitions', '4'],
+    'upgrade_0.2.0_editions': ['with', '0.2.0', files('../../kv/tests/redis_editions.py'), skein_exe],
+    'upgrade_0.2.0_editions_partitions': ['with', '0.2.0', files('../../kv/tests/redis_editions.py'), skein_exe, '--partitions', '4'],
     'upgrade_0.1.0_then_partition': ['with', '0.1.0', files('../cluster/operator_test.py'), skein_exe, 'release'],
-    'upgrade_0.1.0_scripts': ['with', '0.1.0', files('../kv/redis_nodes.py'), skein_exe]}
+    'upgrade_0.1.0_scripts': ['with', '0.1.0', files('../../kv/tests/redis_nodes.py'), skein_exe]}
   # The gate builds only the last release.
   tier = name in ['api', 'data'] or '0.6.0' in arguments ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],

@@ -37,6 +37,9 @@ foreach line : fs.read('TESTS').split('\n')
     endif
   endforeach
   name = path.replace('src/', '').replace('_test.c', '').replace('.txt', '')
+  if path.startswith('kv/')
+    path = '../../kv/tests/scenario' / path.substring(3)
+  endif
   if path.endswith('.txt')
     program = transcript_test
     args = files(path)

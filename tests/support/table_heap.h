@@ -3,7 +3,7 @@
 #define TABLE_HEAP_H
 
 #include "base/arena.h"
-#include "store/memtable.h"
+#include "table/memtable.h"
 
 /* What is in use of @arena, without the free part of @table's heap. That part would hide a copy of
  * a value, and the heap's growth would look like one. */

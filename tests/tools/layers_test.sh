@@ -44,6 +44,16 @@ printf '%s\n' low high >src/LAYERS
 printf '%s\n' '# a comment' 'first and its description' second first/late . last >src/high/FOLDERS
 "$check" "$tree"
 
+put kv/server/a.c high/a.h
+put kv/sim/a.c sim/a.h kv/server/a.h
+printf '%s\n' server sim >kv/FOLDERS
+"$check" "$tree"
+refuses src/high/b.c kv/server/a.h 'high lies below kv'
+refuses sim/b.c kv/server/a.h 'sim/ includes kv/server/a.h'
+refuses kv/server/b.c sim/a.h 'kv/ includes sim/a.h'
+refuses kv/server/b.c kv/sim/a.h 'kv/server lies below kv/sim'
+refuses kv/new/b.c low/a.h 'its folder is not in kv/FOLDERS'
+
 refuses src/low/b.c high/a.h 'low lies below high'
 refuses src/low/b.c sim/a.h 'src/ includes sim/a.h'
 refuses include/skein/b.h low/a.h 'a public header includes'

@@ -11,7 +11,7 @@
 
 #include "base/wire.h"
 #include "cluster/admin/settings.h"
-#include "store/table.h"
+#include "table/table.h"
 
 static const struct skein_public_key key = {{1}};
 static struct access_view view;

@@ -15,7 +15,7 @@
 #include "skein/file.h"
 #include "skein/health.h"
 #include "skein/runtime.h"
-#include "store/table.h"
+#include "table/table.h"
 
 #include <setjmp.h>
 #include <cmocka.h>

@@ -9,7 +9,7 @@
 
 /*
  * A node's resident memory, compared with what its tables need. The tables compact themselves
- * (store/compactor.h). This returns what malloc has free beside them, such as the memory of old log
+ * (table/compactor.h). This returns what malloc has free beside them, such as the memory of old log
  * entries and of departed clients, and notices if the process stays far larger than its data.
  */
 

@@ -27,7 +27,7 @@
 #include "skein/file.h"
 #include "skein/metrics.h"
 #include "skein/version.h"
-#include "store/compactor.h"
+#include "table/compactor.h"
 
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105

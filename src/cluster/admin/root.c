@@ -9,7 +9,7 @@
 #include "cluster/partition/node.h"
 #include "replica/inspect.h"
 #include "skein/shard.h"
-#include "store/view.h"
+#include "table/view.h"
 
 /* A member looks at its registry this often, for a data node as for its own clients. */
 #define LOOK_NS (SECOND_NS / 4)

@@ -2,7 +2,7 @@
 #include "cluster/partition/api_table.h"
 
 #include "replica/divide.h"
-#include "store/api.h"
+#include "table/api.h"
 
 /* Part of the meaning of a log entry, so it must never change. */
 #define DROP_VISIT_COUNT 512u

@@ -11,7 +11,7 @@
 #include "replica/api/adapter.h"
 #include "skein/process.h"
 #include "skein/shard.h"
-#include "store/api.h"
+#include "table/api.h"
 
 _Static_assert(SKEIN_BINDING_STACK_BYTES == DEEP_STACK_BYTES, "as the public header says");
 

@@ -14,7 +14,7 @@
 #include "node/sim/fleet.h"
 #include "replica/api/table_machine.h"
 #include "skein/shard.h"
-#include "store/api.h"
+#include "table/api.h"
 
 #define QUERY_COUNT 16
 #define PAUSE_NS_MAX UINT64_C(100000000)

@@ -18,8 +18,8 @@
 #include "skein/file.h"
 #include "skein/process.h"
 #include "skein/shard.h"
-#include "store/api.h"
-#include "store/size.h"
+#include "table/api.h"
+#include "table/size.h"
 
 #define COMPLAINT_GAP_MS 10000
 #define CURSOR_BYTES_MAX ((size_t)128 << 10)

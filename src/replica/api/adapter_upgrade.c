@@ -10,8 +10,8 @@
 #include "replica/fence.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
-#include "store/api.h"
-#include "store/table_stream.h"
+#include "table/api.h"
+#include "table/table_stream.h"
 
 /* The default election timeout. */
 #define SLOW_NS UINT64_C(500000000)

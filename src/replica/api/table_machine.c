@@ -4,8 +4,8 @@
 
 #include "replica/api/adapter.h"
 #include "replica/compat/migration.h"
-#include "store/api.h"
-#include "store/table_stream.h"
+#include "table/api.h"
+#include "table/table_stream.h"
 
 /* Part of the meaning of a log entry, so it must never change. */
 #define MIGRATE_VISIT_COUNT 256u

@@ -10,7 +10,7 @@
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
 #include "replica/registry.h"
-#include "store/table.h"
+#include "table/table.h"
 
 #define LINEAGE 0x0807060504030201u
 

@@ -26,7 +26,7 @@
 #include "skein/error.h"
 #include "skein/group.h"
 #include "skein/shard.h"
-#include "store/size.h"
+#include "table/size.h"
 
 #include <errno.h>
 #include <inttypes.h>

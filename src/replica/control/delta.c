@@ -13,7 +13,7 @@
 #include "replica/state/replica.h"
 #include "replica/upcoming.h"
 #include "replica/wire/entry.h"
-#include "store/cold.h"
+#include "table/cold.h"
 
 static void
 put_counted(struct wire_writer *out, struct bytes data)

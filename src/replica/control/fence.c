@@ -11,7 +11,7 @@
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
-#include "store/table.h"
+#include "table/table.h"
 
 uint32_t
 fence_map(const struct replica *replica, struct bytes *out_map)

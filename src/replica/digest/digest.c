@@ -23,7 +23,7 @@
 #include "replica/state/log.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-#include "store/table_stream.h"
+#include "table/table_stream.h"
 
 /* The fiber pauses after this many bytes, to share the shard. */
 #define PIECE_BYTES ((size_t)64 << 10)

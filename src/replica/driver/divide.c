@@ -35,9 +35,9 @@
 #include "replica/state/replica.h"
 #include "replica/state/signal.h"
 #include "replica/wire/entry.h"
-#include "store/cold.h"
-#include "store/lend.h"
-#include "store/watch.h"
+#include "table/cold.h"
+#include "table/lend.h"
+#include "table/watch.h"
 
 #define ALL_PARTS (DIVIDE_STAYS + 1)
 #define SCAN_BYTES ((uint64_t)128 << 10)

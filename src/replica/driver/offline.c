@@ -17,7 +17,7 @@
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 #include "skein/file.h"
-#include "store/size.h"
+#include "table/size.h"
 
 int
 offline_open(struct replica **out_replica, const struct replica_machine_ops *ops, void *config,

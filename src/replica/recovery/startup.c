@@ -26,8 +26,8 @@
 #include "raft/inspect.h"
 #include "replica/recovery/log_repair.h"
 #include "skein/error.h"
-#include "store/disk_size.h"
-#include "store/size.h"
+#include "table/disk_size.h"
+#include "table/size.h"
 
 #include <errno.h>
 #include <inttypes.h>

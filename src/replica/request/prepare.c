@@ -14,7 +14,7 @@
 #include "replica/upcoming.h"
 #include "replica/wire/entry.h"
 #include "skein/shard.h"
-#include "store/cold.h"
+#include "table/cold.h"
 
 #define PREFETCH_BYTES_MAX ((size_t)16 << 10)
 

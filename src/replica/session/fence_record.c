@@ -5,7 +5,7 @@
 
 #include "base/wire.h"
 #include "replica/fence.h"
-#include "store/table.h"
+#include "table/table.h"
 
 uint32_t
 fence_record_get(struct store_table *table, const char *key, struct bytes *out_rest)

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "skein/error.h"
-#include "store/table.h"
+#include "table/table.h"
 
 #define RECORD 'a'
 #define NOTE 'j'

@@ -26,7 +26,7 @@
  * eighth of that, so that not every use moves it). Members see the same log time at the same index,
  * and so drop the same sessions at the same entry.
  *
- * The table, in store/table.h's order, so that a snapshot costs O(1):
+ * The table, in table/table.h's order, so that a snapshot costs O(1):
  *
  *   's' id                -> u64 expiry | u64 ttl | u64 floor | u32 count | count x kept
  *   'x' expiry id (big-endian, log time in ms)  -> empty

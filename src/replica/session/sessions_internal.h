@@ -4,7 +4,7 @@
 
 #include "replica/session/sessions.h"
 #include "replica/locks/locks.h"
-#include "store/table.h"
+#include "table/table.h"
 
 /* What the files of the sessions share: sessions.c takes commands, sessions_record.c reads and
  * writes one session's record, sessions_stream.c saves and loads all. */

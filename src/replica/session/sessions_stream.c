@@ -10,7 +10,7 @@
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
-#include "store/table_stream.h"
+#include "table/table_stream.h"
 
 #define MAGIC "SKEINSE1"
 #define MAGIC_BYTES 8u

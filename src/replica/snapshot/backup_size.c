@@ -8,7 +8,7 @@
 #include "replica/snapshot/backup.h"
 #include "skein/error.h"
 #include "skein/file.h"
-#include "store/disk_size.h"
+#include "table/disk_size.h"
 
 #define WINDOW_BYTES (8 * STORE_DISK_SIZE_LOOKAHEAD_BYTES)
 /* The pages that the load's own transactions free, and LMDB's list of them. */

@@ -14,7 +14,7 @@
 #include "replica/state/replica.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
-#include "store/compactor.h"
+#include "table/compactor.h"
 
 /* The pause after each piece of an urgent checkpoint, and of an ordinary one (32 MiB/s). */
 #define PAUSE_NS_MIN (1 * MS_NS)

@@ -8,7 +8,7 @@
 #include "replica/inspect.h"
 #include "replica/state/replica.h"
 #include "skein/fiber.h"
-#include "store/size.h"
+#include "table/size.h"
 
 #define LOOK_NS (2 * SECOND_NS)
 

@@ -18,7 +18,7 @@
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-#include "store/size.h"
+#include "table/size.h"
 
 #define MIB (UINT64_C(1) << 20)
 /* A node without any room takes hardly any writes, and can still be backed up. */

@@ -4,7 +4,7 @@
 
 #include "base/amount.h"
 #include "replica/state/replica.h"
-#include "store/size.h"
+#include "table/size.h"
 
 /* Posts are rounded up to this, so that shards seldom write to the account. */
 #define STEP_BYTES UINT64_C(4096)

@@ -6,7 +6,7 @@
 
 #include "base/amount.h"
 #include "base/assert.h"
-#include "store/size.h"
+#include "table/size.h"
 
 enum { FLAG_ON_DISK = 1, FLAG_DIVIDES = 2, FLAG_EVICTS = 4 };
 

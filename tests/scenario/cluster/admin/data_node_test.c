@@ -7,7 +7,7 @@
 #include "sim/library_tests.h"
 #include "tests/scenario/fixture/admin.h"
 #include "skein/node.h"
-#include "store/table.h"
+#include "table/table.h"
 
 #define MEMBERS "1=10.0.0.1:7101,2=10.0.0.1:7102"
 #define DATA_NODE 3

@@ -12,7 +12,7 @@
 #include "core/io/space.h"
 #include "replica/snapshot/backup.h"
 #include "sim/world/disk.h"
-#include "store/size.h"
+#include "table/size.h"
 
 #define MEGA (UINT64_C(1) << 20)
 

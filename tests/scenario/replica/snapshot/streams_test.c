@@ -12,7 +12,7 @@
 #include "replica/history/folder.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
-#include "store/size.h"
+#include "table/size.h"
 
 #define CHUNK_BYTES (16 << 10)
 #define FILE_BYTES 536576 /* of the test machine */

@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/group/long_read.h"
+
+#include <stdio.h>
+
+#include "base/spare.h"
+#include "core/fiber/crash.h"
+#include "kv/machine/keyspace/keyspace.h"
+#include "kv/machine/long_work.h"
+#include "kv/machine/machine.h"
+#include "replica/audit.h"
+#include "replica/fence.h"
+#include "replica/txn/participant.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+#include "table/cold.h"
+
+/* Each holds a reply and the old version of whatever is written meanwhile. The rest wait. */
+#define RUNNING_MAX 4u
+#define LOCKED_NS UINT64_C(1000000)
+
+struct job {
+    const struct replica_call *call;
+    struct wire_writer reply;
+    int status;
+    bool is_short;
+    struct crash_activity *client; /* of the fiber that waits; may be NULL */
+};
+
+static void
+name_command(void *arg, const struct command_summary *summary)
+{
+    struct crash_record *record = arg;
+    if (!record->command[0] || summary->is_running)
+        snprintf(record->command, sizeof record->command, "%s", summary->name);
+}
+
+/* The job runs outside the driver, so it must name its command for a crash record itself. */
+static void
+describe_job(const void *subject, struct crash_record *record)
+{
+    const struct job *job = subject;
+    kv_machine_ops.summarize(job->call->command, name_command, record);
+    if (job->client && job->client->subject)
+        job->client->describe(job->client->subject, record);
+}
+
+static int
+query(struct job *job)
+{
+    struct replica *replica = job->call->replica;
+    struct audit_event event = {0};
+    if (audit_is_on())
+        event = audit_begin_aside(job->call);
+    int rc = kv_machine_query_snapshot(replica_machine(replica), job->call->command,
+                                       replica_now_ms(replica), &job->reply);
+    if (audit_is_on() && rc == 0)
+        audit_end_aside(&event, bytes_borrow(job->reply.data, job->reply.count));
+    return rc;
+}
+
+/* After a fence the replica may already have dropped keys that the read is about. */
+static void
+run_job(void *arg)
+{
+    struct job *job = arg;
+    struct replica *replica = job->call->replica;
+    struct crash_activity activity = {.describe = describe_job, .subject = job};
+    (void)crash_set_activity(&activity);
+    if (!replica_machine_is_whole(replica))
+        job->status = -SKEIN_EBUSY;
+    else if (fence_generation(replica) != job->call->generation)
+        job->status = -SKEIN_EMOVED;
+    else if (txn_blocks_query(replica, job->call->command))
+        job->status = -SKEIN_EAGAIN;
+    else
+        job->status = query(job);
+    (void)crash_set_activity(NULL);
+}
+
+static int
+await_freshness(const struct replica_call *call, uint64_t deadline_ns)
+{
+    struct kv_batch_reader reader;
+    struct wire_writer out = {0};
+    struct replica_call empty = *call;
+    int rc = kv_batch_open(&reader, call->command);
+    if (rc < 0)
+        return rc;
+    kv_batch_begin(&out, &reader.limits);
+    empty.command = bytes_copy(out.data, out.count);
+    wire_writer_deinit(&out);
+    /* REPLICA_FOLLOWER is linearizable too, and is answered here. */
+    empty.level = call->level == REPLICA_STALE ? REPLICA_STALE : REPLICA_FOLLOWER;
+    empty.prefers_local = false;
+    replica_submit_all(&empty, 1, deadline_ns);
+    bytes_unref(&empty.reply);
+    bytes_unref(&empty.command);
+    return empty.status;
+}
+
+static void
+warm_job(void *arg)
+{
+    struct job *job = arg;
+    struct replica *replica = job->call->replica;
+    struct crash_activity activity = {.describe = describe_job, .subject = job};
+    (void)crash_set_activity(&activity);
+    job->is_short =
+        replica_machine_is_whole(replica) &&
+        kv_machine_warm_read(replica_machine(replica), job->call->command, replica_now_ms(replica));
+    (void)crash_set_activity(NULL);
+}
+
+/* In a fiber of its own, because commands need a larger stack than a connection has. */
+static int
+run_aside(void (*run)(void *job), struct job *job)
+{
+    job->client = crash_set_activity(NULL);
+    (void)crash_set_activity(job->client);
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    int rc = skein_spawn(&scope, "long-read", run, job, SKEIN_STACK_LARGE);
+    skein_scope_join(&scope);
+    return rc;
+}
+
+/* A read that was only cold must not wait behind the long ones. */
+static bool
+proves_short(const struct replica_call *call)
+{
+    struct job job = {.call = call};
+    return replica_machine_is_whole(call->replica) &&
+           store_is_cold(kv_machine_keys(replica_machine(call->replica))->table) &&
+           run_aside(warm_job, &job) == 0 && job.is_short;
+}
+
+static int
+query_snapshot(struct replica_call *call)
+{
+    struct job job = {.call = call};
+    int rc = run_aside(run_job, &job);
+    if (rc == 0 && (rc = job.status) == 0)
+        call->reply = spare_take(&job.reply);
+    wire_writer_deinit(&job.reply);
+    return rc;
+}
+
+static void
+read_batch(struct kv_long_reads *reads, struct replica_call *call, uint64_t deadline_ns)
+{
+    if (audit_is_on())
+        (void)audit_hook(&(struct audit_event){AUDIT_BEGIN, .request = {call, AUDIT_CONFIRMED}});
+    call->status = await_freshness(call, deadline_ns);
+    bool is_long = call->status == 0 && !proves_short(call);
+    while (call->status == 0 && is_long && reads->running_count >= RUNNING_MAX)
+        call->status = skein_wait(&reads->finished, SKEIN_NEVER);
+    if (call->status < 0)
+        return;
+    reads->running_count += is_long;
+    while ((call->status = query_snapshot(call)) == -SKEIN_EAGAIN) {
+        call->status = skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(LOCKED_NS))
+                                                    : -SKEIN_ENOLEADER;
+        if (call->status < 0)
+            break;
+    }
+    reads->running_count -= is_long;
+    skein_wake_all(&reads->finished);
+}
+
+bool
+kv_is_long_read(const struct replica_call *call)
+{
+    return replica_machine_is_whole(call->replica) &&
+           kv_machine_is_long_read(replica_machine(call->replica), call->command);
+}
+
+void
+kv_long_reads_init(struct kv_long_reads *reads)
+{
+    *reads = (struct kv_long_reads){.is_long = kv_is_long_read, .read = read_batch};
+    skein_waitq_init(&reads->finished);
+}

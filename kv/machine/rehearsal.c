@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/machine/rehearsal.h"
+
+#include <string.h>
+
+#include "kv/command/budget.h"
+#include "kv/machine/keyspace/rows.h"
+#include "kv/machine/long_work.h"
+#include "kv/machine/noop.h"
+#include "kv/machine/scripting.h"
+#include "kv/machine/trial.h"
+#include "kv/machine/types/fields.h"
+#include "table/cold.h"
+#include "table/overlay.h"
+
+/* A leader refuses a batch that takes longer than a script may, and estimates are generous. */
+#define EXPECTED_US_MAX (2 * KV_LUA_TIME_NS_MAX / 1000)
+/* A longer read is left to its view, which reads ahead by itself. */
+#define ASIDE_US_MAX 2000u
+/* Enough for a script to visit some 100,000 keys. Its time in Lua has the quick limit. */
+#define SCRIPT_STEPS_MAX (4 * KV_SCRIPT_QUICK_STEPS)
+
+struct rehearsal {
+    const struct upcoming *upcoming;
+    bool is_aside;
+    struct keyspace start;  /* as of the snapshot */
+    struct keyspace keys;   /* of the current pass */
+    struct keyspace before; /* the current step */
+    struct kv_scripting scripting;
+    struct replica_command command;
+    struct kv_arg *argv;
+    size_t argv_capacity;
+    struct wire_writer reply;
+    struct wire_writer done;   /* a byte for each query: it has found all its pages */
+    uint64_t script_run_count; /* which seeds math.random */
+    uint8_t edition_max;
+    struct pass {
+        uint64_t overlay_bytes_max, expected_us;
+        size_t command_count;
+        /* Once these have missed, they would miss the same pages in each further batch. */
+        bool expiry_has_missed, garbage_has_missed;
+        bool is_over;
+    } pass;
+};
+
+static bool
+writes(const struct rehearsal *rehearsal)
+{
+    return rehearsal->upcoming->kind != UPCOMING_QUERY;
+}
+
+/* ---- steps ---- */
+
+static void
+begin_step(struct rehearsal *rehearsal)
+{
+    skein_assert(rehearsal->keys.failure == 0);
+    rehearsal->before = rehearsal->keys;
+    if (!writes(rehearsal))
+        return;
+    store_overlay_limit(rehearsal->keys.table, rehearsal->pass.overlay_bytes_max);
+    store_overlay_mark(rehearsal->keys.table);
+}
+
+/* A step that has failed is taken back, so that the next one finds a consistent state.
+ * **Returns** whether it has succeeded. */
+static bool
+end_step(struct rehearsal *rehearsal)
+{
+    struct keyspace *keys = &rehearsal->keys;
+    if (keys->failure == 0) {
+        if (writes(rehearsal))
+            store_overlay_keep(keys->table);
+        return true;
+    }
+    rehearsal->pass.is_over |= keys->failure != -SKEIN_EAGAIN && keys->failure != -SKEIN_ENOMEM;
+    if (writes(rehearsal) && store_overlay_undo(keys->table) < 0)
+        rehearsal->pass.is_over = true;
+    *keys = rehearsal->before;
+    return false;
+}
+
+/* ---- upkeep ---- */
+
+/* Reads the keys that are due in the index whose first possible row is in the scratch buffer. */
+static void
+read_due(struct keyspace *keys, size_t head_bytes, uint64_t *left)
+{
+    uint8_t head[KEYSPACE_KEY_HEAD_BYTES_MAX];
+    const struct kv_arg prefix = {head, head_bytes - 8};
+    struct bytes row, value;
+    memcpy(head, keys->scratch, head_bytes);
+    struct store_cursor *cursor =
+        keys->table->ops->cursor_open(keys->table, NULL, head, head_bytes);
+    for (; *left > 0 && kv_row_next(keys, cursor, prefix, &row, &value); --*left) {
+        struct keyspace_entry entry = {0};
+        if (row.count < head_bytes ||
+            kv_load_big_endian(row.data + prefix.count, 8) > keys->time_ms)
+            break;
+        (void)kv_row_read_key(keys, (struct kv_arg){row.data + head_bytes, row.count - head_bytes},
+                              &entry);
+        kv_keyspace_entry_deinit(&entry);
+    }
+    keys->table->ops->cursor_close(cursor);
+}
+
+/* Expiry cannot go on to its next key after a miss, so those of all the batches are read here. */
+static void
+read_expired(struct rehearsal *rehearsal)
+{
+    struct keyspace *keys = &rehearsal->keys;
+    uint64_t key_count = rehearsal->upcoming->count * EXPIRE_COUNT_MAX;
+    uint64_t hash_count = rehearsal->upcoming->count * EXPIRE_FIELDS_MAX;
+    begin_step(rehearsal);
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        if (keys->dbs[keys->db].expiring_count > 0)
+            read_due(keys, kv_row_index_key(keys, 0, (struct kv_arg){0}), &key_count);
+        if (keys->dbs[keys->db].key_count > 0 && keys->field_expiry_ms <= keys->time_ms)
+            read_due(keys, kv_row_fields_key(keys, 0, (struct kv_arg){0}), &hash_count);
+    }
+    keys->db = 0;
+    rehearsal->pass.expiry_has_missed = !end_step(rehearsal);
+}
+
+static void
+expire(struct rehearsal *rehearsal)
+{
+    if (rehearsal->pass.expiry_has_missed || rehearsal->pass.is_over)
+        return;
+    begin_step(rehearsal);
+    kv_keyspace_expire(&rehearsal->keys, EXPIRE_COUNT_MAX);
+    kv_fields_expire(&rehearsal->keys, EXPIRE_FIELDS_MAX);
+    rehearsal->pass.expiry_has_missed = !end_step(rehearsal);
+}
+
+static void
+collect(struct rehearsal *rehearsal)
+{
+    struct keyspace *keys = &rehearsal->keys;
+    if (keys->garbage_count == 0 || rehearsal->pass.garbage_has_missed || rehearsal->pass.is_over)
+        return;
+    begin_step(rehearsal);
+    kv_keyspace_collect(keys, COLLECT_COUNT + 2 * keys->new_page_count);
+    rehearsal->pass.garbage_has_missed = !end_step(rehearsal);
+}
+
+/* ---- commands ---- */
+
+static void
+begin_script(struct rehearsal *rehearsal, const struct kv_exec *exec)
+{
+    struct kv_scripting *scripting = &rehearsal->scripting;
+    scripting->room_bytes = kv_budget_bytes(scripting->process_bytes_max, KV_BUDGET_SCRIPT_OUTPUT);
+    kv_batch_begin(&scripting->writes, exec->limits);
+}
+
+static void
+run_command(struct rehearsal *rehearsal, struct kv_exec *exec, uint32_t argc)
+{
+    const struct kv_arg *argv = rehearsal->argv;
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (!command || command->edition > exec->edition || !kv_command_arity_ok(command, argc))
+        return;
+    kv_machine_running_name = argv[0].data;
+    uint64_t expected_us = kv_command_expected_us(exec->keys, argv, argc);
+    if (exec->keys->failure || (rehearsal->is_aside && expected_us > ASIDE_US_MAX))
+        return;
+    if (expected_us > 0)
+        store_pulse_beat(expected_us / 1000);
+    if (command->script)
+        begin_script(rehearsal, exec);
+    rehearsal->reply.count = 0;
+    if (command->kind == KV_WRITE && !writes(rehearsal))
+        (void)kv_noop_holds(exec, command, argv, argc);
+    else
+        kv_exec_run(exec, command, argv, argc);
+    rehearsal->pass.expected_us += expected_us;
+    rehearsal->pass.is_over |= rehearsal->pass.expected_us > EXPECTED_US_MAX;
+    exec->keys->command_count += writes(rehearsal);
+}
+
+static void
+run_commands(struct rehearsal *rehearsal, struct kv_batch_reader *reader, struct kv_exec *exec)
+{
+    uint32_t argc;
+    while (!exec->stopped && !rehearsal->pass.is_over &&
+           kv_batch_next(reader, &rehearsal->argv, &rehearsal->argv_capacity, &argc) == 0) {
+        size_t number = rehearsal->pass.command_count++;
+        if (number == rehearsal->done.count)
+            wire_put_u8(&rehearsal->done, false);
+        if (rehearsal->done.data[number])
+            continue;
+        exec->keys->db = reader->context.db;
+        exec->resp3 = reader->context.resp3;
+        exec->admin = reader->context.admin;
+        exec->rules = reader->context.rules;
+        begin_step(rehearsal);
+        run_command(rehearsal, exec, argc);
+        bool has_succeeded = end_step(rehearsal);
+        /* Queries go on regardless, so that each has the same number in every pass. */
+        exec->stopped &= has_succeeded && writes(rehearsal);
+        /* What a random read picks depends on those before it, so it is always repeated. */
+        rehearsal->done.data[number] =
+            has_succeeded && !writes(rehearsal) && exec->keys->drawn == rehearsal->before.drawn;
+    }
+}
+
+/* As kv_machine_apply, kv_machine_query or the resolver would. */
+static void
+run_batch(struct rehearsal *rehearsal, struct bytes batch)
+{
+    static const enum kv_script_mode modes[] = {[UPCOMING_APPLY] = KV_SCRIPT_REPLAY,
+                                                [UPCOMING_QUERY] = KV_SCRIPT_QUERY,
+                                                [UPCOMING_RESOLVE] = KV_SCRIPT_RESOLVE};
+    const struct upcoming *upcoming = rehearsal->upcoming;
+    struct keyspace *keys = &rehearsal->keys;
+    struct kv_batch_reader reader;
+    if (kv_batch_open(&reader, batch) < 0 || reader.edition > rehearsal->edition_max)
+        return;
+    if (upcoming->kind == UPCOMING_RESOLVE &&
+        kv_machine_resolver.is_needed(batch, upcoming->edition))
+        reader.edition = kv_script_edition(reader.edition, upcoming->edition);
+    if (writes(rehearsal)) {
+        expire(rehearsal);
+        kv_plain_before_write(keys, reader.edition);
+    }
+    enum kv_script_mode mode = modes[upcoming->kind];
+    if (mode == KV_SCRIPT_RESOLVE && keys->plain.is_on)
+        mode = KV_SCRIPT_REPLAY;
+    kv_scripting_begin(&rehearsal->scripting, mode, &rehearsal->command, false);
+    rehearsal->scripting.steps_max = SCRIPT_STEPS_MAX;
+    struct kv_exec exec = {.keys = keys,
+                           .limits = &reader.limits,
+                           .edition = reader.edition,
+                           .group_edition = (uint8_t)rehearsal->command.edition,
+                           .scripting = rehearsal->is_aside ? NULL : &rehearsal->scripting,
+                           .out = &rehearsal->reply,
+                           .out_bytes_max = reader.limits.reply_bytes_max};
+    if (kv_room_is_limited(keys->room))
+        kv_machine_limit_query(&exec, 0);
+    keys->new_page_count = 0;
+    run_commands(rehearsal, &reader, &exec);
+    keys->time_ms = rehearsal->start.time_ms; /* KV_FETCH_AT changes it */
+    if (writes(rehearsal))
+        collect(rehearsal);
+}
+
+static void
+run_pass(void *arg, struct store_table *view)
+{
+    struct rehearsal *rehearsal = arg;
+    struct keyspace *keys = &rehearsal->keys;
+    *keys = rehearsal->start;
+    keys->table = view;
+    rehearsal->pass = (struct pass){0};
+    rehearsal->scripting.run_count = rehearsal->script_run_count;
+    if (writes(rehearsal)) {
+        if (store_overlay_open(&keys->table, view) < 0)
+            return;
+        if (kv_room_is_limited(keys->room))
+            rehearsal->pass.overlay_bytes_max = kv_room_own(keys->room) / 2 + KV_ROOM_SMALL_BYTES;
+        read_expired(rehearsal);
+    }
+    for (size_t i = 0; i < rehearsal->upcoming->count && !rehearsal->pass.is_over; i++)
+        run_batch(rehearsal, rehearsal->upcoming->commands[i]);
+    /* The log's timer asks this next, and so do reads. */
+    if (!rehearsal->pass.is_over && !rehearsal->is_aside) {
+        (void)kv_keyspace_next_expiry_ms(keys);
+        (void)kv_fields_next_expiry_ms(keys);
+    }
+    if (writes(rehearsal))
+        keys->table->ops->close(keys->table);
+}
+
+/* Only the driver runs scripts, so it can lend its interpreter with all that is compiled. */
+static void
+borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
+{
+    rehearsal->script_run_count = own->run_count;
+    rehearsal->scripting = (struct kv_scripting){.vm = own->vm,
+                                                 .slots = own->slots,
+                                                 .find_slots = own->find_slots,
+                                                 .owner = own->owner,
+                                                 .now_ns = own->now_ns,
+                                                 .listener = &rehearsal->start.listener,
+                                                 .process_bytes_max = own->process_bytes_max,
+                                                 .pool = own->pool,
+                                                 .is_rehearsal = true};
+}
+
+static void
+rehearse(struct machine *machine, const struct upcoming *upcoming, bool is_aside)
+{
+    if (machine->keys.loading || machine->keys.failure || !store_is_cold(machine->keys.table))
+        return;
+    struct rehearsal *rehearsal = mem_zalloc(sizeof(*rehearsal));
+    struct keyspace *start = &rehearsal->start;
+    rehearsal->upcoming = upcoming;
+    rehearsal->is_aside = is_aside;
+    rehearsal->edition_max = machine->edition_max;
+    rehearsal->command.edition = upcoming->kind == UPCOMING_APPLY ? 0 : upcoming->edition;
+    *start = machine->keys;
+    start->scratch = mem_alloc(STORE_KEY_BYTES_MAX);
+    start->listener = (struct keyspace_listener){0};
+    start->observer = NULL;
+    start->usage = NULL;
+    start->expires_soon = NULL;
+    start->locks = NULL;
+    if (writes(rehearsal))
+        kv_keyspace_advance(start, upcoming->time_ms);
+    else
+        start->query_ms = upcoming->now_ms;
+    if (!is_aside)
+        borrow_scripting(rehearsal, machine->scripting);
+    store_rehearse(machine->keys.table, run_pass, rehearsal, !is_aside);
+    if (!is_aside)
+        machine->scripting->vm = rehearsal->scripting.vm;
+    rehearsal->scripting.vm = NULL;
+    kv_scripting_deinit(&rehearsal->scripting);
+    wire_writer_deinit(&rehearsal->reply);
+    wire_writer_deinit(&rehearsal->done);
+    mem_free(rehearsal->argv);
+    mem_free(start->scratch);
+    mem_free(rehearsal);
+}
+
+void
+kv_rehearse(struct machine *machine, const struct upcoming *upcoming)
+{
+    rehearse(machine, upcoming, false);
+}
+
+void
+kv_rehearse_aside(struct machine *machine, struct bytes batch, uint64_t now_ms)
+{
+    rehearse(machine, &(struct upcoming){UPCOMING_QUERY, &batch, 1, .now_ms = now_ms}, true);
+}
+
+bool
+kv_ask_or_assume(struct machine *machine, bool (*question)(struct machine *, struct bytes),
+                 struct bytes batch)
+{
+    struct store_table *table = machine->keys.table;
+    const struct store_cold_ops *cold = store_cold_ops_of(table);
+    /* A miss would leave wrong counts in the keyspace's memos, so the question gets a copy. */
+    struct machine *copy = mem_alloc(sizeof(*copy));
+    *copy = *machine;
+    cold->on_miss(table, NULL, STORE_MISS_FAILS);
+    bool answer = question(copy, batch) || copy->keys.failure == -SKEIN_EAGAIN;
+    cold->on_miss(table, NULL, STORE_MISS_BLOCKS);
+    machine->argv = copy->argv;
+    machine->argv_capacity = copy->argv_capacity;
+    mem_free(copy);
+    return answer;
+}

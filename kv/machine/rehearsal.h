@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_REHEARSAL_H
+#define KV_REHEARSAL_H
+
+#include "kv/machine/machine_internal.h"
+#include "replica/upcoming.h"
+
+/*
+ * On a cold table, commands are first run on a scratch copy, only to bring the pages that they read
+ * into memory (table/cold.h). That covers any command, script and upkeep without knowing its rows.
+ * A rehearsal changes nothing, reports nothing, and ignores its failures.
+ */
+
+/* kv_rehearse - for the driver, before it runs these batches. Suspends. */
+void kv_rehearse(struct machine *machine, const struct upcoming *upcoming);
+/* kv_rehearse_aside - before kv_machine_query_snapshot, fetch together what the commands of @batch
+ * begin with. Suspends. */
+void kv_rehearse_aside(struct machine *machine, struct bytes batch, uint64_t now_ms);
+
+/* kv_ask_or_assume - the answer to @question, or true if that needs the disk. It does not suspend.
+ * The table is cold. */
+bool kv_ask_or_assume(struct machine *machine, bool (*question)(struct machine *, struct bytes),
+                      struct bytes batch);
+
+#endif

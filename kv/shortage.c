@@ -1,0 +1,707 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/shortage.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/amount.h"
+#include "base/units.h"
+#include "core/housekeeping.h"
+#include "core/io/space.h"
+#include "disk/account.h"
+#include "kv/group/group_stats.h"
+#include "kv/partition/shards.h"
+#include "kv/server/conn/evict.h"
+#include "obs/log.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
+#include "table/compactor.h"
+
+#define MIB (UINT64_C(1) << 20)
+/* A follower sees writes only as they are applied, so it must look often when little room is left.
+ */
+#define NEAR_BYTES ACCOUNT_NEAR_BYTES
+#define LOOK_NEAR_NS (10 * MS_NS)
+#define LOOK_NS (100 * MS_NS)
+#define LOOK_IDLE_DISK_NS (1000 * MS_NS)
+#define COMPACT_GAP_NS (500 * MS_NS)
+/* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
+#define SHRUNK_BYTES_MIN (32 * MIB)
+#define TRIM_BYTES_PER_MS (2 * MIB)
+/* Near the limit the heap is trimmed this often, but for at most this part of the time. */
+#define RELEASE_GAP_NS (200 * MS_NS)
+#define RELEASE_TIME_SHARE 20u
+/* The data may take this part of the process's limit, however much else the process needs. */
+#define DATA_DIVISOR_MAX 8u
+/* Less than this is no copy of a partition, but an empty table. */
+#define SPLIT_BYTES_MIN MIB
+/* Writes wait this long for memory that only a snapshot or a compaction can free. */
+#define PATIENCE_NS (2 * SECOND_NS)
+/* Health reports an eviction for the process's limit for this long. */
+#define EVICTED_EARLY_NS (60 * SECOND_NS)
+/* A peer's report is taken to lack what this node has applied in the last one or two of these. */
+#define LAG_NS (500 * MS_NS)
+/* The allowance of a node that is short, for the partitions of other nodes. */
+#define FORWARDED_BYTES MIB
+
+/* NOLINTNEXTLINE(misc-redundant-expression) */
+_Static_assert(KV_LIMIT_AUTO == ACCOUNT_RESERVE_AUTO, "the setting is passed on as it is");
+
+static uint32_t
+group_count(const struct kv_shortage *shortage)
+{
+    return shortage->replica ? replica_group_count(shortage->replica) : 0;
+}
+
+/* NULL if the cluster has none. */
+static const struct partition_map *
+map_of(const struct kv_shortage *shortage)
+{
+    struct partition_shard *partitions =
+        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
+    return partitions ? partition_shard_map(partitions) : NULL;
+}
+
+/* ---- limits ---- */
+
+void
+kv_resources_fit(const struct kv_resources *resources, struct replica_options *replica)
+{
+    if (resources->process_bytes_max == 0)
+        return;
+    uint64_t eighth = resources->process_bytes_max / 8;
+    replica->checkpoint_log_bytes = amount_min(replica->checkpoint_log_bytes, eighth / 2);
+    replica->keep_log_bytes = amount_min(replica->keep_log_bytes, eighth / 4);
+    replica->catchup_log_bytes = amount_min(replica->catchup_log_bytes, eighth);
+    if (eighth > replica->command_bytes_max)
+        replica->pending_bytes_max = amount_min(replica->pending_bytes_max, eighth);
+}
+
+uint32_t
+kv_resources_clients_max(const struct kv_resources *resources, uint32_t group_count)
+{
+    uint32_t count = resources->descriptor_count;
+    return count ? count - (uint32_t)amount_min(count / 2, 256 + 8 * group_count) : UINT32_MAX;
+}
+
+/* Beside the data, memory holds the log since the last checkpoint (up to a quarter of a large data
+ * set), old versions while a checkpoint is written, and the allocator's gaps. */
+static uint64_t
+default_maxmemory(uint64_t process_bytes_max, const struct replica_options *options)
+{
+    uint64_t fixed = 32 * MIB + 2 * options->checkpoint_log_bytes + options->keep_log_bytes;
+    uint64_t bytes = amount_less(process_bytes_max, fixed) / 2;
+    return amount_max(bytes, process_bytes_max / DATA_DIVISOR_MAX);
+}
+
+static void
+derive_maxmemory(struct kv_shortage *shortage)
+{
+    shortage->maxmemory_bytes = shortage->resources.maxmemory_bytes;
+    if (shortage->maxmemory_bytes == KV_LIMIT_AUTO)
+        shortage->maxmemory_bytes =
+            default_maxmemory(shortage->memory.limits.limit_bytes, shortage->options);
+}
+
+static void
+follow_limits(struct kv_shortage *shortage)
+{
+    struct kv_room_watch *memory = &shortage->memory;
+    if (!shortage->resources.read_limits)
+        return;
+    const struct headroom_limits before = memory->limits, now = shortage->resources.read_limits();
+    memory->limits = now;
+    if (memory->room) {
+        memory->room->reserve_bytes = admission_reserve_bytes(now.bound_bytes);
+        memory->room->throttled_bytes = now.throttled_bytes;
+    }
+    if (now.limit_bytes == before.limit_bytes && now.hard_bytes == before.hard_bytes)
+        return;
+    /* What was measured under the old limit says nothing about the new one. */
+    if (memory->room)
+        memory->room->measured_ns = 0;
+    memory->peak_bytes = memory->earlier_peak_bytes = 0;
+    memory->capacity = (struct kv_capacity){0};
+    if (shortage->resources.on_limit)
+        shortage->resources.on_limit(shortage);
+    derive_maxmemory(shortage);
+    if (shortage->policy != KV_EVICT_NONE && shortage->maxmemory_bytes &&
+        shortage->memory_bytes > shortage->maxmemory_bytes)
+        shortage->evicted_early_ns = skein_now_ns();
+    if (shortage->shards && shortage->shards->of[0]->server)
+        kv_server_recall(shortage->shards->of[0]->server);
+    obs_log(OBS_INFO, "kv", "following a new memory limit",
+            "limit_bytes=%" PRIu64 " maxmemory=%" PRIu64, now.limit_bytes,
+            shortage->maxmemory_bytes);
+}
+
+void
+kv_shortage_set_limits(struct kv_shortage *shortage, const struct kv_resources *resources)
+{
+    shortage->resources.maxmemory_bytes = resources->maxmemory_bytes;
+    derive_maxmemory(shortage);
+    shortage->has_no_victims = false;
+    account_set_reserve(shortage->resources.account, resources->disk_reserve_bytes);
+    shortage->disk_reserve_bytes = account_disk(shortage->resources.account).reserve_bytes;
+    shortage->allowance_bytes = 0;
+    shortage->policy = resources->policy;
+    for (uint32_t i = 0; i < group_count(shortage); i++)
+        kv_usage_track(kv_machine_keys(replica_machine(replica_group(shortage->replica, i))),
+                       shortage->policy);
+}
+
+/* ---- measuring ---- */
+
+static struct kv_machine_stats
+stats_of(const struct kv_shortage *shortage)
+{
+    struct kv_machine_stats stats;
+    kv_group_stats(shortage->replica, group_count(shortage), &stats);
+    kv_stats_add(&stats, &shortage->part_replica_stats);
+    return stats;
+}
+
+/* Also frees what their deleted data holds. Suspends. */
+static void
+survey_part_replicas(struct kv_shortage *shortage)
+{
+    struct kv_survey survey = {.tends = true,
+                               .policy = shortage->policy,
+                               .checkpoints = shortage->part_replicas_want_checkpoint,
+                               .may_reuse = true};
+    shortage->part_replicas_want_checkpoint = false;
+    kv_part_replicas_survey(shortage->shards, &survey);
+    shortage->part_replica_stats = survey.stats;
+    shortage->part_replica_surplus = survey.surplus;
+}
+
+static void
+exchange_with_peers(struct kv_shortage *shortage)
+{
+    struct kv_shards *shards = shortage->shards;
+    const uint8_t reclaims = KV_SHORT_OF_MEMORY | KV_SHORT_RECLAIMS;
+    uint8_t before = shortage->peer_reclaims ? reclaims : shortage->peers;
+    uint8_t own = shortage->own_reclaims && !shortage->own ? reclaims : shortage->own;
+    uint8_t peers = 0;
+    if (shortage->replica) {
+        replica_report_shortage(shortage->replica, own);
+        peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    }
+    bool has_map = shards && map_of(shortage);
+    if (has_map) {
+        shards->reports.own.shortage = own;
+        shards->reports.root.node = shortage->peer_node;
+        shards->reports.root.shortage = peers;
+        peers = kv_relay_shortage(shards, own, &shortage->peer_node);
+    }
+    shortage->is_by_partition = has_map && (own || peers) && !shortage->has_lost_files;
+    shortage->peer_reclaims = peers == reclaims;
+    shortage->peers = shortage->peer_reclaims ? 0 : peers;
+    /* Migrated connections have allowances of their own. */
+    if (shards && shards->of[0]->server && (own || peers > before))
+        kv_server_recall(shards->of[0]->server);
+}
+
+/* LMDB copies the changes while it writes them. */
+static uint64_t
+room_for_changes(struct kv_room *room, const struct kv_machine_stats *stats)
+{
+    uint64_t bytes = kv_room_own(room);
+    return stats->on_disk ? amount_less(bytes, stats->disk.active_bytes) / 3 * 2 : bytes;
+}
+
+/* Each change of the result costs a message to every peer. A witness applies no command. */
+static uint64_t
+room_to_report(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    const struct kv_room_watch *memory = &shortage->memory;
+    if (!memory->room->process_bytes_max || shortage->options->witness)
+        return 0;
+    uint64_t bytes = room_for_changes(memory->room, stats) + 1, last = memory->reported_bytes;
+    uint64_t change = bytes > last ? bytes - last : last - bytes;
+    return last == 0 || change > last / 8 + MIB ? bytes : last;
+}
+
+/* A voter's report is a moment old, and the voter may be behind. So whatever room this node has
+ * lost lately, or loses until the next call, is taken from that voter's too. */
+static void
+exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    struct kv_room_watch *memory = &shortage->memory;
+    struct kv_room *room = memory->room;
+    uint64_t peers_bytes = UINT64_MAX, now_ns = skein_now_ns();
+    memory->reported_bytes = room_to_report(shortage, stats);
+    if (shortage->replica) {
+        replica_report_room(shortage->replica, memory->reported_bytes);
+        peers_bytes = replica_peer_room(shortage->replica);
+    }
+    if (shortage->shards) {
+        shortage->shards->reports.root.room_bytes = peers_bytes;
+        shortage->shards->reports.own.room_bytes = stats->on_disk ? memory->reported_bytes : 0;
+        peers_bytes =
+            amount_min(peers_bytes, kv_relay_room(shortage->shards, memory->reported_bytes));
+    }
+    room->has_several_leaders = group_count(shortage) > 1 || map_of(shortage);
+    if (stats->on_disk && memory->reported_bytes)
+        peers_bytes = amount_min(peers_bytes, memory->reported_bytes);
+    memory->least_bytes = 0;
+    if (!room->process_bytes_max && peers_bytes == UINT64_MAX) {
+        room->is_limited = false;
+        return;
+    }
+    if (now_ns >= memory->period_end_ns) {
+        memory->earlier_peak_bytes = memory->peak_bytes;
+        memory->peak_bytes = 0;
+        memory->period_end_ns = now_ns + LAG_NS;
+    }
+    memory->peak_bytes = amount_max(memory->peak_bytes, kv_room_own(room));
+    room->peak_bytes = amount_max(memory->peak_bytes, memory->earlier_peak_bytes);
+    room->surplus_bytes = amount_less(room->peak_bytes, peers_bytes);
+    room->is_limited = true;
+    memory->least_bytes = kv_room_least(room);
+}
+
+/* What small writes may still take of the process's memory, whatever --maxmemory says. */
+static int64_t
+available_in_process(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    struct kv_room_watch *memory = &shortage->memory;
+    if (!memory->room)
+        return INT64_MAX;
+    exchange_room(shortage, stats);
+    if (!memory->room->process_bytes_max)
+        return INT64_MAX;
+    int64_t bytes = kv_room_available(memory->room, MEMORY_FOR_SMALL_WRITE);
+    if (!memory->is_exhausted)
+        memory->exhausted_ns = skein_now_ns();
+    memory->is_exhausted = bytes <= 0;
+    return bytes;
+}
+
+static struct account_disk
+disk_of(const struct kv_shortage *shortage)
+{
+    return account_disk(shortage->resources.account);
+}
+
+static void
+log_change(const struct kv_shortage *shortage, uint8_t own)
+{
+    uint8_t begun = own & ~shortage->own;
+    if ((begun & KV_SHORT_OF_MEMORY) && shortage->memory.is_exhausted)
+        obs_log(OBS_WARN, "kv",
+                "the process is near its memory limit: refusing writes that add data",
+                "used_bytes=%" PRIu64 " limit_bytes=%" PRIu64
+                " fix=\"delete keys, or raise the limit\"",
+                shortage->memory_bytes, shortage->memory.limits.bound_bytes);
+    else if (begun & KV_SHORT_OF_MEMORY)
+        obs_log(OBS_WARN, "kv", "memory is short: refusing writes that add data",
+                "used_bytes=%" PRIu64 " maxmemory=%" PRIu64
+                " fix=\"delete keys, or raise --maxmemory\"",
+                shortage->memory_bytes, shortage->maxmemory_bytes);
+    if ((begun & KV_SHORT_OF_DISK) && !shortage->has_lost_files)
+        obs_log(OBS_WARN, "kv", "disk space is short: refusing writes that add data",
+                "free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64
+                " fix=\"delete keys, or make room for the reserve and the next checkpoint\"",
+                disk_of(shortage).free_bytes, shortage->disk_reserve_bytes);
+    if (shortage->own && !own)
+        obs_log(OBS_INFO, "kv", "there is room for writes again", NULL);
+}
+
+/* What counts against --maxmemory. What only a checkpoint, a backup or a split holds counts against
+ * the process's room instead. */
+static uint64_t
+counted_bytes(const struct kv_shortage *shortage, const struct store_stats *table)
+{
+    struct kv_surplus surplus = {0};
+    if (shortage->shards)
+        surplus = kv_part_replicas_surplus(shortage->shards, shortage->part_replica_surplus);
+    uint64_t bytes = amount_less(table->memory_bytes, surplus.memory_bytes);
+    if (table->snapshot_count > 0)
+        bytes = amount_min(bytes, amount_less(table->current_bytes, surplus.current_bytes));
+    if (!surplus.is_mixed)
+        return bytes;
+    /* The last figure stands in, so that a full node stays full. No eviction could lower it. */
+    uint64_t last_bytes = amount_min(shortage->memory_bytes, kv_shortage_level(shortage));
+    return amount_max(bytes, amount_min(last_bytes, table->memory_bytes));
+}
+
+static uint64_t
+capacity_bytes_min(const struct kv_shortage *shortage)
+{
+    return shortage->memory.limits.bound_bytes / DATA_DIVISOR_MAX;
+}
+
+static bool
+is_settled(const struct kv_shortage *shortage)
+{
+    const struct partition_map *map = map_of(shortage);
+    return !map || partition_map_is_settled(map);
+}
+
+static uint64_t
+kept_room_bytes(const struct kv_shortage *shortage)
+{
+    const struct kv_server *server = shortage->shards ? shortage->shards->of[0]->server : NULL;
+    return server && shortage->policy != KV_EVICT_NONE ? kv_server_kept_room_bytes(server) : 0;
+}
+
+/* No key is evicted for memory that comes back by itself. With partitions some snapshot is nearly
+ * always open, so the capacity cannot wait for their end, as it does for a split's. */
+static uint64_t
+measure_capacity(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    struct kv_room *room = shortage->memory.room;
+    if (!room || !shortage->memory.limits.limit_bytes || stats->on_disk)
+        return 0;
+    enum memory_use use =
+        shortage->policy == KV_EVICT_NONE ? MEMORY_FOR_SMALL_WRITE : MEMORY_FOR_CACHE;
+    const struct store_memory gaps = store_memory();
+    uint64_t gap_bytes = stats->table.snapshot_count > 0 ? gaps.free_bytes : gaps.reclaimable_bytes;
+    uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
+    const struct kv_capacity_sample sample = {
+        .data_bytes = shortage->memory_bytes,
+        .available_bytes = kv_room_available(room, use) + (int64_t)(gap_bytes + held_bytes) -
+                           (int64_t)kept_room_bytes(shortage),
+        .reserve_bytes = room->reserve_bytes,
+        .is_pinned = held_bytes >= SPLIT_BYTES_MIN && !is_settled(shortage)};
+    kv_capacity_step(&shortage->memory.capacity, &sample, skein_now_ns());
+    return amount_max(shortage->memory.capacity.bytes, capacity_bytes_min(shortage));
+}
+
+static uint64_t
+evictable_bytes(const struct kv_shortage *shortage)
+{
+    return shortage->evicts && !shortage->has_no_victims ? shortage->memory_bytes : 0;
+}
+
+static uint64_t
+reclaimable_in_process(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    const struct kv_room_watch *memory = &shortage->memory;
+    const struct store_memory gaps = store_memory();
+    uint64_t held_bytes = stats->table.memory_bytes - shortage->memory_bytes;
+    uint64_t bytes = 0;
+    if (shortage->capacity_bytes && !memory->capacity.is_stuck)
+        bytes = amount_less(evictable_bytes(shortage), capacity_bytes_min(shortage));
+    if (bytes > 0 || skein_now_ns() - memory->exhausted_ns < PATIENCE_NS)
+        bytes += held_bytes + gaps.reclaimable_bytes + gaps.delayed_bytes;
+    return bytes;
+}
+
+/* Decides on a small write, by --maxmemory and by the process's limit. */
+static enum admission
+judge_memory(struct kv_shortage *shortage, uint64_t *out_available_bytes)
+{
+    const struct kv_machine_stats stats = stats_of(shortage);
+    /* A table on disk bounds its own memory, by holding writers back. */
+    bool limited = shortage->maxmemory_bytes && !stats.on_disk;
+    if (stats.table.memory_bytes > shortage->highest_memory_bytes)
+        shortage->highest_memory_bytes = stats.table.memory_bytes;
+    shortage->memory_bytes =
+        stats.on_disk ? stats.table.memory_bytes : counted_bytes(shortage, &stats.table);
+    skein_assert(shortage->memory_bytes <= stats.table.memory_bytes);
+    shortage->capacity_bytes = measure_capacity(shortage, &stats);
+    shortage->evicts = (limited || shortage->capacity_bytes) && shortage->policy != KV_EVICT_NONE;
+    if (kv_shortage_excess(shortage) > 0)
+        skein_wake_all(&shortage->above_level);
+    else
+        shortage->has_no_victims = false;
+
+    int64_t data_bytes =
+        limited ? (int64_t)shortage->maxmemory_bytes - (int64_t)shortage->memory_bytes : INT64_MAX;
+    int64_t process_bytes = available_in_process(shortage, &stats);
+    enum admission by_data = admission_decide(data_bytes, evictable_bytes(shortage), 1);
+    enum admission by_process =
+        admission_decide(process_bytes, reclaimable_in_process(shortage, &stats), 1);
+    *out_available_bytes =
+        amount_min(admission_amount(data_bytes), admission_amount(process_bytes));
+    return by_data > by_process ? by_data : by_process;
+}
+
+/* Judges the present data against the last measurement of the disk. Returns the room left. */
+static uint64_t
+judge(struct kv_shortage *shortage)
+{
+    uint64_t memory_room;
+    follow_limits(shortage);
+    enum admission memory = judge_memory(shortage, &memory_room);
+    skein_assert((memory == ADMISSION_ADMIT) == (memory_room > 0));
+    shortage->disk_room_bytes = shortage->has_lost_files ? 0 : disk_of(shortage).room_bytes;
+    uint8_t own = (memory == ADMISSION_REFUSE ? KV_SHORT_OF_MEMORY : 0) |
+                  (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
+    log_change(shortage, own);
+    shortage->own = own;
+    shortage->own_reclaims = memory == ADMISSION_WAIT;
+    exchange_with_peers(shortage);
+    /* A byte that is written takes room in the log and in the data, with their overheads. */
+    uint64_t room = amount_min(memory_room, shortage->disk_room_bytes);
+    if (shortage->is_by_partition)
+        shortage->allowance_bytes = room ? room / 4 : FORWARDED_BYTES;
+    else
+        shortage->allowance_bytes =
+            kv_shortage_admission(shortage) == ADMISSION_ADMIT ? room / 4 : 0;
+    /* A write that draws on the allowance is not judged again. */
+    bool is_short = own || shortage->own_reclaims || shortage->peers || shortage->peer_reclaims;
+    skein_assert(shortage->is_by_partition || shortage->allowance_bytes <= (is_short ? 0 : room));
+    if (shortage->shards) {
+        shortage->shards->room_bytes = room;
+        shortage->shards->limit_bytes = kv_shortage_level(shortage);
+        shortage->shards->evicts = shortage->evicts;
+    }
+    return room;
+}
+
+/* Writes to deleted files succeed, and are gone at the next start. The node does not exit, because
+ * its memory may now be the last copy. */
+static void
+note_lost_files(struct kv_shortage *shortage)
+{
+    shortage->has_lost_files = true;
+    obs_log(OBS_ERROR, "kv", "the data directory was deleted: refusing writes that add data",
+            "node=%u fix=\"if other nodes have the data, stop this node, empty its directory and "
+            "start it; otherwise save a backup now, while it runs\"",
+            shortage->options->node);
+    if (shortage->shards && shortage->shards->host)
+        partition_host_note_lost_files(shortage->shards->host);
+}
+
+/* Those that were seen before, and the log as soon as it is in use. */
+static uint8_t
+expected_folders(const struct kv_shortage *shortage)
+{
+    struct replica_status status = {0};
+    if (shortage->replica && !(shortage->folders & KV_FOLDER_LOG))
+        replica_status(shortage->replica, &status);
+    return shortage->folders | (status.raft.last_index ? KV_FOLDER_LOG : 0);
+}
+
+/* Any other error than its absence is for writes to find out. */
+static bool
+has_folder(const struct kv_shortage *shortage, const char *name)
+{
+    char path[4200];
+    snprintf(path, sizeof path, "%.4000s/%s", shortage->options->data_dir, name);
+    return file_space(path, &(struct backend_space){0}) != -ENOENT;
+}
+
+static void
+check_folders(struct kv_shortage *shortage)
+{
+    uint8_t expected = expected_folders(shortage);
+    shortage->folders_ns = skein_now_ns();
+    shortage->folders = has_folder(shortage, "wal") ? KV_FOLDER_LOG : 0;
+    shortage->folders |= has_folder(shortage, "partitions") ? KV_FOLDER_PARTITIONS : 0;
+    if ((expected & ~shortage->folders) && !shortage->has_lost_files)
+        note_lost_files(shortage);
+}
+
+/* Frees a little of what deleted data holds. Returns whether there is more. */
+static bool
+reclaim_some(struct kv_shortage *shortage)
+{
+    for (uint32_t i = 0; i < group_count(shortage); i++)
+        if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)),
+                               KV_RECLAIM_NODES))
+            return true;
+    return false;
+}
+
+static void
+reclaim_all(struct kv_shortage *shortage)
+{
+    while (reclaim_some(shortage) && !skein_cancelled())
+        skein_yield();
+    if (shortage->shards)
+        survey_part_replicas(shortage);
+}
+
+/* For a client's write, which must not be refused because of what it has just deleted. */
+static void
+measure(struct kv_shortage *shortage)
+{
+    reclaim_all(shortage);
+    if (disk_of(shortage).room_bytes < NEAR_BYTES && !shortage->own &&
+        (!shortage->peers || shortage->is_by_partition))
+        account_measure(shortage->resources.account);
+    (void)judge(shortage);
+}
+
+/* ---- giving room back ---- */
+
+static bool
+has_shrunk(uint64_t *peak_bytes, uint64_t bytes)
+{
+    *peak_bytes = bytes > *peak_bytes ? bytes : *peak_bytes;
+    return bytes < *peak_bytes / 2 && *peak_bytes - bytes >= SHRUNK_BYTES_MIN;
+}
+
+/* A checkpoint replaces the file that holds deleted data, and lets the log be cut. */
+static void
+compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
+{
+    bool due = has_shrunk(&shortage->peak_data_bytes, stats->table.data_bytes);
+    /* LMDB frees a bounded number of pages in each transaction. */
+    uint64_t state = 1 + stats->commands_total + stats->disk.used_bytes;
+    /* A checkpoint also frees the log's memory, and a table's unwritten changes. */
+    if (!(shortage->own & KV_SHORT_OF_DISK) && !shortage->memory.is_exhausted)
+        shortage->compacted_state = 0;
+    else if (stats->on_disk)
+        due |= state != shortage->compacted_state;
+    else
+        due |= shortage->compacted_state == 0 ||
+               stats->table.data_bytes < shortage->peak_data_bytes / 8 * 7;
+    if (!due || shortage->has_lost_files || now_ns - shortage->compacted_ns < COMPACT_GAP_NS)
+        return;
+    shortage->compacted_state = state;
+    shortage->compacted_ns = now_ns;
+    shortage->part_replicas_want_checkpoint = true;
+    shortage->peak_data_bytes = stats->table.data_bytes;
+    for (uint32_t i = 0; i < group_count(shortage); i++)
+        replica_want_checkpoint(replica_group(shortage->replica, i));
+}
+
+/* After the checkpoint that the loss has caused, so that the log's memory is free too. It stops the
+ * node for a while, and waits for a settled map, because a split or move would use the memory
+ * again. */
+static void
+trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_t now_ns)
+{
+    if (!has_shrunk(&shortage->peak_memory_bytes, stats->table.memory_bytes) ||
+        !is_settled(shortage) || stats->on_disk ||
+        now_ns - shortage->compacted_ns < COMPACT_GAP_NS || !shortage->resources.trim_heap)
+        return;
+    uint64_t ms = shortage->peak_memory_bytes / TRIM_BYTES_PER_MS;
+    if (shortage->shards)
+        kv_part_replicas_expect_work(shortage->shards, ms);
+    if (shortage->replica)
+        replica_expect_work(shortage->replica, ms);
+    shortage->peak_memory_bytes = stats->table.memory_bytes;
+    shortage->resources.trim_heap();
+}
+
+/* The kernel counts the tables' gaps and malloc's free blocks until they are given back. */
+static void
+release_near_limit(struct kv_shortage *shortage, uint64_t now_ns)
+{
+    struct kv_room_watch *memory = &shortage->memory;
+    if (!memory->room || !memory->room->process_bytes_max || !shortage->resources.trim_heap ||
+        now_ns < memory->next_release_ns ||
+        kv_room_admits(memory->room, MEMORY_FOR_SPLIT, 1 + kept_room_bytes(shortage)))
+        return;
+    store_compactor_hurry();
+    shortage->resources.trim_heap();
+    memory->next_release_ns =
+        now_ns + amount_max(RELEASE_GAP_NS, RELEASE_TIME_SHARE * (skein_now_ns() - now_ns));
+}
+
+static void
+watch(void *arg)
+{
+    struct kv_shortage *shortage = arg;
+    uint64_t pause_ns = LOOK_NS;
+    while (skein_sleep(housekeeping_deadline(pause_ns)) == 0) {
+        reclaim_all(shortage);
+        struct kv_machine_stats stats = stats_of(shortage);
+        uint64_t now_ns = skein_now_ns();
+        bool busy = stats.commands_total != shortage->commands_total;
+        shortage->commands_total = stats.commands_total;
+        compact(shortage, &stats, now_ns);
+        trim(shortage, &stats, now_ns);
+        if (now_ns - shortage->folders_ns > (busy ? LOOK_NS : LOOK_IDLE_DISK_NS) - LOOK_NEAR_NS)
+            check_folders(shortage);
+        release_near_limit(shortage, skein_now_ns());
+        /* A shortage begins only when the history and held logs have given way. */
+        if (shortage->disk_room_bytes && disk_of(shortage).room_bytes == 0)
+            account_measure(shortage->resources.account);
+        pause_ns = judge(shortage) < NEAR_BYTES && busy ? LOOK_NEAR_NS : LOOK_NS;
+    }
+}
+
+/* ---- reporting ---- */
+
+void
+kv_shortage_describe(const struct kv_shortage *shortage, char *out_text, size_t text_bytes)
+{
+    uint64_t limit_mib = shortage->memory.limits.bound_bytes / MIB;
+    uint64_t evicted_ns = shortage->evicted_early_ns;
+    bool refuses = shortage->own & KV_SHORT_OF_MEMORY;
+    if (refuses && shortage->memory.is_exhausted)
+        snprintf(out_text, text_bytes,
+                 "writes are refused: the process is near its memory limit of %" PRIu64 " MiB",
+                 limit_mib);
+    else if (refuses && shortage->resources.maxmemory_bytes == KV_LIMIT_AUTO)
+        snprintf(out_text, text_bytes,
+                 "writes are refused: --maxmemory is reached, which follows from the memory limit "
+                 "of %" PRIu64 " MiB",
+                 limit_mib);
+    else if (refuses)
+        snprintf(out_text, text_bytes, "writes are refused: --maxmemory is reached");
+    else if (shortage->own)
+        snprintf(out_text, text_bytes, "writes are refused: the disk is nearly full");
+    else if (evicted_ns && shortage->evicts && skein_now_ns() - evicted_ns < EVICTED_EARLY_NS)
+        snprintf(out_text, text_bytes,
+                 "keys were evicted to keep within the process's memory limit, which is %" PRIu64
+                 " MiB; raise it, or set --maxmemory to under half of it",
+                 limit_mib);
+    else
+        out_text[0] = '\0';
+}
+
+static int64_t
+read_limit(const void *shortage)
+{
+    return (int64_t)kv_shortage_limit(shortage);
+}
+
+static int64_t
+read_short(const void *object)
+{
+    const struct kv_shortage *shortage = object;
+    return shortage->own | shortage->peers;
+}
+
+static int64_t
+read_free(const void *shortage)
+{
+    return (int64_t)disk_of(shortage).free_bytes;
+}
+
+static const struct skein_metric rows[] = {
+    {"skein_kv_shortage", "Why writes are refused: 1 memory, 2 disk space, 3 both, or 0.",
+     SKEIN_GAUGE, .read = read_short},
+    {"skein_kv_shortage_refused_total", "Writes refused for lack of memory or disk space.",
+     SKEIN_COUNTER, offsetof(struct kv_shortage, refused_total), sizeof(uint64_t)},
+    {"skein_kv_maxmemory_bytes",
+     "The limit of the table's memory: --maxmemory, or less if the process can hold no more; 0 if "
+     "there is none.",
+     SKEIN_GAUGE, .read = read_limit},
+    {"skein_kv_memory_room_bytes",
+     "Memory available to large writes, on the voter that has the least of it.", SKEIN_GAUGE,
+     offsetof(struct kv_shortage, memory.least_bytes), sizeof(uint64_t)},
+    {"skein_kv_disk_free_bytes", "Free space on the file system of the data directory.",
+     SKEIN_GAUGE, .read = read_free},
+};
+
+int
+kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct kv_shards *shards,
+                  const struct replica_options *options, const struct kv_resources *resources,
+                  struct skein_scope *scope)
+{
+    *shortage = (struct kv_shortage){.measure = measure,
+                                     .find_short = kv_relay_find_short,
+                                     .replica = replica,
+                                     .shards = shards,
+                                     .options = options,
+                                     .resources = *resources,
+                                     .memory.room = resources->room};
+    uint64_t limit_bytes = resources->process_bytes_max;
+    shortage->memory.limits = (struct headroom_limits){limit_bytes, limit_bytes, limit_bytes};
+    skein_waitq_init(&shortage->above_level);
+    kv_shortage_set_limits(shortage, resources);
+    check_folders(shortage);
+    (void)judge(shortage);
+    (void)!skein_metrics_add(skein_shard_metrics(), shortage, rows, BASE_COUNT_OF(rows), NULL, 0);
+    return skein_spawn(scope, "shortage", watch, shortage, SKEIN_STACK_SMALL);
+}

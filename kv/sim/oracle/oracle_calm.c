@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Under faults a timeout or an election hides a lost wake-up or a dropped message. With calm=on
+ * there are none, so nothing excuses an error, a warning, an election or a wait for the next tick.
+ * While the operator changes the partition map, only errors and long waits count.
+ */
+#include "kv/sim/oracle/oracle.h"
+
+#include <string.h>
+
+#include "cluster/partition/map/map.h"
+
+#define FORMED_NS (SIM_TIME_START + 4 * SECOND_NS)
+#define SETTLED_NS (2 * SECOND_NS)
+/* Shorter than any tick. */
+#define REPLY_NS (15 * MS_NS)
+/* Transactions across partitions may conflict, and then begin again. One that meets a lock waits
+ * for up to 25 ms first (kv/server/txn/remote_keys.c), and this allows for three such waits. */
+#define PARTITIONED_REPLY_NS (100 * MS_NS)
+#define DISTURBED_REPLY_NS (400 * MS_NS)
+
+/* The planner may prefer other leaders in a map that stays settled, and handovers follow. */
+static uint64_t
+digest_preferred_leaders(const struct partition_map *map)
+{
+    uint64_t digest = 0;
+    for (uint32_t i = 0; map && i < map->count; i++)
+        if (partition_at(map, i)->holder_count > 0)
+            digest = digest * 31 + partition_at(map, i)->holders[0].node;
+    return digest;
+}
+
+void
+oracle_calm_note_map(struct sim_cluster *cluster)
+{
+    struct sim_oracle *oracle = cluster->oracle;
+    if (!cluster->plan.calm || !cluster->plan.partitions)
+        return;
+    const struct partition_map *map = sim_newest_map(cluster);
+    uint64_t leaders_digest = digest_preferred_leaders(map);
+    if (!map || !partition_map_is_settled(map) || sim_operator_may_change_map(cluster) ||
+        leaders_digest != oracle->leaders_digest)
+        oracle->disturbed_until_ns = cluster->world.now_ns + SETTLED_NS;
+    oracle->leaders_digest = leaders_digest;
+}
+
+static bool
+is_watched(const struct sim_cluster *cluster, uint64_t since_ns)
+{
+    return cluster->plan.calm && since_ns > FORMED_NS && !cluster->workload_stopping;
+}
+
+bool
+oracle_is_calm(const struct sim_cluster *cluster)
+{
+    return is_watched(cluster, cluster->world.now_ns) &&
+           cluster->world.now_ns > cluster->oracle->disturbed_until_ns;
+}
+
+/* The traces of a retry, a probe or a timeout; NULL if there are none. */
+static const char *
+waste_of(const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    if (host->counters.inbox_dropped || host->counters.chunks_dropped ||
+        replica->counters.chunks_dropped)
+        return "has dropped a message";
+    if (host->sends.silent || replica->counters.snapshots_resumed)
+        return "has interrupted a snapshot";
+    if (replica->counters.repairs || replica->counters.scrub_findings ||
+        replica->checkpoint.failures)
+        return "has trouble with its files";
+    /* Only the next request clears the flag, which may date from before the first election. */
+    if (replica->relay.active && !list_is_empty(&replica->forwarded))
+        return "goes around its leader";
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (replica->views[i].send_refusals)
+            return "has had a snapshot refused";
+    return NULL;
+}
+
+bool
+oracle_lacks_clock(const struct oracle_view *view)
+{
+    const struct raft_config *config = &view->replica->config;
+    for (uint32_t i = 0; view->cluster->plan.calm && i < config->count; i++) {
+        const struct peer *peer = host_peer(view->replica->host, replica_raft_node(config->ids[i]));
+        if (config->roles[i] & RAFT_VOTER && peer && peer->clock_offset_ms == 0)
+            return true;
+    }
+    return false;
+}
+
+void
+oracle_calm(const struct oracle_view *view)
+{
+    /* A new leader holds its writes until it knows the time, so that must not take long. */
+    if (is_watched(view->cluster, view->reign.clocks_known_ns) && oracle_lacks_clock(view) &&
+        view->cluster->world.now_ns - view->reign.clocks_known_ns > DISTURBED_REPLY_NS)
+        oracle_violation(view, "without any fault, node %u leads without knowing a voter's clock",
+                         view->number);
+    if (oracle_is_calm(view->cluster) && view->status.role != RAFT_LEADER &&
+        view->status.role != RAFT_FOLLOWER)
+        oracle_violation(view, "without any fault, node %u campaigns", view->number);
+    if (oracle_is_calm(view->cluster) && waste_of(view->replica))
+        oracle_violation(view, "without any fault, node %u %s", view->number,
+                         waste_of(view->replica));
+}
+
+/* These block, or wait for an edition that is raised at its first use. */
+static bool
+may_wait(struct kv_arg command)
+{
+    return command.count > 2 &&
+           (memcmp(command.data, "BL", 2) == 0 || memcmp(command.data, "ACL", 3) == 0);
+}
+
+static bool
+is_for_lack_of_room(struct bytes error)
+{
+    return error.count > 4 &&
+           (memcmp(error.data, "OOM ", 4) == 0 || memcmp(error.data, "NOSP", 4) == 0);
+}
+
+void
+sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
+                 struct bytes error)
+{
+    uint64_t took_ns = cluster->world.now_ns - sent_ns;
+    uint64_t took_ns_max = !oracle_is_calm(cluster)   ? DISTURBED_REPLY_NS
+                           : cluster->plan.partitions ? PARTITIONED_REPLY_NS
+                                                      : REPLY_NS;
+    if (cluster->plan.large && is_for_lack_of_room(error))
+        sim_violation(cluster, SIM_LIVENESS, "on nodes that have room, %.*s gets the error %.*s",
+                      (int)command.count, (const char *)command.data, (int)error.count,
+                      (const char *)error.data);
+    if (!is_watched(cluster, sent_ns))
+        return;
+    if (error.count > 0)
+        sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s gets the error %.*s",
+                      (int)command.count, (const char *)command.data, (int)error.count,
+                      (const char *)error.data);
+    else if (took_ns > took_ns_max && !may_wait(command))
+        sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s takes %" PRIu64 " ms",
+                      (int)command.count, (const char *)command.data, (uint64_t)(took_ns / MS_NS));
+}

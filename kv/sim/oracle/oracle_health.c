@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A cluster that calls itself healthy survives the loss of any one voter. */
+#include <string.h>
+
+#include "cluster/admin/health/health.h"
+#include "kv/sim/oracle/oracle.h"
+
+#define PAUSE_NS_MAX (6 * SECOND_NS)
+
+/* A Raft group that one more failure would stop. It has no padding, and is compared as a whole. */
+struct weakness {
+    uint64_t group, voter_count, running_count;
+    uint64_t running_ids, life_count, map_epoch; /* sums that change with the situation */
+};
+
+/* The simulator does not see into a process that is starting or stopping, though it may answer. */
+static bool
+runs(const struct sim_node *node, uint32_t group, uint64_t raft_id)
+{
+    const struct replica *replica = sim_node_group(node, group);
+    if (!sim_node_up(node) || !node->kv)
+        return sim_node_up(node);
+    return replica && replica->host->raft_id == raft_id;
+}
+
+/* All zeros unless @group is weak. */
+static struct weakness
+weakness_of(struct sim_cluster *cluster, uint32_t group)
+{
+    const struct sim_node *leader = sim_leader_of(cluster, group);
+    const struct raft_config *config = leader ? &sim_node_group(leader, group)->config : NULL;
+    struct weakness found = {.group = group};
+    for (uint32_t i = 0; config && i < config->count; i++) {
+        const struct sim_node *node = &cluster->nodes[replica_raft_node(config->ids[i]) - 1];
+        if (!(config->roles[i] & RAFT_VOTER))
+            continue;
+        found.voter_count++;
+        found.life_count += node->crashes + node->exits;
+        if (runs(node, group, config->ids[i])) {
+            found.running_count++;
+            found.running_ids += config->ids[i];
+        }
+    }
+    bool is_weak = config && 2 * found.running_count <= found.voter_count + 2;
+    return is_weak ? found : (struct weakness){0};
+}
+
+static struct weakness
+find_weakness(struct sim_node *judge)
+{
+    struct sim_cluster *cluster = judge->cluster;
+    const struct partition_map *map = sim_node_map(judge);
+    struct weakness found = {0};
+    for (uint32_t group = 0; group < cluster->plan.group_count && !found.voter_count; group++)
+        found = weakness_of(cluster, group);
+    for (uint32_t i = 0; map && i < map->count && !found.voter_count; i++)
+        found = weakness_of(cluster, map->partitions[i].id);
+    found.map_epoch = map ? map->epoch : 0;
+    return found;
+}
+
+/* Judging takes time, so only a weakness that lasts throughout counts. A notice may say that the
+ * judge had to rely on reports, which are some seconds old. */
+void
+sim_oracle_health(struct sim_node *node, struct skein_admin *admin)
+{
+    while (skein_sleep(skein_deadline_in(skein_random() % PAUSE_NS_MAX)) == 0) {
+        const struct weakness before = find_weakness(node);
+        struct health *health = health_open(admin);
+        const struct weakness after = find_weakness(node);
+        uint32_t voter_count = 0;
+        for (uint32_t i = 0; i < health->members.count; i++)
+            voter_count += (health->members.items[i].roles & RAFT_VOTER) != 0;
+        bool is_healthy = health->figures.problem_count == 0 && voter_count > 1;
+        health_close(health);
+        if (is_healthy && before.voter_count && memcmp(&before, &after, sizeof before) == 0)
+            sim_violation(node->cluster, SIM_SAFETY,
+                          "node %u calls the cluster healthy, though group %" PRIu64
+                          " has only %" PRIu64 " running voters of %" PRIu64,
+                          node->host->number, before.group, before.running_count,
+                          before.voter_count);
+    }
+}

@@ -1,0 +1,190 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/sim/routers.h"
+
+#include "replica/link/link_tcp.h"
+#include "sim/world/nat.h"
+#include "skein/quic.h"
+
+#define RELAY_PORT 7400
+/* What Linux gives a UDP flow at first. */
+#define MAPPING_NS (30 * SECOND_NS)
+
+struct sim_routers {
+    struct replica_relays relays;
+    uint32_t router_count;
+    bool has_member_relay;
+    struct sim_host *relay_host; /* of the separate relay; may be NULL */
+    struct skein_key relay_key;
+    struct sim_event restart_event;
+    struct skein_addr listen[REPLICA_NODES_MAX];
+};
+
+/* ---- the separate relay, which runs until it is crashed ---- */
+
+static int
+relay_main(void *arg)
+{
+    struct sim_routers *routers = arg;
+    const struct skein_addr local = sim_host_addr(routers->relay_host->number, RELAY_PORT);
+    struct skein_quic_options options = {.reset_key = &routers->relay_key};
+    struct skein_quic_relay *relay;
+    struct skein_quic *quic;
+    int rc =
+        skein_tls_open(&options.tls, &(struct skein_tls_options){.key = &routers->relay_key}, NULL);
+    if (rc == 0)
+        rc = skein_quic_open(&quic, &local, &options);
+    if (rc == 0)
+        rc = skein_quic_relay_open(&relay, quic, NULL);
+    skein_assert(rc == 0);
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static void
+on_restart(struct sim_event *event)
+{
+    sim_host_start(event->owner);
+}
+
+static void
+add_separate_relay(struct sim_cluster *cluster, struct sim_routers *routers)
+{
+    static const uint8_t seed[SKEIN_KEY_SEED_BYTES] = "the relay";
+    int rc = skein_key_from_seed(&routers->relay_key, seed);
+    skein_assert(rc == 0);
+    struct sim_host *host = routers->relay_host = sim_host_add(&cluster->world, NULL);
+    host->main_fn = relay_main;
+    host->main_arg = routers;
+    routers->restart_event = (struct sim_event){.fire = on_restart, .owner = host};
+    routers->relays.list[routers->relays.count++] = (struct replica_peer){
+        .addr = sim_host_addr(host->number, RELAY_PORT), .key = routers->relay_key.public_key};
+    sim_host_start(host);
+}
+
+/* ---- the topology ---- */
+
+static void
+hide(struct sim_cluster *cluster, uint32_t number)
+{
+    struct sim_routers *routers = cluster->routers;
+    const struct sim_router_options options = {sim_chance(&cluster->world, 300), MAPPING_NS,
+                                               SIM_PEER_PORT};
+    bool shares_router = routers->router_count > 0 && sim_chance(&cluster->world, 200);
+    if (!shares_router)
+        routers->router_count = sim_nat_add_router(cluster->world.net, &options);
+    sim_nat_place(cluster->world.net, number, routers->router_count);
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++)
+        cluster->nodes[i].peers[number - 1].addr = (struct skein_addr){0};
+    sim_trace_text(&cluster->world.trace, number, "routers", "behind router %u%s",
+                   routers->router_count,
+                   !shares_router && options.is_symmetric ? ", which is symmetric" : "");
+}
+
+void
+sim_routers_open(struct sim_cluster *cluster)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    if (!plan->routers)
+        return;
+    struct sim_routers *routers = cluster->routers = mem_zalloc(sizeof *routers);
+    routers->has_member_relay = plan->seed % 3 != 0;
+    if (routers->has_member_relay)
+        routers->relays.list[routers->relays.count++] = (struct replica_peer){
+            .addr = sim_host_addr(1, SIM_PEER_PORT), .key = cluster->nodes[0].key};
+    /* An operator may remove node 1 permanently. */
+    if (plan->seed % 3 != 1 || plan->members || sim_plan_has_operator(plan))
+        add_separate_relay(cluster, routers);
+    for (uint32_t number = 1; number <= plan->node_count; number++) {
+        routers->listen[number - 1] = sim_host_addr(number, SIM_PEER_PORT);
+        if ((number > 1 || !routers->has_member_relay) && sim_chance(&cluster->world, 900))
+            hide(cluster, number);
+    }
+}
+
+void
+sim_routers_close(struct sim_cluster *cluster)
+{
+    if (!cluster->routers)
+        return;
+    sim_event_cancel(&cluster->world, &cluster->routers->restart_event);
+    mem_free(cluster->routers);
+    cluster->routers = NULL;
+}
+
+void
+sim_routers_on_link(const struct sim_node *node, struct link_tcp_options *link)
+{
+    const struct sim_cluster *cluster = node->cluster;
+    /* The operator tries its backups on a machine of its own. */
+    if (!cluster->routers || node->host->number > cluster->plan.node_count)
+        return;
+    link->relays = &cluster->routers->relays;
+    link->listen = &cluster->routers->listen[node->host->number - 1];
+    link->over_tcp = false;
+}
+
+bool
+sim_routers_is_only_relay(const struct sim_node *node)
+{
+    return node->cluster->routers && !node->cluster->routers->relay_host && node->host->number == 1;
+}
+
+/* ---- the faults ---- */
+
+void
+sim_routers_isolate(struct sim_cluster *cluster, uint32_t number, bool inbound, bool outbound)
+{
+    const struct sim_host *relay = cluster->routers ? cluster->routers->relay_host : NULL;
+    if (relay && inbound)
+        sim_net_block(cluster->world.net, relay->number, number, true);
+    if (relay && outbound)
+        sim_net_block(cluster->world.net, number, relay->number, true);
+}
+
+/* A router restarts, perhaps with a new address, or the machine is carried to another network. */
+bool
+sim_routers_disturb_nat(struct sim_node *node)
+{
+    struct sim_world *world = &node->cluster->world;
+    uint32_t router = sim_nat_router_of(world->net, node->host->number);
+    if (router == 0)
+        return false;
+    uint32_t other = (uint32_t)sim_draw(world, 1, node->cluster->routers->router_count);
+    if (other != router && sim_chance(world, 200))
+        sim_nat_place(world->net, node->host->number, other);
+    else
+        sim_nat_flush(world->net, router, sim_chance(world, 400));
+    return true;
+}
+
+bool
+sim_routers_disturb_relay(struct sim_cluster *cluster)
+{
+    struct sim_routers *routers = cluster->routers;
+    struct sim_world *world = &cluster->world;
+    if (!routers)
+        return false;
+    uint64_t span_ns = sim_faults_span_ns(cluster, 50 * MS_NS, 6 * SECOND_NS);
+    if (!routers->relay_host || (routers->has_member_relay && sim_chance(world, 300))) {
+        sim_node_crash(&cluster->nodes[0], true, span_ns);
+    } else if (routers->relay_host->state != SIM_HOST_UP) {
+        return false;
+    } else if (sim_chance(world, 300)) {
+        sim_host_pause(routers->relay_host, span_ns);
+    } else {
+        sim_host_crash(routers->relay_host, true);
+        sim_event_at(world, &routers->restart_event, world->now_ns + span_ns);
+    }
+    return true;
+}
+
+void
+sim_routers_heal(struct sim_cluster *cluster)
+{
+    struct sim_host *relay = cluster->routers ? cluster->routers->relay_host : NULL;
+    if (!relay)
+        return;
+    sim_event_cancel(&cluster->world, &cluster->routers->restart_event);
+    sim_host_resume(relay);
+    if (relay->state == SIM_HOST_DOWN)
+        sim_host_start(relay);
+}

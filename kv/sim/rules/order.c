@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/audit.h"
+#include "replica/txn/participant.h"
+#include "kv/sim/rules/record.h"
+#include "sim/world/raft_judge.h"
+
+/* The four rules of replica/order.h, its barriers, and what replica/outcome.h builds on them. */
+
+static uint64_t
+stamp_hash(struct order_stamp stamp)
+{
+    return rules_hash(rules_hash(stamp.origin, stamp.serial), stamp.term);
+}
+
+void
+order_on_queued(const struct rules_act *act)
+{
+    const struct request *request = act->subject;
+    if (request->kind == REPLICA_WRITE)
+        rules_set(act, KEY(FACT_STAMP, (uintptr_t)request),
+                  request->stamp.origin ? stamp_hash(request->stamp) : 0);
+}
+
+/* Rule 1. **Returns** whether the write has come with a stamp. */
+static bool
+check_unchanged(const struct rules_act *act, const struct request *request)
+{
+    uint64_t arrived = rules_get(act, KEY(FACT_STAMP, (uintptr_t)request));
+    if (arrived && arrived != stamp_hash(request->stamp))
+        rules_broken(act, "it has changed the stamp of a write that it relays");
+    return arrived != 0;
+}
+
+void
+order_on_forward(const struct rules_act *act)
+{
+    const struct request *request = act->subject;
+    if (request->kind != REPLICA_WRITE || check_unchanged(act, request) || request->keeps_stamp)
+        return;
+    const struct audit_replica replica = audit_replica_of(act->replica);
+    uint64_t term = request->stamp.term;
+    if (term && !sim_raft_judge_has_seen_leader(replica.cluster, replica.group, term))
+        rules_broken(act, "it stamps a write with term %" PRIu64 ", which has no leader", term);
+    if (request->inquiry.index > act->log->index && act->log->index > 0)
+        rules_broken(act, "an inquiry would skip index %" PRIu64 ", which no replica has applied",
+                     request->inquiry.index);
+}
+
+void
+order_on_proposed(const struct rules_act *act)
+{
+    const struct request *request = act->subject;
+    const struct order_stamp stamp = request->stamp;
+    uint64_t term = raft_term(act->replica->raft);
+    const struct rules_key highest = {FACT_SERIAL, act->log->key, term, stamp.origin};
+    bool may_be_late =
+        request->is_inquiry || (request->in_session && txn_is_request(request->command));
+    if (check_unchanged(act, request) && !may_be_late) {
+        if (stamp.term != term)
+            rules_broken(act, "it appends a write of term %" PRIu64 " in term %" PRIu64, stamp.term,
+                         term);
+        if (stamp.serial < rules_get(act, highest))
+            rules_broken(act, "it appends an abandoned write after a later one of its origin");
+    }
+    /* A write that has waited for a lock gets a new stamp, but is no later than those it passes. */
+    if (request->wait.order == 0)
+        rules_raise(act, highest, stamp.serial);
+    rules_raise(act, KEY(FACT_CARRIED_SERIAL, act->log->partition, stamp.origin), stamp.serial);
+}
+
+void
+order_on_doubt(const struct rules_act *act)
+{
+    const struct order_stamp *stamp = act->subject;
+    if (stamp->origin && act->number <= stamp->serial)
+        rules_broken(act, "it keeps the serial of a write whose outcome is unknown");
+}
+
+/* A child's generation shuts out the writes that were sent to its parent. */
+static bool
+has_seen_serial(const struct rules_act *act, uint64_t partition, const struct order_origin *origin)
+{
+    for (uint64_t at = partition + 1; at > 0; at = rules_get(act, KEY(FACT_PARENT, at - 1)))
+        if (rules_get(act, KEY(FACT_CARRIED_SERIAL, at - 1, origin->id)) >= origin->serial)
+            return true;
+    return false;
+}
+
+void
+order_on_bypass(const struct rules_act *act)
+{
+    const struct partition_map *map = act->rules->map;
+    /* An older node drops the stamps. */
+    if (!map || act->rules->has_recovered || act->rules->cluster->plan.upgrade)
+        return;
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (!partition_is_empty(map, one) && !has_seen_serial(act, one->id, act->subject))
+            rules_broken(act,
+                         "a write goes without a stamp, though partition %u could still "
+                         "append an abandoned one",
+                         one->id);
+}
+
+void
+order_on_void(const struct rules_act *act)
+{
+    uint64_t loaded =
+        rules_get(act, KEY(FACT_LOADED, act->log->key, act->replica->host->raft_id, act->boot));
+    if (act->number < loaded)
+        rules_broken(act, "it declares a write void without having executed index %" PRIu64,
+                     loaded);
+}

@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_RULES_RECORD_H
+#define SIM_RULES_RECORD_H
+
+#include <inttypes.h>
+
+#include "base/audit_act.h"
+#include "cluster/partition/map/map.h"
+#include "replica/audit.h"
+#include "replica/white_box.h"
+#include "kv/sim/cluster.h"
+
+/* What the judges of rules.h remember, and their entry points. */
+
+/* One Raft log. A recovery or a restore begins another. */
+struct rules_log {
+    uint64_t key;
+    uint32_t partition; /* or the number of a Raft group of the root */
+    /* As of the last entry that any replica has applied. */
+    uint64_t index;
+    uint32_t generation;
+    struct raft_config config;
+    struct replica_edition edition;
+};
+
+/* A fact is a number under a key of up to three numbers. It is 0 until it is set. */
+enum rules_fact {
+    FACT_ENTRY,      /* log, index: a hash of the entry */
+    FACT_EFFECT,     /* log, index: a hash of the counters after it */
+    FACT_APPLIED_NS, /* log, index: when it was first applied */
+    FACT_STATE,      /* log, index: a hash of the whole state */
+    FACT_LOADED,     /* log, Raft id, process: the index of the state that it has last loaded */
+    FACT_RUN_END,    /* log, node, run of history files: the last index */
+
+    FACT_QUEUED_NS,  /* request */
+    FACT_BARRIER_NS, /* log, node: when the latest barrier that it has passed began */
+
+    FACT_STAMP,          /* request: a hash of the stamp with which it has arrived */
+    FACT_SERIAL,         /* log, term, origin: the highest that was proposed */
+    FACT_CARRIED_SERIAL, /* partition, origin: the same in any term */
+
+    FACT_RECORD_NUMBER, /* log, number: the transaction that has got it */
+    FACT_FIRST_STEP,    /* log, number: the record was made by a transaction's first LOCK */
+    FACT_PREPARED,      /* transaction, partition, record number */
+    FACT_FROZEN,        /* transaction, partition: the index of the first FREEZE */
+    FACT_COMMITTED,     /* transaction, partition or RULES_ANYWHERE */
+    FACT_RELEASED,      /* transaction, partition: by its coordinator */
+    FACT_DECIDED,       /* transaction: its coordinator has sent COMMIT */
+    FACT_DOOMED,        /* transaction: one participant can never commit it */
+
+    FACT_MEMBER_UNTIL, /* log, node: the last change of members that has found it among them */
+
+    FACT_PARENT,         /* child: one more than its parent's number */
+    FACT_OWED,           /* child, aspect of splits.c: a hash, as of the parent's fence */
+    FACT_GOT,            /* child, aspect: the same of the child */
+    FACT_FENCED_SESSIONS /* first child, a hash of the parent's sessions since its fence */
+};
+#define RULES_ANYWHERE UINT64_MAX
+
+struct rules {
+    struct sim_cluster *cluster;
+    struct rules_slot *slots;
+    size_t used_count, slot_count;
+    struct rules_log *logs;
+    size_t log_count, log_capacity;
+    struct partition_map *map; /* the latest that the root has applied, or NULL */
+    /* A log has had a successor. A recovery applies entries that no judge sees. */
+    bool has_recovered;
+    int64_t clock_ahead_ms[REPLICA_NODES_MAX]; /* the most that each node's has ever been */
+    int64_t log_ahead_ms;                      /* the same of any log time */
+};
+
+/* An act, and what is known of its replica. */
+struct rules_act {
+    struct rules *rules;
+    const struct replica *replica;
+    struct rules_log *log; /* NULL without a replica, or if that belongs to a tool */
+    const void *subject;
+    uint64_t number;
+    uint32_t node;
+    uint64_t now_ns;
+    uint64_t boot; /* tells the node's processes apart */
+};
+
+/* ---- record.c ---- */
+
+uint64_t rules_hash(uint64_t hash, uint64_t word);
+uint64_t rules_hash_bytes(uint64_t hash, struct bytes data);
+/* rules_log_key - also of a replica that has no rules_log. */
+uint64_t rules_log_key(const struct replica *replica);
+/* rules_log_of - the newest log of @partition, or NULL. */
+const struct rules_log *rules_log_of(const struct rules *rules, uint32_t partition);
+
+struct rules_key {
+    enum rules_fact fact;
+    uint64_t a, b, c;
+};
+#define KEY(...) ((struct rules_key){__VA_ARGS__})
+
+uint64_t rules_get(const struct rules_act *act, struct rules_key key);
+void rules_set(const struct rules_act *act, struct rules_key key, uint64_t value);
+void rules_raise(const struct rules_act *act, struct rules_key key, uint64_t value);
+/* rules_agree - set a fact that is new. **Returns** false if it has another value. */
+bool rules_agree(const struct rules_act *act, struct rules_key key, uint64_t value);
+
+/* rules_broken - end the run. The message names the node and the Raft group. */
+void rules_broken(const struct rules_act *act, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* ---- the judges ---- */
+
+typedef void rules_judge(const struct rules_act *act);
+
+rules_judge copies_on_applied, copies_on_capture, copies_on_loaded, copies_on_record,
+    copies_on_replay, copies_on_feed;
+rules_judge freshness_on_queued, freshness_on_answer, freshness_on_vouch, freshness_on_mark,
+    freshness_on_retire, freshness_on_subscribe;
+rules_judge order_on_queued, order_on_forward, order_on_proposed, order_on_doubt, order_on_bypass,
+    order_on_void;
+rules_judge commit_on_locked, commit_on_froze, commit_on_commit, commit_on_abort, commit_on_forget,
+    commit_on_decide, commit_on_released;
+rules_judge clocks_on_time, clocks_on_proposed, clocks_on_suspect, clocks_on_depose;
+rules_judge placement_on_reconfigure;
+/* These two see only the first replica to apply an entry, and act->log as it was before. */
+rules_judge splits_on_applied, placement_on_applied;
+/* This one sees the map in which the split is still pending. */
+rules_judge splits_on_commit;
+
+#endif

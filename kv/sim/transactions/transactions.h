@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_TRANSACTIONS_H
+#define SIM_TRANSACTIONS_H
+
+#include "kv/machine/tap.h"
+#include "kv/sim/transactions/serial.h"
+#include "kv/sim/workload.h"
+
+/*
+ * With plan.transactions, the clients also work on many keys at once, without a {tag}. These keys
+ * lie in several partitions if there are any (docs/design/0012-simulator.md).
+ *
+ *   appends.c   appends and reads in every kind of transaction, checked by serial.c
+ *   wide.c      MSET, MGET, DEL, FLUSHDB, FLUSHALL and SWAPDB, on keys that must change as one
+ *   tokens.c    LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
+ *   flicker.c   two keys that come and go, of which one always exists
+ *   clock.c     a transaction's time, which must not go back
+ *   deadlines.c keys with one deadline, which must expire together
+ *   jobs.c      scripts that run in groups
+ *   order.c     pipelines, whose pushes and partitions must keep their order
+ *   crowd.c     short pipelines of several clients, which their node combines
+ *   abandoned.c writes that follow an UNKNOWN on the same connection
+ *   pipelines.c deep pipelines of everything that may share a commit; in every plan
+ *
+ * workload_bank.c and workload_queue.c spread their keys too.
+ */
+
+/* wide.c has the databases from this one on. */
+#define TRANSACTIONS_DB_MIN 12
+#define APPENDS_OPEN_COUNT 6
+
+/* The lists that are being appended to. A full one is replaced, so that reads stay short. */
+struct appends {
+    struct serial_history *history;
+    uint32_t key_count, audited_count;
+    uint32_t keys[APPENDS_OPEN_COUNT], lengths[APPENDS_OPEN_COUNT];
+};
+
+struct jobs {
+    int64_t answered_id; /* the highest that a client has received */
+};
+
+struct order {
+    struct kv_machine_tap
+        tap; /* of all nodes, unless they have that of kv/sim/commands/reference.c */
+    struct sim_cluster *cluster;
+    struct order_pipeline *pipeline; /* the one in flight, or NULL */
+};
+
+struct wide {
+    struct skein_linear_history *history;
+    uint32_t generation;        /* of the keys in database 0 */
+    uint32_t unknown_counts[3]; /* of the writes to each register */
+    uint32_t value_count;
+    bool flushes_all; /* nobody needs the other keys any more */
+};
+
+/* The state of one key space: the whole cluster's, or without an operator each Raft group's. */
+struct sim_transactions {
+    struct appends appends;
+    struct jobs jobs;
+    struct wide wide;
+    struct order order; /* only in the first key space */
+    bool has_tokens;
+    bool are_on;  /* of the first key space, for all */
+    bool are_due; /* and every node has been seen with their edition; only in the first too */
+    uint32_t flusher_count; /* clients between transactions_await_flush and its end */
+    uint64_t answered_count;
+    uint64_t eviction_count; /* of the keys of deadlines.c, by any replica; only in the first */
+};
+
+/* sim_transactions_open, sim_transactions_close - outside every machine. */
+void sim_transactions_open(struct sim_cluster *cluster);
+void sim_transactions_close(struct sim_cluster *cluster);
+/* sim_transactions_check - the histories, once the run has ended. */
+void sim_transactions_check(struct sim_cluster *cluster, FILE *report);
+/* sim_transactions_are_over - no replica has a lock, a record or a parked request. With @reports,
+ * one that has is a violation. */
+bool sim_transactions_are_over(struct sim_cluster *cluster, bool reports);
+uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
+/* sim_edition_is_held_back - no running replica has the edition of transactions yet. */
+bool sim_edition_is_held_back(const struct sim_cluster *cluster);
+/* sim_transactions_are_on - the plan has them, and every node has been seen with their edition. */
+bool sim_transactions_are_on(const struct sim_cluster *cluster);
+
+/* sim_transactions_spawn - start the fibers below on the clients' machine. */
+void sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope);
+/* sim_deadlines_on_applied - a replica has applied @batch, which may be an eviction. */
+void sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch);
+/* sim_order_on_applied - a replica has applied @command, which may hold steps of order.c. */
+void sim_order_on_applied(struct sim_cluster *cluster, const struct replica_command *command);
+/* sim_order_on_start - see that a node calls it, and give some seeds --ordered-pipelines. */
+void sim_order_on_start(struct sim_cluster *cluster, struct kv_node_options *options);
+/* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
+void sim_delivery_attach(struct kv_server *server);
+
+/* These run on a client that is connected. */
+
+/* transactions_turn - a few transactions without a pause. */
+void transactions_turn(struct sim_client *client);
+/* transactions_audit - read every key of the client's key space. False if that must be repeated. */
+bool transactions_audit(struct sim_client *client);
+
+/* transactions_await_flush - without a connection, after the client's last read. If it returns
+ * true, nobody needs any key, and transactions_flush must follow: a few turns with FLUSHALL. */
+bool transactions_await_flush(struct sim_client *client);
+void transactions_flush(struct sim_client *client);
+
+/* ---- within this folder ---- */
+
+struct sim_transactions *transactions_of(const struct sim_client *client);
+
+static inline uint32_t
+transactions_below(uint32_t limit)
+{
+    return (uint32_t)(skein_random() % limit);
+}
+
+/* transactions_connect - to @node, or with 0 to any. NULL if that fails. */
+struct kv_client *transactions_connect(const struct sim_cluster *cluster, uint32_t node);
+/* transactions_ask - NULL ends @words. **Returns** the reply's integer, or -1 without one. */
+int64_t transactions_ask(struct kv_client *client, const char *const *words);
+#define TRANSACTIONS_ASK(client, ...) \
+    transactions_ask(client, (const char *const[]){__VA_ARGS__, NULL})
+
+/* Fibers that run while the cluster (arg) has faults. */
+void flicker_main(void *arg);
+void churn_main(void *arg);
+
+/* transactions_pause_ns - @ns, or more in a large run, whose log must grow slower than it copies.
+ */
+static inline uint64_t
+transactions_pause_ns(const struct sim_cluster *cluster, uint64_t ns)
+{
+    return cluster->plan.large ? 40 * ns : ns;
+}
+void clock_main(void *arg);
+void order_main(void *arg);
+void crowd_main(void *arg);
+void abandoned_main(void *arg);
+void pipelines_main(void *arg);
+
+void appends_turn(struct workload_call *call);
+bool appends_audit(struct workload_call *call);
+void deadlines_turn(struct workload_call *call);
+void jobs_turn(struct workload_call *call);
+void wide_turn(struct workload_call *call);
+bool wide_audit(struct workload_call *call);
+void tokens_turn(struct workload_call *call);
+bool tokens_audit(struct workload_call *call);
+
+#endif

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Blocking commands. Each Raft group has a list that clients push numbered items to and pop from,
+ * mostly while it is empty. No item may be delivered twice. An acknowledged item may be missing
+ * from the list only if it was delivered, or if a pop whose result is not known can account for it.
+ *
+ * With plan.transactions there are several lists, and a pop takes from the first that has an item.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "kv/sim/transactions/transactions.h"
+
+#define TEXT_BYTES 24
+#define LISTS_MAX 3
+
+struct turn {
+    struct workload_call call;
+    struct sim_work_queue *queue;
+    char keys[LISTS_MAX][TEXT_BYTES];
+    uint32_t list_count, list; /* the latter for a push or an audit */
+    uint32_t began;            /* the queue's clock when the command was sent */
+};
+
+static void
+fail(struct turn *turn, const char *what, uint32_t number)
+{
+    struct sim_client *client = turn->call.client;
+    sim_violation(client->cluster, SIM_SAFETY, "the queue of group %u %s %u", client->group, what,
+                  number);
+}
+
+/* Returns NULL, after reporting it, if the reply is not an item that may have been pushed. */
+static struct sim_item *
+item_of(struct turn *turn, const struct kv_reply *reply)
+{
+    char text[TEXT_BYTES] = "";
+    if (reply->type == KV_REPLY_BULK && reply->text.count < sizeof text)
+        memcpy(text, reply->text.data, reply->text.count);
+    uint32_t number = (uint32_t)strtoul(text, NULL, 10);
+    if (number > 0 && number <= turn->queue->count && !turn->queue->items[number - 1].refused)
+        return &turn->queue->items[number - 1];
+    fail(turn, "holds what was never pushed: item", number);
+    return NULL;
+}
+
+/* Judges what @list held at some moment since the turn began. */
+static void
+check_contents(struct turn *turn, uint32_t list, const struct kv_reply *elements, size_t count)
+{
+    struct sim_work_queue *queue = turn->queue;
+    uint32_t now = ++queue->clock, latest_sent = 0, missing = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct sim_item *item = item_of(turn, &elements[i]);
+        if (!item)
+            return;
+        uint32_t number = (uint32_t)(item - queue->items) + 1;
+        if (item->seen == now || (item->popped && item->popped < turn->began))
+            fail(turn, "has a second copy of item", number);
+        else if (item->acknowledged && item->acknowledged < latest_sent)
+            fail(turn, "is out of order at item", number);
+        item->seen = now;
+        latest_sent = item->sent > latest_sent ? item->sent : latest_sent;
+    }
+    for (uint32_t i = 0; i < queue->count; i++) {
+        const struct sim_item *item = &queue->items[i];
+        missing += item->list == list && item->acknowledged && item->acknowledged < turn->began &&
+                   !item->popped && item->seen != now;
+    }
+    if (missing > queue->open_pops)
+        fail(turn, "has lost items:", missing - queue->open_pops);
+}
+
+static void
+push(struct turn *turn)
+{
+    struct sim_work_queue *queue = turn->queue;
+    struct sim_item *item = &queue->items[queue->count++];
+    char text[TEXT_BYTES];
+    snprintf(text, sizeof text, "%u", queue->count);
+    item->sent = turn->began;
+    item->list = (uint8_t)turn->list;
+    WORKLOAD_SEND(&turn->call, "RPUSH", turn->keys[turn->list], text);
+    enum workload_outcome outcome = workload_receive(&turn->call);
+    if (outcome == WORKLOAD_DONE)
+        item->acknowledged = ++queue->clock;
+    item->refused = outcome == WORKLOAD_REFUSED;
+    if (item->refused && (item->popped || item->seen))
+        fail(turn, "refused and yet holds item", (uint32_t)(item - queue->items) + 1);
+}
+
+static void
+pop(struct turn *turn)
+{
+    static const char *const timeouts[] = {"0.01", "0.05", "0.2"};
+    struct sim_work_queue *queue = turn->queue;
+    const struct kv_reply *reply = &turn->call.reply;
+    queue->open_pops++;
+    const char *words[LISTS_MAX + 3] = {"BLPOP"};
+    for (uint32_t i = 0; i < turn->list_count; i++)
+        words[1 + i] = turn->keys[i];
+    words[1 + turn->list_count] = timeouts[skein_random() % BASE_COUNT_OF(timeouts)];
+    workload_send(&turn->call, words);
+    enum workload_outcome outcome = workload_receive(&turn->call);
+    queue->open_pops -= outcome != WORKLOAD_UNKNOWN;
+    if (outcome != WORKLOAD_DONE)
+        return;
+    bool timed_out = reply->type != KV_REPLY_ARRAY || reply->element_count != 2;
+    struct sim_item *item = timed_out ? NULL : item_of(turn, &reply->elements[1]);
+    /* The lists before the item's were empty. */
+    for (uint32_t list = 0; list < (item ? item->list : turn->list_count); list++)
+        check_contents(turn, list, NULL, 0);
+    if (item && item->popped)
+        fail(turn, "delivered twice item", (uint32_t)(item - queue->items) + 1);
+    else if (item)
+        item->popped = ++queue->clock;
+}
+
+static bool
+audit(struct turn *turn)
+{
+    WORKLOAD_SEND(&turn->call, "LRANGE", turn->keys[turn->list], "0", "-1");
+    if (workload_receive(&turn->call) != WORKLOAD_DONE)
+        return false;
+    if (turn->call.client->level != REPLICA_STALE)
+        check_contents(turn, turn->list, turn->call.reply.elements, turn->call.reply.element_count);
+    return true;
+}
+
+static void
+begin_turn(struct turn *turn, struct sim_client *client)
+{
+    *turn = (struct turn){.queue = &client->cluster->queues[client->group]};
+    turn->began = ++turn->queue->clock;
+    workload_call_init(&turn->call, client);
+    turn->list_count = sim_transactions_are_on(client->cluster) ? LISTS_MAX : 1;
+    turn->list = turn->list_count > 1 ? (uint32_t)(skein_random() % LISTS_MAX) : 0;
+    for (uint32_t i = 0; i < turn->list_count; i++)
+        snprintf(turn->keys[i], TEXT_BYTES, "%.*squeue%u", (int)i, "++", client->group);
+}
+
+void
+workload_queue_turn(struct sim_client *client)
+{
+    struct turn turn;
+    begin_turn(&turn, client);
+    uint64_t dice = skein_random() % 10;
+    if (dice < 4 && turn.queue->count < SIM_QUEUE_ITEMS_MAX)
+        push(&turn);
+    else if (dice < 9)
+        pop(&turn);
+    else
+        (void)audit(&turn);
+    workload_call_deinit(&turn.call);
+}
+
+bool
+workload_queue_audit(struct sim_client *client)
+{
+    struct turn turn;
+    bool is_used = false; /* a cluster that is still being upgraded has no lists */
+    begin_turn(&turn, client);
+    for (uint32_t i = 0; i < turn.queue->count; i++)
+        is_used |= turn.queue->items[i].acknowledged > 0;
+    bool answered = true;
+    for (turn.list = 0; is_used && answered && turn.list < turn.list_count; turn.list++)
+        answered = audit(&turn);
+    workload_call_deinit(&turn.call);
+    return answered;
+}

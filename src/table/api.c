@@ -1,0 +1,439 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein/table.h: checks the limits and the caller's mistakes, which table/table.h only asserts. */
+#include "table/api.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/fiber/running.h"
+#include "core/process/plugin.h"
+#include "core/why.h"
+#include "skein/fiber.h"
+#include "table/cold.h"
+#include "table/compactor.h"
+#include "table/lmdb/lmdb_table.h"
+#include "table/memtable.h"
+#include "table/overlay.h"
+
+/* NOLINTBEGIN(misc-redundant-expression) */
+_Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == STORE_KEY_BYTES_MAX, "one limit");
+_Static_assert(SKEIN_TABLE_VALUE_BYTES_MAX == STORE_VALUE_BYTES_MAX, "one limit");
+/* NOLINTEND(misc-redundant-expression) */
+_Static_assert(sizeof(struct skein_bytes) == sizeof(struct bytes), "arrays of them are cast");
+
+struct skein_table_cursor {
+    uint64_t magic;
+    struct skein_table *table;
+    struct store_cursor *inner;
+    uint64_t version;
+    bool skips_values;
+};
+
+static const struct skein_local collector;
+
+void
+store_collect(struct skein_list *tables)
+{
+    if (fiber_is_running())
+        skein_local_set(&collector, tables);
+}
+
+struct skein_table *
+store_publish(struct store_table *store)
+{
+    struct skein_table *table = mem_alloc(sizeof(*table));
+    *table = (struct skein_table){.shard = skein_shard_current(), .store = store};
+    struct skein_list *tables = fiber_is_running() ? skein_local_get(&collector) : NULL;
+    if (tables)
+        list_push_back(tables, &table->link);
+    OBJECT_OPEN(table);
+    return table;
+}
+
+static int
+open_on_disk(struct store_table **out_store, const struct skein_table_options *options,
+             char out_why[SKEIN_WHY_BYTES_MAX])
+{
+#ifdef HAVE_LMDB
+    static struct plugin plugin = PLUGIN("lmdb", store_lmdb_plugin);
+    const struct store_lmdb_plugin *lmdb = plugin_load(&plugin, out_why, SKEIN_WHY_BYTES_MAX);
+    const struct store_lmdb_options own = {
+        .dir = options->dir, .locks = true, .memory_bytes_max = options->buffer_bytes};
+    return lmdb ? lmdb->open(out_store, &own, out_why) : -ENOTSUP;
+#else
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "this build has no tables on disk; leave `dir` NULL");
+    return -ENOTSUP;
+#endif
+}
+
+int
+skein_table_open(struct skein_table **out_table, const struct skein_table_options *options,
+                 char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct store_table *store = NULL;
+    char why[SKEIN_WHY_BYTES_MAX] = "out of memory";
+    int rc =
+        options && options->dir ? open_on_disk(&store, options, why) : store_memtable_open(&store);
+    if (rc == 0) {
+        if (!store->ops->disk)
+            store_compactor_attach(store);
+        *out_table = store_publish(store);
+        return 0;
+    }
+    if (out_why)
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
+    return why_report(rc, why);
+}
+
+/* **Returns** @rc. */
+static int
+note_failure(const struct skein_table *table, int rc)
+{
+    struct table_guard *guard = table->origin ? table->origin->guard : table->guard;
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND && guard && guard->failure == 0)
+        guard->failure = rc;
+    return rc;
+}
+
+static bool
+is_refused(const struct skein_table *table, const void *key, size_t key_bytes)
+{
+    struct table_guard *guard = table->guard;
+    const char *why = guard && guard->refusal ? guard->refusal(guard->arg, key, key_bytes) : NULL;
+    if (why)
+        guard->refused = why;
+    return why != NULL;
+}
+
+void
+skein_table_close(struct skein_table *table)
+{
+    if (!table)
+        return;
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    USAGE_REQUIRE(
+        table->user_count == 0,
+        "the table is in use; close its cursors and snapshots, and wait for its calls, first");
+    if (table->origin) {
+        table->store->ops->snapshot_release(table->snapshot);
+        table->origin->user_count--;
+    } else {
+        list_remove(&table->link);
+        table->store->ops->close(table->store);
+    }
+    OBJECT_CLOSE(table);
+    mem_free(table);
+}
+
+int
+skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
+                struct skein_bytes *out_value)
+{
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    const struct store_ops *ops = table->store->ops;
+    struct bytes value;
+    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
+        return -SKEIN_ENOTFOUND;
+    int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
+                           : ops->get(table->store, key, key_bytes, &value);
+    if (rc == 0)
+        *out_value = bytes_to_public(value);
+    return note_failure(table, rc);
+}
+
+int
+skein_table_read(struct skein_table *table, const void *key, size_t key_bytes, void *data,
+                 size_t count)
+{
+    OBJECT_CHECK(table);
+    struct skein_bytes value;
+    int rc = skein_table_get(table, key, key_bytes, &value);
+    if (rc != 0)
+        return rc;
+    if (value.count > 0 && count > 0)
+        memcpy(data, value.data, value.count < count ? value.count : count);
+    rc = (int)value.count;
+    skein_bytes_unref(&value);
+    return rc;
+}
+
+int
+skein_table_write(struct skein_table *table, const void *key, size_t key_bytes, const void *data,
+                  size_t count)
+{
+    OBJECT_CHECK(table);
+    return skein_table_put(table, key, key_bytes, skein_bytes_static(data, count));
+}
+
+int
+skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
+                struct skein_bytes value)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    if (is_refused(table, key ? key : "", key_bytes))
+        return -SKEIN_EINVALID;
+    table->version++;
+    struct store_table *store = table->store;
+    if (store->ops->put == memtable_put)
+        return note_failure(table,
+                            memtable_put_shared(store, key, key_bytes, bytes_of_public(value)));
+    return note_failure(table, store->ops->put(store, key, key_bytes, bytes_of_public(value)));
+}
+
+int
+skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
+        return -SKEIN_ENOTFOUND;
+    if (is_refused(table, key ? key : "", key_bytes))
+        return -SKEIN_EINVALID;
+    table->version++;
+    return note_failure(table, table->store->ops->remove(table->store, key, key_bytes));
+}
+
+void
+skein_table_clear(struct skein_table *table)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    if (is_refused(table, NULL, 0))
+        return;
+    table->version++;
+    table->store->ops->clear(table->store);
+}
+
+void
+skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats)
+{
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    const struct store_ops *ops = table->store->ops;
+    struct store_stats stats;
+    struct store_disk_stats disk = {0};
+    if (table->origin) {
+        *out_stats = table->stats;
+        return;
+    }
+    ops->stats(table->store, &stats);
+    if (ops->disk)
+        ops->disk->stats(table->store, &disk);
+    *out_stats = (struct skein_table_stats){.key_count = stats.key_count,
+                                            .data_bytes = stats.data_bytes,
+                                            .memory_bytes = stats.memory_bytes,
+                                            .file_bytes = disk.file_bytes,
+                                            .used_bytes = disk.used_bytes};
+}
+
+struct skein_table *
+skein_table_snapshot(struct skein_table *table)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    USAGE_REQUIRE(table->store->ops->snapshot_take,
+                  "the table is the scratch copy of a rehearsal; use its cursors instead");
+    struct skein_table *snapshot = store_publish(table->store);
+    snapshot->origin = table;
+    snapshot->snapshot = table->store->ops->snapshot_take(table->store);
+    skein_table_stats(table, &snapshot->stats);
+    table->user_count++;
+    return snapshot;
+}
+
+static void
+place(struct skein_table_cursor *cursor, const void *key, size_t key_bytes)
+{
+    const struct skein_table *table = cursor->table;
+    cursor->inner = table->store->ops->cursor_open(table->store, table->snapshot, key, key_bytes);
+    cursor->version = table->version;
+    cursor->skips_values = false;
+}
+
+struct skein_table_cursor *
+skein_table_cursor_open(struct skein_table *table, const void *key, size_t key_bytes)
+{
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    struct skein_table_cursor *cursor = mem_alloc(sizeof(*cursor));
+    OBJECT_OPEN(cursor);
+    cursor->table = table;
+    place(cursor, key, key_bytes);
+    table->user_count++;
+    return cursor;
+}
+
+void
+skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key, size_t key_bytes)
+{
+    OBJECT_CHECK(cursor);
+    OWNER_CHECK(cursor->table->shard);
+    /* The key may be a view that the old cursor gave. */
+    struct store_cursor *old = cursor->inner;
+    place(cursor, key, key_bytes);
+    cursor->table->store->ops->cursor_close(old);
+}
+
+int
+skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *out_key,
+                        struct skein_bytes *out_value)
+{
+    OBJECT_CHECK(cursor);
+    OWNER_CHECK(cursor->table->shard);
+    USAGE_REQUIRE(cursor->version == cursor->table->version,
+                  "the table was changed or persisted; seek again, or use a snapshot's cursor");
+    struct bytes key, value;
+    if (cursor->skips_values != !out_value) {
+        cursor->skips_values = !out_value;
+        (void)store_cursor_skip_values(cursor->table->store, cursor->inner, cursor->skips_values);
+    }
+    int rc = cursor->table->store->ops->cursor_next(cursor->inner, &key, &value);
+    if (rc == 0) {
+        *out_key = bytes_to_public(key);
+        if (out_value)
+            *out_value = bytes_to_public(value);
+    }
+    return note_failure(cursor->table, rc);
+}
+
+void
+skein_table_cursor_close(struct skein_table_cursor *cursor)
+{
+    if (!cursor)
+        return;
+    OBJECT_CHECK(cursor);
+    OWNER_CHECK(cursor->table->shard);
+    cursor->table->store->ops->cursor_close(cursor->inner);
+    cursor->table->user_count--;
+    OBJECT_CLOSE(cursor);
+    mem_free(cursor);
+}
+
+int
+skein_table_persist(struct skein_table *table, const void *note, size_t note_bytes)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    if (!table->store->ops->disk)
+        return -ENOTSUP;
+    if (note_bytes > SKEIN_TABLE_NOTE_BYTES_MAX)
+        return -SKEIN_ETOOBIG;
+    if (table->is_persisting)
+        return -SKEIN_EBUSY;
+    table->version++;
+    table->is_persisting = true;
+    table->user_count++;
+    int rc = table->store->ops->disk->persist(table->store, bytes_borrow(note, note_bytes));
+    table->user_count--;
+    table->is_persisting = false;
+    return rc;
+}
+
+int
+skein_table_note(struct skein_table *table, struct skein_bytes *out_note)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    const struct store_disk_ops *disk = table->store->ops->disk;
+    struct bytes note;
+    if (!disk)
+        return -SKEIN_ENOTFOUND;
+    int rc = disk->note(table->store, &note);
+    if (rc == 0)
+        *out_note = bytes_to_public(note);
+    return rc;
+}
+
+int
+skein_table_throttle(struct skein_table *table)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    const struct store_disk_ops *disk = table->store->ops->disk;
+    table->user_count++;
+    int rc = disk ? disk->slow_down(table->store) : 0;
+    table->user_count--;
+    return rc;
+}
+
+bool
+skein_table_is_full(struct skein_table *table)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    const struct store_disk_ops *disk = table->store->ops->disk;
+    return disk && disk->is_full(table->store);
+}
+
+void
+skein_table_warm(struct skein_table *table, const struct skein_bytes *keys, size_t key_count)
+{
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    const struct store_ops *ops = table->store->ops;
+    table->user_count++;
+    if (ops->disk && ops->disk->is_cold(table->store))
+        ops->disk->warm(table->store, (const struct bytes *)keys, key_count);
+    else if (ops->prefetch)
+        ops->prefetch(table->store, (const struct bytes *)keys, key_count);
+    table->user_count--;
+}
+
+void
+skein_table_allow_waits(struct skein_table *table)
+{
+    OBJECT_CHECK(table);
+    OWNER_CHECK(table->shard);
+    USAGE_REQUIRE(table->origin, "the table is not a snapshot; take one with skein_table_snapshot");
+    store_snapshot_may_wait(table->store, table->snapshot);
+}
+
+struct steps {
+    void (*step)(void *arg, struct skein_table *scratch, size_t index);
+    void *arg;
+    size_t count;
+};
+
+static void
+run_steps(void *arg, struct store_table *view)
+{
+    const struct steps *steps = arg;
+    struct table_guard guard = {0};
+    struct store_table *overlay;
+    if (store_overlay_open(&overlay, view) < 0)
+        return;
+    struct skein_table *scratch = store_publish(overlay);
+    scratch->guard = &guard;
+    for (size_t i = 0; i < steps->count && guard.failure == 0; i++) {
+        store_overlay_mark(overlay);
+        steps->step(steps->arg, scratch, i);
+        scratch->version++;
+        if (guard.failure == -SKEIN_EAGAIN)
+            guard.failure = store_overlay_undo(overlay);
+        else
+            store_overlay_keep(overlay);
+    }
+    skein_table_close(scratch);
+}
+
+void
+skein_table_rehearse(struct skein_table *table,
+                     void (*step)(void *arg, struct skein_table *scratch, size_t index), void *arg,
+                     size_t count)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    USAGE_NOT_NULL(step);
+    if (count == 0 || !store_is_cold(table->store))
+        return;
+    table->user_count++;
+    store_rehearse(table->store, run_steps, &(struct steps){step, arg, count}, true);
+    table->user_count--;
+}

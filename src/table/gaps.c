@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "table/gaps.h"
+
+#include <string.h>
+
+/* A look-up and a jump cost about as much as so many steps. */
+#define STEP_COUNT 8u
+
+static struct bytes
+view_of(const struct wire_writer *key)
+{
+    return bytes_borrow(key->data, key->count);
+}
+
+static void
+set_key(struct wire_writer *to, struct bytes key)
+{
+    to->count = 0;
+    wire_put_raw(to, key.data, key.count);
+}
+
+static int
+compare(struct bytes a, struct bytes b)
+{
+    size_t common = a.count < b.count ? a.count : b.count;
+    int order = common ? memcmp(a.data, b.data, common) : 0;
+    return order ? order : (a.count > b.count) - (a.count < b.count);
+}
+
+void
+store_gaps_clear(struct store_gaps *gaps)
+{
+    if (gaps->ranges)
+        gaps->ranges->ops->close(gaps->ranges);
+    gaps->ranges = NULL;
+}
+
+bool
+store_gap_run_add(struct store_gap_run *run, struct bytes key)
+{
+    if (++run->count < STEP_COUNT)
+        return false;
+    if (run->count == STEP_COUNT)
+        set_key(&run->first, key);
+    set_key(&run->last, key);
+    return run->count % STEP_COUNT == 0;
+}
+
+bool
+store_gaps_find(struct store_gaps *gaps, struct store_gap_run *run, struct bytes *out_key)
+{
+    struct store_table *ranges = gaps->ranges;
+    struct bytes key = view_of(&run->last), first, last;
+    if (!ranges)
+        return false;
+    struct store_cursor *cursor = ranges->ops->cursor_open(ranges, NULL, key.data, key.count);
+    bool is_found = ranges->ops->cursor_next(cursor, &last, &first) == 0 &&
+                    compare(first, key) <= 0 && compare(key, last) < 0;
+    if (is_found)
+        set_key(&run->target, last);
+    ranges->ops->cursor_close(cursor);
+    *out_key = view_of(&run->target);
+    return is_found;
+}
+
+/* Makes one gap that ends within @run a part of it. False if there is none. */
+static bool
+absorb_one(struct store_table *ranges, struct store_gap_run *run)
+{
+    struct bytes first, last;
+    struct store_cursor *cursor =
+        ranges->ops->cursor_open(ranges, NULL, run->first.data, run->first.count);
+    bool is_found = ranges->ops->cursor_next(cursor, &last, &first) == 0 &&
+                    compare(last, view_of(&run->last)) <= 0;
+    if (is_found) {
+        set_key(&run->target, last);
+        if (compare(first, view_of(&run->first)) < 0)
+            set_key(&run->first, first);
+    }
+    ranges->ops->cursor_close(cursor);
+    return is_found && ranges->ops->remove(ranges, run->target.data, run->target.count) == 0;
+}
+
+static void
+record(struct store_gaps *gaps, struct store_gap_run *run)
+{
+    if (!gaps->ranges && store_memtable_open(&gaps->ranges) < 0)
+        return;
+    struct store_table *ranges = gaps->ranges;
+    while (absorb_one(ranges, run))
+        continue;
+    (void)ranges->ops->put(ranges, run->last.data, run->last.count, view_of(&run->first));
+}
+
+void
+store_gap_run_end(struct store_gap_run *run, struct store_gaps *gaps)
+{
+    if (run->count < STEP_COUNT)
+        return;
+    if (run->count >= 2 * (uint64_t)STEP_COUNT)
+        record(gaps, run);
+    wire_writer_deinit(&run->first);
+    wire_writer_deinit(&run->last);
+    wire_writer_deinit(&run->target);
+}

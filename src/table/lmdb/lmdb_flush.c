@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* When the active level is frozen and written, and how writers are held back meanwhile. */
+#include "base/amount.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+#include "table/lmdb/lmdb_int.h"
+
+/* What is freed in one turn of the shard. */
+#define RECLAIM_NODES 64u
+/* How long each relieve takes when there is too much in memory and more is being written. */
+#define HOLD_BACK_NS UINT64_C(5000000)
+
+/* What was frozen is in the base: read from there from now on. */
+static int
+swap(struct lmdb_table *table, uint64_t root)
+{
+    int rc = lmdb_view_renew(table, root);
+    if (rc < 0)
+        return rc;
+    lmdb_level_unref(table->frozen);
+    table->frozen = NULL;
+    table->counts.flush_total++;
+    return 0;
+}
+
+static int
+write_frozen(struct lmdb_table *table, const struct bytes *note)
+{
+    struct store_disk_stats before;
+    uint64_t root = 0, added_bytes = amount_less(table->data_bytes, table->flushed.data_bytes);
+    table->flushed = (struct lmdb_rows){table->key_count, table->data_bytes};
+    table->base.ops->disk->stats(&table->base, &before);
+    int rc = note ? lmdb_shrink(table, *note, &root) : 0;
+    if (rc == 0)
+        rc = lmdb_write(table, note, added_bytes, &root);
+    if (rc < 0 || (rc = swap(table, root)) < 0)
+        return rc;
+    if (note)
+        table->persisted_root = root;
+    lmdb_waste_note_flush(table, &before);
+    return 0;
+}
+
+static int
+write_active(struct lmdb_table *table, const struct bytes *note)
+{
+    if (table->failure)
+        return table->failure;
+    skein_assert(!table->writing && !table->frozen);
+    if (!lmdb_level_is_empty(table->active)) {
+        table->frozen = table->active;
+        table->active = lmdb_level_new(table);
+        table->version++;
+    }
+    table->writing = true;
+    int rc = lmdb_env_begin_writing(table);
+    if (rc == 0)
+        rc = write_frozen(table, note);
+    if (rc < 0)
+        table->failure = rc;
+    else
+        lmdb_env_end_writing(table);
+    table->writing = false;
+    skein_wake_all(&table->written);
+    while (lmdb_levels_reclaim(table, RECLAIM_NODES))
+        skein_yield();
+    return rc;
+}
+
+int
+lmdb_persist(struct store_table *base, struct bytes note)
+{
+    skein_assert(note.count <= NOTE_BYTES_MAX);
+    struct lmdb_table *table = lmdb_table_of(base);
+    skein_shield(true);
+    table->persist_waits = table->writing;
+    while (table->writing)
+        (void)!skein_wait(&table->written, SKEIN_NEVER);
+    if (table->persist_waits)
+        skein_wake_all(&table->written); /* nobody runs before what is there now is frozen */
+    table->persist_waits = false;
+    int rc = write_active(table, &note);
+    lmdb_shrink_release(table);
+    skein_shield(false);
+    return rc;
+}
+
+/* Whoever changes the table is held here, so that it is as it was when a persist was called. */
+static int
+write_part(struct lmdb_table *table)
+{
+    int rc = write_active(table, NULL);
+    while (table->persist_waits)
+        (void)!skein_wait(&table->written, SKEIN_NEVER);
+    return rc;
+}
+
+/* Changes come faster than they are written: hold them back a little. */
+int
+lmdb_slow_down(struct store_table *base)
+{
+    struct lmdb_table *table = lmdb_table_of(base);
+    bool much = lmdb_level_memory_bytes(table->active) > table->memory_bytes_max;
+    if (much && table->writing) {
+        skein_shield(true);
+        (void)!skein_sleep(skein_deadline_in(HOLD_BACK_NS));
+        skein_shield(false);
+    }
+    return table->failure < 0 ? table->failure : much && !table->writing;
+}
+
+bool
+lmdb_is_full(const struct store_table *base)
+{
+    const struct lmdb_table *table = BASE_CONTAINER_OF(base, const struct lmdb_table, base);
+    /* Room is granted step by step, so that no change waits for a whole flush. */
+    double limit = (1 + table->progress) * (double)table->memory_bytes_max;
+    return table->writing && (double)lmdb_level_memory_bytes(table->active) >= limit;
+}
+
+int
+lmdb_relieve(struct store_table *base)
+{
+    struct lmdb_table *table = lmdb_table_of(base);
+    bool is_load = table->active->hides || table->view->root != table->persisted_root;
+    int rc = 0;
+    skein_shield(true);
+    if (!table->writing && is_load &&
+        lmdb_level_memory_bytes(table->active) > table->memory_bytes_max)
+        rc = write_part(table);
+    while (lmdb_is_full(base))
+        (void)!skein_wait(&table->written, SKEIN_NEVER);
+    skein_shield(false);
+    return rc < 0 ? rc : lmdb_slow_down(base);
+}

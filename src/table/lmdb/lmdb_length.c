@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A data file may be shorter than its last page says: LMDB does not write pages that a transaction
+ * took at the end and gave back itself, it only notes them as free. Any other page that is missing
+ * was cut off.
+ */
+#include <unistd.h>
+
+#include "skein/error.h"
+#include "table/lmdb/lmdb_int.h"
+
+/* LMDB's own tree of free pages: the number of a transaction to what it has set free. */
+#define FREE_TREE 0u
+
+/* How many of the free pages in @stored, a count and the numbers, are @first or behind. */
+static uint64_t
+count_from(MDB_val stored, size_t first)
+{
+    const size_t *numbers = stored.mv_data;
+    uint64_t found = 0;
+    if (stored.mv_size < sizeof(size_t) || stored.mv_size / sizeof(size_t) - 1 < numbers[0])
+        return 0;
+    for (size_t i = 1; i <= numbers[0]; i++)
+        found += numbers[i] >= first;
+    return found;
+}
+
+/* Each transaction is looked up by itself: to walk on to a page that is damaged ends the process.
+ */
+static int
+count_free(MDB_env *env, size_t first, uint64_t *out_count)
+{
+    MDB_txn *txn;
+    MDB_cursor *cursor;
+    MDB_val key = {0, NULL}, stored;
+    int rc = mdb_txn_begin(env, NULL, MDB_RDONLY, &txn);
+    if (rc)
+        return lmdb_code(rc);
+    rc = mdb_cursor_open(txn, FREE_TREE, &cursor);
+    if (rc) {
+        mdb_txn_abort(txn);
+        return lmdb_code(rc);
+    }
+    rc = mdb_cursor_get(cursor, &key, &stored, MDB_FIRST);
+    size_t number = rc == 0 && key.mv_size == sizeof(number) ? *(size_t *)key.mv_data : SIZE_MAX;
+    for (*out_count = 0; number <= mdb_txn_id(txn); number++) {
+        key = (MDB_val){sizeof(number), &number};
+        rc = mdb_cursor_get(cursor, &key, &stored, MDB_SET);
+        if (rc == 0)
+            *out_count += count_from(stored, first);
+        else if (rc != MDB_NOTFOUND)
+            break;
+    }
+    mdb_cursor_close(cursor);
+    mdb_txn_abort(txn);
+    return rc == MDB_NOTFOUND ? 0 : lmdb_code(rc);
+}
+
+int
+lmdb_length_check(MDB_env *env, uint64_t file_bytes)
+{
+    MDB_envinfo info;
+    MDB_stat stat_now;
+    int file, rc = mdb_env_info(env, &info);
+    if (rc == 0)
+        rc = mdb_env_stat(env, &stat_now);
+    if (rc == 0)
+        rc = mdb_env_get_fd(env, &file);
+    if (rc)
+        return lmdb_code(rc);
+    uint64_t page_count = (uint64_t)info.me_last_pgno + 1, free_count = 0;
+    uint64_t first = file_bytes / stat_now.ms_psize;
+    if (first >= page_count)
+        return 0;
+    /* Not a byte behind the end of a file can be read in a mapping: zeros can. */
+    if (ftruncate(file, (off_t)(page_count * stat_now.ms_psize)) < 0)
+        return -SKEIN_ECORRUPT;
+    rc = count_free(env, first, &free_count);
+    if (rc == 0 && free_count == page_count - first)
+        return 0;
+    /* As it was found, so that the next one is told, too. */
+    return ftruncate(file, (off_t)file_bytes) < 0 || rc == 0 ? -SKEIN_ECORRUPT : rc;
+}

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The real LMDB on a simulated disk. A transaction happens at one instant, like all work of helper
+ * threads there. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "core/backend.h"
+#include "table/lmdb/lmdb_int.h"
+
+/* All the nodes' tables share this process's address space. */
+#define MAP_BYTES ((size_t)1 << 30)
+
+/* LMDB wants a real directory, but only while it opens its files. */
+static int
+open_on(MDB_env *env, int file, unsigned flags)
+{
+    const char *parent = getenv("TMPDIR");
+    char dir[256], data[300], lock[300], target[64];
+    snprintf(dir, sizeof dir, "%.200s/skein-sim-XXXXXX", parent && parent[0] ? parent : "/tmp");
+    if (!mkdtemp(dir))
+        return errno;
+    snprintf(data, sizeof data, "%s/data.mdb", dir);
+    snprintf(lock, sizeof lock, "%s/lock.mdb", dir);
+    snprintf(target, sizeof target, "/proc/self/fd/%d", file);
+    int rc = symlink(target, data) < 0 ? errno : mdb_env_set_mapsize(env, MAP_BYTES);
+    if (rc == 0)
+        rc = mdb_env_open(env, dir, flags | MDB_NOSYNC, 0600);
+    unlink(data);
+    unlink(lock);
+    rmdir(dir);
+    return rc;
+}
+
+/* A simulated crash frees the node's own memory, but not LMDB's. */
+static void
+abandon(void *arg)
+{
+    struct lmdb_table *table = arg;
+    list_for_each (link, &table->views)
+        mdb_txn_abort(LIST_ENTRY(link, struct lmdb_view, link)->txn);
+    mdb_env_close(table->env);
+}
+
+int
+lmdb_open_simulated(struct lmdb_table *table, unsigned flags)
+{
+    char path[512];
+    snprintf(path, sizeof path, "%.500s/data.mdb", table->dir);
+    int file = table->simulator->ops->file_acquire(table->simulator, path, abandon, table);
+    if (file < 0)
+        return -file;
+    int rc = open_on(table->env, file, flags);
+    /* As a node's failure, this would look like a bug of the simulated program. */
+    if (rc != 0) {
+        fprintf(stderr, "cannot open LMDB in $TMPDIR or /tmp: %s\n", mdb_strerror(rc));
+        base_die(__FILE__, __LINE__, "the simulator cannot open an LMDB environment");
+    }
+    return 0;
+}

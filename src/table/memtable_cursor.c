@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/mem.h"
+#include "skein/error.h"
+#include "table/lend.h"
+#include "table/memtable.h"
+
+#define AHEAD_COUNT 8u
+
+struct store_cursor {
+    struct memtable *table;
+    struct node *root; /* of a snapshot: referenced; NULL: the current version */
+    uint64_t version;  /* of the current version when it was opened */
+    size_t depth;      /* levels above the leaf */
+    bool is_draining;  /* it owns the branches on its path, and drops the children behind it */
+    bool has_left_leaf;
+    const struct node *nodes[NODE_DEPTH_MAX];
+    size_t at[NODE_DEPTH_MAX]; /* of the leaf: the next entry to give; of branches: where we are */
+    uint8_t unpacked[RECORD_UNPACKED_BYTES];
+};
+
+static void
+descend_first(struct store_cursor *cursor, struct node **slot)
+{
+    while (!(*slot)->is_leaf) {
+        const struct node *node = cursor->is_draining ? memtable_own(cursor->table, slot) : *slot;
+        skein_assert(cursor->depth < NODE_DEPTH_MAX - 1);
+        cursor->nodes[cursor->depth] = node;
+        cursor->at[cursor->depth++] = 0;
+        slot = &node_children(node)[0];
+    }
+    cursor->nodes[cursor->depth] = *slot;
+    cursor->at[cursor->depth] = 0;
+}
+
+struct store_cursor *
+memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
+                     size_t key_bytes)
+{
+    struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
+    struct store_cursor *cursor = mem_alloc(sizeof(*cursor));
+    skein_assert(!snapshot || snapshot->table == table);
+    cursor->table = table;
+    cursor->root = snapshot ? snapshot->root : NULL;
+    cursor->version = table->version;
+    cursor->depth = 0;
+    cursor->is_draining = cursor->has_left_leaf = false;
+    skein_assert(!snapshot || snapshot->root);
+    if (snapshot)
+        cursor->root->refs++;
+    table->cursor_count++;
+
+    bool found;
+    const struct node *node = snapshot ? snapshot->root : table->root;
+    while (!node->is_leaf) {
+        skein_assert(cursor->depth < NODE_DEPTH_MAX - 1);
+        size_t at = node_child_index(node, key, key_bytes);
+        cursor->nodes[cursor->depth] = node;
+        cursor->at[cursor->depth++] = at;
+        node = node_children(node)[at];
+    }
+    cursor->nodes[cursor->depth] = node;
+    cursor->at[cursor->depth] = node_search(node, 0, key, key_bytes, &found);
+    return cursor;
+}
+
+struct store_cursor *
+memtable_cursor_drain(struct store_snapshot *snapshot)
+{
+    skein_assert(snapshot->root);
+    struct store_cursor *cursor = mem_alloc(sizeof(*cursor));
+    *cursor = (struct store_cursor){
+        .table = snapshot->table, .root = snapshot->root, .is_draining = true};
+    snapshot->root = NULL;
+    cursor->table->cursor_count++;
+    descend_first(cursor, &cursor->root);
+    return cursor;
+}
+
+/* If the node was replaced meanwhile, it is freed now, while its records are in the processor's
+ * cache. Otherwise it belongs to the current version alone again, and a write need not clone it. */
+static void
+drop_behind(struct memtable *table, struct node **slot)
+{
+    memtable_node_drop(table, *slot);
+    *slot = NULL;
+    memtable_reclaim(table, 1);
+}
+
+/* For a long walk. Nearly every record misses the TLB, and the processor overlaps the walks of its
+ * page tables only for prefetches that come close together. */
+static void
+prefetch_leaf(struct store_cursor *cursor)
+{
+    const struct node *leaf = cursor->nodes[cursor->depth];
+    const struct node *branch = cursor->nodes[cursor->depth - 1];
+    size_t next = cursor->at[cursor->depth - 1] + 1;
+    if (!cursor->has_left_leaf) {
+        cursor->has_left_leaf = true;
+        return;
+    }
+    if (next < branch->count)
+        mem_prefetch(node_children(branch)[next], NODE_LEAF_BYTES_MAX);
+    for (size_t i = 0; i < leaf->count; i++)
+        mem_prefetch(node_records(leaf)[i], MEM_LINE_BYTES * 3 / 4);
+}
+
+/* Go on to the next leaf; false: that was the last. */
+static bool
+next_leaf(struct store_cursor *cursor)
+{
+    while (cursor->depth > 0) {
+        cursor->depth--;
+        const struct node *branch = cursor->nodes[cursor->depth];
+        size_t at = cursor->at[cursor->depth] + 1;
+        if (cursor->is_draining)
+            drop_behind(cursor->table, &node_children(branch)[at - 1]);
+        if (at >= branch->count)
+            continue;
+        cursor->at[cursor->depth++] = at;
+        descend_first(cursor, &node_children(branch)[at]);
+        prefetch_leaf(cursor);
+        return true;
+    }
+    return false;
+}
+
+/* Records lie anywhere: a later one comes into the cache while the caller is at entry @at. */
+static inline __attribute__((always_inline)) void
+prefetch_ahead(const struct store_cursor *cursor, const struct node *leaf, size_t at)
+{
+    /* Each line costs memory bandwidth, and neighbours tend to have one size. */
+    const struct record *own = node_records(leaf)[at];
+    size_t ahead = at + AHEAD_COUNT, bytes = (size_t)2 * MEM_LINE_BYTES;
+    if (record_is_packed(own))
+        bytes = sizeof(*own) + own->key_bytes + own->stored_bytes;
+    if (ahead < leaf->count)
+        mem_prefetch(node_records(leaf)[ahead], bytes);
+    if (cursor->depth == 0)
+        return;
+    const struct node *branch = cursor->nodes[cursor->depth - 1];
+    size_t next_at = cursor->at[cursor->depth - 1] + 1;
+    if (next_at == branch->count)
+        return;
+    const struct node *next = node_children(branch)[next_at];
+    if (at == 0)
+        mem_prefetch(next, NODE_LEAF_BYTES_MAX);
+    else if (ahead >= leaf->count && ahead - leaf->count < next->count)
+        mem_prefetch(node_records(next)[ahead - leaf->count], bytes);
+}
+
+int
+memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    skein_assert(cursor->root || cursor->version == cursor->table->version);
+    const struct node *leaf = cursor->nodes[cursor->depth];
+    while (!leaf->is_leaf || cursor->at[cursor->depth] >= leaf->count) {
+        if (!next_leaf(cursor))
+            return -SKEIN_ENOTFOUND;
+        leaf = cursor->nodes[cursor->depth];
+    }
+    size_t at = cursor->at[cursor->depth]++;
+    const struct record *record = node_records(leaf)[at];
+    prefetch_ahead(cursor, leaf, at);
+    /* Field by field, because a struct that passes through the stack stalls on its own stores. */
+    out_key->buf = out_value->buf = NULL;
+    out_key->data = record_key(record);
+    out_key->count = record_key_bytes(record);
+    if (record_is_packed(record)) {
+        out_value->data = cursor->unpacked;
+        out_value->count = record_unpack(record, cursor->unpacked);
+    } else {
+        out_value->data = record_large_value(record).data;
+        out_value->count = record_large_value(record).count;
+    }
+    return 0;
+}
+
+void
+memtable_cursor_close(struct store_cursor *cursor)
+{
+    if (!cursor)
+        return;
+    cursor->table->cursor_count--;
+    if (cursor->root)
+        memtable_node_drop(cursor->table, cursor->root);
+    mem_free(cursor);
+}
+
+bool
+store_can_lend(const struct store_table *from, const struct store_table *to)
+{
+    return from->ops->cursor_next == memtable_cursor_next && to->ops->put == memtable_put;
+}
+
+void
+store_lend_row(struct store_cursor *cursor, struct store_table *to)
+{
+    struct memtable *table = BASE_CONTAINER_OF(to, struct memtable, base);
+    table->offered = NULL;
+    if (!cursor)
+        return;
+    if (!table->lender) {
+        table->lender = cursor->table;
+        table->lender->cursor_count++; /* its old records may live on, as under a cursor */
+    }
+    skein_assert(table->lender == cursor->table && table != cursor->table &&
+                 !cursor->table->lender);
+    table->offered = node_records(cursor->nodes[cursor->depth])[cursor->at[cursor->depth] - 1];
+}

@@ -1,0 +1,662 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "table/overlay.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/wire.h"
+#include "skein/error.h"
+#include "table/gaps.h"
+
+/* A row of `written` hides the base's, and so does one of `removed`. */
+struct layer {
+    struct store_table *written, *removed;
+    bool cleared; /* the whole base is hidden */
+};
+
+/* Beyond this many undos, a row is recorded only once, so that they do not outgrow the data. */
+#define REPEATED_UNDOS_MAX 256u
+/* Of a value that is copied from a read-only base for an edit. */
+#define COPIED_BYTES_MAX ((size_t)64 << 10)
+
+/* How to take one change back. Its key and the bytes of a patch are in the journal's text. */
+struct undo {
+    enum { UNDO_REMOVE, UNDO_PUT, UNDO_PATCH, UNDO_CLEAR } kind;
+    struct store_table *table;
+    size_t key_begin, key_bytes;
+    union {
+        struct bytes value;
+        struct {
+            size_t value_bytes, offset, count, text_begin;
+        } patch;
+        struct layer layer;
+    };
+};
+
+struct journal {
+    struct undo *undos;
+    size_t count, capacity;
+    struct wire_writer text;
+};
+
+struct overlay {
+    struct store_table table;
+    struct store_table *base;
+    struct layer layer;
+    struct store_gaps gaps; /* in the base */
+    int failure;            /* of clear, which cannot return it */
+
+    uint64_t row_count; /* the keyspace learns from it whether a put has added a key */
+
+    struct journal of_base;   /* since the overlay was opened */
+    struct journal of_layer;  /* since the mark */
+    struct journal *edited;   /* its last undo is that of the last edit; NULL: that needs none */
+    struct store_table *kept; /* keys of `written` that of_layer restores whole; may be NULL */
+    bool marked;
+    bool was_empty; /* the layer, at the mark; emptying it then takes all its changes back */
+    uint64_t marked_row_count;
+    size_t marked_base_count;
+
+    uint64_t bytes_max; /* 0: no limit */
+    bool is_full;
+    uint64_t undo_bytes;        /* of the values and layers that only of_layer holds */
+    uint64_t extended_bytes;    /* what edits have added to values of the base */
+    uint64_t copied_bytes;      /* what the edits of the base would take as copies */
+    struct store_table *copied; /* their keys, each with its u64 part of that; may be NULL */
+};
+
+struct side {
+    struct store_table *table;
+    struct store_cursor *cursor;
+    struct bytes key, value;
+    bool taken, ended;
+};
+
+struct merge {
+    struct overlay *overlay;
+    struct side own, base;
+};
+
+static struct overlay *
+overlay_of(struct store_table *table)
+{
+    return BASE_CONTAINER_OF(table, struct overlay, table);
+}
+
+static void
+close_layer(struct layer *layer)
+{
+    if (layer->written)
+        layer->written->ops->close(layer->written);
+    if (layer->removed)
+        layer->removed->ops->close(layer->removed);
+}
+
+static int
+open_layer(struct layer *layer, bool cleared)
+{
+    *layer = (struct layer){.cleared = cleared};
+    int rc = store_memtable_open(&layer->written);
+    if (rc == 0)
+        rc = store_memtable_open(&layer->removed);
+    if (rc < 0)
+        close_layer(layer);
+    return rc;
+}
+
+static uint64_t
+table_bytes(struct store_table *table)
+{
+    struct store_stats stats = {0};
+    if (table)
+        table->ops->stats(table, &stats);
+    return stats.memory_bytes;
+}
+
+static uint64_t
+layer_bytes(const struct layer *layer)
+{
+    return table_bytes(layer->written) + table_bytes(layer->removed);
+}
+
+/* Its arrays double. */
+static uint64_t
+journal_bytes(const struct journal *journal)
+{
+    return 2 * (journal->count * sizeof(struct undo) + journal->text.count);
+}
+
+uint64_t
+store_overlay_bytes(struct store_table *table)
+{
+    const struct overlay *overlay = overlay_of(table);
+    return layer_bytes(&overlay->layer) + table_bytes(overlay->kept) + overlay->undo_bytes +
+           journal_bytes(&overlay->of_layer) + journal_bytes(&overlay->of_base) +
+           overlay->copied_bytes;
+}
+
+uint64_t
+store_overlay_growth(struct store_table *table)
+{
+    const struct overlay *overlay = overlay_of(table);
+    return table_bytes(overlay->layer.written) + overlay->extended_bytes;
+}
+
+void
+store_overlay_limit(struct store_table *table, uint64_t bytes_max)
+{
+    overlay_of(table)->bytes_max = bytes_max;
+    overlay_of(table)->is_full = false;
+}
+
+static bool
+has_room(struct overlay *overlay, uint64_t bytes)
+{
+    if (overlay->bytes_max && !overlay->is_full)
+        overlay->is_full = store_overlay_bytes(&overlay->table) + bytes > overlay->bytes_max;
+    return !overlay->is_full;
+}
+
+/* A value that is edited gets a quarter more room when it is copied. */
+static uint64_t
+copy_bytes(size_t value_bytes)
+{
+    return value_bytes + value_bytes / 4;
+}
+
+/* An edit of the base is made in place here. A replica whose table is on disk, or is being saved,
+ * copies the value instead, once for each key. */
+static int
+count_copy(struct overlay *overlay, const void *key, size_t key_bytes, size_t value_bytes)
+{
+    struct bytes counted = {0};
+    if (!overlay->bytes_max)
+        return 0;
+    if (!overlay->copied && store_memtable_open(&overlay->copied) < 0)
+        return -SKEIN_ENOMEM;
+    uint64_t before = 0, bytes = copy_bytes(value_bytes);
+    if (overlay->copied->ops->get(overlay->copied, key, key_bytes, &counted) == 0)
+        before = wire_load(counted.data, 8);
+    bytes_unref(&counted);
+    if (!has_room(overlay, bytes > before ? bytes - before : 0))
+        return -SKEIN_ENOMEM;
+    if (bytes <= before)
+        return 0;
+    overlay->copied_bytes += bytes - before;
+    return overlay->copied->ops->put(overlay->copied, key, key_bytes,
+                                     bytes_borrow(&bytes, sizeof(bytes)));
+}
+
+static bool
+is_hidden(const struct overlay *overlay, const void *key, size_t key_bytes)
+{
+    struct store_table *removed = overlay->layer.removed;
+    struct bytes value = {0};
+    bool hidden = overlay->layer.cleared || removed->ops->get(removed, key, key_bytes, &value) == 0;
+    bytes_unref(&value);
+    return hidden;
+}
+
+static int
+get_from_base(struct overlay *overlay, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    struct store_table *base = overlay->base;
+    if (is_hidden(overlay, key, key_bytes))
+        return -SKEIN_ENOTFOUND;
+    return base->ops->get(base, key, key_bytes, out_value);
+}
+
+static int
+overlay_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *written = overlay->layer.written;
+    if (overlay->is_full)
+        return -SKEIN_ENOMEM;
+    int rc =
+        overlay->failure ? overlay->failure : written->ops->get(written, key, key_bytes, out_value);
+    return rc == -SKEIN_ENOTFOUND ? get_from_base(overlay, key, key_bytes, out_value) : rc;
+}
+
+static struct undo *
+add_undo(struct journal *journal, struct store_table *table, const void *key, size_t key_bytes)
+{
+    mem_grow(&journal->undos, &journal->capacity, journal->count, sizeof(struct undo));
+    struct undo *undo = &journal->undos[journal->count++];
+    *undo = (struct undo){.table = table, .key_begin = journal->text.count, .key_bytes = key_bytes};
+    wire_put_raw(&journal->text, key, key_bytes);
+    return undo;
+}
+
+static bool
+needs_undo(const struct overlay *overlay, struct store_table *table, const void *key,
+           size_t key_bytes)
+{
+    struct store_table *kept = table == overlay->layer.written ? overlay->kept : NULL;
+    struct bytes mark = {0};
+    bool is_kept = kept && kept->ops->get(kept, key, key_bytes, &mark) == 0;
+    bytes_unref(&mark);
+    return overlay->marked && !overlay->was_empty && !is_kept;
+}
+
+static void
+forget_kept(struct overlay *overlay)
+{
+    if (overlay->kept)
+        overlay->kept->ops->close(overlay->kept);
+    overlay->kept = NULL;
+}
+
+static void
+record(struct overlay *overlay, struct store_table *table, const void *key, size_t key_bytes)
+{
+    if (!needs_undo(overlay, table, key, key_bytes))
+        return;
+    struct undo *undo = add_undo(&overlay->of_layer, table, key, key_bytes);
+    undo->kind = table->ops->get(table, key, key_bytes, &undo->value) == 0 ? UNDO_PUT : UNDO_REMOVE;
+    overlay->undo_bytes += undo->value.count;
+    /* Without memory for this, the row is only recorded again. */
+    if (overlay->of_layer.count > REPEATED_UNDOS_MAX && table == overlay->layer.written &&
+        (overlay->kept || store_memtable_open(&overlay->kept) == 0))
+        (void)overlay->kept->ops->put(overlay->kept, key, key_bytes, (struct bytes){0});
+}
+
+static int
+copy_from_base(struct overlay *overlay, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    int rc = get_from_base(overlay, key, key_bytes, out_value);
+    if (rc < 0)
+        return rc;
+    if (out_value->count > COPIED_BYTES_MAX)
+        return -SKEIN_ENOMEM;
+    return overlay->table.ops->put(&overlay->table, key, key_bytes,
+                                   bytes_borrow(out_value->data, out_value->count));
+}
+
+static int
+overlay_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+             uint8_t **out_data)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *holder = overlay->layer.written;
+    struct bytes old = {0};
+    int rc = holder->ops->get(holder, key, key_bytes, &old);
+    if (rc == -SKEIN_ENOTFOUND && !overlay->base->ops->edit)
+        rc = copy_from_base(overlay, key, key_bytes, &old);
+    overlay->edited = needs_undo(overlay, holder, key, key_bytes) ? &overlay->of_layer : NULL;
+    if (rc == -SKEIN_ENOTFOUND) {
+        rc = get_from_base(overlay, key, key_bytes, &old);
+        holder = overlay->base;
+        overlay->edited = &overlay->of_base;
+    }
+    size_t old_bytes = old.count;
+    bytes_unref(&old);
+    skein_assert(value_bytes >= old_bytes || !overlay->edited);
+    if (rc == 0 && holder == overlay->base)
+        rc = count_copy(overlay, key, key_bytes, value_bytes);
+    else if (rc == 0 && value_bytes >= old_bytes &&
+             !has_room(overlay, copy_bytes(value_bytes) - old_bytes))
+        rc = -SKEIN_ENOMEM;
+    if (rc == 0)
+        rc = holder->ops->edit(holder, key, key_bytes, value_bytes, out_data);
+    if (rc == 0 && holder == overlay->base)
+        overlay->extended_bytes += value_bytes - old_bytes;
+    if (rc == 0 && overlay->edited) {
+        struct undo *undo = add_undo(overlay->edited, holder, key, key_bytes);
+        undo->kind = UNDO_PATCH;
+        undo->patch.value_bytes = old_bytes;
+        undo->patch.offset = undo->patch.count = undo->patch.text_begin = 0;
+    }
+    return rc;
+}
+
+/* Only a row of its own, whose changes need not be recorded. */
+static uint8_t *
+overlay_peek(struct store_table *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *written = overlay->layer.written;
+    if (overlay->is_full || overlay->failure || needs_undo(overlay, written, key, key_bytes))
+        return NULL;
+    return written->ops->peek(written, key, key_bytes, out_value_bytes);
+}
+
+/* Each range is an undo of its own, which shares the key of the one before it. */
+static void
+overlay_preserve(struct store_table *table, const uint8_t *data, size_t offset, size_t count)
+{
+    struct journal *journal = overlay_of(table)->edited;
+    if (!journal)
+        return;
+    struct undo last = journal->undos[journal->count - 1];
+    if (offset >= last.patch.value_bytes)
+        return;
+    struct undo *undo = add_undo(journal, last.table, NULL, 0);
+    *undo = last;
+    undo->patch.text_begin = journal->text.count;
+    undo->patch.offset = offset;
+    undo->patch.count =
+        count < last.patch.value_bytes - offset ? count : last.patch.value_bytes - offset;
+    wire_put_raw(&journal->text, data + offset, undo->patch.count);
+}
+
+static int
+overlay_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *written = overlay->layer.written;
+    struct bytes old = {0};
+    if (!has_room(overlay, key_bytes + value.count))
+        return -SKEIN_ENOMEM;
+    if (overlay->failure)
+        return overlay->failure;
+    struct store_stats before, after;
+    record(overlay, written, key, key_bytes);
+    written->ops->stats(written, &before);
+    int rc = written->ops->put(written, key, key_bytes, value);
+    written->ops->stats(written, &after);
+    if (rc < 0 || after.key_count == before.key_count)
+        return rc;
+    rc = get_from_base(overlay, key, key_bytes, &old);
+    bytes_unref(&old);
+    overlay->row_count += rc == -SKEIN_ENOTFOUND;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+static int
+overlay_remove(struct store_table *table, const void *key, size_t key_bytes)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *written = overlay->layer.written, *removed = overlay->layer.removed;
+    struct bytes value = {0};
+    if (!has_room(overlay, key_bytes))
+        return -SKEIN_ENOMEM;
+    record(overlay, written, key, key_bytes);
+    int own = written->ops->remove(written, key, key_bytes);
+    if (own < 0 && own != -SKEIN_ENOTFOUND)
+        return own;
+    int rc = get_from_base(overlay, key, key_bytes, &value);
+    bytes_unref(&value);
+    overlay->row_count -= own == 0 || rc == 0;
+    if (rc < 0)
+        return rc == -SKEIN_ENOTFOUND ? own : rc;
+    record(overlay, removed, key, key_bytes);
+    return removed->ops->put(removed, key, key_bytes, (struct bytes){0});
+}
+
+static void
+overlay_clear(struct store_table *table)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct layer empty;
+    int rc = open_layer(&empty, true);
+    if (rc < 0) {
+        overlay->failure = rc;
+        return;
+    }
+    if (overlay->marked) {
+        struct undo *undo = add_undo(&overlay->of_layer, NULL, NULL, 0);
+        undo->kind = UNDO_CLEAR;
+        undo->layer = overlay->layer;
+        overlay->undo_bytes += layer_bytes(&overlay->layer);
+    } else {
+        close_layer(&overlay->layer);
+    }
+    forget_kept(overlay);
+    overlay->layer = empty;
+    overlay->row_count = 0;
+}
+
+static void
+overlay_stats(struct store_table *table, struct store_stats *out_stats)
+{
+    *out_stats = (struct store_stats){.key_count = overlay_of(table)->row_count};
+}
+
+static struct store_cursor *
+overlay_cursor_open(struct store_table *table, struct store_snapshot *snapshot, const void *key,
+                    size_t key_bytes)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct store_table *written = overlay->layer.written, *base = overlay->base;
+    struct merge *merge = mem_alloc(sizeof(*merge));
+    skein_assert(!snapshot);
+    *merge = (struct merge){
+        .overlay = overlay,
+        .own = {written, written->ops->cursor_open(written, NULL, key, key_bytes), .taken = true},
+        .base = {base, base->ops->cursor_open(base, NULL, key, key_bytes), .taken = true,
+                 .ended = overlay->layer.cleared}};
+    return (struct store_cursor *)merge;
+}
+
+/* A side moves only at the call after its row was returned, because that row is a view. */
+static int
+advance(struct side *side)
+{
+    if (!side->taken || side->ended)
+        return 0;
+    int rc = side->table->ops->cursor_next(side->cursor, &side->key, &side->value);
+    side->ended = rc < 0;
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+static int
+compare(struct bytes a, struct bytes b)
+{
+    size_t common = a.count < b.count ? a.count : b.count;
+    int order = common ? memcmp(a.data, b.data, common) : 0;
+    return order ? order : (a.count > b.count) - (a.count < b.count);
+}
+
+/* The base is at a hidden row. If more of them are known to follow, it goes on from the last. */
+static void
+skip_hidden(struct merge *merge, struct store_gap_run *run)
+{
+    struct side *base = &merge->base;
+    struct bytes target;
+    if (!store_gap_run_add(run, base->key) || !store_gaps_find(&merge->overlay->gaps, run, &target))
+        return;
+    base->table->ops->cursor_close(base->cursor);
+    base->cursor = base->table->ops->cursor_open(base->table, NULL, target.data, target.count);
+}
+
+static int
+overlay_cursor_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    struct merge *merge = (struct merge *)cursor;
+    struct side *own = &merge->own, *base = &merge->base;
+    struct store_gap_run run = {0};
+    int rc = merge->overlay->is_full ? -SKEIN_ENOMEM : advance(own);
+    while (rc == 0 && (rc = advance(base)) == 0) {
+        if (own->ended && base->ended) {
+            rc = -SKEIN_ENOTFOUND;
+            break;
+        }
+        int order = own->ended ? 1 : base->ended ? -1 : compare(own->key, base->key);
+        own->taken = order <= 0;
+        base->taken = order >= 0;
+        if (order > 0 && is_hidden(merge->overlay, base->key.data, base->key.count)) {
+            skip_hidden(merge, &run);
+            continue;
+        }
+        *out_key = order <= 0 ? own->key : base->key;
+        *out_value = order <= 0 ? own->value : base->value;
+        break;
+    }
+    store_gap_run_end(&run, &merge->overlay->gaps);
+    return rc;
+}
+
+static void
+overlay_cursor_close(struct store_cursor *cursor)
+{
+    struct merge *merge = (struct merge *)cursor;
+    merge->own.table->ops->cursor_close(merge->own.cursor);
+    merge->base.table->ops->cursor_close(merge->base.cursor);
+    mem_free(merge);
+}
+
+bool
+store_overlay_unwrap(struct store_table **table, struct store_cursor **cursor)
+{
+    if ((*table)->ops->cursor_open != overlay_cursor_open)
+        return false;
+    *table = overlay_of(*table)->base;
+    *cursor = ((struct merge *)*cursor)->base.cursor;
+    return true;
+}
+
+bool
+store_overlay_has_edited_base(struct store_table *table)
+{
+    return overlay_of(table)->of_base.count > 0;
+}
+
+static bool
+is_empty(struct store_table *table)
+{
+    struct store_stats stats;
+    table->ops->stats(table, &stats);
+    return stats.key_count == 0;
+}
+
+void
+store_overlay_mark(struct store_table *table)
+{
+    struct overlay *overlay = overlay_of(table);
+    skein_assert(!overlay->marked && overlay->of_layer.text.count == 0 && !overlay->kept);
+    overlay->marked = true;
+    overlay->was_empty = is_empty(overlay->layer.written) && is_empty(overlay->layer.removed);
+    overlay->marked_row_count = overlay->row_count;
+    overlay->marked_base_count = overlay->of_base.count;
+}
+
+void
+store_overlay_keep(struct store_table *table)
+{
+    struct overlay *overlay = overlay_of(table);
+    struct journal *journal = &overlay->of_layer;
+    while (journal->count > 0) {
+        struct undo *undo = &journal->undos[--journal->count];
+        if (undo->kind == UNDO_PUT)
+            bytes_unref(&undo->value);
+        else if (undo->kind == UNDO_CLEAR)
+            close_layer(&undo->layer);
+    }
+    journal->text.count = 0;
+    overlay->undo_bytes = 0;
+    forget_kept(overlay);
+    overlay->marked = false;
+}
+
+static int
+take_back(struct overlay *overlay, const struct journal *journal, struct undo *undo)
+{
+    struct store_table *table = undo->table;
+    if (undo->kind == UNDO_CLEAR) {
+        close_layer(&overlay->layer);
+        overlay->layer = undo->layer;
+        return 0;
+    }
+    const uint8_t *key = journal->text.data + undo->key_begin;
+    uint8_t *data;
+    int rc;
+    if (undo->kind == UNDO_PATCH) {
+        rc = table->ops->edit(table, key, undo->key_bytes, undo->patch.value_bytes, &data);
+        if (rc == 0)
+            memcpy(data + undo->patch.offset, journal->text.data + undo->patch.text_begin,
+                   undo->patch.count);
+        return rc;
+    }
+    rc = undo->kind == UNDO_PUT ? table->ops->put(table, key, undo->key_bytes, undo->value)
+                                : table->ops->remove(table, key, undo->key_bytes);
+    bytes_unref(&undo->value);
+    return rc == -SKEIN_ENOTFOUND ? 0 : rc;
+}
+
+static int
+roll_back(struct overlay *overlay, struct journal *journal, size_t count)
+{
+    int rc = 0;
+    while (journal->count > count && rc == 0)
+        rc = take_back(overlay, journal, &journal->undos[--journal->count]);
+    return rc;
+}
+
+static void
+empty_out(struct store_table *table)
+{
+    table->ops->clear(table);
+    (void)store_memtable_reclaim(table, SIZE_MAX);
+}
+
+int
+store_overlay_undo(struct store_table *table)
+{
+    struct overlay *overlay = overlay_of(table);
+    skein_assert(overlay->marked);
+    overlay->row_count = overlay->marked_row_count;
+    store_gaps_clear(&overlay->gaps);
+    int rc = roll_back(overlay, &overlay->of_layer, 0);
+    if (overlay->was_empty) {
+        empty_out(overlay->layer.written);
+        empty_out(overlay->layer.removed);
+    }
+    if (rc == 0)
+        rc = roll_back(overlay, &overlay->of_base, overlay->marked_base_count);
+    store_overlay_keep(table);
+    return rc;
+}
+
+static void
+free_journal(struct journal *journal)
+{
+    wire_writer_deinit(&journal->text);
+    mem_free(journal->undos);
+}
+
+static void
+overlay_close(struct store_table *table)
+{
+    struct overlay *overlay = overlay_of(table);
+    store_overlay_keep(table);
+    close_layer(&overlay->layer);
+    /* The base would keep a change that is in no log entry. */
+    if (roll_back(overlay, &overlay->of_base, 0) < 0)
+        mem_exhausted("no memory to roll back the trial run of a script");
+    store_gaps_clear(&overlay->gaps);
+    if (overlay->copied)
+        overlay->copied->ops->close(overlay->copied);
+    free_journal(&overlay->of_base);
+    free_journal(&overlay->of_layer);
+    mem_free(overlay);
+}
+
+int
+store_overlay_open(struct store_table **out_table, struct store_table *base)
+{
+    static const struct store_ops ops = {.name = "overlay",
+                                         .close = overlay_close,
+                                         .get = overlay_get,
+                                         .put = overlay_put,
+                                         .edit = overlay_edit,
+                                         .peek = overlay_peek,
+                                         .preserve = overlay_preserve,
+                                         .remove = overlay_remove,
+                                         .clear = overlay_clear,
+                                         .stats = overlay_stats,
+                                         .cursor_open = overlay_cursor_open,
+                                         .cursor_next = overlay_cursor_next,
+                                         .cursor_close = overlay_cursor_close};
+    struct store_stats stats;
+    struct layer layer;
+    base->ops->stats(base, &stats);
+    int rc = open_layer(&layer, false);
+    if (rc < 0)
+        return rc;
+    struct overlay *overlay = mem_alloc(sizeof(*overlay));
+    *overlay = (struct overlay){
+        .table = {&ops}, .base = base, .layer = layer, .row_count = stats.key_count};
+    *out_table = &overlay->table;
+    return 0;
+}

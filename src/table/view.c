@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "table/view.h"
+
+#include "base/mem.h"
+#include "skein/error.h"
+#include "skein/fiber.h"
+#include "table/cold.h"
+
+/* Yield after reading this much, with ROW_BYTES added for each row: about a thousand small rows. */
+#define SLICE_BYTES (128u << 10)
+#define ROW_BYTES 96u
+/* About half a million small rows. Work that has read so many from memory is likely to find the
+ * rest there too, and rehearsing it would only double its time. */
+#define FRUITLESS_SLICES_MAX 512u
+
+struct view {
+    struct store_table base;
+    struct store_table *table;
+    struct store_snapshot *snapshot;
+    struct store_stats stats;
+    uint64_t read_bytes; /* since it last yielded */
+    bool is_limited;
+    uint64_t warm_total;      /* of the table, at the last slice */
+    uint32_t fruitless_count; /* of the slices since that has risen */
+};
+
+struct view_cursor {
+    struct view *view;
+    struct store_cursor *inner;
+};
+
+static struct view *
+view_of(struct store_table *base)
+{
+    return BASE_CONTAINER_OF(base, struct view, base);
+}
+
+static bool
+is_fruitless(struct view *view)
+{
+    struct store_disk_stats stats;
+    if (view->fruitless_count >= FRUITLESS_SLICES_MAX)
+        return true;
+    view->table->ops->disk->stats(view->table, &stats);
+    view->fruitless_count = stats.warm_total == view->warm_total ? view->fruitless_count + 1 : 0;
+    view->warm_total = stats.warm_total;
+    return false;
+}
+
+static int
+yield_if_due(struct view *view)
+{
+    if (view->read_bytes < SLICE_BYTES)
+        return 0;
+    if (view->is_limited && is_fruitless(view))
+        return -SKEIN_ECANCELED;
+    store_pulse_beat(0);
+    skein_yield();
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    view->read_bytes = 0;
+    return 0;
+}
+
+static int
+view_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    struct view *view = view_of(base);
+    int rc = yield_if_due(view);
+    if (rc == 0)
+        rc = view->table->ops->snapshot_get(view->snapshot, key, key_bytes, out_value);
+    view->read_bytes += ROW_BYTES + (rc == 0 ? key_bytes + out_value->count : 0);
+    return rc;
+}
+
+static struct store_cursor *
+view_cursor_open(struct store_table *base, struct store_snapshot *snapshot, const void *key,
+                 size_t key_bytes)
+{
+    struct view *view = view_of(base);
+    struct view_cursor *cursor = mem_alloc(sizeof *cursor);
+    skein_assert(!snapshot);
+    cursor->view = view;
+    cursor->inner = view->table->ops->cursor_open(view->table, view->snapshot, key, key_bytes);
+    return (struct store_cursor *)cursor;
+}
+
+static int
+view_cursor_next(struct store_cursor *opaque, struct bytes *out_key, struct bytes *out_value)
+{
+    struct view_cursor *cursor = (struct view_cursor *)opaque;
+    struct view *view = cursor->view;
+    int rc = yield_if_due(view);
+    if (rc == 0)
+        rc = view->table->ops->cursor_next(cursor->inner, out_key, out_value);
+    view->read_bytes += ROW_BYTES + (rc == 0 ? out_key->count + out_value->count : 0);
+    return rc;
+}
+
+static void
+view_cursor_close(struct store_cursor *opaque)
+{
+    struct view_cursor *cursor = (struct view_cursor *)opaque;
+    cursor->view->table->ops->cursor_close(cursor->inner);
+    mem_free(cursor);
+}
+
+static void
+view_stats(struct store_table *base, struct store_stats *out_stats)
+{
+    *out_stats = view_of(base)->stats;
+}
+
+static void
+view_close(struct store_table *base)
+{
+    struct view *view = view_of(base);
+    view->table->ops->snapshot_release(view->snapshot);
+    mem_free(view);
+}
+
+struct store_table *
+store_view_open(struct store_table *table)
+{
+    static const struct store_ops ops = {.name = "view",
+                                         .close = view_close,
+                                         .get = view_get,
+                                         .stats = view_stats,
+                                         .cursor_open = view_cursor_open,
+                                         .cursor_next = view_cursor_next,
+                                         .cursor_close = view_cursor_close};
+    struct view *view = mem_alloc(sizeof *view);
+    *view = (struct view){
+        .base.ops = &ops, .table = table, .snapshot = table->ops->snapshot_take(table)};
+    table->ops->stats(table, &view->stats);
+    store_snapshot_may_wait(table, view->snapshot);
+    return &view->base;
+}
+
+struct store_snapshot *
+store_view_snapshot(struct store_table *view)
+{
+    return view_of(view)->snapshot;
+}
+
+void
+store_view_limit(struct store_table *view)
+{
+    skein_assert(view_of(view)->table->ops->disk);
+    view_of(view)->is_limited = true;
+    view_of(view)->fruitless_count = 0;
+}
+
+bool
+store_view_unwrap(struct store_table **table, struct store_cursor **cursor)
+{
+    if ((*table)->ops->cursor_open != view_cursor_open)
+        return false;
+    *table = view_of(*table)->table;
+    *cursor = ((struct view_cursor *)*cursor)->inner;
+    return true;
+}
