@@ -74,9 +74,9 @@ end(struct replica *replica, int failure)
     skein_assert(change->status.state == REPLICA_CHANGE_RUNNING && failure <= 0);
     change->status.failure = failure;
     change->status.state = failure ? REPLICA_CHANGE_FAILED : REPLICA_CHANGE_DONE;
-    /* A leader that leaves hands the rest of the change to its successor, which is no fault. */
-    bool is_handed_over = failure == -SKEIN_ENOTLEADER && replica_is_leader(replica);
-    replica_log(replica, failure && !is_handed_over ? OBS_WARN : OBS_INFO,
+    /* A change may cause a transfer of leadership, or begin during one. That is no fault, because
+     * the caller sends the change to the next leader. */
+    replica_log(replica, failure && failure != -SKEIN_ENOTLEADER ? OBS_WARN : OBS_INFO,
                 "change of members ended", "result=%s note=%s",
                 failure ? skein_error_name(failure) : "done",
                 obs_quote(quoted, sizeof quoted, change->status.note, strlen(change->status.note)));
