@@ -272,11 +272,13 @@ take_step(struct walk *walk)
         scan->cursor = 0;
 }
 
-/* A session may keep the reply of a batch in the log, so there every release takes one step. */
+/* A session may keep the reply of a batch in the log, so there every release takes one step.
+ * So does a command within a script or a tried batch, which must reply as it would in the log. */
 static bool
 wants_more(const struct walk *walk)
 {
-    if (walk->scan.has_count || walk->exec->keys->query_ms == 0 || walk->exec->too_large)
+    bool is_plain_query = walk->exec->keys->query_ms != 0 && walk->exec->scripting;
+    if (walk->scan.has_count || !is_plain_query || walk->exec->too_large)
         return false;
     size_t bytes = walk->found.keys.count;
     return walk->scan.cursor != 0 && bytes < SHORT_REPLY_BYTES &&
