@@ -45,7 +45,7 @@ class Gateway(unittest.TestCase):
             ("range", '{"limit":1.5}', "limit"), ("range", '{"limit":"9223372036854775808"}', "limit"),
             ("range", '{"sort_order":"UP"}', "sort_order"), ("range", '{"keys_only":1}', "true or false"),
             ("range", '{"range_end":"","rangeEnd":""}', "twice"), ("txn", '{"success":{}}', "array"),
-            ("txn", '{"compare":[{"version":1,"lease":1}]}', "excludes"),
+            ("txn", '{"compare":[{"version":1,"lease":1}]}', "cannot be combined"),
             ("txn", '{"success":[{"request_txn":' * 5000, "levels"), ("txn", '{"a":[' + "0," * 70000, "values"),
             ("put", '{"key":"YQ","value":"' + "A" * 2200000 + '"}', "request is too large"),
         ]:

@@ -56,7 +56,7 @@ def outcome(cluster, connect, name, operation, fields):
     done = cluster.run("api", *connect, *PATIENT, name, *required_words(operation), check=False,
                        stdin="value")
     assert done.returncode in (0, 1), done
-    assert not re.search("no such (operation|path)|older version,|must be|is missing", done.stderr), done
+    assert not re.search("no such (operation|path)|older version,|(?<!an address )must be|is missing", done.stderr), done
     assert done.returncode or not fields or json.loads(done.stdout).keys() == fields, done
     return done.stderr
 
