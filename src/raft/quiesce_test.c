@@ -209,7 +209,6 @@ test_beats_go_the_short_way(void **state)
     assert_int_equal(raft_take_messages(raft, &messages), 0); /* a new term is to be written */
     raft_take_ready(raft, &ready);
     assert_int_equal(ready.message_count, 1);
-    raft_ready_deinit(&ready);
     for (int i = 0; i < 3; i++) {
         struct raft_message next = again;
         assert_int_equal(raft_step(raft, &next), 0);
@@ -222,8 +221,19 @@ test_beats_go_the_short_way(void **state)
     }
     struct raft_message append = {.type = RAFT_APPEND, .from = 2, .to = 1, .term = 1};
     assert_int_equal(raft_step(raft, &append), 0);
+    /* Its answer waits for the write of the term, and needs no write of its own. */
+    assert_false(raft_has_ready(raft));
+    assert_int_equal(raft_take_messages(raft, &messages), 0);
+    assert_int_equal(ready.response_count, 1);
+    assert_int_equal(raft_step(raft, &ready.responses[0]), 0);
+    raft_ready_deinit(&ready);
     assert_true(raft_has_ready(raft));
-    assert_int_equal(raft_take_messages(raft, &messages), 0); /* its answer waits for a write */
+    assert_int_equal(raft_take_messages(raft, &messages), 0);
+    raft_take_ready(raft, &ready);
+    assert_false(ready.has_append);
+    assert_int_equal(ready.message_count, 1);
+    assert_int_equal(ready.messages[0].type, RAFT_APPEND_RESPONSE);
+    raft_ready_deinit(&ready);
     raft_close(raft);
 }
 

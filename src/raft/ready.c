@@ -39,10 +39,20 @@ leader_changed(const struct raft *raft)
            raft->seen_role != raft->role;
 }
 
+/* A response that adds nothing to the log, as to an empty append, depends only on the writes in
+ * progress. It stays here until they end, because a write of its own would cost a sync, and delay
+ * the next entries by it. */
+static bool
+has_due_responses(const struct raft *raft)
+{
+    return raft->after_append.count &&
+           (raft->options.etcd_rules || raft->durable_seq == raft->write_seq);
+}
+
 static bool
 has_more_than_messages(const struct raft *raft)
 {
-    return raft->after_append.count || raft->read_state_count || raft->reads_dropped ||
+    return has_due_responses(raft) || raft->read_state_count || raft->reads_dropped ||
            raft->restored.index || raft->flush_wanted || raft->read_round_wanted ||
            raft_log_last(&raft->log) > raft->log.taken || raft->log.applying < apply_end(raft) ||
            hard_state_changed(raft) || leader_changed(raft);
@@ -98,7 +108,7 @@ take_append(struct raft *raft, struct raft_ready *out)
         answer_at_once(raft);
 
     out->hard_state_changed = hard_state_changed(raft);
-    out->must_sync = content || raft->after_append.count;
+    out->must_sync = content || has_due_responses(raft);
     out->has_append = out->must_sync || out->hard_state_changed;
     out->hard_state = (struct raft_hard_state){
         .term = raft->term, .vote = raft->vote, .commit = raft->log.commit};
