@@ -22,6 +22,7 @@
 
 #define REAL(name) (__extension__(__typeof__(name) *) dlsym(RTLD_NEXT, #name))
 #define AT_POSITION (-1)
+#define SYNC_STEP_MS 20u
 
 struct limits {
     uint64_t size_bytes, sync_ms, bytes_per_second, checkpoint_bytes_per_second;
@@ -118,8 +119,13 @@ sleep_us(uint64_t us)
 static bool
 await_sync(void)
 {
-    for (uint64_t waited_ms = 0; waited_ms < limits->sync_ms; waited_ms++)
-        sleep_us(1000);
+    /* A test may change the limit meanwhile. The steps are long, because each one also waits for a
+     * processor, which a real disk does not. */
+    for (uint64_t waited_ms = 0, left_ms; (left_ms = less(limits->sync_ms, waited_ms)) > 0;) {
+        uint64_t step_ms = left_ms < SYNC_STEP_MS ? left_ms : SYNC_STEP_MS;
+        sleep_us(step_ms * 1000);
+        waited_ms += step_ms;
+    }
     return true;
 }
 
