@@ -19,6 +19,7 @@
 
 /* If fewer scripts use up the quick budget, a pipeline of them might use up the long one too. */
 #define SHORT_SCRIPTS_MIN 64u
+#define REPLAYED_BYTES_MAX ((size_t)1 << 20)
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
 /* A shorter batch is tried although it has a bound, because others can then follow in its entry. */
 #define BOUNDED_MS_MIN 20u
@@ -41,8 +42,9 @@ struct kv_fork {
     uint64_t reply_bytes_max; /* of a shared batch */
     bool checks_bound;        /* by which other batches are spared their trial (reply_bound.h) */
     struct kv_trial trial;
-    uint32_t batch_count;    /* that the entry has so far */
-    struct kv_promise taken; /* by those */
+    uint32_t batch_count;     /* that the entry has so far */
+    struct kv_promise taken;  /* by those */
+    struct kv_promise before; /* the machine's, which still holds if its entry is replayed */
 };
 
 static bool
@@ -59,11 +61,12 @@ begin(void *opaque)
 {
     struct machine *machine = kv_machine_of(opaque);
     skein_assert(!machine->fork);
-    kv_trial_promise(machine, 0, 0); /* the whole log is applied */
+    const struct kv_promise before = machine->promise;
+    kv_trial_promise(machine, 0, 0); /* the whole log is applied, or will be in the fork */
     machine->pending.is_unknown =
         true; /* this entry may have writes that were classified earlier */
     struct kv_fork *fork = machine->fork = mem_alloc(sizeof(*fork));
-    *fork = (struct kv_fork){.machine = *machine};
+    *fork = (struct kv_fork){.machine = *machine, .before = before};
     /* That check reads rows which nobody has fetched ahead from a disk. */
     fork->checks_bound = audit_is_on() && !machine->keys.table->ops->disk;
     struct keyspace *keys = &fork->machine.keys;
@@ -448,6 +451,26 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     return admit(fork, command, out);
 }
 
+/* Nothing limits this work, so it is done only for an entry that was small and quick. */
+static bool
+replay(void *opaque, const struct replica_command *command)
+{
+    struct kv_fork *fork = kv_machine_of(opaque)->fork;
+    struct keyspace *keys = &fork->machine.keys;
+    uint64_t hit_count = keys->hit_count, miss_count = keys->miss_count;
+    skein_assert(!fork->machine.replaces && !fork->machine.intercepts);
+    fork->taken = fork->before;
+    if (fork->before.bytes > REPLAYED_BYTES_MAX ||
+        kv_machine_expected_ms(&fork->machine, &command->data, 1) > 0)
+        return false;
+    kv_scripting_begin(fork->machine.scripting, KV_SCRIPT_REPLAY, command, false);
+    kv_machine_apply(&fork->machine, command, NULL);
+    keys->hit_count = hit_count; /* its reads are counted when it is applied */
+    keys->miss_count = miss_count;
+    fork->batch_count++;
+    return !keys->failure;
+}
+
 static bool
 gave_up(void *opaque)
 {
@@ -476,6 +499,7 @@ const struct replica_resolver_ops kv_machine_resolver = {.is_needed = kv_batch_m
                                                          .end = end,
                                                          .resolve = resolve,
                                                          .gave_up = gave_up,
+                                                         .replay = replay,
                                                          .original_checksum = original_checksum,
                                                          .classify = kv_machine_classify,
                                                          .long_ms = KV_LUA_TIME_NS_MAX / 1000000};

@@ -40,6 +40,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_OUTCOME_DROPPED_IS_VOID] = "outcome-dropped-is-void",
     [MUTATION_OUTCOME_OF_SKIPPED] = "outcome-of-skipped",
     [MUTATION_OUTCOME_SCRIPT_UNNUMBERED] = "outcome-script-unnumbered",
+    [MUTATION_SCRIPT_MISSES_LAST_ENTRY] = "script-misses-last-entry",
     [MUTATION_OUTCOME_CALL_UNASKED] = "outcome-call-unasked",
     [MUTATION_CARRY_FORGOTTEN] = "carry-forgotten",
     [MUTATION_CHECKPOINT_UNSYNCED] = "checkpoint-unsynced",

@@ -103,6 +103,7 @@ enum mutation {
     MUTATION_OUTCOME_DROPPED_IS_VOID,   /* a write whose record was dropped counts as void */
     MUTATION_OUTCOME_OF_SKIPPED,        /* a write that was skipped for a lock counts as applied */
     MUTATION_OUTCOME_SCRIPT_UNNUMBERED, /* an entry with a script lacks the numbers of its writes */
+    MUTATION_SCRIPT_MISSES_LAST_ENTRY,  /* a script does not see the entry that is in flight */
     MUTATION_OUTCOME_CALL_UNASKED, /* a call to a partition is sent again whatever its inquiry finds
                                     */
     MUTATION_COUNT

@@ -124,6 +124,9 @@ struct replica_resolver_ops {
      * is NULL, is_needed alone decides. */
     unsigned (*classify)(void *machine, struct bytes command, uint16_t edition,
                          enum replica_preceding preceding);
+    /* replay - apply a logged @command that is not yet applied to the scratch copy, before anything
+     * is resolved. If it returns false or is NULL, the leader waits until its log is applied. */
+    bool (*replay)(void *machine, const struct replica_command *command);
 };
 
 /* One of the operations in a command, as far as an operator may see it. It has no values. */

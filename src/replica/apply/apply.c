@@ -45,6 +45,7 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
             request_finish(replica, request, status, NULL, 0);
     }
     list_remove(&proposal->link);
+    bytes_unref(&proposal->replayable);
     mem_free(proposal);
 }
 

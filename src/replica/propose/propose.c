@@ -3,6 +3,8 @@
 #include "base/audit_act.h"
 #include "base/amount.h"
 #include "base/mem.h"
+#include "base/sometimes.h"
+#include "base/units.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/peer/foreign_cluster.h"
@@ -34,6 +36,8 @@
 #define GROUP_COMMIT_BYTES ((size_t)64 << 10)
 /* A burst has ended when no write has come for this fraction of the time of a commit. */
 #define BURST_GAPS_PER_COMMIT 32u
+/* With faster syncs, the replay costs more than resolving ahead gains (resolve.h). */
+#define SLOW_SYNC_NS (4 * MS_NS)
 /* The requests that one entry resolves, which bounds the time that it takes to read them. */
 #define RESOLVED_BYTES_MAX ((size_t)16 << 20)
 
@@ -184,6 +188,24 @@ awaits_end_of_burst(struct replica *replica, uint32_t count, uint64_t now_ns)
     return group_commit_until(replica, until_ns, now_ns);
 }
 
+/* Resolving ahead costs a replay, which pays only if syncs are slow. It begins midway through the
+ * wait for the entry in flight, when many of the previous entry's clients have returned. */
+static bool
+is_time_to_resolve_ahead(struct replica *replica, uint64_t now_ns)
+{
+    const struct returning *writers = &replica->writers;
+    if (!resolve_may_go_ahead(replica))
+        return false;
+    if (buggify("script.resolves_ahead_at_once"))
+        return true;
+    uint64_t sync_ns = wal_sync_speed(replica->host->wal).median_us * US_NS;
+    if (sync_ns < SLOW_SYNC_NS || wave_is_on(replica->host))
+        return false;
+    const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
+    uint64_t since_ns = amount_max(last->begun_ns, writers->answered_ns);
+    return !group_commit_until(replica, since_ns + sync_ns / 2, now_ns);
+}
+
 void
 propose_answered(struct replica *replica, const struct proposal *proposal)
 {
@@ -197,6 +219,19 @@ propose_answered(struct replica *replica, const struct proposal *proposal)
                         skein_now_ns());
     if (replica->is_batching)
         replica_signal(replica);
+}
+
+static struct resolved
+make_entry(struct replica *replica, uint32_t resolved_count, uint32_t count, size_t bytes,
+           uint64_t now_ns)
+{
+    if (resolved_count == 0)
+        return (struct resolved){.entry = build(replica, count, bytes), .count = count};
+    uint32_t ahead_count =
+        is_time_to_resolve_ahead(replica, now_ns) ? resolve_count_ahead(replica, count) : 0;
+    if (ahead_count > 0)
+        return resolve_build(replica, ahead_count, ahead_count, true);
+    return resolve_build(replica, resolved_count, count, false);
 }
 
 /* One entry. 0: all is proposed, or waits for more; 1: more may follow. */
@@ -221,14 +256,18 @@ propose_entry(struct replica *replica, uint64_t now_ns)
         return 0;
     if (resolved_count > 0 && sequence_yield(replica))
         return 1;
-    struct bytes data = resolved_count ? resolve_build(replica, resolved_count, &count)
-                                       : build(replica, count, bytes);
+    struct resolved made = make_entry(replica, resolved_count, count, bytes, now_ns);
+    struct bytes data = made.entry;
+    count = made.count;
     if (!data.count)
         return 0;
     write_limit_spend(replica, data.count);
     struct proposal *proposal = mem_zalloc(sizeof *proposal);
     int rc = raft_propose(replica->raft, data, &proposal->index, &proposal->term);
-    bytes_unref(&data);
+    if (rc == 0 && made.is_replayable)
+        proposal->replayable = data;
+    else
+        bytes_unref(&data);
     if (rc < 0) {
         mem_free(proposal);
         return rc;

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/propose/resolve.h"
 
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "replica/control/internal.h"
 #include "replica/request/parking.h"
 #include "replica/request/answer.h"
@@ -26,6 +28,7 @@ struct building {
     size_t entry_bytes;
     struct wire_writer replacements;
     bool has_taken_out; /* a request has left the queue without a log entry */
+    bool is_ahead, is_replayable;
 };
 
 struct bytes
@@ -135,6 +138,67 @@ resolve_classify(struct replica *replica, struct request *request)
                         REPLICA_AFTER_UNKNOWN);
 }
 
+static struct proposal *
+last_proposal(const struct replica *replica)
+{
+    return LIST_ENTRY(replica->proposals.prev, struct proposal, link);
+}
+
+/* A machine on disk reads ahead for its applied state alone, and a lock may turn a write away. */
+bool
+resolve_may_go_ahead(const struct replica *replica)
+{
+    if (list_is_empty(&replica->proposals) || replica->load || persist_is_machines(replica) ||
+        txn_held_locks(replica))
+        return false;
+    const struct proposal *last = last_proposal(replica);
+    return last->replayable.count > 0 && last->term == raft_term(replica->raft) &&
+           last->index == replica->applied_index + 1 &&
+           last->index == raft_figures(replica->raft).last_index;
+}
+
+uint32_t
+resolve_count_ahead(struct replica *replica, uint32_t count)
+{
+    const struct replica_resolver_ops *resolver = replica->host->options.machine_ops->resolver;
+    uint32_t seen = 0;
+    list_for_each (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        if (seen == count || request->in_session || request->resolve_need == RESOLVE_LONG)
+            break;
+        if (!keeps_verdict(request, false))
+            (void)find_need(replica, resolver, request, REPLICA_AFTER_UNKNOWN);
+        seen++;
+    }
+    return seen;
+}
+
+/* Each entry is replayed at most once, so a write that cannot go ahead is not tried again. */
+static bool
+replay_last_entry(struct replica *replica, uint64_t *time_ms)
+{
+    const struct replica_resolver_ops *resolver = replica->host->options.machine_ops->resolver;
+    struct proposal *last = last_proposal(replica);
+    struct entry_reader reader;
+    int rc = entry_open(&reader, last->replayable);
+    skein_assert(rc == 0 && reader.time_ms >= replica->log_time_ms);
+    *time_ms = amount_max(*time_ms, reader.time_ms);
+    bool is_exact = true;
+    while (is_exact && reader.left > 0 && !mutation_on(MUTATION_SCRIPT_MISSES_LAST_ENTRY)) {
+        bool in_session;
+        const struct replica_command command = {.index = last->index,
+                                                .time_ms = reader.time_ms,
+                                                .data = entry_next(&reader, &in_session)};
+        skein_assert(!in_session);
+        is_exact = resolver->replay(replica->machine, &command);
+    }
+    bytes_unref(&last->replayable);
+    sometimes_if(is_exact, "script.resolved_ahead");
+    return is_exact;
+}
+
 static enum replica_resolved
 execute(struct replica *replica, struct part *part, struct replica_command *command,
         struct wire_writer *out)
@@ -194,7 +258,7 @@ execute_or_take_out(struct replica *replica, struct building *b, struct part *pa
     enum replica_resolved resolved =
         blocker ? REPLICA_RESOLVED_REFUSED : execute(replica, part, command, &b->replacements);
     size_t head_bytes = request->in_session ? SESSIONS_HEAD_BYTES : 0;
-    if (resolved != REPLICA_RESOLVED_REFUSED)
+    if (resolved != REPLICA_RESOLVED_REFUSED || b->is_ahead)
         return resolved;
     if (blocker)
         txn_park(replica, request, blocker);
@@ -211,7 +275,7 @@ static void
 collect_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
               uint64_t time_ms)
 {
-    struct replica_command command = {.index = replica->applied_index + 1,
+    struct replica_command command = {.index = raft_figures(replica->raft).last_index + 1,
                                       .time_ms = time_ms,
                                       .edition = replica->edition.machine,
                                       .locks = txn_held_locks(replica)};
@@ -239,10 +303,11 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
         }
         if (resolved == REPLICA_RESOLVED_TOO_LONG) {
             /* It is tried again once it is the first of an entry. */
-            if (--b->count == 0)
+            if (--b->count == 0 && !b->is_ahead)
                 request->resolve_need = RESOLVE_LONG;
             break;
         }
+        b->is_replayable &= executes && resolved == REPLICA_RESOLVED && !request->in_session;
         b->entry_bytes += entry_command_bytes(part->bytes ? part->bytes : request->command.count,
                                               &request->stamp);
     }
@@ -290,28 +355,32 @@ read_ahead(struct replica *replica, uint32_t resolved_count, uint32_t count, uin
            replica->applied_index == raft_figures(replica->raft).last_index;
 }
 
-struct bytes
-resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
+struct resolved
+resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t count, bool is_ahead)
 {
     const struct replica_resolver_ops *resolver = replica->host->options.machine_ops->resolver;
     replica->resolve_waits =
         replica->load || replica->applied_index != raft_figures(replica->raft).last_index;
-    if (replica->resolve_waits)
-        return (struct bytes){0};
+    skein_assert(!is_ahead || resolve_may_go_ahead(replica));
+    if (replica->resolve_waits && !is_ahead)
+        return (struct resolved){0};
     /* The time that apply will give to the commands. */
     uint64_t time_ms = replica_stamp(replica);
     time_ms = time_ms > replica->log_time_ms ? time_ms : replica->log_time_ms;
     /* The time is fixed first, because it decides which rows are read. */
-    if (!read_ahead(replica, resolved_count, *count, time_ms)) {
+    if (!read_ahead(replica, resolved_count, count, time_ms)) {
         replica_signal(replica);
-        return (struct bytes){0};
+        return (struct resolved){0};
     }
-    struct building b = {.parts = mem_alloc(*count * sizeof(*b.parts)),
-                         .entry_bytes = ENTRY_HEADER_BYTES};
+    struct building b = {.parts = mem_alloc(count * sizeof(*b.parts)),
+                         .entry_bytes = ENTRY_HEADER_BYTES,
+                         .is_ahead = is_ahead,
+                         .is_replayable = resolver->replay != NULL};
     struct bytes entry = {0};
     uint64_t begun_ns = skein_now_ns();
     resolver->begin(replica->machine);
-    collect_parts(replica, &b, resolved_count, *count, time_ms);
+    if (!is_ahead || replay_last_entry(replica, &time_ms))
+        collect_parts(replica, &b, resolved_count, count, time_ms);
     resolver->end(replica->machine);
     uint64_t took_us = (skein_now_ns() - begun_ns) / 1000;
     for (uint32_t i = 0; i < b.count; i++)
@@ -329,14 +398,13 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
         for (uint32_t i = 0; i < b.count && !mutation_on(MUTATION_OUTCOME_SCRIPT_UNNUMBERED); i++)
             entry_add_number(&writer, i, &b.parts[i].request->stamp);
         entry = entry_end(&writer);
-        *count = b.count;
         replica->filling_count = b.entry_bytes >= FULL_ENTRY_BYTES ? b.count : 0;
     }
     wire_writer_deinit(&b.replacements);
     mem_free(b.parts);
-    if (!failed && b.count == 0 && !b.has_taken_out) {
+    if (!failed && b.count == 0 && !b.has_taken_out && !is_ahead) {
         busy_expect(replica->host, resolver->long_ms);
         replica_signal(replica);
     }
-    return entry;
+    return (struct resolved){entry, b.count, b.is_replayable};
 }

@@ -226,6 +226,7 @@ request_finish_all(struct replica *replica, int queued_status)
         struct proposal *proposal = LIST_ENTRY(replica->proposals.next, struct proposal, link);
         finish_list(replica, &proposal->requests, queued_status);
         list_remove(&proposal->link);
+        bytes_unref(&proposal->replayable);
         mem_free(proposal);
     }
     while (!list_is_empty(&replica->reads.batches)) {

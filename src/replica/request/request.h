@@ -115,6 +115,7 @@ struct proposal {
     uint64_t term;
     uint64_t begun_ns, synced_ns, committed_ns; /* the last two: request/timing.h */
     uint32_t write_count;
+    struct bytes replayable;    /* the entry, while another may be resolved ahead (resolve.h) */
     struct skein_list requests; /* ascending ordinal */
 };
 
