@@ -7,6 +7,7 @@
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/turn_partitions.h"
+#include "resp/resp.h"
 #include "skein/timer.h"
 
 /* A transaction takes as long as about so many turns, so fewer are not worth its locks. */
@@ -17,6 +18,9 @@
 #define BULK_ENTRIES_MIN 8u
 /* After so many entries in a row that need no order, the pipeline goes on without locks. */
 #define BULK_UNORDERED_MAX 32u
+/* Ten times as long as a fetch takes at 100 MB/s, and at most a second in all. */
+#define PAUSE_NS_PER_BYTE 100u
+#define PAUSE_STRING_BYTES_MAX 10000000u
 /* No command for another partition runs beside such an entry. */
 #define ORDERED_TRAITS (KV_TRAIT_SCRIPT | KV_TRAIT_MULTI)
 
@@ -100,12 +104,29 @@ joins_spanning(const struct kv_conn *conn, const struct kv_turn *turn,
            !may_need_silent(conn, unit, part);
 }
 
+/* The offset of a SETBIT or a SETRANGE can show that its string is longer than a bulk turn of this
+ * window may fetch. The coordinator would learn that only after it has fetched the string.
+ * Returns the least length of such a string, and otherwise 0. */
+static uint64_t
+long_string_bytes(const struct kv_conn *conn, const struct kv_turn *turn,
+                  const struct kv_turn_unit *unit)
+{
+    int64_t offset;
+    if (!unit->command || unit->command->reach != KV_REACH_OFFSET ||
+        !kv_resp_integer(unit->argv[2].data, unit->argv[2].count, &offset) || offset < 0)
+        return 0;
+    uint64_t string_bytes = (uint64_t)offset / (unit->command->growth == KV_GROWS_TO_BIT ? 8 : 1);
+    uint64_t command_count = turn->count + 1 + (conn->input.end - conn->input.begin) / unit->bytes;
+    return string_bytes > command_count * KV_BULK_FETCHED_BYTES ? string_bytes : 0;
+}
+
 static bool
 joins_bulk(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_turn_unit *unit,
            const struct kv_part *part)
 {
     return (unit->command ? kv_turn_suits_bulk(unit->command) : !unit->multi->is_costly) &&
-           kv_turn_may_transact(conn, turn) && !may_need_silent(conn, unit, part);
+           kv_turn_may_transact(conn, turn) && !may_need_silent(conn, unit, part) &&
+           long_string_bytes(conn, turn, unit) == 0;
 }
 
 /* Whether the rest of the window, if it goes on as it has begun, would take so many turns that a
@@ -150,6 +171,27 @@ kv_turn_end_window(struct kv_turn_history *history)
     history->parsed_bytes = 0;
     history->follows_bulk = history->had_bulk;
     history->had_bulk = false;
+}
+
+/* The cuts so far no longer count towards a bulk turn. */
+static void
+forget_cuts(struct kv_turn_history *history)
+{
+    history->had_bulk = false;
+    kv_turn_end_window(history);
+}
+
+/* Later commands may use a long string without showing its length, so bulk turns pause for about
+ * as long as if one had fetched it in vain. */
+static void
+pause_bulk(struct kv_turn_history *history, uint64_t string_bytes)
+{
+    if (string_bytes > PAUSE_STRING_BYTES_MAX)
+        string_bytes = PAUSE_STRING_BYTES_MAX;
+    uint64_t until_ns = skein_coarse_now_ns() + string_bytes * PAUSE_NS_PER_BYTE;
+    if (until_ns > history->bulk_paused_until_ns)
+        history->bulk_paused_until_ns = until_ns;
+    forget_cuts(history);
 }
 
 /* Messages keep their order only within a partition, so each must use the one that it would use
@@ -204,8 +246,7 @@ place_in_bulk(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_u
     turn->spread.spanning_count += !part;
     conn->turns.had_bulk |= turn->count >= BULK_ENTRIES_MIN;
     if (turn->spread.unordered_count > BULK_UNORDERED_MAX) {
-        conn->turns.had_bulk = false;
-        kv_turn_end_window(&conn->turns);
+        forget_cuts(&conn->turns);
         return TURN_IS_FULL;
     }
     return joins_bulk(conn, turn, unit, part) && kv_turn_has_room(conn, turn, unit, 1)
@@ -321,6 +362,9 @@ kv_turn_place_among_partitions(struct kv_conn *conn, struct kv_turn *turn,
     if (at <= 0)
         return at;
     turn->spread.has_costly_multi |= !unit->command && unit->multi->is_costly;
+    uint64_t string_bytes = long_string_bytes(conn, turn, unit);
+    if (string_bytes > 0)
+        pause_bulk(&conn->turns, string_bytes);
     if (turn->kind != KV_TURN_BULK)
         return at;
     struct wire_writer *batch = &conn->server->turn.batches[at - 1].data;

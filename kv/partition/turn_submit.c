@@ -13,9 +13,6 @@
 #define BULK_PAUSE_FACTOR 10u
 /* After a conflict, only long pipelines become bulk turns for this time. */
 #define CONTENDED_NS UINT64_C(3000000000)
-/* A coordinator fetches whole values and logs them again. Beyond this much for each command, it
- * is cheaper to send the commands to their keys. */
-#define BULK_FETCHED_BYTES (UINT64_C(8) << 10)
 
 /* ---- transactions ---- */
 
@@ -31,7 +28,7 @@ call_coordinator(const struct kv_turn_end *ending, struct replica_call *call)
         return kv_txn_submit_alone(conn, call, deadline_ns);
     const struct kv_txn_bulk bulk = {
         .fetched_bytes_max =
-            call->command.count + BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
+            call->command.count + KV_BULK_FETCHED_BYTES * kv_batch_count_of(call->command),
         .yields = turn->count < KV_BULK_LONG_ENTRIES &&
                   turn->spread.spanning_count < KV_BULK_LONG_SPANNING &&
                   !buggify("load.conflicts_persist"),

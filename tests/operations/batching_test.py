@@ -54,6 +54,11 @@ def totals(store):
                       for name in ("skein_wal_written_bytes_total", "skein_kv_batches_total"))
 
 
+def transactions(store):
+    metrics = store.http(1, "GET", "/metrics").body.decode()
+    return sum(map(float, re.findall(r"^skein_kv_transactions_total\S* (.*)", metrics, re.M)))
+
+
 def brief(kind, value):
     return zlib.crc32(value) if kind == "$" and value else plain(kind, value)
 
@@ -135,6 +140,12 @@ def large_values():
             assert check_rule(store, [plan], [60], [["FLUSHALL"], *pages[:8], *lists]).commits < 60
         # A transaction would log each whole value for a change of one byte.
         check_rule(store, [[[["EVAL", STAMP, 1, f"page{n}", "x"]] for n in draw.sample(range(40), 40)]], [40], pages)
+        # An offset shows that a string is long, so no transaction has to fetch it to find that out.
+        before = transactions(store)
+        for edit in "SETBIT active 2000000 1", "SETRANGE active 250000 x":
+            check_rule(store, [[[["EVAL", LIMITER, 1, f"limit:{n}"], edit] for n in range(20)]], [4],
+                       [["DEL", key] for key in ("active", *(f"limit:{n}" for n in range(20)))])
+        assert transactions(store) == before
 
 
 def uneven_values():

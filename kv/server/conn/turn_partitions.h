@@ -13,6 +13,9 @@
  * each would be a transaction by itself. */
 #define KV_BULK_LONG_ENTRIES 128u
 #define KV_BULK_LONG_SPANNING 16u
+/* A coordinator fetches whole values and logs them again. Beyond this much for each command, it
+ * is cheaper to send the commands to their keys. */
+#define KV_BULK_FETCHED_BYTES (UINT64_C(8) << 10)
 
 /* What is about to become an entry. */
 struct kv_turn_unit {
