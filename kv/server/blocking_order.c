@@ -71,15 +71,34 @@ is_missing(const struct kv_waiter *waiter)
     return waiter->arrived_round != waiter->blocking->round_count && waiter->request_count == 0;
 }
 
+/* When the leader stops expecting the attempt. None could arrive before this node led. */
+static uint64_t
+overdue_ns(const struct kv_place *place, const struct sequencer_round *round)
+{
+    if (place->due_ns == 0)
+        return SKEIN_NEVER;
+    return amount_max(place->due_ns, round->leader_since_ns) + kv_waiter_patience_ns(place->waiter);
+}
+
+/* A queue may hold thousands of waiters that have timed out, so they all leave in one pass. */
 static void
-give_up_on(struct kv_waiter *overdue)
+forget_timed_out(struct kv_queue *queue, const struct sequencer_round *round)
+{
+    list_for_each_safe (link, &queue->places) {
+        const struct kv_place *place = place_at(link);
+        uint64_t patience_ns = kv_waiter_patience_ns(place->waiter);
+        if (!is_missing(place->waiter) || patience_ns == KV_BLOCKING_GRACE_NS)
+            continue;
+        if (patience_ns == 0 || round->now_ns >= overdue_ns(place, round))
+            kv_waiter_forget(place->waiter);
+    }
+}
+
+static void
+give_up_on_node_of(const struct kv_waiter *overdue)
 {
     struct kv_blocking *blocking = overdue->blocking;
     uint64_t node = kv_waiter_node(overdue);
-    if (kv_waiter_patience_ns(overdue) < KV_BLOCKING_GRACE_NS) { /* it has merely timed out */
-        kv_waiter_forget(overdue);
-        return;
-    }
     sometimes("commit.waiter_overdue");
     list_for_each_safe (link, &blocking->others) {
         struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_waiter, link);
@@ -98,10 +117,8 @@ next_overdue(struct kv_queue *queue, const struct sequencer_round *round, uint64
         const struct kv_place *place = place_at(link);
         if (place->waiter->number > queue->last_due)
             break;
-        /* No attempt could arrive before this node led. */
-        uint64_t end_ns = amount_max(place->due_ns, round->leader_since_ns) +
-                          kv_waiter_patience_ns(place->waiter);
-        if (place->due_ns && is_missing(place->waiter) && end_ns < *out_end_ns) {
+        uint64_t end_ns = overdue_ns(place, round);
+        if (is_missing(place->waiter) && end_ns < *out_end_ns) {
             first = place->waiter;
             *out_end_ns = end_ns;
         }
@@ -121,7 +138,10 @@ drop_overdue(struct kv_blocking *blocking, struct kv_queue *queue,
         struct kv_waiter *overdue = next_overdue(queue, round, &end_ns);
         if (!overdue || round->now_ns < end_ns)
             return end_ns;
-        give_up_on(overdue);
+        if (kv_waiter_patience_ns(overdue) < KV_BLOCKING_GRACE_NS)
+            forget_timed_out(queue, round);
+        else
+            give_up_on_node_of(overdue);
         queue->changed_ns = amount_max(changed_ns, end_ns); /* the next has had its turn since */
         find_due(blocking, queue);
     }

@@ -7,9 +7,11 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <string.h>
+#include <time.h>
 #include <cmocka.h>
 
 #include "kv/server/blocking.h"
+#include "skein/shard.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 #include "tests/support/kv_machine_fixture.h"
@@ -288,6 +290,24 @@ many_clients(void)
         EXPECT(kv_blocking_is_queued(fixture.blocking, ID(2, i)));
 }
 
+/* The leader sends no heartbeats while it passes waiters that have timed out. */
+static void
+many_timeouts(void)
+{
+    const uint32_t count = 30000;
+    struct replica_sequencer *sequencer = kv_blocking_sequencer(fixture.blocking);
+    for (uint32_t i = 0; i < count; i++)
+        apply_attempt(wanting(ID(2, i), KV_LIST, 1, 1000));
+    apply_attempt(wanting(ID(3, 1), KV_LIST, 1, 0));
+    for (uint32_t i = 0; i < count; i += 5)
+        call("rpush q 1 2 3 4 5");
+    kv_keyspace_advance(fixture.keys, fixture.keys->time_ms + 1000);
+    struct sequenced_write write = {ID(3, 1), skein_now_ns()};
+    clock_t begun = clock();
+    (void)sequencer->arrange(sequencer, &(struct sequencer_round){&write, 1, true, skein_now_ns()});
+    EXPECT(write.is_released && clock() - begun < CLOCKS_PER_SEC);
+}
+
 static int
 fixture_main(void *arg)
 {
@@ -312,7 +332,8 @@ turns(void **state)
                                            timeouts_of_other_nodes,
                                            adopted_clients,
                                            overlapping_requests,
-                                           many_clients};
+                                           many_clients,
+                                           many_timeouts};
     struct clock_world world;
     clock_world_open(&world);
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++) {
