@@ -352,14 +352,25 @@ renew_stamp(struct partition_shard *shard, struct attempt *attempt, struct parti
         call_answer(attempt, -SKEIN_ENOLEADER);
 }
 
-static void
-resend_with_texts(struct partition_shard *shard, struct attempt *attempt)
+/* Sends the call again if @status refuses only its form. **Returns** whether it does. */
+static bool
+resend_in_other_form(struct partition_shard *shard, struct attempt *attempt, int status)
 {
+    struct replica_call *call = &attempt->call->call;
+    if (status == CALL_NO_TEXT) {
+        sometimes("routing.text_missing");
+        attempt->texts_form++;
+    } else if (status == -SKEIN_EREFUSED && call->level == REPLICA_LEASE &&
+               shard->part_replica_options.lease_drift_ppm) {
+        /* A node that was started without leases must not fail the reads of the other nodes. */
+        call->level = REPLICA_LINEARIZABLE;
+    } else {
+        return false;
+    }
     uint64_t now_ns = skein_now_ns();
-    sometimes("routing.text_missing");
-    attempt->texts_form++;
     if (now_ns >= attempt->until_ns || transmit(shard, attempt, now_ns) < 0)
         call_answer(attempt, -SKEIN_ENOLEADER);
+    return true;
 }
 
 void
@@ -377,10 +388,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     bool is_replaced = status == -SKEIN_ETOOBIG && attempt->pieces.buf;
     if ((!is_awaited && !is_late) || is_replaced)
         return;
-    if (status == CALL_NO_TEXT) {
-        resend_with_texts(shard, attempt);
+    if (resend_in_other_form(shard, attempt, status))
         return;
-    }
     uint32_t leader = (uint32_t)wire_load(body.data + 10, 2);
     struct partition_hint *hint = call_set_hint(shard, attempt->call->partition, leader);
     if (status < 0 && head->from == shard->node)
