@@ -10,12 +10,15 @@
 #include "replica/request/request.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
+#include "replica/state/trusted_time.h"
 #include "skein/shard.h"
 
 /* Two healthy disks finish the sync of one entry within about this time of each other. */
 #define PATIENCE_NS_MIN MS_NS
 /* A node that has stepped down drops questions silently, and shows it by sending no heartbeats. */
 #define MISSED_HEARTBEATS_MAX 2u
+/* The leader's clock seems late by the delay of its report, so this allows for a long link. */
+#define SKEW_MS_MAX 200
 
 static bool
 has_preferring(const struct skein_list *requests)
@@ -32,6 +35,15 @@ has_usable_state(const struct replica *replica)
     return !replica->load && !replica->repairing && !replica_is_halted(replica);
 }
 
+/* A query takes the time that a key has left from the clock of the node that answers it. */
+static bool
+shares_clock(struct host *host, const struct peer *leader)
+{
+    int64_t ahead_ms =
+        trusted_offset_ms(trusted_own_ms(&host->steady_clock)) - leader->clock_offset_ms;
+    return ahead_ms >= -SKEW_MS_MAX && ahead_ms <= SKEW_MS_MAX;
+}
+
 /* Only a forwarded request can take a detour. A leader of an earlier release takes no reports, and
  * would evict the keys that are read here. */
 static bool
@@ -40,7 +52,7 @@ can_ask_leader(struct replica *replica, uint64_t now_ns)
     struct replica_link *link = replica->host->link;
     const struct peer *leader = host_peer(replica->host, beat_leader(replica));
     if (!leader || leader->edition.log < REPLICA_EDITION_READ_REPORTS ||
-        !link->ops->connected(link, leader->node))
+        !link->ops->connected(link, leader->node) || !shares_clock(replica->host, leader))
         return false;
     return !relay_is_mute(replica, leader->node, now_ns) &&
            relay_target(replica, leader->node, now_ns) == leader->node;
