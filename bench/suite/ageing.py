@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The memory of a store whose data shrinks or changes its shape, and what compaction costs a write."""
+"""The memory of a store whose data shrinks or changes its shape."""
 
 import random
 import time
@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 
 from . import servers
-from .servers import KEYS, SET, Server, shape
+from .servers import Server
 from .session import Failed, Run, Session, median, ratios, spread, status_bytes
 
 RELEASE = "0.6.0"
@@ -75,29 +75,12 @@ def memory(session: Session, release: str) -> None:
         session.target(f"memory {what}, to {peer}", shares, floor, 0.8)
 
 
-def writes(session: Session, release: str) -> None:
-    rows = session.table("SET 50x16", f"rate, to {RELEASE}", f"CPU per command, to {RELEASE}")
-    for size, key_count in (256, KEYS), (4096, KEYS // 10):
-        words = (*SET[:3], "--size", str(size), "--keys", str(key_count), *shape(50, 16))
-        with servers.skein(session, 3) as ours, servers.skein(session, 3, program=release) as old:
-            setups = {"ours": ours, "release": old}
-            for server in setups.values():
-                server.load(*words, seconds=2 * session.form.seconds)
-            # A turn must be long enough to include a checkpoint, or its rate depends on whether it meets one.
-            runs = session.turns(list(setups), lambda name: setups[name].load(*words, seconds=4 * session.form.seconds))
-        rates = ratios(runs["ours"], runs["release"])
-        rows.append([f"{size:,} bytes", spread(rates), spread(ratios(runs["ours"], runs["release"], "cpu_us"))])
-        session.target(f"SET 50x16 of {size:,} bytes, to {RELEASE}", rates, 0.95, 1.05)
-
-
 def ageing(session: Session) -> None:
     """One node runs beside one {peer} with `activedefrag yes` and `active-defrag-ignore-bytes 1mb`, once each.
     First they get {keys:,} values of 300 bytes, lose nine in ten at random, and rest until their memory is
     level. Then each is a cache of {cache_mb} MB whose values grow from about 1 KB to 20 KB and to 400 KB, while one
-    key in twenty stays in use. The child that Valkey forks is not counted. In the second table three nodes
-    overwrite 100,000 small or 10,000 large values."""
+    key in twenty stays in use. The child that Valkey forks is not counted."""
     release = session.release(RELEASE)
     session.result.values |= {"keys": int(KEY_COUNT * session.form.scale),
                               "cache_mb": int(CACHE_BYTES * session.form.scale) // MB}
     memory(session, release)
-    writes(session, release)

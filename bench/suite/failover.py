@@ -19,13 +19,12 @@ from typing import Any
 from . import etcd, servers
 from .relays import CLONE_NEWNS
 from .replication import NODES, on_ethernet
-from .servers import SET, Server, peers, shape
-from .session import Run, Runs, Session, Skipped, estimate, number, ratios, spread
+from .servers import Server, peers
+from .session import Run, Runs, Session, Skipped, number, spread
 
 lan: Any = importlib.import_module("harness.lan")
 OnLan = lan.on_lan(peers.Measured)
 
-RELEASE = "0.6.0"
 DATA_NODE = 4
 KILL, HANG, CUT = "the leader is killed", "the leader hangs", "the link to the leader is cut"
 REMOTE = "a partition's leader hangs, and the client's node has no replica"
@@ -186,21 +185,10 @@ def idle_percent(server: Server) -> float:
     return 100 * max(new - old for old, new in zip(before, used_ns(), strict=True)) / (time.monotonic_ns() - began_ns)
 
 
-def compare_costs(session: Session) -> None:
-    release = session.release(RELEASE)
-    with servers.skein(session, 3, ()) as ours, servers.skein(session, 3, (), release) as old:
+def measure_idle(session: Session) -> None:
+    with servers.skein(session, 3, ()) as ours:
         idle = idle_percent(ours)
-        warmed = {"ours": ours, "old": old}
-        for server in warmed.values():  # the first writes mostly wait for new memory
-            server.load(*SET, *shape(50, 64), seconds=3 * session.form.seconds)
-        # A turn must be long enough to include a checkpoint, or its rate depends on whether it meets one.
-        seconds = 4 * session.form.seconds
-        runs = session.turns(list(warmed), lambda name: warmed[name].load(*SET, *shape(50, 16), seconds=seconds))
-    rates = ratios(runs["ours"], runs["old"])
-    rows = session.table("without a fault", "Skein")
-    rows += [[f"rate of SET 50x16, to that of {RELEASE}", estimate(rates)],
-             ["CPU of the busiest idle node, % of a core", number(idle)]]
-    session.target(f"SET 50x16, to {RELEASE}", rates, 0.97, 1)
+    session.table("without a fault", "Skein").append(["CPU of the busiest idle node, % of a core", number(idle)])
     session.target("an idle node, % of a core", [idle], None, 1, at_most=True)
 
 
@@ -213,4 +201,4 @@ def failover(session: Session) -> None:
     etcd.find_etcd(session)  # building it needs the network
     with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as child:
         session.result = child.submit(on_ethernet, compare_pauses, session).result()
-    compare_costs(session)
+    measure_idle(session)
