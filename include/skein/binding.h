@@ -154,7 +154,7 @@ struct skein_gateway_call {
      * and may change any entry of its partition. */
     struct skein_partition_request request;
     uint64_t number;
-    uint64_t timeout_ns; /* 0, or more than --command-timeout-ms, means that flag's value */
+    uint64_t timeout_ns; /* at most --command-timeout-ms, which 0 also selects */
     uint16_t edition;    /* a write waits until the cluster has this edition */
     /* done - called once, on the node's thread, with a borrowed reply. @status is 0 or an error of
      * skein_node_request; -SKEIN_EFORMAT if the edition did not come in time, or a node would
@@ -195,8 +195,8 @@ struct skein_binding_program {
     void *arg;
     /* start - begin to serve clients at @listen, on other threads. Return the port. */
     uint16_t (*start)(void *arg, const char *listen, char out_why[SKEIN_WHY_BYTES_MAX]);
-    /* stop - begin to stop serving. The node keeps running until skein_gateway_finish, and at most
-     * for --shutdown-timeout-ms. */
+    /* stop - begin to shut down your server. The node keeps running until you call
+     * skein_gateway_finish, or until --shutdown-timeout-ms has passed. */
     void (*stop)(void *arg);
     skein_binding_log_fn *log; /* may be NULL; runs on any thread */
     bool authenticates;        /* otherwise skein_node_check_open_port applies */

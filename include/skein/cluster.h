@@ -77,8 +77,8 @@ struct skein_cluster_message {
     struct skein_public_key from; /* proved by TLS */
     enum skein_cluster_guarantee guarantee;
     /* These two fields identify the message: a random number of the process that sent it first, and
-     * an id that increases within that process. Store them with its effect to skip repeats after a
-     * restart too. */
+     * an id that increases within that process. Store both with the message's effect, so that you
+     * can skip repeats after a restart too. */
     uint64_t stream, id;
     const void *data;
     size_t count;
@@ -144,8 +144,8 @@ struct skein_cluster_options {
 /* ---- opening and closing ---- */
 
 /*
- * skein_cluster_open - start a node, which looks for the others in the background. Only a ticket is
- * redeemed before it returns. **Runs on** a fiber with SKEIN_STACK_LARGE, suspends.
+ * skein_cluster_open - start a node, which looks for the others in the background. The call waits
+ * for another node only to redeem a ticket. **Runs on** a fiber with SKEIN_STACK_LARGE, suspends.
  * **Returns** 0, or with a message in @out_why:
  * - -SKEIN_EINVALID: an option is malformed or out of range.
  * - -SKEIN_EIDENTITY: the ticket is unknown to its issuer, used or expired.

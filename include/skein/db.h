@@ -481,9 +481,9 @@ const struct skein_db_error *skein_db_listener_error(const struct skein_db_liste
  * processes call this at once. The connection's settings are restored after each file.
  * **Returns** the number of files applied; -SKEIN_ECORRUPT if an applied file has changed or is
  * missing, or an earlier attempt was left half done; -SKEIN_EINVALID if a file is misnamed, is not
- * text, has a ROLLBACK, a command of psql or COPY FROM stdin, or is numbered below an applied one;
- * the same if it has a section that undoes it; -SKEIN_EREFUSED if it breaks SQLite's foreign keys;
- * an error of reading the files or running them.
+ * text, has a ROLLBACK, a command of psql or COPY FROM stdin, or is numbered below an applied one,
+ * or if it has a section that undoes the migration; -SKEIN_EREFUSED if it breaks SQLite's foreign
+ * keys; an error of reading the files or running them.
  */
 int skein_db_migrate(struct skein_db *db, const char *directory,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -183,9 +183,9 @@ int skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg
 /* skein_msgt_request_end - give a request up if it is outstanding, and free @pending, or NULL. */
 void skein_msgt_request_end(struct skein_msgt_pending *pending);
 
-/* skein_msgt_free - free a received message, on any thread, also after its socket was closed. Until
- * then it keeps up to 64 KiB of its neighbors' memory alive, or 256 KiB if it has 32 KiB or more
- * itself. @message may be NULL. */
+/* skein_msgt_free - free a received message, on any thread, also after its socket was closed.
+ * Messages share buffers, so until then it keeps up to 64 KiB allocated, or 256 KiB if the message
+ * has 32 KiB or more. @message may be NULL. */
 void skein_msgt_free(struct skein_msg *message);
 
 /* skein_msgt_subscribe - receive the topics that match @filter. **Returns** 0. */
@@ -258,8 +258,8 @@ const char *skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN
  * skein_msgt_call - run @fn in a fiber of the background thread, where it can use the rest of
  * skein/msg.h, except skein_msg_close. It may suspend but must not block that thread, and it must
  * return once a call on the socket has returned -SKEIN_ECLOSED. A signal cancels the fiber.
- * **Returns** what @fn returned, but -EINTR for that -SKEIN_ECANCELED; -SKEIN_ECLOSED; an error of
- * skein_spawn.
+ * **Returns** what @fn returned, except that a cancellation by a signal gives -EINTR;
+ * -SKEIN_ECLOSED; an error of skein_spawn.
  */
 int skein_msgt_call(struct skein_msgt *socket,
                     int (*fn)(struct skein_msg_socket *socket, void *arg),

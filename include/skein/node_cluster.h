@@ -158,8 +158,8 @@ int skein_node_connect(struct skein_node *node, uint32_t number, const char *pro
 
 /*
  * skein_node_quic - get the endpoint itself, to dial a peer outside the cluster with this node's
- * key. The node owns it. Prefer skein_node_serve to listening on it, because it accepts any key and
- * its connections are limited in number. **Runs on** shard 0.
+ * key. The node owns it. To accept connections, prefer skein_node_serve, because the endpoint
+ * accepts any key and its connections are limited in number. **Runs on** shard 0.
  * **Returns** NULL if the node has no key, or the build no QUIC.
  */
 struct skein_quic *skein_node_quic(struct skein_node *node);

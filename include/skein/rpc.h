@@ -212,8 +212,8 @@ const struct skein_rpc_method *skein_rpc_call_method(const struct skein_rpc_call
 /* skein_rpc_deadline_ns - the deadline of the call, or SKEIN_NEVER. */
 uint64_t skein_rpc_deadline_ns(const struct skein_rpc_call *call);
 /* skein_rpc_exchange - the HTTP exchange underneath, for skein_http_identity, skein_http_peer and
- * skein_http_headers. On a client it is NULL until the call has a connection, and may be replaced
- * until the head of the response has come. */
+ * skein_http_headers. On a client it is NULL until the call has a connection, and a retry may
+ * replace the exchange until the response's headers have arrived. */
 struct skein_http_exchange *skein_rpc_exchange(const struct skein_rpc_call *call);
 
 /* ---- the server ---- */
