@@ -164,12 +164,14 @@ static const struct skein_option rows[] = {
      "With partitions, behave like Redis Cluster: reply MOVED or ASK for keys that another node "
      "leads, and let DBSIZE, KEYS and SCAN cover only what this node leads.",
      skein_option_switch, FIELD(store.server.redirects),
-     .notes = "Without it, a client can ask for this with CLIENT CAPA redirect."},
+     .notes =
+         "Without this flag, a single client can ask for redirections with CLIENT CAPA redirect."},
     {"ordered-pipelines", NULL, NULL,
      "Apply pipelined commands strictly in order, also across partitions.", skein_option_switch,
      FIELD(store.server.orders_pipelines),
-     .notes = "Each change of partition in a pipeline then costs a commit. Without it, only a "
-              "command that can wake a blocked client waits for the earlier writes."},
+     .notes = "A pipeline then waits for a commit whenever its next command goes to another "
+              "partition. Without this flag, a command waits for the earlier writes only if it can "
+              "wake a blocked client."},
     {"read-level", "LEVEL", "linearizable",
      "The read level of clients that choose none: linearizable or lease. With lease, the leader "
      "answers without asking a majority, which needs --lease-drift-ppm.",
@@ -178,8 +180,8 @@ static const struct skein_option rows[] = {
               "Lease reads can be stale if a virtual machine is paused or migrated."},
     {"redis-mode", "MODE", "both",
      "What kind of Redis server clients see: standalone, cluster or both. Give standalone unless "
-     "your clients are cluster clients, because those that detect the mode refuse commands with "
-     "several keys on a cluster.",
+     "your clients are cluster clients, because libraries that detect a cluster refuse commands "
+     "with several keys.",
      kv_parse_redis_mode, FIELD(store.server.redis_mode),
      .notes =
          "With both, a node says that it is standalone, but also reports cluster_enabled:1 and "
@@ -193,7 +195,8 @@ static const struct skein_option rows[] = {
          "Every command works whatever the version. From 8.8.0 on, XINFO STREAM has fields that "
          "older client libraries refuse. Give every node the same version."},
     {"sentinel-names", "NAMES", "mymaster",
-     "The names that SENTINEL MASTERS lists beside that of --cluster, separated by commas.",
+     "Further master names for SENTINEL MASTERS to list, separated by commas. The name in "
+     "--cluster is always listed.",
      skein_option_text, FIELD(store.server.sentinel_names), .max = 1024},
     {"balance-load", "N", "100",
      "With several Raft groups, move a group's leadership to a less busy node if that saves the "
@@ -236,14 +239,15 @@ static const struct skein_option rows[] = {
      skein_option_bytes, FIELD(store.server.limits.key_bytes_max), 1, 64 * KIB},
     {"value-bytes-max", "BYTES", "511M",
      "The longest value that this node's clients may write. --command-bytes-max and "
-     "--query-bytes-max follow it up to 62M, unless they are set. If they are set lower, they "
-     "lower the default, and so does a memory limit, to a sixteenth of it but not below 16M.",
+     "--query-bytes-max grow with it up to 62M, unless they are set. Setting them lower also "
+     "lowers this default. Under a memory limit, the default is at most a sixteenth of that limit, "
+     "but not below 16M.",
      skein_option_bytes, FIELD(store.server.limits.value_bytes_max), 1, 511 * MIB,
      .notes = "Range: 1 to 511M. A string above 62M is written and read in parts, as with SETBIT, "
               "APPEND and GETRANGE."},
     {"reply-bytes-max", "BYTES", "64M",
      "The longest reply to this node's clients; a longer one becomes an error. A memory limit "
-     "lowers the default to a fifteenth of it, but not below the longest value.",
+     "lowers the default to a fifteenth of that limit, but not below the longest value.",
      skein_option_bytes, FIELD(store.server.limits.reply_bytes_max), KIB, GIB, .live = true},
     {"maxmemory", "BYTES", "auto",
      "Refuse writes that add data, with OOM, while the keys take this much memory. auto is at "

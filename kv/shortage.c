@@ -131,7 +131,7 @@ follow_limits(struct kv_shortage *shortage)
         shortage->evicted_early_ns = skein_now_ns();
     if (shortage->shards && shortage->shards->of[0]->server)
         kv_server_recall(shortage->shards->of[0]->server);
-    obs_log(OBS_INFO, "kv", "following a new memory limit",
+    obs_log(OBS_INFO, "kv", "adapting to a new memory limit",
             "limit_bytes=%" PRIu64 " maxmemory=%" PRIu64, now.limit_bytes,
             shortage->maxmemory_bytes);
 }
@@ -633,8 +633,8 @@ kv_shortage_describe(const struct kv_shortage *shortage, char *out_text, size_t 
                  limit_mib);
     else if (refuses && shortage->resources.maxmemory_bytes == KV_LIMIT_AUTO)
         snprintf(out_text, text_bytes,
-                 "writes are refused: --maxmemory is reached, which follows from the memory limit "
-                 "of %" PRIu64 " MiB",
+                 "writes are refused: --maxmemory is reached, which is derived from the memory "
+                 "limit of %" PRIu64 " MiB",
                  limit_mib);
     else if (refuses)
         snprintf(out_text, text_bytes, "writes are refused: --maxmemory is reached");

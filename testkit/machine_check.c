@@ -118,7 +118,7 @@ check_commands(struct check *check)
             "address or global");
     uint64_t before = digest(a);
     require(check, before != check->empty,
-            "the queries show no effect of the commands; generate others");
+            "the queries show no effect of the commands; generate different queries or commands");
     require(check, digest(a) == before, "a query changes the state");
     require(check, digest(b) == before, "two machines differ after the same commands");
     advance(a, true);

@@ -101,7 +101,7 @@ bucket_need_identity(struct bucket *bucket, const char *name)
     if (!read_identity(path, &bucket->identity)) {
         place_say(place, PLACE_ERROR, "cannot read BACKUP_IDENTITY, %s",
                   strstr(path, "AGE-SECRET-KEY")
-                      ? "which must name a file, not contain the key itself"
+                      ? "which must be the name of a file, and not the key itself"
                       : path);
         return FLAGS_EXIT_USAGE;
     }

@@ -94,7 +94,8 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
         rc = skein_file_store(cursor.text, after.data, after.count, 0600);
     }
     if (rc < 0)
-        place_say(&bucket->place, PLACE_ERROR, "cannot write to %s: %s; see TMPDIR", bucket->work,
+        place_say(&bucket->place, PLACE_ERROR,
+                  "cannot write to %s: %s; set TMPDIR to another folder", bucket->work,
                   skein_error_text(rc));
     else
         rc = run_export(bucket, plain.text, cursor.text, export);

@@ -91,7 +91,7 @@ static const struct flags_command backup_command = {
         "  BACKUP_MAX_AGE_HOURS     report a problem if no backup follows in time (26)\n"
         "  BACKUP_MAX_LOSS_SECONDS  how much shipping may lose; at least 5 (60)\n"
         "  KEEP_DAYS                remove backups and history that are older than this (14),\n"
-        "  KEEP_COUNT               but never the newest so many backups (3)\n"
+        "  KEEP_COUNT               but never this many of the newest backups (3)\n"
         "\n"
         "Exit status: 0 done; 1 failure; 2 a file is missing or damaged; 3 the backup was\n"
         "stored, but old ones were not removed; 64 a wrong argument or variable.",
@@ -314,7 +314,8 @@ find_mistake(const struct job *job)
     if (job->argument && !saves_file && wanted->at)
         return "give one NAME or --at TIME, and put a TIME with spaces in quotes";
     if (job->argument && (wanted->timeline[0] || wanted->into))
-        return "--timeline and --into are for the history, and not for a backup with a NAME";
+        return "--timeline and --into are for the history, so they cannot be combined with a "
+               "backup's NAME";
     if (wanted->timeline[strspn(wanted->timeline, "0123456789abcdef")] ||
         strlen(wanted->timeline) >= SHIP_TIMELINE_BYTES)
         return "--timeline takes an ID as skein backup list prints it";

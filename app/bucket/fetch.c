@@ -137,7 +137,8 @@ download(struct bucket *bucket, const struct ship_choice *choice, size_t *out_co
     (void)!skein_file_remove_tree(pieces_folder(bucket).text);
     int status = skein_file_mkdir(pieces_folder(bucket).text, 0700) == 0 ? 0 : 1;
     if (status != 0)
-        place_say(&bucket->place, PLACE_ERROR, "cannot write to %s; see TMPDIR", bucket->work);
+        place_say(&bucket->place, PLACE_ERROR, "cannot write to %s; set TMPDIR to another folder",
+                  bucket->work);
     for (size_t i = 0; status == 0 && i < *out_count; i++) {
         place_files_add(&names, ship_piece_name(timeline->id, &pieces[i]).text, pieces[i].bytes);
         if (pieces[i].is_encrypted)
@@ -206,9 +207,8 @@ hand_over(struct bucket *bucket, const struct bucket_restore *restore)
         place_say(&bucket->place, PLACE_ERROR, "cannot create %s", restore->into);
         return 1;
     }
-    place_say(&bucket->place, PLACE_INFO,
-              "%s has the history of %s that leads to %s, NOT encrypted", restore->into,
-              restore->source, ship_time(restore->time_ms).text);
+    place_say(&bucket->place, PLACE_INFO, "%s now holds the history of %s up to %s, NOT encrypted",
+              restore->into, restore->source, ship_time(restore->time_ms).text);
     return 0;
 }
 
@@ -317,9 +317,10 @@ remove_timeline(struct bucket *bucket, const struct ship_inventory *inventory, c
     bool is_spare = cluster && strcmp(admin_text(cluster, "timeline"), id) != 0;
     json_decref(cluster);
     if (!is_spare)
-        return tool_error(
-            1, "timeline %.8s is removed only while the cluster answers, and has another timeline",
-            id);
+        return tool_error(1,
+                          "timeline %.8s is removed only while the cluster answers and confirms "
+                          "that it uses another timeline",
+                          id);
     for (size_t i = 0; i < inventory->count; i++) {
         struct ship_timeline *part = &inventory->timelines[i];
         if (strcmp(part->id, id) != 0)

@@ -95,8 +95,8 @@ remove_old(struct bucket *bucket, const char *stored, const json_t *cluster)
         place_say(place, PLACE_ERROR, "BACKUP_TO does not list %s", stored);
     for (size_t i = 0; i < spared.count; i++)
         place_say(place, PLACE_WARNING,
-                  "%s is kept, because later backups have at most half its size, which can happen "
-                  "after the loss of a cluster; skein backup remove deletes it",
+                  "%s is kept, because later backups have at most half its size, which may mean "
+                  "that data was lost; skein backup remove deletes it",
                   spared.list[i].name);
     if (old.count > 0 && !bucket_may_remove(bucket, cluster, find_gap_ms(&files, now_ms)))
         is_done = false;
@@ -239,7 +239,7 @@ bucket_has_shrunk(struct bucket *bucket, const struct place_files *backups,
             continue;
         place_say(&bucket->place, PLACE_WARNING,
                   "warning: the newest backup has only %" PRId64 " bytes, and %s has %" PRId64
-                  "; if data was lost between them, fetch that one by its name",
+                  "; if data was lost between them, fetch the older backup by its name",
                   newest->bytes, backups->list[i].name, backups->list[i].bytes);
         return true;
     }

@@ -73,7 +73,8 @@ fetch_newest(struct bucket *bucket, struct bucket_restore *restore,
         return fetch_latest(bucket, restore);
     if (history_ms > 0)
         place_say(&bucket->place, PLACE_WARNING,
-                  "the shipped history ends at %s, before the newest backup; --at latest takes it",
+                  "the shipped history ends at %s, before the newest backup; to restore the "
+                  "history instead, give --at latest",
                   ship_time(history_ms).text);
     if (bucket_has_shrunk(bucket, backups, newest))
         return tool_error(1, "%s may come from a new, empty cluster; name the backup that you mean",
@@ -198,9 +199,9 @@ bucket_rehearse(struct bucket *bucket, struct bucket_restore *restore)
     /* The record is read first, because a shipper stores a piece before it reports that. */
     json_t *cluster = bucket_ask_cluster();
     if (!cluster)
-        place_say(
-            &bucket->place, PLACE_WARNING,
-            "warning: the cluster does not answer, so the result is not compared with its record");
+        place_say(&bucket->place, PLACE_WARNING,
+                  "warning: the cluster does not answer, so the result is not compared with the "
+                  "cluster's record of what was stored");
     uint64_t begun_ns = skein_now_ns();
     int status = fetch_own_state(bucket, restore, cluster);
     if (status == 0)

@@ -100,7 +100,8 @@ work_run(const char *parent, int (*run)(void *arg, const char *folder), void *ar
         return tool_error(FLAGS_EXIT_USAGE, "TMPDIR is longer than %u bytes", PATH_BYTES_MAX);
     remove_abandoned(parent);
     if (!mkdtemp(folder.text))
-        return tool_error(1, "cannot write to %s: %s; see TMPDIR", parent, strerror(errno));
+        return tool_error(1, "cannot write to %s: %s; set TMPDIR to another folder", parent,
+                          strerror(errno));
     int lock = lock_folder(folder.text);
     sigemptyset(&signals);
     for (size_t i = 0; i < BASE_COUNT_OF(numbers); i++)

@@ -42,11 +42,11 @@ static const struct flags_row rows[] = {
     {"force", NULL, NULL,
      "Make the change even if a majority of the new voters is unreachable. No acknowledged write "
      "is lost, but the cluster is unavailable until a majority is up. In a partitioned cluster, "
-     "also remove a member that a partition needs, which may lose its keys. rebalance: partition "
-     "two nodes and a witness, which then survive no failure. put-back: proceed although the "
-     "replacement replica has asked to be admitted, provided that no leader has reached it. "
-     "restart, restore and recover: continue even if the configuration files are outdated or fail "
-     "their check.",
+     "also remove a member that a partition needs, which may lose its keys. rebalance: partition a "
+     "cluster of two nodes and a witness, although it can then survive no failure. put-back: "
+     "proceed although the replacement replica has asked to be admitted, provided that no leader "
+     "has reached it. restart, restore and recover: continue even if the configuration files are "
+     "outdated or fail their check.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, force)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct cluster_options, json)},
@@ -113,8 +113,8 @@ static const struct flags_row rows[] = {
      "begun.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, no_wait)},
     {"timeout-ms", "MS", "60000",
-     "How long to keep trying and waiting. By default, and always with restart, only time without "
-     "progress counts.",
+     "How long to keep trying and waiting. The default limit counts only time without progress, as "
+     "does any limit for restart.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
     NODES_API_ROWS(struct cluster_options),
     NODES_ACCESS_ROWS(struct cluster_options),
@@ -501,8 +501,8 @@ rebuild_fits(const struct cluster *cluster)
         (!options->data_dir || getenv("SKEIN_DATA")))
         return true;
     fprintf(stderr,
-            "skein cluster: %s; the form for a whole cluster works in a folder of skein setup, "
-            "without --data, --json and --accept-loss\n",
+            "skein cluster: %s; to act on a whole cluster, run the command in a folder of skein "
+            "setup, without --data, --json and --accept-loss\n",
             cluster->argument ? "skein snapshot restore restores a single data directory"
                               : "recover needs --data DIR");
     return false;

@@ -53,7 +53,8 @@ static const struct flags_command status_command = {
     .summary = "show the state of each node, and the cluster's health",
     .details = "CURRENT counts the node's replicas that have every acknowledged write, out of all "
                "that it\n"
-               "should have, and LAG counts the log entries that the others lack.\n\n"
+               "should have, and LAG counts the log entries that its remaining replicas lack.\n"
+               "\n"
                "Exit status: 0 a listed node leads; 1 none leads, none answers, some keys are\n"
                "unavailable, or the nodes belong to different clusters. With relays, the leader "
                "need not be\n"

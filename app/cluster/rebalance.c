@@ -235,7 +235,7 @@ await(struct cluster *cluster, const struct progress *before)
         if (now.is_led)
             return finish_with(cluster, "done",
                                "the partition serves again, and its other replicas are "
-                               "quarantined; drain the nodes that are lost");
+                               "quarantined; now drain the nodes that are lost");
         /* The map also settles when a replica has nowhere to go, until a node returns. */
         if (settled && !now.subject.is_draining && !is_action(cluster, "recover-partition"))
             return conclude(cluster, &now, before);

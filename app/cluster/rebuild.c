@@ -280,8 +280,8 @@ print_next_steps(const struct rebuild *rebuild)
                "skein-ship\n",
                host.text, host.text);
     else if (host.text[0])
-        printf("The backups, which %s took, must be set up for the current machines: run skein "
-               "setup backups again.\n",
+        printf("The backup job ran on %s. To set it up for the current machines, run skein setup "
+               "backups again.\n",
                host.text);
 }
 

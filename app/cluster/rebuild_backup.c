@@ -196,7 +196,7 @@ rebuild_check_space(const struct rebuild *rebuild, const struct site *site)
     bool removal_helps =
         fact_bytes(site, "free_bytes") + fact_bytes(site, "old_bytes") >= needed_bytes;
     return folder_say(&rebuild->folder,
-                      "%s can free %" PRIu64 " MiB at %s, and needs %" PRIu64
+                      "%s can free %" PRIu64 " MiB at %s, but needs %" PRIu64
                       " MiB to load the backup; enlarge the disk, or give %s",
                       site->machine.host, available_bytes(rebuild, site) >> 20, site->dir.text,
                       (needed_bytes >> 20) + 1,
@@ -224,8 +224,8 @@ print_space(struct rebuild *rebuild)
         if (available_bytes(rebuild, site) < wanted_bytes)
             printf(
                 "warning: %s has %" PRIu64
-                " MiB for the restored node, which may refuse writes with "
-                "less than %" PRIu64 " MiB; %s\n",
+                " MiB for the restored node, which may refuse writes unless it has %" PRIu64
+                " MiB; %s\n",
                 site->machine.host, available_bytes(rebuild, site) >> 20, (wanted_bytes >> 20) + 1,
                 removes || !has_old_files
                     ? "enlarge the disk"

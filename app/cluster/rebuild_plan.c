@@ -91,8 +91,8 @@ agrees_with_node(struct rebuild *rebuild, const char *host, const json_t *view)
                                &machine) &&
             !folder_find_host(&folder->machines, machine.host) && !is_lost(rebuild, machine.host))
             return folder_say(folder,
-                              "%s is a member that this folder lacks; use a newer copy of the "
-                              "folder, or stop that node and name it in --lost",
+                              "%s is a member that this folder does not list; use a newer copy of "
+                              "the folder, or stop that node and name it in --lost",
                               machine.host);
     }
     uint32_t lacking = served_find_lacking(folder, view);
@@ -239,11 +239,11 @@ may_resume(struct rebuild *rebuild)
 {
     rebuild_for_each (site, rebuild)
         if (has_gone_on(rebuild, site))
-            return folder_say(&rebuild->folder,
-                              "a recovery was begun on %s, but %s may have newer writes. On the "
-                              "side that you do not want, stop the nodes and run: skein cluster "
-                              "set-aside --data DIR",
-                              rebuild->founder->machine.host, site->machine.host);
+            return folder_say(
+                &rebuild->folder,
+                "a recovery was begun on %s, but %s may have newer writes. Decide whose data to "
+                "discard, stop the nodes there, and run: skein cluster set-aside --data DIR",
+                rebuild->founder->machine.host, site->machine.host);
     return true;
 }
 

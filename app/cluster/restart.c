@@ -363,8 +363,8 @@ knows_wanted(struct restart *restart)
     while (!look(restart)) {
         if (nodes_denied() && restart->cluster->options.nodes.asks_members)
             return restart_fail(
-                restart, "the nodes and this folder do not accept each other; use a newer copy of "
-                         "it, or if the certificates have expired: skein setup renew");
+                restart, "this folder's credentials do not match the nodes'; use a newer copy of "
+                         "the folder, or if the certificates have expired, run: skein setup renew");
         if (!may_go_on(restart, quiet_until_ns))
             return false;
     }
@@ -382,7 +382,9 @@ print_remaining(const struct restart *restart)
 {
     json_t *remaining = list_remaining(restart);
     if (json_array_size(remaining) > 0) {
-        fprintf(stderr, "  repeat the command; to skip those that are done, add the nodes:");
+        fprintf(
+            stderr,
+            "  repeat the command; to skip the nodes that have restarted, add these arguments:");
         for (size_t i = 0; i < json_array_size(remaining); i++)
             fprintf(stderr, " %d", (int)json_integer_value(json_array_get(remaining, i)));
         fputc('\n', stderr);

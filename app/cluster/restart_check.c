@@ -228,8 +228,8 @@ find_logins(struct restart *restart)
         checks->unusable = refusing;
     if (!checks->logs_in && !restart->cluster->options.json)
         fprintf(stderr,
-                "skein cluster: only this command's own login is tried at the nodes in --connect, "
-                "and not an application's: %s\n",
+                "skein cluster: after each restart, only this command's own login is tested at the "
+                "nodes in --connect, and not an application's login: %s\n",
                 why.text);
 }
 

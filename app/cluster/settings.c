@@ -89,8 +89,9 @@ is_applied(struct cluster *cluster, const json_t *stored)
         snprintf(note, sizeof(cluster->note),
                  "the setting is stored, but node %s has not applied it; see skein status", nodes);
     } else {
-        int at = snprintf(note, sizeof(cluster->note), "%.64s is %.100s on every node", name,
-                          json_is_null(value) ? "the node's own again" : json_string_value(value));
+        int at =
+            snprintf(note, sizeof(cluster->note), "%.64s is %.100s on every node", name,
+                     json_is_null(value) ? "back to its local value" : json_string_value(value));
         if (list_nodes(found, "absent", nodes)[0])
             snprintf(
                 note + at, sizeof(cluster->note) - (size_t)at,

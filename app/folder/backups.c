@@ -186,7 +186,7 @@ judge_line(const struct lines *env, const char *line)
     const char *value = strchr(line, '=') + 1;
     value += strspn(value, " \t");
     if ((value[0] == '"' || value[0] == '\'') && !strchr(value + 1, value[0]))
-        return "its quote is not closed, so systemd takes the following lines for its value";
+        return "its quote is not closed, so systemd reads the following lines as part of its value";
     if (strstr(value, "BACKUP_RECIPIENTS="))
         return "BACKUP_RECIPIENTS is part of this value, and needs a line of its own";
     if (strstr(value, "KEEP_DAYS=") || strstr(value, "KEEP_COUNT="))
@@ -195,7 +195,9 @@ judge_line(const struct lines *env, const char *line)
         return "there is no such setting";
     if (strncmp(variable.name, "KEEP_", strlen("KEEP_")) == 0 && !variable.value[0])
         return "the line has no value, so the default applies";
-    return is_overridden(env, &variable) ? "a later line replaces it" : NULL;
+    return is_overridden(env, &variable)
+               ? "a later line sets the same variable, and overrides this one"
+               : NULL;
 }
 
 static bool

@@ -304,7 +304,7 @@ issued_revoke(const struct authority *authority, const char *name)
     struct folder_text foreign = adopt_all(authority, &list);
     if (ok && foreign.text[0])
         ok = folder_say(folder,
-                        "%s has revocations that this folder's authority has not made; move it "
+                        "%s has revocations that this folder's authority has not signed; move it "
                         "away to discard them",
                         foreign.text);
     for (size_t i = list.count; ok && i-- > 0;) {

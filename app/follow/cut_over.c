@@ -239,8 +239,9 @@ follow_cut_over(struct follow *follow)
     /* If this fails, the marker may be gone all the same, so the source stays paused. */
     if ((rc = follow_target_commit(follow, "")) < 0)
         return follow_fail(follow, rc,
-                           "both sides are equal, but the key " FOLLOW_MARKER " may be left (%s); "
-                           "delete it and switch, or resume the source with CLIENT UNPAUSE",
+                           "both sides are equal, but the key " FOLLOW_MARKER
+                           " may be left (%s); delete it and switch the applications over, or "
+                           "resume the source with CLIENT UNPAUSE",
                            follow->why);
     printf("both sides are equal: %" PRIu64 " comparisons, %" PRIu64 " keys copied again\n",
            compared_count, follow->copied_count);

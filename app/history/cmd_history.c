@@ -61,14 +61,17 @@ static const struct flags_row rows[] = {
      flags_parse_number, FIELD(hold_ms), 1000, UINT64_C(30) * 86400000},
     {"yes", NULL, NULL, "erase: do it.", flags_parse_switch, FIELD(yes)},
     {"after", "PATH", NULL,
-     "export: continue after this cursor, this piece, or the last piece in this folder.",
+     "export: continue an earlier export. Give its cursor, its last piece, or the folder of its "
+     "pieces.",
      flags_parse_text, FIELD(after)},
     {"base", NULL, NULL, "export: include checkpoints, so that no earlier piece is needed.",
      flags_parse_switch, FIELD(base)},
-    {"cursor", "FILE", NULL, "export: also write where the piece ends, for a later --after.",
+    {"cursor", "FILE", NULL,
+     "export: also write a cursor that marks the end of the piece, for a later --after.",
      flags_parse_text, FIELD(cursor)},
-    {"bytes-max", "BYTES", "256M", "export: end a piece without checkpoints at about this size.",
-     flags_parse_bytes, FIELD(bytes_max), 1, UINT64_C(1) << 40},
+    {"bytes-max", "BYTES", "256M",
+     "export: limit a piece to about this size, unless it includes checkpoints.", flags_parse_bytes,
+     FIELD(bytes_max), 1, UINT64_C(1) << 40},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch, FIELD(json)},
     NODES_API_ROWS(struct history_options),
     NODES_ACCESS_ROWS(struct history_options),
@@ -187,7 +190,8 @@ erase(void *options)
                           "and STILL HAS ITS HISTORY; erase again when it is back");
     fprintf(
         stderr,
-        "skein history: erase does not reach these, which may have deleted data too:\n"
+        "skein history: erase does not reach the following, which may also still contain deleted "
+        "data:\n"
         "  - backups, and exported or shipped history;\n"
         "  - the directories of removed nodes, and *.damaged, *.quarantined and before-*;\n"
         "  - older checkpoints (--checkpoints-kept, and one spare), until new ones replace them;\n"

@@ -142,11 +142,12 @@ find_write(struct undo *undo)
     if (status != 0)
         return status;
     if (!suspect.id[0])
-        return tool_error(1,
-                          "no write stands out, so nothing was changed. Name its ID, its --key, or "
-                          "a time with --at; --replace also lists writes other than deletions%s",
-                          undo->shipped ? ", and --until looks at an earlier day"
-                                        : ", and --shipped looks further back");
+        return tool_error(
+            1,
+            "no write stands out, so nothing was changed. Give the ID of the wrong write, its "
+            "--key, or a time with --at; --replace also lists writes other than deletions%s",
+            undo->shipped ? ", and --until looks at an earlier day"
+                          : ", and --shipped looks further back");
     undo->moment = bucket_text("before %s", suspect.id);
     memcpy(undo->earlier_id, suspect.earlier_id, sizeof undo->earlier_id);
     /* Elsewhere, the load would bring back keys that were rightly deleted since. */
@@ -298,8 +299,8 @@ find_mistake(const struct undo *undo, int argument_count)
     if (undo->lists_kept && !undo->keep)
         return "--list-kept needs --keep";
     if (undo->nodes.path != NODES_RESP)
-        return "it writes keys to the store, and needs client addresses in --connect; for another "
-               "service, see skein backup restore --at";
+        return "undo works only for the store, and needs client addresses in --connect; for "
+               "another service, see skein backup restore --at";
     return NULL;
 }
 

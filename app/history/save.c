@@ -114,11 +114,13 @@ advise(const struct history_save *save, const struct history_fetched *fetched, i
     if (rc == 0)
         advice = " Later writes may be missing.";
     else if (!save->is_stale && save->history)
-        advice = " For a later moment, --stale takes what these directories have.";
+        advice =
+            " To save a later state from these directories, which may lack writes, give --stale.";
     else if (!save->is_stale && manage_uses_resp())
-        advice = " For a later moment, --stale takes what the nodes that answer have.";
+        advice = " To save a later state from the nodes that answer, which may lack writes, give "
+                 "--stale.";
     else if (save->is_stale && save->moment.kind != MOMENT_LATEST)
-        advice = " --at latest goes as far as the partitions fit together.";
+        advice = " --at latest saves the latest state that is consistent across the partitions.";
     if (fetched->doubt[0] && (rc < 0 || save->is_stale))
         fprintf(stderr, "skein snapshot: %s%s.%s\n", rc == 0 ? "warning: " : "", fetched->doubt,
                 advice);

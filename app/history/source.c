@@ -61,9 +61,9 @@ send_survey(const struct api_source *source, const struct admin_request *call,
     if (!lacks_leader())
         return skein_now_ns() < deadline_ns && manage_send_hedged(call, out_result, deadline_ns);
     snprintf(out_result->why, sizeof out_result->why,
-             "the node reaches no majority, which the management API needs for an admin. For the "
-             "store, give client addresses in --connect. For another service, first start its "
-             "nodes again, or recover it on this node; the history is kept in either case");
+             "the node reaches no majority, which the management API needs to authorize an admin. "
+             "For the store, give client addresses in --connect. For another service, first start "
+             "its nodes again, or recover it on this node; the history is kept in either case");
     return false;
 }
 
@@ -155,12 +155,11 @@ history_print_reach(const json_t *described)
                " has no checkpoint to start from; use skein undo --shipped",
                admin_integer(described, "partition"));
     else if (is_kept)
-        printf(
-            "history: none yet, so no undo; partition %" PRId64
-            " has no checkpoint to start from (if that lasts, allow a disk of six times the data, "
-            "raise a lowered --history-disk-bytes, or run skein backup ship, as LMDB above 1 GiB "
-            "must)",
-            admin_integer(described, "partition"));
+        printf("history: none yet, so no undo; partition %" PRId64
+               " has no checkpoint to start from (if this persists, provide a disk of six times "
+               "the data's size, raise --history-disk-bytes, or run skein backup ship, which is "
+               "required for LMDB above 1 GiB)",
+               admin_integer(described, "partition"));
     else
         printf("history: none, because --history-ms is 0");
     if (held_ms > 0)

@@ -54,7 +54,8 @@ static const struct flags_row rows[] = {
         "root. May be repeated.",
         .repeats = true),
     ROW("damage", "N", flags_parse_number, damage_count,
-        "Afterwards, N times, corrupt one in 100 blocks of a log and wait for its repair.",
+        "After the faults, corrupt one in 100 blocks of a log and wait for its repair. Repeat this "
+        "N times.",
         .max = 10000),
     ROW("wipe", NULL, flags_parse_switch, wipe,
         "Afterwards, empty a follower's disk and wait until it has caught up.", .min = 0),

@@ -59,8 +59,8 @@ static const char *const remedies[] = {
     [WAL_INSPECT_REPAIRABLE] = "start the node while its peers run; a node without peers needs a "
                                "backup (skein snapshot restore)",
     [WAL_INSPECT_DAMAGED] =
-        "start the node while its peers run: it sets the log aside and rejoins, or says why not; a "
-        "node without peers needs a backup (skein snapshot restore)",
+        "start the node while its peers run: it sets the log aside and rejoins, or reports why it "
+        "cannot; a node without peers needs a backup (skein snapshot restore)",
 };
 static const char *const verdict_names[] = {"whole", "torn", "repairable", "damaged"};
 static const int verdict_exits[] = {0, 0, 2, 3};

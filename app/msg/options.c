@@ -87,7 +87,7 @@ static const struct flags_row rows[] = {
         flags_parse_switch, whole),
     ROW("topic", "TOPIC", NULL,
         "pub: the topic. sub: a filter such as prices.* or prices.>, which may be repeated; "
-        "without one, everything.",
+        "without a filter, every message is received.",
         parse_list, topics, .repeats = true),
     ROW("prefix", NULL, NULL, "sub: filters are prefixes instead of dotted patterns.",
         flags_parse_switch, prefix),
@@ -103,8 +103,8 @@ static const struct flags_row rows[] = {
     ROW("peers", "N", "1", "Wait for this many peers or subscribers before the first message.",
         flags_parse_number, peers, .max = 16384),
     ROW("overflow", "drop-oldest|drop-newest|block|conflate|disconnect", NULL,
-        "What pub, bus and survey do about a slow peer. Without it they wait, and disconnect a "
-        "peer that takes nothing for --timeout-ms.",
+        "What pub, bus and survey do about a slow peer. By default they wait, and disconnect a "
+        "peer that reads nothing for --timeout-ms.",
         parse_choice, overflow),
     ROW("token", "TEXT", NULL, "Present this token, or require it when listening, as msg-rs does.",
         flags_parse_text, token, .min = 1, .max = SKEIN_MSG_TOKEN_BYTES_MAX),

@@ -74,8 +74,9 @@ provide_certificate(struct setup *setup)
     bool can_issue = setup_open_authority(setup);
     if (!is_named || (can_issue && authority_is_listed(&setup->authority, trusted.text)))
         return can_issue && setup_issue_own(setup, false);
-    printf("The backups show a copy of %s; repeat this command when that changes.\n",
-           options->tls_certificate);
+    printf(
+        "The backup job logs in with a copy of %s; repeat this command when that file changes.\n",
+        options->tls_certificate);
     return import_secret(folder, options->tls_key, KEY_VARIABLE, "client.key") &&
            import_secret(folder, options->tls_certificate, CERTIFICATE_VARIABLE, "client.pem");
 }
@@ -132,9 +133,11 @@ check_arguments(struct setup *setup)
     const char *host = setup->arguments[0], *place = setup->arguments[1];
     const char *running = admin_text(json_object_get(setup->view, "backup_files"), "revision");
     if (!folder_parse_host(host, strlen(host), folder->backup_host))
-        return folder_say(folder, "\"%.64s\" is no host name or IP address", host);
+        return folder_say(folder, "\"%.64s\" is not a host name or IP address", host);
     if (backups_check_destination(place) || strpbrk(place, "'\n\r") || strlen(place) > 1000)
-        return folder_say(folder, "backups go to REMOTE:PATH of rclone, or to an absolute folder");
+        return folder_say(
+            folder,
+            "the destination of backups must be REMOTE:PATH for rclone, or an absolute folder");
     if (place[0] != '/' && place[0] != ':' && !folder_has(folder, BACKUPS_RCLONE_CONFIG))
         return folder_say(folder, "set up the remote in the folder first, with: rclone config "
                                   "--config " BACKUPS_RCLONE_CONFIG);
@@ -155,9 +158,8 @@ setup_backups(struct setup *setup)
     if (!check_arguments(setup))
         return false;
     if (!recipient.text[0])
-        return folder_say(folder,
-                          "backups are encrypted with a key that age-keygen has written; make "
-                          "it in the folder with: age-keygen -o " BACKUPS_KEY);
+        return folder_say(folder, "backups need an encryption key from age-keygen; create it in "
+                                  "the folder with: age-keygen -o " BACKUPS_KEY);
     int rc = skein_file_make_path(dir.text, 0700);
     if (rc < 0)
         return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));

@@ -30,7 +30,8 @@ parse_setting(const struct flags_row *row, const char *text, void *field, char o
 
 static const struct flags_row rows[] = {
     {"context", "DIR", NULL,
-     "The folder. By default it is the current directory, and for new it is " DEFAULT_DIR ".",
+     "The folder that holds the cluster's files. By default it is the current directory, and for "
+     "new it is " DEFAULT_DIR ".",
      flags_parse_text, FIELD(context)},
     {"program", "NAME", NULL,
      "new: skein (the default), skein-etcd, or the name or absolute path of your own service.",
@@ -40,13 +41,14 @@ static const struct flags_row rows[] = {
      "The value secret:FILE names a file among a node's secrets.",
      parse_setting, FIELD(settings), .repeats = true, .env = "setup-set"},
     {"ca-cert", "FILE", NULL,
-     "new: use this authority instead of making one. The file may hold a chain up to the root.",
+     "new: use this certificate authority instead of making one. The file may hold a chain up to "
+     "the root.",
      flags_parse_text, FIELD(ca_certificate)},
     {"ca-key", "FILE", NULL,
      "The authority's private key, unless it is in the file of --ca-cert. It is not copied, but "
-     "new remembers its path.",
+     "the folder records its path.",
      flags_parse_text, FIELD(ca_key)},
-    {"ca-password-file", "FILE", NULL, "The password of that key, if it is encrypted.",
+    {"ca-password-file", "FILE", NULL, "The password of --ca-key, if it is encrypted.",
      flags_parse_text, FIELD(ca_password_file)},
     {"days", "N", "365", "How long new certificates are valid.", flags_parse_number, FIELD(days), 1,
      3650},
@@ -61,18 +63,20 @@ static const struct flags_row rows[] = {
     {"http-port", "PORT", NULL, "new: the port for management; 7201, or for skein-etcd 2381.",
      flags_parse_number, FIELD(http_port), 1, 65535},
     {"env-prefix", "PREFIX", NULL,
-     "new: how the variables of your own service begin. For the program jobs, the default is "
-     "JOBS_.",
+     "new: the prefix of your own service's environment variables. For the program jobs, the "
+     "default is JOBS_.",
      flags_parse_text, FIELD(env_prefix), .max = 60},
-    {"finish", NULL, NULL, "passwords: end the old passwords, once every node has the new ones.",
+    {"finish", NULL, NULL, "passwords: remove the old passwords, once every node has the new ones.",
      flags_parse_switch, FIELD(finish), .env = "setup-finish"},
-    {"authority", NULL, NULL, "renew: first extend the folder's own authority by ten years.",
+    {"authority", NULL, NULL,
+     "renew: first extend the validity of the folder's own certificate authority by ten years.",
      flags_parse_switch, FIELD(renews_authority), .env = "setup-authority"},
-    {"tls-cert", "FILE", NULL, "Show this client certificate instead of the folder's own.",
+    {"tls-cert", "FILE", NULL, "Present this client certificate instead of the folder's own.",
      flags_parse_text, FIELD(tls_certificate), .env = "client-tls-cert"},
     {"tls-key", "FILE", NULL, "The private key of --tls-cert.", flags_parse_text, FIELD(tls_key),
      .env = "client-tls-key"},
-    {"force", NULL, NULL, "Go on although the cluster runs changes that this folder lacks.",
+    {"force", NULL, NULL,
+     "Continue even if the nodes have configuration changes that this folder lacks.",
      flags_parse_switch, FIELD(force), .env = "setup-force"},
     {"offline", NULL, NULL, "Do not ask the cluster, but trust the folder's list of machines.",
      flags_parse_switch, FIELD(offline), .env = "setup-offline"},
@@ -91,10 +95,10 @@ static const struct flags_command setup_command = {
         "                       folder with what the nodes run\n"
         "add HOST...            make the files of further machines\n"
         "replace HOST NEW       the same for a machine that takes the place of another\n"
-        "remove HOST            forget a machine that is no member\n"
+        "remove HOST            forget a machine that is not a member\n"
         "renew [HOST...]        issue new certificates\n"
         "keys [HOST...]         make new node keys\n"
-        "passwords [--finish]   make new passwords; later, end the old ones\n"
+        "passwords [--finish]   make new passwords; later, remove the old ones\n"
         "client NAME            issue a client certificate\n"
         "revoke NAME            revoke all certificates of that client\n"
         "commands [NAME=TEXT]   show or set how files are copied and nodes are started\n"
@@ -164,7 +168,8 @@ find_mistake(const struct job *job)
         return "only passwords takes --finish";
     if (options->renews_authority &&
         (job->action->run != setup_renew || job->setup.argument_count > 0))
-        return "only renew takes --authority, and then for all machines";
+        return "only renew takes --authority, which applies to all machines and cannot be combined "
+               "with a HOST";
     if (!options->tls_certificate != !options->tls_key)
         return "give both --tls-cert and --tls-key";
     return NULL;
@@ -224,12 +229,12 @@ ask_cluster(struct job *job)
         return true;
     setup->members.count = 0;
     if (options->finish)
-        return folder_say(&setup->folder, "the old passwords stay until every node accepts the "
-                                          "new ones; hand the files to the nodes first");
+        return folder_say(&setup->folder, "the old passwords stay until every node accepts the new "
+                                          "ones; copy the files to the nodes first");
     if (job->action->traits & NEEDS_MEMBERS)
-        return folder_say(&setup->folder,
-                          "nothing was changed; with --offline, the folder's list is trusted");
-    folder_say(&setup->folder, "going by the folder's list, which may be out of date");
+        return folder_say(&setup->folder, "nothing was changed; to rely on the folder's list of "
+                                          "machines instead, give --offline");
+    folder_say(&setup->folder, "using the folder's list of machines, which may be out of date");
     return true;
 }
 
@@ -304,7 +309,7 @@ cmd_setup(int argc, char **argv)
     job.setup.argument_count = --count;
     if (!job.action)
         fprintf(stderr,
-                "skein setup: no such action: \"%.40s\"; a cluster begins with: skein setup new "
+                "skein setup: no such action: \"%.40s\"; to set up a cluster, run: skein setup new "
                 "HOST...\n",
                 arguments[0]);
     else if (count < job.action->min || count > job.action->max)

@@ -244,10 +244,10 @@ name_unshared_users(const struct folder *folder, const struct folder_machines *m
             struct folder_text user = folder_format("%.*s", (int)strcspn(line, " "), line);
             if (!line[0] || lines_contain(shared, line) || lines_contain(&named, user.text))
                 continue;
-            folder_say(
-                folder,
-                "a line of the user %s is left out of %s, because the other machines differ in it",
-                user.text, folder_secret(folder, node, "users").text);
+            folder_say(folder,
+                       "a line of the user %s is left out of %s, because the other machines do not "
+                       "agree on it",
+                       user.text, folder_secret(folder, node, "users").text);
             lines_add(&named, "%s", user.text);
         }
         lines_deinit(&theirs);
@@ -320,13 +320,15 @@ machine_check_setting(const struct folder *folder, const char *text)
     for (const char *c = value; *c; c++)
         if ((unsigned char)*c < ' ' || *c == '\'' || c - value >= 500)
             return folder_say(folder,
-                              "--set %s: a value has up to 500 bytes, and no apostrophe or control "
-                              "character; edit the .env files instead",
+                              "--set %s: a value may have up to 500 bytes, and no apostrophe or "
+                              "control character; edit the .env files instead",
                               name.text);
     for (size_t i = 0; i < BASE_COUNT_OF(managed); i++)
         if (strcmp(folder_variable(folder, managed[i]).text,
                    folder_variable(folder, name.text).text) == 0)
-            return folder_say(folder, "--set %s: skein setup and the unit choose this", name.text);
+            return folder_say(folder,
+                              "--set %s: this option is set by skein setup or by the systemd unit",
+                              name.text);
     return folder->kind != FOLDER_STORE || check_store_setting(folder, name.text, value);
 }
 
@@ -439,7 +441,8 @@ name_unshared(const struct env *env, const struct folder_machines *models)
             if (!lines_parse(theirs.list[i], &variable) || lines_contain(&named, variable.name) ||
                 lines_get(&env->lines, variable.name, &own))
                 continue;
-            folder_say(folder, "%s is left out of %s, because the other machines differ in it",
+            folder_say(folder,
+                       "%s is left out of %s, because the other machines do not agree on its value",
                        variable.name, folder_file(folder, env->machine->node, "env").text);
             lines_add(&named, "%s", variable.name);
         }

@@ -74,8 +74,8 @@ setup_find_host(const struct setup *setup, const char *host)
 {
     const struct folder_machine *machine = folder_find_host(&setup->folder.machines, host);
     if (!machine)
-        folder_say(&setup->folder, "\"%.64s\" is no machine of this cluster; see: skein setup show",
-                   host);
+        folder_say(&setup->folder,
+                   "\"%.64s\" is not a machine of this cluster; see: skein setup show", host);
     return machine;
 }
 
@@ -89,7 +89,7 @@ take_names(struct folder *folder, const char *names)
     for (char *rest = list.text, *name; (name = strsep(&rest, ", "));) {
         size_t used = strlen(folder->names);
         if (name[0] && !folder_parse_host(name, strlen(name), host))
-            return folder_say(folder, "--names: \"%.64s\" is no host name or IP address", name);
+            return folder_say(folder, "--names: \"%.64s\" is not a host name or IP address", name);
         if (name[0])
             snprintf(folder->names + used, sizeof(folder->names) - used, "%s%s", used ? "," : "",
                      host);
@@ -109,7 +109,8 @@ take_options(struct folder *folder, const struct setup_options *options)
         return folder_say(folder, "--client-port, --peer-port and --http-port must all differ");
     if (prefix && (folder->kind != FOLDER_SERVICE ||
                    prefix[strspn(prefix, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_")]))
-        return folder_say(folder, "--env-prefix is for a service of your own, as in JOBS_");
+        return folder_say(folder, "--env-prefix applies only to a service of your own, and must be "
+                                  "a prefix such as JOBS_");
     if (prefix)
         snprintf(folder->env_prefix, sizeof(folder->env_prefix), "%s", prefix);
     return !options->names || take_names(folder, options->names);
@@ -193,7 +194,9 @@ fill_empty(struct setup *setup)
     if (!check_empty(folder))
         return false;
     if (chmod(folder->dir, 0700) < 0)
-        folder_say(folder, "cannot close %s to other users; its files are private", folder->dir);
+        folder_say(folder,
+                   "cannot restrict the permissions of %s; other users still cannot read its files",
+                   folder->dir);
     if (fill(setup))
         return true;
     /* The folder was empty and is locked, so all of it is ours. */
@@ -260,7 +263,7 @@ void
 setup_print_admission(const struct folder *folder, const struct folder_machines *machines)
 {
     struct folder_list members = {""};
-    setup_print_next(folder, "To start and admit what is new");
+    setup_print_next(folder, "To start the new nodes and add them to the cluster");
     folder_for_each (machine, *machines) {
         print_copy(folder, machine);
         print_start(folder, machine);
@@ -284,10 +287,12 @@ setup_replace(struct setup *setup)
         return false;
     const struct folder_machine old = *found, *heir = &plan.machines.list[0];
     if (folder_is_on(folder, old.node, "data-node"))
-        return folder_say(
-            folder, "%s is a data node; add the other, then drain and detach this one", old.host);
+        return folder_say(folder,
+                          "%s is a data node; add the new machine, then drain and detach this one",
+                          old.host);
     if (old.is_awaited)
-        return folder_say(folder, "%s has not joined; remove it, and add the other", old.host);
+        return folder_say(folder, "%s has not joined; remove it, and add the new machine",
+                          old.host);
     if (!plan_begin(setup, setup->arguments + 1, 1, &plan) || !plan_make(setup, &plan))
         return false;
     if (folder_is_on(folder, heir->node, "data-node") && !plan.is_listed) {
@@ -301,7 +306,7 @@ setup_replace(struct setup *setup)
         memcpy(folder->backup_host, heir->host, sizeof(folder->backup_host));
     if (!folder_save(folder))
         return false;
-    setup_print_next(folder, backs_up ? "To replace the machine, which also takes the backups"
+    setup_print_next(folder, backs_up ? "To replace the machine, which also runs the backup job"
                                       : "To replace the machine");
     print_copy(folder, heir);
     print_start(folder, heir);
@@ -327,12 +332,12 @@ setup_remove(struct setup *setup)
         if (machine != gone)
             kept.list[kept.count++] = *machine;
     if (kept.count == 0)
-        return folder_say(folder, "%s is the last machine", gone->host);
+        return folder_say(folder, "%s is the last machine, so it cannot be removed", gone->host);
     uint32_t node = gone->node;
     folder->machines = kept;
     if (!folder_delete(folder, FOLDER_UNFINISHED) || !folder_save(folder))
         return false;
-    printf("Node %u has left the list. Its files %s are still here.\n", node,
+    printf("Node %u was removed from the folder's list. Its files %s are still here.\n", node,
            folder_file(folder, node, "*").text);
     return true;
 }

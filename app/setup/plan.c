@@ -42,8 +42,8 @@ plan_machine(const struct folder *folder, const char *text, struct folder_machin
             : folder_format("%u=%s:%u", next_number(folder, machines), text, folder->peer_port);
     if (strchr(text, '@') || !folder_parse_entry(entry.text, &machine))
         return folder_say(folder,
-                          "\"%.64s\" is no machine: give each as a host name or an IP address, "
-                          "without a user or a port, or as NODE=HOST",
+                          "\"%.64s\" is not a valid machine: give each machine as a host name or "
+                          "an IP address, without a user or a port, or as NODE=HOST",
                           text);
     folder_for_each (other, *machines)
         if (strcasecmp(other->host, machine.host) == 0)
@@ -134,7 +134,7 @@ plan_begin(const struct setup *setup, char **words, int count, struct plan *out_
     struct folder_machines planned = folder->machines;
     *out_plan = (struct plan){.is_resumed = true};
     if (resume(setup, out_plan)) {
-        folder_say(folder, "finishing the same command, which was interrupted");
+        folder_say(folder, "finishing an interrupted run of the same command");
         return true;
     }
     *out_plan = (struct plan){.is_resumed = false};

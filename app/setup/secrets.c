@@ -20,7 +20,7 @@
 static void
 print_rolling_restart(const struct folder *folder)
 {
-    setup_print_next(folder, "To hand the files to the nodes");
+    setup_print_next(folder, "To copy the files to the nodes");
     printf("  skein cluster restart\n");
 }
 
@@ -29,7 +29,7 @@ print_plain_restart(const struct folder *folder, const char *why)
 {
     printf("A rolling restart %s.\n", why);
     setup_print_next(folder,
-                     "To hand the files to the nodes one by one, which may pause the cluster");
+                     "To copy the files to the nodes one by one, which may pause the cluster");
     folder_for_each (machine, folder->machines)
         if (machine_has_files(folder, machine->node))
             printf("  rsync -rc %s root@%s:/etc/skein/ && ssh root@%s systemctl restart %s\n",
@@ -104,7 +104,7 @@ setup_issue_own(const struct setup *setup, bool is_due)
     if (folder->kind != FOLDER_STORE ||
         !(is_due || (folder_needs_certificate(folder) && !folder_has(folder, OWN_KEY))))
         return true;
-    printf("This folder and the backups show " OWN_CERTIFICATE
+    printf("This folder and the backup job present " OWN_CERTIFICATE
            " to nodes that require a certificate.\n");
     return authority_issue(&setup->authority, &request) && setup_write_backup_login(folder);
 }
@@ -118,9 +118,10 @@ setup_client(struct setup *setup)
     for (const char *c = name; *c; c++)
         is_name &= isalnum((unsigned char)*c) || strchr("-_.:@", *c);
     if (!is_name)
-        return folder_say(folder, "a client's name has up to 64 letters, digits and -_.:@");
+        return folder_say(folder, "a client's name may have up to 64 letters, digits and -_.:@");
     if (folder_has(folder, folder_format(CLIENT_PREFIX "%s.key", name).text))
-        return folder_say(folder, "%s has a certificate, which skein setup renew replaces", name);
+        return folder_say(
+            folder, "%s already has a certificate; to replace it, run skein setup renew", name);
     if (!setup_issue_client(setup, name) || !setup_issue_own(setup, !folder_has(folder, OWN_KEY)))
         return false;
     printf("Give the client " CLIENT_PREFIX "%s.pem, " CLIENT_PREFIX "%s.key and " FOLDER_AUTHORITY
@@ -140,7 +141,7 @@ hand_out_revoked(const struct folder *folder, uint32_t node)
     if (present.text[0] && strcmp(present.text, ours.text) != 0)
         return folder_say(folder,
                           "%s names another revocation list; append " FOLDER_REVOKED
-                          " to that on each machine",
+                          " to that file on each machine",
                           env.text);
     if (folder->kind != FOLDER_SERVICE && folder_setting(folder, node, "tls-client-ca").text[0])
         return folder_set(folder, env.text, folder_variable(folder, "tls-crl").text, ours.text);
@@ -164,8 +165,9 @@ setup_revoke(struct setup *setup)
             return false;
     if (!setup_issue_own(setup, strcmp(name, FOLDER_CLIENT) == 0))
         return false;
-    printf("The certificates of %s that skein setup show lists are revoked. It lacks those that\n"
-           "another copy of the folder has issued, or that release 0.5.0 has replaced.\n",
+    printf("The certificates of %s that skein setup show lists are revoked. That list omits "
+           "certificates\n"
+           "that another copy of the folder has issued, or that release 0.5.0 has replaced.\n",
            name);
     print_restart(setup);
     return true;
@@ -261,7 +263,7 @@ setup_keys(struct setup *setup)
             continue;
         if (!rotate(folder, machine->node))
             return false;
-        printf("%s has a new key, and keeps the old one until the cluster lists the new.\n",
+        printf("%s has a new key, and keeps the old one until the cluster lists the new key.\n",
                machine->host);
     }
     print_restart(setup);
@@ -279,7 +281,7 @@ setup_name_strays(const struct folder *folder)
     (void)folder_list_files(folder, "", ".password", &files);
     for (size_t i = 0; i < files.count; i++)
         if (!strstr(known, folder_format("/%s/", files.list[i]).text))
-            folder_say(folder, "ignoring %s, which is none of the folder's passwords",
+            folder_say(folder, "ignoring %s, which is not one of the folder's passwords",
                        files.list[i]);
     lines_deinit(&files);
 }
@@ -328,7 +330,7 @@ setup_passwords(struct setup *setup)
         printf("The machines' files have both the old and the new passwords now.\n");
     print_restart(setup);
     if (!setup->options.finish)
-        printf("Then move your applications to the new ones, and run: skein setup passwords "
+        printf("Then move your applications to the new passwords, and run: skein setup passwords "
                "--finish\n");
     return true;
 }

@@ -21,14 +21,14 @@ state_of(const struct setup *setup, const struct folder_machine *machine)
     if (machine->is_awaited && !member)
         return "waits for skein cluster add";
     if (setup->members.count && !member)
-        return "is no member any more";
+        return "is no longer a member";
     if (!machine_has_files(folder, machine->node))
         return "has no files here";
     if (folder_public_key(folder, machine->node, "node.key", key) &&
         strcmp(key, member ? member->key : machine->key) != 0)
         return folder_has(folder, folder_secret(folder, machine->node, "previous.key").text)
                    ? "waits for a restart with its new key"
-                   : "has another key than this folder";
+                   : "has a different key from the one in this folder";
     return member ? "member" : "listed";
 }
 
@@ -55,9 +55,9 @@ print_comparison(const struct setup *setup, const struct folder_machine *machine
     struct lines differences = served_compare(folder, machine->node, setup->view);
     const char *verdict = "runs this folder's files";
     if (revision_is_lacking(folder, machine->node, admin_text(node, "files")))
-        verdict = "runs changes that THIS FOLDER LACKS; get the newer copy";
+        verdict = "runs with changes that THIS FOLDER LACKS; get the newer copy";
     else if (differences.count > 0)
-        verdict = "differs from this folder until: skein cluster restart";
+        verdict = "differs from this folder until you run: skein cluster restart";
     else if (!json_object_get(node, "options"))
         verdict = "does not answer";
     else if (!admin_text(node, "files")[0])
@@ -74,9 +74,11 @@ print_backups(const struct setup *setup)
     const struct folder *folder = &setup->folder;
     struct lines differences = served_compare(folder, FOLDER_BACKUPS, setup->view);
     if (served_lacks_backups(folder, setup->view))
-        printf("The backups have changes that THIS FOLDER LACKS; get the newer copy\n");
+        printf(
+            "The backup job's settings have changes that THIS FOLDER LACKS; get the newer copy\n");
     else if (differences.count > 0)
-        printf("The backups differ from this folder until: skein setup backups\n");
+        printf("The backup job's settings differ from this folder until you run: skein setup "
+               "backups\n");
     for (size_t i = 0; i < differences.count; i++)
         printf("  %s\n", differences.list[i]);
     lines_deinit(&differences);
@@ -114,7 +116,7 @@ setup_show(struct setup *setup)
     if (folder->backup_host[0])
         printf("%s takes the backups.\n", folder->backup_host);
     if (folder_has(folder, FOLDER_OLD_PASSWORD) || folder_has(folder, FOLDER_OLD_APP_PASSWORD))
-        printf("The old passwords are valid until: skein setup passwords --finish\n");
+        printf("The old passwords are valid until you run: skein setup passwords --finish\n");
     folder_for_each (machine, machines) {
         if (!machine_has_files(folder, machine->node))
             continue;

@@ -77,8 +77,8 @@ static const struct flags_row rows[] = {
      "save: save even if no majority is available. The backup may lack acknowledged writes.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, stale)},
     {"at", "TIME", NULL,
-     "save: the state at an earlier moment, such as \"2027-01-31 14:03:00\", \"10 minutes ago\", "
-     "\"latest\", or \"before ID\" with an ID from skein history list.",
+     "save: take the state at an earlier moment, such as \"2027-01-31 14:03:00\", \"10 minutes "
+     "ago\", \"latest\", or \"before ID\" with an ID from skein history list.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, at)},
     {"history", "PATH", NULL,
      "save --at: replay this piece of history, folder of pieces or stopped node's directory, "
@@ -96,7 +96,7 @@ static const struct flags_row rows[] = {
     {"cluster", "NAME", "skein", "restore: the new cluster's name, as in skein serve --cluster.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, cluster_name), 1, 64},
     {"groups", "N", "1",
-     "restore: the number of Raft groups for an RDB file. A backup keeps its own.",
+     "restore: the number of Raft groups for an RDB file. A backup keeps its own number of groups.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
     {"store", "NAME", "memory",
      "restore: with lmdb, build the store's table now, which takes less disk space than building "
@@ -109,8 +109,8 @@ static const struct flags_row rows[] = {
      "restore: take only roles, tokens and functions from the backup of a partitioned cluster.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, without_keys)},
     {"replace", NULL, NULL,
-     "load: accept a cluster that has keys, and overwrite those in the file.", flags_parse_switch,
-     FLAGS_FIELD(struct snapshot_options, replace)},
+     "load: accept a cluster that has keys, and overwrite the keys that the file also has.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, replace)},
     {"keep", NULL, NULL, "load: accept a cluster that has keys, and add only those that it lacks.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, keep)},
     {"match", "PATTERN", NULL, "load: take only the keys that match, as in KEYS, and no functions.",
@@ -127,7 +127,8 @@ static const struct flags_row rows[] = {
     {"dry-run", NULL, NULL, "load: count what would change, and write nothing.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, dry_run)},
     {"skip-modules", NULL, NULL,
-     "verify, restore, load: leave out the data of Redis modules in an RDB file, and list it.",
+     "verify, restore, load: leave out the data of Redis modules in an RDB file, and list what was "
+     "left out.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, skip_modules)},
     {"json", NULL, NULL, "Print JSON.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, json)},

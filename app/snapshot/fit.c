@@ -152,8 +152,8 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     fitting->db_mask |= UINT64_C(1) << keys->db;
     if (fitting->load->has_target_db && fitting->db_mask != UINT64_C(1) << keys->db) {
         snprintf(fitting->why, sizeof fitting->why,
-                 "the keys are in several databases, and could overwrite each other in that of "
-                 "--to-db; choose one with --db; nothing was loaded");
+                 "the keys are in several databases, and could overwrite each other in the "
+                 "database of --to-db; choose one source database with --db; nothing was loaded");
         return false;
     }
     const struct kv_arg name = snapshot_name_of(fitting->load, key, &fitting->name);

@@ -73,7 +73,8 @@ static const struct skein_metric server_rows[] = {
      SKEIN_GAUGE, .read = read_quota},
     {"skein_etcd_watches", "Watches on this node.", GAUGE(watch_count)},
     {"skein_etcd_events_total", "Events sent to watches.", COUNTER(event_count)},
-    {"skein_etcd_indexed_changes_total", "Changes that were indexed for watches that lag.",
+    {"skein_etcd_indexed_changes_total",
+     "Changes that were indexed so that lagging watches can catch up.",
      COUNTER(slices.index.read_count)},
 
     {"etcd_server_has_leader", "1 if this node knows a leader.", SKEIN_GAUGE,

@@ -347,8 +347,9 @@ check_unchanged(struct import *import)
             return false;
         if (number_in(from->response, CANCELED))
             return etcd_remote_fail(
-                from, "it has changed meanwhile, and refuses a watch of the changes; stop its "
-                      "clients and its compaction, and import into a new cluster");
+                from,
+                "its data has changed during the import, and it refuses a watch of those changes; "
+                "stop its clients and its compaction, and import into a new cluster");
         for (struct etcd_span rest = from->response; etcd_take_field(&rest, &event);) {
             if (event.number != EVENTS)
                 continue;

@@ -124,8 +124,8 @@ add_user(struct copy *copy, char *name)
         return false;
     if (needs_password)
         etcd_remote_fail(copy->to,
-                         "the user \"%s\" needs a password; unless it has one here, set it with "
-                         "etcdctl user passwd",
+                         "the user \"%s\" needs a password; unless it already has one in the new "
+                         "cluster, set it with etcdctl user passwd",
                          name);
     return true;
 }

@@ -92,7 +92,7 @@ static const struct skein_metric disk_rows[] = {
      .read = read_flushes},
     {"skein_kv_table_warmed_total", "Pages and large values that a helper thread fetched.",
      SKEIN_COUNTER, .read = read_warmed},
-    {"skein_kv_table_slow_reads_total", "Reads of the file that held the shard up.", SKEIN_COUNTER,
+    {"skein_kv_table_slow_reads_total", "Reads of the file that blocked the shard.", SKEIN_COUNTER,
      .read = read_slow},
 };
 

@@ -231,7 +231,7 @@ begin_listening(struct kv_server *server, bool tls, char out_why[512])
     net_addr_format(wanted, text);
     int handle = net_listen(wanted, BACKLOG);
     if (handle < 0) {
-        snprintf(fix, sizeof(fix), "; stop the program that has it, or choose another %s",
+        snprintf(fix, sizeof(fix), "; stop the program that uses the port, or choose another %s",
                  tls ? "--tls-listen" : "--listen");
         snprintf(out_why, 512, "cannot listen for clients on %s: %s%s", text,
                  skein_error_text(handle), handle == -EADDRINUSE ? fix : "");

@@ -26,7 +26,8 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, stats.rejected)},
     {"skein_kv_connections_lent_total", "Times that a busy client migrated to another shard.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.migrations)},
-    {"skein_kv_accept_pauses_total", "Times there was no descriptor or memory for a client.",
+    {"skein_kv_accept_pauses_total",
+     "Times that a client could not be accepted for lack of a file descriptor or of memory.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, ports.acceptor.pause_count)},
     {"skein_kv_received_bytes_total", "Bytes received from clients.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.input_bytes)},
@@ -59,14 +60,15 @@ static const struct skein_metric rows[] = {
      "Transactions across partitions that committed, or only read.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, txn.coordinator.stats.committed)},
     {"skein_kv_transactions_aborted_total",
-     "Transactions across partitions that WATCH or an error ended without effect.", SKEIN_COUNTER,
+     "Transactions across partitions that were aborted by WATCH or by an error.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, txn.coordinator.stats.aborted)},
     {"skein_kv_transactions_unknown_total",
      "Transactions across partitions whose outcome this node has not learned.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, txn.coordinator.stats.unknown)},
     {"skein_kv_transaction_conflicts_total",
-     "Attempts that were repeated after a conflict or a silent partition.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct kv_server, txn.coordinator.stats.conflicts)},
+     "Attempts of transactions that were repeated after a conflict, or because a partition did not "
+     "answer.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, txn.coordinator.stats.conflicts)},
 };
 
 static int64_t

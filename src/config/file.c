@@ -106,7 +106,7 @@ take_option(struct walk *walk, size_t index, const struct value *value)
     else if (value->type == VALUE_NULL || (is_empty && option->parse != skein_option_list))
         return;
     else if (option->parse == skein_option_file)
-        why = "a file cannot name another file; remove the key";
+        why = "a configuration file cannot name another one; remove the key";
     else
         why = put_value(option, value, &text);
     if (why) {

@@ -235,8 +235,8 @@ skein_node_close(struct skein_node *node)
         return;
     OWNER_CHECK(node->shard);
     USAGE_REQUIRE(node->hold.close_function,
-                  "the node is not from skein_node_open; skein_node_main closes its own at "
-                  "SIGTERM, and `start` ends one by returning an error");
+                  "the node is not from skein_node_open; skein_node_main closes its node at "
+                  "SIGTERM, and `start` can stop that node by returning an error");
     USAGE_REQUIRE(node->waiter_count == 0,
                   "a fiber is in skein_node_wait; cancel and join it first");
     stop(node);

@@ -237,7 +237,8 @@ node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns
                  struct backup_sink *sink, char out_why[512])
 {
     if (sink->is_stale) {
-        snprintf(out_why, 512, "a partitioned service has no stale backup; save without --stale");
+        snprintf(out_why, 512,
+                 "a partitioned service cannot save a stale backup; save without --stale");
         return -SKEIN_EREFUSED;
     }
     struct backup *backup = mem_zalloc(sizeof *backup);

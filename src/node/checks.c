@@ -36,7 +36,8 @@ object_to_discovery(const struct node_settings *settings)
     if (replica->witness && cluster->expect_count && cluster->expect_count < 3)
         return "--witness needs --expect 3 or more, because witnesses must be a minority";
     if (cluster->gossip.port && cluster->gossip.port <= 200 && !settings->peer_listen.port)
-        return "--gossip with a port up to 200 needs --peer-listen";
+        return "--gossip with a port up to 200 needs --peer-listen, because the default peer port "
+               "is 200 lower";
     return NULL;
 }
 

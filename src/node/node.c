@@ -71,8 +71,8 @@ listen_on_ipv6_too(struct node_settings *settings)
         snprintf(text, sizeof(text), "[::]:%.8s", entry.value + strlen(wildcard));
         if (entry.option->parse(entry.option, text, (char *)settings + entry.option->field_offset,
                                 why) == 0)
-            obs_log(OBS_INFO, "serve", "the names in --peers have only IPv6", "option=%s addr=%s",
-                    listeners[i], text);
+            obs_log(OBS_INFO, "serve", "the names in --peers have only IPv6 addresses",
+                    "option=%s addr=%s", listeners[i], text);
     }
 }
 
@@ -93,7 +93,7 @@ await_names(struct node *node, char out_why[512])
            (rc = node_names_lookup(dns, &settings->names, own_node, &settings->peers, why)) < 0 &&
            rc != -SKEIN_EINVALID) {
         if (strcmp(why, before) != 0)
-            obs_log(OBS_WARN, "serve", "waits for a name in --peers", "why=%s",
+            obs_log(OBS_WARN, "serve", "waits for a name in --peers to resolve", "why=%s",
                     obs_quote(quoted, sizeof(quoted), why, strlen(why)));
         memcpy(before, why, sizeof(before));
         if ((rc = pause_for(node, NAMES_NS, out_why)) < 0)

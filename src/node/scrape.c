@@ -165,7 +165,7 @@ node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *liste
         snprintf(out_why, 512, "cannot listen for scrapes on %s: %s%s",
                  net_addr_format(listen, text), skein_error_text(handle),
                  handle == -EADDRINUSE
-                     ? "; stop the program that has it, or choose another --metrics"
+                     ? "; stop the program that uses the port, or choose another --metrics"
                      : "");
         return handle;
     }

@@ -150,7 +150,7 @@ static const struct skein_option common_rows[] = {
      "Also allow plaintext, until every member has been restarted with its key. Use it to move a "
      "running cluster to keys without an outage.",
      skein_option_switch, FIELD(keys.migrate),
-     .notes = "After that the flag has no effect on those members."},
+     .notes = "Once every member uses its key, the flag has no effect on those members."},
     {"ticket", "TICKET", NULL,
      "Join a cluster with a ticket from skein cluster invite, and give it again at every start. It "
      "replaces --node, --peers, --cluster and --join. The defaults become --data skein-node-N, a "
@@ -169,7 +169,7 @@ static const struct skein_option common_rows[] = {
      skein_option_text, FIELD(discovery.discover)},
     {"expect", "N", NULL,
      "With --discover, the number of voters. The cluster forms once that many nodes have found "
-     "each other; further nodes are spares, which take a voter's place when it is free.",
+     "each other; further nodes are spares, which take a voter's place when that voter is removed.",
      skein_option_number, FIELD(discovery.expect_count), 1, REPLICA_NODES_MAX},
     {"voters", "N", "0",
      "With --discover, the number of voters once the cluster has formed; 0 means --expect. Spares "
@@ -221,8 +221,8 @@ static const struct skein_option common_rows[] = {
      "the others start elections later, and transfer leadership to it once it has caught up.",
      replica_parse_priority, FIELD(replica.election_rank), 0, REPLICA_RANK_MAX,
      .notes = "Each step below 4 delays a node's candidacy by two election timeouts. A node of low "
-              "priority still votes, and leads if no other node can. In a partition it may win an "
-              "election, and then leads for some seconds."},
+              "priority still votes, and leads if no other node can. Such a node may also win the "
+              "election of a data partition, and then leads for some seconds."},
     {"cluster", "NAME", "skein",
      "The cluster's name. A data directory or peer with another name is refused.",
      skein_option_text, FIELD(replica.cluster_name), .max = 64},
@@ -254,9 +254,10 @@ static const struct skein_option common_rows[] = {
      "How often the replicas' data is compared. 0 means only on skein cluster verify.",
      skein_option_number, FIELD(admin.verification.interval_ns), 0, UINT64_C(365) * 86400000,
      1000000, .live = true, .yields = true,
-     .notes = "The leader's setting applies, here and for the next option."},
+     .notes = "For this option and the next one, the leader's setting applies."},
     {"verify-bytes-per-second", "BYTES", "32M",
-     "The rate at which each replica reads its data for that comparison. 0 means no limit.",
+     "The rate at which each replica reads its data when the replicas are compared. 0 means no "
+     "limit.",
      skein_option_bytes, FIELD(admin.verification.bytes_per_second), 0, UINT64_C(64) << 30,
      .live = true, .yields = true},
     {"metrics", "ADDR:PORT", NULL,
@@ -368,7 +369,8 @@ static const struct skein_option process_rows[] = {
      "share the busy client connections and the partitions. It may change at any restart.",
      skein_option_number, FIELD(shard_count), 0, 256,
      .notes = "Each partition runs on one shard, so writes use all cores only with --partitions. "
-              "With 0, connections are shared only while one core is not enough for the process."},
+              "With 0, connections are spread over the shards only while one core is not enough "
+              "for the process."},
     {"io-properties", "FILE", NULL,
      "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "
      "scheduling groups by their shares. By default disk I/O is not limited.",

@@ -74,7 +74,7 @@ REPLICA_SCENARIO(refuses, 1)
     EXPECT(skein_file_mkdir(path, 0700) == 0);
     rc = test_start(cluster, 1, why);
     EXPECT(rc == -SKEIN_ECORRUPT);
-    EXPECT(strstr(why, "identity is gone") != NULL);
+    EXPECT(strstr(why, "\"identity\" is missing") != NULL);
 }
 
 struct writer {

@@ -266,8 +266,9 @@ complete_options(struct skein_load_options *o, char out_why[WHY_BYTES])
                                                              : SECOND_NS;
     if (o->duration_ns > WEEK || o->timeout_ns > WEEK || o->interval_ns > WEEK ||
         o->duration_ns / o->interval_ns > 1000000)
-        return FAIL_WITH(-SKEIN_EINVALID, out_why,
-                         "times are limited to a week, and a run to a million intervals");
+        return FAIL_WITH(
+            -SKEIN_EINVALID, out_why,
+            "times are limited to a week, and a run is limited to a million intervals");
     if (o->connection_count > 10000 || o->rate > 100000000 || o->low_percent > 100 ||
         o->shape > SKEIN_LOAD_SPIKE)
         return FAIL_WITH(-SKEIN_EINVALID, out_why,

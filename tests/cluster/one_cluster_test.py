@@ -167,7 +167,7 @@ def discovery_restored_twice():
             site.run("cluster", "init", "--data", site.data(node))
         site.found()
         site.write(1, "key", "value")
-        until(lambda: "but another cluster runs" in site.log(2), "node 2 says why it waits")
+        until(lambda: "but another cluster is already running" in site.log(2), "node 2 says why it waits")
         assert "listening" not in site.log(2)
         site.replace(2)
         site.await_voters()

@@ -62,13 +62,13 @@ def contents(folder):
 # ---- without a cluster ----
 
 def bad_input():
-    for words, cause in ((["root@db1"], "without a user"), (["db1:7001"], "or a port"), (["db1,db2"], "no machine"),
-                         (["--", "-oProxyCommand"], "no machine"), (["db1", "DB1"], "node 1 already"),
-                         (["2=a", "2=b"], "node 2 exists"), (["a", "--names", "b;c"], "no host name"),
+    for words, cause in ((["root@db1"], "without a user"), (["db1:7001"], "or a port"), (["db1,db2"], "valid machine"),
+                         (["--", "-oProxyCommand"], "valid machine"), (["db1", "DB1"], "node 1 already"),
+                         (["2=a", "2=b"], "node 2 exists"), (["a", "--names", "b;c"], "not a host name"),
                          (["a", "--http-port", "7001"], "must all differ"), (["a", "--ca-key", "k"], "need --ca-cert")):
         assert cause in skein("setup", "new", *words, status=1), words
     for words, cause in ((["--set", "stor=lmdb"], "no such option"), (["--set", "store=disk"], "lmdb"),
-                         (["--set", "peers=1=a:1"], "choose this"), (["--set", "zone=a\nb"], "control"),
+                         (["--set", "peers=1=a:1"], "is set by skein setup"), (["--set", "zone=a\nb"], "control"),
                          (["--program", "Skein"], "not a valid program"), (["--finish"], "only passwords")):
         assert cause in skein("setup", "new", "a", *words, status=64), words
     assert not os.listdir()

@@ -139,7 +139,7 @@ mistakes_name_their_cause(void **state)
         {"a.toml", "name = \xe2\x80\x9cx\xe2\x80\x9d", "curly quotes"},
         {"a.toml", "tick-ms = 1\ntick_ms = 2", "a.toml:2: tick_ms: already set on line 1"},
         {"a.toml", "preset = 'slow'", "a.toml:1: preset: \"slow\" is not one of fast"},
-        {"a.toml", "config = 'b.toml'", "cannot name another file"},
+        {"a.toml", "config = 'b.toml'", "cannot name another one"},
         {"a.toml", "\n# caf\xe9\n", "a.toml:2: the text is not UTF-8"},
         {"a.toml", "\xff\xfel", "UTF-16"},
         {"a.toml", "name = \"a\\u0000b\"", "NUL"},

@@ -93,7 +93,7 @@ def a_dead_name_server_is_named(nodes):
     dead = after("mount --bind resolv.conf /etc/resolv.conf")
     for node, source in enumerate(("dns:db.test", "srv:_skein._udp.db.test", "seeds:db.test"), 1):
         nodes.start(node, "--discover", source, "--expect", 3, "--secret-file", nodes.secret_file(), wrap=dead)
-        nodes.logged(node, "discovery has no answer.*db.test.*name servers")
+        nodes.logged(node, "a discovery source does not answer.*db.test.*name servers")
         nodes.stop(node)
     nodes.start(1, "--data", "alone", wrap=dead, env={
         "OTEL_EXPORTER_OTLP_ENDPOINT": "http://db.test:4318", "OTEL_METRIC_EXPORT_INTERVAL": 100,

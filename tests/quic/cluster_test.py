@@ -74,7 +74,7 @@ def survive_faults(c, writer, relayed):
     c.lead(3)
     c.kill(3)
     writer.await_more(20)
-    c.await_problem(f"tried the relay {c.relay.split('@')[1]} (it is up, but the node does not answer there)")
+    c.await_problem(f"tried the relay {c.relay.split('@')[1]} (it is up, but the node does not answer through it)")
     c.launch(3)
     c.await_paths(*relayed)
 

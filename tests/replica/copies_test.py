@@ -38,7 +38,7 @@ def an_older_copy(cluster):
     cluster.set_keys(2, ACKNOWLEDGED)
     cluster.kill(1)
     start_older_copy(cluster)
-    cluster.logged(1, "this disk has forgotten what it had acknowledged")
+    cluster.logged(1, "this disk has lost writes that it had acknowledged")
     cluster.set_keys(2, {"repaired": 1})
 
     # Nodes 1 and 3 elect a leader that lacks the writes.

@@ -50,8 +50,9 @@ static const struct {
      "severity:string node:integer? message:string code:string fix:string?"},
     {"Node",
      "A member. Its figures are null unless it has reported them in the last seconds. "
-     "`transactions` are those across partitions that it has begun, and `conflicts` their repeated "
-     "attempts. Its replicas without a vote are at most `copy_lag_seconds` behind.",
+     "`transactions` are those across partitions that it has begun, and `conflicts` counts the "
+     "attempts that it had to repeat. Its replicas without a vote are at most `copy_lag_seconds` "
+     "behind.",
      MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
     {"DataNode",
      "A node that holds partitions and is not a member. Its figures are the same as for a member.",
@@ -71,8 +72,9 @@ static const struct {
      "key:string waits:integer"},
     {"SlowCommands", "Newest first.", "commands:SlowCommand[]"},
     {"SlowCommand",
-     "A command and the `more` that were pipelined with it. `cause` is its longest stage. "
-     "`partitions` and `conflicts` are 0 unless it was a transaction across partitions.",
+     "A slow command. `more` counts the commands that were pipelined with it. `cause` is its "
+     "longest stage. `partitions` and `conflicts` are 0 unless it was a transaction across "
+     "partitions.",
      "node:integer time_ms:integer command:string more:integer total_us:integer cause:string "
      "queue_us:integer sync_us:integer replicate_us:integer apply_us:integer forward_us:integer "
      "other_us:integer partitions:integer conflicts:integer"},
@@ -85,13 +87,13 @@ static const struct {
     {"ValuePage", "The last page has no `cursor`.",
      "key:KeySummary cursor:string? rows:ValueRow[]"},
     {"ValueRow",
-     "The cells are: of a string, offset and bytes; of a list, index and element; of a set, the "
-     "member; of a sorted set, member and score; of a hash, field and value; of a stream, the id "
-     "and then fields and values. `omitted` counts further cells.",
+     "The cells depend on the type. A string has an offset and bytes, a list an index and an "
+     "element, a set a member, a sorted set a member and a score, and a hash a field and a value. "
+     "A stream has an id, followed by fields and values. `omitted` counts further cells.",
      "cells:Bytes[] omitted:integer"},
     {"Bytes",
-     "The first `shown` of `bytes` bytes, as `text` if they are printable UTF-8, and else as "
-     "`hex`.",
+     "The start of a value. `bytes` is its whole size, and `shown` is the size of this part. The "
+     "part is in `text` if it is printable UTF-8, and otherwise in `hex`.",
      "text:string? hex:string? shown:integer bytes:integer"},
     {"Partition", "A Raft group.",
      "group:integer leader:integer? term:integer commit_index:integer applied_index:integer"},
@@ -100,8 +102,8 @@ static const struct {
      "partitioned:boolean epoch:integer current:boolean settled:boolean policy:Policy "
      "partitions:Range[] nodes:Host[] outlook:Outlook replicas:Replica[] best_replica:integer?"},
     {"Outlook",
-     "What splits and moves still have to copy, the memory or disk space that they wait for, and "
-     "how many splits in a row were aborted.",
+     "The progress of splits and moves: the data that remains to be copied, any memory or disk "
+     "space that they are waiting for, and the number of consecutive aborted splits.",
      "left_bytes:integer? lack:string? aborts:integer? abort_reason:string?"},
     {"Replica",
      "What a node holds of a partition, or of a Raft group of the `root`. `state` is current, "
@@ -111,9 +113,9 @@ static const struct {
     {"CanStop", "`reason` names a Raft group that needs the node.",
      "node:integer can_stop:boolean reason:string?"},
     {"Verification",
-     "The pass that is `running`, or else the last one. It has served the requests up to number "
-     "`begun`. `differed` and `skipped` count replicas. `findings` are not yet repaired. "
-     "`complete_ms` is when a pass that skipped nothing last ended.",
+     "The comparison of replicas that is `running`, or else the last one. It has served the "
+     "requests up to number `begun`. `differed` and `skipped` count replicas. `findings` are not "
+     "yet repaired. `complete_ms` is when a pass that skipped nothing last ended.",
      "requested:integer begun:integer running:boolean groups:integer differed:integer "
      "skipped:integer first_skipped:string? ended_ms:integer? complete_ms:integer? "
      "findings:Finding[]"},
@@ -142,9 +144,11 @@ static const struct {
      "node:integer member:boolean up:boolean state:string address:string client:string? "
      "zone:string? slots:integer replicas:integer leads:integer"},
     {"History", "Oldest first.", "samples:Sample[]"},
-    {"Sample", "Requests of all nodes, and the highest of their latency percentiles.",
+    {"Sample",
+     "The requests of all nodes together. Each latency percentile is the highest that any node "
+     "reports.",
      "time_ms:integer requests_per_second:integer " LATENCY},
-    {"Members", "The view of `node`, which is the leader if one answers.",
+    {"Members", "The members as seen by `node`, which is the leader if a leader answers.",
      "node:integer leader:integer? groups:integer commit_index:integer change:Change "
      "members:Member[]"},
     {"Member", "`answers`, `match_index` and `progress` are known only to the leader.",
@@ -152,8 +156,7 @@ static const struct {
     {"Change", "A membership change. `state` is none, running, done or failed.",
      "id:string state:string failure:string note:string"},
     {"Ticket", "A secret for skein serve --ticket.", "ticket:string"},
-    {"Transfer",
-     "How many Raft groups of the members, and how many partitions, get another leader.",
+    {"Transfer", "The numbers of Raft groups and of partitions whose leader changes.",
      "groups:integer partitions:integer"},
     {"Config", "A node's configuration.", "options:Option[]"},
     {"Option", "A `live` option can change at run time.",
@@ -186,11 +189,11 @@ static const struct {
     {"LastBackup", "The last backup that was stored.",
      "name:string time_ms:integer max_age_seconds:integer"},
     {"KeptHistory",
-     "Every moment since `from_ms` can be restored, and `partition` is what limits that. A restore "
-     "or a recovery begins another `timeline`. `now_ms` is the median of the nodes' clocks. "
-     "`backup_gap_ms` is the time since the last backup, but for three days after a gap of over "
-     "two days it is that gap's length. `backup_name` and `backup_place` are as last given to "
-     "record-backup, or empty.",
+     "Every moment since `from_ms` can be restored, and `partition` is the partition with the "
+     "shortest history. A restore or a recovery begins another `timeline`. `now_ms` is the median "
+     "of the nodes' clocks. `backup_gap_ms` is the time since the last backup, but for three days "
+     "after a gap of over two days it is that gap's length. `backup_name` and `backup_place` are "
+     "as last given to record-backup, or empty.",
      "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[] places:Place[] "
      "rehearsals:Rehearsal[] now_ms:integer backup_gap_ms:integer backup_files:BackupFiles "
      "backup_name:string backup_place:string"},
@@ -225,7 +228,9 @@ static const struct {
     {"Caller", "The identity under which the node has authenticated the caller.",
      "name:string role:string"},
     {"Access", "Who has which role.", "anonymous:string grants:Grant[] tokens:Token[]"},
-    {"Fingerprints", "For each record's description, a text that changes whenever the record does.",
+    {"Fingerprints",
+     "A map from each record's description to a fingerprint, which changes whenever the record "
+     "does.",
      "records:object"},
     {"Grant", "The role of a key.", "key:string name:string role:string created:integer"},
     {"Token", "A token. Its times are seconds since 1970.", TOKEN},

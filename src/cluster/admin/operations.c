@@ -38,7 +38,7 @@
 #define PAGE {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 1, 48}
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
-    {"correlation_id", ADMIN_TEXT, false, "Names the request; stored in the log.", 0, 63}, \
+    {"correlation_id", ADMIN_TEXT, false, "The request's ID, stored in the log.", 0, 63}, \
     {"priority", ADMIN_CHOICE, false, "A label that is stored in the log.", \
      .choices = "low normal high critical"}
 #define FORMAT(fallback) \
@@ -210,7 +210,8 @@ const struct admin_operation admin_operations[] = {
        "The first index; by default the list ends with the log.", 0, ADMIN_INTEGER_MAX},
       {"limit", ADMIN_INTEGER, false, "The maximum number of entries; 100 by default.", 1, 1000},
       {"partition", ADMIN_INTEGER, false,
-       "A partition with a replica on this node, in place of the group.", 0, INT32_MAX}}},
+       "A partition that has a replica on this node. Give it instead of a Raft group.", 0,
+       INT32_MAX}}},
     {"compact-log", "POST", V1 "/log/compact", ADMIN, 200, "Log", admin_compact_log,
      "Write a checkpoint on this node and drop every entry that it covers.", LOCAL,
      {GROUP("each")},
@@ -251,11 +252,12 @@ const struct admin_operation admin_operations[] = {
       {"until_ms", ADMIN_INTEGER, false,
        "Where the stored history ends, in Unix time. The default is the recorded time, or now if "
        "there is no record.", 1, INT64_C(1) << 52},
-      {"gap_from_ms", ADMIN_INTEGER, false, "The history from here to until_ms is lost.", 1,
+      {"gap_from_ms", ADMIN_INTEGER, false,
+       "The start of a gap in the stored history. The gap ends at until_ms.", 1,
        INT64_C(1) << 52}, PLACE(false), TIMELINE,
       {"orphans", ADMIN_TEXT, false,
-       "The timelines at that destination from which the cluster's timeline does not descend.", 1,
-       80}}},
+       "The timelines at that destination that belong to other clusters, from which this cluster "
+       "was not restored.", 1, 80}}},
     {"record-backup-files", "PUT", V1 "/backup-files", ADMIN, 200, "BackupFiles",
      admin_record_backup_files, "Record the newest settings that the backups have been given.",
      ADMIN_SELF_AUDITED,
@@ -328,7 +330,8 @@ const struct admin_operation admin_operations[] = {
      admin_list_slow_commands, "List all nodes' newest slow commands, without arguments."},
     {"list-contended-keys", "GET", V1 "/contended-keys", OBSERVER, 200, "ContendedKeys",
      admin_list_contended_keys,
-     "List the keys for which transactions compete most, as far as the caller may read them."},
+     "List the keys for which transactions compete most, omitting keys that the caller may not "
+     "read."},
 
     {"list-events", "GET", V1 "/events", OBSERVER, 200, "Events", admin_list_events,
      "List events, or follow them with Accept: text/event-stream or a WebSocket.", ADMIN_FOLLOWS,
@@ -353,8 +356,8 @@ const struct admin_operation admin_operations[] = {
      "List the users, tokens, grants and settings that a restore replaces.",
      LOCAL, .same_as = "ACL LIST"},
     {"set-anonymous", "PUT", V1 "/access/anonymous", ADMIN, 204, NULL, admin_set_anonymous,
-     "Limit clients without credentials, on every node and path.", LOCAL | ADMIN_SELF_AUDITED,
-       {ROLE("none ")}},
+     "Limit the role of clients without credentials, on every node and for every protocol.",
+     LOCAL | ADMIN_SELF_AUDITED, {ROLE("none ")}},
     {"grant-role", "PUT", V1 "/access/grants/{key}", ADMIN, 204, NULL, admin_grant_role,
      "Give a role to a key, for QUIC.", LOCAL | ADMIN_SELF_AUDITED,
      {PUBLIC_KEY(true), ROLE(""), {"name", ADMIN_NAME, false, "The name of the key's owner."}}},

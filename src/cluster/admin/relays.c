@@ -130,7 +130,7 @@ admin_explain_attempts(struct skein_admin *admin, uint32_t node, char out[ADMIN_
         const char *trouble = link_relay_trouble(link, i);
         at += snprintf(out + at, (size_t)(ADMIN_TRIED_BYTES - at), "%sthe relay %s (%s)",
                        i > 0 ? " and " : "", replica_place_format(&relays->list[i], place),
-                       trouble ? trouble : "it is up, but the node does not answer there");
+                       trouble ? trouble : "it is up, but the node does not answer through it");
     }
     return out;
 }
@@ -227,7 +227,7 @@ admin_may_omit_address(struct admin_call *call)
     if (lacking)
         admin_fail(call, 409, "refused",
                    "a node needs an address until every node is up and runs version 0.7.0 or later "
-                   "with --relay, and node %u does not",
+                   "with --relay, but node %u does not",
                    lacking);
     return lacking == 0;
 }

@@ -288,7 +288,7 @@ add_metrics(struct skein_cluster *cluster)
     static const struct skein_metric gossip[] = {
         ROW("skein_cluster_gossip_sent_bytes_total", "Bytes of gossip packets, before encryption.",
             SKEIN_COUNTER, gossip_stats, sent_bytes),
-        ROW("skein_cluster_refuted_total", "Reports of this node's failure that it refuted.",
+        ROW("skein_cluster_refuted_total", "Rumours that this node had failed, which it refuted.",
             SKEIN_COUNTER, gossip_stats, refuted_count),
         ROW("skein_cluster_malformed_total", "Malformed packets and member lists from members.",
             SKEIN_COUNTER, gossip_stats, malformed_count),

@@ -238,8 +238,8 @@ ask_sources(struct discovery *discovery)
     discovery->failure = failure;
     const char *name, *why = discovery_failure(discovery, &name);
     if (why && has_changed && !skein_cancelled())
-        obs_log(OBS_WARN, "cluster", "discovery has no answer", "name=\"%s\" why=\"%s\"", name,
-                why);
+        obs_log(OBS_WARN, "cluster", "a discovery source does not answer", "name=\"%s\" why=\"%s\"",
+                name, why);
     discovery->is_complete = rc >= 0;
     discovery->contacts = discovery->next;
 }

@@ -25,7 +25,7 @@ ask(struct history_source *base, const struct history_request *request, struct w
     skein_assert(is_file && request->node - 1 < source->dir_count);
     const char *dir = source->dirs[request->node - 1];
     int rc = history_file_read(dir, &name, request->offset, request->number, reply);
-    return rc < 0 ? disk_explain(rc, "cannot read it in", dir, out_why) : 0;
+    return rc < 0 ? disk_explain(rc, "cannot read a history file in", dir, out_why) : 0;
 }
 
 /* A data node has no identity of the root, and leaves that to a member. */

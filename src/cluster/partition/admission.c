@@ -114,9 +114,9 @@ admission_on_foreign(struct partition_shard *shard, uint32_t node)
     if (now_ns - admission->foreign_since_ns < CONFIRM_NS)
         return;
     snprintf(why, sizeof why,
-             "node %u leads another cluster now, as after a restore, and this data node's own root "
-             "does not answer; its replicas are untouched. To join the new cluster, empty %.200s "
-             "and attach this node",
+             "node %u leads another cluster now, as after a restore, and the members of this data "
+             "node's own cluster do not answer; its replicas are untouched. To join the new "
+             "cluster, empty %.200s and attach this node",
              node, host->root_dir);
     end(host, -SKEIN_EIDENTITY, why);
 }
@@ -191,7 +191,7 @@ end_as_twin(void *arg)
     snprintf(why, sizeof why,
              "another process uses the relay with the key of node %u: one of their data "
              "directories is a copy of the other, or two nodes were given one key. Keep only the "
-             "process that has served last",
+             "process that served most recently",
              host->options.replica.node);
     end(host, -SKEIN_EIDENTITY, why);
 }

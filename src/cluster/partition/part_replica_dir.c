@@ -347,7 +347,7 @@ part_replica_dir_check_replaceable(const struct part_replica *part_replica, char
     if (partition && !partition_has_other_voters(partition, part_replica->shard->node))
         return explain_corrupt(part_replica,
                                "no other node has it; put missing files back, or give up its keys: "
-                               "move the directory away and recover it",
+                               "move the directory away and recover the partition",
                                why);
     if (part_replica->shard->host->options.replica.refuse_damaged)
         return explain_corrupt(part_replica, "move the directory away to get a new copy", why);

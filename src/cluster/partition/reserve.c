@@ -46,7 +46,8 @@ explain_no_leader(const struct partition_shard *shard, char out_why[512])
 {
     const struct replica *root = shard->host->options.root;
     if (root && control_is_witness(root))
-        snprintf(out_why, 512, "node %u is a witness, which cannot tell; ask another node",
+        snprintf(out_why, 512,
+                 "node %u is a witness, which cannot tell whether a stop is safe; ask another node",
                  shard->node);
     else
         snprintf(out_why, 512, "the members have no leader, or node %u does not reach it",
@@ -214,7 +215,7 @@ partition_reserve_stop(struct partition_shard *shard, uint32_t node, uint32_t va
         rc = store(shard->host->options.root, &context.reservations, &wanted, out_why);
     }
     if (rc == -SKEIN_ENOTFOUND)
-        return refuse(out_why, "others are reserving stops too; ask again");
+        return refuse(out_why, "another client is reserving a stop at the same time; ask again");
     if (rc == -SKEIN_EFORMAT) {
         snprintf(out_why, 512, "a member is down or runs an older version");
         return 0;

@@ -56,7 +56,7 @@ meeting_first_assignment(struct reconciler *reconciler, struct assignment *out_a
             return false;
         first->logged_ns = now_ns;
         obs_log(OBS_ERROR, "cluster",
-                "this directory begins a new cluster, but another cluster runs",
+                "this directory would start a new cluster, but another cluster is already running",
                 "addr=%s fix=\"restore or init one node only, and empty the data directories of "
                 "all others; or empty this one to join that cluster\"",
                 net_addr_format(&profile.member.addr, addr));

@@ -370,7 +370,7 @@ derive_assignment(struct reconciler *reconciler, struct assignment *out_assignme
         return out_assignment->roster.count == founders.count;
     if (!reconciler->said_standby)
         obs_log(OBS_INFO, "cluster", "standing by",
-                "why=\"the cluster has its voters; the leader adds this node when it is needed, "
+                "why=\"the cluster has enough voters; the leader adds this node when it is needed, "
                 "and until then it serves neither clients nor --http\"");
     reconciler->said_standby = true;
     return false;

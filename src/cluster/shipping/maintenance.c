@@ -154,8 +154,8 @@ is_base_due(const struct shipper *shipper, const struct look *look)
     }
     if (needs_other_key(shipper, look)) {
         place_say(place, PLACE_WARNING,
-                  "the last backup is not known to be for these BACKUP_RECIPIENTS, so a new backup "
-                  "follows; earlier times still need the former key");
+                  "the last backup is not known to be encrypted for these BACKUP_RECIPIENTS, so a "
+                  "new backup follows; earlier times still need the former key");
         return true;
     }
     if (maintenance->doubted_ms > base->until_ms &&

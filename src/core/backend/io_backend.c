@@ -61,7 +61,8 @@ remedy(int rc)
     case -ENFILE:
         return "too many open files; raise the limit (ulimit -n)";
     case -ENOMEM:
-        return "no memory for it; raise the limit of locked memory (ulimit -l) or free some";
+        return "there is no memory for the backend; raise the limit of locked memory (ulimit -l) "
+               "or free some";
     default:
         return skein_error_text(rc);
     }

@@ -29,8 +29,9 @@ read_run_ns(const void *object)
 static const struct skein_metric rows[] = {
     {"skein_group_run_seconds_total", "Processor time of the group's fibers.", SKEIN_COUNTER,
      .read = read_run_ns, .decimals = 9},
-    {"skein_group_wait_seconds_total", "Time from becoming ready to running, after a pause.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct skein_group, stats.wait_ns), .decimals = 9},
+    {"skein_group_wait_seconds_total",
+     "Time that the group waited for the processor after it had been idle.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_group, stats.wait_ns), .decimals = 9},
     {"skein_group_starve_seconds_total", "Time in which the group was ready, but others ran.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_group, stats.starve_ns), .decimals = 9},
     {"skein_group_slices_total", "Times the group was given the processor.", SKEIN_COUNTER,

@@ -55,7 +55,9 @@ struct watch {
 };
 
 static const struct skein_metric rows[] = {
-    {"skein_shard_stalls_total", "Turns over the stall limit, which is 25 ms by default.",
+    {"skein_shard_stalls_total",
+     "Times that a fiber ran without yielding for longer than the stall limit, which is 25 ms by "
+     "default.",
      SKEIN_COUNTER, SKEIN_FIELD(struct watch, budget.total)},
     {"skein_shard_stalls_unreported_total", "Stalls that the rate limit kept out of the log.",
      SKEIN_COUNTER, SKEIN_FIELD(struct watch, budget.total_suppressed)},

@@ -24,8 +24,9 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct shard_port, stats.wake_count)},
     {"skein_shard_sleeps_total", "Times a shard went to sleep.", SKEIN_COUNTER,
      SKEIN_FIELD(struct shard_port, stats.sleep_count)},
-    {"skein_shard_polls_total", "Times a shard polled instead of sleeping, and work arrived.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct shard_port, stats.poll_count)},
+    {"skein_shard_polls_total",
+     "Times that work arrived while a shard was polling instead of sleeping.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct shard_port, stats.poll_count)},
 };
 
 struct skein_runtime *

@@ -100,7 +100,7 @@ stack_budget_note_refusal(struct stack_budget *budget)
 {
     uint64_t count = ++budget->refused_count;
     if (count == 1 || (count >= 1024 && (count & (count - 1)) == 0))
-        obs_log(OBS_WARN, "fiber", "no mappings for more stacks",
+        obs_log(OBS_WARN, "fiber", "the process has too few memory mappings left for more stacks",
                 "stacks=%zu refused=%" PRIu64 " fix=\"raise the sysctl vm.max_map_count from %zu "
                 "and restart, or use Linux 6.13 or later\"",
                 (size_t)all_guard_count, count, mapping_count_max);

@@ -56,7 +56,7 @@ skein_semaphore_consume(struct skein_semaphore *semaphore, uint64_t units)
     USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     uint64_t paid = units < semaphore->units ? units : semaphore->units;
     USAGE_REQUIRE(units - paid <= UINT64_MAX - semaphore->debt,
-                  "the units overflow; release what was consumed");
+                  "the count of units overflows; release what was consumed");
     semaphore->units -= paid;
     semaphore->debt += units - paid;
 }
@@ -82,7 +82,7 @@ skein_semaphore_release(struct skein_semaphore *semaphore, uint64_t units)
 {
     USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     USAGE_REQUIRE(units <= UINT64_MAX - semaphore->units,
-                  "the units overflow; release only what was acquired");
+                  "the count of units overflows; release only what was acquired");
     uint64_t repaid = units < semaphore->debt ? units : semaphore->debt;
     semaphore->debt -= repaid;
     semaphore->units += units - repaid;

@@ -337,6 +337,7 @@ skein_redis_command(struct skein_redis *redis, struct skein_redis_reply *out_rep
     if (!word)
         return skein_redis_call(redis, argv, argc, out_reply, deadline_ns);
     struct skein_redis_reply reply = {0};
-    int rc = redis_fail(&reply, -SKEIN_EINVALID, "more than 32 words need skein_redis_call");
+    int rc = redis_fail(&reply, -SKEIN_EINVALID,
+                        "a command of more than 32 arguments needs skein_redis_call");
     return redis_deliver(rc, &reply, out_reply);
 }

@@ -41,16 +41,16 @@ fault_of(const uint8_t *raw, const struct wal_block *block, struct wal_position 
          uint64_t generation)
 {
     if (block->layout == WAL_LAYOUT_SECTORS)
-        return "block of a later version";
+        return "a block has a newer format than its segment";
     const char *fault = wal_block_fault(raw, block, at, generation, payload_bytes_max(block));
     if (fault || block->layout == WAL_LAYOUT_GROUPS)
         return fault;
     if (block->mark.alone)
         return "invalid block head";
     if (block->kind == WAL_BLOCK_CARRY && block->at.block != 1)
-        return "carry block out of place";
+        return "the segment's opening state is not in its first block";
     if (block->kind == WAL_BLOCK_CARRY && block->payload_bytes != WAL_CARRY_OLD_BYTES)
-        return "carry block of a wrong length";
+        return "the segment's opening state has the wrong length";
     return NULL;
 }
 

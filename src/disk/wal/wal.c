@@ -138,8 +138,8 @@ fibers_start(struct wal *wal, struct skein_scope *scope)
         int scrubs = skein_spawn(scope, "wal scrubber", wal_scrubber, wal, SKEIN_STACK_SMALL);
         if (scrubs < 0) {
             wal->scrubber.done = true;
-            obs_log(OBS_WARN, "wal", "the log is not scrubbed", "cause=%s",
-                    skein_error_name(scrubs));
+            obs_log(OBS_WARN, "wal", "the log will not be checked for corruption in the background",
+                    "cause=%s", skein_error_name(scrubs));
         }
     }
     if (rc == 0 && wal->reached.handle >= 0 &&
@@ -244,7 +244,7 @@ tail_cut(struct wal *wal, struct wal_position end)
         return;
     int rc = skein_file_truncate(handle, (uint64_t)end.block * WAL_BLOCK_BYTES);
     if (rc < 0)
-        obs_log(OBS_WARN, "wal", "cannot cut the old end off", "path=%s cause=%s", path,
+        obs_log(OBS_WARN, "wal", "cannot truncate the log segment", "path=%s cause=%s", path,
                 skein_error_name(rc));
     (void)skein_close(handle);
 }
@@ -317,7 +317,7 @@ log_resume(struct wal *wal, struct wal_scan *scan, const struct wal_found *found
     sometimes_if(scan->torn_blocks > 0, "wal.torn_tail_dropped");
     sometimes_if(scan->frames.void_bytes > 0, "wal.incomplete_frame_dropped");
     if (torn_bytes > 0)
-        obs_log(OBS_WARN, "wal", "dropped a torn end, never acknowledged",
+        obs_log(OBS_WARN, "wal", "dropped a torn final write, which was never acknowledged",
                 "segment=%u offset=%" PRIu64 " bytes=%" PRIu64, end.segment,
                 (uint64_t)end.block * WAL_BLOCK_BYTES, torn_bytes);
     return 0;

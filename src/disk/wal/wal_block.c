@@ -145,18 +145,18 @@ static const char *
 field_fault(const uint8_t *raw, const struct wal_block *block, size_t payload_bytes_max)
 {
     if (raw[4] != WAL_BLOCK_CARRY && raw[4] != WAL_BLOCK_DATA)
-        return "unknown kind of block";
+        return "a block has an unknown type";
     if (raw[5] > WAL_LAYOUT_SECTORS || raw[WAL_ALONE_AT] > 1 || !is_zero(raw + 45, 3) ||
         block->payload_bytes > payload_bytes_max)
         return "invalid block head";
     if (block->mark.group >= WAL_GROUPS_MAX || block->mark.group_count > WAL_GROUPS_MAX)
-        return "invalid mark";
+        return "a block names an invalid Raft group";
     if (block->count == 0 || block->count > WAL_BATCH_BLOCKS_MAX || block->number >= block->count)
         return "invalid batch length";
     if (block->batch == 0 || block->at.block < 1u + block->number)
         return "invalid batch number";
     if (block->at.block == 1 && block->kind != WAL_BLOCK_CARRY)
-        return "carry block out of place";
+        return "the segment does not begin with its opening state";
     return NULL;
 }
 
@@ -165,9 +165,9 @@ wal_block_fault(const uint8_t *raw, const struct wal_block *block, struct wal_po
                 uint64_t generation, size_t payload_bytes_max)
 {
     if (block->generation > generation)
-        return "block of a later generation";
+        return "a block has a later generation number than its segment's header";
     if (block->at.segment != at.segment || block->at.block != at.block)
-        return "block that belongs to another place";
+        return "a block's header names a different position in the log";
     return field_fault(raw, block, payload_bytes_max);
 }
 
@@ -209,7 +209,7 @@ judge_sectors(struct wal_judged *judged, const uint8_t *raw, struct wal_position
         judged->reason =
             judged->block.layout == WAL_LAYOUT_SECTORS
                 ? wal_block_fault(raw, &judged->block, at, generation, WAL_PAYLOAD_BYTES)
-                : "block of an older version";
+                : "a block has an older format than its segment";
         judged->head = judged->reason == NULL;
     }
     if (!judged->reason && bad > 0)

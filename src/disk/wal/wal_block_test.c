@@ -218,27 +218,31 @@ test_heads(void **state)
 {
     (void)state;
     for (unsigned layout = WAL_LAYOUT_GROUPS; layout <= WAL_LAYOUT_SECTORS; layout++) {
-        EXPECT_REASON(b.kind = (enum wal_block_kind)1, "unknown kind of block");
+        EXPECT_REASON(b.kind = (enum wal_block_kind)1, "a block has an unknown type");
         EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX - 1, "");
-        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX, "invalid mark");
+        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX, "a block names an invalid Raft group");
         EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX, "");
-        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX + 1, "invalid mark");
+        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX + 1,
+                      "a block names an invalid Raft group");
         EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX, "");
         EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "invalid batch length");
         EXPECT_REASON(b.batch = 0, "invalid batch number");
         EXPECT_REASON(b.at.block = 2, "");
         EXPECT_REASON(b.at.block = 1, "invalid batch number");
-        EXPECT_REASON((b.at.block = 1, b.number = 0), "carry block out of place");
+        EXPECT_REASON((b.at.block = 1, b.number = 0),
+                      "the segment does not begin with its opening state");
         EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
     }
     unsigned layout = WAL_LAYOUT_MARK;
-    EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "carry block out of place");
+    EXPECT_REASON(b.kind = WAL_BLOCK_CARRY,
+                  "the segment's opening state is not in its first block");
     EXPECT_REASON((b.kind = WAL_BLOCK_CARRY, b.at.block = 1, b.number = 0),
-                  "carry block of a wrong length");
-    EXPECT_REASON(b.generation++, "block of a later generation");
+                  "the segment's opening state has the wrong length");
+    EXPECT_REASON(b.generation++,
+                  "a block has a later generation number than its segment's header");
     struct wal_block block = block_of(NOW, layout, 10);
     assert_string_equal(reason_of(&block, (struct wal_position){4, 5}),
-                        "block that belongs to another place");
+                        "a block's header names a different position in the log");
 
     /* Sealing refuses a block behind the end of its batch. */
     uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];

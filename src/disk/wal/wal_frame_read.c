@@ -89,7 +89,7 @@ carry_adopt(struct wal_frames *frames, const struct wal_carry *carry)
     for (uint32_t i = 0; i < carry->row_count; i++, row += WAL_CARRY_ROW_BYTES) {
         struct wal_mark mark = wal_carry_row(row);
         if (mark.group < after || mark.group >= WAL_GROUPS_MAX)
-            return fault(frames, "the carried groups are out of order");
+            return fault(frames, "the Raft groups in the segment's opening state are out of order");
         after = mark.group + 1;
         group_restore(frames, &mark);
     }
@@ -105,7 +105,9 @@ carry_compare(struct wal_frames *frames, const struct wal_carry *carry)
 {
     const uint8_t *row = frames->carry + WAL_CARRY_HEAD_BYTES;
     if (wal_groups_known_count(frames->groups) != carry->row_count)
-        return fault(frames, "other groups are carried than were in the segments before");
+        return fault(
+            frames,
+            "the segment's opening state lists different Raft groups than earlier segments");
     for (size_t i = 0; i < frames->groups->count; i++) {
         if (!frames->groups->items[i]->known)
             continue;
@@ -115,7 +117,7 @@ carry_compare(struct wal_frames *frames, const struct wal_carry *carry)
         if (mark.group != was.group || !wal_state_equal(&mark.state, &was.state) ||
             (carry->lasts &&
              (mark.last_index != was.last_index || mark.last_term != was.last_term)))
-            return fault(frames, "the carried state contradicts the segments before");
+            return fault(frames, "the segment's opening state contradicts earlier segments");
     }
     return 0;
 }
@@ -132,7 +134,7 @@ carry_check(struct wal_frames *frames, const struct wal_carry *carry)
         if (!frames->in_frame && frames->scratch_count > 0)
             left = carry->continuing_bytes; /* the head itself is split: its length is not known */
         if (left != carry->continuing_bytes)
-            return fault(frames, "the carried state continues another frame");
+            return fault(frames, "the segment does not continue the previous segment's last frame");
     }
     return carry_compare(frames, carry);
 }
@@ -142,7 +144,7 @@ wal_frames_carry(struct wal_frames *frames, const uint8_t *data, size_t count)
 {
     struct wal_carry carry;
     if (frames->carry_complete)
-        return fault(frames, "a carry that is longer than it says");
+        return fault(frames, "the segment's opening state is longer than its declared size");
     skein_assert(frames->carry_count <= frames->carry_capacity);
     skein_assert((frames->carry != NULL) == (frames->carry_capacity > 0));
     if (frames->carry_count + count > frames->carry_capacity) {
@@ -156,10 +158,10 @@ wal_frames_carry(struct wal_frames *frames, const uint8_t *data, size_t count)
     memcpy(frames->carry + frames->carry_count, data, count);
     frames->carry_count += count;
     if (frames->carry_count < WAL_CARRY_HEAD_BYTES || wal_carry_decode(frames->carry, &carry) < 0)
-        return fault(frames, "no carry looks like this");
+        return fault(frames, "the segment's opening state is malformed");
     size_t total_bytes = WAL_CARRY_HEAD_BYTES + (size_t)carry.row_count * WAL_CARRY_ROW_BYTES;
     if (frames->carry_count > total_bytes)
-        return fault(frames, "a carry that is longer than it says");
+        return fault(frames, "the segment's opening state is longer than its declared size");
     frames->carry_complete = frames->carry_count == total_bytes;
     return frames->carry_complete ? carry_check(frames, &carry) : 0;
 }
@@ -224,7 +226,7 @@ wal_frames_push(struct wal_frames *frames, uint32_t segment, const uint8_t *data
 {
     int rc = 0;
     if (!frames->carry_complete)
-        return fault(frames, "frames before the carry is complete");
+        return fault(frames, "a frame begins before the segment's opening state is complete");
     while (count > 0 && rc == 0) {
         if (frames->skip_bytes > 0) {
             skip(frames, &data, &count);
@@ -256,7 +258,7 @@ head_parsed(struct wal_frames *frames)
     frames->frame_bytes = wire_load(head + 8, 8);
     frames->entries_left = wire_load(head + 16, 8);
     if (wire_load(head, 4) != WAL_FRAME_MAGIC || (frames->flags & ~known) != 0)
-        return fault(frames, "no frame begins where one should");
+        return fault(frames, "a frame's header is missing or malformed");
     if (frames->frame_bytes < WAL_FRAME_HEAD_BYTES ||
         frames->entries_left > (frames->frame_bytes - WAL_FRAME_HEAD_BYTES) / WAL_ENTRY_HEAD_BYTES)
         return fault(frames, "a frame is shorter than its entries");
@@ -264,7 +266,7 @@ head_parsed(struct wal_frames *frames)
     const struct wal_group *group = wal_groups_find(frames->groups, frames->group);
     frames->after = group ? group->state : (struct wal_state){0};
     if (frames->flags & WAL_FRAME_FORGET && frames->entries_left > 0)
-        return fault(frames, "a frame forgets its group and has entries of it");
+        return fault(frames, "a frame deletes its Raft group, but also has entries for it");
     if (frames->flags & WAL_FRAME_HARD_STATE)
         frames->after.hard_state = (struct raft_hard_state){
             wire_load(head + 24, 8), wire_load(head + 32, 8), wire_load(head + 40, 8)};
@@ -309,11 +311,11 @@ entry_head_parsed(struct wal_frames *frames)
     uint64_t bytes = wire_load(head + 16, 4);
     uint64_t type = wire_load(head + 20, 4);
     if (entry.index == 0 || entry.index == UINT64_MAX || type >= RAFT_ENTRY_TYPE_END)
-        return fault(frames, "no entry looks like this");
+        return fault(frames, "an entry has an invalid index or type");
     if (bytes > WAL_ENTRY_BYTES_MAX || bytes > frames->left_bytes)
         return fault(frames, "an entry is longer than its frame");
     if (frames->first_index > 0 && frames->last_index + 1 != entry.index)
-        return fault(frames, "the entries of a frame do not follow each other");
+        return fault(frames, "the indexes of a frame's entries are not consecutive");
     entry.type = (enum raft_entry_type)type;
     int rc = entry_begin(frames, &entry, bytes);
     if (rc < 0)
@@ -454,7 +456,7 @@ frame_commit(struct wal_frames *frames)
     bool moved = frames->flags & WAL_FRAME_MOVED;
     frames->in_frame = false;
     if (moved && (!group->known || frames->last_index > group->last_index))
-        return fault(frames, "entries were moved that the group does not have");
+        return fault(frames, "a frame relocates entries that its Raft group does not have");
     group->known = true;
     group->state = frames->after;
     if (frames->flags & WAL_FRAME_FORGET)

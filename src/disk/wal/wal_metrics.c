@@ -16,7 +16,7 @@ read_latched(const void *object)
 }
 
 static const struct skein_metric rows[] = {
-    {"skein_wal_syncs_total", "Batches made durable, one synced write each.", SKEIN_COUNTER,
+    {"skein_wal_syncs_total", "Batches made durable, each with one synced write.", SKEIN_COUNTER,
      SKEIN_FIELD(struct wal, stats.writes)},
     {"skein_wal_written_bytes_total", "Bytes written to the log, with their padding.",
      SKEIN_COUNTER, SKEIN_FIELD(struct wal, stats.write_bytes)},
@@ -26,8 +26,8 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct wal, stats.scrub_passes)},
     {"skein_wal_scrub_findings_total", "Damaged blocks that scrubbing has found.", SKEIN_COUNTER,
      SKEIN_FIELD(struct wal, stats.scrub_findings)},
-    {"skein_wal_fill_bytes_total", "Zeros and headers written into new segments.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct wal, stats.fill_bytes)},
+    {"skein_wal_fill_bytes_total", "Bytes of zeros and headers written to prepare new segments.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct wal, stats.fill_bytes)},
     {"skein_wal_recycled_total", "Segments reused.", SKEIN_COUNTER,
      SKEIN_FIELD(struct wal, stats.recycled_count)},
     {"skein_wal_moved_bytes_total", "Entries of idle Raft groups rewritten to free an old segment.",

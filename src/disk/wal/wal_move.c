@@ -126,7 +126,8 @@ wal_move_read(struct wal *wal)
     }
     sometimes("wal.move_read_failed");
     if (rc != -SKEIN_ECLOSED)
-        obs_log(OBS_WARN, "wal", "cannot read what pins the oldest segment",
+        obs_log(OBS_WARN, "wal",
+                "cannot read the entries that must be moved out of the oldest segment",
                 "segment=%u block=%u cause=%s", move->scan.at.segment, move->scan.at.block,
                 skein_error_name(rc));
     wal->mover.refused_segment = wal->carried;

@@ -45,8 +45,8 @@ wal_newest_explain(const struct wal *wal, uint32_t newest, char out_why[512])
     char path[WAL_PATH_BYTES];
     wal_path(wal, newest, "", path);
     snprintf(out_why, 512,
-             "the log reached %.300s, but its last segments are missing: put them "
-             "back, or delete the file `newest` there to lose their writes",
+             "the log reached %.300s, but its last segments are missing: put them back, or delete "
+             "the file `newest` there to accept the loss of their writes",
              path);
     return -SKEIN_ECORRUPT;
 }

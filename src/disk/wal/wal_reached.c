@@ -76,12 +76,11 @@ wal_reached_check(const char *dir, struct wal_position reached, struct wal_posit
     if (!precedes(end, reached))
         return 0;
     int folder_bytes = record_path(dir, path);
-    snprintf(
-        out_why, 512,
-        "%.150s is an older copy, or has lost its end: it ends in segment %u at block %u, and "
-        "had reached segment %u, block %u. Put the latest log back, or delete the file `%.20s` "
-        "beside it to lose the later writes",
-        dir, end.segment, end.block, reached.segment, reached.block, path + folder_bytes);
+    snprintf(out_why, 512,
+             "%.150s is an older copy, or has lost its end: it ends in segment %u at block %u, and "
+             "had reached segment %u, block %u. Put the latest log back, or delete the file "
+             "`%.20s` beside it to accept the loss of the later writes",
+             dir, end.segment, end.block, reached.segment, reached.block, path + folder_bytes);
     return -SKEIN_ECORRUPT;
 }
 

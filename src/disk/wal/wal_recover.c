@@ -121,7 +121,7 @@ wal_segments_list(struct wal *wal, struct wal_found *found, char out_why[512])
             wal_path(wal, leftover, ".tmp", path);
             int removed = skein_file_unlink(path, 0);
             if (removed < 0)
-                rc = disk_explain(removed, "cannot remove the leftover", path, out_why);
+                rc = disk_explain(removed, "cannot remove the leftover file", path, out_why);
         }
         if (unused != 0) {
             wal_path(wal, unused, ".free", path);

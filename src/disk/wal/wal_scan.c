@@ -49,7 +49,7 @@ static void
 suspect_short(struct wal_scan *scan)
 {
     suspect(scan, WAL_SUSPECT_SHORT, (struct wal_position){scan->at.segment, scan->short_block},
-            "the file ends where more has to follow");
+            "the file is truncated");
 }
 
 static int
@@ -92,9 +92,9 @@ wal_scan_segment(struct wal_scan *scan, uint32_t number, uint64_t file_bytes,
         decoded.identity.node != scan->identity.node)
         return -SKEIN_EIDENTITY;
     if (decoded.segment != number)
-        return header_fault(scan, number, "the header is another segment's");
+        return header_fault(scan, number, "the header has the number of another segment");
     if (file_bytes > decoded.segment_bytes || file_bytes % WAL_BLOCK_BYTES != 0)
-        return header_fault(scan, number, "its length does not fit its header");
+        return header_fault(scan, number, "the file's length does not match its header");
     if (scan->lowest == 0) {
         scan->lowest = number;
         scan->batch_next = number == 1 ? 1 : 0;
@@ -206,7 +206,8 @@ collect(struct wal_scan *scan, const struct wal_block *block, const uint8_t *raw
     }
     bool carries = block->kind == WAL_BLOCK_CARRY;
     if (carries && scan->payload_bytes > scan->carry_bytes)
-        return contradiction(scan, block, "a carry behind the frames of its batch");
+        return contradiction(scan, block,
+                             "a batch has the segment's opening state after its frames");
     uint8_t *to = scan->payload + scan->payload_bytes;
     scan->payload_bytes += wal_block_payload(raw, block, to);
     if (carries)
@@ -272,7 +273,7 @@ tail_block(struct wal_scan *scan, const struct wal_judged *judged)
     }
     if (judged->head &&
         (block->batch < scan->batch_next || scan->at.block - block->number != scan->tail_block))
-        tail_suspect(scan, "a batch that has no place here", true);
+        tail_suspect(scan, "a batch is out of sequence", true);
     else if (judged->head)
         scan->tail_count = block->count;
     if (bad)
@@ -288,7 +289,7 @@ wal_scan_finish(struct wal_scan *scan)
     if (!scan->frames.carried && scan->lowest > 1) {
         scan->suspect = WAL_SUSPECT_NONE;
         suspect(scan, WAL_SUSPECT_MISSING, (struct wal_position){scan->lowest, 1},
-                "the carry of the oldest segment, without which nothing can be read, is missing");
+                "the oldest segment lacks its opening state, which is needed to read the log");
         return -SKEIN_ECORRUPT;
     }
     bool missing = false;
@@ -298,7 +299,7 @@ wal_scan_finish(struct wal_scan *scan)
         return 0;
     if (scan->proof && scan->suspect == WAL_SUSPECT_NONE)
         suspect(scan, WAL_SUSPECT_MISSING, scan->missing_at,
-                "a batch is missing that was synced, as a later one proves");
+                "a batch is missing, although a later batch proves that it was synced");
     if (missing)
         suspect(scan, WAL_SUSPECT_MISSING, (struct wal_position){scan->lowest, 0},
                 "entries between the log's start and this segment are missing");

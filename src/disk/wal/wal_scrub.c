@@ -127,7 +127,7 @@ chunk_check(struct pass *pass, uint64_t offset, size_t count, uint64_t durable)
         if (judged.verdict == WAL_VERDICT_BAD)
             found(pass->wal, pass->number, number, judged.reason);
         else if (judged.verdict != WAL_VERDICT_GOOD && must_exist)
-            found(pass->wal, pass->number, number, "a block that was synced is not there");
+            found(pass->wal, pass->number, number, "a block that was synced is missing");
     }
 }
 

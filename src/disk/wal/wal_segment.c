@@ -60,7 +60,7 @@ leftover_remove(const char *path)
 {
     int rc = skein_file_unlink(path, 0);
     if (rc < 0 && rc != -ENOENT)
-        obs_log(OBS_WARN, "wal", "cannot remove a leftover", "path=%s cause=%s", path,
+        obs_log(OBS_WARN, "wal", "cannot remove a leftover file", "path=%s cause=%s", path,
                 skein_error_name(rc));
 }
 
@@ -161,7 +161,8 @@ segment_renew(struct wal *wal, int handle, uint32_t number)
         wal->stats.fill_bytes += WAL_BLOCK_BYTES;
     } else {
         if (rc < 0)
-            obs_log(OBS_WARN, "wal", "a removed segment is damaged and filled anew", "cause=%s",
+            obs_log(OBS_WARN, "wal",
+                    "an old segment is damaged, so it is zeroed before it is reused", "cause=%s",
                     skein_error_name(rc));
         rc = segment_fill(wal, handle, number, false);
     }

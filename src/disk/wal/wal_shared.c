@@ -129,8 +129,9 @@ note_damage(struct wal_shared *shared, char why[512])
                  quoted, renamed);
         return -SKEIN_ECORRUPT;
     }
-    obs_log(OBS_ERROR, "wal", "the corrupt log is kept until its partitions serve without it",
-            "why=%s", quoted);
+    obs_log(OBS_ERROR, "wal",
+            "the corrupt log is kept until other nodes serve its partitions without it", "why=%s",
+            quoted);
     shared->damage = mem_strdup(quoted);
     return 0;
 }
@@ -379,8 +380,8 @@ write_orphan(struct wal_shared *shared, const struct member *member, char out_wh
     if (rc < 0)
         return disk_explain(rc, "cannot create", orphan, out_why);
     char quoted[600];
-    obs_log(OBS_WARN, "wal", "keeping the log of a replica that is not here",
-            "dir=%s fix=\"delete it unless the replica's directory is to return\"",
+    obs_log(OBS_WARN, "wal", "keeping the log of a replica whose directory is missing",
+            "dir=%s fix=\"delete this log, unless you will put the replica's directory back\"",
             obs_quote(quoted, sizeof quoted, orphan, strlen(orphan)));
     return 0;
 }
@@ -459,7 +460,8 @@ find_or_import(struct wal_shared *shared, const struct wal_options *own,
         return rc;
     if (out_reference->identity.node != own->identity.node ||
         memcmp(out_reference->identity.cluster, own->identity.cluster, 16) != 0) {
-        snprintf(out_why, 512, "the log in %.300s belongs to another replica: put its own back",
+        snprintf(out_why, 512,
+                 "the log in %.300s belongs to another replica: put this replica's own log back",
                  own->dir);
         return -SKEIN_EIDENTITY;
     }

@@ -6,7 +6,9 @@
 #include "base/usage.h"
 #include "http/server/main.h"
 
-#define OUTSIDE "this shard has no state now; call it under skein_http_main_with, from `start` on"
+#define OUTSIDE                                                                                    \
+    "this shard has no state now; the state exists only under skein_http_main_with, once `start` " \
+    "is called"
 
 struct launch {
     const struct skein_http_main_options *options;

@@ -125,7 +125,7 @@ http_listen(struct skein_http_server *server, char out_why[SKEIN_WHY_BYTES])
     if (rc < 0)
         snprintf(
             out_why, SKEIN_WHY_BYTES, "cannot listen on %.110s: %s%s", text, skein_error_text(rc),
-            rc == -EADDRINUSE ? "; stop the program that has it, or choose another address" : "");
+            rc == -EADDRINUSE ? "; stop the program that uses it, or choose another address" : "");
     return rc;
 }
 

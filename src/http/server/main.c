@@ -152,7 +152,7 @@ add_routes(struct program *program)
             fault = "needs a handler, a method such as GET, and a pattern such as /users/:id";
         }
         if (rc == -SKEIN_EEXIST)
-            fault = "matches the same requests as an earlier one; remove one of them";
+            fault = "matches the same requests as an earlier route; remove one of them";
         if (rc < 0) {
             snprintf(program->why, sizeof(program->why), "the route \"%.32s %.200s\" %s",
                      row->method ? row->method : "(any)", row->pattern, fault);

@@ -214,7 +214,8 @@ curve_handshake(struct zmtp_exchange *exchange)
     const struct zmtp_config *config = exchange->config;
     if (config->as_server ? !config->secret_key : !config->server_key)
         return zmtp_fail(exchange, -SKEIN_EINVALID,
-                         "CURVE needs the server's key: secret at the server, public at a client");
+                         "CURVE needs the server's key: the secret key on the server, and the "
+                         "public key on a client");
     /* This selects the vector instructions; libsodium's own random numbers are never used. */
     if (sodium_init() < 0)
         return zmtp_fail(exchange, -SKEIN_EINVALID, "libsodium cannot be initialized");

@@ -43,8 +43,8 @@ check_options(const struct skein_tls_options *o, struct skein_tls_error *error)
     if (o->key && (authorities || o->allow_tls12))
         return TLS_CONFIG_ERROR(error, "raw keys need TLS 1.3 and have no authorities; use pins");
     if (o->insecure_skip_verify && (authorities || o->pin_count > 0 || o->admit))
-        return TLS_CONFIG_ERROR(error, "skipping verification contradicts authorities, pins and "
-                                       "admit");
+        return TLS_CONFIG_ERROR(
+            error, "skipping verification cannot be combined with authorities, pins or `admit`");
     if (o->protocol_count > SKEIN_TLS_PROTOCOL_COUNT_MAX)
         return TLS_CONFIG_ERROR(error, "more than %d ALPN protocols", SKEIN_TLS_PROTOCOL_COUNT_MAX);
     for (size_t i = 0; i < o->protocol_count; i++)

@@ -224,7 +224,7 @@ deliver_from(struct testnet *net, uint64_t from)
 static void
 test_removed_learns_of_the_commit(void **state)
 {
-    /* Row 26: its answer comes between the commit and the moment when it is no member any more. */
+    /* Row 26: its answer comes between the commit and the moment when it is no longer a member. */
     struct testnet net;
     lead(&net, 3);
     struct raft *one = net.nodes[1].raft;

@@ -398,7 +398,7 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
 static const char *
 refuse_in_query(const void *arg, const void *key, size_t key_bytes)
 {
-    return "a query runs on one replica alone; make the change in apply";
+    return "a query runs on only one replica; make the change in apply";
 }
 
 void

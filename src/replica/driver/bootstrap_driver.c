@@ -88,7 +88,8 @@ note_let_in(struct replica *replica)
     next.let_in_index = replica->applied_index;
     int rc = identity_write(host->data_dir, &next);
     if (rc < 0) /* the next process tries again */
-        host_log(host, OBS_WARN, "identity cannot be written", "error=%s", skein_error_name(rc));
+        host_log(host, OBS_WARN, "cannot write the identity file", "error=%s",
+                 skein_error_name(rc));
     host->identity.let_in_index = next.let_in_index;
 }
 
@@ -257,8 +258,10 @@ let_in(struct replica *replica, uint64_t applicant)
     int rc = raft_propose_config(replica->raft, &change, &index, &term);
     wire_writer_deinit(&roster);
     replica_signal(replica);
-    host_log(host, OBS_INFO, old >= 0 ? "old disk out" : "new disk in", "of=%u result=%s",
-             replica_raft_node(applicant), rc < 0 ? skein_error_name(rc) : "proposed");
+    host_log(host, OBS_INFO,
+             old >= 0 ? "removing a node's former replica" : "admitting a node's new replica",
+             "of=%u result=%s", replica_raft_node(applicant),
+             rc < 0 ? skein_error_name(rc) : "proposed");
 }
 
 void
@@ -275,7 +278,7 @@ membership_on_message(struct host *host, uint32_t from, struct bytes data)
     if (outcome.refused)
         host_log(host, OBS_ERROR, "peer is configured differently",
                  "from=%u why=\"its cluster name, its list of nodes or its number of groups "
-                 "is another one\"",
+                 "differs from this node's\"",
                  from);
     foreign_cluster_on_message(host, from, &message);
     if (outcome.adopt)

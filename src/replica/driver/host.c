@@ -149,15 +149,16 @@ check_options(const struct replica_options *options, uint32_t nodes[REPLICA_NODE
     if (name_bytes < 1 || name_bytes > BOOTSTRAP_NAME_BYTES_MAX || options->peer_count < 1 ||
         options->peer_count > REPLICA_NODES_MAX) {
         snprintf(out_why, 512,
-                 "a cluster has a name of 1 to %d bytes and 1 to %d nodes; this one has %zu bytes "
-                 "and %u nodes",
+                 "a cluster needs a name of 1 to %d bytes, and 1 to %d nodes; this name has %zu "
+                 "bytes, and there are %u nodes",
                  BOOTSTRAP_NAME_BYTES_MAX, REPLICA_NODES_MAX, name_bytes, options->peer_count);
         return -SKEIN_EINVALID;
     }
     if (options->group_count > REPLICA_GROUPS_MAX ||
         options->group_count > wal_groups_max(options->segment_bytes)) {
         snprintf(out_why, 512,
-                 "%u groups are too many: at most %u, and %u with segments of %" PRIu64 " bytes",
+                 "%u Raft groups are too many: the limit is %u in general, and %u with log "
+                 "segments of %" PRIu64 " bytes",
                  options->group_count, REPLICA_GROUPS_MAX,
                  (unsigned)wal_groups_max(options->segment_bytes), options->segment_bytes);
         return -SKEIN_EINVALID;
@@ -173,18 +174,20 @@ check_options(const struct replica_options *options, uint32_t nodes[REPLICA_NODE
         if (nodes[i] == 0 || nodes[i] > UINT16_MAX || (i > 0 && nodes[i - 1] == nodes[i]))
             found = false;
     if (options->election_rank > REPLICA_RANK_MAX) {
-        snprintf(out_why, 512, "election ranks are 0 to %u", REPLICA_RANK_MAX);
+        snprintf(out_why, 512, "the election rank must be from 0 to %u", REPLICA_RANK_MAX);
         return -SKEIN_EINVALID;
     }
     if (options->lease_drift_ppm > REPLICA_DRIFT_PPM_MAX ||
         (options->lease_drift_ppm && options->election_ticks < 3)) {
-        snprintf(out_why, 512, "leases need a drift of at most %u ppm, and 3 election ticks",
+        snprintf(out_why, 512,
+                 "leases need a clock drift of at most %u ppm, and at least 3 election ticks",
                  REPLICA_DRIFT_PPM_MAX);
         return -SKEIN_EINVALID;
     }
     if (!found) {
         snprintf(out_why, 512,
-                 "node numbers are 1 to 65535, each once, and this node's (%u) is one of them",
+                 "node numbers must be unique and from 1 to 65535, and must include this node's "
+                 "number (%u)",
                  options->node);
         return -SKEIN_EINVALID;
     }
@@ -222,7 +225,7 @@ host_lock(struct host *host, char out_why[512])
     }
     if (rc < 0) {
         snprintf(out_why, 512,
-                 "%.300s: cannot be made: %s; give another data directory, or make its parent",
+                 "%.300s: cannot be created: %s; give another data directory, or create its parent",
                  host->data_dir, skein_error_text(rc));
         return rc;
     }
@@ -260,7 +263,8 @@ check_new(struct host *host, char out_why[512])
             rc = -SKEIN_ECORRUPT;
     skein_names_deinit(&names);
     if (rc < 0)
-        snprintf(out_why, 512, "%.300s: there is a log but the file identity is gone; put it back",
+        snprintf(out_why, 512,
+                 "%.300s: there is a log, but the file \"identity\" is missing; put it back",
                  host->data_dir);
     return rc;
 }
@@ -344,7 +348,7 @@ start_fibers(struct host *host, char out_why[512])
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &host->scope, "scrub", scrub_run, host,
                             SKEIN_STACK_LARGE);
     if (rc < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
 }
 
@@ -419,7 +423,8 @@ explain_listen(const struct replica_options *options, int rc, char out_why[512])
     bool is_name = rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EAGAIN || rc == -SKEIN_ETIMEDOUT;
     snprintf(out_why, 512, "cannot listen for peers on port %u (node %u): %s%s", port,
              options->node, is_name ? skein_dns_error_text(rc) : skein_error_text(rc),
-             rc == -EADDRINUSE ? "; stop the program that has it, or give the node another address"
+             rc == -EADDRINUSE
+                 ? "; stop the program that uses the port, or give the node another address"
              : rc == -EADDRNOTAVAIL
                  ? "; if peers reach this node through NAT, name a local address in --peer-listen"
                  : "");

@@ -123,8 +123,10 @@ is_genuine(struct replica *replica, uint32_t from, const struct raft_message *me
     struct host *host = replica->host;
     if (message->to != host->raft_id) {
         if (replica_raft_node(message->to) == host->options.node && !host->other_disk_logged)
-            host_log(host, OBS_WARN, "messages for another disk of this node",
-                     "from=%u why=\"a new disk has taken its place, or is being replaced\"", from);
+            host_log(host, OBS_WARN, "received messages for another data directory of this node",
+                     "from=%u why=\"this directory has replaced an earlier one, or is itself being "
+                     "replaced\"",
+                     from);
         if (replica_raft_node(message->to) == host->options.node)
             members_note_other_disk(replica, message->commit);
         host->other_disk_logged = true;

@@ -136,7 +136,8 @@ fire_due(struct log_timer *timer, uint64_t *least_ns)
         timer->effort--;
     int rc = submit(timer, groups, due, 1u << timer->effort);
     if (rc < 0) {
-        obs_log(OBS_DEBUG, "replica", "log time not moved", "error=%s", skein_error_name(rc));
+        obs_log(OBS_DEBUG, "replica", "cannot advance the log time", "error=%s",
+                skein_error_name(rc));
         /* Waiting reads ask again at once, so a command that fails at once must not spin. */
         (void)!skein_sleep(skein_deadline_in(LOG_TIMER_GAP_NS));
         return LOG_TIMER_CHECK_NS;

@@ -141,15 +141,16 @@ LINK_READER(welcomed_older)
 
 static const struct skein_metric rows[] = {
     {"skein_replica_leads", "1 if this node leads and serves.", SKEIN_GAUGE, .read = read_leads},
-    {"skein_replica_load", "Load as leader: requests plus KiB, per second.", SKEIN_GAUGE,
+    {"skein_replica_load",
+     "This node's load as a leader: its requests per second plus its KiB per second.", SKEIN_GAUGE,
      .read = read_load},
     {"skein_replica_leaders_moved_total", "Raft groups transferred to a less busy node.",
      SKEIN_COUNTER, SKEIN_FIELD(struct host, balance.leaders_moved)},
     {"skein_replica_failed", "1 if this node has stopped serving after a disk failure.",
      SKEIN_GAUGE, .read = read_phase_failed},
     {"skein_replica_other_cluster",
-     "1 if a node of another cluster of this name was heard in the last 10 s.", SKEIN_GAUGE,
-     .read = read_other_cluster, .merge = SKEIN_MERGE_MAX},
+     "1 if a node of another cluster with the same name has sent a message in the last 10 s.",
+     SKEIN_GAUGE, .read = read_other_cluster, .merge = SKEIN_MERGE_MAX},
     {"skein_replica_term", "Raft's term.", SKEIN_GAUGE, .read = read_term,
      .merge = SKEIN_MERGE_MAX},
     {"skein_replica_members", "Members of the group, as this node knows them.", SKEIN_GAUGE,
@@ -190,8 +191,9 @@ static const struct skein_metric rows[] = {
      .read = read_lock_waiters},
     {"skein_replica_lock_waits_total", "Requests that had to wait for a lock.", SKEIN_COUNTER,
      .read = read_lock_waits},
-    {"skein_replica_transactions_recovered_total", "Transactions ended for a silent coordinator.",
-     SKEIN_COUNTER, .read = read_transactions_recovered},
+    {"skein_replica_transactions_recovered_total",
+     "Transactions that were resolved because their coordinator stopped answering.", SKEIN_COUNTER,
+     .read = read_transactions_recovered},
     {"skein_replica_forwarded_total", "Requests forwarded to the leader.", SKEIN_COUNTER,
      .read = read_forwarded},
     {"skein_replica_inquiries_total",
@@ -346,8 +348,8 @@ static const struct skein_metric partition_rows[] = {
      .read = read_one_applied},
     {"skein_partition_leader_changes_total", "Changes of leader or role that this replica saw.",
      SKEIN_COUNTER, .read = read_one_leader_changes},
-    {"skein_partition_checkpoint_failing", "1 if its last checkpoint failed.", SKEIN_GAUGE,
-     .read = read_one_checkpoint_failing},
+    {"skein_partition_checkpoint_failing", "1 if the partition's last checkpoint failed.",
+     SKEIN_GAUGE, .read = read_one_checkpoint_failing},
 };
 
 void

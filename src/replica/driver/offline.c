@@ -233,7 +233,7 @@ offline_save(struct replica *const *replicas, uint32_t count, const char *path, 
     uint64_t sizes[CHECKPOINT_SET_MAX];
     uint8_t cluster[16], head[CHECKPOINT_SET_HEAD_BYTES];
     if (count > CHECKPOINT_SET_MAX) {
-        snprintf(out_why, 512, "a backup holds %u groups at most", CHECKPOINT_SET_MAX);
+        snprintf(out_why, 512, "a backup can hold at most %u Raft groups", CHECKPOINT_SET_MAX);
         return -SKEIN_ETOOBIG;
     }
     int target =

@@ -70,10 +70,9 @@ take_entries(struct rescue *rescue, struct replica *replica, const struct wal_gr
             continue;
         if (entry->index != replica->applied_index + 1) {
             snprintf(rescue->why, 512,
-                     "%.300s: the log of group %u goes on at index %" PRIu64
-                     " and the checkpoint ends at %" PRIu64
-                     ": a checkpoint file is missing; put it "
-                     "back",
+                     "%.300s: the log of group %u continues at index %" PRIu64
+                     ", but the checkpoint ends at %" PRIu64
+                     ": a checkpoint file is missing; put it back",
                      rescue->host->wal_dir, replica->group, entry->index, replica->applied_index);
             return -SKEIN_ECORRUPT;
         }
@@ -105,9 +104,9 @@ take_group(struct rescue *rescue, struct replica *replica, const struct wal_grou
     bool continues = recover_continues(log, &snapshot);
     if (log->start_index > snapshot.index) {
         snprintf(rescue->why, 512,
-                 "%.300s: the log of group %u begins behind index %" PRIu64
-                 " and the newest checkpoint is at %" PRIu64 ": a checkpoint file or the table is "
-                 "missing; put it back",
+                 "%.300s: the log of group %u begins after index %" PRIu64
+                 ", but the newest checkpoint is at %" PRIu64
+                 ": a checkpoint file or the table is missing; put it back",
                  rescue->host->wal_dir, replica->group, log->start_index, snapshot.index);
         return -SKEIN_ECORRUPT;
     }
@@ -265,23 +264,27 @@ look_and_make(struct rescue *rescue)
     struct rescue_report *report = rescue->report;
     int rc = identity_read(rescue->options->data_dir, &host->identity, rescue->why);
     if (rc == -ENOENT || (rc == 0 && host->identity.state == BOOTSTRAP_UNINITIALIZED)) {
-        snprintf(rescue->why, 512,
-                 rc == 0 ? "%.400s: this disk never was in a cluster: it holds nothing"
-                         : "%.400s: no data directory of a node: there is no identity in it",
-                 rescue->options->data_dir);
+        snprintf(
+            rescue->why, 512,
+            rc == 0
+                ? "%.400s: this directory has never been part of a cluster, so it holds nothing to "
+                  "recover"
+                : "%.400s: this is not a node's data directory, because it has no identity file",
+            rescue->options->data_dir);
         return -SKEIN_ENOTFOUND;
     }
     if (rc < 0)
         return rc;
     /* The host was made before the lock, and has one Raft group if that read has failed. */
     if (host->identity.group_count != host->group_count) {
-        snprintf(rescue->why, 512, "%.400s/identity: could not be read at first; try again",
+        snprintf(rescue->why, 512,
+                 "%.400s/identity: could not be read on the first attempt; try again",
                  rescue->options->data_dir);
         return -EIO;
     }
     if (witness_is(host->identity.incarnation)) {
         snprintf(rescue->why, 512,
-                 "%.400s: belongs to a witness and holds no data; use a full member's",
+                 "%.400s: belongs to a witness and holds no data; use a full member's directory",
                  rescue->options->data_dir);
         return -SKEIN_ENOTFOUND;
     }
@@ -300,8 +303,8 @@ look_and_make(struct rescue *rescue)
     (void)crash_set_activity(previous);
     if (rc == 0 && rescue->options->confirmed && fence_is_unfinished(host->groups[0])) {
         snprintf(rescue->why, 512,
-                 "%.300s stopped in the middle of the split that made it, and its rows are of "
-                 "different moments; recover from another node, or restore a backup",
+                 "%.300s was created by a split that did not finish, so its data is inconsistent; "
+                 "recover from another node, or restore a backup",
                  host->data_dir);
         return -SKEIN_ECORRUPT;
     }

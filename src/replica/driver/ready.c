@@ -83,7 +83,7 @@ submit(struct replica *replica, struct durable_write *write)
     replica->writes.held = NULL;
     if (rc < 0) {
         free_write(write);
-        host_fail(replica->host, rc, "%s: the log does not take writes any more (%s)",
+        host_fail(replica->host, rc, "%s: the log no longer accepts writes (%s)",
                   replica->host->wal_dir, skein_error_name(rc));
         return;
     }
@@ -120,7 +120,7 @@ finish_write(struct replica *replica, struct durable_write *write)
     }
     if (write->status < 0) {
         char why[512];
-        disk_explain(write->status, "nothing more is acknowledged, a write failed in",
+        disk_explain(write->status, "no more writes are acknowledged, because a write failed in",
                      replica->host->wal_dir, why);
         host_fail(replica->host, write->status, "%s", why);
     }

@@ -141,13 +141,13 @@ watch_clock(struct host *host, uint64_t now_ns)
     bool was_ahead = host->clock_is_ahead;
     host->clock_is_ahead = log_ms >= wall_ms + CLOCK_AHEAD_MS;
     if (host->clock_is_ahead && !was_ahead)
-        host_log(
-            host, OBS_WARN, "log time is ahead of this node's clock",
-            "ahead_s=%" PRIu64 " why=\"the clock of a leader was wrong, or this node's is: "
-            "keys that are to expire at a given time do so too early\" remedy=\"set the clocks of "
-            "all nodes right; log time then falls back by a second in 64, or at once with skein "
-            "snapshot restore --reset-clock\"",
-            (log_ms - wall_ms) / 1000);
+        host_log(host, OBS_WARN, "log time is ahead of this node's clock",
+                 "ahead_s=%" PRIu64
+                 " why=\"a leader's clock was wrong, or this node's clock is wrong, so keys with "
+                 "an absolute expiry time expire too early\" remedy=\"correct the clocks of all "
+                 "nodes; the difference then shrinks by one second every 64 seconds, or at once "
+                 "with skein snapshot restore --reset-clock\"",
+                 (log_ms - wall_ms) / 1000);
 }
 
 static void

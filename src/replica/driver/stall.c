@@ -47,7 +47,7 @@ stall_tick(struct replica *replica, uint64_t now_ns)
     replica->writes.moved_ns = now_ns - (STALL_TIMEOUTS - 1) * timeout_ns;
     int rc = raft_transfer(replica->raft, RAFT_NONE);
     replica_signal(replica);
-    replica_log(replica, OBS_WARN, "the disk does not answer; another node is to lead",
+    replica_log(replica, OBS_WARN, "the disk does not answer; handing leadership to another node",
                 "term=%" PRIu64 " result=%s", raft_term(replica->raft),
                 rc < 0 ? skein_error_name(rc) : "begun");
 }

@@ -132,9 +132,10 @@ link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count
         struct bytes payload;
         int rc = link_frame_feed(&conn->parser, &data, &count, &payload);
         if (rc < 0)
-            link_tcp_refuse(conn, rc == -SKEIN_ETOOBIG  ? "an empty or too large frame"
-                                  : rc == -SKEIN_ENOMEM ? "no memory for a frame"
-                                                        : "a frame with a wrong checksum");
+            link_tcp_refuse(conn, rc == -SKEIN_ETOOBIG ? "the peer sent an empty or oversized frame"
+                                  : rc == -SKEIN_ENOMEM
+                                      ? "there is no memory for the peer's frame"
+                                      : "the peer sent a frame with a wrong checksum");
         if (rc <= 0)
             return rc;
         if (conn->node == 0) {

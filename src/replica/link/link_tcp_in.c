@@ -177,7 +177,7 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
         return -SKEIN_ECLOSED;
     judge(conn, payload, &answer, &node, &version);
     if (answer.verdict == LINK_VERDICT_END) {
-        link_tcp_refuse(conn, "not a hello");
+        link_tcp_refuse(conn, "the peer's first message is not a handshake");
         return -SKEIN_EPROTO;
     }
     tcp->stats.verdicts[answer.verdict]++;
@@ -227,7 +227,8 @@ authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
     int rc = in->is_socket ? link_secure_accept(conn->tcp->secure, &conn->stream, deadline_ns) : 0;
     if (rc < 0) {
         if (rc != -SKEIN_ECANCELED && rc != -SKEIN_EEOF)
-            link_tcp_refuse(conn, "no TLS handshake with a raw public key");
+            link_tcp_refuse(conn,
+                            "the peer did not complete a TLS handshake with a raw public key");
         return rc;
     }
     skein_stream_identity(conn->stream, &identity);
@@ -250,7 +251,7 @@ read_inbound(void *arg)
         uint8_t *data;
         ssize_t n = link_tcp_conn_read(conn, &data, deadline_ns);
         if (n == -SKEIN_ETIMEDOUT)
-            link_tcp_refuse(conn, "no hello in time");
+            link_tcp_refuse(conn, "the peer did not send its handshake in time");
         rc = n <= 0 ? -SKEIN_EEOF : link_tcp_conn_take(conn, data, (size_t)n, answer_hello);
     }
     link_tcp_conn_close(conn);
@@ -308,7 +309,8 @@ has_room(struct link_tcp *tcp)
         struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
         if (in->conn.node != 0)
             continue;
-        link_tcp_refuse(&in->conn, "no hello, and others wait");
+        link_tcp_refuse(&in->conn,
+                        "the peer has sent no handshake, and other connections are waiting");
         skein_scope_cancel(&in->scope);
         free_inbound(tcp, in);
         return true;

@@ -295,7 +295,7 @@ report_lookup(struct link_tcp_outbound *out, int rc)
     out->lookup_error = rc;
     if (!is_new || rc == 0 || rc == -SKEIN_ECANCELED || out->channel > LINK_CONTROL)
         return;
-    obs_log(OBS_WARN, "link", "cannot use a peer's name", "node=%u to=%u name=%s why=\"%s\"",
+    obs_log(OBS_WARN, "link", "cannot use a peer's host name", "node=%u to=%u name=%s why=\"%s\"",
             out->tcp->node, out->peer.node, out->peer.host,
             rc == -SKEIN_EREFUSED ? "it is not loopback, and nothing is encrypted; use keys, or "
                                     "--allow-plaintext on a trusted network"

@@ -63,11 +63,12 @@ forget_cluster(struct host *host)
     rc = rc ? rc : skein_file_remove_tree(host->wal_dir);
     rc = rc ? rc : skein_file_sync_directory(host->data_dir);
     rc = rc ? rc : identity_write(host->data_dir, &fresh);
-    host_fail(
-        host, rc ? rc : -SKEIN_EAGAIN,
-        "%.200s: the cluster of which this node had heard never admitted it, and node %u serves "
-        "a newer one, as after a restore. To join that, %sstart this node again",
-        host->data_dir, host->foreign_cluster.successor_node, rc ? "empty the directory and " : "");
+    host_fail(host, rc ? rc : -SKEIN_EAGAIN,
+              "%.200s: this node was waiting to join a cluster that never admitted it, and node %u "
+              "now serves a newer cluster, as after a restore. To join the newer cluster, %sstart "
+              "this node again",
+              host->data_dir, host->foreign_cluster.successor_node,
+              rc ? "empty the directory and " : "");
 }
 
 /* ---- before a cluster of one serves ---- */

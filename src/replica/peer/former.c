@@ -47,7 +47,8 @@ say_two(struct host *host, uint32_t by, const char *what)
 {
     if (!host->former.two_clusters_said)
         obs_log(OBS_ERROR, "replica", what,
-                "node=%u by=%u remedy=\"stop one of the two: clients may see either\"",
+                "node=%u by=%u remedy=\"stop one of the two clusters, because clients may reach "
+                "either\"",
                 host->options.node, by);
     host->former.two_clusters_said = true;
 }

@@ -195,18 +195,18 @@ objects(const struct count *count, char out_why[512])
     list_doubts(count, doubts);
     if (replica_quorum_find_cut(quorum, 0, ends))
         snprintf(out_why, 512,
-                 "its voters would need nodes %u and %u, which do not reach each other; repair the "
-                 "network between them first",
+                 "the new majority would need nodes %u and %u, which do not reach each other; "
+                 "repair the network between them first",
                  ends[0], ends[1]);
     else if (2 * quorum->current_count > quorum->voter_count)
         snprintf(out_why, 512,
-                 "of its voters only witnesses would answer, and they hold no data%s%s",
+                 "after the change, only witnesses would answer, and they hold no data%s%s",
                  doubts[0] ? "; " : "", doubts);
     else
         snprintf(out_why, 512,
-                 "of its %u voters only %u would answer (%s) and nothing could be written or read: "
-                 "bring those back or remove them first; with --force, no acknowledged write is "
-                 "lost, but the cluster is unavailable until a majority answers",
+                 "of its %u voters only %u would answer (%s), so nothing could be written or read: "
+                 "bring the silent nodes back or remove them first; with --force, no acknowledged "
+                 "write is lost, but the cluster is unavailable until a majority answers",
                  quorum->voter_count, quorum->current_count, doubts);
     return true;
 }

@@ -419,8 +419,8 @@ members_tick(struct host *host, uint64_t now_ns)
                   host->options.node,
                   !forgotten ? ""
                   : replica->phase == REPLICA_JOINING
-                      ? " while it was joining: most others do not know it any more"
-                      : " while it was away: most others do not know it any more");
+                      ? " while it was joining: most other members no longer list it"
+                      : " while it was away: most other members no longer list it");
 }
 
 void
@@ -450,7 +450,7 @@ membership_refresh(struct replica *replica)
     if (phase == REPLICA_JOINING && replica->phase == REPLICA_RUNNING &&
         !host->groups[0]->removal.stop_ns && !host->options.is_partition)
         obs_log(OBS_WARN, "replica", "this disk was taken out of the cluster",
-                "node=%u group=%u remedy=\"empty the data directory to join with a new one\"",
+                "node=%u group=%u remedy=\"empty the data directory to rejoin as a new replica\"",
                 host->options.node, host->options.partition);
     replica->phase = phase;
     if (replica->group == 0)

@@ -191,10 +191,9 @@ repair_on_commit(struct replica *replica, uint64_t commit)
     uint64_t last = raft_figures(replica->raft).last_index;
     if (replica->repairing || commit <= last)
         return;
-    replica_log(
-        replica, OBS_WARN, "this disk has forgotten what it had acknowledged",
-        "acknowledged=%" PRIu64 " last_index=%" PRIu64
-        " why=\"an older copy of the directory, or a disk that lost synced writes; the leader "
-        "sends them again\"",
-        commit, last);
+    replica_log(replica, OBS_WARN, "this disk has lost writes that it had acknowledged",
+                "acknowledged=%" PRIu64 " last_index=%" PRIu64
+                " why=\"the directory is an older copy, or the disk has lost synced writes; the "
+                "leader sends them again\"",
+                commit, last);
 }

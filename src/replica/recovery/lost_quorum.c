@@ -61,8 +61,8 @@ lost_quorum_note(struct host *host, uint64_t applicant)
         return;
     host->lost_quorum_said = true;
     host_log(host, OBS_ERROR, "a majority of the voters has lost its disks: nothing is served",
-             "waiting_for=\"%s\" remedy=\"stop those nodes and put their directories back "
-             "(skein cluster put-back, if quarantined); if that cannot be, stop all and use skein "
-             "cluster recover\"",
+             "waiting_for=\"%s\" remedy=\"stop those nodes and put their directories back (skein "
+             "cluster put-back, if quarantined); if that is not possible, stop all nodes and use "
+             "skein cluster recover\"",
              text);
 }

@@ -205,7 +205,7 @@ replica_backup_send(struct replica *any, struct backup_sink *sink, uint64_t dead
 {
     struct host *host = any->host;
     if (host->group_count > CHECKPOINT_SET_MAX) {
-        snprintf(out_why, 512, "a backup holds %u groups at most, and there are %u",
+        snprintf(out_why, 512, "a backup can hold at most %u Raft groups, and there are %u",
                  CHECKPOINT_SET_MAX, host->group_count);
         return -SKEIN_ETOOBIG;
     }
@@ -254,10 +254,11 @@ check_room(const struct saving *saving, char out_why[512])
     room_bytes = amount_min(room_bytes, space.free_bytes + disk.freeable_bytes - disk.free_bytes);
     if (disk.total_bytes == 0 || space.total_bytes != disk.total_bytes || bytes <= room_bytes)
         return 0;
-    snprintf(out_why, 512,
-             "node %u lacks about %" PRIu64
-             " MiB of disk space; skein snapshot save of the node's version needs none",
-             host->options.node, ((bytes - room_bytes) >> 20) + 1);
+    snprintf(
+        out_why, 512,
+        "node %u lacks about %" PRIu64
+        " MiB of disk space; skein snapshot save needs none if it has the same version as the node",
+        host->options.node, ((bytes - room_bytes) >> 20) + 1);
     return -ENOSPC;
 }
 

@@ -91,6 +91,6 @@ persist_load(struct replica *replica, struct checkpoint_info *out_info, struct r
                  "put the right one back, or empty the directory to join again with a new disk",
                  replica->host->data_dir);
     else if (rc < 0 && rc != -SKEIN_ENOTFOUND && !out_why[0])
-        disk_explain(rc, "the table's note cannot be read in", replica->host->data_dir, out_why);
+        disk_explain(rc, "cannot read the table's metadata in", replica->host->data_dir, out_why);
     return rc;
 }

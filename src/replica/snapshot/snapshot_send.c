@@ -251,7 +251,7 @@ send_snapshot(struct snapshot_send *send)
     if (rc == -SKEIN_ENOTFOUND)
         replica_log(
             replica, OBS_WARN,
-            "clients write more during a snapshot than the log can keep; another one follows",
+            "clients wrote more during a snapshot than the log can keep; another snapshot follows",
             "to=%u fix=\"free disk space, or raise --snapshot-bytes-per-second or "
             "--catchup-log-bytes\"",
             send->node);

@@ -318,8 +318,8 @@ snapshot_tail_send(struct snapshot_send *send)
     sometimes_if(has_snapshot && tail.count > 0, "snapshot.tail_from_disk");
     const char *text = "missed entries sent from the disk";
     if (is_gone)
-        text = "a snapshot took so long that the log after it is gone; another one follows (see "
-               "--catchup-log-bytes)";
+        text = "a snapshot took so long that the log after it is gone; another snapshot follows "
+               "(see --catchup-log-bytes)";
     else if (has_snapshot)
         text = "entries after a snapshot sent from the disk";
     if (tail.count > 0 || is_gone || rc == -SKEIN_ECORRUPT)

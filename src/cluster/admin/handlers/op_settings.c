@@ -307,8 +307,8 @@ admin_report_settings(struct skein_admin *admin, json_t *report)
     if (map)
         report_policy(config, map, report);
     if (admin->settings.refusal[0])
-        add_conflict(
-            report, true,
-            admin_json_format("a setting of the cluster fails: %s", admin->settings.refusal),
-            json_string("remove that cause, or run skein cluster unset NAME"));
+        add_conflict(report, true,
+                     admin_json_format("a setting of the cluster cannot be applied: %s",
+                                       admin->settings.refusal),
+                     json_string("remove that cause, or run skein cluster unset NAME"));
 }

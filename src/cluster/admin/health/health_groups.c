@@ -265,7 +265,8 @@ list_outages(struct health *health, const struct findings *found)
         of_root.fix = "start the other nodes, or admit this one with skein cluster add";
     /* A recovery would lose writes that a retry or a fixed version keeps. */
     if (has_halted_replica(health))
-        of_root.fix = of_map.fix = "start every node, and then follow the fix for the fatal entry";
+        of_root.fix = of_map.fix = "start every node, and then follow the advice in the problem "
+                                   "that reports the fatal entry";
     if (found->stuck.count)
         health_add(health, found->stuck.first < admin->group_count ? of_root : of_map,
                    "%u Raft groups, such as number %u, lack a majority of working replicas",
@@ -322,8 +323,8 @@ list_risks(struct health *health, const struct findings *found)
     const struct partition_map_status *map = &health->map;
     struct health_problem missing = {PROBLEM_MISSING_COPIES};
     struct health_problem fragile = {PROBLEM_NO_REDUNDANCY};
-    missing.fix =
-        "unless a move is adding them, add nodes or run skein cluster rebalance --replicas N";
+    missing.fix = "unless a move is already adding the missing copies, add nodes or run skein "
+                  "cluster rebalance --replicas N";
     if (found->short_of_voters.count)
         health_add(health, missing, "%u of %u partitions have fewer than %u voting copies",
                    found->short_of_voters.count, map->count, map->policy.replica_count);
@@ -428,7 +429,7 @@ health_judge_groups(struct health *health)
         health_add(health,
                    (struct health_problem){PROBLEM_PARTIAL_VIEW, health->admin->node,
                                            "ask a node that holds data"},
-                   "node %u has no partition map, and cannot judge the partitions",
+                   "node %u has no partition map, and cannot report on the partitions' health",
                    health->admin->node);
     else if (found.spare_count_min > 0 && health->figures.worst != HEALTH_CRITICAL)
         health->figures.tolerated_count = (uint32_t)found.spare_count_min;

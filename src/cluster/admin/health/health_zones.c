@@ -99,8 +99,8 @@ health_judge_zones(struct health *health)
             (struct health_problem){
                 PROBLEM_ZONE_MAJORITY, 0,
                 "give each zone running nodes with enough space, and run skein cluster rebalance"},
-            "%u of %u partitions would stop with the loss of one zone, such as number %u "
-            "with zone %s",
+            "%u of %u partitions would stop with the loss of one zone; for example, partition %u "
+            "depends on zone %s",
             count, health->map.count, first, first_zone);
     if (root_zone)
         health_add(health, of_root, "zone %s has a majority of the voting members", root_zone);

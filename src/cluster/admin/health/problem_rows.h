@@ -36,7 +36,8 @@ ROW(UNDIALABLE, "undialable", WARNING, "recovery.md#a-node-is-down",
     "A node runs, but for 4 s another node could not open a TCP connection to its peer address, so "
     "it cannot prove that it is current.")
 ROW(BEHIND, "behind", WARNING, "recovery.md#a-node-stays-behind",
-    "A replica fails its read barrier, or a member is over 5,000 log entries behind.")
+    "A replica cannot confirm that it has every committed write, or a member is over 5,000 log "
+    "entries behind.")
 ROW(RESERVED, "reserved", NOTICE, "operations.md#stopping-a-node",
     "A node is reserved for a stop, and counts as lost.")
 ROW(JOIN_WAITS, "join_waits", NOTICE, "keys.md#a-node-that-waits",
@@ -49,18 +50,20 @@ ROW(FATAL_ENTRY, "fatal_entry", WARNING, "crashes.md#a-fatal-entry",
 ROW(DISK_HUNG, "disk_hung", WARNING, "disks.md",
     "A node's log has completed no write for 5 s, though one is waiting.")
 ROW(DISK_SLOW, "disk_slow", WARNING, "health.md#a-slow-disk",
-    "For 5 s a node's syncs have taken 500 ms, or 50 ms and five times as long as those of half "
-    "the others.")
+    "For 5 s, a node's disk syncs have taken 500 ms each. Syncs of 50 ms also count if half of "
+    "the other nodes sync five times as fast.")
 ROW(DISK_SPACE, "disk_space", WARNING, "full.md",
     "Under 5 % and under 10 GiB of a node's disk are free.")
 ROW(MEMORY, "memory", WARNING, "full.md",
-    "A node uses over 90 % of its machine's memory, or half of the reserve below its memory limit.")
+    "A node uses over 90 % of its machine's memory, or has used up half of the reserve that it "
+    "keeps below its memory limit.")
 ROW(SNAPSHOT_SPACE, "snapshot_space", WARNING, "recovery.md#a-node-stays-behind",
     "A member stays behind, because its disk has no room for the snapshot that it needs.")
 ROW(MEMORY_FRAGMENTED, "memory_fragmented", NOTICE, "limits.md#returning-memory",
     "For five minutes, a node's resident memory has been over twice its data plus 256 MiB.")
 ROW(DISK_WASTED, "disk_wasted", NOTICE, "lmdb.md#the-size-of-the-file",
-    "An LMDB file is mostly free pages, and has too much data or too little disk space to shrink.")
+    "An LMDB file is mostly free pages, but cannot shrink, because it has too much data or the "
+    "disk has too little free space.")
 ROW(NOT_DURABLE, "not_durable", NOTICE, "sizing.md#disk",
     "A data directory is on tmpfs, ramfs, a RAM disk or a container's overlayfs, or is mounted "
     "with `nobarrier`. The node also logs that at its start.")
@@ -104,8 +107,8 @@ ROW(NO_UNDO, "no_undo", NOTICE, "sizing.md#disk",
 
 /* ---- With partitions ---- */
 ROW(MISSING_COPIES, "missing_copies", WARNING, "scaling.md#growing-and-shrinking-a-cluster",
-    "A partition has fewer current voters than `--replicas`, or there are learners and none has "
-    "it.")
+    "A partition has fewer current voters than `--replicas`, or the cluster has learners and none "
+    "of them has a copy of the partition.")
 ROW(NO_ROOM, "no_room", WARNING, "scaling.md#room",
     "A split, a repair, a drain or a move away from a full node is waiting for memory or disk "
     "space.")
@@ -115,7 +118,7 @@ ROW(LEARNER_VOTES, "learner_votes", WARNING, "scaling.md#learners",
     "A node that is now a learner still votes in some partitions, because no voter has replaced it "
     "yet.")
 ROW(QUARANTINED, "quarantined", WARNING, "partitions-recovery.md#recovering-a-partition",
-    "A node keeps replicas that a recovery did not choose to continue from.")
+    "A node keeps quarantined replicas, because a recovery continued from another replica.")
 ROW(PARTIAL_VIEW, "partial_view", NOTICE, "witnesses.md",
     "The node has no partition map, as is true of any witness. Its `CLUSTER` replies also describe "
     "only the root. Ask another node.")
@@ -135,7 +138,8 @@ ROW(RECOVERY_WAITS, "recovery_waits", WARNING, "cluster.md#spares-and-automatic-
 
 /* ---- A service of your own ---- */
 ROW(OLD_EDITION, "old_edition", NOTICE, "../library/upgrades.md#a-changed-rule",
-    "A service's new version has applied older commands without asking for their edition.")
+    "A service's new version has applied commands of an older version without checking their "
+    "edition.")
 ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "A service's callback has blocked its node for over 500 ms within the last day. The message "
     "names the callback.")

@@ -98,8 +98,8 @@ catch_up(struct admin_call *call)
     }
     if (!admin->verification) {
         admin_fail(call, 409, "refused",
-                   "this service takes no digests; it needs a node of skein/node.h, and `digest` "
-                   "in its skein_machine_extras");
+                   "this service cannot compute digests; it needs a node of skein/node.h, and "
+                   "`digest` in its skein_machine_extras");
         return false;
     }
     int rc = control_catch_up(admin->replica, call->deadline_ns);
@@ -165,8 +165,8 @@ health_judge_digests(struct health *health)
                 "the replica gets a peer's state once all nodes run one version and skein cluster "
                 "can-stop allows its node to stop; check that node's memory and disk";
         else
-            problem.fix = "start every node that is down; if that gives no majority, empty the "
-                          "data directory of the node that you distrust";
+            problem.fix = "start every node that is down; if there is still no majority that "
+                          "agrees, empty the data directory of the node that you distrust";
         health_add(health, problem, "%s", verify_describe(health->admin, finding, text));
     }
     const struct verify_finding *last = &record.last_ordered;

@@ -77,7 +77,7 @@ set_use(struct partition_map *map, uint32_t number, enum partition_order_kind us
         return "only one node would hold the data; add or undrain a node first, or ask for a "
                "single copy with rebalance --replicas 1";
     if (use == PARTITION_ORDER_FORGET && (node->flags & PARTITION_NODE_ROOT))
-        return "this node keeps the partition map; remove it as a member";
+        return "this node is a member, which keeps the partition map; use skein cluster remove";
     if (use == PARTITION_ORDER_FORGET && partition_map_holds(map, number) > 0)
         return "this node still has replicas; drain it first";
     node->flags &= (uint8_t)~PARTITION_NODE_DRAINING;
@@ -299,7 +299,9 @@ static int
 refuse_source(struct edit *edit, const char *problem, const struct replica_report *best)
 {
     if (!best)
-        return refuse(edit, "%s; start a node that has its data, or recover it empty", problem);
+        return refuse(edit,
+                      "%s; start a node that has its data, or recover it as an empty partition",
+                      problem);
     return refuse(edit,
                   "%s; node %u has the best replica (%s, up to entry %" PRIu64
                   "), so recover from that node",

@@ -323,7 +323,7 @@ note_outlook(struct partition_host *host, const struct partition_map *map,
         return;
     partition_lack_format(&forecast->lack, outlook->lack);
     if (!was_lacking)
-        obs_log(OBS_WARN, "partition", "a split or move waits for room",
+        obs_log(OBS_WARN, "partition", "a split or move waits for memory or disk space",
                 "node=%u partition=%u why=\"%s\"", host->options.replica.node,
                 forecast->lack.partition, outlook->lack);
 }

@@ -442,13 +442,15 @@ HOST_SCENARIO(discovery)
     OPEN(a, 1, .find = find, .arg = &source, .data_dir = "/a");
     sleep_ns(10 * SECOND_NS);
     EXPECT_IN(source.call_count, 7, 21); /* about once a second while it is alone */
-    EXPECT_IS(logged_count("\"discovery has no answer\" name=\"the program's source\""), 1);
+    EXPECT_IS(logged_count("\"a discovery source does not answer\" name=\"the program's source\""),
+              1);
     EXPECT(skein_cluster_members(a->cluster, NULL, 0) == 1 &&
            !discovery_has_looked(a->cluster->discovery));
     source.rc = 0;
     AWAIT(sees(a, &peers[1], SKEIN_CLUSTER_ALIVE), 2 * SECOND_NS);
     sleep_ns(40 * SECOND_NS);
-    EXPECT_IS(logged_count("\"discovery has no answer\" name=\"the program's source\""), 1);
+    EXPECT_IS(logged_count("\"a discovery source does not answer\" name=\"the program's source\""),
+              1);
     source.call_count = 0;
     uint64_t writes = sim_disk_stats(fixture_host()->disk)->writes;
     sleep_ns(60 * SECOND_NS);
@@ -505,7 +507,7 @@ HOST_SCENARIO(lists)
     forget_log();
     OPEN(&a, 1, .discover = "seeds:one;dns:absent;dns:one", .expect_count = 1, .data_dir = "/a");
     sleep_ns(30 * SECOND_NS);
-    EXPECT(logged_count("no answer\" name=\"absent\"") == 1 && !a.cluster->self.formed);
+    EXPECT(logged_count("not answer\" name=\"absent\"") == 1 && !a.cluster->self.formed);
     skein_cluster_close(a.cluster);
 }
 

@@ -394,7 +394,7 @@ PARTITION_SCENARIO(abort_while_the_child_opens, {1, .manual = true}, SKEIN_PARTI
         set_running(4, false);
         set_running(4, true); /* with another number of shards */
         (void)settle(4);
-        EXPECT(logged_count("keeping the log of a replica that is not here") == 0);
+        EXPECT(logged_count("keeping the log of a replica whose directory is missing") == 0);
         forget_log();
     }
 }

@@ -18,7 +18,7 @@
 #include "sim/world/disk.h"
 
 #define why replicas_why
-#define GIVES_WAY "this directory begins a new cluster, but another cluster runs"
+#define GIVES_WAY "this directory would start a new cluster, but another cluster is already running"
 
 static const struct replica_machine_ops no_files;
 static struct reconciler *reconciler;

@@ -107,7 +107,7 @@ judge(enum harm harm, struct wal_position at)
     } else {
         EXPECT_HAS(found.why, place);
         EXPECT_HAS(found.why, is_blank      ? "a batch is missing"
-                              : harm == CUT ? "the file ends"
+                              : harm == CUT ? "the file is truncated"
                                             : "checksum");
         /* Without its last block, nothing tells what the log has promised. */
         EXPECT(found.verdict == (is_last ? WAL_INSPECT_DAMAGED : WAL_INSPECT_REPAIRABLE));
@@ -124,7 +124,7 @@ judge(enum harm harm, struct wal_position at)
         return;
     }
     EXPECT(use_log(1) == (int)before);
-    EXPECT(logged_count("dropped a torn end") == is_torn);
+    EXPECT(logged_count("dropped a torn final write") == is_torn);
     /* The damaged segment keeps its tail as evidence, unless all of it is quarantined. */
     if (harm != CUT && first > 1 && before > 0)
         EXPECT(skein_file_stat(log_path(at.segment), &stat) == 0 &&
@@ -207,29 +207,29 @@ REPLICA_SCENARIO(forged_frames, 1)
     enum { ROW_AT = FRAME_BYTES + WAL_CARRY_HEAD_BYTES };
     static const struct forgery forgeries[] = {
         {0, 4, WAL_FRAME_MAGIC, "intact"},
-        {0, 4, 1, "no frame begins"},
-        {4, 2, 2 * WAL_FRAME_MOVED, "no frame begins"},
-        {4, 2, WAL_FRAME_FORGET, "forgets its group and has entries"},
-        {4, 2, WAL_FRAME_MOVED, "that the group does not have"},
+        {0, 4, 1, "header is missing or malformed"},
+        {4, 2, 2 * WAL_FRAME_MOVED, "header is missing or malformed"},
+        {4, 2, WAL_FRAME_FORGET, "deletes its Raft group, but also has entries"},
+        {4, 2, WAL_FRAME_MOVED, "that its Raft group does not have"},
         {8, 8, WAL_FRAME_HEAD_BYTES - 1, "shorter than its entries"},
         {8, 8, FRAME_BYTES + 1, "longer than its entries"},
         {16, 8, 3, "shorter than its entries"},
-        {FIRST_AT, 8, 0, "no entry looks like this"},
-        {FIRST_AT, 8, UINT64_MAX, "no entry looks like this"},
-        {FIRST_AT + 20, 4, RAFT_ENTRY_TYPE_END, "no entry looks like this"},
+        {FIRST_AT, 8, 0, "an entry has an invalid index or type"},
+        {FIRST_AT, 8, UINT64_MAX, "an entry has an invalid index or type"},
+        {FIRST_AT + 20, 4, RAFT_ENTRY_TYPE_END, "an entry has an invalid index or type"},
         {FIRST_AT + 20, 4, RAFT_ENTRY_TYPE_END - 1, "intact"},
-        {SECOND_AT, 8, 3, "do not follow each other"},
+        {SECOND_AT, 8, 3, "are not consecutive"},
         {SECOND_AT + 16, 4, 1, "longer than its frame"},
-        {FRAME_BYTES, 8, 1, "continues another frame"},
-        {FRAME_BYTES + 8, 4, 0, "other groups are carried"},
-        {FRAME_BYTES + 8, 4, WAL_GROUPS_MAX, "before the carry is complete"},
-        {FRAME_BYTES + 8, 4, WAL_GROUPS_MAX + 1, "no carry looks like this"},
-        {FRAME_BYTES + 12, 4, 2, "no carry looks like this"},
-        {FRAME_BYTES + 72, 4, WAL_GROUPS_MAX, "no carry looks like this"},
-        {ROW_AT + 8, 8, 1, "contradicts the segments before"},
-        {ROW_AT + 40, 8, 1, "contradicts the segments before"},
-        {ROW_AT + 48, 8, 1, "contradicts the segments before"},
-        {ROW_AT + 56, 4, 2, "contradicts the segments before"}};
+        {FRAME_BYTES, 8, 1, "does not continue the previous segment"},
+        {FRAME_BYTES + 8, 4, 0, "lists different Raft groups"},
+        {FRAME_BYTES + 8, 4, WAL_GROUPS_MAX, "before the segment's opening state is complete"},
+        {FRAME_BYTES + 8, 4, WAL_GROUPS_MAX + 1, "the segment's opening state is malformed"},
+        {FRAME_BYTES + 12, 4, 2, "the segment's opening state is malformed"},
+        {FRAME_BYTES + 72, 4, WAL_GROUPS_MAX, "the segment's opening state is malformed"},
+        {ROW_AT + 8, 8, 1, "contradicts earlier segments"},
+        {ROW_AT + 40, 8, 1, "contradicts earlier segments"},
+        {ROW_AT + 48, 8, 1, "contradicts earlier segments"},
+        {ROW_AT + 56, 4, 2, "contradicts earlier segments"}};
     for (size_t i = 0; i < BASE_COUNT_OF(forgeries); i++)
         read_forged(&forgeries[i]);
 }
@@ -306,7 +306,8 @@ REPLICA_SCENARIO(forged_block, 1)
     raw[WAL_BLOCK_HEAD_BYTES] ^= 1;
     log_seal(&block, raw);
     EXPECT(use_log(0) == -SKEIN_ECORRUPT);
-    EXPECT_HAS(fixture_why, "1.wal is damaged at byte 16384: no frame begins where one should");
+    EXPECT_HAS(fixture_why,
+               "1.wal is damaged at byte 16384: a frame's header is missing or malformed");
 }
 
 /* Nothing is promised or quarantined. The good log is then put back. */
@@ -328,14 +329,15 @@ REPLICA_SCENARIO(forged_batches, 1)
     struct wal_block block = log_unseal((struct wal_position){1, 5}, raw);
     block.kind = WAL_BLOCK_CARRY;
     log_seal(&block, raw);
-    expect_refused(-SKEIN_ECORRUPT, "at byte 16384: a carry behind the frames of its batch");
+    expect_refused(-SKEIN_ECORRUPT,
+                   "at byte 16384: a batch has the segment's opening state after its frames");
     /* No crash leaves an old batch at the end, even if the rest of it is blank. */
     block = log_unseal((struct wal_position){1, 6}, raw);
     block.batch--;
     log_seal(&block, raw);
     do_harm(BLANK_BLOCK, (struct wal_position){1, 7});
     EXPECT(wal_inspect(LOG_DIR, &found, fixture_why) == 0 && found.verdict != WAL_INSPECT_TORN);
-    EXPECT_HAS(found.why, "at byte 24576: a batch that has no place here");
+    EXPECT_HAS(found.why, "at byte 24576: a batch is out of sequence");
     wal_inspect_deinit(&found);
 }
 
@@ -381,9 +383,9 @@ REPLICA_SCENARIO(forged_headers, 1)
     forge_header(32, 2);
     expect_refused(-SKEIN_EIDENTITY, "00000002.wal");
     forge_header(40, 1);
-    expect_reason("2.wal is damaged at byte 0: the header is another segment's");
+    expect_reason("2.wal is damaged at byte 0: the header has the number of another segment");
     do_harm(CUT, (struct wal_position){2, BLOCK_COUNT + 1});
-    expect_reason("2.wal is damaged at byte 0: its length does not fit its header");
+    expect_reason("2.wal is damaged at byte 0: the file's length does not match its header");
     do_harm(CUT, (struct wal_position){2, 0});
     expect_reason("2.wal is damaged at byte 0: the segment's header is damaged");
 
@@ -396,7 +398,7 @@ REPLICA_SCENARIO(forged_headers, 1)
     test_copy(LOG_DIR "/00000001.wal", LOG_DIR "/00000004.wal.tmp");
     fixture_break(BACKEND_UNLINK, ".wal.tmp", -EIO);
     EXPECT(use_log(0) == -EIO);
-    EXPECT_HAS(fixture_why, "cannot remove the leftover " LOG_DIR "/00000004.wal.tmp");
+    EXPECT_HAS(fixture_why, "cannot remove the leftover file " LOG_DIR "/00000004.wal.tmp");
     fixture_break(BACKEND_UNLINK, "", 0);
     EXPECT(use_log(0) == ENTRY_COUNT && fixture_file_count(LOG_DIR, ".tmp") == 0);
 }

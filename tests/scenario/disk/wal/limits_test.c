@@ -297,10 +297,10 @@ REPLICA_SCENARIO(missing_parts, 1)
     expect_corrupt("3.wal is damaged at byte 0: entries between the log's start and this segment");
     log_write_block((struct wal_position){3, 1}, zeros);
     test_remove(LOG_DIR "/newest");
-    expect_corrupt("3.wal is damaged at byte 4096: the carry of the oldest segment");
+    expect_corrupt("3.wal is damaged at byte 4096: the oldest segment lacks its opening state");
     memset(noise, 0x5a, sizeof noise);
     log_write_block((struct wal_position){3, 1}, noise);
-    expect_corrupt("3.wal is damaged at byte 4096: the carry of the oldest segment");
+    expect_corrupt("3.wal is damaged at byte 4096: the oldest segment lacks its opening state");
 }
 
 /* Versions 1 and 2 carry one group in 88 bytes, and version 3 has today's carry. */
@@ -412,7 +412,7 @@ REPLICA_SCENARIO(prepared_and_removed, 1)
     test_flip(LOG_DIR "/00000001.wal.free", 100);
     test_flip(LOG_DIR "/00000002.wal.free", 100);
     log_append(0, 6);
-    EXPECT(logged_count("is damaged and filled anew") > 0);
+    EXPECT(logged_count("is damaged, so it is zeroed") > 0);
     log_close_and_verify();
 }
 

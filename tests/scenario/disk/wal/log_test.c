@@ -150,7 +150,7 @@ has_found(struct test_cluster *cluster, uint64_t count)
 REPLICA_SCENARIO(scrubbing, 1)
 {
     static const char *const reasons[] = {"checksum does not match", "the header is damaged",
-                                          "a block that was synced is not there", "EIO",
+                                          "a block that was synced is missing", "EIO",
                                           "checksum does not match"};
     static const uint8_t zeros[WAL_BLOCK_BYTES];
     for (size_t kind = 0; kind < BASE_COUNT_OF(reasons); kind++) {
@@ -321,7 +321,7 @@ REPLICA_SCENARIO(moves, 1)
         EXPECT_DURABLE("/test/");
         expect_members_inspected();
         EXPECT(fixture_file_count("/test", ".orphan") == (plans[i] == LEAVE_BEHIND));
-        EXPECT(logged_count("replica that is not here") == (plans[i] == LEAVE_BEHIND));
+        EXPECT(logged_count("replica whose directory is missing") == (plans[i] == LEAVE_BEHIND));
         EXPECT(test_exists("/test/log.0") == (plans[i] != EXPORT));
         EXPECT(test_exists("/test/reached.0") == (plans[i] != EXPORT));
         EXPECT(fixture_file_count("/test", ".gone") == 0);

@@ -53,7 +53,8 @@ REPLICA_SCENARIO(full_queue, 1)
 static void
 provoke_move(void)
 {
-    for (uint32_t i = 0; !log_fixture.wal->mover.move && !logged_count("cannot read what pins");
+    for (uint32_t i = 0; !log_fixture.wal->mover.move &&
+                         !logged_count("cannot read the entries that must be moved");
          i++) {
         EXPECT(i < 200);
         log_append(0, 1);
@@ -88,7 +89,8 @@ REPLICA_SCENARIO(damage_stops_a_move, 1)
     fixture_delay(BACKEND_READ, "01.wal", 10);
     provoke_move();
     sleep_ms(100);
-    EXPECT(logged_count("cannot read what pins the oldest segment") == 1);
+    EXPECT(logged_count("cannot read the entries that must be moved out of the oldest segment") ==
+           1);
     EXPECT(log_stats().moved_bytes == 0 && test_exists(OLDEST) && !log_fixture.wal->mover.move);
     log_compact(1, 4);
     log_append(0, 1);

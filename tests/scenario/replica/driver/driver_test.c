@@ -457,7 +457,7 @@ REPLICA_SCENARIO(own_state, 1)
     for (size_t i = 0; i < BASE_COUNT_OF(wrong_bytes); i++) {
         table.bytes = wrong_bytes[i];
         EXPECT(open_table(cluster, 2) == -SKEIN_ECORRUPT);
-        EXPECT_HAS(fixture_why, "the table's note cannot be read in /test/1");
+        EXPECT_HAS(fixture_why, "cannot read the table's metadata in /test/1");
     }
     table.bytes = bytes;
     table.note_result = -EIO;
@@ -533,7 +533,7 @@ REPLICA_SCENARIO(follower_set_back, 3)
     EXPECT(logged_count("has forgotten") == 0);
     fixture_start(cluster, follower);
     fixture_await(cluster, fixture_has_caught_up, follower);
-    EXPECT_IN(logged_count("this disk has forgotten what it had acknowledged"), 1, 2);
+    EXPECT_IN(logged_count("this disk has lost writes that it had acknowledged"), 1, 2);
 }
 
 /* A backup that has its claim and finds the node failed leaves no checkpoint in progress. */

@@ -249,7 +249,7 @@ REPLICA_SCENARIO(rescue_with_a_gap, 1)
     test_stop(cluster, 1);
     test_remove("/test/1/wal/00000001.wal");
     EXPECT(rescue_run(&options, &report, fixture_why) == -SKEIN_ECORRUPT);
-    EXPECT_HAS(fixture_why, "and the checkpoint ends at 0: a checkpoint file is missing");
+    EXPECT_HAS(fixture_why, "but the checkpoint ends at 0: a checkpoint file is missing");
     rescue_report_deinit(&report);
     EXPECT(!report.groups);
 }
@@ -491,7 +491,7 @@ REPLICA_SCENARIO(rescue_after_a_read_error, 1)
     skein_scope_init(&writers);
     EXPECT(skein_spawn(&writers, "heal", heal_soon, NULL, SKEIN_STACK_SMALL) == 0);
     EXPECT(rescue_run(&options, &report, fixture_why) == -EIO);
-    EXPECT_HAS(fixture_why, "could not be read at first; try again");
+    EXPECT_HAS(fixture_why, "could not be read on the first attempt; try again");
     rescue_report_deinit(&report);
     skein_scope_join(&writers);
 }

@@ -420,23 +420,23 @@ HOST_SCENARIO(bad_frames)
     int silent[70];
     set_stage(PLAIN);
     start(options_of(1, PLAIN));
-    expect_refusal(dial(), frame, FRAME_BYTES, "an empty or too large frame");
+    expect_refusal(dial(), frame, FRAME_BYTES, "the peer sent an empty or oversized frame");
     link_frame_header(frame, frame + FRAME_BYTES, LINK_HELLO_BYTES_MAX);
-    expect_refusal(dial(), frame, sizeof frame, "not a hello");
+    expect_refusal(dial(), frame, sizeof frame, "the peer's first message is not a handshake");
     frame[FRAME_BYTES]++;
     expect_refusal(dial_as_peer(), frame, sizeof frame,
-                   "from=2 why=\"a frame with a wrong checksum");
+                   "from=2 why=\"the peer sent a frame with a wrong checksum");
     EXPECT(ends[1].lost == 1 && ends[1].received_count == 0);
     frame[0]++;
-    expect_refusal(dial(), frame, FRAME_BYTES, "too large");
+    expect_refusal(dial(), frame, FRAME_BYTES, "oversized");
     wire_store(frame, REPLICA_MESSAGE_BYTES_MAX + 1, 4);
-    expect_refusal(dial_as_peer(), frame, FRAME_BYTES, "too large");
+    expect_refusal(dial_as_peer(), frame, FRAME_BYTES, "oversized");
     int handle = dial_as_peer();
     wire_store(frame, REPLICA_MESSAGE_BYTES_MAX, 4);
     fixture_host()->fails_once = true;
     fixture_host()->failing_in = 1;
     expect_refusal(handle, frame, sizeof frame, "no memory");
-    expect_refusal(dial(), NULL, 0, "no hello in time");
+    expect_refusal(dial(), NULL, 0, "the peer did not send its handshake in time");
 
     /* A newer connection takes the place of the older, and silent ones keep nobody out. */
     ends[1].lost = 0;
@@ -445,7 +445,8 @@ HOST_SCENARIO(bad_frames)
         silent[i] = dial();
         sleep_ns(MS_NS);
     }
-    EXPECT_IS(logged_count("no hello, and others wait"), BASE_COUNT_OF(silent) + 1 - 64);
+    EXPECT_IS(logged_count("the peer has sent no handshake, and other connections are waiting"),
+              BASE_COUNT_OF(silent) + 1 - 64);
     EXPECT(SEND(send, 1, 0, 3) == 0 && get_frame(older, payload, SOON) == 3 && ends[1].lost == 0);
     EXPECT_IS(SEND(send_aside, 1, 0, 1), -SKEIN_ENOTFOUND);
     handle = dial_as_peer();
@@ -595,7 +596,7 @@ HOST_SCENARIO(places)
         start(options);
         EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(20 * SECOND_NS)),
                   -SKEIN_ETIMEDOUT);
-        EXPECT(logged_count("cannot use a peer's name") == 1 && logged_count(" link ") == 1);
+        EXPECT(logged_count("cannot use a peer's host name") == 1 && logged_count(" link ") == 1);
         EXPECT_IS(logged_count("it is not loopback"), is_far);
         stop(1);
     }
@@ -613,7 +614,8 @@ check_keys(enum transport transport)
     start(options_of(1, transport));
     expect_end(greet((struct link_hello){2, 1, "c", {3, 5}}, &answer), SOON);
     EXPECT(answer.verdict == LINK_NEEDS_KEY && logged_count("from=2 key=none") == 1);
-    expect_refusal(dial(), "\x16\x03\x01\x00\x04?\0\0\0", 9, "no TLS handshake");
+    expect_refusal(dial(), "\x16\x03\x01\x00\x04?\0\0\0", 9,
+                   "the peer did not complete a TLS handshake");
 
     /* The owner judges a key that is not listed, and the dialler hears the verdict. */
     other.key = &keys[3];

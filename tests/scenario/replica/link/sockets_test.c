@@ -180,7 +180,7 @@ HOST_SCENARIO(outdated_names)
         snprintf(named.host, sizeof named.host, is_absent ? "absent" : "old");
         EXPECT_IS(CALL(1, set_peer, &named), 0);
         sleep_ns(5 * SECOND_NS);
-        EXPECT_IS(logged_count("cannot use a peer's name") > 0, is_absent);
+        EXPECT_IS(logged_count("cannot use a peer's host name") > 0, is_absent);
         start(2, true);
         AWAIT(link_tcp_find(links[1], 2, LINK_CONTROL)->dialled, 20 * SECOND_NS);
         stop(1);

@@ -62,7 +62,7 @@ REPLICA_SCENARIO(malformed_messages, 3)
     struct replica_status status = test_status(cluster, node);
     EXPECT(status.undecodable_dropped == BASE_COUNT_OF(kinds) + 2);
     EXPECT(status.forged_dropped == 1 && status.raft.hard_state.term < 99);
-    EXPECT(logged_count("messages for another disk") == 1);
+    EXPECT(logged_count("messages for another data directory") == 1);
     EXPECT(test_write(cluster, node, 1) == 0);
 }
 
@@ -440,14 +440,15 @@ REPLICA_SCENARIO(founding_and_joining, 3)
     fixture_await(cluster, is_bootstrapped, node);
     EXPECT_IN(fixture_await(cluster, all_are_running, 0), 0, 2 * 500 + 4 * FIXTURE_TICK_MS);
     sleep_ms(100);
-    EXPECT(logged_count("old disk out") == 1 && logged_count("new disk in") == 1);
+    EXPECT(logged_count("removing a node's former replica") == 1 &&
+           logged_count("admitting a node's new replica") == 1);
     EXPECT(identity_read(fixture_path(node, ""), &identity, fixture_why) == 0);
     EXPECT(identity.let_in_index == fixture_replica(cluster, leader)->applied_index);
     fixture_break(BACKEND_WRITE, "identity", -EIO);
     uint64_t asked_count = fixture.sent[node][ENVELOPE_BOOTSTRAP].count;
     sleep_ms(2000);
     EXPECT(fixture.sent[node][ENVELOPE_BOOTSTRAP].count == asked_count);
-    EXPECT(logged_count("identity cannot be written") == 0);
+    EXPECT(logged_count("cannot write the identity file") == 0);
 }
 
 REPLICA_SCENARIO(other_list, 3)
@@ -557,7 +558,7 @@ REPLICA_SCENARIO(learner_is_emptied, 3)
     options.witness = true;
     EXPECT(fixture_open(cluster, &options) == 0);
     sleep_ms(3000);
-    EXPECT(logged_count("old disk out") == 0);
+    EXPECT(logged_count("removing a node's former replica") == 0);
     test_stop(cluster, 1);
     test_empty(cluster, 1);
     fixture_start(cluster, 1);
@@ -673,7 +674,7 @@ REPLICA_SCENARIO(listed_disk_answers, 3)
     }
     sleep_ms(FIXTURE_TIMEOUT_MS);
     EXPECT(host_peer(fixture_replica(cluster, 2)->host, 1)->applied_ns > 0);
-    EXPECT(logged_count("old disk out") == 0);
+    EXPECT(logged_count("removing a node's former replica") == 0);
 }
 
 /* A leader that is forced to leave does not wait for an heir that is silent. */

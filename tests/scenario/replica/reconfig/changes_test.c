@@ -656,7 +656,7 @@ REPLICA_SCENARIO(forgotten, 3)
     EXPECT(!fixture_has_failed(cluster, 3));
     be_refused(third, 1, 2, 100);
     EXPECT(fixture_has_failed(cluster, 3));
-    EXPECT_HAS(fixture_why, "most others do not know it any more");
+    EXPECT_HAS(fixture_why, "most other members no longer list it");
 }
 
 /* The voters that refuse a learner may not have applied its admission yet. */

@@ -36,24 +36,25 @@ REPLICA_SCENARIO(limits, REPLICA_NODES_MAX)
 {
     ADMITS(o.cluster_name = NAME_64);
     ADMITS(o.cluster_name = "x");
-    REFUSES(o.cluster_name = NAME_64 ".", -SKEIN_EINVALID, "this one has 65 bytes and 15 nodes");
+    REFUSES(o.cluster_name = NAME_64 ".", -SKEIN_EINVALID,
+            "this name has 65 bytes, and there are 15 nodes");
     REFUSES(o.cluster_name = "", -SKEIN_EINVALID, "has 0 bytes");
-    REFUSES(o.peer_count = 0, -SKEIN_EINVALID, "and 0 nodes");
-    REFUSES(o.peer_count++, -SKEIN_EINVALID, "and 16 nodes");
+    REFUSES(o.peer_count = 0, -SKEIN_EINVALID, "there are 0 nodes");
+    REFUSES(o.peer_count++, -SKEIN_EINVALID, "there are 16 nodes");
     ADMITS(o.election_rank = REPLICA_RANK_MAX);
-    REFUSES(o.election_rank = REPLICA_RANK_MAX + 1, -SKEIN_EINVALID, "ranks are 0 to 4");
+    REFUSES(o.election_rank = REPLICA_RANK_MAX + 1, -SKEIN_EINVALID, "rank must be from 0 to 4");
     ADMITS((o.lease_drift_ppm = REPLICA_DRIFT_PPM_MAX, o.election_ticks = 3));
     REFUSES(o.lease_drift_ppm = REPLICA_DRIFT_PPM_MAX + 1, -SKEIN_EINVALID, "at most 100000 ppm");
     REFUSES((o.lease_drift_ppm = 1, o.election_ticks = 2), -SKEIN_EINVALID, "3 election ticks");
     REFUSES(o.group_count = (uint32_t)wal_groups_max(o.segment_bytes) + 1, -SKEIN_EINVALID,
-            "with segments of 65536 bytes");
+            "with log segments of 65536 bytes");
     REFUSES((o.segment_bytes = 1 << 20, o.group_count = REPLICA_GROUPS_MAX + 1), -SKEIN_EINVALID,
-            "4097 groups are too many");
+            "4097 Raft groups are too many");
     /* At the limit they pass this check, and the next one refuses them before they take memory. */
     REFUSES((o.group_count = (uint32_t)wal_groups_max(o.segment_bytes), o.node = 16),
-            -SKEIN_EINVALID, "this node's (16)");
+            -SKEIN_EINVALID, "this node's number (16)");
     REFUSES((o.segment_bytes = 1 << 20, o.group_count = REPLICA_GROUPS_MAX, o.node = 16),
-            -SKEIN_EINVALID, "this node's (16)");
+            -SKEIN_EINVALID, "this node's number (16)");
 }
 
 REPLICA_SCENARIO(node_numbers, 3)
@@ -61,10 +62,11 @@ REPLICA_SCENARIO(node_numbers, 3)
     struct replica_peer peers[3];
     memcpy(peers, cluster->peers, sizeof peers);
     ADMITS((o.peers = peers, peers[1].node = 65535));
-    REFUSES((o.peers = peers, peers[1].node = 65536), -SKEIN_EINVALID, "are 1 to 65535");
-    REFUSES((o.peers = peers, peers[1].node = 0), -SKEIN_EINVALID, "are 1 to 65535");
-    REFUSES((o.peers = peers, peers[1].node = 3), -SKEIN_EINVALID, "each once");
-    REFUSES((o.peers = peers, peers[1].node = 2, peers[2].node = 1), -SKEIN_EINVALID, "each once");
+    REFUSES((o.peers = peers, peers[1].node = 65536), -SKEIN_EINVALID, "from 1 to 65535");
+    REFUSES((o.peers = peers, peers[1].node = 0), -SKEIN_EINVALID, "from 1 to 65535");
+    REFUSES((o.peers = peers, peers[1].node = 3), -SKEIN_EINVALID, "must be unique");
+    REFUSES((o.peers = peers, peers[1].node = 2, peers[2].node = 1), -SKEIN_EINVALID,
+            "must be unique");
     /* The order of the list does not matter. */
     for (uint32_t i = 0; i < 3; i++)
         peers[i] = cluster->peers[2 - i];
@@ -87,9 +89,9 @@ open_nothing(void **out_machine, const char *dir, void *config)
 REPLICA_SCENARIO(directory, 1)
 {
     static const char *const states[] = {"wal", "groups", "checkpoint-1"};
-    REFUSES(o.data_dir = "/none/data", -ENOENT, "/none/data: cannot be made");
+    REFUSES(o.data_dir = "/none/data", -ENOENT, "/none/data: cannot be created");
     fixture_break(BACKEND_SYNC, "/test", -EACCES);
-    REFUSES((void)o, -EACCES, "/test/1: cannot be made");
+    REFUSES((void)o, -EACCES, "/test/1: cannot be created");
     /* The parent of a directory that exists need not be the node's to read. */
     fixture_break(BACKEND_OPEN, "/1/..", -EACCES);
     ADMITS((void)o);
@@ -103,7 +105,7 @@ REPLICA_SCENARIO(directory, 1)
     for (size_t i = 0; i < BASE_COUNT_OF(states); i++) {
         EXPECT(skein_file_mkdir(fixture_path(1, states[i]), 0700) == 0);
         REFUSES((void)o, -SKEIN_ECORRUPT,
-                "identity is gone; put it back (not quarantined: its members");
+                "\"identity\" is missing; put it back (not quarantined: its members");
         test_remove(fixture_path(1, states[i]));
     }
     EXPECT(identity_write(fixture_path(1, ""), &(struct identity){.name = "x"}) == 0);
@@ -114,7 +116,7 @@ REPLICA_SCENARIO(directory, 1)
             "/test/1: the state machine cannot be opened");
     fixture_start(cluster, 1);
     REFUSES(o.data_dir = "/other", -EADDRINUSE, "on port 7101 (node 1)");
-    EXPECT_HAS(fixture_why, "stop the program that has it");
+    EXPECT_HAS(fixture_why, "stop the program that uses the port");
 }
 
 /* A node that has stopped, however briefly it ran, leaves nothing to a power loss. */
@@ -304,9 +306,10 @@ REPLICA_SCENARIO(few_fibers, 1)
         fixture_limit_fibers(FIXTURE_ANY_COUNT);
         EXPECT(rc == 0 || rc == -SKEIN_EAGAIN);
         was_the_log |= strstr(fixture_why, "cannot start the log's fibers for /test/1/wal") != NULL;
-        was_the_host |= strstr(fixture_why, "no room for another fiber") != NULL;
+        was_the_host |= strstr(fixture_why, "cannot start another fiber") != NULL;
     }
-    EXPECT(was_the_log && was_the_host && logged_count("the log is not scrubbed") > 0);
+    EXPECT(was_the_log && was_the_host &&
+           logged_count("the log will not be checked for corruption in the background") > 0);
     test_expect_once(cluster, fixture_start_all(cluster), 0, 3);
 }
 

@@ -530,7 +530,7 @@ REPLICA_SCENARIO(nothing_to_recover, 3)
     fixture_start(cluster, 1);
     test_stop(cluster, 1);
     EXPECT(rescue(cluster, true, 0) == -SKEIN_ENOTFOUND);
-    EXPECT_HAS(fixture_why, "never was in a cluster");
+    EXPECT_HAS(fixture_why, "never been part of a cluster");
     fixture_start_all(cluster);
     EXPECT(replica_backup(fixture_replica(cluster, 1), SKEIN_NEVER, &file) == -EOPNOTSUPP);
     EXPECT(replica_backup_claim(fixture_replica(cluster, 1), SKEIN_NEVER) == -EOPNOTSUPP);
@@ -654,7 +654,7 @@ REPLICA_SCENARIO(backup_of_an_instant, 1)
     EXPECT(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->last_record_number == 2);
     host->group_count = CHECKPOINT_SET_MAX + 1;
     EXPECT(save(cluster, SKEIN_NEVER) == -SKEIN_ETOOBIG);
-    EXPECT_HAS(fixture_why, " groups at most, and there are ");
+    EXPECT_HAS(fixture_why, " Raft groups, and there are ");
     /* The most groups pass that check, and get the next refusal. */
     host->group_count = CHECKPOINT_SET_MAX;
     host->stopping = true;
