@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "replica/control.h"
 #include "replica/control/internal.h"
 #include "replica/request/parking.h"
 #include "replica/request/answer.h"
@@ -271,6 +272,15 @@ execute_or_take_out(struct replica *replica, struct building *b, struct part *pa
     return resolved;
 }
 
+/* Whether the write may change the machine's state although it has no resolve_body. */
+static bool
+bypasses_scratch_copy(const struct request *request)
+{
+    struct bytes tagged;
+    return request->in_session &&
+           (txn_is_request(request->command) || control_untag(request->command, NULL, &tagged));
+}
+
 static void
 collect_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
               uint64_t time_ms)
@@ -280,14 +290,13 @@ collect_parts(struct replica *replica, struct building *b, uint32_t resolved_cou
                                       .edition = replica->edition.machine,
                                       .locks = txn_held_locks(replica)};
     enum replica_resolved resolved = REPLICA_RESOLVED;
-    /* Once the scratch copy is outdated, only writes that do not need it can follow. It knows
-     * nothing of transactions. */
+    /* Once the scratch copy is outdated, only writes that do not need it can follow. */
     bool is_outdated = false;
     list_for_each (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->kind != REPLICA_WRITE)
             continue;
-        is_outdated |= request->in_session && txn_is_request(request->command);
+        is_outdated |= bypasses_scratch_copy(request);
         is_outdated |= resolved == REPLICA_RESOLVED_LAST;
         bool executes = b->count < resolved_count && !is_outdated;
         if (b->count == count || (is_outdated && request->resolve_need != RESOLVE_NO) ||

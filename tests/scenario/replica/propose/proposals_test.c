@@ -103,7 +103,7 @@ REPLICA_SCENARIO(failure_answers_at_once, 1)
 static bool
 is_needed(struct bytes command, uint16_t edition)
 {
-    return wire_load(command.data, 4) != PLAIN;
+    return command.count > 0 && wire_load(command.data, 4) != PLAIN;
 }
 
 static void
@@ -172,6 +172,36 @@ REPLICA_SCENARIO(resolving, 1)
     end_batches(210);
     sleep_ms(15000);
     EXPECT(leader->host->busy.until_ns == 0);
+}
+
+/* The scratch copy does not execute a write with metadata. A command that was resolved in the same
+ * entry would miss that write, and its replacement could overwrite it. */
+REPLICA_SCENARIO(resolving_after_a_write_with_metadata, 1)
+{
+    static const struct replica_resolver_ops resolver = {30000,      is_needed, do_nothing,
+                                                         do_nothing, resolve,   never};
+    static const struct skein_proposal_metadata metadata = {.origin = "billing"};
+    static const uint8_t plain[4] = {PLAIN}, needed[4] = {NEEDED};
+    struct wire_writer tagged = {0};
+    struct bytes reply = {0};
+    start(cluster);
+    /* The first such write raises the edition. */
+    EXPECT(control_write(leader, &metadata, bytes_borrow(plain, 4), SKEIN_NEVER, &reply) == 0);
+    bytes_unref(&reply);
+    cluster->machine_ops->resolver = &resolver;
+    EXPECT(control_tag(&tagged, &metadata, bytes_borrow(plain, 4)));
+    struct replica_call calls[] = {{leader, REPLICA_WRITE, .sequence = CONTROL_TAGGED,
+                                    .command = bytes_borrow(tagged.data, tagged.count)},
+                                   {leader, REPLICA_WRITE, .command = bytes_borrow(needed, 4)}};
+    const uint64_t before = last_index();
+    replica_submit_any(calls, BASE_COUNT_OF(calls), skein_deadline_in(SECOND_NS));
+    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++) {
+        EXPECT(calls[i].status == 0);
+        bytes_unref(&calls[i].reply);
+    }
+    EXPECT_IN(last_index() - before, 2, 2);
+    EXPECT(test_machine(cluster, 1)->seen[NEEDED + REPLACED] == 1);
+    wire_writer_deinit(&tagged);
 }
 
 /* ---- a deposed leader ---- */
