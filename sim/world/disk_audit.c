@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What is not durable yet. A power loss shows a missing sync only if it comes in time, and this
  * shows it at once. */
+#include "sim/world/disk_audit.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -46,11 +48,19 @@ sim_disk_path_of(const struct sim_disk *disk, const struct sim_inode *inode, cha
 }
 
 static bool
+has_unsynced_bytes(const struct sim_inode *inode)
+{
+    for (size_t i = 0; i < inode->block_count && i * SIM_BLOCK_BYTES < inode->size_bytes; i++)
+        if (inode->blocks[i].dirty)
+            return true;
+    return inode->size_bytes > inode->synced_size_bytes;
+}
+
+static bool
 is_unsynced(const struct search *search, const struct sim_inode *directory,
             const struct sim_entry *entry)
 {
     const struct sim_disk *disk = search->disk;
-    const struct sim_inode *inode = entry->inode;
     if (strncmp(search->path, search->wanted, strlen(search->wanted)) != 0 ||
         strstr(entry->name, ".tmp"))
         return false;
@@ -58,10 +68,7 @@ is_unsynced(const struct search *search, const struct sim_inode *directory,
         if (disk->changes[i].directory == directory &&
             strcmp(disk->changes[i].name, entry->name) == 0)
             return true;
-    for (size_t i = 0; i < inode->block_count && i * SIM_BLOCK_BYTES < inode->size_bytes; i++)
-        if (inode->blocks[i].dirty)
-            return true;
-    return inode->size_bytes > inode->synced_size_bytes;
+    return has_unsynced_bytes(entry->inode);
 }
 
 bool
@@ -70,4 +77,24 @@ sim_disk_find_unsynced(const struct sim_disk *disk, const char *prefix, char *ou
 {
     out_path[0] = '\0';
     return search_in(&(struct search){disk, is_unsynced, prefix, out_path, path_bytes}, disk->root);
+}
+
+bool
+sim_disk_could_lose(struct sim_disk *disk, const char *path)
+{
+    struct sim_inode *inode;
+    if (sim_disk_lookup(disk, path, 0, &inode) < 0)
+        return false;
+    const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+    bool could_lose = has_unsynced_bytes(inode);
+    /* The oldest unsynced change of the name says what a power loss could leave there. */
+    for (size_t i = 0; i < disk->change_count; i++) {
+        const struct sim_change *change = &disk->changes[i];
+        if (strcmp(change->name, name) == 0 && entry_get(change->directory, name) == inode) {
+            could_lose |= change->before == NULL;
+            break;
+        }
+    }
+    inode_unref(disk, inode);
+    return could_lose;
 }

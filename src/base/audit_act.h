@@ -27,6 +27,8 @@ enum audit_act_kind {
     AUDIT_ACT_REPLAYS,  /* a raft_entry from the history */
     AUDIT_ACT_MARKS,    /* a history_mark */
 
+    AUDIT_ACT_PUBLISHED, /* the path of a file that now counts as durable */
+
     AUDIT_ACT_QUEUED,   /* a request */
     AUDIT_ACT_FORWARDS, /* a request */
     AUDIT_ACT_PROPOSED, /* a request */

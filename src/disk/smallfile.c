@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/crc32c.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -59,8 +60,11 @@ smallfile_write(const char *dir, const char *name, const char magic[8], uint32_t
     mem_free(file);
     if (rc == 0)
         rc = skein_file_rename(temporary, path);
-    if (rc == 0)
-        return skein_file_sync_directory(dir);
+    if (rc == 0) {
+        rc = skein_file_sync_directory(dir);
+        audit_act_if(rc == 0, AUDIT_ACT_PUBLISHED, NULL, path, 0);
+        return rc;
+    }
     skein_shield(true); /* otherwise the unlink would fail in a cancelled fiber */
     (void)!skein_file_unlink(temporary, 0);
     skein_shield(false);

@@ -449,6 +449,8 @@ void
 kv_row_remove_expired(struct keyspace *keys, struct kv_arg key, uint64_t expiry_ms)
 {
     struct keyspace_entry entry;
+    /* The holder of a lock may commit at a time at which the key had not yet expired. */
+    skein_assert(!kv_keyspace_is_locked(keys, key));
     if (may_own_rows(keys) && kv_row_read_key(keys, key, &entry)) {
         move_in_field_index(keys, key, entry.field_expiry_ms, 0);
         kv_tree_discard(keys, &entry);

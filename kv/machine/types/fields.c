@@ -186,6 +186,7 @@ expire_in(struct keyspace *keys, struct kv_arg key, uint64_t count_max)
     struct wire_writer name = {0};
     struct kv_object hash;
     uint64_t count = 0;
+    skein_assert(!kv_keyspace_is_locked(keys, key));
     bool found = kv_row_read_key(keys, key, &entry);
     uint64_t expiry_ms = entry.expiry_ms;
     kv_keyspace_entry_deinit(&entry);

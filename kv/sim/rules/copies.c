@@ -3,6 +3,7 @@
 #include "replica/history/format.h"
 #include "kv/sim/commands/reference.h"
 #include "kv/sim/rules/record.h"
+#include "sim/world/disk_audit.h"
 
 /*
  * Every copy of an entry or a state is compared with the first when it is used. A later comparison
@@ -96,6 +97,16 @@ copies_on_loaded(const struct rules_act *act)
     if (!agrees_on_state(act, replica->applied_index))
         rules_broken(act, "it has loaded another state of index %" PRIu64 " than was saved",
                      replica->applied_index);
+}
+
+/* A missing sync would otherwise show only if the power failed before the next one. */
+void
+copies_on_published(const struct rules_act *act)
+{
+    const char *path = act->subject;
+    const struct sim_host *host = ((struct sim_backend *)skein_shard_backend())->host;
+    if (sim_disk_could_lose(host->disk, path))
+        rules_broken(act, "%s counts as durable, but a power loss could take it", path);
 }
 
 void

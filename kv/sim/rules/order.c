@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/audit.h"
+#include "replica/control.h"
 #include "replica/txn/participant.h"
 #include "kv/sim/rules/record.h"
 #include "sim/world/raft_judge.h"
 
-/* The four rules of replica/order.h, its barriers, and what replica/outcome.h builds on them. */
+/* The four rules of replica/order.h, its barriers, and what replica/outcome.h builds on them.
+ * Also the writes that may precede a script in its entry (replica/propose/resolve.h). */
 
 static uint64_t
 stamp_hash(struct order_stamp stamp)
@@ -31,10 +33,68 @@ check_unchanged(const struct rules_act *act, const struct request *request)
     return arrived != 0;
 }
 
+static void
+note_sent(const struct rules_act *act, struct order_stamp stamp)
+{
+    if (stamp.number && act->log->index > 0)
+        (void)rules_agree(act, KEY(FACT_SENT_BEFORE, act->log->key, stamp.origin, stamp.number),
+                          act->log->index + 1);
+}
+
+/* The answer covers only the entries after the inquiry's index, so the write must not be earlier.
+ */
+static void
+check_inquiry(const struct rules_act *act, const struct request *request)
+{
+    struct wire_reader in = wire_reader_of(request->command.data, request->command.count);
+    (void)wire_get_raw(&in, SESSIONS_HEAD_BYTES);
+    uint64_t origin = wire_get_u64(&in);
+    (void)wire_get_u64(&in); /* the serial */
+    uint64_t number = wire_get_u64(&in);
+    uint64_t index = wire_get_u64(&in);
+    uint64_t next_index = rules_get(act, KEY(FACT_SENT_BEFORE, act->log->key, origin, number));
+    if (next_index > 0 && index >= next_index && !act->rules->has_recovered)
+        rules_broken(act, "an inquiry skips index %" PRIu64 ", which could hold its write", index);
+}
+
+/* A write in a session is skipped if it is a retry, and the scratch copy executes neither a
+ * transaction's request nor a write with metadata. */
+static bool
+has_unforeseen_effect(const struct request *request)
+{
+    if (!request->in_session || request->command.count < SESSIONS_HEAD_BYTES)
+        return false;
+    uint64_t session = wire_load(request->command.data, 8);
+    uint64_t sequence = wire_load(request->command.data + 8, 8);
+    if (session == 0)
+        return sequence == CONTROL_TAGGED;
+    return session == TXN_SESSION || (sequence != SESSIONS_OPEN && sequence != SESSIONS_CLOSE);
+}
+
+/* The leader logs a script's effects, so the script must run on the state that they will meet. The
+ * scratch copy can foresee that state only across plain writes that this leader has proposed. */
+static void
+check_resolved(const struct rules_act *act, const struct request *request)
+{
+    enum { FORESEEN = 1, UNFORESEEN };
+    const struct proposal *proposal = request->proposal;
+    const struct rules_key own = {FACT_FORESIGHT, act->log->key, proposal->term, proposal->index};
+    bool is_resolved =
+        request->resolve_need == RESOLVE_YES || request->resolve_need == RESOLVE_LONG;
+    rules_raise(act, own, FORESEEN);
+    for (uint64_t i = act->replica->applied_index + 1; is_resolved && i <= proposal->index; i++)
+        if (rules_get(act, KEY(FACT_FORESIGHT, act->log->key, proposal->term, i)) != FORESEEN)
+            rules_broken(act, "it resolves a write without knowing the effect of entry %" PRIu64,
+                         i);
+    if (has_unforeseen_effect(request))
+        rules_raise(act, own, UNFORESEEN);
+}
+
 void
 order_on_forward(const struct rules_act *act)
 {
     const struct request *request = act->subject;
+    note_sent(act, request->stamp);
     if (request->kind != REPLICA_WRITE || check_unchanged(act, request) || request->keeps_stamp)
         return;
     const struct audit_replica replica = audit_replica_of(act->replica);
@@ -55,6 +115,10 @@ order_on_proposed(const struct rules_act *act)
     const struct rules_key highest = {FACT_SERIAL, act->log->key, term, stamp.origin};
     bool may_be_late =
         request->is_inquiry || (request->in_session && txn_is_request(request->command));
+    note_sent(act, stamp);
+    if (request->is_inquiry)
+        check_inquiry(act, request);
+    check_resolved(act, request);
     if (check_unchanged(act, request) && !may_be_late) {
         if (stamp.term != term)
             rules_broken(act, "it appends a write of term %" PRIu64 " in term %" PRIu64, stamp.term,

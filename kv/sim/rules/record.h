@@ -38,6 +38,8 @@ enum rules_fact {
     FACT_STAMP,          /* request: a hash of the stamp with which it has arrived */
     FACT_SERIAL,         /* log, term, origin: the highest that was proposed */
     FACT_CARRIED_SERIAL, /* partition, origin: the same in any term */
+    FACT_SENT_BEFORE,    /* log, origin, number: the next index to apply when it was first seen */
+    FACT_FORESIGHT,      /* log, term, index: whether its leader can know its effect beforehand */
 
     FACT_RECORD_NUMBER, /* log, number: the transaction that has got it */
     FACT_FIRST_STEP,    /* log, number: the record was made by a transaction's first LOCK */
@@ -112,7 +114,7 @@ void rules_broken(const struct rules_act *act, const char *format, ...)
 typedef void rules_judge(const struct rules_act *act);
 
 rules_judge copies_on_applied, copies_on_capture, copies_on_loaded, copies_on_record,
-    copies_on_replay, copies_on_feed;
+    copies_on_replay, copies_on_published, copies_on_feed;
 rules_judge freshness_on_queued, freshness_on_answer, freshness_on_vouch, freshness_on_mark,
     freshness_on_retire, freshness_on_subscribe;
 rules_judge order_on_queued, order_on_forward, order_on_proposed, order_on_doubt, order_on_bypass,

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/checkpoint/checkpoint_stream.h"
@@ -402,6 +403,7 @@ checkpoint_receive_commit(struct checkpoint_receiver *receiver, const uint8_t cl
     rc = skein_file_sync_directory(receiver->dir);
     if (rc < 0)
         disk_explain(rc, "cannot sync the directory of", final, out_why);
+    audit_act_if(rc == 0, AUDIT_ACT_PUBLISHED, NULL, final, 0);
     receiver_free(receiver);
     return rc;
 }

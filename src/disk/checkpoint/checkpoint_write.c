@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "skein/fiber.h"
@@ -188,6 +189,7 @@ checkpoint_commit(struct checkpoint_writer *writer)
     rc = skein_close(writer->handle);
     int synced = skein_file_sync_directory(writer->dir);
     writer_free(writer);
+    audit_act_if(rc == 0 && synced == 0, AUDIT_ACT_PUBLISHED, NULL, final, 0);
     return rc < 0 ? rc : synced;
 }
 

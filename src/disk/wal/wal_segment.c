@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "skein/fiber.h"
@@ -52,6 +53,7 @@ segment_publish(struct wal *wal, int handle, const char *name, uint32_t number)
         rc = skein_file_rename(name, path);
     if (rc == 0)
         rc = skein_file_sync_directory(wal->dir);
+    audit_act_if(rc == 0, AUDIT_ACT_PUBLISHED, NULL, path, 0);
     return rc;
 }
 
