@@ -8,6 +8,7 @@
  */
 #include "cluster/shipping/shipper.h"
 
+#include "base/amount.h"
 #include "sim/small/bucket.h"
 #include "sim/small/small.h"
 #include "skein/fiber.h"
@@ -15,6 +16,8 @@
 #define WINDOW_MS (6 * MINUTE_MS)
 #define KEEP_MS (12 * MINUTE_MS)
 #define BASE_EVERY_MS (4 * MINUTE_MS)
+#define BASE_AGE_MS_MAX (3 * MINUTE_MS) /* of the nodes' newest base */
+#define LOOK_MS_MAX (5 * MINUTE_MS)     /* between two listings of a shipper without faults */
 #define LIFE_COUNT_MAX 40
 
 #define EXPECT(condition) small_require(condition, "the shipper breaks %s", #condition)
@@ -40,7 +43,6 @@ static struct {
     uint64_t ahead_ms;                 /* the clock of the node that has the bases */
     uint8_t roots[LIFE_COUNT_MAX + 3]; /* by timeline: the empty one from which it descends */
     uint8_t maintained_timeline;
-    bool lost_numbers[256]; /* of the pieces that the bucket has lost, modulo 256 */
     bool may_begin, is_damaged, forbids_removal;
     struct ship_contents contents;
 } world;
@@ -196,7 +198,7 @@ export_piece(struct ship_cluster *cluster, struct history_export *export)
     export->is_gap_unproven = after && now_ms() < world.absent_until_ms;
     if (export->is_gap_unproven)
         return -SKEIN_ESTALE;
-    export->from_ms = now_ms() - (now_ms() - world.founded_ms) % (3 * MINUTE_MS) + world.ahead_ms;
+    export->from_ms = now_ms() - (now_ms() - world.founded_ms) % BASE_AGE_MS_MAX + world.ahead_ms;
     if (after && !export->wants_base)
         export->from_ms = after->until_ms;
     export->has_more = !export->wants_base && export->from_ms + 4 * MINUTE_MS < now_ms();
@@ -287,21 +289,17 @@ restores(const struct ship_inventory *inventory, uint8_t timeline, uint64_t time
     }
     struct ship_piece *pieces = ship_choice_pieces(&choice, &count);
     uint64_t reach_ms = 0;
-    /* The numbers do not show that a piece is lost if a shorter one with its number is left over.
-     * Only the replay notices that. */
-    bool may_hide_loss = false;
     /* A replay takes the logs in any order. */
     for (size_t i = 0; i < count || (i < 2 * count && reach_ms < choice.time_ms); i++) {
         const struct ship_text name = ship_piece_path(choice.timeline->id, &pieces[i % count]);
         const struct content *stored = content_of(sim_bucket_find(&world.bucket, name.text));
         const struct content content = stored ? *stored : (struct content){0};
-        may_hide_loss |= world.lost_numbers[(uint8_t)pieces[i % count].number];
         EXPECT(content.timeline == timeline && (!key || content.key == key));
         EXPECT(i > 0 || (content.has_base && content.from_ms <= choice.time_ms));
         if ((i == 0 || content.from_ms <= reach_ms) && content.until_ms > reach_ms)
             reach_ms = content.until_ms;
     }
-    if (!EXPECT(reach_ms >= choice.time_ms || may_hide_loss))
+    if (!EXPECT(reach_ms >= choice.time_ms))
         say(NULL, PLACE_INFO, ship_time(choice.time_ms).text);
     mem_free(pieces);
     return true;
@@ -309,9 +307,9 @@ restores(const struct ship_inventory *inventory, uint8_t timeline, uint64_t time
 
 /* A file system that has crashed may also leave an empty file. */
 static void
-lose(const char *name, uint8_t number)
+lose(const char *name)
 {
-    world.is_damaged = world.lost_numbers[number] = true;
+    world.is_damaged = true;
     if (small_one_in(2))
         sim_bucket_find(&world.bucket, name)->content.count = 0;
     else
@@ -336,7 +334,7 @@ audit(bool loses_pieces)
     const struct ship_timeline *own = ship_inventory_find(&inventory, id_of(world.timeline).text);
     for (size_t i = 0; loses_pieces && own && i < own->piece_count; i++)
         if (small_one_in(own->pieces[i].kind == SHIP_LOG ? own->piece_count : 2))
-            lose(ship_piece_path(own->id, &own->pieces[i]).text, (uint8_t)own->pieces[i].number);
+            lose(ship_piece_path(own->id, &own->pieces[i]).text);
     ship_inventory_deinit(&inventory);
 }
 
@@ -392,6 +390,25 @@ check_end(void)
     ship_inventory_deinit(&inventory);
 }
 
+/* The oldest time that was kept at the last listing needs one earlier backup, and nothing more. */
+static void
+check_oldest_pieces(void)
+{
+    uint64_t oldest_ms = now_ms() - KEEP_MS - LOOK_MS_MAX;
+    uint64_t needed_ms = 0, first_ms = UINT64_MAX;
+    for (size_t i = 0; i < world.bucket.count; i++) {
+        const struct content *piece = content_of(&world.bucket.objects[i]);
+        if (!piece || piece->timeline != world.timeline)
+            continue;
+        if (piece->has_base && piece->from_ms <= oldest_ms)
+            needed_ms = amount_max(needed_ms, piece->from_ms);
+        first_ms = amount_min(first_ms, piece->has_base ? piece->from_ms : piece->until_ms);
+    }
+    small_require(first_ms >= needed_ms, "a piece stays although no kept time needs it");
+    small_require(first_ms + BASE_AGE_MS_MAX + BASE_EVERY_MS + LOOK_MS_MAX > oldest_ms,
+                  "old history stays because backups are too rare");
+}
+
 /* All that the faults have left behind goes in time. */
 static void
 check_expiry(void)
@@ -402,7 +419,8 @@ check_expiry(void)
     for (size_t i = 0; i < inventory.count; i++)
         if (ship_inventory_descends(&inventory, id_of(world.timeline).text,
                                     inventory.timelines[i].id))
-            EXPECT(inventory.timelines[i].from_ms + 2 * KEEP_MS > now_ms());
+            EXPECT(strcmp(inventory.timelines[i].id, id_of(world.timeline).text) == 0);
+    check_oldest_pieces();
     /* But the end of a lost cluster stays, if an empty one has taken its place. */
     for (size_t i = world.reported_count; i-- > 0;) {
         const struct content *piece = &world.reported[i];

@@ -5,6 +5,7 @@
     shipping_test.py SKEIN CASE...
 """
 import datetime
+import hashlib
 import json
 import os
 import pathlib
@@ -54,6 +55,12 @@ def age(place, days):
         return (datetime.date.fromisoformat(match[0]) - datetime.timedelta(days)).isoformat()
     for piece in place.pieces():
         piece.rename(piece.with_name(re.sub(r"\d{4}-\d\d-\d\d", earlier, piece.name)))
+    # The next piece begins where the cursor ends, and would not continue the others otherwise.
+    for cursor in place.folder.glob("history/*/cursor"):
+        first, name, rest = cursor.read_text().split("\n", 2)
+        until_ms = int(rest.split()[3])
+        body = re.sub(r"\d{4}-\d\d-\d\d", earlier, name) + "\n" + rest.replace(str(until_ms), str(until_ms - days * 86400000), 1)
+        cursor.write_text(f"{hashlib.sha256(body.encode()).hexdigest()}{first[64:]}\n{body}")
 
 
 def case_pieces():

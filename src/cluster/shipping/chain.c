@@ -7,6 +7,7 @@
  * - A log begins no later than the pieces with the number before it end.
  * - The cursor moves only after its piece is stored, so a crash at worst stores some writes twice.
  * - A piece is replaced only by one that has all its entries, and never once a backup follows it.
+ *   Only a listing that leaves out that backup can break this, so the inventory checks the times.
  * - A number comes from a listing that has succeeded, and never from the answer "not found".
  * - A chain ends only when a partition has a leader, and all nodes that answer lack its next entry.
  *   No failure or silence of the cluster or the place ends it, however long that lasts.
@@ -58,7 +59,7 @@ ship_upload(struct shipper *shipper, const struct history_export *export, enum s
     *out_piece = (struct ship_piece){number, export->from_ms, export->cursor.until_ms, kind,
                                      strcmp(shipper->options->key, SHIP_KEY_NONE) != 0};
     /* While the end does not move, different logs would get one name, and a late upload of a dead
-     * shipper could replace ours. Nothing relies on where a log's name says that it begins. */
+     * shipper could replace ours. A name may say that a log begins earlier, but never later. */
     if (kind == SHIP_LOG && out_piece->from_ms == out_piece->until_ms &&
         export->from_ms > HISTORY_SKEW_MS)
         out_piece->from_ms -= skein_random() % HISTORY_SKEW_MS;

@@ -2,6 +2,7 @@
 /* Chooses the pieces for a restore. The replay then checks their content. */
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "cluster/history/fetch.h"
 #include "cluster/shipping/inventory.h"
 #include "skein/error.h"
@@ -121,13 +122,17 @@ ship_choice_pieces(const struct ship_choice *choice, size_t *out_count)
     const struct ship_timeline *timeline = choice->timeline;
     struct ship_piece *pieces = mem_alloc(timeline->piece_count * sizeof *pieces);
     uint64_t last_number = choice->range->last_number;
+    uint64_t reach_ms = choice->range->base.until_ms;
     size_t count = 0;
     pieces[count++] = choice->range->base;
     for (size_t i = 0; i < timeline->piece_count; i++) {
         const struct ship_piece *log = &timeline->pieces[i];
-        if (log->kind != SHIP_LOG || log->number <= pieces[0].number || log->number > last_number)
+        if (!ship_range_has(choice->range, log) || log->number > last_number)
             continue;
         pieces[count++] = *log;
+        if (log->from_ms > reach_ms)
+            continue;
+        reach_ms = amount_max(reach_ms, log->until_ms);
         /* The transactions that were open at that time end a little later. */
         if (log->until_ms >= choice->time_ms + HISTORY_SKEW_MS)
             last_number = log->number;

@@ -7,6 +7,7 @@
  * - The newest `count_min` backups stay, and at least one.
  * - A timeline stays whole unless the current cluster descends from it. It may be all that is left
  *   of a lost cluster, whose nodes have founded an empty one.
+ * - An ancestor goes only after its own parent has gone.
  * - A file whose name is not ours stays.
  */
 #include <stdlib.h>
@@ -25,21 +26,32 @@ is_among_newest(const struct ship_inventory *inventory, const struct ship_range 
     return newer_count < count || newer_count == 0;
 }
 
+/* Whether the backups from @number on need none of the logs up to that number. */
+static bool
+may_cut_at(const struct ship_timeline *timeline, uint64_t number)
+{
+    for (size_t i = 0; i < timeline->range_count; i++)
+        if (timeline->ranges[i].base.number >= number && timeline->ranges[i].first_number <= number)
+            return false;
+    return true;
+}
+
 /* The number of the oldest backup that stays: 0 if all stays, and UINT64_MAX if nothing does. */
 static uint64_t
 first_kept(const struct ship_inventory *inventory, const struct ship_timeline *timeline,
-           bool is_current, struct ship_retention retention)
+           bool must_stay, struct ship_retention retention)
 {
     uint64_t number = 0;
     for (size_t i = 0; i < timeline->range_count; i++) {
         const struct ship_range *range = &timeline->ranges[i];
         if (range->base.from_ms > retention.oldest_ms)
             return mutation_on(MUTATION_SHIP_EXPIRES_NEEDED) ? range->base.number : number;
-        number = range->base.number;
+        if (may_cut_at(timeline, range->base.number))
+            number = range->base.number;
         if (is_among_newest(inventory, range, retention.count_min))
             return number;
     }
-    return is_current || timeline->until_ms >= retention.oldest_ms ? number : UINT64_MAX;
+    return must_stay || timeline->until_ms >= retention.oldest_ms ? number : UINT64_MAX;
 }
 
 /* The same with regard to the other timelines and numberings. */
@@ -51,7 +63,10 @@ choose_first_kept(const struct ship_inventory *inventory, const char *id, const 
     skein_assert(timeline);
     if (!ship_inventory_descends(inventory, current, id))
         return 0;
-    uint64_t first = first_kept(inventory, timeline, strcmp(id, current) == 0, retention);
+    /* Only its cursor names its parent, which would never expire if a removal failed halfway. */
+    bool must_stay =
+        strcmp(id, current) == 0 || ship_inventory_find(inventory, timeline->head.parent);
+    uint64_t first = first_kept(inventory, timeline, must_stay, retention);
     /* Numberings can be told apart only while the first piece of each is there. */
     return first > timeline->reused_number ? first : 0;
 }

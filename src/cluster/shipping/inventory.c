@@ -27,24 +27,77 @@ later(uint64_t a_ms, uint64_t b_ms)
     return a_ms > b_ms ? a_ms : b_ms;
 }
 
-static void
-end_chain(struct walk *walk)
-{
-    struct ship_timeline *timeline = walk->timeline;
-    for (; walk->ended_count < timeline->range_count; walk->ended_count++) {
-        struct ship_range *range = &timeline->ranges[walk->ended_count];
-        range->last_number = timeline->last_number;
-        range->until_ms = range->base.until_ms;
-        if (range->base.number < range->last_number)
-            range->until_ms = later(range->until_ms, walk->reach_ms);
-    }
-}
-
+/* Keeps the holes in order, and names a piece only once. */
 static void
 add_hole(struct ship_timeline *timeline, struct ship_hole hole)
 {
+    size_t at = timeline->hole_count;
+    while (at > 0 && timeline->holes[at - 1].last_number > hole.last_number)
+        at--;
+    if (at > 0 && timeline->holes[at - 1].first_number > 0 &&
+        timeline->holes[at - 1].last_number == hole.last_number)
+        return;
     mem_grow(&timeline->holes, &timeline->hole_capacity, timeline->hole_count, sizeof hole);
-    timeline->holes[timeline->hole_count++] = hole;
+    memmove(timeline->holes + at + 1, timeline->holes + at,
+            (timeline->hole_count++ - at) * sizeof hole);
+    timeline->holes[at] = hole;
+}
+
+bool
+ship_range_has(const struct ship_range *range, const struct ship_piece *piece)
+{
+    return piece->kind == SHIP_LOG && range->first_number <= piece->number &&
+           piece->number <= range->last_number &&
+           (piece->number > range->base.number || piece->until_ms > range->base.until_ms);
+}
+
+/* Finds how far the logs from @first_number on continue the backup, by their times. **Returns** the
+ * number of the first log that begins after that, or 0 if there is none. */
+static uint64_t
+measure_range(const struct ship_timeline *timeline, struct ship_range *range, uint64_t first_number)
+{
+    const struct ship_range allowed = {range->base, first_number, range->last_number};
+    uint64_t unreached_number = 0;
+    range->first_number = range->base.number + 1;
+    range->until_ms = range->base.until_ms;
+    for (size_t i = 0; i < timeline->piece_count; i++) {
+        const struct ship_piece *log = &timeline->pieces[i];
+        if (!ship_range_has(&allowed, log))
+            continue;
+        if (log->from_ms > range->until_ms) {
+            if (unreached_number == 0)
+                unreached_number = log->number;
+        } else if (log->until_ms > range->until_ms) {
+            range->first_number = amount_min(range->first_number, log->number);
+            range->until_ms = log->until_ms;
+            unreached_number = 0;
+        }
+    }
+    return unreached_number;
+}
+
+/* Consecutive numbers prove too little. A shorter log may be left over with the number of one that
+ * is lost, and a shipper that saw an old cursor and a late listing has used numbers again. */
+static void
+end_range(struct ship_timeline *timeline, struct ship_range *range)
+{
+    range->last_number = timeline->last_number;
+    if (measure_range(timeline, range, range->base.number) == 0)
+        return;
+    /* Lower numbers count only now, because a clock may have gone back between two chains. */
+    uint64_t unreached_number = measure_range(timeline, range, 0);
+    if (unreached_number == 0)
+        return;
+    uint64_t lost_number = amount_max(unreached_number - 1, range->base.number);
+    range->last_number = lost_number;
+    add_hole(timeline, (struct ship_hole){lost_number, lost_number, range->until_ms});
+}
+
+static void
+end_chain(struct walk *walk)
+{
+    for (; walk->ended_count < walk->timeline->range_count; walk->ended_count++)
+        end_range(walk->timeline, &walk->timeline->ranges[walk->ended_count]);
 }
 
 static void

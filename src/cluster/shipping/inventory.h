@@ -17,7 +17,9 @@
 /* A backup, and the logs that continue it. */
 struct ship_range {
     struct ship_piece base;
-    uint64_t last_number, until_ms;
+    /* Of its logs. The first is above the backup's, unless a shipper has used numbers twice. */
+    uint64_t first_number, last_number;
+    uint64_t until_ms;
 };
 
 /* Pieces that were stored, and have gone. */
@@ -68,6 +70,8 @@ uint64_t ship_timeline_next_number(const struct ship_timeline *timeline);
 struct ship_timeline *ship_inventory_find(const struct ship_inventory *inventory, const char *id);
 void ship_inventory_deinit(struct ship_inventory *inventory);
 void ship_timeline_judge(struct ship_timeline *timeline);
+/* ship_range_has - whether @piece is one of the logs that continue the backup of @range. */
+bool ship_range_has(const struct ship_range *range, const struct ship_piece *piece);
 /* ship_timeline_present - the newest range, or NULL if none reaches the last piece. */
 const struct ship_range *ship_timeline_present(const struct ship_timeline *timeline);
 

@@ -9,4 +9,6 @@ shipping = declare_dependency(link_with: shipping_lib, dependencies: history)
 if build_tests
   test('shipping/layout', executable('shipping_layout_test', 'layout_test.c', dependencies: [shipping, cmocka]),
     suite: 'unit', protocol: 'exitcode')
+  test('shipping/inventory', executable('shipping_inventory_test', 'inventory_test.c', dependencies: [shipping, cmocka]),
+    suite: 'unit', protocol: 'exitcode')
 endif

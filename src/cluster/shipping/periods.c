@@ -26,8 +26,7 @@ ship_range_keys(const struct ship_timeline *timeline, const struct ship_range *r
     snprintf(out, SHIP_KEYS_BYTES, "%s", range->base.is_encrypted ? last : "");
     for (size_t i = 0; i < timeline->piece_count; i++) {
         const struct ship_piece *piece = &timeline->pieces[i];
-        if (piece->kind != SHIP_LOG || !piece->is_encrypted || piece->from_ms >= until_ms ||
-            piece->number <= range->base.number || piece->number > range->last_number)
+        if (!ship_range_has(range, piece) || !piece->is_encrypted || piece->from_ms >= until_ms)
             continue;
         const char *key = ship_head_key(&timeline->head, piece);
         if (strcmp(key, last) != 0)
