@@ -90,6 +90,19 @@ check_resolved(const struct rules_act *act, const struct request *request)
         rules_raise(act, own, UNFORESEEN);
 }
 
+/* Rule 4. A replica that has missed a recovery forwards to the log that has replaced its own, and
+ * learns that log's term from the refusal. The term of an earlier log never counts. */
+static bool
+has_had_leader(const struct rules_act *act, uint64_t term)
+{
+    const struct rules_log *end = act->rules->logs + act->rules->log_count;
+    for (const struct rules_log *log = act->log; log < end; log++)
+        if (log->partition == act->log->partition &&
+            sim_raft_judge_has_seen_leader(log->cluster, log->partition, term))
+            return true;
+    return false;
+}
+
 void
 order_on_forward(const struct rules_act *act)
 {
@@ -97,9 +110,8 @@ order_on_forward(const struct rules_act *act)
     note_sent(act, request->stamp);
     if (request->kind != REPLICA_WRITE || check_unchanged(act, request) || request->keeps_stamp)
         return;
-    const struct audit_replica replica = audit_replica_of(act->replica);
     uint64_t term = request->stamp.term;
-    if (term && !sim_raft_judge_has_seen_leader(replica.cluster, replica.group, term))
+    if (term && !has_had_leader(act, term))
         rules_broken(act, "it stamps a write with term %" PRIu64 ", which has no leader", term);
     if (request->inquiry.index > act->log->index && act->log->index > 0)
         rules_broken(act, "an inquiry would skip index %" PRIu64 ", which no replica has applied",

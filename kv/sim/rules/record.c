@@ -141,7 +141,8 @@ get_log(struct rules *rules, const struct replica *replica)
     struct mem_arena *arena = mem_arena_set_current(NULL);
     mem_grow(&rules->logs, &rules->log_capacity, rules->log_count, sizeof(*rules->logs));
     mem_arena_set_current(arena);
-    rules->logs[rules->log_count] = (struct rules_log){key, partition};
+    rules->logs[rules->log_count] =
+        (struct rules_log){key, partition, audit_replica_of(replica).cluster};
     return &rules->logs[rules->log_count++];
 }
 

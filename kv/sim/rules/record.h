@@ -16,6 +16,7 @@
 struct rules_log {
     uint64_t key;
     uint32_t partition; /* or the number of a Raft group of the root */
+    uint64_t cluster;   /* as in struct audit_replica */
     /* As of the last entry that any replica has applied. */
     uint64_t index;
     uint32_t generation;
