@@ -103,11 +103,25 @@ has_had_leader(const struct rules_act *act, uint64_t term)
     return false;
 }
 
+/* A retry waits for a reply or a tick. A busy loop harms no client here, but takes a real core. */
+static void
+check_pace(const struct rules_act *act, const struct request *request)
+{
+    enum { PER_SECOND_MAX = 2000 };
+    const struct rules_key key = {FACT_FORWARD_COUNT, (uintptr_t)request, request->timing.begun_ns,
+                                  request->timing.sent_ns / SECOND_NS};
+    uint64_t count = rules_get(act, key) + 1;
+    rules_set(act, key, count);
+    if (count > PER_SECOND_MAX)
+        rules_broken(act, "it forwards one request more than %d times a second", PER_SECOND_MAX);
+}
+
 void
 order_on_forward(const struct rules_act *act)
 {
     const struct request *request = act->subject;
     note_sent(act, request->stamp);
+    check_pace(act, request);
     if (request->kind != REPLICA_WRITE || check_unchanged(act, request) || request->keeps_stamp)
         return;
     uint64_t term = request->stamp.term;

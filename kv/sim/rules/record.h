@@ -39,6 +39,7 @@ enum rules_fact {
     FACT_STAMP,          /* request: a hash of the stamp with which it has arrived */
     FACT_SERIAL,         /* log, term, origin: the highest that was proposed */
     FACT_CARRIED_SERIAL, /* partition, origin: the same in any term */
+    FACT_FORWARD_COUNT,  /* request, when it began, a second */
     FACT_SENT_BEFORE,    /* log, origin, number: the next index to apply when it was first seen */
     FACT_FORESIGHT,      /* log, term, index: whether its leader can know its effect beforehand */
 

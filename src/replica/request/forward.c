@@ -143,13 +143,20 @@ find(struct host *host, uint64_t attempt, uint32_t from)
     return NULL;
 }
 
+/* The next attempt goes to another node, or waits for a tick. */
+static void
+rest_target(struct request *request)
+{
+    request->refused_by = request->target;
+    request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
+}
+
 static void
 hand_on_again(struct request *request)
 {
     sometimes("forward.handed_on_again");
     relay_refused(request->replica, request->target, skein_now_ns());
-    request->refused_by = request->target;
-    request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
+    rest_target(request);
     request_requeue(request->replica, request);
 }
 
@@ -316,10 +323,13 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
 static void
 retry_reads(struct replica *replica, uint32_t leader, uint32_t lost)
 {
+    /* A link whose queue is full counts as lost too, and would refuse each new attempt at once. */
+    bool may_be_full = lost && replica->host->link->ops->connected(replica->host->link, lost);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool gone = lost ? request->target == lost : request->target != leader;
-        /* A link whose queue is full counts as lost too, and an inquiry must not hammer it. */
+        if (gone && may_be_full)
+            rest_target(request);
         if (gone && lost && (request->is_inquiry || !request_repeatable(request)))
             request->is_reply_lost = true;
         else if (gone && request_repeatable(request))
