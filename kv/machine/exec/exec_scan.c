@@ -277,7 +277,9 @@ take_step(struct walk *walk)
 static bool
 wants_more(const struct walk *walk)
 {
-    bool is_plain_query = walk->exec->keys->query_ms != 0 && walk->exec->scripting;
+    const struct keyspace *keys = walk->exec->keys;
+    /* A long read has no interpreter either, but what runs on a view never reaches the log. */
+    bool is_plain_query = keys->query_ms != 0 && (walk->exec->scripting || keys->may_yield);
     if (walk->scan.has_count || !is_plain_query || walk->exec->too_large)
         return false;
     size_t bytes = walk->found.keys.count;

@@ -63,6 +63,21 @@ check_long_read(void)
     start(read_until_cancelled);
 }
 
+/* Each call costs a round trip, so a scan that runs aside returns as many keys as any other. */
+static void
+check_long_scan(void)
+{
+    for (int i = 0; i < 200; i++)
+        rig_write(&rig, "SET %d v", i);
+    rig_apply(&rig);
+    rig_write(&rig, "SCAN 0");
+    struct replica_command command = rig_take_batch(&rig);
+    rig.reply.count = 0;
+    EXPECT(kv_machine_query_snapshot(rig.machine, command.data, 1, &rig.reply) == 0);
+    EXPECT(memmem(rig.reply.data, rig.reply.count, "*100\r\n", 6));
+    bytes_unref(&command.data);
+}
+
 static void
 check_closing(void)
 {
@@ -99,7 +114,8 @@ check_expiry(void)
 static int
 run_checks(void *arg)
 {
-    static void (*const checks[])(void) = {check_long_read, check_closing, check_expiry};
+    static void (*const checks[])(void) = {check_long_read, check_long_scan, check_closing,
+                                           check_expiry};
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++) {
         rig_open(&rig);
         skein_scope_init(&scope);
