@@ -19,6 +19,7 @@ static _Thread_local struct cold {
     uint64_t turn;
     uint32_t read_count;
     uint32_t excuse_depth;
+    const void *tool_backend;
 } cold;
 
 static void
@@ -33,7 +34,7 @@ on_blocking_read(struct store_cold_judge *judge)
     uint64_t pause_ns = ++cold.read_count * READ_NS;
     if (host->paused_until_ns < host->world->now_ns + pause_ns)
         sim_host_pause(host, pause_ns);
-    if (cold.read_count != SIM_COLD_READS_MAX + 1)
+    if (cold.read_count != SIM_COLD_READS_MAX + 1 || skein_shard_backend() == cold.tool_backend)
         return;
     snprintf(why, sizeof why, "a shard of node %u has waited for more than %u disk reads in a row",
              host->number, SIM_COLD_READS_MAX);
@@ -54,6 +55,12 @@ sim_cold_stop(void)
 {
     store_cold_judge_set(NULL);
     cold.on_violation = NULL;
+}
+
+void
+sim_cold_set_tool(bool on)
+{
+    cold.tool_backend = on ? skein_shard_backend() : NULL;
 }
 
 void

@@ -15,6 +15,9 @@
 /* sim_cold_start - for the tables that this thread opens until sim_cold_stop. */
 void sim_cold_start(void (*on_violation)(void *owner, const char *why), void *owner);
 void sim_cold_stop(void);
+/* sim_cold_set_tool - the calling machine runs an offline tool now, or no longer. Its reads still
+ * take their time, but may block, because no client or peer waits for its shard. */
+void sim_cold_set_tool(bool on);
 /* sim_cold_excuse - around an oracle's reads of a node's table, which take no time. It nests. */
 void sim_cold_excuse(bool on);
 

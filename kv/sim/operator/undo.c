@@ -10,6 +10,7 @@
 
 #include "cluster/history/fetch.h"
 #include "kv/backup/past.h"
+#include "kv/sim/cold.h"
 #include "kv/sim/operator/operator.h"
 #include "kv/sim/transactions/transactions.h"
 #include "skein/file.h"
@@ -151,7 +152,9 @@ save(struct sim_operator *admin, const char *pieces, struct moment *moment,
     size_t bytes;
     if (!pieces && !fetch(admin, moment, &fetched, why))
         return false;
+    sim_cold_set_tool(true);
     int rc = replay_backup(&job, &report, why);
+    sim_cold_set_tool(false);
     if (rc == 0 && (rc = skein_file_load(PAST_PATH, FILE_BYTES_MAX, &data, &bytes)) == 0) {
         moment->time_ms = report.time_ms;
         wire_put_raw(file, data, bytes);
