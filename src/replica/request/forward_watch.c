@@ -103,8 +103,9 @@ review(struct request *request, uint32_t route, uint64_t now_ns)
             request_finish(replica, request, -SKEIN_EUNKNOWN, NULL, 0);
         return;
     }
+    /* A write without a token would be queued, forwarded and suspected again without end. */
     if (request->inquiry.state == INQUIRY_POSSIBLE && buggify("outcome.false_suspicion"))
-        acts = true;
+        acts |= request->target_token != 0 || now_ns > request->timing.sent_ns;
     if (!acts)
         return;
     request->suspicion_count++;
