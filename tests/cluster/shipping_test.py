@@ -281,10 +281,10 @@ def case_successor():
 
         # Nothing of the lost cluster expires, until the operator removes it.
         place.run("ship", "once", KEEP_DAYS="0", KEEP_COUNT="0")
-        place.run(says="2020-01-01T000000Z.snap.age stays", KEEP_COUNT="1")
+        place.run(says="2020-01-01T000000Z.snap.age is kept", KEEP_COUNT="1")
         assert state_at(place, "latest", "--timeline", lost) == "value-old"
         assert re.search(f"timeline {lost}\n.*skein backup remove", skein(place, "status"))
-        skein(place, "backup", "remove", "--timeline", own, "--yes", status=1, says="has another")
+        skein(place, "backup", "remove", "--timeline", own, "--yes", status=1, says="uses another timeline")
         skein(place, "backup", "remove", "--timeline", lost, status=1, says="not confirmed")
         for target in (f"--timeline={lost}", "2020-01-01T000000Z.snap.age"):
             skein(place, "backup", "remove", target, answer="yes")
