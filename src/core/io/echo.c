@@ -9,7 +9,12 @@
 #include <unistd.h>
 #ifdef __linux__
 #include <netinet/in.h>
+/* glibc's struct tcp_info lacks the newer fields. musl's has them, and needs no kernel headers. */
+#if __has_include(<linux/tcp.h>)
 #include <linux/tcp.h>
+#else
+#include <netinet/tcp.h>
+#endif
 #endif
 
 #include "base/amount.h"
