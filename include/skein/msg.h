@@ -475,7 +475,7 @@ struct skein_msg_close_report;
  * skein_msg_close - send what is queued, wait for the peers to confirm it, and free the socket.
  * ZeroMQ and nng confirm by closing their side once they have read everything.
  * It gives up at @deadline_ns, after linger_ns or on cancellation, and frees the socket in every
- * case. @socket and @out_report may be NULL. Runs in a fiber, also with SKEIN_MSG_NOW.
+ * case. @socket and @out_report may be NULL. It must run in a fiber, whatever the deadline.
  * **Returns** 0; -SKEIN_ETIMEDOUT if closing left messages unsent or unconfirmed.
  */
 int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,

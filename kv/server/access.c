@@ -45,7 +45,7 @@ static const struct skein_metric tls_rows[] = {
 
 static const struct skein_metric authority_row = {
     "skein_kv_tls_authority_expiry_seconds",
-    "When the first valid authority of client certificates expires, in Unix time.", SKEIN_GAUGE,
+    "The next expiry among the CA certificates for clients, in Unix time.", SKEIN_GAUGE,
     FIELD(tls_watch.authority_expiry_s)};
 static const struct skein_metric crl_row = {
     "skein_kv_tls_crl_expiry_seconds", "When the first revocation list is overdue, in Unix time.",

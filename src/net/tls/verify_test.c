@@ -339,7 +339,7 @@ configuration(void *check)
         {{.ca_pem = "hello"}, "neither PEM nor DER"},
         {{.ca_pem = "\xff\xfe-"}, "UTF-16"},
         {{.ca_pem = key}, "authority's certificate"},
-        {{.ca_pem = pem, .insecure_skip_verify = true}, "contradicts"},
+        {{.ca_pem = pem, .insecure_skip_verify = true}, "cannot be combined"},
         {{.crl_file = "crl.pem"}, "authorities"},
         {{.protocols = empty, .protocol_count = 1}, "1 to 31"},
     };

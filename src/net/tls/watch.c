@@ -158,8 +158,8 @@ tls_expiry_metrics_add(struct tls_expiry_metrics *metrics, struct skein_tls *tls
          "When the certificate or an intermediate expires, in Unix time.", SKEIN_GAUGE,
          .merge = SKEIN_MERGE_MAX, .read = read_certificate},
         {"skein_tls_authority_expiry_seconds",
-         "When the first valid authority of client certificates expires, in Unix time.",
-         SKEIN_GAUGE, .merge = SKEIN_MERGE_MAX, .read = read_authority},
+         "The next expiry among the CA certificates for clients, in Unix time.", SKEIN_GAUGE,
+         .merge = SKEIN_MERGE_MAX, .read = read_authority},
         {"skein_tls_crl_expiry_seconds", "When the first revocation list is overdue, in Unix time.",
          SKEIN_GAUGE, .merge = SKEIN_MERGE_MAX, .read = read_crl},
     };

@@ -56,7 +56,8 @@ give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
     if (!part->node)
         cause = "no node that answers has its data; start a node that has the data";
     else if (rc == -SKEIN_EMOVED)
-        cause = "its best replica and this node's map disagree about a split; ask another node, or "
+        cause = "its most recent replica has other slots than this node's map shows; ask another "
+                "node, or "
                 "recover the cluster";
     else if (rc == -SKEIN_EPROTO)
         cause = "the node with its best replica runs an older version";
