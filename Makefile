@@ -49,8 +49,8 @@ lint: deps-check configure-tests  ## clang-tidy, shellcheck, ruff and mypy on ev
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein
 	@tools/lint $(BUILD) --all
 
-pins: build deps-test  ## hunt for ten minutes, and pin a seed for each mark and each known bug
-	@tools/sim-seeds --build $(BUILD) --pin 600
+pins: build deps-test  ## hunt for ten minutes on two cores, and pin a seed for each mark and each known bug
+	@tools/sim-seeds --build $(BUILD) --pin 1200
 	@tools/mutation-gate --pin $(BUILD)
 
 instructions: configure-tests  ## record the instructions per operation that a test allows

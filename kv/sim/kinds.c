@@ -54,6 +54,16 @@ const struct sim_kind sim_kinds[] = {
      "--seconds 10 --clients 2 --faults clog,aimed dense=on partitions=on replicas=1 commands=on "
      "buggify=on loaded=on",
      NULL},
+    /* These have few clients, because their rare events come from the operator and the faults. */
+    {"group-backups", 40, 500, "--groups 3 --clients 2 --seconds 12 upkeep=on buggify=on", NULL},
+    {"group-members", 20, 300, "--members --groups 8 --clients 2 --seconds 15", NULL},
+    {"damaged-partitions", 50, 1800,
+     "--partitions --clients 2 --seconds 15 --faults flip,rot,disk-full,crash upkeep=on replicas=3 "
+     "flip=100 disk-full=100 layout-gap-ms=300",
+     NULL},
+    {"sole-copies", 50, 1800,
+     "--members --partitions --clients 1 --seconds 20 replicas=1 layout-gap-ms=300 upkeep=on",
+     NULL},
     {"everything", 70, 1800, "--everything", general},
     {"api", 15, 2500, "--everything api=on", general},
     {"history", 25, 1800, "--everything history=on", general},

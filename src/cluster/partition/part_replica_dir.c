@@ -371,7 +371,6 @@ part_replica_dir_quarantine_corrupt(struct part_replica *part_replica, char why[
     int rc = wal_shared_export(part_replica->shard->part_replica_options.log, log, why);
     if (rc < 0)
         return rc;
-    sometimes("partition.corrupt_replica_replaced");
     obs_log(OBS_ERROR, "partition", "corrupt replica quarantined; the others will replace it",
             "node=%u partition=%u why=%s", part_replica->shard->node, part_replica->id, quoted);
     rc = skein_file_rename(part_replica->dir, renamed);
