@@ -279,13 +279,14 @@ borrow_scripting(struct rehearsal *rehearsal, const struct kv_scripting *own)
     rehearsal->script_run_count = own->run_count;
     rehearsal->scripting = (struct kv_scripting){.vm = own->vm,
                                                  .slots = own->slots,
-                                                 .find_slots = own->find_slots,
-                                                 .owner = own->owner,
                                                  .now_ns = own->now_ns,
                                                  .listener = &rehearsal->start.listener,
                                                  .process_bytes_max = own->process_bytes_max,
                                                  .pool = own->pool,
                                                  .is_rehearsal = true};
+    /* The owner is freed if its replica begins to close while a pass waits for the disk. */
+    if (own->find_slots)
+        rehearsal->scripting.slots = own->find_slots(own->owner);
 }
 
 static void

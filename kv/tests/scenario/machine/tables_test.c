@@ -7,6 +7,8 @@
 #include <inttypes.h>
 
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/rehearsal.h"
+#include "table/cold.h"
 #include "tests/scenario/fixture/store.h"
 
 static const struct store_ops *real;
@@ -358,5 +360,49 @@ STORE_SCENARIO(tables)
     RIG_CALL(&rig, "MOVE c 1");
     watch(&rig);
     check_disk(&rig);
+    close_rig(&rig);
+}
+
+static struct kv_slots
+ask_owner(void *owner)
+{
+    EXPECT_THAT(calls.fetches == 0, "a rehearsal uses an owner that may have been freed");
+    return KV_SLOTS_ALL;
+}
+
+static void
+warm_nothing(struct store_table *table, struct bytes key, uint64_t count)
+{
+}
+
+static void
+ignore_misses(struct store_table *table, struct store_snapshot *snapshot, enum store_miss how)
+{
+}
+
+static size_t
+fetch_one_page(struct store_snapshot *snapshot)
+{
+    calls.fetches++;
+    return 1;
+}
+
+/* A replica may begin to close whenever a rehearsal waits for the disk. */
+STORE_SCENARIO(check_closing_during_rehearsal)
+{
+    static const struct store_cold_ops cold = {
+        .disk = {.is_cold = is_cold, .warm_from = warm_nothing},
+        .on_miss = ignore_misses,
+        .fetch = fetch_one_page};
+    struct rig rig;
+    open_filled(&rig, 1);
+    spy.disk = &cold.disk;
+    calls.is_cold = true;
+    kv_machine_follow_slots(rig.machine, ask_owner, NULL);
+    rig_write(&rig, "EVAL 'return 1' 0");
+    struct replica_command command = rig_take_batch(&rig);
+    kv_rehearse(kv_machine_of(rig.machine), &(struct upcoming){UPCOMING_RESOLVE, &command.data, 1});
+    EXPECT(calls.fetches == 1);
+    bytes_unref(&command.data);
     close_rig(&rig);
 }
