@@ -58,6 +58,9 @@ test('redis_nodes', find_program('redis_nodes.py'), args: [skein_exe], suite: ['
 test('redis_random', find_program('redis_random.py'), args: [skein_exe, '1', '3000'],
   suite: 'program', timeout: 300)
 
+# A leader that leaves a single voter behind has no lease.
+test('sim/lease_of_leaving_leader', skein_exe, args: ['sim', '--world', 'raft', '--seed', '8675071049'])
+
 # Every command and every management operation, in the simulator.
 foreach name, args : {
   'commands': ['--seeds', '3', '--set', 'commands=on,leaks=on'],

@@ -76,6 +76,10 @@ raft_lease_left_ns(const struct raft *raft, uint64_t now_ns)
     if (raft->role != RAFT_LEADER || !raft->options.lease_ns || raft->lease_void ||
         !raft_committed_in_term(raft) || !raft->config.count)
         return 0;
+    /* A committed change may leave a single voter, which campaigns despite its promise. */
+    if (raft->pending_config_index > raft->log.applied &&
+        raft_config_count(&raft->config, RAFT_VOTER) <= 2 && raft_unapplied_config(raft))
+        return 0;
     uint64_t end_ns = lease_end_ns(raft, now_ns);
     return end_ns > now_ns ? end_ns - now_ns : 0;
 }
