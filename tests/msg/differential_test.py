@@ -285,6 +285,7 @@ def publications(run):
     with different prefixes. The publisher closes after its last message, and restarts."""
     in_url, out_url = run.url(), run.url()
     prefixes, heard = [b"a", b"ab"], [threading.Event(), threading.Event()]
+    greetings = [prefix + b" hello" for prefix in prefixes]
     shapes = [[b"ab"], [b"a", FILLER], [b"abc", b"", FILLER], [b"b", FILLER]]
     sent = [[*shapes[n % 4][:-1], shapes[n % 4][-1] + b" %d" % n] for n in range(JOB_COUNT)]
     halves, stop = [sent[: JOB_COUNT // 2], sent[JOB_COUNT // 2 :]], threading.Event()
@@ -310,11 +311,12 @@ def publications(run):
     def publisher():
         for round, half in enumerate(halves):
             with run.socket("publisher", "pub", connect=in_url) as socket:
-                # A subscription has arrived once its subscriber has heard a greeting. The second
-                # publisher's greetings must also not overtake the first one's messages.
+                # A subscription has arrived once its subscriber has heard its own greeting. The
+                # second publisher's greetings must also not overtake the first one's messages.
                 end = time.monotonic() + WAIT
                 while not all(event.wait(0.01) for event in heard) and time.monotonic() < end:
-                    socket.send([b"ab hello", b"%d" % round])
+                    for greeting in greetings:
+                        socket.send([greeting, b"%d" % round])
                 for event in heard:
                     event.clear()
                 for frames in half:
@@ -323,11 +325,15 @@ def publications(run):
     def subscriber(index):
         wanted = [[f for f in half if f[0].startswith(prefixes[index])] for half in halves]
         got, greeted = [], -1
+        # The shorter prefix subscribes last, because it would let both greetings through.
+        assert index == 1 or heard[1].wait(WAIT)
         with run.socket("subscriber", "sub", connect=out_url, prefix=prefixes[index]) as socket:
             while len(got) < len(wanted[0] + wanted[1]) and (frames := socket.recv()):
-                if frames[0] != b"ab hello":
+                if frames[0] not in greetings:
                     got.append(frames)
                     time.sleep(PAUSE if index == 0 and len(got) == 10 else 0)
+                elif frames[0] != greetings[index]:
+                    continue
                 elif greeted < (round := int(frames[1])) and len(got) >= round * len(wanted[0]):
                     greeted = round
                     heard[index].set()
@@ -371,6 +377,12 @@ ROLES = {
 }
 
 
+def first_difference(got, wanted):
+    got, wanted = (str(each).replace(repr(FILLER)[2:-1], "...") for each in (got, wanted))
+    at = max(len(os.path.commonprefix([got, wanted])) - 60, 0)
+    return f"{got[at : at + 300]} instead of {wanted[at : at + 300]}"
+
+
 def main():
     warnings.simplefilter("error", skein.UnsentWarning)
     cases = [(overflow, "tcp")]
@@ -378,7 +390,7 @@ def main():
 
         def compare(case, transport, skein_roles, pattern=pattern):
             got, wanted = pattern(Run(case, transport, skein_roles))
-            assert got == wanted, f"{str(got)[-300:]} instead of {str(wanted)[-300:]}"
+            assert got == wanted, first_difference(got, wanted)
 
         compare.__name__ = pattern.__name__
         for transport in ["tcp", "ipc"] if LONG else ["tcp"]:
