@@ -29,7 +29,7 @@ struct run {
     uint64_t until_ms;
     struct history_files streamed; /* the bases that are in the piece already, unsorted */
     bool prefers_streams;
-    bool has_lost_base; /* a stored one went while it was being copied */
+    bool has_lost_file; /* a listed base or file of entries could not be copied */
 };
 
 static bool
@@ -303,7 +303,7 @@ copy_base(struct run *run, const struct history_chain *chain, bool wants_oldest)
     while (!streamed && !run->fetcher.failure && (base = choose_base(run, chain, wants_oldest))) {
         if (fetcher_copy_base(&run->fetcher, base))
             return base;
-        base->is_doomed = run->has_lost_base = true;
+        base->is_doomed = run->has_lost_file = true;
     }
     return streamed;
 }
@@ -343,6 +343,7 @@ copy_entries(struct run *run, struct stretch *stretch)
     run->until_ms = time_ms < run->until_ms ? time_ms : run->until_ms;
     if (!is_marked || time_ms > 0 || stretch->is_full || run->fetcher.failure)
         return 0;
+    run->has_lost_file |= run->fetcher.trouble[0] != '\0';
     return explain_gap(run, stretch, failed_count > 0 || run->fetcher.failed_count > 0);
 }
 
@@ -406,7 +407,7 @@ sync_piece(const char *path)
 }
 
 static int
-export_once(struct history_export *export, bool prefers_streams, bool *out_has_lost_base,
+export_once(struct history_export *export, bool prefers_streams, bool *out_has_lost_file,
             char out_why[512])
 {
     struct run run = {export, {export->source, .why = out_why}, .prefers_streams = prefers_streams};
@@ -427,7 +428,7 @@ export_once(struct history_export *export, bool prefers_streams, bool *out_has_l
         rc = export_partition(&run, ids[i], export->bytes_max / count);
     mem_free(ids);
     history_files_deinit(&run.streamed);
-    *out_has_lost_base = run.has_lost_base;
+    *out_has_lost_file = run.has_lost_file;
     export->cursor.until_ms = run.until_ms > after_ms ? run.until_ms : after_ms;
     if (!export->wants_base)
         export->from_ms = after_ms;
@@ -440,17 +441,20 @@ export_once(struct history_export *export, bool prefers_streams, bool *out_has_l
     return rc;
 }
 
-/* A node that lacks space drops its base with each new checkpoint, perhaps during every copy. */
+/* A node that lacks space drops its base and the entries behind it with each new checkpoint,
+ * perhaps during every copy. The second attempt therefore streams the present state instead. */
 int
 history_export(struct history_export *export, char out_why[512])
 {
     const struct history_export request = *export;
-    bool has_lost_base = false;
-    int rc = export_once(export, false, &has_lost_base, out_why);
-    if (rc != -SKEIN_EAGAIN || !has_lost_base || !export->wants_base)
+    bool has_lost_file = false;
+    int rc = export_once(export, false, &has_lost_file, out_why);
+    /* A new base does not close a gap behind a cursor. */
+    bool may_succeed = rc == -SKEIN_EAGAIN || (rc == -SKEIN_ESTALE && !export->after);
+    if (!may_succeed || !has_lost_file || !export->wants_base)
         return rc;
     history_cursor_deinit(&export->cursor);
     *export = request;
     out_why[0] = '\0';
-    return export_once(export, true, &has_lost_base, out_why);
+    return export_once(export, true, &has_lost_file, out_why);
 }
