@@ -40,7 +40,8 @@ struct model {
     uint32_t claimed_mask, locked_mask; /* the keys that transactions will lock, and have locked */
     enum split_stage stage;
     struct past_chain *parent, *child;
-    const struct past_chain *last_forgetting;
+    struct past_chain *last_forgetting;
+    const struct transaction *stalled;
 };
 
 struct partition_bound
@@ -274,7 +275,7 @@ advance_transaction(struct model *model, struct transaction *txn)
 {
     struct part *chosen = &txn->parts[small_draw(txn->sent_count, txn->count - 1)], part = *chosen;
     uint32_t bit = 1u << part.write->key;
-    if (is_fenced(model, part.chain))
+    if (is_fenced(model, part.chain) || txn == model->stalled)
         return;
     struct history_write_id place = send_request(model, txn, &part, txn->phase);
     if (txn->phase == PHASE_LOCK) {
@@ -457,6 +458,22 @@ act(struct model *model, uint32_t split_gap, bool may_begin)
         begin_transaction(model, txn);
 }
 
+/* Halts a transaction between its commits while others complete, and then lets much time pass. That
+ * leaves a base which is long before the last commit, although it is after the first. */
+static void
+stall_commit(struct model *model)
+{
+    const struct transaction *txn = &model->transactions[0];
+    if (!model->stalled && txn->phase == PHASE_COMMIT && txn->sent_count > 0) {
+        model->stalled = txn;
+        model->last_forgetting = NULL;
+    } else if (model->stalled && model->last_forgetting) {
+        past_chain_add_base(model->last_forgetting);
+        model->now_ms += 2 * HISTORY_SKEW_MS;
+        model->stalled = NULL;
+    }
+}
+
 static void
 found(struct model *model, uint64_t skew_ms)
 {
@@ -482,7 +499,7 @@ past_draw(struct past *past)
     uint64_t step_count = small_draw(40, PAST_STEP_COUNT_MAX - 1);
     uint64_t expiry_step = small_one_in(4) ? step_count : small_draw(0, step_count / 2);
     uint32_t split_gap = SMALL_PICK(3, 20, 1000), expired_count = 0, expiring_count = 0;
-    bool recovers = small_one_in(4);
+    bool recovers = small_one_in(4), stalls = !recovers && small_one_in(3);
     skew_ms = amount_min(skew_ms, HISTORY_SKEW_MS - 1000);
     found(&model, skew_ms);
     for (; past->step_count < step_count; past->step_count++) {
@@ -491,6 +508,8 @@ past_draw(struct past *past)
         past->steps[past->step_count].is_fenced = model.stage == SPLIT_FENCED;
         if (recovers && !past->recovered_ms && model.stage == SPLIT_IDLE)
             recover(&model);
+        if (stalls)
+            stall_commit(&model);
         if (small_one_in(60))
             past_chain_add_base(chain_of(&model, any_key()));
         if (!recovers && !expiring_count && past->step_count >= expiry_step &&
@@ -500,6 +519,7 @@ past_draw(struct past *past)
             expire(past, &past->chains[expired_count++]);
     }
     /* What is still open ends within the last step. */
+    model.stalled = NULL;
     while (model.claimed_mask || model.stage != SPLIT_IDLE)
         act(&model, split_gap, false);
     past->step_count++;

@@ -89,6 +89,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_SILENCE_IS_PROOF] = "silence-is-proof",
     [MUTATION_RESTART_BREAKS_PROMISE] = "restart-breaks-promise",
     [MUTATION_SNAPSHOT_REPLACES_HELD] = "snapshot-replaces-held",
+    [MUTATION_UNDO_TRUSTS_OLD_BASE] = "undo-trusts-old-base",
     [MUTATION_UNDO_FORGETS_BASE] = "undo-forgets-base",
     [MUTATION_UNDO_DOUBTS_RECOVERED] = "undo-doubts-recovered",
     [MUTATION_GUARD_IGNORES_STOPS] = "guard-ignores-stops",

@@ -106,6 +106,7 @@ enum mutation {
     MUTATION_SCRIPT_MISSES_LAST_ENTRY,  /* a script does not see the entry that is in flight */
     MUTATION_OUTCOME_CALL_UNASKED, /* a call to a partition is sent again whatever its inquiry finds
                                     */
+    MUTATION_UNDO_TRUSTS_OLD_BASE, /* undo takes a base long before the moment for early enough */
     MUTATION_COUNT
 };
 

@@ -255,6 +255,23 @@ run_tracks(struct replaying *replaying)
     } while (replaying->has_moved && !replaying->failure);
 }
 
+/* Whether a base may contain a transaction that another track has not reached. Leaving out a
+ * transaction stops each participant at its own COMMIT, which may be long before the moment. */
+static bool
+may_have_late_base(const struct replaying *replaying)
+{
+    bool may_stop_early =
+        replaying->left_out.random != 0 && !mutation_on(MUTATION_UNDO_TRUSTS_OLD_BASE);
+    for (size_t i = 0; i < replaying->track_count; i++) {
+        const struct track *track = replaying->tracks[i];
+        bool is_recent =
+            track->start.base->block.time_ms + HISTORY_SKEW_MS > replaying->result->time_ms;
+        if (track->base_number > 0 && (is_recent || may_stop_early))
+            return true;
+    }
+    return false;
+}
+
 static void
 settle(struct replaying *replaying)
 {
@@ -262,13 +279,8 @@ settle(struct replaying *replaying)
     size_t looked_count = 0;
     do {
         run_tracks(replaying);
-        bool has_late_base = false;
-        for (size_t i = 0; i < replaying->track_count; i++)
-            has_late_base |= replaying->tracks[i]->base_number > 0 &&
-                             replaying->tracks[i]->start.base->block.time_ms + HISTORY_SKEW_MS >
-                                 replaying->result->time_ms;
         /* A track that has opened meanwhile has a base of its own. */
-        bool looks = has_late_base && looked_count != replaying->track_count;
+        bool looks = may_have_late_base(replaying) && looked_count != replaying->track_count;
         looked_count = replaying->track_count;
         for (size_t i = 0; looks && i < looked_count && !replaying->failure; i++)
             look_ahead(replaying, replaying->tracks[i]);
