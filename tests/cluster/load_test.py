@@ -56,7 +56,7 @@ def like_the_root(config):
         assert int(info(store)["log_write_bytes"]) > before + 100_000
         assert [one["role"] for one in partitions(store)] == ["leader"] * 2
         assert sum(int(one["keys"]) for one in partitions(store)) == 100
-        until(lambda: int(store.pipeline(1, ["SCAN 0"])[0].split()[0]) % 16384 == 0x2B67, "cursors are short")
+        until(lambda: int(store.pipeline(1, ["SCAN 0 COUNT 10"])[0].split()[0]) % 16384 == 0x2B67, "cursors are short")
         for count in (1, 10, 30):
             assert scan(store, count) == set(range(100))
         assert all(one["checkpoint"] != one["applied"] for one in partitions(store))
