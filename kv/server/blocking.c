@@ -142,6 +142,7 @@ static void
 add_places(struct kv_waiter *waiter, const struct keyspace_waiter *wanted)
 {
     waiter->number = ++waiter->blocking->entered_count;
+    waiter->entered_ns = skein_now_ns();
     waiter->places = mem_alloc(wanted->key_count * sizeof(*waiter->places));
     for (uint32_t i = 0; i < wanted->key_count; i++) {
         struct kv_queue *queue = queue_for(waiter->blocking, wanted, wanted->keys[i]);
@@ -364,7 +365,8 @@ dispatch(struct kv_blocking *blocking, struct kv_queue *queue, uint64_t now_ns)
                 continue;
             break;
         }
-        is_sequenced &= waiter->is_logged;
+        is_sequenced &=
+            waiter->is_logged && waiter->entered_ns >= blocking->sequencer.leader_met_ns;
         uint64_t patience_ns = kv_waiter_patience_ns(waiter);
         /* A waiter behind the first may be held up through no fault of its node. */
         if (waiter->request_count == 0 && (!ahead || patience_ns < KV_BLOCKING_GRACE_NS)) {

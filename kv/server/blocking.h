@@ -17,8 +17,9 @@
  * its queue is presumed to get its turn elsewhere, or to be using it.
  *
  * All waiters for which there is something get their turns at once, and the leader puts their
- * attempts in order (blocking_order.c). It cannot do so for transactions, nor while a member runs
- * release 0.6.0. Turns then pass from one node to the next, commit by commit.
+ * attempts in order (blocking_order.c). It cannot do so for transactions, for clients that
+ * blocked before it started, or while a member runs release 0.6.0. Turns then pass from one node to
+ * the next, commit by commit.
  */
 
 /* How long a client has to use its turn before its node is taken for dead. */
@@ -41,6 +42,7 @@ struct kv_waiter {
     uint64_t turn_ns;       /* since when others have waited for it; 0: they do not */
     bool claims;            /* as in struct keyspace_waiter */
     bool is_logged;         /* its attempts are writes of this Raft group, and not transactions */
+    uint64_t entered_ns;    /* when it got its places here */
     uint64_t number;        /* rises along every queue */
     uint64_t arrived_round,
         released_round; /* when the leader last had its attempt, and let it go */

@@ -40,6 +40,9 @@ struct replica_sequencer {
     uint64_t (*arrange)(struct replica_sequencer *sequencer, const struct sequencer_round *round);
     /* Set by the replica, once every member would use its sequencer as the leader. */
     bool is_in_force;
+    /* Set by the replica: when it first heard the leader's process, which may have missed what was
+     * applied before then. It is 0 on the leader. */
+    uint64_t leader_met_ns;
 };
 
 /* replica_set_sequencer - @sequencer is borrowed until it is replaced, and may be NULL. */

@@ -31,12 +31,24 @@ move_to_end(struct skein_list *list, struct request *request)
     request->resolve_need = RESOLVE_UNKNOWN;
 }
 
+static uint64_t
+leader_met_ns(struct replica *replica)
+{
+    if (!replica->raft)
+        return 0;
+    const struct peer *leader =
+        host_peer(replica->host, replica_raft_node(raft_leader(replica->raft)));
+    return leader ? leader->process_since_ns : 0;
+}
+
 void
 sequence_begin_turn(struct replica *replica)
 {
     struct replica_sequence *sequence = &replica->sequence;
-    if (sequence->sequencer)
+    if (sequence->sequencer) {
         sequence->sequencer->is_in_force = replica->edition.log >= REPLICA_EDITION_SEQUENCER;
+        sequence->sequencer->leader_met_ns = leader_met_ns(replica);
+    }
     while (!list_is_empty(&sequence->held))
         move_to_end(&replica->queue, request_at(sequence->held.next));
 }

@@ -71,8 +71,9 @@ struct peer {
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * status message was for; 0: none */
     uint64_t process, process_before, named;
-    bool before_spoke; /* last, of the two */
-    bool has_twin;     /* both are alive */
+    uint64_t process_since_ns; /* when `process` was first heard */
+    bool before_spoke;         /* last, of the two */
+    bool has_twin;             /* both are alive */
     uint64_t applicant,
         applied_ns; /* lost_quorum.h: its disk that asked to be admitted, and when */
     struct replica_edition edition; /* reads up to; 0.0: it has not said since it was connected */
