@@ -16,7 +16,7 @@ from .session import Failed, Result, margin, number
 PAGES = "docs/performance.md", "docs/performance-details.md"
 BLOCK = re.compile(r"<!-- bench: (\S+) -->\n\n(.*?)\n\n<!-- end -->", re.DOTALL)
 THIS_RUN = "Unless a section says otherwise, its figures are from "
-ANOTHER_RUN = "Unlike the rest, these figures are from "
+ANOTHER_RUN = "The figures of this section are from "
 AHEAD, BEHIND, INK = "#1b7f79", "#c2603f", "#2c3340"
 ROW_HEIGHT, LABEL_WIDTH, PLOT_WIDTH = 22, 370, 420
 
