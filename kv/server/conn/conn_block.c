@@ -45,6 +45,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/types/stream.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/block_session.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/moves.h"
 #include "kv/server/submit.h"
@@ -57,9 +58,6 @@
 #define RETRY_NS (20 * MS_NS)
 #define CANCEL_NS (500 * MS_NS)
 #define SESSION_TTL_MS 120000
-/* A session that was idle for longer is abandoned, so that none expires while it is in use. */
-#define SESSION_IDLE_NS (30000 * MS_NS)
-#define SPARE_SESSIONS_MAX 1024u
 #define ID_TEXT_BYTES 44
 
 enum block_state { ATTEMPTING, WAITING, ANSWERED, GIVEN_UP, HANDED_OVER };
@@ -221,69 +219,25 @@ pin_ids(struct kv_block *block, const uint8_t *ids)
 /* ---- attempting ---- */
 
 static bool
-borrow_session(struct kv_blocked *blocked, struct kv_block_session *session, uint64_t now_ns)
+is_wide(const struct kv_block *block)
 {
-    for (size_t i = blocked->session_count; i-- > 0;) {
-        struct kv_block_session spare = blocked->sessions[i];
-        bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
-        if (!is_old && spare.partition != session->partition)
-            continue;
-        blocked->sessions[i] = blocked->sessions[--blocked->session_count];
-        if (is_old)
-            continue;
-        *session = spare;
-        return true;
-    }
-    return false;
+    return !kv_layout_find(block->conn->server->layout, block->slots);
 }
 
-static void
-return_session(struct kv_blocked *blocked, const struct kv_block_session *session)
-{
-    if (blocked->session_count == SPARE_SESSIONS_MAX)
-        return;
-    mem_grow(&blocked->sessions, &blocked->session_capacity, blocked->session_count,
-             sizeof(*session));
-    blocked->sessions[blocked->session_count++] = *session;
-}
-
-/* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
-static int
-submit_until_certain(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
-{
-    struct kv_server *server = block->conn->server;
-    for (;;) {
-        uint64_t until_ns = skein_deadline_in(server->options.command_timeout_ns / 4);
-        int rc = kv_submit(server, block->slots, call, until_ns);
-        if ((rc != -SKEIN_EUNKNOWN && rc != -SKEIN_ENOLEADER) || server->stopping ||
-            skein_now_ns() >= deadline_ns)
-            return rc;
-        (void)skein_sleep(skein_deadline_in(RETRY_NS));
-    }
-}
-
-/* Invariant 6: learn the outcome of the cancelled attempt @call, without letting it pop now. A
- * batch that leaves the queues takes the attempt's number in the session. If the number is taken
- * already, the attempt was applied, and repeating it fetches its reply. */
+/* Invariant 6: learn the outcome of the attempt @call, without letting it pop now. */
 static int
 withdraw(struct kv_block *block, struct replica_call *call, uint64_t deadline_ns)
 {
-    struct kv_server *server = block->conn->server;
-    struct replica_call leave = *call;
-    call->command = bytes_ref(block->batch);
-    build_batch(block, block->wanted.id, NULL, 0);
-    leave.command = block->batch;
-    skein_shield(true);
-    int rc = submit_until_certain(block, &leave, deadline_ns);
-    if (rc == -SKEIN_EINVALID)
-        rc = kv_submit(server, block->slots, call,
-                       skein_deadline_in(server->options.command_timeout_ns));
-    else
-        rc = rc == 0 ? -SKEIN_ECANCELED : -SKEIN_EUNKNOWN;
-    skein_shield(false);
-    bytes_unref(&leave.reply);
-    bytes_unref(&call->command);
+    struct bytes leave = make_batch(block, block->wanted.id, NULL, 0);
+    int rc = kv_block_session_settle(block->conn->server, block->slots, call, leave, deadline_ns);
+    bytes_unref(&leave);
     return rc;
+}
+
+static bool
+has_stopped_waiting(const struct kv_block *block)
+{
+    return block->has_waited && (block->has_input_ended || block->ending);
 }
 
 /* As in withdraw, a batch that leaves the queues competes for the attempt's number. The attempt
@@ -305,7 +259,7 @@ static void
 retract(struct kv_block *block)
 {
     struct retraction *own = block->retraction;
-    if (own && !own->has_begun && block->has_waited && (block->has_input_ended || block->ending))
+    if (own && !own->has_begun && has_stopped_waiting(block))
         own->has_begun =
             skein_spawn(&own->scope, "blocked client", retract_main, block, SKEIN_STACK_SMALL) == 0;
 }
@@ -323,6 +277,11 @@ submit_retractably(struct kv_block *block, struct replica_call *call, uint64_t d
     block->retraction = NULL;
     if (rc == -SKEIN_ECANCELED && block->has_input_ended)
         return withdraw(block, call, deadline_ns);
+    /* A split has separated the keys, so the attempt could not be repeated. */
+    if (rc == -SKEIN_EUNKNOWN && is_wide(block) && skein_now_ns() < deadline_ns) {
+        rc = withdraw(block, call, deadline_ns);
+        return rc == -SKEIN_ECANCELED && !has_stopped_waiting(block) ? -SKEIN_EMOVED : rc;
+    }
     return rc == -SKEIN_EINVALID && retraction.has_begun ? -SKEIN_ECANCELED : rc;
 }
 
@@ -336,7 +295,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
     int rc =
-        borrow_session(&server->blocked, &session, now_ns)
+        kv_block_session_borrow(&server->blocked, &session, now_ns)
             ? 0
             : kv_submit_session(server, block->slots, SESSION_TTL_MS, deadline_ns, &session.id);
     if (rc == -SKEIN_EBUSY)
@@ -355,14 +314,8 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
     session.used_ns = now_ns;
     if (rc == 0)
-        return_session(&server->blocked, &session);
+        kv_block_session_return(&server->blocked, &session);
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
-}
-
-static bool
-is_wide(const struct kv_block *block)
-{
-    return !kv_layout_find(block->conn->server->layout, block->slots);
 }
 
 /* A transaction has its reply before the commit, and needs no session for it. */

@@ -160,7 +160,10 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     server->clients.waiting_count++;
     if (!kv_server_is_congested(server))
         rc = kv_submit(server, slots, call, deadline(conn));
-    if ((rc == -SKEIN_EMOVED && may_span) || (rc == 0 && kv_reply_is_elsewhere(call->reply))) {
+    /* A write in doubt cannot be repeated as it was once a split has separated its keys. */
+    bool has_moved = rc == -SKEIN_EMOVED || (rc == -SKEIN_EUNKNOWN && call->is_doubtful &&
+                                             !kv_layout_find(server->layout, slots));
+    if ((has_moved && may_span) || (rc == 0 && kv_reply_is_elsewhere(call->reply))) {
         bytes_unref(&call->reply);
         rc = kv_txn_submit(conn, call, deadline(conn));
     } else if (call->status < 0) {

@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/conn/block_session.h"
+
+#include "base/mem.h"
+#include "base/units.h"
+#include "skein/error.h"
+#include "skein/timer.h"
+
+#define RETRY_NS (20 * MS_NS)
+/* A session that was idle for longer is abandoned, so that none expires while it is in use. */
+#define SESSION_IDLE_NS (30000 * MS_NS)
+#define SPARE_SESSIONS_MAX 1024u
+
+bool
+kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session *session,
+                        uint64_t now_ns)
+{
+    for (size_t i = blocked->session_count; i-- > 0;) {
+        struct kv_block_session spare = blocked->sessions[i];
+        bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
+        if (!is_old && spare.partition != session->partition)
+            continue;
+        blocked->sessions[i] = blocked->sessions[--blocked->session_count];
+        if (is_old)
+            continue;
+        *session = spare;
+        return true;
+    }
+    return false;
+}
+
+void
+kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session)
+{
+    if (blocked->session_count == SPARE_SESSIONS_MAX)
+        return;
+    mem_grow(&blocked->sessions, &blocked->session_capacity, blocked->session_count,
+             sizeof(*session));
+    blocked->sessions[blocked->session_count++] = *session;
+}
+
+/* A call that had to send its write twice reports a refusal as unknown. A new call reports it. */
+static int
+submit_until_certain(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
+                     uint64_t deadline_ns)
+{
+    for (;;) {
+        uint64_t until_ns = skein_deadline_in(server->options.command_timeout_ns / 4);
+        int rc = kv_submit(server, slots, call, until_ns);
+        if ((rc != -SKEIN_EUNKNOWN && rc != -SKEIN_ENOLEADER) || server->stopping ||
+            skein_now_ns() >= deadline_ns)
+            return rc;
+        (void)skein_sleep(skein_deadline_in(RETRY_NS));
+    }
+}
+
+int
+kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
+                        struct replica_call *attempt, struct bytes leave, uint64_t deadline_ns)
+{
+    struct replica_call rival = *attempt;
+    skein_assert(attempt->session != 0);
+    rival.command = leave;
+    /* A split may have separated the keys, but no key is touched here. The lower half keeps the
+     * session, and the fence keeps the attempt from being applied after the split. */
+    slots.last = slots.first;
+    skein_shield(true);
+    int rc = submit_until_certain(server, slots, &rival, deadline_ns);
+    bool was_applied = rc == -SKEIN_EINVALID;
+    if (was_applied)
+        rc = kv_submit(server, slots, attempt,
+                       skein_deadline_in(server->options.command_timeout_ns));
+    skein_shield(false);
+    bytes_unref(&rival.reply);
+    if (rc < 0)
+        return -SKEIN_EUNKNOWN;
+    return was_applied ? 0 : -SKEIN_ECANCELED;
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_CONN_BLOCK_SESSION_H
+#define KV_CONN_BLOCK_SESSION_H
+
+#include "kv/server/conn/block.h"
+#include "kv/server/submit.h"
+
+/* The sessions in which blocking commands make their attempts (conn_block.c). */
+
+/* kv_block_session_borrow - take a spare session of @session->partition, if there is one. */
+bool kv_block_session_borrow(struct kv_blocked *blocked, struct kv_block_session *session,
+                             uint64_t now_ns);
+void kv_block_session_return(struct kv_blocked *blocked, const struct kv_block_session *session);
+
+/*
+ * kv_block_session_settle - decide the outcome of @attempt, which was submitted for @slots. The
+ * harmless batch @leave takes the attempt's number in the session. If the number is taken already,
+ * the attempt was applied, and repeating it only fetches its reply. Suspends, even if cancelled.
+ * **Returns** 0: @attempt has its reply; -SKEIN_ECANCELED: it is never applied; -SKEIN_EUNKNOWN.
+ */
+int kv_block_session_settle(struct kv_server *server, struct kv_slots slots,
+                            struct replica_call *attempt, struct bytes leave,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#endif
