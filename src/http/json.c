@@ -3,9 +3,6 @@
 #include "http/json.h"
 
 #include <errno.h>
-#include <float.h>
-#include <stdio.h>
-#include <stdlib.h>
 
 #include "base/usage.h"
 #include "base/utf8.h"
@@ -74,58 +71,6 @@ skein_http_json(struct skein_http_exchange *x, struct json_t **out_value, uint64
         return http_blame_peer(x, -SKEIN_EINVALID, "the JSON is nested too deeply");
     *out_value = json_loadb(text, bytes, JSON_DECODE_ANY | JSON_REJECT_DUPLICATES, NULL);
     return *out_value ? 0 : http_blame_peer(x, -SKEIN_EINVALID, "the JSON is malformed");
-}
-
-#define REAL_BYTES 40
-
-/* Jansson can only give all numbers one precision, so its output is filtered. It passes each number
- * to its callback whole, and each quotation mark around a string by itself. */
-struct shortener {
-    int (*put)(const char *data, size_t count, void *arg);
-    void *arg;
-    bool is_in_string;
-};
-
-/* Any DBL_DIG digits survive the round trip through a normal double, and "%g" drops the zeros that
- * follow them, so only subnormal numbers need to try fewer. */
-static int
-fewest_digits(double value)
-{
-    char text[REAL_BYTES];
-    int digits = value > -DBL_MIN && value < DBL_MIN ? 1 : DBL_DIG;
-    for (; digits < DBL_DECIMAL_DIG; digits++) {
-        snprintf(text, sizeof(text), "%.*g", digits, value);
-        if (strtod(text, NULL) == value)
-            break;
-    }
-    return digits;
-}
-
-static int
-put_shortened(const char *data, size_t count, void *arg)
-{
-    struct shortener *shortener = arg;
-    if (count == 1 && *data == '"')
-        shortener->is_in_string = !shortener->is_in_string;
-    if (shortener->is_in_string || count <= DBL_DIG || !memchr(data, '.', count))
-        return shortener->put(data, count, shortener->arg);
-    /* Jansson does both conversions, because it is independent of the program's locale. */
-    char text[REAL_BYTES];
-    json_t *real = json_loadb(data, count, JSON_DECODE_ANY, NULL);
-    size_t flags = JSON_ENCODE_ANY | JSON_REAL_PRECISION(fewest_digits(json_real_value(real)));
-    size_t bytes = real ? json_dumpb(real, text, sizeof(text), flags) : 0;
-    json_decref(real);
-    if (bytes == 0 || bytes >= count || bytes > sizeof(text))
-        return shortener->put(data, count, shortener->arg);
-    return shortener->put(text, bytes, shortener->arg);
-}
-
-int
-http_json_dump(const struct json_t *value, int (*put)(const char *data, size_t count, void *arg),
-               void *arg)
-{
-    struct shortener shortener = {put, arg};
-    return json_dump_callback(value, put_shortened, &shortener, JSON_COMPACT | JSON_ENCODE_ANY);
 }
 
 struct dump {

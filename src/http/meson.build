@@ -34,7 +34,9 @@ if have_http2
 else
   http_sources += files('h2/off.c')
 endif
+http_json_dump = files('json_dump.c')
 if jansson.found()
+  http_sources += http_json_dump
   http_args += '-DHAVE_JANSSON'
 endif
 if http_zlib.found()

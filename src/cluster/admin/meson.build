@@ -22,6 +22,9 @@ admin_sources += files('health/health_joining.c', 'health/health_zones.c', 'tran
 admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true,
   input: ['dashboard/index.html', 'dashboard/dashboard.js', 'dashboard/keys.js'],
   command: [find_program('../../../tools/embed'), '@INPUT@'])
+if not jansson.found()
+  admin_sources += http_json_dump
+endif
 admin_lib = static_library('skein_admin', admin_sources, include_directories: inc,
   dependencies: admin_json)
 admin = declare_dependency(link_with: admin_lib, include_directories: inc,
