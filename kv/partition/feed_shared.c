@@ -190,6 +190,7 @@ put_item(struct request *request, uint32_t place, struct wire_writer *out)
 static bool
 make_reply(struct request *request, struct wire_writer *out)
 {
+    skein_assert(request->count > 0);
     uint32_t first = (uint32_t)(skein_random() % request->count);
     bool is_urgent = false;
     out->count = 0;

@@ -98,6 +98,7 @@ has_pattern(const struct kv_feed_filter *filter, struct kv_arg pattern)
     struct wire_reader in = wire_reader_of(filter->patterns.data, filter->patterns.count);
     while (wire_left(&in) > 0) {
         struct kv_arg one = get_pattern(&in);
+        skein_assert(one.data); /* only put_pattern has written these bytes */
         if (one.count == pattern.count &&
             (one.count == 0 || memcmp(one.data, pattern.data, one.count) == 0))
             return true;

@@ -45,7 +45,7 @@ db_span_begin(struct skein_db *db, const char *operation, const char *sql)
     static const char *const systems[] = {[SKEIN_DB_POSTGRES] = "postgresql",
                                           [SKEIN_DB_MYSQL] = "mysql",
                                           [SKEIN_DB_SQLITE] = "sqlite"};
-    char text[256], keyword[16] = "";
+    char keyword[16] = "";
     skein_assert(!skein_span_is_recording(&db->span));
     /* The span is detached, because the fiber may begin and end others between a query's rows. */
     if (!trace_current_span() || !trace_begin_detached(&db->span, "SQL", SKEIN_SPAN_CLIENT, NULL) ||
@@ -53,6 +53,7 @@ db_span_begin(struct skein_db *db, const char *operation, const char *sql)
         return;
     skein_span_set_text(&db->span, "db.system.name", systems[db->driver->kind]);
     if (sql) {
+        char text[256] = "";
         redact(db, sql, text, sizeof(text));
         skein_span_set_text(&db->span, "db.query.text", text);
         for (size_t i = 0; i + 1 < sizeof(keyword) && isalpha((unsigned char)text[i]); i++)
