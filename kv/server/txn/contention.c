@@ -56,11 +56,23 @@ kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t
                    uint64_t now_ns)
 {
     struct kv_contended_key *entry = entry_for(contention, txn_key_hash(key.data, key.count));
-    if (entry->last_ns + SHOWN_NS <= now_ns)
+    bool is_new = entry->last_ns == 0 || entry->last_ns + SHOWN_NS <= now_ns;
+    if (is_new)
         entry->wait_count = 0;
+    entry->has_one_conflict = is_new && wait_count == 1;
     entry->wait_count += wait_count;
     entry->name = kv_key_name_of(key);
     entry->last_ns = contention->last_ns = now_ns;
+}
+
+static const struct kv_contended_key *
+find(const struct kv_contention *contention, struct kv_arg key)
+{
+    uint64_t hash = txn_key_hash(key.data, key.count);
+    for (uint32_t i = 0; i < contention->count; i++)
+        if (contention->keys[i].hash == hash)
+            return &contention->keys[i];
+    return NULL;
 }
 
 bool
@@ -68,11 +80,15 @@ kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key, 
 {
     if (contention->last_ns + HOT_NS <= now_ns)
         return false;
-    uint64_t hash = txn_key_hash(key.data, key.count);
-    for (uint32_t i = 0; i < contention->count; i++)
-        if (contention->keys[i].hash == hash)
-            return contention->keys[i].last_ns + HOT_NS > now_ns;
-    return false;
+    const struct kv_contended_key *entry = find(contention, key);
+    return entry && entry->last_ns + HOT_NS > now_ns;
+}
+
+bool
+kv_contention_is_unproven(const struct kv_contention *contention, struct kv_arg key)
+{
+    const struct kv_contended_key *entry = find(contention, key);
+    return entry && entry->has_one_conflict;
 }
 
 static int

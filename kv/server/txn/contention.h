@@ -25,6 +25,7 @@ struct kv_contended_key {
     uint64_t last_ns;
     uint64_t wait_count; /* commands that met a conflict or waited, since it became contended */
     struct kv_key_name name;
+    bool has_one_conflict; /* and no other sign of contention */
 };
 
 /* It is empty when zeroed. */
@@ -43,6 +44,8 @@ void kv_contention_note(struct kv_contention *contention, struct kv_arg key, uin
 /* kv_contention_is_hot - whether that has happened within the last second. */
 bool kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key,
                           uint64_t now_ns);
+/* kv_contention_is_unproven - whether a single conflict is all that has made @key hot. */
+bool kv_contention_is_unproven(const struct kv_contention *contention, struct kv_arg key);
 /* kv_contention_add - add the keys of the last ten seconds to @sum, and sort it by descending
  * wait_count. */
 void kv_contention_add(struct kv_contention *sum, const struct kv_contention *contention,

@@ -106,6 +106,10 @@ kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
         request->stopped.count > 0 ||
         request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 2)
         return false;
+    /* One conflict may be with a lock that a failure has left behind, even the client's own. That
+     * is not worth the risk of an unknown outcome (invariant 1). */
+    if (kv_contention_is_unproven(&server->txn.contention, key))
+        return false;
     uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
     const struct replica *replica = partition_local(server->partitions, id);
     if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch) ||
