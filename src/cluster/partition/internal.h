@@ -159,7 +159,8 @@ struct partition_host {
     struct partition_outlook outlook;
     struct news_queue news;
     struct fence_guard guard;
-    bool owner_recorded; /* cluster/partition/owner.h */
+    uint32_t pending_drain_node; /* whose drain is being stored, or 0 (map/drain.h) */
+    bool owner_recorded;         /* cluster/partition/owner.h */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;
@@ -315,7 +316,7 @@ bool controller_lags(const struct partition_map *map, const struct replica *root
 struct partition_map *controller_first_map(struct partition_host *host);
 
 /* ---- directory.c ---- */
-/* directory_store - store @map as the epoch after its own. **Returns** as fence_store_map. */
+/* directory_store - store @map as the epoch after its own. **Returns** as drain_store_map. */
 int directory_store(struct partition_shard *shard, struct partition_map *map, uint64_t deadline_ns);
 /* directory_serve - answer a call for PARTITION_DIRECTORY. */
 int directory_serve(struct partition_host *host, uint32_t from, enum partition_op op,

@@ -6,6 +6,7 @@
 
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/map/drain.h"
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/redundancy.h"
 #include "replica/control.h"
@@ -265,8 +266,12 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
             return -SKEIN_EINVALID;
         }
     }
-    if (map && demotes && !change->force && replica_leads(shard->host->options.root))
-        return check_demotion(map, change, out_why);
+    if (map && demotes && !change->force && replica_leads(shard->host->options.root)) {
+        struct partition_map *next = drain_next_map(shard->host);
+        int rc = check_demotion(next ? next : map, change, out_why);
+        partition_map_unref(next);
+        return rc;
+    }
     bool removes = change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE ||
                    change->kind == REPLICA_SET;
     if (!map || !removes || change->force || !replica_leads(shard->host->options.root))

@@ -6,6 +6,7 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/halted.h"
+#include "cluster/partition/map/drain.h"
 #include "cluster/partition/operator.h"
 #include "cluster/partition/planner/plan.h"
 #include "replica/control.h"
@@ -28,65 +29,6 @@ struct edit {
     struct partition_bound tried_at;
     uint32_t tried_generation;
 };
-
-static bool
-has_storage(const struct partition_node *node)
-{
-    return !(node->flags & ~(PARTITION_NODE_ROOT | PARTITION_NODE_LEARNER));
-}
-
-/* "A copy on every node" names no least number. But other drained nodes or a witness would hide
- * that a single copy is left. A cluster of two may shrink to one, as it may without partitions. */
-static bool
-leaves_one_copy(const struct partition_map *map, const struct partition_node *draining)
-{
-    uint32_t node_count = 0, copy_count = 0;
-    for (uint32_t i = 0; i < map->node_count; i++) {
-        const struct partition_node *node = partition_node_at(map, i);
-        node_count +=
-            !(node->flags & PARTITION_NODE_GONE) && !partition_node_is_only_attached(node);
-        copy_count += node != draining && has_storage(node);
-    }
-    return map->policy.replica_count == 0 && has_storage(draining) && copy_count == 1 &&
-           node_count > 2;
-}
-
-static const char *
-set_use(struct partition_map *map, uint32_t number, enum partition_order_kind use,
-        bool promotes_learners)
-{
-    struct partition_node *node = partition_map_node(map, number);
-    uint32_t others = 0;
-    bool has_spare = false;
-    if (!node || (node->flags & PARTITION_NODE_GONE))
-        return use == PARTITION_ORDER_FORGET ? NULL : "the partition map has no such node";
-    for (const struct partition_node *other = map->nodes; other < map->nodes + map->node_count;
-         other++) {
-        others += other != node && partition_node_may_vote(other);
-        has_spare |=
-            other != node && other->flags == (PARTITION_NODE_ROOT | PARTITION_NODE_LEARNER);
-    }
-    /* A spare gets its vote only once the drained member has been removed. */
-    if (promotes_learners && has_spare && others > 0 && (node->flags & PARTITION_NODE_ROOT))
-        others++;
-    bool is_needed = !(node->flags & PARTITION_NODE_LEARNER) || partition_map_votes(map, number);
-    if (use != PARTITION_ORDER_UNDRAIN && is_needed &&
-        (others == 0 || others < map->policy.replica_count))
-        return "too few nodes would remain for the replicas; add a node or lower their number";
-    if (use == PARTITION_ORDER_DRAIN && leaves_one_copy(map, node))
-        return "only one node would hold the data; add or undrain a node first, or ask for a "
-               "single copy with rebalance --replicas 1";
-    if (use == PARTITION_ORDER_FORGET && (node->flags & PARTITION_NODE_ROOT))
-        return "this node is a member, which keeps the partition map; use skein cluster remove";
-    if (use == PARTITION_ORDER_FORGET && partition_map_holds(map, number) > 0)
-        return "this node still has replicas; drain it first";
-    node->flags &= (uint8_t)~PARTITION_NODE_DRAINING;
-    node->flags |= use == PARTITION_ORDER_DRAIN    ? PARTITION_NODE_DRAINING
-                   : use == PARTITION_ORDER_FORGET ? PARTITION_NODE_GONE
-                                                   : 0;
-    map->rebalancing |= use == PARTITION_ORDER_DRAIN || !map->policy.manual;
-    return NULL;
-}
 
 static const char *
 set_policy(struct partition_map *map, const struct skein_partition_policy *policy)
@@ -262,7 +204,8 @@ apply(struct partition_map *map, void *arg)
         edit->objection = detach(map, order->peer.node);
     } else if (order->kind == PARTITION_ORDER_DRAIN || order->kind == PARTITION_ORDER_UNDRAIN ||
                order->kind == PARTITION_ORDER_FORGET) {
-        edit->objection = set_use(map, order->peer.node, order->kind, edit->promotes_learners);
+        edit->objection =
+            drain_set_use(map, order->peer.node, order->kind, edit->promotes_learners);
     } else if (!partition || partition_is_child(map, partition)) {
         edit->objection = "there is no such partition";
     } else if (order->kind == PARTITION_ORDER_RECOVER) {
@@ -494,6 +437,9 @@ partition_change(struct partition_shard *shard, const struct partition_order *or
     if (rc == 0)
         rc = partition_update(shard, apply, &edit, deadline_ns);
     objection = edit.objection;
+    if (rc == -SKEIN_EREFUSED && !objection && order->kind == PARTITION_ORDER_DRAIN)
+        objection = "too few nodes would remain for the replicas after the current change of "
+                    "members; add a node or lower the number of replicas";
     if (rc == -SKEIN_EFORMAT)
         objection = "a node is down or runs an older version; upgrade and start all nodes first";
     if (rc < 0 && objection)

@@ -2,6 +2,7 @@
 /* The map in the root: read by any node, and replaced by compare-and-swap on its epoch. */
 #include "base/audit_act.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/map/drain.h"
 #include "replica/control.h"
 
 #define RETRY_NS (10 * MS_NS)
@@ -40,9 +41,9 @@ directory_serve(struct partition_host *host, uint32_t from, enum partition_op op
     struct partition_map *map = op == PARTITION_MAP_STORE ? partition_map_decode(request) : NULL;
     if (!map)
         return -SKEIN_EPROTO;
-    uint32_t epoch = map->epoch;
+    int rc = drain_store_map(host, map, request, deadline_ns);
     partition_map_unref(map);
-    return fence_store_map(host->options.root, epoch, request, deadline_ns);
+    return rc;
 }
 
 static int

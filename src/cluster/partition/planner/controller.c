@@ -9,6 +9,7 @@
 #include "base/sometimes.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/map/drain.h"
 #include "cluster/partition/planner/plan.h"
 #include "obs/log.h"
 #include "replica/control.h"
@@ -408,11 +409,8 @@ controller_objects(struct fence_guard *guard, const struct roster *wanted, const
 {
     struct partition_host *host = BASE_CONTAINER_OF(guard, struct partition_host, guard);
     uint8_t health[SKEIN_PARTITION_NODES_MAX];
-    struct bytes stored = {0};
     bool has_newcomer = false, objects = false;
-    struct partition_map *map =
-        fence_map(host->options.root, &stored) ? partition_map_decode(stored) : NULL;
-    bytes_unref(&stored);
+    struct partition_map *map = drain_next_map(host);
     if (!map)
         return false;
     (void)judge_nodes(host, map, health, &has_newcomer);

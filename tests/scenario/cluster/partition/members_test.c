@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a member of the root is removed only if its partitions keep their majorities, and then
  * leaves the map. A map status calls the cluster settled only if nothing is about to change. */
+#include "replica/control.h"
 #include "replica/reconfig/steer.h"
 #include "tests/scenario/fixture/partitions.h"
 
@@ -141,6 +142,102 @@ PARTITION_SCENARIO(next_command_sees_the_new_members, {2, .partition_count = 3})
 {
     (void)settle(ROOT_COUNT);
     (void)run_on(root_leader(), swap_votes);
+}
+
+/* ---- a drain beside a change of members ---- */
+
+static struct {
+    enum replica_change_kind kind;
+    uint32_t changed, drained;
+} race;
+
+/* Four nodes hold three replicas of each partition, so either follower can go, but not both. */
+static uint32_t
+prepare_race(enum replica_change_kind kind)
+{
+    set_running(4, true);
+    (void)settle(4);
+    await_leaders();
+    uint32_t leader = root_leader();
+    race.kind = kind;
+    race.changed = leader == 3 ? 2 : 3;
+    race.drained = 1 + 2 + 3 - leader - race.changed;
+    return leader;
+}
+
+static void
+order_drain(struct skein_partitions *node)
+{
+    const struct partition_order order = {PARTITION_ORDER_DRAIN, .peer.node = race.drained};
+    t.result = partition_order(partition_api_shard(node), &order, soon(), t.why);
+}
+
+static bool
+never_agrees(void *arg, uint32_t node)
+{
+    return false;
+}
+
+static int
+begin_change(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    const struct replica_change change = {race.kind, {{.node = race.changed}}, 1};
+    uint64_t id;
+    replica_ask_before_removal(shard->host->options.root, never_agrees, NULL);
+    /* The check of a removal suspends, during which the drain would commit. */
+    int rc = race.kind == REPLICA_DEMOTE ? partition_check_members(shard, &change, t.why) : 0;
+    return rc < 0 ? rc : replica_change_begin(shard->host->options.root, &change, &id, t.why);
+}
+
+static void
+begin_slow_change(struct skein_partitions *node)
+{
+    EXPECT_IS(begin_change(node), 0);
+}
+
+PARTITION_SCENARIO(drain_counts_a_running_removal, {3, .partition_count = 4})
+{
+    (void)run_on(prepare_race(REPLICA_REMOVE), begin_slow_change);
+    for (uint32_t number = 1; number <= 4; number++)
+        EXPECT_REFUSED(run_on(number, order_drain), "after the current change of members");
+
+    /* The node that is leaving anyway may be drained, also through a follower. */
+    uint32_t follower = race.drained;
+    race.drained = race.changed;
+    EXPECT_IS(run_on(follower, order_drain), 0);
+}
+
+static void
+drain_main(void *node)
+{
+    order_drain(node);
+}
+
+/* The change begins when the drain is in the leader's log, but is not yet committed. */
+static void
+change_during_drain(struct skein_partitions *node)
+{
+    const struct replica *root = partition_api_shard(node)->host->options.root;
+    uint64_t index = control_figures(root).applied_index + 1;
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "drain", drain_main, node, SKEIN_STACK_LARGE), 0);
+    while (!control_entry(root, index))
+        EXPECT_IS(skein_sleep(skein_deadline_in(1000)), 0);
+    EXPECT(control_figures(root).applied_index < index);
+    EXPECT_REFUSED(begin_change(node), "add a node or lower --replicas first");
+    skein_scope_join(&scope);
+}
+
+PARTITION_SCENARIO(demotion_counts_an_uncommitted_drain, {3, .partition_count = 4})
+{
+    EXPECT_IS(run_on(prepare_race(REPLICA_DEMOTE), change_during_drain), 0);
+}
+
+PARTITION_SCENARIO(removal_counts_an_uncommitted_drain, {3, .partition_count = 4})
+{
+    EXPECT_IS(run_on(prepare_race(REPLICA_REMOVE), change_during_drain), 0);
 }
 
 /* ---- map status ---- */
