@@ -108,8 +108,8 @@ read_retry_info(const struct skein_http_exchange *x, uint64_t *out_seconds, uint
     for (struct field any; !found && find_field(&status, 3, &any);) {
         struct wire_reader url = field_of(any.content, 1).content;
         size_t url_bytes = wire_left(&url);
-        found = url_bytes >= strlen(type) &&
-                memmem(wire_get_raw(&url, url_bytes), url_bytes, type, strlen(type));
+        const uint8_t *url_text = url_bytes ? wire_get_raw(&url, url_bytes) : NULL;
+        found = url_text && memmem(url_text, url_bytes, type, strlen(type));
         struct wire_reader duration = field_of(field_of(any.content, 2).content, 1).content;
         *out_seconds = field_of(duration, 1).integer;
         *out_nanos = field_of(duration, 2).integer % SECOND_NS;

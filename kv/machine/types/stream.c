@@ -129,7 +129,8 @@ shares_names(struct kv_stream *stream, const struct kv_arg *fields, uint32_t fie
         stream->names_bytes = names.count;
         memcpy(own, names.data, names.count);
     }
-    bool same = names.count == stream->names_bytes && memcmp(names.data, own, names.count) == 0;
+    bool same = names.count == stream->names_bytes &&
+                (names.count == 0 || memcmp(names.data, own, names.count) == 0);
     tree_buffer_deinit(&names);
     return same;
 }

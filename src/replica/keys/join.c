@@ -40,7 +40,7 @@ choose_address(const struct ticket *ticket, struct skein_addr *out_addr)
     bool found = false;
     for (uint32_t i = 0; i < ticket->members.count; i++) {
         const struct replica_peer *member = roster_at(&ticket->members, i);
-        struct skein_addr addr, source;
+        struct skein_addr addr, source = {0};
         if ((rc = resolve(member, &addr)) < 0 || (rc = net_host_source_toward(addr, &source)) < 0)
             continue;
         found = true;

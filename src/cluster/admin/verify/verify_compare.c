@@ -165,7 +165,7 @@ static bool
 poll_results(struct skein_admin *admin, const struct verify_replicas *replicas, uint64_t index,
              struct digest_result *results, uint64_t *until_ns)
 {
-    uint16_t nodes[RAFT_MEMBERS_MAX];
+    uint16_t nodes[RAFT_MEMBERS_MAX] = {0};
     uint32_t places[RAFT_MEMBERS_MAX], count = 0;
     struct verify_reply replies[RAFT_MEMBERS_MAX];
     bool has_open = false;
