@@ -159,8 +159,8 @@ struct partition_host {
     struct partition_outlook outlook;
     struct news_queue news;
     struct fence_guard guard;
-    uint32_t pending_drain_node; /* whose drain is being stored, or 0 (map/drain.h) */
-    bool owner_recorded;         /* cluster/partition/owner.h */
+    struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
+    bool owner_recorded;      /* cluster/partition/owner.h */
     struct node_admission admission;
     struct stop_watch stops;
     struct key_history key_history;

@@ -226,16 +226,18 @@ check_returning(const struct partition_map *map, const struct replica_change *ch
     return -SKEIN_EREFUSED;
 }
 
+/* A node that is up is needed even before it has a vote, since votes may be on their way to it. */
 static int
-check_demotion(const struct partition_map *map, const struct replica_change *change,
-               char out_why[512])
+check_demotion(struct partition_shard *shard, const struct partition_map *map,
+               const struct replica_change *change, char out_why[512])
 {
     uint32_t remaining_count = 0, voter = 0;
     for (const struct partition_node *node = map->nodes; node < map->nodes + map->node_count;
          node++) {
         if (!is_leaving(change, node->peer.node))
             remaining_count += partition_node_may_vote(node);
-        else if (partition_node_may_vote(node) && partition_map_votes(map, node->peer.node))
+        else if (partition_node_may_vote(node) && (partition_map_votes(map, node->peer.node) ||
+                                                   partition_node_is_up(shard, node->peer.node)))
             voter = node->peer.node;
     }
     if (!voter || remaining_count >= map->policy.replica_count)
@@ -268,7 +270,7 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
     }
     if (map && demotes && !change->force && replica_leads(shard->host->options.root)) {
         struct partition_map *next = drain_next_map(shard->host);
-        int rc = check_demotion(next ? next : map, change, out_why);
+        int rc = check_demotion(shard, next ? next : map, change, out_why);
         partition_map_unref(next);
         return rc;
     }

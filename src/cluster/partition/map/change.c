@@ -437,9 +437,10 @@ partition_change(struct partition_shard *shard, const struct partition_order *or
     if (rc == 0)
         rc = partition_update(shard, apply, &edit, deadline_ns);
     objection = edit.objection;
-    if (rc == -SKEIN_EREFUSED && !objection && order->kind == PARTITION_ORDER_DRAIN)
+    /* The root's leader refuses without a message (drain_store_map). */
+    if (rc == -SKEIN_EREFUSED && !objection)
         objection = "too few nodes would remain for the replicas after the current change of "
-                    "members; add a node or lower the number of replicas";
+                    "members; add or undrain a node first";
     if (rc == -SKEIN_EFORMAT)
         objection = "a node is down or runs an older version; upgrade and start all nodes first";
     if (rc < 0 && objection)

@@ -28,6 +28,21 @@ serve_read(struct partition_host *host, struct wire_writer *reply, uint64_t dead
     return 0;
 }
 
+/* The sender may be cut off from the leader. Each further hop goes to the leader of a later term,
+ * so the map cannot travel in a circle. */
+static int
+relay_store(struct partition_host *host, struct bytes map, uint64_t deadline_ns)
+{
+    struct partition_call call = {.op = PARTITION_MAP_STORE,
+                                  .partition = PARTITION_DIRECTORY,
+                                  .node = control_figures(host->options.root).leader,
+                                  .call = {.kind = REPLICA_WRITE, .command = map},
+                                  .fails_fast = true};
+    int rc = call.node ? call_one(host->shards[0], &call, deadline_ns) : -SKEIN_ENOLEADER;
+    bytes_unref(&call.call.reply);
+    return rc;
+}
+
 int
 directory_serve(struct partition_host *host, uint32_t from, enum partition_op op,
                 struct bytes request, struct wire_writer *reply, uint64_t deadline_ns)
@@ -43,6 +58,8 @@ directory_serve(struct partition_host *host, uint32_t from, enum partition_op op
         return -SKEIN_EPROTO;
     int rc = drain_store_map(host, map, request, deadline_ns);
     partition_map_unref(map);
+    if (rc == -SKEIN_ENOTLEADER && from != host->shards[0]->node)
+        return relay_store(host, request, deadline_ns);
     return rc;
 }
 

@@ -78,11 +78,12 @@ stored_map(const struct replica *root)
 struct partition_map *
 drain_next_map(const struct partition_host *host)
 {
-    struct partition_map *map = stored_map(host->options.root);
-    struct partition_node *node = map ? partition_map_node(map, host->pending_drain_node) : NULL;
-    if (node)
-        node->flags |= PARTITION_NODE_DRAINING;
-    return map;
+    struct partition_map *pending =
+        host->pending_map.count > 0 ? partition_map_decode(host->pending_map) : NULL;
+    if (pending && pending->epoch > fence_map(host->options.root, NULL))
+        return pending;
+    partition_map_unref(pending);
+    return stored_map(host->options.root);
 }
 
 /* **Returns** the node that @next drains and @stored does not, or 0. An order drains one node. */
@@ -125,18 +126,40 @@ anticipate_members(struct partition_map *map, const struct replica *root)
     }
 }
 
+/* Such a removal fails half way if it finds too few nodes, for which no spare counts. */
 static bool
-will_be_needed(const struct partition_host *host, uint32_t number)
+removes_live_voter(const struct partition_map *map, const struct replica *root)
+{
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct partition_node *node = partition_node_at(map, i);
+        const struct replica_assignment member = replica_assignment(root, node->peer.node);
+        if (partition_node_may_vote(node) && member.is_leaving && member.answers)
+            return true;
+    }
+    return false;
+}
+
+/* @next drains the node @drained, or raises the number of replicas if that is 0. */
+static bool
+will_lack_nodes(const struct partition_host *host, const struct partition_map *next,
+                uint32_t drained)
 {
     struct partition_map *map = stored_map(host->options.root);
     skein_assert(map);
+    bool is_removing = removes_live_voter(next, host->options.root), lacks = false;
     anticipate_members(map, host->options.root);
-    const struct partition_node *node = partition_map_node(map, number);
-    bool is_needed =
-        node && !(node->flags & PARTITION_NODE_GONE) &&
-        drain_set_use(map, number, PARTITION_ORDER_DRAIN, host->options.promotes_learners);
+    const struct partition_node *node = partition_map_node(map, drained);
+    if (drained == 0) {
+        uint32_t voter_count = 0;
+        for (uint32_t i = 0; i < map->node_count; i++)
+            voter_count += partition_node_may_vote(partition_node_at(map, i));
+        lacks = is_removing && voter_count < next->policy.replica_count;
+    } else if (node && !(node->flags & PARTITION_NODE_GONE)) {
+        bool counts_spare = host->options.promotes_learners && !is_removing;
+        lacks = drain_set_use(map, drained, PARTITION_ORDER_DRAIN, counts_spare) != NULL;
+    }
     partition_map_unref(map);
-    return is_needed;
+    return lacks;
 }
 
 int
@@ -150,20 +173,21 @@ drain_store_map(struct partition_host *host, const struct partition_map *map, st
         return rc;
     struct partition_map *stored = stored_map(root);
     uint32_t node = stored ? find_new_drain(stored, map) : 0;
+    bool adds_replicas = stored && map->policy.replica_count > stored->policy.replica_count;
     partition_map_unref(stored);
-    if (node == 0)
+    if (node == 0 && !adds_replicas)
         return fence_store_map(root, map->epoch, encoded, deadline_ns);
     /* A new leader may not yet have applied its predecessor's last change of members. */
     if (replica_leads(root) && (rc = control_catch_up(root, deadline_ns)) < 0)
         return rc;
     if (!replica_leads(root))
         return -SKEIN_ENOTLEADER;
-    if (fence_map(root, NULL) + 1 != map->epoch || host->pending_drain_node != 0)
+    if (fence_map(root, NULL) + 1 != map->epoch || host->pending_map.count > 0)
         return -SKEIN_EAGAIN;
-    if (will_be_needed(host, node))
+    if (will_lack_nodes(host, map, node))
         return -SKEIN_EREFUSED;
-    host->pending_drain_node = node;
+    host->pending_map = encoded;
     rc = fence_store_map(root, map->epoch, encoded, deadline_ns);
-    host->pending_drain_node = 0;
+    host->pending_map = (struct bytes){0};
     return rc;
 }

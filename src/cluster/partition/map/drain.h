@@ -8,6 +8,7 @@
  * The rules for draining a node. A drain and a change of members both take nodes away from the
  * partitions, so each of them may be safe alone while the two together leave too few. Only the
  * root's leader knows of both, and it judges the later one as if the earlier one were complete.
+ * Raising the number of replicas is treated like a drain.
  */
 
 struct partition_host;
@@ -18,7 +19,7 @@ const char *drain_set_use(struct partition_map *map, uint32_t number, enum parti
 
 /* drain_store_map - store @map, which is @encoded, in the root. Suspends. **Returns** as
  * fence_store_map. If the map begins a drain, it also returns -SKEIN_ENOTLEADER on a follower, and
- * -SKEIN_EREFUSED if the node is needed after the current change of members. */
+ * -SKEIN_EREFUSED if too few nodes remain after the current change of members. */
 int drain_store_map(struct partition_host *host, const struct partition_map *map,
                     struct bytes encoded, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
