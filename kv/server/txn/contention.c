@@ -56,10 +56,10 @@ kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t
                    uint64_t now_ns)
 {
     struct kv_contended_key *entry = entry_for(contention, txn_key_hash(key.data, key.count));
-    bool is_new = entry->last_ns == 0 || entry->last_ns + SHOWN_NS <= now_ns;
-    if (is_new)
+    bool was_cold = entry->last_ns == 0 || entry->last_ns + HOT_NS <= now_ns;
+    if (entry->last_ns + SHOWN_NS <= now_ns)
         entry->wait_count = 0;
-    entry->has_one_conflict = is_new && wait_count == 1;
+    entry->has_one_conflict = was_cold && wait_count == 1;
     entry->wait_count += wait_count;
     entry->name = kv_key_name_of(key);
     entry->last_ns = contention->last_ns = now_ns;
