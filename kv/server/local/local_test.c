@@ -364,6 +364,8 @@ once_body(struct fake *fake)
                   "-ERR a session's idle timeout must be 1000 to 604800000 milliseconds\r\n"
                   "-ERR a session id must have 16 hexadecimal digits\r\n"
                   "-ERR 'skein' writes nothing: it needs no session\r\n");
+    fake_exchange(fake, "skein once 000000000000feed 7 evalsha abc 0\r\n",
+                  "-ERR SKEIN ONCE cannot run EVALSHA; send the script with EVAL\r\n");
     CHECK(&fake->check, fake->batch_count == count);
     fake->rc = -SKEIN_ESESSION;
     fake_exchange(fake, "skein once 000000000000feed 7 set k v\r\n",
