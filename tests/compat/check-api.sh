@@ -20,9 +20,19 @@ build() { # SOURCE PROGRAM PACKAGE...
     cc -std=gnu11 -Werror=implicit-function-declaration -Werror=incompatible-pointer-types -Werror=int-conversion \
         -o "$2" "$1" "${flags[@]}" >"$dir/out" 2>&1
 }
+# build_cpp SOURCE PROGRAM: with the C and C++ messages of the .proto file beside it.
+build_cpp() {
+    local flags proto=${1%.cc}.proto
+    read -ra flags < <(pkg-config --cflags --libs skein libprotobuf-c protobuf)
+    (cd "$(mktemp -d -p "$dir")" &&
+        PATH=$prefix/bin:$PATH protoc -I"${proto%/*}" --skein_out=. --skein_opt=messages --cpp_out=. "$proto" &&
+        find . -name '*.c' -exec cc -c -I. "${flags[@]}" {} + &&
+        c++ -std=c++17 -I. -o "$2" "$1" ./*.cc ./*.o "${flags[@]}") >"$dir/out" 2>&1
+}
 
-for source in "$here"/*/programs/*.c; do
-    name=${source#"$here"/} name=${name//\//-} packages=(skein) programs=$((programs + 1))
+for source in "$here"/*/programs/*.{c,cc}; do
+    name=${source#"$here"/} name=${name//\//-} packages=(skein) builder=build programs=$((programs + 1))
+    [[ $source != *.cc ]] || builder=build_cpp
     grep -q skein/sim.h "$source" && packages+=(skein-sim)
     grep -q skein/test/ "$source" && packages+=(skein-test)
     grep -q sqlite3.h "$source" && packages+=(sqlite3)
@@ -31,7 +41,7 @@ for source in "$here"/*/programs/*.c; do
     mkdir "$dir/$name"
     # What the program stored with its release.
     [ ! -e "${source%.c}.tar.xz" ] || tar -xJf "${source%.c}.tar.xz" -C "$dir/$name"
-    if ! build "$source" "$dir/program" "${packages[@]}"; then
+    if ! $builder "$source" "$dir/program" "${packages[@]}"; then
         fault "$name does not build: $(grep -m 2 -E 'error|undefined' "$dir/out")"
     elif (cd "$dir/$name" && timeout -s KILL 120 ../program "${port[@]}") >"$dir/out" 2>&1; then
         passed=$((passed + 1))
