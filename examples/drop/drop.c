@@ -197,7 +197,7 @@ static const struct skein_http_route_row routes[] = {
     {"PUT", "/files", upload},
     {"GET", "/files/:id", download},
     {"GET", "/events", watch},
-    {"GET", "/", skein_http_serve_files, &page},
+    {"GET", "/", skein_http_serve_precompressed, &page},
     {NULL},
 };
 

@@ -432,7 +432,7 @@ store_with_time(const char *root, const char *name, struct timespec time)
 static void
 expect_script(const char *accepted, const char *encoding, const char *file)
 {
-    struct skein_http_exchange *x = GET("/s/a.js", HEADERS("Accept-Encoding", accepted));
+    struct skein_http_exchange *x = GET("/p/a.js", HEADERS("Accept-Encoding", accepted));
     EXPECT_TEXT(skein_http_header(x, "content-encoding"), encoding);
     EXPECT_TEXT(skein_http_header(x, "content-type"), "text/javascript; charset=utf-8");
     EXPECT_TEXT(skein_http_header(x, "vary"), "Accept-Encoding");
@@ -449,7 +449,8 @@ precompressed_files(const char *root)
     expect_script("br;q=0.5, gzip;q=0.8", "gzip", "a.js.gz");
     expect_script("*, br; q=0", "gzip", "a.js.gz");
     expect_script("identity", NULL, "a.js");
-    FINISH(GET("/s/a.js", HEADERS("Accept-Encoding", "br", "Range", "bytes=1-")), 206, ".js");
+    FINISH(GET("/s/a.js", HEADERS("Accept-Encoding", "gzip, br")), 200, "a.js");
+    FINISH(GET("/p/a.js", HEADERS("Accept-Encoding", "br", "Range", "bytes=1-")), 206, ".js");
     store_with_time(root, "a.js", (struct timespec){1001, 0});
     expect_script("br, gzip", "gzip", "a.js.gz");
     store_with_time(root, "a.js", (struct timespec){1003, 0});
@@ -510,6 +511,8 @@ files(void)
     store(root, "sub", NULL);
     store(root, "sub/index.html", "index");
     REQUIRE(skein_http_route(rig.router, "GET", "/s/*", skein_http_serve_files, &options) == 0);
+    REQUIRE(skein_http_route(rig.router, "GET", "/p/*", skein_http_serve_precompressed, &options) ==
+            0);
     REQUIRE(skein_http_route(rig.router, "GET", "/one", send_chosen, root) == 0);
     EXPECT(skein_http_set_media_type(rig.router, ".glb", "a/b\r\nc: d") == -SKEIN_EINVALID);
     EXPECT(skein_http_set_media_type(rig.router, "*.glb", "a/b") == -SKEIN_EINVALID);

@@ -72,11 +72,10 @@ redirect_to_directory(struct skein_http_exchange *x)
     return skein_http_reply_text(x, 301, "Moved Permanently\n");
 }
 
-int
-skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
+static int
+serve(struct skein_http_exchange *x, const struct skein_http_files_options *options,
+      bool precompressed)
 {
-    OBJECT_CHECK(x);
-    const struct skein_http_files_options *options = files_options;
     if (!x->is_head && strcmp(x->method, "GET") != 0) {
         skein_http_set_header(x, "Allow", "GET, HEAD");
         return skein_http_reply_error(x, 405);
@@ -91,7 +90,7 @@ skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
     if (!path)
         return -SKEIN_ENOMEM;
     const struct skein_http_send_file_options how = {.cache_control = options->cache_control,
-                                                     .precompressed = true};
+                                                     .precompressed = precompressed};
     struct skein_stat stat;
     int rc = skein_file_stat(path, &stat);
     if (rc == 0 && stat.is_directory)
@@ -103,6 +102,20 @@ skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
     if (is_missing(rc))
         return reply_not_found(x, options->root);
     return rc == -EACCES ? skein_http_reply_error(x, 403) : rc;
+}
+
+int
+skein_http_serve_files(struct skein_http_exchange *x, void *files_options)
+{
+    OBJECT_CHECK(x);
+    return serve(x, files_options, false);
+}
+
+int
+skein_http_serve_precompressed(struct skein_http_exchange *x, void *files_options)
+{
+    OBJECT_CHECK(x);
+    return serve(x, files_options, true);
 }
 
 int
