@@ -56,8 +56,8 @@ struct skein_http_auth_options {
     const char *user, *password; /* basic: the account that is accepted */
     /* If set, this checks the credentials instead of the fields above. @user is NULL for a bearer
      * token. It may suspend, and may pass what it has found on to the handler with
-     * skein_http_set_value. If it returns false after a database or a back end has returned an
-     * error to it, the answer is a 5xx instead of 401. */
+     * skein_http_set_value. If it returns false after an outage of a database or a back end, the
+     * answer is a 5xx instead of 401. A missing file and a refused credential are no outages. */
     bool (*check)(struct skein_http_exchange *x, const char *user, const char *secret, void *arg);
     void *arg;
 };
@@ -127,10 +127,16 @@ struct skein_http_files_options {
 /*
  * skein_http_serve_files - a handler for static files, with ETags, conditional requests and byte
  * ranges. The file's name is what the route's wildcard matched, or else the whole path. Names that
- * begin with a dot are hidden, except ".well-known". Directories are not listed. A client that
- * accepts Brotli or gzip gets NAME.br or NAME.gz instead, unless that file is older than NAME.
+ * begin with a dot are hidden, except ".well-known". Directories are not listed.
  */
 int skein_http_serve_files(struct skein_http_exchange *x, void *files_options);
+
+/*
+ * skein_http_serve_precompressed - like skein_http_serve_files, but a client that accepts Brotli or
+ * gzip gets NAME.br or NAME.gz instead, unless that file is older than NAME. The contents are not
+ * compared, so do not use it for a directory in which users choose the names.
+ */
+int skein_http_serve_precompressed(struct skein_http_exchange *x, void *files_options);
 
 struct skein_http_send_file_options {
     /* If this directory is set, the path is relative to it and may be a client's text: a path with
@@ -139,7 +145,7 @@ struct skein_http_send_file_options {
     const char *content_type;  /* NULL: chosen by the path's extension */
     const char *download_name; /* any text; browsers save the file under it. NULL: they show it */
     const char *cache_control; /* NULL: no such header */
-    bool precompressed;        /* look for PATH.br and PATH.gz, as skein_http_serve_files does */
+    bool precompressed;        /* as in skein_http_serve_precompressed */
 };
 
 #define SKEIN_HTTP_SEND_FILE_OPTIONS_INIT SKEIN_ZEROED

@@ -20,6 +20,7 @@
 enum failure_flags {
     FAILURE_UPSTREAM = 1,       /* another service has failed, not this one or its database */
     FAILURE_MAY_HAVE_ACTED = 2, /* so the status must not invite a retry */
+    FAILURE_ANSWER = 4,         /* nothing is out of order: a name is missing, or a value refused */
 };
 
 struct failure {
@@ -48,15 +49,20 @@ failure_of(int rc, unsigned flags, const char *call)
     return rc;
 }
 
+/* failure_of_path - the same for a call on the file @path, for which a missing file is an answer.
+ */
+int failure_of_path(int rc, const char *path);
+
 /* failure_forget - the client has now caused @rc, so drop an earlier record of it. Returns @rc. */
 int failure_forget(int rc);
 
 /* failure_find - the record of @rc, or NULL. It is valid until the fiber records or suspends. */
 const struct failure *failure_find(int rc);
 
-/* failure_mark, failure_since - get the code of the latest failure after a mark, or 0. */
+/* failure_mark, failure_outage_since - get the code of the latest failure after a mark that was no
+ * FAILURE_ANSWER, or 0. */
 uint64_t failure_mark(void);
-int failure_since(uint64_t mark);
+int failure_outage_since(uint64_t mark);
 
 /* failure_pause, failure_resume - record nothing in between, nor ever in the fibers spawned there.
  * A call that gets over failures of its own steps uses these, and then records only its result. */

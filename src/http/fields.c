@@ -86,7 +86,7 @@ static int
 refuse(struct skein_http_exchange *x, int rc)
 {
     x->out.refused = true;
-    return x->front ? rc : failure_of(rc, 0, "a header of an outgoing request");
+    return x->front ? rc : failure_of(rc, FAILURE_ANSWER, "a header of an outgoing request");
 }
 
 #define IS(name, name_bytes, literal) \

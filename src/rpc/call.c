@@ -454,7 +454,7 @@ add_field(struct skein_rpc_call *call, bool trailer, const char *key, const void
     if (rc == 0)
         rc = add(call->x, key, (const char *)entry.data + strlen(key) + 1);
     wire_writer_deinit(&entry);
-    return failure_of(rc, 0, "adding gRPC metadata");
+    return failure_of(rc, FAILURE_ANSWER, "adding gRPC metadata");
 }
 
 int

@@ -146,6 +146,15 @@ skein_rpc_wait_for_ready(struct skein_rpc_call *call, bool wait)
     call->wait_for_ready = wait;
 }
 
+/* A working service gives these statuses when it judges a request or its credentials. */
+static bool
+is_refusal(int code)
+{
+    return code == SKEIN_RPC_UNAUTHENTICATED || code == SKEIN_RPC_PERMISSION_DENIED ||
+           code == SKEIN_RPC_INVALID_ARGUMENT || code == SKEIN_RPC_FAILED_PRECONDITION ||
+           code == SKEIN_RPC_OUT_OF_RANGE;
+}
+
 int
 rpc_blame_back_end(const struct skein_rpc_call *call, int rc)
 {
@@ -158,6 +167,8 @@ rpc_blame_back_end(const struct skein_rpc_call *call, int rc)
     unsigned flags = FAILURE_UPSTREAM;
     if (call->maybe_executed || call->maybe_executed_before)
         flags |= FAILURE_MAY_HAVE_ACTED;
+    if (is_refusal(call->code))
+        flags |= FAILURE_ANSWER;
     if (call->code == RPC_UNDECIDED)
         return failure_of(rc, flags, call->method->path);
     return failure_record(rc, flags, "%s: %s: %s", call->method->path,
@@ -189,7 +200,7 @@ rpc_client_send(struct skein_rpc_call *call, const void *message)
 {
     int rc = rpc_encode(call, message);
     if (rc < 0)
-        return failure_of(rc, 0, "encoding a gRPC request");
+        return failure_of(rc, FAILURE_ANSWER, "encoding a gRPC request");
     call->sent_count++;
     return rpc_blame_back_end(call, rpc_transmit(call, !call->method->client_streams));
 }

@@ -62,10 +62,10 @@ skein_file_load(const char *path, size_t bytes_max, void **out_data, size_t *out
                   "`bytes_max` is too large; pass the largest size that you accept");
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     if (handle < 0)
-        return failure_of(handle, 0, path);
+        return failure_of_path(handle, path);
     int rc = read_whole(handle, bytes_max, out_data, out_bytes);
     skein_close(handle);
-    return failure_of(rc, 0, path);
+    return failure_of_path(rc, path);
 }
 
 static int

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/failure.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -114,6 +115,13 @@ failure_record(int rc, unsigned flags, const char *format, ...)
 }
 
 int
+failure_of_path(int rc, const char *path)
+{
+    bool names_no_file = rc == -ENOENT || rc == -ENOTDIR || rc == -EISDIR || rc == -ENAMETOOLONG;
+    return failure_of(rc, names_no_file ? FAILURE_ANSWER : 0, path);
+}
+
+int
 failure_forget(int rc)
 {
     if (current())
@@ -135,10 +143,13 @@ failure_mark(void)
 }
 
 int
-failure_since(uint64_t mark)
+failure_outage_since(uint64_t mark)
 {
-    const struct entry *newest = current() ? current()->entries : NULL;
-    return newest && newest->number > mark ? newest->failure.code : 0;
+    const struct entry *entry = current() ? current()->entries : NULL;
+    for (; entry && entry->number > mark; entry = entry->next)
+        if (!(entry->failure.flags & FAILURE_ANSWER))
+            return entry->failure.code;
+    return 0;
 }
 
 struct failures *

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/why.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -36,7 +37,7 @@ why_fail(int rc, const char *format, ...)
     va_end(arguments);
     /* What a handler cannot open is the server's failure, unless it merely exists already. */
     if (rc != -SKEIN_EEXIST)
-        failure_record(rc, 0, "%s", why);
+        failure_record(rc, rc == -ENOENT ? FAILURE_ANSWER : 0, "%s", why);
     return rc;
 }
 

@@ -72,7 +72,11 @@ record_failure(const struct skein_db *db)
         return;
     }
     bool may_have_acted = db->partial || (db->busy && db->exposed);
-    failure_record(rc, may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0, "database: %s", db->error.text);
+    unsigned flags = may_have_acted ? FAILURE_MAY_HAVE_ACTED : 0;
+    /* The server has refused a login. A pool, whose login is the program's own, records it anew. */
+    if (strncmp(db->error.state, "28", 2) == 0)
+        flags |= FAILURE_ANSWER;
+    failure_record(rc, flags, "database: %s", db->error.text);
 }
 
 int

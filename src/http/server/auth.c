@@ -44,13 +44,13 @@ credentials_of(const struct skein_http_exchange *x, const char *scheme)
     return rest && rest[0] == ' ' ? rest + strspn(rest, " ") : NULL;
 }
 
-/* If `check` has failed to ask its database since @mark, the credentials may well be right, and 401
- * would make the client discard them. */
+/* If `check` has met an outage since @mark, the credentials may well be right, and 401 would make
+ * the client discard them. */
 static int
 challenge(struct skein_http_exchange *x, const struct skein_http_auth_options *options,
           const char *scheme, const char *suffix, uint64_t mark)
 {
-    int failed = failure_since(mark);
+    int failed = failure_outage_since(mark);
     if (failed < 0)
         return failed;
     const char *realm = options->realm ? options->realm : "restricted";
