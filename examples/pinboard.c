@@ -189,5 +189,7 @@ main(int argc, char **argv)
     options.start = start;
     options.stop = stop;
     setvbuf(stdout, NULL, _IOLBF, 0);
-    return skein_node_main(&options, argc, argv);
+    struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
+    extras.replies_on_all_nodes = true;
+    return skein_node_main_with(&options, &extras, argc, argv);
 }

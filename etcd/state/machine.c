@@ -331,4 +331,5 @@ const struct skein_machine_extras etcd_machine_extras = {
     .is_durable = is_durable,
     .failure = get_failure,
     .digest = save,
+    .replies_on_all_nodes = true,
 };

@@ -177,4 +177,5 @@ const struct skein_machine_extras journal_extras = {.struct_bytes = sizeof journ
                                                     .open_durable = journal_open,
                                                     .persist = journal_persist,
                                                     .position = journal_position,
-                                                    .failure = journal_failure};
+                                                    .failure = journal_failure,
+                                                    .replies_on_all_nodes = true};

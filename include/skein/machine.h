@@ -104,12 +104,17 @@ struct skein_machine_extras {
      * offered each snapshot, with an empty table. If skein_source_peek shows the earlier format,
      * read the snapshot into the table and return 1. Otherwise return 0, or a negative code. */
     int (*convert)(void *table, struct skein_source *source);
+
+    /* If this is set, `apply` gets a `reply` on every node for a write that was forwarded. The
+     * caller then gets that reply even if the leader fails before sending it. Otherwise such a
+     * write ends with -SKEIN_EUNKNOWN. It is applied at most once in both cases. */
+    bool replies_on_all_nodes;
 };
 
 #define SKEIN_MACHINE_EXTRAS_INIT                                                                  \
     {                                                                                              \
         sizeof(struct skein_machine_extras), NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, \
-            0, NULL, NULL, NULL, NULL, NULL                                                        \
+            0, NULL, NULL, NULL, NULL, NULL, false                                                 \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and

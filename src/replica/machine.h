@@ -190,6 +190,9 @@ struct replica_machine_ops {
 
     /* Several snapshot_save may run at a time, so backups and followers need no file. */
     bool saves_overlap;
+    /* apply gets a reply only where a caller waits, or in a session. A write whose reply is lost
+     * with its leader then ends as unknown (replica/outcome.h). */
+    bool replies_only_to_callers;
     const struct replica_resolver_ops *resolver;
     const struct replica_upgrade_ops *upgrade;
     /* Without it, each child of a split begins as a whole copy. It needs `failure`. */

@@ -613,6 +613,7 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
                                 .checks = checks};
     if (extras)
         binding->own = *extras;
+    binding->extras.replies_on_all_nodes = true;
     if (machine->next_timer_ms) {
         binding->extras.next_timer_ms = next_timer_ms;
         binding->extras.timer_command = &timer_command;

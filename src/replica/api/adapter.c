@@ -580,12 +580,13 @@ adapter_is_full(void *machine)
 #define EXTRAS_BYTES_MIN \
     (offsetof(struct skein_machine_extras, timer_command_bytes) + sizeof(size_t))
 #define EXTRAS_BYTES_0_5 offsetof(struct skein_machine_extras, digest_value)
+#define EXTRAS_BYTES_0_6 offsetof(struct skein_machine_extras, replies_on_all_nodes)
 
 static bool
 has_known_size(const struct skein_machine_extras *extras)
 {
     return extras->struct_bytes == EXTRAS_BYTES_MIN || extras->struct_bytes == EXTRAS_BYTES_0_5 ||
-           extras->struct_bytes == sizeof *extras;
+           extras->struct_bytes == EXTRAS_BYTES_0_6 || extras->struct_bytes == sizeof *extras;
 }
 
 struct skein_machine_extras
@@ -644,6 +645,7 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                                 .user = *ops,
                                 .extras = adapter_extras(extras),
                                 .config = config};
+    adapter->ops.replies_only_to_callers = !adapter->extras.replies_on_all_nodes;
     adapter->is_table = table_machine_is(ops, &adapter->extras);
     if (adapter->is_table)
         table_machine_complete(&adapter->user, &adapter->extras);

@@ -123,6 +123,7 @@ static void
 apply_one(struct replica *replica, struct replica_command *command, bool in_session,
           uint32_t ordinal, const struct order_stamp *stamp, struct request *waiter)
 {
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     struct wire_writer *out = &replica->host->reply;
     struct bytes kept = {0}, whole = command->data;
     /* A tool that replays the log records nothing. */
@@ -143,16 +144,16 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         in_session = false;
     }
     if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES) {
-        sessions_compare(replica->sessions, replica->host->options.machine_ops->head_bytes);
-        sessions_set_resolver(replica->sessions, replica->host->options.machine_ops->resolver);
+        sessions_compare(replica->sessions, ops->head_bytes);
+        sessions_set_resolver(replica->sessions, ops->resolver);
     }
     if (in_session)
         rc = sessions_take(replica->sessions, command->data, command->time_ms, &command->data,
                            &kept);
-    command->is_spare = records && !waiter && !in_session;
+    command->is_spare = records && !waiter && !in_session && !ops->replies_only_to_callers;
+    bool builds_reply = waiter || in_session || command->is_spare;
     if (rc == 1)
-        replica->host->options.machine_ops->apply(replica->machine, command,
-                                                  waiter || in_session || records ? out : NULL);
+        ops->apply(replica->machine, command, builds_reply ? out : NULL);
     if (rc == 1 && persist_machine_failed(replica)) {
         out->count = 0;
         return; /* the replica has halted, which ends this request along with all others */
@@ -164,7 +165,9 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
         sessions_keep(replica->sessions, out->data, out->count);
     if (records) {
         const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
-        outcomes_record(replica, *stamp, ordinal, rc >= 0 ? &reply : NULL);
+        /* A write without a reply is recorded too, or an inquiry would have it sent again. */
+        bool has_reply = rc == 1 ? builds_reply : rc == 0;
+        outcomes_record(replica, *stamp, ordinal, has_reply ? &reply : NULL);
     }
     if (waiter && rc == 1)
         request_finish(replica, waiter, 0, out->data, out->count);
