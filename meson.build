@@ -99,7 +99,7 @@ subdir('sim')
 subdir('kv')
 
 # The installed libraries export only skein_*; tools/pack-libraries explains how.
-# Raise soversion in a release that changes the layout of a public struct.
+# The soversion stays, because no release changes the layout of a public struct.
 soversion = '1'
 subdir('packaging/parts')
 archives = custom_target('archives', input: libskein_parts + libskein_sim_parts + testkit_lib,

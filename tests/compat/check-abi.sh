@@ -14,8 +14,9 @@ trap 'rm -rf "$dir"' EXIT
     printf '[suppress_type]\nsource_location_not_regexp = include/skein/\n'
     # struct backend is opaque to programs, but the rule above misses the enum behind it.
     printf '[suppress_type]\nname_regexp = ^backend(_op|_ops|_op_kind)?$\ndrop = yes\n'
-    # This struct begins with its size, so that it can grow at its end.
-    printf '[suppress_type]\nname = skein_machine_extras\nhas_data_member_inserted_at = end\n'
+    # These structs begin with their size, so that they can grow at their end.
+    cat "$PREFIX"/include/skein/*.h | grep -B 1 '^    size_t struct_bytes;' | grep -oP '^struct \K\w+' |
+        xargs printf '[suppress_type]\nname = %s\nhas_data_member_inserted_at = end\n'
 } >"$dir/internal"
 soname() { objdump -p "$1" | awk '$1 == "SONAME" { print $2 }'; }
 # functions LIBRARY: those that it exports. libskein.so.N stands for the parts that it loads.
