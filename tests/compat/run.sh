@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Runs a compatibility check of a build, on free ports. Each release has a folder beside this file.
 #   tests/compat/run.sh BUILD api|data|abi [RELEASE]
+#   tests/compat/run.sh BUILD behaviour RELEASE [--suite long] [TEST...]
 #   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD upgrade-etcd RELEASE [FLAG...]
 #   tests/compat/run.sh BUILD with RELEASE COMMAND...      the release's program is $RELEASED_SKEIN
@@ -15,6 +16,10 @@ api | abi)
     install_from "$1"
     PREFIX=$prefix bash "$here/check-$2.sh" "${@:3}"
     ;;
+behaviour)
+    install_from "$1"
+    PREFIX=$prefix python3 -B "$here/check-behaviour.py" "${@:3}"
+    ;;
 data) bash "$here/check-data.sh" ;;
 upgrade | upgrade-etcd | with)
     released=$("$here/../../tools/build-release" "$3")/bin/skein || exit
@@ -24,5 +29,5 @@ upgrade | upgrade-etcd | with)
         RELEASED_SKEIN=$released "${@:4}"
     fi
     ;;
-*) echo "run.sh: '$2' is not api, data, abi, upgrade, upgrade-etcd or with" >&2 && exit 64 ;;
+*) echo "run.sh: '$2' is not api, data, abi, behaviour, upgrade, upgrade-etcd or with" >&2 && exit 64 ;;
 esac

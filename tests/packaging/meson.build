@@ -65,6 +65,12 @@ foreach name, arguments : {
     depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 600,
     priority: name == 'data' ? 2 : 0)
 endforeach
+# The last release's own tests, with today's libraries. Those of its suite `long` take minutes.
+foreach tier, arguments : {'long': [], 'full': ['--suite', 'long']}
+  test('compat_behaviour_' + tier, bash,
+    args: [files('../compat/run.sh'), build_root, 'behaviour', '0.7.0', arguments],
+    depends: installable, suite: ['program', tier, 'unsanitized'], timeout: 900, priority: 2)
+endforeach
 test('units_prepare', find_program('prepare_test.sh'), suite: 'unsanitized')
 test('units', bash, args: [files('units_test.sh'), skein_exe, build_root / 'packaging'],
   suite: ['program', 'unsanitized'], timeout: 120)
