@@ -41,7 +41,7 @@ foreach kind : ['io_uring', 'epoll', 'kqueue', 'poll']
 endforeach
 
 base_lib = static_library('skein_base',
-  'arena.c', 'audit.c', 'base64.c', 'sha1.c', 'utf8.c', 'bytes.c', 'crc32c.c', 'die.c', 'error.c', 'url.c', 'escape.c', 'hash_slot.c', 'link_window.c', 'mem.c', 'mem_cache.c', 'mutation.c', 'prng.c', 'sometimes.c', 'spare.c', 'usage.c', 'version.c', 'wire.c',
+  'arena.c', 'audit.c', 'base64.c', 'sha1.c', 'utf8.c', 'bytes.c', 'callback.c', 'crc32c.c', 'die.c', 'error.c', 'url.c', 'escape.c', 'hash_slot.c', 'link_window.c', 'mem.c', 'mem_cache.c', 'mutation.c', 'prng.c', 'sometimes.c', 'spare.c', 'usage.c', 'version.c', 'wire.c',
   include_directories: inc)
 base = declare_dependency(link_with: base_lib, include_directories: inc)
 

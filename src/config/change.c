@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Changes at run time: by a caller, and by reading the file again. */
+#include "base/callback.h"
 #include "base/usage.h"
 #include "config/internal.h"
 #include "skein/log.h"
@@ -59,7 +60,7 @@ try_choices(struct skein_config *config, const struct choice *choices)
     }
     config->applying = choices;
     if (config->apply)
-        config->apply(config->owner, settings);
+        CALLBACK(config->apply(config->owner, settings));
     config->applying = NULL;
     text_pool_deinit(&config->applied);
     config->applied = pool;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/callback.h"
 #include "base/usage.h"
 #include "base/utf8.h"
 #include "config/internal.h"
@@ -129,17 +130,17 @@ config_parse_text(const struct skein_option *option, const char *text, void *fie
                   struct text_pool *pool, char out_why[256])
 {
     char ignored[256];
-    if (option->parse(option, text, field, out_why) == 0) {
+    if (CALLBACK(option->parse(option, text, field, out_why)) == 0) {
         if (option->parse == skein_option_list)
             move_items(field, pool);
         return true;
     }
     char *copy = tidy(pool, text);
-    if (option->parse(option, copy, field, out_why) == 0)
+    if (CALLBACK(option->parse(option, copy, field, out_why)) == 0)
         return true;
     for (char *c = copy; *c; c++)
         *c = (char)tolower((unsigned char)*c);
-    return option->parse(option, copy, field, ignored) == 0;
+    return CALLBACK(option->parse(option, copy, field, ignored)) == 0;
 }
 
 static bool
@@ -178,7 +179,7 @@ config_scratch(const struct skein_config *config, struct text_pool *pool)
     settings += -(uintptr_t)settings % 64;
     memset(settings, 0, config->schema.settings_bytes);
     if (config->schema.init)
-        config->schema.init(settings);
+        CALLBACK(config->schema.init(settings));
     return settings;
 }
 
@@ -204,7 +205,7 @@ config_fill(struct skein_config *config, const struct choice *choices, struct te
     }
     config->checked = choices;
     if (config->schema.check && !config->has_bad_flags)
-        config->schema.check(config, settings);
+        CALLBACK(config->schema.check(config, settings));
     config->checked = NULL;
 }
 

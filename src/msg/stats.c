@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "base/usage.h"
 #include "msg/refusal.h"
 #include "skein/metrics.h"
@@ -101,7 +102,7 @@ skein_msg_peers_visit(struct skein_msg_socket *socket,
                                            .tcp_rtt_ns = peer->tcp_rtt_ns,
                                            .tcp_retransmit_count = peer->tcp_retransmit_count,
                                            .routing_id = peer->routing_id};
-        visit(arg, &info);
+        CALLBACK(visit(arg, &info));
     }
 }
 

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 
@@ -89,14 +90,14 @@ skein_health_run(const struct skein_health *health, enum skein_health_probe prob
         char detail[256] = "";
         if (check->probe > probe)
             continue;
-        int status = check->run(check->arg, detail);
+        int status = CALLBACK(check->run(check->arg, detail));
         detail[sizeof(detail) - 1] = '\0';
         struct skein_health_result result = {check->name, check->probe, status,
                                              status < 0 && !detail[0] ? skein_error_text(status)
                                                                       : detail};
         passed = passed && status >= 0;
         if (visit)
-            visit(owner, &result);
+            CALLBACK(visit(owner, &result));
     }
     return passed;
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/callback.h"
 #include "base/usage.h"
 #include "obs/log_thread.h"
 
@@ -237,5 +238,5 @@ skein_log_line(enum skein_log_level level, const char *module, const char *event
     }
     line_end(&line);
     sink->counts.lines[level]++;
-    sink->write(sink->owner, line.text, line.count);
+    CALLBACK(sink->write(sink->owner, line.text, line.count));
 }

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "obs/metric.h"
@@ -93,7 +94,7 @@ load(const struct skein_metric *row, const void *object)
     uint64_t wide = 0;
     uint32_t word = 0;
     if (row->read)
-        return (uint64_t)row->read(object);
+        return (uint64_t)CALLBACK(row->read(object));
     if (row->field_bytes == sizeof(wide)) {
         memcpy(&wide, field, sizeof(wide));
         return wide;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "obs/metric.h"
@@ -75,7 +76,7 @@ metric_flush(struct metric_text *text, bool all)
     if (text->count == 0 || (!all && text->count < PIECE_BYTES))
         return;
     if (text->rc >= 0)
-        text->rc = text->put(text->owner, text->data, text->count);
+        text->rc = CALLBACK(text->put(text->owner, text->data, text->count));
     text->count = 0;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A metrics snapshot series by series, for exporters. */
+#include "base/callback.h"
 #include "base/usage.h"
 #include "obs/metric.h"
 #include "skein/telemetry.h"
@@ -26,7 +27,7 @@ skein_snapshot_visit(const struct skein_snapshot *snapshot,
                 series.count = skein_histogram_count(kept->histogram);
                 series.sum = skein_histogram_sum(kept->histogram);
             }
-            int rc = visit(owner, &series);
+            int rc = CALLBACK(visit(owner, &series));
             if (rc < 0)
                 return rc;
         }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/failure.h"
@@ -148,11 +149,11 @@ rpc_encode(struct skein_rpc_call *call, const void *message)
     const struct skein_rpc_method *method = call->method;
     struct http_buffer *out = &call->out.bytes;
     out->end = 0;
-    int rc =
-        !skein_rpc_buffer_append(&call->out, RPC_PREFIX_BYTES)
-            ? -SKEIN_ENOMEM
-            : method->codec->encode(call->channel ? method->request_type : method->response_type,
-                                    message, &call->out);
+    int rc = !skein_rpc_buffer_append(&call->out, RPC_PREFIX_BYTES)
+                 ? -SKEIN_ENOMEM
+                 : CALLBACK(method->codec->encode(call->channel ? method->request_type
+                                                                : method->response_type,
+                                                  message, &call->out));
     if (rc < 0) {
         out->end = 0;
         return rc;
@@ -313,7 +314,7 @@ void
 rpc_release_message(struct skein_rpc_call *call)
 {
     if (call->message)
-        call->method->codec->release(incoming_type(call), call->message);
+        CALLBACK(call->method->codec->release(incoming_type(call), call->message));
     call->message = NULL;
     call->in.end = 0;
 }
@@ -324,7 +325,8 @@ decode(struct skein_rpc_call *call)
 {
     char why[SKEIN_WHY_BYTES];
     why_begin(why);
-    call->message = call->method->codec->decode(incoming_type(call), call->in.data, call->in.end);
+    call->message =
+        CALLBACK(call->method->codec->decode(incoming_type(call), call->in.data, call->in.end));
     why_begin(NULL);
     if (call->message)
         return 1;

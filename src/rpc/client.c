@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "base/usage.h"
@@ -128,7 +129,7 @@ skein_rpc_open(struct skein_rpc_channel *channel, const struct skein_rpc_method 
     while (call->intercepted_count < options->interceptor_count && call->code == RPC_UNDECIDED) {
         const struct skein_rpc_interceptor *next =
             &options->interceptors[call->intercepted_count++];
-        int code = next->before ? next->before(call, next->arg) : SKEIN_RPC_OK;
+        int code = next->before ? CALLBACK(next->before(call, next->arg)) : SKEIN_RPC_OK;
         if (code != SKEIN_RPC_OK)
             call->code = code > 0 ? code : SKEIN_RPC_UNKNOWN;
     }
@@ -452,7 +453,7 @@ skein_rpc_close(struct skein_rpc_call *call)
         const struct skein_rpc_interceptor *last =
             &call->channel->options.interceptors[--call->intercepted_count];
         if (last->after)
-            last->after(call, call->code, last->arg);
+            CALLBACK(last->after(call, call->code, last->arg));
     }
     rpc_describe_span(call, call->code);
     skein_http_close(call->x);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/sched/internal.h"
@@ -182,7 +183,7 @@ skein_rpc_measure(const struct skein_rpc_method *method, int (*serve)(void *arg)
     USAGE_REQUIRE(serve != NULL, "`serve` is NULL; pass a function");
     struct rpc_method_metrics *metrics = rpc_metrics_begin(RPC_SERVER, method);
     uint64_t begun_ns = skein_now_ns();
-    int code = serve(arg);
+    int code = CALLBACK(serve(arg));
     rpc_metrics_end(metrics, code, skein_now_ns() - begun_ns);
     return code;
 }

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "base/usage.h"
 #include "http/blame.h"
 #include "http/exchange.h"
@@ -95,7 +96,7 @@ run_handler(struct skein_rpc_call *call)
     if (rc == 1)
         rc = rpc_read_end(call, true);
     if (rc == 0)
-        rc = call->route->handler(call, call->message, call->route->arg);
+        rc = CALLBACK(call->route->handler(call, call->message, call->route->arg));
     if (rc == SKEIN_RPC_OK && !method->server_streams && call->sent_count == 0)
         rc = skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "the handler returned OK without a response");
     return rc;
@@ -111,7 +112,7 @@ skein_rpc_next(struct skein_rpc_call *call)
                   "it was called outside an interceptor of a server, or twice; call it once there");
     size_t at = call->next_interceptor++;
     int rc = at < server->interceptor_count
-                 ? server->interceptors[at].run(call, server->interceptors[at].arg)
+                 ? CALLBACK(server->interceptors[at].run(call, server->interceptors[at].arg))
                  : run_handler(call);
     /* A failure of the call itself counts, whatever the handler made of it. */
     if (call->code != RPC_UNDECIDED)

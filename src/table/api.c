@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "core/fiber/running.h"
 #include "core/process/plugin.h"
@@ -413,7 +414,7 @@ run_steps(void *arg, struct store_table *view)
     scratch->guard = &guard;
     for (size_t i = 0; i < steps->count && guard.failure == 0; i++) {
         store_overlay_mark(overlay);
-        steps->step(steps->arg, scratch, i);
+        CALLBACK(steps->step(steps->arg, scratch, i));
         scratch->version++;
         if (guard.failure == -SKEIN_EAGAIN)
             guard.failure = store_overlay_undo(overlay);

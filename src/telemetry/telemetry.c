@@ -2,6 +2,7 @@
 /* The fibers that hand spans and metrics to an exporter. */
 #include <string.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/options.h"
 #include "core/owner.h"
@@ -270,7 +271,7 @@ skein_telemetry_close(struct skein_telemetry *telemetry, uint64_t deadline_ns)
     skein_scope_cancel(&telemetry->scope);
     skein_scope_join(&telemetry->scope);
     if (telemetry->options.exporter.close)
-        telemetry->options.exporter.close(telemetry->options.exporter.arg);
+        CALLBACK(telemetry->options.exporter.close(telemetry->options.exporter.arg));
     skein_shield(false);
     drop_oldest(&telemetry->tracer, telemetry->tracer.count);
     close_metrics(telemetry);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "cluster/failure/detector.h"
@@ -446,7 +447,8 @@ is_misrouted(const struct skein_partitions *node, const struct skein_partition_r
     const void *key = NULL;
     if (!node->handle.adapter.extras.routing_key || !request->write)
         return false;
-    size_t key_bytes = node->options.key_of(request->command, request->command_bytes, &key);
+    size_t key_bytes =
+        CALLBACK(node->options.key_of(request->command, request->command_bytes, &key));
     return key && skein_partition_slot(key, key_bytes) !=
                       skein_partition_slot(request->key, request->key_bytes);
 }
@@ -528,7 +530,7 @@ static void
 visit_reply(void *arg, struct bytes reply)
 {
     const struct visitor *visitor = arg;
-    visitor->visit(visitor->arg, reply.data, reply.count);
+    CALLBACK(visitor->visit(visitor->arg, reply.data, reply.count));
 }
 
 int

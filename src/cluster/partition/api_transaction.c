@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "cluster/partition/internal.h"
@@ -56,7 +57,7 @@ want(struct skein_transaction *transaction, struct bytes command, bool is_exclus
 {
     const struct partition_map *map = transaction->map;
     const void *key = NULL;
-    size_t key_bytes = transaction->options->key_of(command.data, command.count, &key);
+    size_t key_bytes = CALLBACK(transaction->options->key_of(command.data, command.count, &key));
     if (fail(transaction, key ? 0 : -SKEIN_EINVALID) < 0)
         return NULL;
     struct partition_bound at =
@@ -185,7 +186,7 @@ attempt(struct txn *txn, void *arg)
     transaction->first = NULL;
     transaction->writes.count = transaction->bytes = 0;
     transaction->status = 0;
-    transaction->result = transaction->body(transaction, transaction->arg);
+    transaction->result = CALLBACK(transaction->body(transaction, transaction->arg));
     int rc = transaction->status < 0 ? transaction->status : finish(transaction);
     while (transaction->check_count > 0) {
         struct check *check = &transaction->checks[--transaction->check_count];

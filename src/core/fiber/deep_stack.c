@@ -13,6 +13,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/callback.h"
 #include "base/die.h"
 #include "core/sched/internal.h"
 #include "core/sched/sanitizer_visit.h"
@@ -148,7 +149,7 @@ deep_stack_visit(void (*fn)(void *arg), void *arg, const char *if_suspended)
 {
     struct deep_stack *deep = of_thread ? of_thread : open_stack();
     if (deep->fn) {
-        fn(arg);
+        CALLBACK(fn(arg));
         return;
     }
     struct skein_shard *shard = shard_current;

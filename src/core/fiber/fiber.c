@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "core/fiber/trim.h"
 #include "skein/fiber.h"
 
@@ -269,7 +270,7 @@ skein_fibers_visit(void (*visit)(void *arg, const struct skein_fiber_info *info)
             .stack_bytes = fiber->stack->usable_bytes,
             .stack_used_bytes = stack_used_bytes(fiber->stack),
         };
-        visit(arg, &info);
+        CALLBACK(visit(arg, &info));
     }
 }
 

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/bytes.h"
+#include "base/callback.h"
 #include "base/usage.h"
 #include "skein/bytes.h"
 #include "skein/memory.h"
@@ -49,7 +50,7 @@ static void
 drop_wrapper(struct bytes_owned *owned)
 {
     struct wrapper *wrapper = BASE_CONTAINER_OF(owned, struct wrapper, owned);
-    wrapper->drop(owned->context);
+    CALLBACK(wrapper->drop(owned->context));
     skein_free(wrapper);
 }
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "core/housekeeping.h"
 #include "core/sched/internal.h"
 
@@ -19,7 +20,7 @@ fire(struct skein_timer_node *node)
             !__builtin_add_overflow(next_ns, node->deadline_ns, &next_ns))
             timer_arm(&shard_current->timers, node, next_ns, fire);
     }
-    timer->fn(timer->arg);
+    CALLBACK(timer->fn(timer->arg));
 }
 
 void

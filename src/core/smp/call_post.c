@@ -2,6 +2,7 @@
 /* One-way: posts, messages, foreign pointers, and what comes from threads that are no shard. */
 #include <pthread.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "core/smp/call.h"
 #include "core/sched/internal.h"
@@ -121,7 +122,7 @@ static void
 foreign_is_home(struct port_return *node)
 {
     struct skein_foreign *foreign = BASE_CONTAINER_OF(node, struct skein_foreign, node);
-    foreign->drop(foreign->object);
+    CALLBACK(foreign->drop(foreign->object));
     mem_free(foreign);
 }
 

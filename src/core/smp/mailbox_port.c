@@ -3,6 +3,7 @@
 
 #include <unistd.h>
 
+#include "base/callback.h"
 #include "base/have.h"
 #include "base/mem.h"
 #include "core/sched/internal.h"
@@ -197,7 +198,7 @@ take_inbox(struct shard_port *port)
     struct inbox_cell cell;
     uint32_t count = 0;
     for (; count < INBOX_TAKE_COUNT_MAX && inbox_take(&port->inbox, &cell); count++)
-        cell.fn(cell.arg);
+        CALLBACK(cell.fn(cell.arg));
     return count;
 }
 

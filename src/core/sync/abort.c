@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
@@ -29,7 +30,7 @@ skein_abort_request(struct skein_abort *abort_source)
         if (subscription->fiber)
             fiber_cancel(subscription->fiber);
         else
-            subscription->fn(subscription->arg);
+            CALLBACK(subscription->fn(subscription->arg));
     }
     skein_wake_all(&abort_source->q);
 }

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "core/sched/chaos.h"
 #include "core/sync/future.h"
 
@@ -47,7 +48,7 @@ destroy(struct skein_future *future)
     skein_assert(future->complete);
     skein_assert(list_is_empty(&future->waiters.waiters));
     if (future->value && future->drop)
-        future->drop(future->value);
+        CALLBACK(future->drop(future->value));
     for (size_t i = 0; i < future->hook_count; i++) {
         list_remove(&future->sources[i].link);
         skein_future_unref(future->sources[i].source);
@@ -95,7 +96,7 @@ future_settle(struct skein_future *future, int rc, void *value)
                    "the result is malformed; pass 0 and a value, or a negative code and NULL");
     if (future->complete) {
         if (value && future->drop)
-            future->drop(value);
+            CALLBACK(future->drop(value));
         return;
     }
     future->shard->stats.futures_failed += rc < 0;
@@ -189,7 +190,7 @@ skein_future_cancel(struct skein_future *future)
             last = last->cancel_next = skein_future_ref(source);
         }
         if (!next->complete && next->on_cancel)
-            next->on_cancel(next->on_cancel_arg);
+            CALLBACK(next->on_cancel(next->on_cancel_arg));
         if (!next->complete)
             future_settle(next, -SKEIN_ECANCELED, NULL);
         struct skein_future *done = next;

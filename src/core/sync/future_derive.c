@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "base/usage.h"
 #include "core/sync/future.h"
 
@@ -26,7 +27,7 @@ map_source(struct skein_future *future, struct future_hook *hook)
     void *value = NULL;
     int rc = hook->source->rc;
     if (rc == 0)
-        rc = future->fn.map(future->arg, hook->source->value, &value);
+        rc = CALLBACK(future->fn.map(future->arg, hook->source->value, &value));
     future_settle(future, rc < 0 ? rc : 0, rc < 0 ? NULL : value);
 }
 
@@ -51,7 +52,7 @@ recover_source(struct skein_future *future, struct future_hook *hook)
         pass_on(future, hook->source);
         return;
     }
-    rc = future->fn.recover(future->arg, rc, &value);
+    rc = CALLBACK(future->fn.recover(future->arg, rc, &value));
     future_settle(future, rc < 0 ? rc : 0, rc < 0 ? NULL : value);
 }
 
@@ -73,7 +74,7 @@ then_source(struct skein_future *future, struct future_hook *hook)
         pass_on(future, hook->source);
         return;
     }
-    struct skein_future *next = future->fn.then(future->arg, hook->source->value);
+    struct skein_future *next = CALLBACK(future->fn.then(future->arg, hook->source->value));
     if (!next) {
         future_settle(future, 0, NULL);
         return;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "base/usage.h"
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
@@ -26,7 +27,7 @@ skein_once_run(struct skein_once *once, int (*fn)(void *arg), void *arg, uint64_
     if (once->done)
         return 0;
     once->running = true;
-    int rc = fn(arg);
+    int rc = CALLBACK(fn(arg));
     once->done = rc >= 0;
     once->running = !once->done && !list_is_empty(&once->q.waiters);
     if (once->done)

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/sync/future.h"
@@ -39,7 +40,7 @@ skein_promise_on_cancel(struct skein_promise *promise, void (*fn)(void *arg), vo
     promise->future->on_cancel_arg = arg;
     /* Complete without having been completed: it was cancelled. */
     if (fn && promise->future->complete)
-        fn(arg);
+        CALLBACK(fn(arg));
 }
 
 void

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/callback.h"
 #include "core/owner.h"
 #include "http/client/client.h"
 #include "http/h1/h1.h"
@@ -174,7 +175,7 @@ dial_callback(struct http_origin *origin, struct http_lease *lease, uint64_t dea
         return 0;
     }
     skein_stream_close(spare);
-    return options->connect(options->arg, &lease->conn.stream, deadline_ns);
+    return CALLBACK(options->connect(options->arg, &lease->conn.stream, deadline_ns));
 }
 
 static bool

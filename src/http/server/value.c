@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Values that middleware attaches to a request. */
+#include "base/callback.h"
 #include "base/mem.h"
 #include "http/server/server.h"
 
@@ -14,7 +15,7 @@ destroy(struct http_value *entry)
 {
     skein_shield(true);
     if (entry->key->destroy)
-        entry->key->destroy(entry->value);
+        CALLBACK(entry->key->destroy(entry->value));
     skein_shield(false);
     mem_free(entry);
 }

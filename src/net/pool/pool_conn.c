@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/callback.h"
 #include "base/mem.h"
 #include "net/pool/pool_internal.h"
 
@@ -38,9 +39,12 @@ dial(struct skein_pool *pool, struct pool_target *target, int *out_handle,
         return handle;
     *out_handle = handle;
     *out_stream = skein_stream_from_socket(handle);
-    int rc = pool->options.greet ? pool->options.greet(pool->options.arg, handle, deadline_ns) : 0;
+    int rc = pool->options.greet
+                 ? CALLBACK(pool->options.greet(pool->options.arg, handle, deadline_ns))
+                 : 0;
     if (rc >= 0 && pool->options.prepare)
-        rc = pool->options.prepare(pool->options.arg, out_stream, target->id, deadline_ns);
+        rc =
+            CALLBACK(pool->options.prepare(pool->options.arg, out_stream, target->id, deadline_ns));
     return rc;
 }
 
@@ -104,7 +108,7 @@ pool_conn_lives(struct skein_pool *pool, struct pool_conn *conn, bool check)
     if (!check || !pool->options.check)
         return true;
     uint64_t deadline_ns = attempt_deadline(pool, SKEIN_NEVER);
-    return pool->options.check(pool->options.arg, conn->handle, deadline_ns) == 0;
+    return CALLBACK(pool->options.check(pool->options.arg, conn->handle, deadline_ns)) == 0;
 }
 
 void

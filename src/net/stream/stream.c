@@ -5,6 +5,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "base/callback.h"
 #include "base/mem.h"
 #include "core/failure.h"
 #include "core/owner.h"
@@ -28,7 +29,7 @@ skein_stream_read(struct skein_stream *stream, void *data, size_t count, uint64_
 {
     STREAM_CHECK(stream);
     USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
-    ssize_t n = stream->ops->read(stream, data, count, deadline_ns);
+    ssize_t n = CALLBACK(stream->ops->read(stream, data, count, deadline_ns));
     /* Other codes already count as the server's failure, and invite no retry. */
     if (n < 0 && (n == -SKEIN_EEOF || n == -SKEIN_EPROTO || n == -SKEIN_ECLOSED))
         return fail_to_read((int)n);
@@ -54,7 +55,7 @@ skein_stream_write(struct skein_stream *stream, const void *data, size_t count,
 {
     STREAM_CHECK(stream);
     struct iovec iov = {.iov_base = (void *)(uintptr_t)data, .iov_len = count};
-    return stream->ops->writev(stream, &iov, 1, deadline_ns);
+    return CALLBACK(stream->ops->writev(stream, &iov, 1, deadline_ns));
 }
 
 int
@@ -63,14 +64,14 @@ skein_stream_writev(struct skein_stream *stream, struct iovec *iov, int iov_coun
 {
     STREAM_CHECK(stream);
     USAGE_REQUIRE(iov_count >= 0, "`iov_count` is negative; pass the number of buffers");
-    return stream->ops->writev(stream, iov, iov_count, deadline_ns);
+    return CALLBACK(stream->ops->writev(stream, iov, iov_count, deadline_ns));
 }
 
 int
 skein_stream_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
 {
     STREAM_CHECK(stream);
-    return stream->ops->shutdown(stream, deadline_ns);
+    return CALLBACK(stream->ops->shutdown(stream, deadline_ns));
 }
 
 void
@@ -80,7 +81,7 @@ skein_stream_close(struct skein_stream *stream)
         return;
     STREAM_CHECK(stream);
     skein_shield(true);
-    stream->ops->close(stream);
+    CALLBACK(stream->ops->close(stream));
     skein_shield(false);
 }
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/callback.h"
 #include "net/authorities.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
@@ -256,7 +257,7 @@ check_admission(struct tls_session *session, const struct skein_identity *identi
         return tls_session_fail(session, SKEIN_TLS_PIN, "the peer's key (%s) is not pinned",
                                 skein_public_key_format(&pin, text));
     }
-    if (tls->admit && !tls->admit(tls->admit_arg, identity))
+    if (tls->admit && !CALLBACK(tls->admit(tls->admit_arg, identity)))
         return tls_session_fail(session, SKEIN_TLS_NOT_ADMITTED, "the peer (%s) is not admitted",
                                 identity->name);
     return 0;

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "cluster/admin/internal.h"
 #include "skein/memory.h"
 
@@ -113,12 +114,13 @@ deliver(const json_t *event, skein_node_event_fn *on_event, void *arg)
         admin_json_put(&text, data);
         text.data[text.count - 1] = '\0'; /* in place of the line feed */
     }
-    on_event(arg, &(struct skein_node_event){.type = admin_text(event, "type"),
-                                             .node = (uint32_t)admin_integer(event, "node"),
-                                             .time_ms = (uint64_t)admin_integer(event, "time_ms"),
-                                             .message = admin_text(event, "message"),
-                                             .data = text.data ? (const char *)text.data : "{}",
-                                             .cursor = admin_text(event, "cursor")});
+    CALLBACK(on_event(
+        arg, &(struct skein_node_event){.type = admin_text(event, "type"),
+                                        .node = (uint32_t)admin_integer(event, "node"),
+                                        .time_ms = (uint64_t)admin_integer(event, "time_ms"),
+                                        .message = admin_text(event, "message"),
+                                        .data = text.data ? (const char *)text.data : "{}",
+                                        .cursor = admin_text(event, "cursor")}));
     wire_writer_deinit(&text);
 }
 
