@@ -2,10 +2,9 @@
 /* JSON text in which each real number has the fewest digits that preserve its value. */
 #include <float.h>
 #include <jansson.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include "core/json/writer.h"
 #include "http/json.h"
 
 #define REAL_BYTES 40
@@ -18,21 +17,6 @@ struct shortener {
     bool is_in_string;
 };
 
-/* Any DBL_DIG digits survive the round trip through a normal double, and "%g" drops the zeros that
- * follow them, so only subnormal numbers need to try fewer. */
-static int
-fewest_digits(double value)
-{
-    char text[REAL_BYTES];
-    int digits = value > -DBL_MIN && value < DBL_MIN ? 1 : DBL_DIG;
-    for (; digits < DBL_DECIMAL_DIG; digits++) {
-        snprintf(text, sizeof(text), "%.*g", digits, value);
-        if (strtod(text, NULL) == value)
-            break;
-    }
-    return digits;
-}
-
 static int
 put_shortened(const char *data, size_t count, void *arg)
 {
@@ -44,7 +28,7 @@ put_shortened(const char *data, size_t count, void *arg)
     /* Jansson does both conversions, because it is independent of the program's locale. */
     char text[REAL_BYTES];
     json_t *real = json_loadb(data, count, JSON_DECODE_ANY, NULL);
-    size_t flags = JSON_ENCODE_ANY | JSON_REAL_PRECISION(fewest_digits(json_real_value(real)));
+    size_t flags = JSON_ENCODE_ANY | JSON_REAL_PRECISION(json_writer_digits(json_real_value(real)));
     size_t bytes = real ? json_dumpb(real, text, sizeof(text), flags) : 0;
     json_decref(real);
     if (bytes == 0 || bytes >= count || bytes > sizeof(text))

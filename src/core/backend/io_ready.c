@@ -56,7 +56,7 @@ on_wall_ns(struct backend *backend)
 static void
 on_entropy(struct backend *backend, void *data, size_t count)
 {
-    plain_entropy(data, count);
+    entropy_draw(&ready_of(backend)->entropy, data, count);
 }
 
 /* ---- slots ---- */
@@ -468,6 +468,7 @@ ready_deinit(struct ready *ready)
             free_slot(ready, ready->slots[fd]);
     mem_free(ready->slots);
     splice_deinit(&ready->pipes);
+    entropy_deinit(&ready->entropy);
     wakeup_close(&ready->wakeup);
     overflow_unwatch(ready->signal_stack);
     ready->magic = 0;

@@ -4,6 +4,7 @@
 
 #include "core/backend.h"
 #include "core/backend/descriptor.h"
+#include "core/backend/entropy.h"
 #include "core/backend/io_helper.h"
 #include "core/backend/splice.h"
 
@@ -65,6 +66,7 @@ struct ready {
     struct helper_pool helpers;
     struct splice_pipes pipes;
     void *signal_stack;
+    struct entropy entropy;
 };
 
 /* ready_init - **Returns** 0; -errno: the caller frees what is its own. */

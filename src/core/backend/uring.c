@@ -54,7 +54,7 @@ on_wall_ns(struct backend *backend)
 static void
 on_entropy(struct backend *backend, void *data, size_t count)
 {
-    plain_entropy(data, count);
+    entropy_draw(&uring_of(backend)->entropy, data, count);
 }
 
 void
@@ -624,6 +624,7 @@ uring_close(struct backend *backend)
     helper_deinit(&uring->helpers); /* drain may still look for what they finished */
     stream_free_all(uring);
     splice_deinit(&uring->pipes);
+    entropy_deinit(&uring->entropy);
     io_uring_queue_exit(&uring->ring);
     close(uring->event_fd);
     if (uring->host_fd >= 0)

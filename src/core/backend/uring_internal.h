@@ -5,6 +5,7 @@
 #include <liburing.h>
 
 #include "core/backend.h"
+#include "core/backend/entropy.h"
 #include "core/backend/io_helper.h"
 #include "core/backend/io_plain.h"
 #include "core/backend/splice.h"
@@ -188,6 +189,7 @@ struct uring {
     struct splice_pipes pipes;
     void *signal_stack;
     struct skein_list of_handles[URING_HANDLE_LISTS];
+    struct entropy entropy;
 };
 
 static inline struct uring_op *

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "core/rejection.h"
 #include "core/sched/internal.h"
 
 struct entry {
@@ -17,6 +18,7 @@ struct failures {
     struct entry *entries; /* newest first; there is one for each code, which bounds the list */
     uint64_t recorded_count;
     uint64_t reference_count;
+    char rejection[REJECTION_BYTES];
 };
 
 struct failures failures_empty;
@@ -156,4 +158,18 @@ failure_resume(struct failures *paused)
     skein_assert(!current());
     if (paused)
         fiber_self()->failures = paused;
+}
+
+void
+rejection_note(const char *fields)
+{
+    if (current())
+        snprintf(make_writable(&running_fiber()->failures)->rejection, REJECTION_BYTES, "%s",
+                 fields);
+}
+
+const char *
+rejection_find(void)
+{
+    return current() && current()->rejection[0] ? current()->rejection : NULL;
 }

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/smp/call.h"
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "core/failure.h"
+#include "core/rejection.h"
 #include "core/sched/internal.h"
 
 static void
@@ -139,6 +141,7 @@ struct tracked_call {
     int64_t (*fn)(void *arg);
     void *arg;
     struct failure failure;
+    char rejection[REJECTION_BYTES];
 };
 
 static int64_t
@@ -151,6 +154,9 @@ run_tracked(void *arg)
     const struct failure *failure = result < 0 ? failure_find((int)result) : NULL;
     if (failure)
         tracked->failure = *failure;
+    const char *rejection = rejection_find();
+    if (rejection)
+        memcpy(tracked->rejection, rejection, REJECTION_BYTES);
     return result;
 }
 
@@ -172,6 +178,8 @@ run_calls(struct shard_port *port, struct call *calls, unsigned count, uint64_t 
         const struct failure *failure = &tracked[i].failure;
         if (failure->code < 0)
             failure_record((int)calls[i].result, failure->flags, "%s", failure->cause);
+        if (tracked[i].rejection[0])
+            rejection_note(tracked[i].rejection);
     }
     mem_free(tracked);
 }
@@ -239,7 +247,7 @@ skein_map_reduce(int64_t (*map)(void *arg), void *arg,
     int rc = skein_call_all(map, arg, results, deadline_ns);
     int64_t value = initial;
     for (unsigned i = 0; i < count && rc == 0; i++)
-        value = reduce(value, results[i]);
+        value = CALLBACK(reduce(value, results[i]));
     mem_free(results);
     if (rc == 0)
         *out_value = value;

@@ -3,13 +3,16 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "core/fiber/request.h"
 #include "core/owner.h"
+#include "core/rejection.h"
 #include "http/blame.h"
 #include "http/server/server.h"
 #include "http/status.h"
 #include "http/trace.h"
 #include "http/url.h"
+#include "skein/log.h"
 
 int
 skein_http_reply(struct skein_http_exchange *x, int status, const char *content_type,
@@ -46,7 +49,7 @@ skein_http_reply_error(struct skein_http_exchange *x, int status)
     if (x->front && x->front->options->on_error && !x->failing) {
         x->failing = true;
         skein_http_set_status(x, status);
-        return x->front->options->on_error(x, status, x->front->options->arg);
+        return CALLBACK(x->front->options->on_error(x, status, x->front->options->arg));
     }
     snprintf(text, sizeof(text), "%s\n", skein_http_reason(status));
     return skein_http_reply_text(x, status, text);
@@ -139,10 +142,29 @@ set_path(struct skein_http_exchange *x)
     return http_path_decode_for_routing(target, path) ? 0 : 400;
 }
 
+/* The line names the route, because the path may hold the user's values. */
+static __attribute__((cold)) void
+log_rejection(const struct skein_http_exchange *x)
+{
+    char quoted[128];
+    const char *fields = rejection_find(), *route = http_route_pattern(x);
+    if (!fields)
+        return;
+    /* The path of a gRPC call is the name of its method. */
+    if (x->rpc_status)
+        route = x->path;
+    skein_log(
+        SKEIN_LOG_WARN, "db", "statement rejected", "route=%s %s",
+        skein_log_quote(quoted, sizeof(quoted), route ? route : "", route ? strlen(route) : 0),
+        fields);
+}
+
 static void
 run_handler(struct skein_http_exchange *x)
 {
     skein_http_finish(x, x->front->options->handler(x, x->front->options->arg));
+    if (x->status >= 400 || x->blame != HTTP_BLAME_NOBODY)
+        log_rejection(x);
 }
 
 static const char *

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_JSON_H
+#define SKEIN_JSON_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "skein/error.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * A writer of JSON text, which builds no tree of values.
+ *
+ *     struct skein_json json;
+ *     skein_http_begin_json(x, &json);
+ *     skein_json_object(&json, NULL);
+ *     skein_json_text(&json, "name", name);
+ *     skein_json_array(&json, "sizes");
+ *     skein_json_int(&json, NULL, 42);
+ *     skein_json_end(&json);
+ *     skein_json_end(&json);
+ *     return skein_http_end_json(x, 200, &json);
+ *
+ * Each value takes a @key, which is its name within an object and NULL anywhere else. Keys and text
+ * are escaped, and bytes that are not UTF-8 become U+FFFD. Repeated keys are not detected.
+ *
+ * Writing returns nothing. The writer remembers its first failure, such as a misplaced call, and
+ * then gives an error instead of its text, so the text is always valid JSON. Only the functions
+ * that send a reply suspend, and only those for HTTP need a shard. skein/db.h writes a query's rows
+ * in one call.
+ */
+
+struct skein_http_exchange;
+
+#define SKEIN_JSON_DEPTH_MAX 128
+
+/* All fields are internal. Do not copy the struct. */
+struct skein_json {
+    char *data;
+    size_t bytes, capacity;
+    void *(*alloc)(void *owner, size_t bytes); /* NULL: the heap */
+    void *owner;
+    const char *problem;
+    int error;
+    uint32_t depth;
+    uint64_t object_bits[2]; /* whether each open level is an object, the innermost lowest */
+    bool has_value;          /* the innermost level is not empty */
+};
+
+/* skein_json_init - begin a text on the heap, which skein_json_deinit frees. */
+void skein_json_init(struct skein_json *json);
+
+/* skein_json_deinit - free the text, unless it belongs to an exchange. A zeroed @json is valid. */
+void skein_json_deinit(struct skein_json *json);
+
+/*
+ * skein_json_finish - get the text, which ends in a NUL and lives as long as the writer's memory.
+ * @out_bytes and @out_why may be NULL.
+ * **Returns** 0; -SKEIN_ENOMEM; -SKEIN_EINVALID if a key was missing or superfluous, if the text is
+ * not exactly one complete value, if it nests deeper than SKEIN_JSON_DEPTH_MAX, or if
+ * skein_json_raw was given something other than JSON.
+ */
+int skein_json_finish(struct skein_json *json, const char **out_text, size_t *out_bytes,
+                      char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* ---- values ---- */
+
+/* skein_json_object - begin an object, which skein_json_end closes. */
+void skein_json_object(struct skein_json *json, const char *key);
+
+/* skein_json_array - begin an array, which skein_json_end closes. */
+void skein_json_array(struct skein_json *json, const char *key);
+
+/* skein_json_end - close the innermost object or array. */
+void skein_json_end(struct skein_json *json);
+
+/* skein_json_text - write a string, or null if @text is NULL. */
+void skein_json_text(struct skein_json *json, const char *key, const char *text);
+
+/* skein_json_text_bytes - write a string that may contain NUL bytes. */
+void skein_json_text_bytes(struct skein_json *json, const char *key, const char *text,
+                           size_t bytes);
+
+/* skein_json_base64 - write binary data as a string in base64, with padding. */
+void skein_json_base64(struct skein_json *json, const char *key, const void *data, size_t bytes);
+
+/* skein_json_int - write an integer. JavaScript rounds those beyond 2^53. */
+void skein_json_int(struct skein_json *json, const char *key, int64_t value);
+
+/* skein_json_uint - write an unsigned integer. */
+void skein_json_uint(struct skein_json *json, const char *key, uint64_t value);
+
+/* skein_json_real - write a number in the fewest digits that read back as @value. JSON has no NaN
+ * and no infinity, so those become null. */
+void skein_json_real(struct skein_json *json, const char *key, double value);
+
+/* skein_json_bool - write true or false. */
+void skein_json_bool(struct skein_json *json, const char *key, bool value);
+
+/* skein_json_null - write null. */
+void skein_json_null(struct skein_json *json, const char *key);
+
+/* skein_json_raw - write a value that is JSON already. It is checked, and copied as it is. */
+void skein_json_raw(struct skein_json *json, const char *key, const char *text, size_t bytes);
+
+/* ---- HTTP ---- */
+
+/* skein_http_begin_json - begin a text in the memory of @x, which counts against the server's
+ * budget and is freed with the exchange. A handler may return at any point without cleaning up. */
+void skein_http_begin_json(struct skein_http_exchange *x, struct skein_json *json);
+
+/*
+ * skein_http_end_json - send the text of @json as a complete response. If the writer has failed,
+ * nothing is sent, and a handler that returns the error answers 500 and logs the cause.
+ * **Returns** as skein_http_reply and skein_json_finish.
+ */
+int skein_http_end_json(struct skein_http_exchange *x, int status, struct skein_json *json);
+
+/* skein_http_reply_problem - send {"error": @text} as a complete response.
+ * **Returns** as skein_http_reply. */
+int skein_http_reply_problem(struct skein_http_exchange *x, int status, const char *text);
+
+/* skein_http_errors_as_json - a server's `on_error`, which answers as in {"error": "Not Found"}. */
+int skein_http_errors_as_json(struct skein_http_exchange *x, int status, void *unused);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_REJECTION_H
+#define CORE_REJECTION_H
+
+/*
+ * The latest statement of a request that a database has rejected, for the log in case the request
+ * fails. It is kept and shared with the request's failures (core/failure.h), but has no influence
+ * on the status.
+ */
+
+#define REJECTION_BYTES 320
+
+/* rejection_note - keep @fields, the key=value pairs of a log line. Outside a request it does
+ * nothing. */
+void rejection_note(const char *fields);
+
+/* rejection_find - the latest fields, or NULL. They are valid until the fiber suspends. */
+const char *rejection_find(void);
+
+#endif
