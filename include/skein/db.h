@@ -50,6 +50,7 @@ extern "C" {
 
 struct skein_db;
 struct skein_db_pool;
+struct skein_json;
 
 /* ---- values and errors ---- */
 
@@ -122,6 +123,46 @@ struct skein_db_error {
     bool retry_safe;
     char text[512];
 };
+
+/*
+ * skein_db_error_constraint - get the name of the constraint or unique index that the statement has
+ * violated, or "". It is borrowed from @error, and goes with a copy of the struct. SQLite calls a
+ * unique constraint by its columns, as in "users.email", and does not name a foreign key.
+ */
+const char *skein_db_error_constraint(const struct skein_db_error *error);
+
+/* skein_db_error_table - get the table that the error concerns, or "" if the server names none. */
+const char *skein_db_error_table(const struct skein_db_error *error);
+
+/* skein_db_error_column - get the column that the error concerns, or "" if the server names none.
+ */
+const char *skein_db_error_column(const struct skein_db_error *error);
+
+/* ---- PostgreSQL's arrays, which are text in parameters and rows; none of this suspends ---- */
+
+/*
+ * skein_db_array_format - write @items as the text of an array, for skein_db_text_bytes. It writes
+ * at most @capacity bytes, and no NUL. **Returns** the whole length, which may exceed @capacity.
+ */
+size_t skein_db_array_format(const struct skein_db_value *items, size_t count, char *out_text,
+                             size_t capacity);
+
+/* A reader of an array's text. All fields are internal. */
+struct skein_db_array {
+    char *at;
+    size_t depth;
+    bool has_item;
+};
+
+/* skein_db_array_init - begin to read @text, which is changed in place, so copy it from its row. */
+void skein_db_array_init(struct skein_db_array *array, char *text);
+
+/*
+ * skein_db_array_next - get the next item, which is NULL or text within the array's text.
+ * **Returns** 1; 0 after the last; -SKEIN_EFORMAT unless the text is an array of one dimension.
+ */
+int skein_db_array_next(struct skein_db_array *array,
+                        struct skein_db_value *out_item) SKEIN_MUST_CHECK;
 
 /* ---- connections ---- */
 
@@ -350,6 +391,36 @@ int64_t skein_db_pool_query(struct skein_db_pool *pool, const char *sql,
                             skein_db_row_fn *on_row, void *arg, struct skein_db_error *out_error,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+struct skein_db_share_options {
+    size_t struct_bytes;
+    uint32_t conn_count_max; /* of shared connections, in addition to the pool's conn_count_max */
+    /* New statements avoid a connection on which one has been in flight for this long, plus two
+     * round trips. */
+    uint64_t slow_ns;
+};
+
+#define SKEIN_DB_SHARE_OPTIONS_INIT                            \
+    {                                                          \
+        sizeof(struct skein_db_share_options), 4, 10000000ull, \
+    }
+
+/*
+ * skein_db_pool_share - let skein_db_pool_query and the pool's JSON calls send the statements of
+ * many fibers down one PostgreSQL connection, in a pipeline. That suits short statements with small
+ * results, which are buffered. On other databases it changes nothing. @options may be NULL.
+ *
+ * Each statement is still a transaction of its own, but waits for those before it. Only queries,
+ * INSERT, UPDATE, DELETE and MERGE are shared. Other statements, large ones, and those that find
+ * every shared connection slow or full get a connection to themselves.
+ *
+ * At its deadline or a cancellation the call returns at once, and a statement that was sent may
+ * still run. The error is then not retry_safe, and for a write it is -SKEIN_EUNKNOWN.
+ * Does not suspend. **Returns** 0; -SKEIN_EINVALID if @options was not initialized;
+ * -SKEIN_EEXIST if the pool shares already.
+ */
+int skein_db_pool_share(struct skein_db_pool *pool,
+                        const struct skein_db_share_options *options) SKEIN_MUST_CHECK;
+
 /*
  * skein_db_pool_migrate - run skein_db_migrate on a pooled connection, with the cause of an error
  * in @out_why, which may be NULL. **Returns** as that function, or an error of skein_db_acquire.
@@ -373,6 +444,38 @@ struct skein_db_pool_stats {
 /* skein_db_pool_stats_read - get the pool's statistics. Does not suspend. */
 void skein_db_pool_stats_read(const struct skein_db_pool *pool,
                               struct skein_db_pool_stats *out_stats);
+
+/*
+ * ---- rows as JSON ----
+ *
+ * These run one statement, and write its result to @json under @key (skein/json.h). A row becomes
+ * an object whose keys are the names of its columns. Decimals become numbers, timestamps take the
+ * form of RFC 3339, and blobs become base64. PostgreSQL's booleans, json, jsonb and arrays of
+ * built-in types keep their structure. After a failure, @json is as it was before the call.
+ */
+
+/* skein_db_json_rows - write all rows as an array. **Returns** their number. */
+int64_t skein_db_json_rows(struct skein_db *db, struct skein_json *json, const char *key,
+                           const char *sql, const struct skein_db_value *params, size_t param_count,
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_json_row - write the first row. **Returns** 0; -SKEIN_ENOTFOUND if there is none, which
+ * does not fail a transaction, and which a handler can return to answer 404. */
+int skein_db_json_row(struct skein_db *db, struct skein_json *json, const char *key,
+                      const char *sql, const struct skein_db_value *params, size_t param_count,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_pool_json_rows - skein_db_json_rows, run as by skein_db_pool_query. */
+int64_t skein_db_pool_json_rows(struct skein_db_pool *pool, struct skein_json *json,
+                                const char *key, const char *sql,
+                                const struct skein_db_value *params, size_t param_count,
+                                struct skein_db_error *out_error,
+                                uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_pool_json_row - skein_db_json_row, run as by skein_db_pool_query. */
+int skein_db_pool_json_row(struct skein_db_pool *pool, struct skein_json *json, const char *key,
+                           const char *sql, const struct skein_db_value *params, size_t param_count,
+                           struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
  * ---- PostgreSQL's COPY ----

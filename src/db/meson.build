@@ -5,7 +5,7 @@ redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
 
 # skein/db.h always links; a URL of a database that is switched off fails with -EOPNOTSUPP.
 db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
-  'sql/pool_calls.c',
+  'sql/array.c', 'sql/error_names.c', 'sql/json.c', 'sql/pool_calls.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
   'sql/listener.c', 'sql/span.c', 'sql/transaction.c')
 db_args = []
@@ -14,10 +14,12 @@ db_drivers = []
 db_clients = {}
 db_libs = []
 foreach name, driver : {
-    'postgres': ['libpq', ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'values.c']],
+    'postgres': ['libpq',
+      ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'shared_call.c', 'shared_conn.c', 'values.c']],
     'mysql': ['libmariadb',
-      ['connect.c', 'delimiter.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
-    'sqlite': ['sqlite3', ['driver.c']],
+      ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
+        'tls.c', 'values.c']],
+    'sqlite': ['sqlite3', ['driver.c', 'error_names.c']],
   }
   client = libs[driver[0]]
   if client.found()

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 db_test = executable('db_test', 'main.c', 'sql.c', 'sql_failovers.c', 'sql_failures.c',
   'sql_migrations.c', 'sql_pools.c', 'sql_statements.c', 'sql_streams.c', 'sql_verdicts.c',
+  'sql_json.c', 'sql_sharing.c', 'sql_sharing_random.c',
   have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c'] : [],
   c_args: (have_redis ? ['-DHAVE_REDIS'] : []) +
     (get_option('b_sanitize') == 'none' ? [] : ['-DSANITIZED']),
@@ -24,6 +25,6 @@ if have_redis
   endforeach
 endif
 if 'postgres' in db_drivers and jansson.found()
-  test('db/notes', bash, args: [files('notes_test.sh'), example_notes], suite: ['program', 'soak'],
+  test('db/notes', bash, args: [files('notes_test.sh'), example_notes], suite: ['program', 'full'],
     timeout: 300)
 endif

@@ -35,13 +35,13 @@ await pg_isready -q -h 127.0.0.1 -p "$base" -U app
 service=$!
 await answers '\[\]* 200' /notes
 expect '{"id":1,"title":"it'"'"'s","body":null}* 201' /notes --json '{"title": "it'"'"'s"}'
-expect '* 409' /notes --json '{"title": "it'"'"'s", "body": "again"}'
+expect '*title exists* 409' /notes --json '{"title": "it'"'"'s", "body": "again"}'
 expect '* 400' /notes --json '{"title": 7}'
 expect '*"body":"Grüße"}* 201' /notes --json '{"title": "second", "body": "Grüße"}'
 expect '\[{"id":3,*\]* 200' '/notes?after=1'
 expect '{"id":1,* 200' /notes/1 -X DELETE
 expect '* 404' /notes/1
-expect '* 404' /notes/one
+expect '{"error":* 40[04]' /notes/one
 expect '*skein_db_statements_total{*pool="db"* 200' /metrics
 kill -INT "$database" && wait "$database"
 await answers '* 503' /notes

@@ -173,6 +173,9 @@ test_sql(void)
     test_streams();
     test_failures();
     test_pools();
+    test_json();
+    test_sharing();
+    test_sharing_random();
     test_migrations();
     test_verdicts();
     test_failovers();

@@ -70,7 +70,9 @@ db_mysql_fail(struct mariadb *my, unsigned number, const char *state, const char
     db->stale = !db->partial && (number == ER_NEED_REPREPARE || number == ER_UNKNOWN_STMT_HANDLER);
     db->misplaced = number == ER_READ_ONLY_MODE ||
                     (number == ER_OPTION_PREVENTS_STATEMENT && strstr(text, "read-only"));
-    return db_fail_server(db, code, state, (int)number, text);
+    db_fail_server(db, code, state, (int)number, text);
+    db_mysql_set_names(&db->error, number, text);
+    return code;
 }
 
 /* ---- connecting ---- */

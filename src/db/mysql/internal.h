@@ -54,6 +54,10 @@ mariadb_of(struct skein_db *db)
     return BASE_CONTAINER_OF(db, struct mariadb, base);
 }
 
+/* error_names.c */
+/* db_mysql_set_names - add the names that the server's message @text has to @error. */
+void db_mysql_set_names(struct skein_db_error *error, unsigned number, const char *text);
+
 /* connect.c */
 int db_mysql_connect(struct skein_db *db);
 /* db_mysql_fail - record an error of the library or the server. */

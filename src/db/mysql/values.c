@@ -48,6 +48,17 @@ db_mysql_execute_bytes(const struct mariadb_statement *statement,
     return total;
 }
 
+static uint8_t
+form_of(const MYSQL_FIELD *field)
+{
+    if (field->type == MYSQL_TYPE_DATETIME || field->type == MYSQL_TYPE_TIMESTAMP)
+        return DB_FORM_TIME;
+    /* An unsigned BIGINT may arrive as text. */
+    if (field->type == MYSQL_TYPE_NEWDECIMAL || field->type == MYSQL_TYPE_LONGLONG)
+        return DB_FORM_NUMBER;
+    return DB_FORM_PLAIN;
+}
+
 static enum skein_db_type
 type_of(const MYSQL_FIELD *field)
 {
@@ -103,6 +114,7 @@ db_mysql_bind_columns(struct mariadb *my, MYSQL_STMT *stmt)
         struct mariadb_column *column = &my->columns[i];
         MYSQL_BIND *bind = &my->binds[i];
         my->base.names[i] = fields[i].name;
+        my->base.forms[i] = form_of(&fields[i]);
         column->type = type_of(&fields[i]);
         column->is_unsigned = fields[i].flags & UNSIGNED_FLAG;
         column->is_bits = fields[i].type == MYSQL_TYPE_BIT;

@@ -3,6 +3,7 @@
  * COPY from and to the client. A failure of the user's function is an interruption, like a
  * deadline: the server is told to stop, and its verdict is read, so the connection stays usable.
  */
+#include "base/callback.h"
 #include "db/postgres/internal.h"
 #include "skein/shard.h"
 
@@ -39,7 +40,7 @@ send_chunks(struct postgres *pg, const struct db_copy *copy, char *chunk)
     while (rc == 0 && !db->interruption) {
         ssize_t bytes = take_turns(db);
         if (bytes == 0) {
-            bytes = copy->source(copy->arg, chunk, CHUNK_BYTES, db->deadline_ns);
+            bytes = CALLBACK(copy->source(copy->arg, chunk, CHUNK_BYTES, db->deadline_ns));
             db->callback_failed = bytes < 0;
         }
         if (bytes == 0)
@@ -79,7 +80,7 @@ deliver(struct skein_db *db, const struct db_copy *copy, const char *row, size_t
     if (db->interruption)
         return 0;
     if (rc == 0) {
-        rc = copy->sink(copy->arg, row, bytes, db->deadline_ns);
+        rc = CALLBACK(copy->sink(copy->arg, row, bytes, db->deadline_ns));
         db->callback_failed = rc < 0;
     }
     if (rc >= 0)

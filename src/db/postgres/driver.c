@@ -3,16 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "db/number.h"
 #include "db/postgres/internal.h"
 
 #define COPY_ADVICE "COPY with STDIN needs skein_db_copy_in, and with STDOUT skein_db_copy_out"
-
-static struct postgres_statement *
-statement_of(struct db_statement *statement)
-{
-    return BASE_CONTAINER_OF(statement, struct postgres_statement, base);
-}
 
 int
 postgres_lose(struct postgres *pg)
@@ -43,13 +38,19 @@ field(const PGresult *result, int name)
     return text ? text : "";
 }
 
+static struct db_name
+name_of(const PGresult *result, int name)
+{
+    return (struct db_name){field(result, name), strlen(field(result, name))};
+}
+
 /* The server fixes the types of a statement's parameters when it prepares it. After a column has
  * changed its type, values are refused (class 22) or the statement no longer fits (class 42). An
  * error with a context comes from within a function, when the statement has already begun. */
 static void
 note_outdated(struct skein_db *db, const PGresult *result, const char *state)
 {
-    bool reused = db->running && statement_of(db->running)->run_count > 1;
+    bool reused = db->running && postgres_statement_of(db->running)->run_count > 1;
     bool mistyped = strcmp(state, "42804") == 0 || strcmp(state, "42883") == 0;
     bool replanned = strcmp(state, "0A000") == 0 &&
                      strcmp(field(result, PG_DIAG_SOURCE_FUNCTION), "RevalidateCachedQuery") == 0;
@@ -67,14 +68,13 @@ note_deallocation(struct postgres *pg, PGresult *result)
     if (!tag || (strcmp(tag, "DISCARD ALL") != 0 && strcmp(tag, "DEALLOCATE ALL") != 0))
         return;
     list_for_each (link, &pg->base.statements)
-        statement_of(LIST_ENTRY(link, struct db_statement, link))->exists = false;
+        postgres_statement_of(LIST_ENTRY(link, struct db_statement, link))->exists = false;
     db_outdate_statements(&pg->base);
     pg->deallocates.count = 0;
 }
 
-/* **Returns** the error that @result stands for, or 0. */
-static int
-check_result(struct postgres *pg, PGresult *result)
+int
+postgres_check_result(struct postgres *pg, PGresult *result)
 {
     struct skein_db *db = &pg->base;
     ExecStatusType status = PQresultStatus(result);
@@ -107,12 +107,16 @@ check_result(struct postgres *pg, PGresult *result)
     const char *context = field(result, PG_DIAG_CONTEXT);
     if (strncmp(context, "COPY ", 5) == 0)
         snprintf(text + strlen(text), sizeof(text) - strlen(text), " (%s)", context);
-    return db_fail_server(db, code, state, 0, text);
+    db_fail_server(db, code, state, 0, text);
+    db_error_set_names(&db->error, name_of(result, PG_DIAG_TABLE_NAME),
+                       name_of(result, PG_DIAG_COLUMN_NAME),
+                       name_of(result, PG_DIAG_CONSTRAINT_NAME));
+    return code;
 }
 
 /* libpq may take only part of a TLS record, and the socket does not show the rest. */
-static bool
-has_decrypted_input(const struct postgres *pg)
+bool
+postgres_has_decrypted_input(const struct postgres *pg)
 {
     const void *ssl = pg->ssl_pending ? PQsslStruct(pg->conn, "OpenSSL") : NULL;
     return ssl && pg->ssl_pending(ssl) > 0;
@@ -121,7 +125,7 @@ has_decrypted_input(const struct postgres *pg)
 int
 postgres_receive(struct postgres *pg, uint32_t what)
 {
-    int rc = has_decrypted_input(pg) ? 0 : db_wait(&pg->base, what);
+    int rc = postgres_has_decrypted_input(pg) ? 0 : db_wait(&pg->base, what);
     return rc < 0 || PQconsumeInput(pg->conn) ? rc : postgres_lose(pg);
 }
 
@@ -141,7 +145,9 @@ static int
 read_notifications(struct skein_db *db, uint64_t deadline_ns)
 {
     struct postgres *pg = postgres_of(db);
-    int rc = has_decrypted_input(pg) ? 0 : skein_net_wait(db->socket, SKEIN_READABLE, deadline_ns);
+    int rc = postgres_has_decrypted_input(pg)
+                 ? 0
+                 : skein_net_wait(db->socket, SKEIN_READABLE, deadline_ns);
     if (rc < 0)
         return db_fail(db, rc, "%s", skein_error_text(rc));
     rc = PQconsumeInput(pg->conn) ? 0 : postgres_lose(pg);
@@ -164,7 +170,7 @@ next_result(struct postgres *pg, PGresult **out_result)
         if (!PQisBusy(pg->conn))
             break;
         uint32_t what = SKEIN_READABLE | (unsent ? SKEIN_WRITABLE : 0);
-        int rc = has_decrypted_input(pg) ? 0 : db_wait(&pg->base, what);
+        int rc = postgres_has_decrypted_input(pg) ? 0 : db_wait(&pg->base, what);
         if (rc < 0)
             return rc;
         if (!PQconsumeInput(pg->conn) && PQisBusy(pg->conn))
@@ -176,8 +182,8 @@ next_result(struct postgres *pg, PGresult **out_result)
     return 0;
 }
 
-static int64_t
-changed_count(PGresult *result)
+int64_t
+postgres_changed_count(PGresult *result)
 {
     const char *text = PQcmdTuples(result);
     int64_t count;
@@ -196,7 +202,7 @@ drain(struct postgres *pg, int rc)
         if (!result)
             break;
         if (rc == 0)
-            rc = check_result(pg, result);
+            rc = postgres_check_result(pg, result);
         PQclear(result);
     }
     take_notifications(pg);
@@ -216,8 +222,8 @@ postgres_fetch(struct skein_db *db)
         rc = postgres_decode(pg, pg->row, 0);
         return rc < 0 ? drain(pg, rc) : 1;
     }
-    db->changed_count = changed_count(pg->row);
-    return drain(pg, check_result(pg, pg->row));
+    db->changed_count = postgres_changed_count(pg->row);
+    return drain(pg, postgres_check_result(pg, pg->row));
 }
 
 /* Reads a pipeline up to its sync point. @take gets each statement's successful result. */
@@ -239,7 +245,7 @@ read_pipeline(struct postgres *pg, int (*take)(struct postgres *pg, PGresult *re
             continue;
         synced = PQresultStatus(result) == PGRES_PIPELINE_SYNC;
         if (rc == 0)
-            rc = check_result(pg, result);
+            rc = postgres_check_result(pg, result);
         if (rc == 0 && !synced)
             rc = take(pg, result, arg);
         PQclear(result);
@@ -282,7 +288,7 @@ ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
         return rc;
     if (PQntuples(result) == 1 && PQnfields(result) == 1)
         (void)db_parse_int(PQgetvalue(result, 0, 0), (size_t)PQgetlength(result, 0, 0), out_number);
-    rc = check_result(pg, result);
+    rc = postgres_check_result(pg, result);
     PQclear(result);
     return drain(pg, rc);
 }
@@ -352,7 +358,7 @@ postgres_start_copy(struct postgres *pg, const char *sql, ExecStatusType directi
     PGresult *result = NULL;
     int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : postgres_lose(pg);
     if (rc == 0 && PQresultStatus(result) != direction) {
-        rc = drain(pg, check_result(pg, result));
+        rc = drain(pg, postgres_check_result(pg, result));
         if (rc == 0)
             rc = db_fail(&pg->base, -SKEIN_EINVALID,
                          "the COPY has run, but it transferred no data to or from the client");
@@ -396,37 +402,47 @@ script(struct skein_db *db, const char *sql)
     return rc < 0 ? rc : run_script(postgres_of(db), sql);
 }
 
-/* The first result is that of the preparation, and the second is the description. */
-static int
-take_description(struct postgres *pg, PGresult *result, void *arg)
+void
+postgres_describe(struct postgres_statement *statement, const PGresult *result)
 {
-    struct postgres_statement *statement = arg;
     statement->exists = statement->name[0] != 0;
     statement->base.param_count = (size_t)PQnparams(result);
     statement->param_types =
         mem_realloc(statement->param_types, statement->base.param_count * sizeof(Oid));
     for (int i = 0; i < PQnparams(result); i++)
         statement->param_types[i] = PQparamtype(result, i);
+}
+
+/* The first result is that of the preparation, and the second is the description. */
+static int
+take_description(struct postgres *pg, PGresult *result, void *statement)
+{
+    postgres_describe(statement, result);
     return 0;
+}
+
+bool
+postgres_send_prepare(struct postgres *pg, struct postgres_statement *statement)
+{
+    /* Should a pooler go unnoticed, the random prefix keeps other clients' statements apart. */
+    if (!pg->base.shares_sessions)
+        snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
+                 pg->name_prefix, ++pg->prepared_count);
+    return PQsendPrepare(pg->conn, statement->name, statement->base.sql, 0, NULL) &&
+           PQsendDescribePrepared(pg->conn, statement->name);
 }
 
 static int
 prepare(struct skein_db *db, struct db_statement *base)
 {
     struct postgres *pg = postgres_of(db);
-    struct postgres_statement *statement = statement_of(base);
+    struct postgres_statement *statement = postgres_statement_of(base);
     int rc = refuse_streams(db, base->sql);
     if (rc == 0)
         rc = keep_house(pg);
     if (rc < 0)
         return rc;
-    /* Should a pooler go unnoticed, the random prefix keeps other clients' statements apart. */
-    if (!db->shares_sessions)
-        snprintf(statement->name, sizeof(statement->name), "skein_%" PRIx64 "_%" PRIu64,
-                 pg->name_prefix, ++pg->prepared_count);
-    if (!PQenterPipelineMode(pg->conn) ||
-        !PQsendPrepare(pg->conn, statement->name, base->sql, 0, NULL) ||
-        !PQsendDescribePrepared(pg->conn, statement->name))
+    if (!PQenterPipelineMode(pg->conn) || !postgres_send_prepare(pg, statement))
         return postgres_lose(pg);
     return read_pipeline(pg, take_description, statement);
 }
@@ -434,7 +450,7 @@ prepare(struct skein_db *db, struct db_statement *base)
 static void
 unprepare(struct skein_db *db, struct db_statement *base)
 {
-    struct postgres_statement *statement = statement_of(base);
+    struct postgres_statement *statement = postgres_statement_of(base);
     char sql[80];
     int bytes = snprintf(sql, sizeof(sql), "DEALLOCATE %s;", statement->name);
     if (statement->exists)
@@ -446,12 +462,12 @@ static int
 start(struct skein_db *db, struct db_statement *statement, const struct skein_db_value *params)
 {
     struct postgres *pg = postgres_of(db);
-    int rc = postgres_check(pg, statement_of(statement), params);
+    int rc = postgres_check(pg, postgres_statement_of(statement), params);
     if (rc < 0)
         return rc;
-    statement_of(statement)->run_count++;
+    postgres_statement_of(statement)->run_count++;
     note_doomed_commit(pg, statement->sql);
-    if (!postgres_send(pg, statement_of(statement), params))
+    if (!postgres_send(pg, postgres_statement_of(statement), params))
         return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
     return 0;
@@ -470,13 +486,13 @@ take_step(struct postgres *pg, PGresult *result, void *arg)
     struct progress *progress = arg;
     size_t index = progress->index++;
     int row_count = PQntuples(result);
-    progress->steps[index].row_count = row_count ? row_count : changed_count(result);
+    progress->steps[index].row_count = row_count ? row_count : postgres_changed_count(result);
     for (int i = 0; progress->on_row && i < row_count; i++) {
         int rc = postgres_decode(pg, result, i);
         if (rc < 0)
             return rc;
         struct skein_db_row row = {pg->base.column_count, pg->base.values, pg->base.names};
-        progress->on_row(progress->arg, index, &row);
+        CALLBACK(progress->on_row(progress->arg, index, &row));
     }
     return 0;
 }
@@ -488,14 +504,14 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
 {
     struct postgres *pg = postgres_of(db);
     for (size_t i = 0; i < count; i++) {
-        int rc = postgres_check(pg, statement_of(statements[i]), steps[i].params);
+        int rc = postgres_check(pg, postgres_statement_of(statements[i]), steps[i].params);
         if (rc < 0)
             return rc;
     }
     if (!PQenterPipelineMode(pg->conn))
         return postgres_lose(pg);
     for (size_t i = 0; i < count; i++)
-        if (!postgres_send(pg, statement_of(statements[i]), steps[i].params))
+        if (!postgres_send(pg, postgres_statement_of(statements[i]), steps[i].params))
             return postgres_lose(pg);
     struct progress progress = {steps, 0, on_row, arg};
     int rc = read_pipeline(pg, take_step, &progress);
@@ -534,6 +550,9 @@ const struct db_driver db_postgres_driver = {
     .commits_wait = commits_wait,
     .copy = postgres_copy,
     .read_notifications = read_notifications,
+    .share_open = postgres_share_open,
+    .share_run = postgres_share_run,
+    .share_close = postgres_share_close,
     .begin_sql = {"BEGIN", "BEGIN READ ONLY", "BEGIN ISOLATION LEVEL SERIALIZABLE",
                   "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY"},
 };

@@ -32,6 +32,12 @@ postgres_of(struct skein_db *db)
     return BASE_CONTAINER_OF(db, struct postgres, base);
 }
 
+static inline struct postgres_statement *
+postgres_statement_of(struct db_statement *statement)
+{
+    return BASE_CONTAINER_OF(statement, struct postgres_statement, base);
+}
+
 /* The hosts that are left to try, as libpq's lists with commas. Zeroed: those of the URL. */
 struct postgres_hosts {
     char *names, *addresses, *ports;
@@ -58,6 +64,24 @@ int postgres_receive(struct postgres *pg, uint32_t what) SKEIN_MUST_CHECK;
 int postgres_start_copy(struct postgres *pg, const char *sql,
                         ExecStatusType direction) SKEIN_MUST_CHECK;
 int postgres_fetch(struct skein_db *db);
+/* postgres_check_result - record and return the error that @result stands for, or 0. */
+int postgres_check_result(struct postgres *pg, PGresult *result) SKEIN_MUST_CHECK;
+int64_t postgres_changed_count(PGresult *result);
+bool postgres_has_decrypted_input(const struct postgres *pg);
+/* postgres_send_prepare - name @statement, and queue its preparation and its description in
+ * pipeline mode. **Returns** success. */
+bool postgres_send_prepare(struct postgres *pg,
+                           struct postgres_statement *statement) SKEIN_MUST_CHECK;
+/* postgres_describe - take the result of that description. */
+void postgres_describe(struct postgres_statement *statement, const PGresult *result);
+
+/* shared_call.c */
+struct db_sharing *postgres_share_open(struct skein_db_pool *pool,
+                                       const struct skein_db_share_options *options);
+bool postgres_share_run(struct db_sharing *sharing, const struct db_request *request,
+                        int64_t *out_result, struct skein_db_error *out_error,
+                        uint64_t deadline_ns);
+void postgres_share_close(struct db_sharing *sharing);
 
 /* copy.c */
 int postgres_copy(struct skein_db *db, const struct db_copy *copy);
@@ -69,7 +93,8 @@ int postgres_check(struct postgres *pg, const struct postgres_statement *stateme
 /* postgres_send - queue a prepared statement with checked parameters. **Returns** success. */
 bool postgres_send(struct postgres *pg, const struct postgres_statement *statement,
                    const struct skein_db_value *params) SKEIN_MUST_CHECK;
-/* postgres_decode - put row number @row of @result into the connection's values. */
+/* postgres_decode - put row number @row of @result into the connection's values. Row 0 comes
+ * first, and also sets the columns. */
 int postgres_decode(struct postgres *pg, PGresult *result, int row) SKEIN_MUST_CHECK;
 
 #endif

@@ -12,13 +12,17 @@ enum {
     TYPE_INT4 = 23,
     TYPE_TEXT = 25,
     TYPE_OID = 26,
+    TYPE_JSON = 114,
     TYPE_FLOAT4 = 700,
     TYPE_FLOAT8 = 701,
     TYPE_VARCHAR = 1043,
     TYPE_DATE = 1082,
     TYPE_TIME = 1083,
     TYPE_TIMESTAMP = 1114,
+    TYPE_TIMESTAMPTZ = 1184,
+    TYPE_NUMERIC = 1700,
     TYPE_UUID = 2950,
+    TYPE_JSONB = 3802,
 };
 
 #define SCRATCH_BYTES_KEPT ((size_t)64 << 10)
@@ -168,18 +172,76 @@ decode_value(Oid type, char *text, size_t bytes, struct skein_db_value *out_valu
     return 0;
 }
 
+static uint8_t
+form_of(Oid type)
+{
+    switch (type) {
+    case TYPE_BOOL:
+        return DB_FORM_BOOL;
+    case TYPE_NUMERIC:
+        return DB_FORM_NUMBER;
+    case TYPE_JSON:
+    case TYPE_JSONB:
+        return DB_FORM_JSON;
+    case TYPE_TIMESTAMP:
+    case TYPE_TIMESTAMPTZ:
+        return DB_FORM_TIME;
+    case 1000: /* boolean[] */
+        return DB_FORM_ARRAY | DB_FORM_BOOL;
+    case 1005: /* smallint[] */
+    case 1007: /* integer[] */
+    case 1016: /* bigint[] */
+    case 1021: /* real[] */
+    case 1022: /* double precision[] */
+    case 1231: /* numeric[] */
+        return DB_FORM_ARRAY | DB_FORM_NUMBER;
+    case 199:  /* json[] */
+    case 3807: /* jsonb[] */
+        return DB_FORM_ARRAY | DB_FORM_JSON;
+    case 1115: /* timestamp[] */
+    case 1185: /* timestamptz[] */
+        return DB_FORM_ARRAY | DB_FORM_TIME;
+    case 651:  /* cidr[] */
+    case 1003: /* name[] */
+    case 1009: /* text[] */
+    case 1014: /* char[] */
+    case 1015: /* varchar[] */
+    case 1041: /* inet[] */
+    case 1182: /* date[] */
+    case 1183: /* time[] */
+    case 1187: /* interval[] */
+    case 2951: /* uuid[] */
+        return DB_FORM_ARRAY | DB_FORM_PLAIN;
+    default:
+        return DB_FORM_PLAIN;
+    }
+}
+
+static void
+set_columns(struct skein_db *db, const PGresult *result)
+{
+    int count = PQnfields(result);
+    db_set_columns(db, (size_t)count);
+    for (int i = 0; i < count; i++) {
+        db->names[i] = PQfname(result, i);
+        db->forms[i] = form_of(PQftype(result, i));
+    }
+}
+
 int
 postgres_decode(struct postgres *pg, PGresult *result, int row)
 {
     struct skein_db *db = &pg->base;
-    int count = PQnfields(result), rc = 0;
-    db_set_columns(db, (size_t)count);
-    for (int i = 0; i < count && rc == 0; i++) {
-        db->names[i] = PQfname(result, i);
-        db->values[i] = skein_db_null();
-        if (!PQgetisnull(result, row, i))
-            rc = decode_value(PQftype(result, i), PQgetvalue(result, row, i),
-                              (size_t)PQgetlength(result, row, i), &db->values[i]);
+    if (row == 0)
+        set_columns(db, result);
+    int rc = 0;
+    for (int i = 0; i < (int)db->column_count && rc == 0; i++) {
+        size_t bytes = (size_t)PQgetlength(result, row, i);
+        if (bytes == 0 && PQgetisnull(result, row, i))
+            db->values[i] = skein_db_null();
+        else
+            rc =
+                decode_value(PQftype(result, i), PQgetvalue(result, row, i), bytes, &db->values[i]);
     }
     return rc;
 }

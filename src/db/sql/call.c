@@ -67,6 +67,8 @@ record_failure(const struct skein_db *db)
     /* The source or the sink of a COPY has failed, and has answered for that itself. */
     if (rc == db->interruption && db->callback_failed)
         return;
+    if (is_refusal && (db->error.state[0] || db->error.server_code))
+        db_error_note_rejection(&db->error);
     if (is_refusal && rejects_values(db, db->failed ? &db->failure : &db->error)) {
         failure_forget(rc);
         return;
@@ -162,9 +164,8 @@ db_resume(struct skein_db *db, uint64_t deadline_ns)
     db->deadline_ns = skein_deadline_nearest(deadline_ns);
 }
 
-/* A statement that is sent on a connection that the server has closed would end as unknown. */
-static bool
-is_closed_by_server(const struct skein_db *db)
+bool
+db_is_closed_by_server(const struct skein_db *db)
 {
 #ifdef POLLRDHUP
     struct pollfd entry = {.fd = db->socket, .events = POLLRDHUP};
@@ -191,7 +192,7 @@ db_enter(struct skein_db *db, const char *operation, const char *sql, uint64_t d
     db->exposed = db->unconfirmed = false;
     db->partial = db->partial && db->depth > 0;
     int rc = db->broken ? db_lose(db, "open a new one") : db_due(db);
-    if (rc == 0 && db->depth == 0 && is_closed_by_server(db))
+    if (rc == 0 && db->depth == 0 && db_is_closed_by_server(db))
         rc = db_lose(db, "the server closed it while it was idle");
     return rc < 0 ? db_leave(db, rc) : 0;
 }
@@ -234,7 +235,7 @@ static void
 add_to_error(struct skein_db *db, const char *text)
 {
     size_t end = strlen(db->error.text);
-    snprintf(db->error.text + end, sizeof(db->error.text) - end, "; %s", text);
+    snprintf(db->error.text + end, db_error_text_bytes(&db->error) - end, "; %s", text);
 }
 
 static int

@@ -88,8 +88,7 @@ destroy(struct skein_stream *stream)
     db->driver->close(db);
     db_leave(db, 0);
     db_span_end(db, 0); /* of a query whose rows were not all read */
-    mem_free(db->values);
-    mem_free(db->names);
+    db_free_columns(db);
     mem_free(db->kept);
     mem_free(db->url);
     OBJECT_CLOSE(db);
@@ -208,21 +207,37 @@ db_set_columns(struct skein_db *db, size_t count)
     if (count > db->column_capacity) {
         db->values = mem_realloc(db->values, count * sizeof(db->values[0]));
         db->names = mem_realloc(db->names, count * sizeof(db->names[0]));
+        db->forms = memset(mem_realloc(db->forms, count), DB_FORM_PLAIN, count);
         db->column_capacity = count;
     }
     db->column_count = count;
 }
 
+void
+db_free_columns(struct skein_db *db)
+{
+    mem_free(db->values);
+    mem_free(db->names);
+    mem_free(db->forms);
+}
+
 /* ---- the cache ---- */
+
+void
+db_statement_free(struct skein_db *db, struct db_statement *statement)
+{
+    skein_assert(!list_is_linked(&statement->link));
+    db->driver->unprepare(db, statement);
+    mem_free(statement->sql);
+    mem_free(statement);
+}
 
 static void
 forget(struct skein_db *db, struct db_statement *statement)
 {
     list_remove(&statement->link);
     db->statement_count--;
-    db->driver->unprepare(db, statement);
-    mem_free(statement->sql);
-    mem_free(statement);
+    db_statement_free(db, statement);
 }
 
 void
@@ -240,8 +255,8 @@ db_outdate_statements(struct skein_db *db)
         LIST_ENTRY(link, struct db_statement, link)->outdated = true;
 }
 
-int
-db_find_statement(struct skein_db *db, const char *sql, struct db_statement **out_statement)
+struct db_statement *
+db_statement_lookup(struct skein_db *db, const char *sql)
 {
     size_t bytes = strlen(sql);
     list_for_each (link, &db->statements) {
@@ -250,22 +265,45 @@ db_find_statement(struct skein_db *db, const char *sql, struct db_statement **ou
             continue;
         if (statement->outdated) {
             forget(db, statement);
-            break;
+            return NULL;
         }
         list_remove(link);
         list_push_front(&db->statements, link);
+        return statement;
+    }
+    return NULL;
+}
+
+struct db_statement *
+db_statement_create(struct skein_db *db, const char *sql)
+{
+    struct db_statement *statement = mem_zalloc(db->driver->statement_bytes);
+    statement->sql = mem_strdup(sql);
+    statement->sql_bytes = strlen(sql);
+    statement->may_commit[false] = db_text_may_commit(db, sql, false);
+    statement->may_commit[true] = db_text_may_commit(db, sql, true);
+    return statement;
+}
+
+void
+db_statement_cache(struct skein_db *db, struct db_statement *statement)
+{
+    if (db->statement_count == db->options.statement_count_max)
+        forget(db, LIST_ENTRY(db->statements.prev, struct db_statement, link));
+    list_push_front(&db->statements, &statement->link);
+    db->statement_count++;
+}
+
+int
+db_find_statement(struct skein_db *db, const char *sql, struct db_statement **out_statement)
+{
+    struct db_statement *statement = db_statement_lookup(db, sql);
+    if (statement) {
         *out_statement = statement;
         return 0;
     }
-    if (db->statement_count == db->options.statement_count_max)
-        forget(db, LIST_ENTRY(db->statements.prev, struct db_statement, link));
-    struct db_statement *statement = mem_zalloc(db->driver->statement_bytes);
-    statement->sql = mem_strdup(sql);
-    statement->sql_bytes = bytes;
-    statement->may_commit[false] = db_text_may_commit(db, sql, false);
-    statement->may_commit[true] = db_text_may_commit(db, sql, true);
-    list_push_front(&db->statements, &statement->link);
-    db->statement_count++;
+    statement = db_statement_create(db, sql);
+    db_statement_cache(db, statement);
     int rc = db->driver->prepare(db, statement);
     if (rc < 0) {
         forget(db, statement);

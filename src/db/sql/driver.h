@@ -14,6 +14,22 @@
  * library: it waits with db_wait and reports with db_fail.
  */
 
+/* Rows that are already buffered need no wait, so the fiber yields after this many. */
+#define DB_ROWS_PER_TURN 256
+
+struct db_request;
+struct db_sharing;
+
+/* What a column holds, where the type of its values does not tell. JSON output needs this. */
+enum db_form {
+    DB_FORM_PLAIN,
+    DB_FORM_BOOL,
+    DB_FORM_NUMBER,
+    DB_FORM_JSON,
+    DB_FORM_TIME,
+    DB_FORM_ARRAY = 8, /* a flag: an array of one of the above */
+};
+
 /* Drivers allocate this as the first member of a larger struct. */
 struct db_statement {
     struct skein_list link; /* in the cache, most recently used first */
@@ -68,11 +84,19 @@ struct db_driver {
     int (*copy)(struct skein_db *db, const struct db_copy *copy);
     /* Waits for input on an idle connection, and passes what came to db->on_notification. */
     int (*read_notifications)(struct skein_db *db, uint64_t deadline_ns);
+    /* The shared connections of skein_db_pool_share. `share_run` returns false, with nothing done,
+     * if the statement needs a connection to itself. `share_close` waits for its calls. */
+    struct db_sharing *(*share_open)(struct skein_db_pool *pool,
+                                     const struct skein_db_share_options *options);
+    bool (*share_run)(struct db_sharing *sharing, const struct db_request *request,
+                      int64_t *out_result, struct skein_db_error *out_error, uint64_t deadline_ns);
+    void (*share_close)(struct db_sharing *sharing);
     const char *begin_sql[4]; /* by the flags of skein_db_begin */
 };
 
 struct db_counts {
     uint64_t statement_count, error_count, cancel_count, abandoned_count, retry_count;
+    uint64_t shared_count;
 };
 
 /* Drivers allocate this as the first member of a larger struct. */
@@ -112,7 +136,8 @@ struct skein_db {
     size_t column_count, column_capacity;
     struct skein_db_value *values;
     const char **names;
-    char *kept; /* the strings of the row that skein_db_get returned */
+    uint8_t *forms; /* enum db_form; a driver that never sets them has only plain columns */
+    char *kept;     /* the strings of the row that skein_db_get returned */
 
     struct skein_list statements;
     uint32_t statement_count;
@@ -169,12 +194,45 @@ uint64_t db_host_deadline(const struct skein_db *db, int64_t timeout_s, size_t l
 void db_outdate_statements(struct skein_db *db);
 /* db_set_columns - make room for a row of @count columns. */
 void db_set_columns(struct skein_db *db, size_t count);
+void db_free_columns(struct skein_db *db);
+/* db_is_closed_by_server - whether an idle connection has ended. A statement that is sent on such a
+ * connection would end as unknown. */
+bool db_is_closed_by_server(const struct skein_db *db);
+/* db_check_params - refuse parameters that do not fit @statement, or are not initialized. */
+int db_check_params(struct skein_db *db, const struct db_statement *statement,
+                    const struct skein_db_value *params, size_t count) SKEIN_MUST_CHECK;
+
+/* The steps of db_find_statement, for a driver that prepares several statements at a time. */
+/* db_statement_lookup - the cached statement for @sql, or NULL. It drops one that is outdated. */
+struct db_statement *db_statement_lookup(struct skein_db *db, const char *sql);
+/* db_statement_create - a statement that is neither prepared nor cached. */
+struct db_statement *db_statement_create(struct skein_db *db, const char *sql);
+/* db_statement_cache - add @statement to the cache, which may evict another. */
+void db_statement_cache(struct skein_db *db, struct db_statement *statement);
+/* db_statement_free - unprepare and free a statement that is not in the cache. */
+void db_statement_free(struct skein_db *db, struct db_statement *statement);
+
+/* A name within a server's message. Zeroed: none. */
+struct db_name {
+    const char *data;
+    size_t bytes;
+};
+/* db_name_between - what follows the last @before in @text, up to @after. */
+struct db_name db_name_between(const char *text, const char *before, const char *after);
+/* db_error_set_names - add to @error, whose text is set, what skein_db_error_table and its like
+ * get. */
+void db_error_set_names(struct skein_db_error *error, struct db_name table, struct db_name column,
+                        struct db_name constraint);
 
 /* ---- within src/db/sql ---- */
 
 /* db_error_set - fill in @error, which may be NULL. **Returns** @code. */
 int db_error_set(struct skein_db_error *error, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* db_error_text_bytes - how much of error->text the message may use, with its NUL. */
+size_t db_error_text_bytes(const struct skein_db_error *error);
+/* db_error_note_rejection - have @error logged, without its message, if the request fails. */
+void db_error_note_rejection(const struct skein_db_error *error);
 /* db_check_target - find the driver for a trimmed @url, and check @options. */
 int db_check_target(const char *url, const struct db_driver **out_driver,
                     struct skein_db_error *out_error) SKEIN_MUST_CHECK;

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Pools of database connections, on skein_pool. */
+#include "db/sql/pool.h"
+
 #include <poll.h>
 
+#include "base/callback.h"
 #include "base/options.h"
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "core/failure.h"
 #include "core/why.h"
-#include "db/sql/driver.h"
 #include "db/url.h"
 #include "net/pool/pool_internal.h"
 #include "skein/metrics.h"
@@ -15,21 +17,11 @@
 #define ATTEMPT_COUNT_MAX 10
 #define BACKOFF_NS UINT64_C(8000000)
 
-struct skein_db_pool {
-    uint64_t magic; /* base/usage.h */
-    struct skein_pool *pool;
-    char *url, *name, *setup_sql;
-    struct skein_db_options db_options;
-    struct skein_db_error connect_error; /* of the latest attempt that failed */
-    struct db_counts counts;
-    /* It rises when a connection finds its server demoted. The other connections of that
-     * generation probably lead to the same server, so they are closed too. */
-    uint64_t generation;
-};
-
 static const struct skein_metric metric_rows[] = {
     {"skein_db_statements_total", "Statements and scripts sent to the database.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_db_pool, counts.statement_count)},
+    {"skein_db_shared_statements_total", "Statements sent on a shared connection.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct skein_db_pool, counts.shared_count)},
     {"skein_db_errors_total", "Database calls that failed.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_db_pool, counts.error_count)},
     {"skein_db_cancels_total", "Statements interrupted by a deadline or a cancelled fiber.",
@@ -47,15 +39,14 @@ db_of(struct skein_stream *stream)
     return BASE_CONTAINER_OF(stream, struct skein_db, stream);
 }
 
-static int
-open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+int
+db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db, uint64_t deadline_ns)
 {
-    struct skein_db_pool *pool = arg;
     struct skein_db *db;
-    int rc = skein_db_open(&db, pool->url, &pool->db_options, &pool->connect_error, deadline_ns);
+    int rc = skein_db_open(&db, pool->url, &pool->options.db, &pool->connect_error, deadline_ns);
     if (rc < 0)
         return rc;
-    *out_stream = &db->stream;
+    *out_db = db;
     rc = pool->setup_sql ? skein_db_script(db, pool->setup_sql, deadline_ns) : 0;
     if (rc == 0 && db->driver->in_transaction(db))
         rc = db_fail(db, -SKEIN_EINVALID, "it leaves a transaction open, or autocommit off");
@@ -65,6 +56,16 @@ open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_n
     db->pool = pool;
     db->pool_generation = pool->generation;
     return 0;
+}
+
+static int
+open_connection(void *pool, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_db *db = NULL;
+    int rc = db_pool_connect(pool, &db, deadline_ns);
+    if (db)
+        *out_stream = &db->stream;
+    return rc;
 }
 
 /* An idle connection is readable when the server has closed it, or has sent a notice. A ping tells
@@ -115,6 +116,7 @@ start(struct skein_db_pool *pool, const struct skein_db_pool_options *options,
     int rc = db_check_target(pool->url, &driver, out_error);
     if (!driver)
         return rc;
+    pool->driver = driver;
     if (driver->kind == SKEIN_DB_SQLITE &&
         (strstr(pool->url, ":memory:") || strstr(pool->url, "mode=memory")))
         return db_error_set(out_error, -SKEIN_EINVALID,
@@ -160,7 +162,9 @@ skein_db_pool_open(struct skein_db_pool **out_pool, const char *url,
     pool->url = db_url_trim(url ? url : "");
     pool->name = mem_strdup(options->name);
     pool->setup_sql = options->setup_sql ? mem_strdup(options->setup_sql) : NULL;
-    pool->db_options = options->db;
+    pool->options = *options;
+    pool->options.name = pool->name;
+    pool->options.setup_sql = pool->setup_sql;
     int rc = start(pool, options, out_error);
     if (rc < 0) {
         skein_db_pool_close(pool);
@@ -188,6 +192,11 @@ skein_db_pool_close(struct skein_db_pool *pool)
     OBJECT_CHECK_OR_NULL(pool);
     if (!pool)
         return;
+    if (pool->sharing) {
+        OWNER_CHECK(pool->pool->shard);
+        pool->driver->share_close(pool->sharing);
+        pool->sharing = NULL;
+    }
     skein_pool_close(pool->pool);
     skein_metrics_remove(skein_shard_metrics(), pool);
     mem_free(pool->url);
@@ -195,6 +204,24 @@ skein_db_pool_close(struct skein_db_pool *pool)
     mem_free(pool->setup_sql);
     OBJECT_CLOSE(pool);
     mem_free(pool);
+}
+
+int
+skein_db_pool_share(struct skein_db_pool *pool, const struct skein_db_share_options *options)
+{
+    static const struct skein_db_share_options usual = SKEIN_DB_SHARE_OPTIONS_INIT;
+    OBJECT_CHECK(pool);
+    OWNER_CHECK(pool->pool->shard);
+    if (options && options->struct_bytes < sizeof(usual))
+        return -SKEIN_EINVALID;
+    if (pool->sharing)
+        return -SKEIN_EEXIST;
+    struct skein_db_share_options own = options ? *options : usual;
+    OPTION_DEFAULT(conn_count_max);
+    OPTION_DEFAULT(slow_ns);
+    if (pool->driver->share_open)
+        pool->sharing = pool->driver->share_open(pool, &own);
+    return 0;
 }
 
 int
@@ -253,7 +280,7 @@ transact_once(struct skein_db_pool *pool, uint32_t flags, int (*fn)(struct skein
     if (rc == 0) {
         struct skein_deadline limit;
         skein_deadline_push(&limit, deadline_ns);
-        rc = fn(db, arg);
+        rc = CALLBACK(fn(db, arg));
         skein_deadline_pop(&limit);
     }
     if (rc >= 0 && db->depth != 1)

@@ -2,16 +2,14 @@
 /* Statements, rows and batches. */
 #include <errno.h>
 
+#include "base/callback.h"
 #include "core/owner.h"
 #include "db/sql/driver.h"
 #include "skein/shard.h"
 
-/* Rows that are already buffered need no wait, so the fiber yields after this many. */
-#define ROWS_PER_TURN 256
-
-static int
-check_params(struct skein_db *db, const struct db_statement *statement,
-             const struct skein_db_value *params, size_t count)
+int
+db_check_params(struct skein_db *db, const struct db_statement *statement,
+                const struct skein_db_value *params, size_t count)
 {
     if (count != statement->param_count)
         return db_fail(db, -SKEIN_EINVALID, "the statement has %zu parameters, but %zu were given",
@@ -69,20 +67,12 @@ fetch(struct skein_db *db)
     return rc == 0 ? check_success(db) : note_verdict(db, rc);
 }
 
-static bool
-is_query(struct skein_db *db, const char *sql)
-{
-    if (db_text_begins(db, sql, "WITH"))
-        return !db_text_has(db, sql, "INSERT UPDATE DELETE MERGE INTO");
-    return db_text_begins(db, sql, "SELECT VALUES TABLE SHOW");
-}
-
 /* The server has completed @sql, and @cause has kept its rows from the caller. Nothing undoes it,
  * unless it is in a transaction of skein_db_begin, which now fails. */
 static int
 lose_rows(struct skein_db *db, const char *sql, int cause)
 {
-    if (db->depth > 0 || is_query(db, sql))
+    if (db->depth > 0 || db_text_is_query(db, sql))
         return cause;
     return db_fail(db, -SKEIN_EUNKNOWN, "the statement %s, but its rows were lost: %s",
                    db->driver->in_transaction(db) ? "has run in the open transaction"
@@ -96,7 +86,7 @@ static int
 next_row(struct skein_db *db)
 {
     const struct db_statement *statement = db->running;
-    if (db->row_count % ROWS_PER_TURN == ROWS_PER_TURN - 1) {
+    if (db->row_count % DB_ROWS_PER_TURN == DB_ROWS_PER_TURN - 1) {
         skein_yield();
         int due = db_due(db);
         if (due < 0) {
@@ -109,7 +99,7 @@ next_row(struct skein_db *db)
     if (!db->interruption || rc <= 0)
         return rc;
     while ((rc = fetch(db)) > 0)
-        if (db->row_count % ROWS_PER_TURN == 0)
+        if (db->row_count % DB_ROWS_PER_TURN == 0)
             skein_yield();
     return rc < 0 ? rc : lose_rows(db, statement->sql, db->interruption);
 }
@@ -121,7 +111,7 @@ start_once(struct skein_db *db, const char *sql, const struct skein_db_value *pa
     struct db_statement *statement;
     int rc = db_find_statement(db, sql, &statement);
     if (rc == 0)
-        rc = check_params(db, statement, params, count);
+        rc = db_check_params(db, statement, params, count);
     if (rc < 0)
         return rc;
     db->counts->statement_count++;
@@ -393,7 +383,7 @@ prepare_steps(struct skein_db *db, const struct batch *batch, struct db_statemen
         const struct skein_db_step *step = &batch->steps[i];
         int rc = db_find_statement(db, step->sql, &statements[i]);
         if (rc == 0)
-            rc = check_params(db, statements[i], step->params, step->param_count);
+            rc = db_check_params(db, statements[i], step->params, step->param_count);
         if (rc < 0)
             return rc;
         distinct_count += statements[i]->batch_number != db->batch_number;
@@ -432,7 +422,7 @@ run_prepared(struct skein_db *db, const struct batch *batch, struct db_statement
              rc = next_row(db)) {
             struct skein_db_row row = current_row(db);
             if (batch->on_row)
-                batch->on_row(batch->arg, i, &row);
+                CALLBACK(batch->on_row(batch->arg, i, &row));
         }
         step->row_count = affected_count(db);
     }

@@ -170,6 +170,14 @@ db_text_has(struct skein_db *db, const char *text, const char *words)
     return false;
 }
 
+bool
+db_text_is_query(struct skein_db *db, const char *text)
+{
+    if (db_text_begins(db, text, "WITH"))
+        return !db_text_has(db, text, "INSERT UPDATE DELETE MERGE INTO");
+    return db_text_begins(db, text, "SELECT VALUES TABLE SHOW");
+}
+
 /* Most kinds of statement commit implicitly, so it is the others that are listed. */
 static bool
 mysql_may_commit(struct skein_db *db, const char *text, bool inside)

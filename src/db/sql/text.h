@@ -28,6 +28,9 @@ bool db_text_begins(struct skein_db *db, const char *text, const char *words);
 /* db_text_has - whether any word of the first statement is among @words. */
 bool db_text_has(struct skein_db *db, const char *text, const char *words);
 
+/* db_text_is_query - whether @text only reads, unless a function that it calls writes. */
+bool db_text_is_query(struct skein_db *db, const char *text);
+
 /* db_text_may_commit - whether running @text can commit something and then still fail, or commit
  * the open transaction if it runs @inside one. */
 bool db_text_may_commit(struct skein_db *db, const char *text, bool inside);

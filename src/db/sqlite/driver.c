@@ -13,6 +13,7 @@
 #include "core/io/work.h"
 #include "db/number.h"
 #include "db/sql/driver.h"
+#include "db/sqlite/error_names.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
@@ -123,8 +124,10 @@ fail(struct sqlite *lite, int status)
              status == SQLITE_CONSTRAINT_ROWID)
         code = -SKEIN_EEXIST;
     bool own = sqlite3_extended_errcode(lite->conn) == status;
-    return db_fail_server(db, code, NULL, status,
-                          own ? sqlite3_errmsg(lite->conn) : sqlite3_errstr(status));
+    const char *message = own ? sqlite3_errmsg(lite->conn) : sqlite3_errstr(status);
+    db_fail_server(db, code, NULL, status, message);
+    db_sqlite_set_names(&db->error, message);
+    return code;
 }
 
 /* ---- scripts ---- */

@@ -1,0 +1,479 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One shared connection. Its reader fiber waits for input. Its keeper fiber connects, flushes,
+ * pings, cancels and closes.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "base/units.h"
+#include "core/failure.h"
+#include "core/fiber/home_group.h"
+#include "db/postgres/shared.h"
+#include "skein/timer.h"
+
+/* Most abandoned statements end by themselves, and a cancellation costs the whole connection. So it
+ * is sent only after this long, and then repeated at this interval. */
+#define CANCEL_NS (200 * MS_NS)
+#define REOPEN_NS (1000 * MS_NS)
+/* A connection that has been quiet for this long is checked before a statement is sent. */
+#define TRUST_NS MS_NS
+/* The default size of PgBouncer's buffer. */
+#define POOLER_WINDOW_BYTES 4096
+#define CHORE_BYTES 128
+
+struct shared_entry {
+    struct skein_list link; /* in `sent`, until it has ended */
+    struct skein_waitq caller;
+    struct shared_reply reply;
+    uint64_t sent_ns;
+    size_t bytes;
+    bool is_awaited; /* the caller frees it; otherwise the connection does */
+    bool is_answered;
+};
+
+static struct shared_entry *
+first_entry(const struct shared_conn *conn)
+{
+    return list_is_empty(&conn->sent) ? NULL
+                                      : LIST_ENTRY(conn->sent.next, struct shared_entry, link);
+}
+
+static void
+free_entry(struct shared_entry *entry)
+{
+    PQclear(entry->reply.result);
+    mem_free(entry);
+}
+
+static void
+end_entry(struct shared_conn *conn, struct shared_entry *entry)
+{
+    list_remove(&entry->link);
+    skein_assert(conn->sent_bytes >= entry->bytes);
+    conn->sent_bytes -= entry->bytes;
+    if (!entry->is_awaited) {
+        free_entry(entry);
+        return;
+    }
+    skein_assert(conn->awaited_count > 0);
+    conn->awaited_count--;
+    skein_wake_one(&entry->caller);
+}
+
+/* Gives the connection up. @why: NULL for libpq's message. */
+static void
+lose(struct shared_conn *conn, const char *why)
+{
+    if (conn->state == SHARED_CLOSED)
+        return;
+    conn->state = SHARED_CLOSED;
+    db_break(&conn->pg->base);
+    /* db_lose would also blame the request that happens to run, which may yet succeed. */
+    db_error_set(&conn->pg->base.error, -SKEIN_ECLOSED, "the connection was lost: %s",
+                 why ? why : PQerrorMessage(conn->pg->conn));
+    while (!list_is_empty(&conn->sent))
+        end_entry(conn, first_entry(conn));
+    skein_assert(conn->awaited_count == 0 && conn->sent_bytes == 0);
+    skein_wake_one(&conn->keeper);
+}
+
+/* ---- receiving ---- */
+
+static void
+take_sync(struct shared_conn *conn, struct shared_entry *entry)
+{
+    if (!entry->reply.result) {
+        lose(conn, "the server has skipped a statement");
+        return;
+    }
+    conn->answered_ns = skein_coarse_now_ns();
+    if (conn->answered_ns > entry->sent_ns &&
+        conn->answered_ns - entry->sent_ns < conn->round_trip_ns)
+        conn->round_trip_ns = conn->answered_ns - entry->sent_ns;
+    entry->is_answered = true;
+    entry->reply.is_unconfirmed = conn->pg->base.unconfirmed;
+    conn->pg->base.unconfirmed = false;
+    end_entry(conn, entry);
+}
+
+static void
+take_result(struct shared_conn *conn, struct shared_entry *entry, PGresult *result)
+{
+    PGresult **kept = &entry->reply.result;
+    if (PQresultStatus(result) == PGRES_PIPELINE_SYNC) {
+        PQclear(result);
+        take_sync(conn, entry);
+    } else if (*kept && PQresultStatus(*kept) == PGRES_FATAL_ERROR) {
+        PQclear(result);
+    } else {
+        PQclear(*kept);
+        *kept = result;
+    }
+}
+
+/* Hands out the results that libpq has read. It also reads when a write would block, so this must
+ * follow every write. */
+static void
+collect(struct shared_conn *conn)
+{
+    PGconn *libpq = conn->pg->conn;
+    while (postgres_has_decrypted_input(conn->pg) && PQconsumeInput(libpq))
+        continue;
+    /* PQisBusy parses the input, and so also disposes of what arrives on an idle connection. */
+    for (bool was_null = false; !PQisBusy(libpq) && !list_is_empty(&conn->sent);) {
+        if (PQstatus(libpq) == CONNECTION_BAD)
+            break;
+        PGresult *result = PQgetResult(libpq);
+        if (result)
+            take_result(conn, first_entry(conn), result);
+        else if (was_null) /* One NULL separates two statements. */
+            lose(conn, "libpq expects no result for a statement that was sent");
+        was_null = !result;
+    }
+    if (PQstatus(libpq) == CONNECTION_BAD)
+        lose(conn, NULL);
+    if (conn->awaited_count == 0 && (conn->state != SHARED_OPEN || !list_is_empty(&conn->sent)))
+        skein_wake_one(&conn->keeper);
+}
+
+static void
+run_reader(void *arg)
+{
+    struct shared_conn *conn = arg;
+    while (conn->state != SHARED_CLOSED) {
+        int rc = skein_net_wait(conn->socket, SKEIN_READABLE, SKEIN_NEVER);
+        if (rc < 0)
+            lose(conn, skein_error_text(rc));
+        else if (conn->state != SHARED_CLOSED && PQconsumeInput(conn->pg->conn))
+            collect(conn);
+        else
+            lose(conn, NULL);
+    }
+}
+
+/* ---- sending ---- */
+
+static void
+set_cork(struct shared_conn *conn, bool on)
+{
+#ifdef TCP_CORK
+    int value = on;
+    (void)setsockopt(conn->socket, IPPROTO_TCP, TCP_CORK, &value, sizeof(value));
+#endif
+    conn->is_corked = on;
+}
+
+/* Sends the Sync. libpq writes at each one, and every packet costs both sides more than a short
+ * statement does. So while the server has other work, the socket is corked until the keeper runs,
+ * which is after the fibers that are ready now. */
+static void
+submit(struct shared_conn *conn, struct shared_entry *entry, bool is_queued)
+{
+    skein_assert(conn->state == SHARED_OPEN && conn->give_up_ns == 0);
+    if (conn->can_cork && !conn->is_corked && !list_is_empty(&conn->sent))
+        set_cork(conn, true);
+    entry->sent_ns = skein_coarse_now_ns();
+    list_push_back(&conn->sent, &entry->link);
+    conn->sent_bytes += entry->bytes;
+    conn->awaited_count += entry->is_awaited;
+    int unsent = is_queued && PQpipelineSync(conn->pg->conn) ? PQflush(conn->pg->conn) : -1;
+    if (unsent < 0) {
+        lose(conn, NULL);
+        return;
+    }
+    if (unsent || conn->is_corked)
+        skein_wake_one(&conn->keeper);
+    collect(conn);
+}
+
+int
+shared_conn_exchange(struct shared_conn *conn, bool is_queued, size_t bytes,
+                     struct shared_reply *out_reply, uint64_t deadline_ns)
+{
+    skein_assert(conn->holder_count > 0);
+    struct shared_entry *entry = mem_alloc(sizeof(*entry));
+    *entry = (struct shared_entry){.bytes = bytes, .is_awaited = true};
+    skein_waitq_init(&entry->caller);
+    conn->used_ns = skein_coarse_now_ns();
+    submit(conn, entry, is_queued);
+    int rc = 0;
+    while (rc == 0 && list_is_linked(&entry->link))
+        rc = skein_wait(&entry->caller, deadline_ns);
+    if (list_is_linked(&entry->link)) {
+        entry->is_awaited = false;
+        conn->awaited_count--;
+        skein_wake_one(&conn->keeper);
+        return rc;
+    }
+    if (!entry->is_answered) {
+        free_entry(entry);
+        return -SKEIN_ECLOSED;
+    }
+    *out_reply = entry->reply;
+    mem_free(entry);
+    return 0;
+}
+
+/* Sends a statement of our own, whose result does not matter. */
+static void
+send_chore(struct shared_conn *conn, const char *sql)
+{
+    struct shared_entry *entry = mem_zalloc(sizeof(*entry));
+    entry->bytes = CHORE_BYTES;
+    submit(conn, entry, PQsendQueryParams(conn->pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0));
+}
+
+/* The server runs them after the statements that are in flight, which may use those names. */
+static void
+send_deallocates(struct shared_conn *conn)
+{
+    struct wire_writer *script = &conn->pg->deallocates;
+    if (script->count == 0)
+        return;
+    wire_put_u8(script, 0);
+    char *rest = (char *)script->data;
+    while (*rest && conn->state == SHARED_OPEN)
+        send_chore(conn, strsep(&rest, ";"));
+    wire_writer_deinit(script);
+}
+
+void
+shared_conn_forget(struct shared_conn *conn, struct db_statement *statement)
+{
+    db_statement_free(&conn->pg->base, statement);
+    skein_wake_one(&conn->keeper);
+}
+
+/* ---- admission ---- */
+
+static bool
+is_long_ago(const struct shared_conn *conn, uint64_t since_ns, uint64_t now_ns)
+{
+    uint64_t due_ns = since_ns + 2 * conn->round_trip_ns;
+    return now_ns > due_ns && now_ns - due_ns >= conn->sharing->options.slow_ns;
+}
+
+void
+shared_conn_drain(struct shared_conn *conn)
+{
+    if (conn->state != SHARED_OPEN)
+        return;
+    conn->state = SHARED_DRAINING;
+    skein_wake_one(&conn->keeper);
+}
+
+enum shared_load
+shared_conn_load(struct shared_conn *conn, size_t bytes)
+{
+    if (conn->state == SHARED_OPEN &&
+        conn->pg->base.pool_generation != conn->sharing->pool->generation)
+        shared_conn_drain(conn);
+    if (conn->state != SHARED_OPEN || conn->sent_bytes + bytes > conn->window_bytes)
+        return SHARED_BLOCKED;
+    uint64_t now_ns = skein_coarse_now_ns();
+    const struct shared_entry *oldest = first_entry(conn);
+    if (oldest && is_long_ago(conn, oldest->sent_ns, now_ns))
+        return is_long_ago(conn, conn->answered_ns, now_ns) ? SHARED_BLOCKED : SHARED_BUSY;
+    /* The reader may not have had its turn since the server closed the connection. */
+    if (!oldest && now_ns > conn->answered_ns + TRUST_NS &&
+        db_is_closed_by_server(&conn->pg->base)) {
+        lose(conn, "the server closed it while it was idle");
+        return SHARED_BLOCKED;
+    }
+    return SHARED_FREE;
+}
+
+void
+shared_conn_hold(struct shared_conn *conn)
+{
+    conn->holder_count++;
+}
+
+void
+shared_conn_release(struct shared_conn *conn)
+{
+    skein_assert(conn->holder_count > 0);
+    conn->holder_count--;
+    if (conn->state == SHARED_CLOSED || conn->pg->deallocates.count > 0)
+        skein_wake_one(&conn->keeper);
+}
+
+/* ---- the keeper ---- */
+
+/* Only statements that nobody awaits are in flight. **Returns** when to look again. */
+static uint64_t
+cancel_abandoned(struct shared_conn *conn)
+{
+    struct skein_db *db = &conn->pg->base;
+    skein_assert(conn->awaited_count == 0);
+    uint64_t cancel_ns = first_entry(conn)->sent_ns + 2 * conn->round_trip_ns + CANCEL_NS;
+    if (skein_now_ns() < cancel_ns)
+        return cancel_ns;
+    shared_conn_drain(conn);
+    if (conn->give_up_ns == 0)
+        conn->give_up_ns = skein_deadline_in(db->options.cleanup_ns);
+    db->deadline_ns = conn->give_up_ns;
+    if (db_due(db) < 0 || postgres_cancel(db) < 0)
+        lose(conn, "the server did not confirm a cancellation within cleanup_ns");
+    return skein_deadline_in(CANCEL_NS);
+}
+
+/* Applies the pool's limits of time. **Returns** when to look again. */
+static uint64_t
+check_age(struct shared_conn *conn)
+{
+    const struct skein_db_pool_options *limits = &conn->sharing->pool->options;
+    uint64_t now_ns = skein_coarse_now_ns();
+    bool is_idle = list_is_empty(&conn->sent);
+    if (now_ns - conn->opened_ns >= limits->lifetime_ns_max ||
+        (is_idle && now_ns - conn->used_ns >= limits->idle_ns_max))
+        shared_conn_drain(conn);
+    if (conn->state == SHARED_OPEN && is_idle && now_ns - conn->answered_ns >= limits->check_ns)
+        send_chore(conn, "SELECT 1");
+    uint64_t delay_ns =
+        limits->check_ns < limits->idle_ns_max ? limits->check_ns : limits->idle_ns_max;
+    return skein_deadline_in(delay_ns);
+}
+
+static bool
+is_finished(const struct shared_conn *conn)
+{
+    return conn->state == SHARED_CLOSED ||
+           (conn->state == SHARED_DRAINING && list_is_empty(&conn->sent));
+}
+
+/* Does what is due, and waits for more. Wake-ups are not remembered, so the last tests before the
+ * wait follow the only other step that suspends. */
+static void
+keep_once(struct shared_conn *conn)
+{
+    uint64_t until_ns = check_age(conn);
+    send_deallocates(conn);
+    if (conn->is_corked)
+        set_cork(conn, false);
+    int unsent = conn->state == SHARED_CLOSED ? 0 : PQflush(conn->pg->conn);
+    if (unsent < 0)
+        lose(conn, NULL);
+    if (conn->state != SHARED_CLOSED)
+        collect(conn);
+    if (conn->awaited_count == 0 && !list_is_empty(&conn->sent))
+        until_ns = cancel_abandoned(conn);
+    if (is_finished(conn))
+        return;
+    if (unsent)
+        (void)!skein_net_wait(conn->socket, SKEIN_WRITABLE, skein_deadline_in(CANCEL_NS));
+    else
+        (void)!skein_wait(&conn->keeper, until_ns);
+}
+
+static void
+serve(struct shared_conn *conn)
+{
+    struct skein_scope reader;
+    skein_scope_init(&reader);
+    int rc = skein_spawn(&reader, "db reader", run_reader, conn, SKEIN_STACK_SMALL);
+    if (rc < 0)
+        lose(conn, skein_error_text(rc));
+    while (!is_finished(conn))
+        keep_once(conn);
+    skein_assert(list_is_empty(&conn->sent));
+    conn->state = SHARED_CLOSED;
+    skein_scope_cancel(&reader);
+    skein_scope_join(&reader);
+    while (conn->holder_count > 0)
+        (void)!skein_wait(&conn->keeper, SKEIN_NEVER);
+}
+
+/* A pooler gives the session to another client when every Sync that it has seen is answered, even
+ * if it has forwarded the first half of a further statement. It cannot see half a statement as long
+ * as all that is in flight fits one packet and its buffer. */
+static size_t
+window_bytes_of(const struct shared_conn *conn, size_t packet_bytes)
+{
+    if (!conn->pg->base.shares_sessions)
+        return SHARED_WINDOW_BYTES;
+    return packet_bytes > 0 && packet_bytes < POOLER_WINDOW_BYTES ? packet_bytes
+                                                                  : POOLER_WINDOW_BYTES;
+}
+
+static int
+enter_pipeline(struct shared_conn *conn, uint64_t deadline_ns)
+{
+    struct skein_db *db = &conn->pg->base;
+    uint64_t begun_ns = skein_now_ns();
+    /* The first statement also finds out whether there is a pooler. */
+    db_resume(db, deadline_ns);
+    int rc = db->driver->script(db, "SELECT 1");
+    db_leave(db, 0);
+    if (rc < 0 || db->broken || !conn->pg->probed || !PQenterPipelineMode(conn->pg->conn))
+        return -SKEIN_ECLOSED;
+    conn->round_trip_ns = skein_now_ns() - begun_ns;
+    conn->socket = fcntl(db->socket, F_DUPFD_CLOEXEC, 0);
+    if (conn->socket < 0)
+        return -errno;
+    db->socket = conn->socket;
+    int packet_bytes = 0;
+    conn->can_cork = getsockopt(conn->socket, IPPROTO_TCP, TCP_MAXSEG, &packet_bytes,
+                                &(socklen_t){sizeof(packet_bytes)}) == 0;
+    conn->window_bytes = window_bytes_of(conn, (size_t)packet_bytes);
+    conn->opened_ns = conn->used_ns = conn->answered_ns = skein_coarse_now_ns();
+    return 0;
+}
+
+static void
+run_keeper(void *arg)
+{
+    struct shared_conn *conn = arg;
+    struct db_sharing *sharing = conn->sharing;
+    struct skein_db *db = NULL;
+    uint64_t deadline_ns = skein_deadline_in(sharing->pool->options.connect_ns_max);
+    int rc = db_pool_connect(sharing->pool, &db, deadline_ns);
+    if (rc == 0) {
+        conn->pg = postgres_of(db);
+        rc = enter_pipeline(conn, deadline_ns);
+    }
+    /* Closing the pool cancels an attempt to connect, but lets an open connection drain. */
+    bool is_wanted = rc == 0 && !skein_cancelled();
+    skein_shield(true);
+    conn->state = is_wanted ? SHARED_OPEN : SHARED_CLOSED;
+    skein_wake_all(&sharing->opened);
+    if (is_wanted)
+        serve(conn);
+    else
+        sharing->reopen_ns = skein_deadline_in(REOPEN_NS);
+    list_remove(&conn->link);
+    sharing->conn_count--;
+    if (db)
+        skein_stream_close(&db->stream);
+    if (conn->socket >= 0)
+        close(conn->socket);
+    mem_free(conn);
+    skein_shield(false);
+}
+
+int
+shared_conn_open(struct db_sharing *sharing)
+{
+    struct shared_conn *conn = mem_zalloc(sizeof(*conn));
+    conn->sharing = sharing;
+    conn->socket = -1;
+    list_init(&conn->sent);
+    skein_waitq_init(&conn->keeper);
+    /* The keeper outlives the request that happens to need it first. */
+    struct failures *paused = failure_pause();
+    int rc = skein_spawn_in(fiber_home_group(sharing->group), &sharing->keepers, "db keeper",
+                            run_keeper, conn, SKEIN_STACK_SMALL);
+    failure_resume(paused);
+    if (rc < 0) {
+        mem_free(conn);
+        return rc;
+    }
+    list_push_back(&sharing->conns, &conn->link);
+    sharing->conn_count++;
+    return 0;
+}

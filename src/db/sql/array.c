@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The text form of PostgreSQL's arrays, such as {1,NULL,"a \"b\""}. */
+#include "db/sql/array.h"
+
+#include "base/usage.h"
+#include "db/number.h"
+
+/* ---- writing ---- */
+
+struct output {
+    char *data;
+    size_t capacity, bytes; /* `bytes` also counts what did not fit */
+};
+
+static void
+put(struct output *out, char byte)
+{
+    if (out->bytes < out->capacity)
+        out->data[out->bytes] = byte;
+    out->bytes++;
+}
+
+static void
+put_all(struct output *out, const char *text)
+{
+    for (; *text; text++)
+        put(out, *text);
+}
+
+static void
+put_item(struct output *out, const struct skein_db_value *item)
+{
+    static const char digits[] = "0123456789abcdef";
+    char number[DB_NUMBER_BYTES] = "NULL";
+    if (item->type == SKEIN_DB_INT)
+        db_format_int(number, item->integer);
+    if (item->type == SKEIN_DB_REAL)
+        db_format_real(number, item->real);
+    if (item->type != SKEIN_DB_TEXT && item->type != SKEIN_DB_BLOB) {
+        put_all(out, number);
+        return;
+    }
+    put_all(out, item->type == SKEIN_DB_BLOB ? "\"\\\\x" : "\"");
+    for (size_t i = 0; i < item->bytes; i++) {
+        char byte = item->data[i];
+        if (item->type == SKEIN_DB_BLOB) {
+            put(out, digits[(uint8_t)byte >> 4]);
+            put(out, digits[(uint8_t)byte & 15]);
+            continue;
+        }
+        if (byte == '"' || byte == '\\')
+            put(out, '\\');
+        put(out, byte);
+    }
+    put(out, '"');
+}
+
+size_t
+skein_db_array_format(const struct skein_db_value *items, size_t count, char *out_text,
+                      size_t capacity)
+{
+    struct output out = {.capacity = capacity};
+    out.data = out_text;
+    put(&out, '{');
+    for (size_t i = 0; i < count; i++) {
+        if (i > 0)
+            put(&out, ',');
+        put_item(&out, &items[i]);
+    }
+    put(&out, '}');
+    return out.bytes;
+}
+
+/* ---- reading ---- */
+
+void
+skein_db_array_init(struct skein_db_array *array, char *text)
+{
+    USAGE_NOT_NULL(array);
+    /* Bounds come first if an index does not begin at 1, as in [0:1]={7,8}. */
+    char *bounds_end = text[0] == '[' ? strchr(text, '=') : NULL;
+    *array = (struct skein_db_array){.at = bounds_end ? bounds_end + 1 : text};
+}
+
+/* An item is moved back by one byte, over the brace or comma before it. That leaves room for its
+ * NUL, and keeps the character after it. */
+static enum db_array_token
+read_item(struct skein_db_array *array, struct skein_db_value *out_item)
+{
+    char *at = array->at, *begin = at - 1, *end = begin;
+    bool is_quoted = *at == '"';
+    for (at += is_quoted; is_quoted ? *at != '"' : *at != ',' && *at != '}'; at++) {
+        at += *at == '\\';
+        if (!*at)
+            return DB_ARRAY_BAD;
+        *end++ = *at;
+    }
+    *end = 0;
+    array->at = at + is_quoted;
+    bool is_null = !is_quoted && strcmp(begin, "NULL") == 0;
+    *out_item = is_null ? skein_db_null() : skein_db_text_bytes(begin, (size_t)(end - begin));
+    return is_quoted || end > begin ? DB_ARRAY_ITEM : DB_ARRAY_BAD;
+}
+
+enum db_array_token
+db_array_step(struct skein_db_array *array, struct skein_db_value *out_item)
+{
+    if (array->depth == 0 && array->has_item)
+        return *array->at ? DB_ARRAY_BAD : DB_ARRAY_END;
+    if (array->depth > 0 && *array->at == '}') {
+        array->at++;
+        array->depth--;
+        array->has_item = true;
+        return DB_ARRAY_CLOSE;
+    }
+    if (array->has_item && *array->at != ',')
+        return DB_ARRAY_BAD;
+    array->at += array->has_item;
+    array->has_item = *array->at != '{';
+    if (array->has_item)
+        return array->depth > 0 ? read_item(array, out_item) : DB_ARRAY_BAD;
+    array->at++;
+    array->depth++;
+    return DB_ARRAY_OPEN;
+}
+
+int
+skein_db_array_next(struct skein_db_array *array, struct skein_db_value *out_item)
+{
+    USAGE_INITIALIZED(array, at, "skein_db_array_init");
+    for (;;) {
+        enum db_array_token token = db_array_step(array, out_item);
+        if (token == DB_ARRAY_BAD || array->depth > 1)
+            return -SKEIN_EFORMAT;
+        if (token == DB_ARRAY_ITEM || token == DB_ARRAY_END)
+            return token == DB_ARRAY_ITEM;
+    }
+}

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DB_SQL_POOL_H
+#define DB_SQL_POOL_H
+
+#include "db/sql/driver.h"
+
+struct skein_db_pool {
+    uint64_t magic; /* base/usage.h */
+    struct skein_pool *pool;
+    const struct db_driver *driver;
+    char *url, *name, *setup_sql;
+    struct skein_db_pool_options options; /* with the strings above */
+    struct skein_db_error connect_error;  /* of the latest attempt that failed */
+    struct db_counts counts;
+    /* It rises when a connection finds its server demoted. The other connections of that
+     * generation probably lead to the same server, so they are closed too. */
+    uint64_t generation;
+    struct db_sharing *sharing; /* the driver's; NULL unless skein_db_pool_share was called */
+};
+
+/* One statement whose rows go to a function. */
+struct db_request {
+    const char *sql;
+    const struct skein_db_value *params;
+    size_t param_count;
+    void (*on_row)(void *arg, const struct skein_db *db); /* reads db's current row; may be NULL */
+    void *arg;
+};
+
+/* db_pool_connect - open a connection with the pool's settings, which the pool does not hold.
+ * After a failure, the caller closes *@out_db unless that is NULL. */
+int db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* db_run_request, db_pool_run_request - **Return** like skein_db_pool_query. */
+int64_t db_run_request(struct skein_db *db, const struct db_request *request,
+                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int64_t db_pool_run_request(struct skein_db_pool *pool, const struct db_request *request,
+                            struct skein_db_error *out_error,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#endif
