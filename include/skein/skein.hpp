@@ -3,8 +3,8 @@
 #define SKEIN_SKEIN_HPP
 
 // Skein for C++17 and later: owning handles, lambdas as fibers and handlers, and RPC with the
-// messages of Google's protobuf. The manual's page "C++" explains it. For everything else, call the
-// C functions, to which get() gives access.
+// messages of Google's protobuf. The manual's page "C++" explains it. skein/rest.hpp adds JSON and
+// SQL. For everything else, call the C functions, to which get() gives access.
 //
 // Functions return 0 or a negative code, as in C. Only those that set a program up throw. A lambda
 // returns such a code or nothing, and an exception that leaves it is logged and becomes an error.
@@ -15,6 +15,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <cxxabi.h>
+#include <functional>
 #include <memory>
 #include <stdexcept>
 #include <string>
@@ -35,12 +36,16 @@
 #include "skein/http_client.h"
 #include "skein/http_main.h"
 #include "skein/http_middleware.h"
+#include "skein/json.h"
 #include "skein/log.h"
 #include "skein/redis.h"
 #include "skein/rpc.h"
 #include "skein/sync.h"
 #include "skein/tls.h"
 #pragma GCC diagnostic pop
+
+#include "skein/detail/errors.hpp"
+#include "skein/detail/proto_check.hpp"
 
 // Only templates refer to protobuf, so a program without messages does not need that library.
 namespace google::protobuf {
@@ -138,22 +143,13 @@ inline void log_exception(const char *place, const char *what) noexcept
     std::free(demangled);
 }
 
-// Returns false if fn has thrown. Its result, if it has one, goes to out_result.
-template <class F, class Result>
-bool attempt(const char *place, F &&fn, Result &out_result) noexcept
+// Returns the result of fn(), or 0 if it has none.
+template <class F> int code_of(F &&fn)
 {
-    try {
-        if constexpr (std::is_void_v<decltype(fn())>)
-            fn();
-        else
-            out_result = fn();
-        return true;
-    } catch (const std::exception &error) {
-        log_exception(place, error.what());
-    } catch (...) {
-        log_exception(place, "");
-    }
-    return false;
+    if constexpr (std::is_void_v<decltype(fn())>)
+        return fn(), 0;
+    else
+        return fn();
 }
 
 } // namespace detail
@@ -161,21 +157,36 @@ bool attempt(const char *place, F &&fn, Result &out_result) noexcept
 // ---- exceptions ----
 
 // Runs fn() within a callback of the C library, which no exception may leave. After an exception it
-// returns -ENOTRECOVERABLE, which makes an HTTP server answer 500. The log names `place`.
+// returns -ENOTRECOVERABLE, which makes an HTTP server answer 500, or the code of a call_error. The
+// log names `place`.
 template <class F> int guard(const char *place, F &&fn) noexcept
 {
-    int result = 0;
-    return detail::attempt(place, fn, result) ? result : -ENOTRECOVERABLE;
+    try {
+        return detail::code_of(fn);
+    } catch (const call_error &error) {
+        detail::log_exception(place, error.what());
+        return error.code();
+    } catch (const std::exception &error) {
+        detail::log_exception(place, error.what());
+    } catch (...) {
+        detail::log_exception(place, "");
+    }
+    return -ENOTRECOVERABLE;
 }
 
 // The same within an RPC handler, where an exception becomes INTERNAL. Its text is only logged,
 // because it may reveal what the client must not see. The same holds if fn returns the result of a
-// fiber that has thrown.
+// fiber that has thrown. A call_error counts as if fn had returned its code.
 template <class F> int guard(skein_rpc_call *call, F &&fn) noexcept
 {
-    int result = 0;
-    if (detail::attempt(skein_rpc_call_method(call)->path, fn, result) &&
-        result != -ENOTRECOVERABLE)
+    int result = guard(skein_rpc_call_method(call)->path, [&] {
+        try {
+            return detail::code_of(fn);
+        } catch (const call_error &error) {
+            return error.code();
+        }
+    });
+    if (result != -ENOTRECOVERABLE)
         return result;
     return skein_rpc_fail(call, SKEIN_RPC_INTERNAL, "the handler has failed; see the server's log");
 }
@@ -511,6 +522,8 @@ public:
         };
         detail::require(skein_rpc_server_add(get(), &target, serve, kept_.keep(std::move(fn))),
                         "add the method", target.path);
+        using types = method<Request, Response>;
+        check_.add<typename types::request, typename types::response>(target);
     }
     template <class Request, class Response, class F>
     void add(const method<Request, Response> &&, F) = delete;
@@ -535,7 +548,8 @@ public:
     }
 
     // Gives reflection a google::protobuf::FileDescriptor and its imports. To use it, include
-    // <google/protobuf/descriptor.pb.h>.
+    // <google/protobuf/descriptor.pb.h>. A typed method that differs from its .proto file then gets
+    // a warning in the log, whether it was added before or is added later.
     template <class File, class Proto = google::protobuf::FileDescriptorProto>
     void describe(const File *file)
     {
@@ -551,11 +565,13 @@ public:
         const std::string *bytes = kept_.keep(proto.SerializeAsString());
         detail::require(skein_rpc_server_describe(get(), bytes->data(), bytes->size()), "describe",
                         proto.name().c_str());
+        check_.describe(file);
     }
 
 private:
     detail::storage kept_;
     std::vector<const void *> described_;
+    detail::proto_check check_;
     handle<skein_rpc_server, skein_rpc_server_close> server_;
 };
 
@@ -595,14 +611,28 @@ public:
 
     template <class F> void route(const char *verb, const char *pattern, F fn)
     {
-        route(verb, pattern, serve<F>, kept_.keep(std::move(fn)));
+        route(verb, pattern, serve<F>, kept_.keep(entry<F>{this, std::move(fn)}));
     }
     template <class F> void use(const char *prefix, F fn)
     {
-        use(prefix, serve<F>, kept_.keep(std::move(fn)));
+        use(prefix, serve<F>, kept_.keep(entry<F>{this, std::move(fn)}));
     }
 
-    // The same for the library's own handlers and middleware, which do not throw.
+    // Has fn(skein_http_exchange *, const Exception &) answer when a handler or middleware throws
+    // such an exception. What fn throws, as with `throw;`, goes on to the hooks that were added
+    // later, and at last gets its usual response.
+    template <class Exception = std::exception, class F> void on_exception(F fn)
+    {
+        hooks_.emplace_back([hook = kept_.keep(std::move(fn))](skein_http_exchange *x) {
+            try {
+                throw;
+            } catch (const Exception &error) {
+                return detail::code_of([&] { return std::as_const(*hook)(x, error); });
+            }
+        });
+    }
+
+    // route and use for the library's own handlers and middleware, which do not throw.
     void route(const char *verb, const char *pattern, skein_http_handler *handler, void *arg)
     {
         int rc = skein_http_route(get(), verb, pattern, handler, arg);
@@ -636,12 +666,44 @@ public:
     }
 
 private:
+    template <class F> struct entry {
+        const router *owner;
+        F fn;
+    };
+
     template <class F> static int serve(skein_http_exchange *x, void *arg)
     {
-        return guard(skein_http_path(x), [&] { return (*static_cast<const F *>(arg))(x); });
+        const entry<F> &own = *static_cast<entry<F> *>(arg);
+        return guard(skein_http_path(x), [&] {
+            try {
+                return detail::code_of([&] { return own.fn(x); });
+            } catch (...) {
+                return own.owner->recover(x, 0);
+            }
+        });
+    }
+
+    // Answers for the exception that is being handled, with the hooks from `first` on.
+    int recover(skein_http_exchange *x, size_t first) const
+    {
+        if (first < hooks_.size()) {
+            try {
+                return hooks_[first](x);
+            } catch (...) {
+                return recover(x, first + 1);
+            }
+        }
+        try {
+            throw;
+        } catch (const http_error &error) {
+            return error.reply(x);
+        } catch (const call_error &error) {
+            return error.code();
+        }
     }
 
     detail::storage kept_;
+    std::vector<std::function<int(skein_http_exchange *)>> hooks_;
     handle<skein_http_router, skein_http_router_close> router_;
 };
 

@@ -8,7 +8,9 @@
 #include <mutex>
 #include <unistd.h>
 
+#include <google/protobuf/descriptor.pb.h>
 #include <google/protobuf/struct.pb.h>
+#include <google/protobuf/text_format.h>
 
 #define EXPECT(condition) expect((condition), #condition, __LINE__)
 
@@ -26,7 +28,7 @@ const skein::method<Value, Value> fan_out{"/test.Values/FanOut"};
 const skein::request_value<std::string> user, trail;
 
 int failure_count;
-std::string log_text; // only one shard logs at a time
+std::string log_text;
 
 void expect(bool holds, const char *condition, int line)
 {
@@ -235,12 +237,40 @@ void handlers_survive_exceptions(skein_stack_class stack)
     skein_http_server_stop(server, 0);
 }
 
+void methods_are_compared_with_their_file()
+{
+    google::protobuf::FileDescriptorProto file;
+    EXPECT(google::protobuf::TextFormat::ParseFromString(R"(
+        name: "values.proto" package: "test" dependency: "google/protobuf/struct.proto"
+        service { name: "Values"
+          method { name: "Echo" input_type: ".google.protobuf.Value" output_type: ".google.protobuf.Value" }
+          method { name: "Denied" input_type: ".google.protobuf.Struct" output_type: ".google.protobuf.Value" }
+          method { name: "Split" input_type: ".google.protobuf.ListValue" output_type: ".google.protobuf.Value" }
+        })",
+                                                         &file));
+    google::protobuf::DescriptorPool pool(google::protobuf::DescriptorPool::generated_pool());
+    const skein::method<Value, Value> misspelled{"/tset.Values/Echo"};
+    auto ignore = [](auto &, auto &) { return 0; };
+    auto warns = [](const char *text) { return log_text.find(text) != std::string::npos; };
+    skein::rpc_server services;
+    services.add(echo, ignore);
+    services.add(denied, ignore);
+    services.describe(pool.BuildFile(file));
+    services.add(split, ignore);
+    services.add(fan_out, ignore);
+    services.add(misspelled, ignore);
+    EXPECT(!warns("path=\"/test.Values/Echo") && warns("proto=\"(google.protobuf.Struct) returns"));
+    EXPECT(warns("returns (stream google.protobuf.Value)\" proto="));
+    EXPECT(warns("no such method") && warns("no such service"));
+}
+
 void run_cases()
 {
     bool has_run = false;
     skein_rpc_run_deep([](void *flag) { *static_cast<bool *>(flag) = true; }, &has_run);
     EXPECT(has_run);
     handles_close_once();
+    methods_are_compared_with_their_file();
     fibers_report_failures();
     unwinding_joins_fibers();
     handlers_survive_exceptions(SKEIN_STACK_SMALL);
@@ -314,8 +344,12 @@ void hooks_work_beside_the_states()
 
 int main()
 {
-    skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
-    sink.write = [](void *, const char *line, uint64_t count) { log_text.append(line, count); };
+    skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
+    sink.write = [](void *, const char *line, uint64_t count) {
+        static std::mutex lock;
+        std::lock_guard held(lock);
+        log_text.append(line, count);
+    };
     skein_log_set_sink(&sink);
     skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
     options.shard_count = 100000;

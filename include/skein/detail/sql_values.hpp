@@ -1,0 +1,243 @@
+// SPDX-License-Identifier: Apache-2.0
+#ifndef SKEIN_DETAIL_SQL_VALUES_HPP
+#define SKEIN_DETAIL_SQL_VALUES_HPP
+
+// A part of skein/db.hpp: C++ values as the parameters of a statement, and from its rows.
+
+#include <array>
+#include <cstring>
+#include <forward_list>
+#include <functional>
+
+#include "skein/json.hpp"
+#include "skein/skein.hpp"
+
+namespace skein::detail {
+
+template <class T>
+inline constexpr bool is_blob =
+    std::is_same_v<T, std::vector<std::byte>> || std::is_same_v<T, std::vector<unsigned char>>;
+
+// Whether a T is stored as JSON text.
+template <class T> inline constexpr bool is_document = has_fields<T> || is_map<T> || is_pairs<T>;
+template <class T> inline constexpr bool is_document<std::optional<T>> = is_document<T>;
+template <class T>
+inline constexpr bool is_document<std::vector<T>> = is_document<T> || (is_vector<T> && !is_blob<T>);
+
+// ---- parameters ----
+
+// Holds the text that parameters are converted to. All other bytes are borrowed.
+class sql_texts {
+public:
+    template <class T> skein_db_value convert(const T &value)
+    {
+        if constexpr (std::is_same_v<T, skein_db_value>) {
+            return value;
+        } else if constexpr (is_null<T>) {
+            return skein_db_null();
+        } else if constexpr (is_optional<T>) {
+            return value ? convert(*value) : skein_db_null();
+        } else if constexpr (std::is_integral_v<T>) {
+            auto integer = static_cast<int64_t>(value);
+            return integer < 0 && std::is_unsigned_v<T> ? keep(std::to_string(value))
+                                                        : skein_db_int(integer);
+        } else if constexpr (std::is_floating_point_v<T>) {
+            return skein_db_real(static_cast<double>(value));
+        } else if constexpr (is_text<T>) {
+            return is_null_text(value) ? skein_db_null() : borrow(value);
+        } else if constexpr (is_time<T>) {
+            return keep(format_time(value));
+        } else if constexpr (is_blob<T>) {
+            return skein_db_blob(value.data(), value.size());
+        } else if constexpr (std::is_same_v<T, raw_json>) {
+            return borrow(value.text);
+        } else if constexpr (is_document<T>) {
+            return keep(to_json(value));
+        } else if constexpr (is_vector<T>) {
+            std::vector<skein_db_value> items;
+            for (const typename T::value_type &item : value)
+                items.push_back(convert(item));
+            std::string text(skein_db_array_format(items.data(), items.size(), nullptr, 0), '\0');
+            skein_db_array_format(items.data(), items.size(), text.data(), text.size());
+            return keep(std::move(text));
+        } else {
+            static_assert(unsupported<T>,
+                          "this type cannot be a parameter; a struct needs SKEIN_FIELDS");
+        }
+    }
+
+private:
+    static skein_db_value borrow(std::string_view text)
+    {
+        return skein_db_text_bytes(text.data(), text.size());
+    }
+    skein_db_value keep(std::string text) { return borrow(kept_.emplace_front(std::move(text))); }
+
+    std::forward_list<std::string> kept_;
+};
+
+template <class... Args> struct sql_params : immovable {
+    explicit sql_params(const Args &...args) : values{texts.convert(args)...} {}
+
+    sql_texts texts;
+    std::array<skein_db_value, sizeof...(Args)> values;
+};
+
+// ---- columns ----
+
+// A row does not fit the program's type, which is the program's mistake. The text has no values.
+[[noreturn]] inline void refuse_column(const char *name, const std::string &problem)
+{
+    throw std::logic_error(std::string("the column \"") + name + "\" " + problem);
+}
+
+template <class T> void read_column(const skein_db_value &in, const char *name, T &out_value);
+
+template <class T> bool read_array(std::string text, const char *name, T &out_items)
+{
+    static_assert(!is_blob<typename T::value_type>, "an array of blobs cannot be read; unnest it");
+    skein_db_array array;
+    skein_db_value in;
+    int rc;
+    out_items.clear();
+    for (skein_db_array_init(&array, text.data()); (rc = skein_db_array_next(&array, &in)) > 0;) {
+        typename T::value_type item{};
+        read_column(in, name, item);
+        out_items.push_back(std::move(item));
+    }
+    return rc == 0;
+}
+
+// Returns false if the value is of the wrong kind or out of range.
+template <class T> bool read_bytes(std::string_view in, const char *name, T &out_value)
+{
+    (void)name;
+    if constexpr (is_blob<T>) {
+        const auto *begin = reinterpret_cast<const typename T::value_type *>(in.data());
+        out_value.assign(begin, begin + in.size());
+    } else if constexpr (std::is_same_v<T, raw_json>) {
+        out_value.text = in;
+    } else if constexpr (is_document<T>) {
+        out_value = from_json<T>(in);
+    } else if constexpr (is_vector<T>) {
+        if (in.empty() || in.back() != ']')
+            return read_array(std::string(in), name, out_value);
+        out_value = from_json<T>(in);
+    } else {
+        return parse_text(in, out_value);
+    }
+    return true;
+}
+
+template <class T> bool read_number(const skein_db_value &in, T &out_value)
+{
+    if constexpr (std::is_floating_point_v<T>) {
+        out_value = in.type == SKEIN_DB_INT ? static_cast<T>(in.integer) : static_cast<T>(in.real);
+        return true;
+    } else if constexpr (std::is_integral_v<T>) {
+        return in.type == SKEIN_DB_INT && narrow(in.integer, out_value);
+    } else {
+        return false;
+    }
+}
+
+template <class T> void read_column(const skein_db_value &in, const char *name, T &out_value)
+{
+    if constexpr (is_optional<T>) {
+        out_value = in.type == SKEIN_DB_NULL ? T() : T(std::in_place);
+        if (out_value)
+            read_column(in, name, *out_value);
+    } else {
+        if (in.type == SKEIN_DB_NULL)
+            refuse_column(name, "has a NULL; read it as a std::optional");
+        bool is_number = in.type == SKEIN_DB_INT || in.type == SKEIN_DB_REAL;
+        try {
+            if (is_number ? read_number(in, out_value)
+                          : read_bytes({in.data, in.bytes}, name, out_value))
+                return;
+        } catch (const json_error &error) {
+            refuse_column(name, std::string("does not fit its type: ") + error.what());
+        }
+        refuse_column(name,
+                      "is not " + describe_type<T>() + "; change its type, or cast it in SQL");
+    }
+}
+
+// ---- rows ----
+
+// Ignores case and underscores, so that created_at is createdAt.
+inline bool is_same_name(const char *a, const char *b)
+{
+    auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c; };
+    for (;; a++, b++) {
+        a += std::strspn(a, "_");
+        b += std::strspn(b, "_");
+        if (!*a || lower(*a) != lower(*b))
+            return !*a && !*b;
+    }
+}
+
+inline size_t find_column(const skein_db_row &row, const char *name)
+{
+    size_t found = row.count;
+    for (size_t i = 0; i < row.count; i++) {
+        if (!is_same_name(row.names[i], name))
+            continue;
+        if (found < row.count)
+            refuse_column(name, "is in the result twice; rename one with AS");
+        found = i;
+    }
+    if (found == row.count)
+        refuse_column(name, "is not in the result; select it, or name one with AS");
+    return found;
+}
+
+inline void require_columns(const skein_db_row &row, size_t count)
+{
+    if (row.count != count)
+        throw std::logic_error("the result has " + std::to_string(row.count) + " columns, but " +
+                               std::to_string(count) + " are read");
+}
+
+// Reads the rows of one result: a struct by name, a tuple in order, or else a single column.
+template <class T> class row_reader {
+public:
+    T operator()(const skein_db_row &row)
+    {
+        T value{};
+        size_t index = 0;
+        auto read = [&](size_t i, auto &part) { read_column(row.values[i], row.names[i], part); };
+        if constexpr (has_fields<T>) {
+            for_each_field(value, [&](const char *name, auto &member) {
+                if (index == columns_.size())
+                    columns_.push_back(find_column(row, name));
+                read(columns_[index++], member);
+            });
+        } else if constexpr (is_tuple<T>) {
+            require_columns(row, std::tuple_size_v<T>);
+            std::apply([&](auto &...part) { (read(index++, part), ...); }, value);
+        } else {
+            require_columns(row, 1);
+            read(index, value);
+        }
+        return value;
+    }
+
+private:
+    std::vector<size_t> columns_;
+};
+
+// What a function takes for a row: its only parameter, or a tuple of them all.
+template <class Function> struct row_of;
+template <class Result, class... Parts> struct row_of<std::function<Result(Parts...)>> {
+    using type = std::tuple<std::decay_t<Parts>...>;
+    static constexpr bool is_spread = true;
+};
+template <class Result, class Part> struct row_of<std::function<Result(Part)>> {
+    using type = std::decay_t<Part>;
+    static constexpr bool is_spread = false;
+};
+
+} // namespace skein::detail
+
+#endif
