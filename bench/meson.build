@@ -50,6 +50,12 @@ if have_msg
   endforeach
 endif
 executable('bench_http_bare', 'http_bare.c', build_by_default: false)
+if 'postgres' in db_drivers
+  executable('bench_items', 'web_database/items.c', dependencies: [telemetry, db], build_by_default: false)
+  executable('bench_items_bare', 'web_database/bare.c', include_directories: inc,
+    dependencies: db_clients['postgres'],
+    build_by_default: false)
+endif
 executable('bench_gossip', 'gossip.c', dependencies: [gossip_net, gossip, cc.find_library('m')],
   build_by_default: false)
 if have_redis
