@@ -75,7 +75,7 @@ template <class T = std::string> T query(skein_http_exchange *x, const char *nam
 }
 
 // The same with a value for a parameter that is absent.
-template <class T> T query(skein_http_exchange *x, const char *name, std::common_type_t<T> fallback)
+template <class T> T query(skein_http_exchange *x, const char *name, T fallback)
 {
     return query<std::optional<T>>(x, name).value_or(std::move(fallback));
 }

@@ -12,6 +12,10 @@
 #include <google/protobuf/struct.pb.h>
 #include <google/protobuf/text_format.h>
 
+extern "C" {
+#include "core/rejection.h"
+}
+
 #define EXPECT(condition) expect((condition), #condition, __LINE__)
 
 namespace {
@@ -25,6 +29,7 @@ const skein::method<skein::streamed<Value>, ListValue> gather{"/test.Values/Gath
 const skein::method<Value, Value> typed_bytes{"/test.Values/Bytes"};
 const skein_rpc_method bytes{typed_bytes.path, &skein_rpc_bytes_codec, {}, {}, false, false, false};
 const skein::method<Value, Value> fan_out{"/test.Values/FanOut"};
+const skein::method<Value, Value> rejected{"/test.Values/Rejected"};
 const skein::request_value<std::string> user, trail;
 
 int failure_count;
@@ -141,6 +146,10 @@ void add_handlers(skein::router &router, skein::rpc_server &services)
         scope.spawn("part", [] { throw 7; });
         return scope.join();
     });
+    services.add(rejected, [](auto &, Value &) {
+        rejection_note("sqlstate=23505"); // as the database client does
+        throw skein::call_error(-SKEIN_EEXIST);
+    });
     router.use("/", [](skein_http_exchange *x) {
         EXPECT(!user.get(x));
         user.set(x, "ada");
@@ -200,6 +209,8 @@ void call_methods(const std::string &address)
     };
     EXPECT(status_of(denied, {}) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(fan_out, {}) == SKEIN_RPC_INTERNAL);
+    EXPECT(status_of(rejected, {}) == SKEIN_RPC_ALREADY_EXISTS);
+    EXPECT(log_text.find("route=\"/test.Values/Rejected\" sqlstate=23505") != std::string::npos);
     EXPECT(status_of(typed_bytes, {}) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(echo, nested_lists(51)) == SKEIN_RPC_INTERNAL);
     EXPECT(status_of(echo, nested_lists(50)) == SKEIN_RPC_OK);

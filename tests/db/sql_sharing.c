@@ -203,8 +203,10 @@ a_slow_shared_connection_is_avoided(void)
         skein_scope_init(&scope);
         start_call(&slow, &scope, endless_sql);
         EVENTUALLY(endless_count(db) == 1);
+        /* The first attempts may come before the statement counts as slow. */
+        uint64_t wait_ns = 50 * MS_NS;
         EVENTUALLY(skein_db_pool_query(pool, "SELECT 1", NULL, 0, NULL, NULL, NULL,
-                                       skein_deadline_in(100 * MS_NS)) == 1);
+                                       skein_deadline_in(wait_ns *= 2)) == 1);
         MUST(conn_count == 2 || stats().pool.acquired_count > 0);
         /* Once nobody waits for the connection, the server is told to stop. */
         skein_task_cancel(&slow.task);

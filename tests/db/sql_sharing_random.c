@@ -93,7 +93,8 @@ judge(const struct call *call, int rc, bool may_give_up)
     } else if (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED) {
         MUST(may_give_up); /* or else another caller's cancellation has hit this statement */
     } else {
-        MUST(rc == -SKEIN_EUNKNOWN ? !error->retry_safe : error->retry_safe);
+        MUST(rc == -SKEIN_EUNKNOWN ? !error->retry_safe
+                                   : rc == -SKEIN_ECLOSED || rc == -SKEIN_EBUSY);
         run.lost_count += !may_give_up;
     }
     MUST(rc >= 0 || error->code == rc);

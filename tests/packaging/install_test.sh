@@ -31,8 +31,8 @@ for header in "$prefix"/include/skein/{,test/}*.h; do
             fault "${header##*/} with $compiler: $(head -n 3 out)"
     done
 done
-# The C++ header needs no protobuf unless a program uses it.
-printf '#include <skein/skein.hpp>\nint main() {}\n' >one.cc
+# The C++ headers need no protobuf unless a program uses it.
+printf '#include <skein/rest.hpp>\nint main() {}\n' >one.cc
 g++ -std=c++20 -Wall -Wextra -Werror -pedantic "${flags[@]}" -o one one.cc >out 2>&1 ||
     fault "skein.hpp: $(head -n 3 out)"
 

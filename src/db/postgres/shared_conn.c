@@ -33,7 +33,7 @@ struct shared_entry {
     uint64_t sent_ns;
     size_t bytes;
     bool is_awaited; /* the caller frees it; otherwise the connection does */
-    bool is_answered;
+    bool is_answered, is_chore;
 };
 
 static struct shared_entry *
@@ -225,6 +225,7 @@ send_chore(struct shared_conn *conn, const char *sql)
 {
     struct shared_entry *entry = mem_zalloc(sizeof(*entry));
     entry->bytes = CHORE_BYTES;
+    entry->is_chore = true;
     submit(conn, entry, PQsendQueryParams(conn->pg->conn, sql, 0, NULL, NULL, NULL, NULL, 0));
 }
 
@@ -311,9 +312,13 @@ cancel_abandoned(struct shared_conn *conn)
 {
     struct skein_db *db = &conn->pg->base;
     skein_assert(conn->awaited_count == 0);
-    uint64_t cancel_ns = first_entry(conn)->sent_ns + 2 * conn->round_trip_ns + CANCEL_NS;
-    if (skein_now_ns() < cancel_ns)
-        return cancel_ns;
+    const struct shared_entry *oldest = first_entry(conn);
+    /* A chore is late only if the server is in trouble. */
+    uint64_t patience_ns =
+        oldest->is_chore ? db->options.cleanup_ns : 2 * conn->round_trip_ns + CANCEL_NS;
+    uint64_t age_ns = skein_now_ns() - oldest->sent_ns;
+    if (age_ns < patience_ns)
+        return skein_deadline_in(patience_ns - age_ns);
     shared_conn_drain(conn);
     if (conn->give_up_ns == 0)
         conn->give_up_ns = skein_deadline_in(db->options.cleanup_ns);
@@ -432,7 +437,7 @@ run_keeper(void *arg)
     struct db_sharing *sharing = conn->sharing;
     struct skein_db *db = NULL;
     uint64_t deadline_ns = skein_deadline_in(sharing->pool->options.connect_ns_max);
-    int rc = db_pool_connect(sharing->pool, &db, deadline_ns);
+    int rc = db_pool_connect(sharing->pool, &db, NULL, deadline_ns);
     if (rc == 0) {
         conn->pg = postgres_of(db);
         rc = enter_pipeline(conn, deadline_ns);

@@ -40,10 +40,11 @@ db_of(struct skein_stream *stream)
 }
 
 int
-db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db, uint64_t deadline_ns)
+db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
+                struct skein_db_error *out_error, uint64_t deadline_ns)
 {
     struct skein_db *db;
-    int rc = skein_db_open(&db, pool->url, &pool->options.db, &pool->connect_error, deadline_ns);
+    int rc = skein_db_open(&db, pool->url, &pool->options.db, out_error, deadline_ns);
     if (rc < 0)
         return rc;
     *out_db = db;
@@ -51,7 +52,7 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db, uint64_t d
     if (rc == 0 && db->driver->in_transaction(db))
         rc = db_fail(db, -SKEIN_EINVALID, "it leaves a transaction open, or autocommit off");
     if (rc < 0)
-        return db_error_set(&pool->connect_error, rc, "setup_sql failed: %s", db->error.text);
+        return db_error_set(out_error, rc, "setup_sql failed: %s", db->error.text);
     db->counts = &pool->counts;
     db->pool = pool;
     db->pool_generation = pool->generation;
@@ -59,10 +60,11 @@ db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db, uint64_t d
 }
 
 static int
-open_connection(void *pool, struct skein_stream **out_stream, uint64_t deadline_ns)
+open_connection(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
 {
+    struct skein_db_pool *pool = arg;
     struct skein_db *db = NULL;
-    int rc = db_pool_connect(pool, &db, deadline_ns);
+    int rc = db_pool_connect(pool, &db, &pool->connect_error, deadline_ns);
     if (db)
         *out_stream = &db->stream;
     return rc;

@@ -30,7 +30,7 @@ struct db_request {
 /* db_pool_connect - open a connection with the pool's settings, which the pool does not hold.
  * After a failure, the caller closes *@out_db unless that is NULL. */
 int db_pool_connect(struct skein_db_pool *pool, struct skein_db **out_db,
-                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+                    struct skein_db_error *out_error, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* db_run_request, db_pool_run_request - **Return** like skein_db_pool_query. */
 int64_t db_run_request(struct skein_db *db, const struct db_request *request,

@@ -7,6 +7,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "base/mem.h"
 #include "core/sched/internal.h"
 #include "msg/pattern.h"
@@ -106,7 +107,7 @@ msg_peer_report(struct msg_peer *peer, enum skein_msg_event_kind kind, int error
                                     .text = text,
                                     .routing_id = peer->routing_id};
     if (socket->options.on_event)
-        socket->options.on_event(socket->options.arg, &event);
+        CALLBACK(socket->options.on_event(socket->options.arg, &event));
 }
 
 static void

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/callback.h"
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
 
@@ -74,7 +75,7 @@ msg_refuse_own(struct skein_msg_socket *socket, enum msg_refusal reason, const c
     struct skein_msg_event event = {
         .kind = SKEIN_MSG_REFUSED, .endpoint = -1, .error = errors[reason], .text = why};
     if (is_news(&socket->refusals, reason) && socket->options.on_event)
-        socket->options.on_event(socket->options.arg, &event);
+        CALLBACK(socket->options.on_event(socket->options.arg, &event));
 }
 
 /* ---- telling the peer ---- */

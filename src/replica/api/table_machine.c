@@ -2,6 +2,7 @@
 /* A table as the state of a machine: saving and loading it, and the machine that is only that. */
 #include "replica/api/table_machine.h"
 
+#include "base/callback.h"
 #include "replica/api/adapter.h"
 #include "replica/compat/migration.h"
 #include "table/api.h"
@@ -92,7 +93,7 @@ skein_table_migrate(struct skein_table *table, const struct skein_command *step,
     int rc = skein_table_cursor_next(cursor, &key, &value);
     unsigned count_max = step->count == 0 && migration_is_rehearsed() ? 1 : MIGRATE_VISIT_COUNT;
     for (unsigned count = 0; rc == 0 && count < count_max; count++) {
-        visit(arg, key, value);
+        CALLBACK(visit(arg, key, value));
         rc = skein_table_cursor_next(cursor, &key, &value);
     }
     if (rc == 0) /* only the first key of a table can be empty */
