@@ -140,7 +140,8 @@ arrays_come_back(void)
     skein_db_array_init(&array, buffer);
     for (size_t i = 0; i < count; i++) {
         EQUAL(skein_db_array_next(&array, &item), 1);
-        MUST(item.type == items[i].type && (!item.data || strcmp(item.data, items[i].data) == 0));
+        MUST(item.type == items[i].type &&
+             (!items[i].data || (item.data && strcmp(item.data, items[i].data) == 0)));
     }
     EQUAL(skein_db_array_next(&array, &item), 0);
     disconnect_db(db);
