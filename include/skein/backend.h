@@ -43,7 +43,7 @@ struct skein_backend_options {
      * as much as a request, and adds at most this much latency. skein_hurry suspends it. 0 means
      * SKEIN_GATHER_NS_DEFAULT, and SKEIN_GATHER_NEVER disables it. */
     uint64_t gather_ns;
-    unsigned helper_count; /* helper threads, started on demand; 1 to 64, 0 means 2 */
+    unsigned helper_count; /* threads per kind of work, started on demand; 1 to 64, 0 means 2 */
 };
 
 #define SKEIN_BACKEND_OPTIONS_INIT SKEIN_ZEROED

@@ -69,7 +69,7 @@ struct skein_runtime_options {
     uint32_t inbox_count_max;        /* queued posts from other threads; 0 means 1024 */
     enum skein_backend_kind backend; /* 0 means io_uring, or epoll if that is refused */
     uint64_t gather_ns;              /* see skein/backend.h; 0 means 40 us */
-    unsigned helper_count;           /* helper threads per shard, 1 to 64; 0 means 2 */
+    unsigned helper_count;           /* per shard and kind of work, 1 to 64; 0 means 2 */
     bool measure_stacks;             /* export skein_stacks_high_water_bytes */
     const char *root;                /* for tests: a prefix for /sys and /proc, or NULL */
 };

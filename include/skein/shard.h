@@ -212,9 +212,17 @@ void skein_stack_pool_stats(const struct skein_stack_pool *pool, enum skein_stac
 /*
  * skein_work - run @work(@arg) on a helper thread, and suspend until it returns. @work must not
  * touch the shard. In the simulator it runs on this thread, at a random instant.
+ * Work queues for `helper_count` threads of the shard, which Skein does not need for its own I/O.
  * **Returns** the result of @work.
  */
 int64_t skein_work(int64_t (*work)(void *arg), void *arg);
+
+/*
+ * skein_work_until - the same, but @work does not start once the fiber is cancelled or the deadline
+ * has passed. Work that has started is waited for.
+ * **Returns** the result of @work; -SKEIN_ECANCELED or -SKEIN_ETIMEDOUT if it has not run.
+ */
+int64_t skein_work_until(int64_t (*work)(void *arg), void *arg, uint64_t deadline_ns);
 
 #ifdef __cplusplus
 }

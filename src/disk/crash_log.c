@@ -12,6 +12,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "core/backend.h"
+#include "core/io/work.h"
 #include "obs/log.h"
 #include "skein/backend.h"
 #include "skein/call.h"
@@ -215,7 +216,7 @@ take_record(struct crash_log *log)
     clean_record(&last->record);
     log->page->record.frame_count = 0; /* if resolving crashes, the next start does without */
     if (last->record.frame_count > 0)
-        (void)!skein_work(resolve_stack, log);
+        (void)!work_own(resolve_stack, log);
     crash_format(&last->record, what, sizeof what);
     obs_log(OBS_ERROR, "serve", "the last process crashed", "cause=%s where=%s stack=%s",
             obs_quote(quoted_cause, sizeof quoted_cause, last->record.cause,

@@ -13,6 +13,7 @@
 
 #include "base/mem.h"
 #include "core/housekeeping.h"
+#include "core/io/work.h"
 #include "core/owner.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -249,7 +250,7 @@ read_blocking(void *arg)
 static void
 refresh(struct skein_host_metrics *metrics)
 {
-    if (skein_work(read_blocking, metrics) == 0)
+    if (work_own(read_blocking, metrics) == 0)
         metrics->shown = metrics->next;
 }
 

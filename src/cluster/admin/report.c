@@ -13,6 +13,7 @@
 #include "cluster/admin/health/replaced.h"
 #include "cluster/admin/health/storage_risk.h"
 #include "core/io/space.h"
+#include "core/io/work.h"
 #include "core/process/headroom.h"
 #include "disk/account.h"
 #include "obs/log.h"
@@ -193,7 +194,7 @@ judge_storage_once(struct admin_meter *meter)
     struct storage_question question = {meter->resources.data_dir};
     if (meter->has_judged_storage || skein_shard_backend()->ops->virtual_time)
         return;
-    meter->has_judged_storage = skein_work(find_storage_risk, &question) == 0;
+    meter->has_judged_storage = work_own(find_storage_risk, &question) == 0;
     meter->storage_risk = question.risk;
     if (question.risk)
         obs_log(OBS_WARN, "serve", "storage is not durable", "why=\"%s\" fix=\"%s\"",
@@ -220,7 +221,7 @@ update_replaced(struct admin_meter *meter)
 {
     if (skein_shard_backend()->ops->virtual_time || skein_now_ns() < meter->replaced_ns)
         return;
-    meter->replaced_bytes = skein_work(measure_replaced, &meter->resources);
+    meter->replaced_bytes = work_own(measure_replaced, &meter->resources);
     meter->replaced_ns = meter->replaced_bytes == 0 ? SKEIN_NEVER : skein_deadline_in(REPLACED_NS);
 }
 
@@ -229,7 +230,7 @@ measure_main(void *arg)
 {
     struct admin_meter *meter = arg;
     struct admin_resources resources = meter->resources;
-    (void)!skein_work(measure_resources, &resources);
+    (void)!work_own(measure_resources, &resources);
     /* A replica of skein/replica.h has a management API but no account, so this asks for itself. */
     struct backend_space space;
     if (!fixed_resources && file_space(resources.data_dir, &space) == 0 && space.total_bytes > 0) {
@@ -242,7 +243,7 @@ measure_main(void *arg)
     update_replaced(meter);
     skein_wake_all(&meter->measured);
     if (!skein_shard_backend()->ops->virtual_time)
-        (void)!skein_work(trim_heap, meter);
+        (void)!work_own(trim_heap, meter);
 }
 
 /* A disk that hangs must not hold up the report that says so. */

@@ -17,24 +17,35 @@ helper_announce(int event_fd)
     } while (n < 0 && errno == EINTR);
 }
 
+static struct helper_lane *
+lane_of(struct helper_pool *pool, const struct backend_op *op)
+{
+    unsigned id = op->kind == BACKEND_WORK ? op->flags & HELPER_LANE_MASK : HELPER_LANE_OWN;
+    skein_assert(id < HELPER_LANE_COUNT);
+    return &pool->lanes[id];
+}
+
 static void *
 helper_main(void *arg)
 {
-    struct helper_pool *pool = arg;
+    struct helper_lane *lane = arg;
+    struct helper_pool *pool = lane->pool;
     pthread_mutex_lock(&pool->lock);
     for (;;) {
-        struct skein_list *link = list_pop_front(&pool->queue);
+        struct skein_list *link = list_pop_front(&lane->queue);
         if (!link && pool->stop)
             break;
         if (!link) {
-            pool->idle_count++;
-            pthread_cond_wait(&pool->some, &pool->lock);
-            pool->idle_count--;
+            lane->idle_count++;
+            pthread_cond_wait(&lane->some, &pool->lock);
+            lane->idle_count--;
             continue;
         }
-        pool->queued_count--;
-        pthread_mutex_unlock(&pool->lock);
         struct backend_op *op = LIST_ENTRY(link, struct backend_op, link);
+        lane->queued_count--;
+        if (op->kind == BACKEND_WORK)
+            op->flags &= ~HELPER_WITHDRAWABLE;
+        pthread_mutex_unlock(&pool->lock);
         op->result = plain_run(op);
         pthread_mutex_lock(&pool->lock);
         list_push_back(&pool->finished, &op->link);
@@ -51,12 +62,15 @@ helper_init(struct helper_pool *pool, unsigned helper_count, int event_fd)
     skein_assert(helper_count >= 1);
     skein_assert(helper_count <= HELPER_COUNT_MAX);
     *pool = (struct helper_pool){.helper_count = helper_count, .event_fd = event_fd};
-    int lock_rc = pthread_mutex_init(&pool->lock, NULL);
-    int some_rc = pthread_cond_init(&pool->some, NULL);
-    skein_assert(lock_rc == 0);
-    skein_assert(some_rc == 0);
-    list_init(&pool->queue);
+    int rc = pthread_mutex_init(&pool->lock, NULL);
+    skein_assert(rc == 0);
     list_init(&pool->finished);
+    for (struct helper_lane *lane = pool->lanes; lane < pool->lanes + HELPER_LANE_COUNT; lane++) {
+        lane->pool = pool;
+        list_init(&lane->queue);
+        rc = pthread_cond_init(&lane->some, NULL);
+        skein_assert(rc == 0);
+    }
 }
 
 void
@@ -64,37 +78,53 @@ helper_deinit(struct helper_pool *pool)
 {
     pthread_mutex_lock(&pool->lock);
     pool->stop = true;
-    pthread_cond_broadcast(&pool->some);
+    for (unsigned id = 0; id < HELPER_LANE_COUNT; id++)
+        pthread_cond_broadcast(&pool->lanes[id].some);
     pthread_mutex_unlock(&pool->lock);
-    for (unsigned i = 0; i < pool->started_count; i++)
-        pthread_join(pool->threads[i], NULL);
-    pthread_cond_destroy(&pool->some);
+    for (struct helper_lane *lane = pool->lanes; lane < pool->lanes + HELPER_LANE_COUNT; lane++) {
+        for (unsigned i = 0; i < lane->started_count; i++)
+            pthread_join(lane->threads[i], NULL);
+        pthread_cond_destroy(&lane->some);
+    }
     pthread_mutex_destroy(&pool->lock);
 }
 
 static int
-start_thread(struct helper_pool *pool)
+start_thread(struct helper_lane *lane)
 {
-    int rc = thread_start(&pool->threads[pool->started_count], helper_main, pool);
-    pool->started_count += rc == 0;
+    int rc = thread_start(&lane->threads[lane->started_count], helper_main, lane);
+    lane->started_count += rc == 0;
     return rc;
+}
+
+/* In a process that can start no more threads, waiting behind other work is better than failing. */
+static struct helper_lane *
+any_lane_with_threads(struct helper_pool *pool)
+{
+    for (unsigned id = HELPER_LANE_COUNT; id-- > 0;)
+        if (pool->lanes[id].started_count > 0)
+            return &pool->lanes[id];
+    return NULL;
 }
 
 int
 helper_submit(struct helper_pool *pool, struct backend_op *op)
 {
+    struct helper_lane *lane = lane_of(pool, op);
     pthread_mutex_lock(&pool->lock);
-    bool busy = pool->idle_count <= pool->queued_count;
+    bool busy = lane->idle_count <= lane->queued_count;
     pthread_mutex_unlock(&pool->lock);
-    if (busy && pool->started_count < pool->helper_count) {
-        int rc = start_thread(pool);
-        if (rc < 0 && pool->started_count == 0)
+    if (busy && lane->started_count < pool->helper_count) {
+        int rc = start_thread(lane);
+        if (lane->started_count == 0 && !(lane = any_lane_with_threads(pool)))
             return rc;
     }
+    if (op->kind == BACKEND_WORK) /* for helper_withdraw, in case the lane has changed */
+        op->flags = (op->flags & ~HELPER_LANE_MASK) | (unsigned)(lane - pool->lanes);
     pthread_mutex_lock(&pool->lock);
-    list_push_back(&pool->queue, &op->link);
-    pool->queued_count++;
-    pthread_cond_signal(&pool->some);
+    list_push_back(&lane->queue, &op->link);
+    lane->queued_count++;
+    pthread_cond_signal(&lane->some);
     pthread_mutex_unlock(&pool->lock);
     return 0;
 }
@@ -102,15 +132,14 @@ helper_submit(struct helper_pool *pool, struct backend_op *op)
 bool
 helper_withdraw(struct helper_pool *pool, struct backend_op *op)
 {
-    if (op->kind != BACKEND_WORK || !(op->flags & HELPER_WITHDRAWABLE))
+    if (op->kind != BACKEND_WORK)
         return false;
-    bool queued = false;
     pthread_mutex_lock(&pool->lock);
-    list_for_each (link, &pool->queue)
-        queued = queued || link == &op->link;
+    bool queued = op->flags & HELPER_WITHDRAWABLE;
     if (queued) {
+        op->flags &= ~HELPER_WITHDRAWABLE;
         list_remove(&op->link);
-        pool->queued_count--;
+        lane_of(pool, op)->queued_count--;
     }
     pthread_mutex_unlock(&pool->lock);
     return queued;

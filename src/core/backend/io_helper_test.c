@@ -94,17 +94,17 @@ work_side_by_side(void)
     submit(&pool, &ops[0], &alone);
     collect(&pool, &wakeup, 1);
     /* One thread is idle; none of these ends before all have begun. */
-    assert_int_equal(pool.started_count, 1);
+    assert_int_equal(pool.lanes[HELPER_LANE_OWN].started_count, 1);
     for (int i = 0; i < WORKERS; i++)
         submit(&pool, &ops[i], &together);
     collect(&pool, &wakeup, WORKERS);
-    assert_int_equal(pool.started_count, WORKERS);
+    assert_int_equal(pool.lanes[HELPER_LANE_OWN].started_count, WORKERS);
     /* With all idle no more are started, and what waits at the end is done. */
     together.count = 0;
     for (int i = 0; i < WORKERS; i++)
         submit(&pool, &ops[i], &together);
     helper_deinit(&pool);
-    assert_int_equal(pool.started_count, WORKERS);
+    assert_int_equal(pool.lanes[HELPER_LANE_OWN].started_count, WORKERS);
     assert_int_equal(together.count, WORKERS);
     wakeup_close(&wakeup);
 }

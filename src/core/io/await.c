@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/io/await.h"
 
+#include <stdatomic.h>
+
 #include "core/backend/io_helper.h"
 #include "core/io/work.h"
 #include "core/sched/chaos.h"
@@ -77,12 +79,21 @@ await_op_to_end(struct backend_op *op)
     return submit_and_park(&(struct await){.op = op}, SKEIN_NEVER, true);
 }
 
-int64_t
-work_until(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *out_reason,
-           uint64_t deadline_ns)
+/* ---- helper threads ---- */
+
+static int64_t
+work_to_end(enum helper_lane_id lane, int64_t (*work)(void *arg), void *arg)
+{
+    struct backend_op op = {.kind = BACKEND_WORK, .flags = lane, .work = work, .work_arg = arg};
+    return await_op_to_end(&op);
+}
+
+static int64_t
+work_withdrawable(enum helper_lane_id lane, int64_t (*work)(void *arg), void (*stop)(void *arg),
+                  void *arg, int *out_reason, uint64_t deadline_ns)
 {
     struct backend_op op = {
-        .kind = BACKEND_WORK, .flags = HELPER_WITHDRAWABLE, .work = work, .work_arg = arg};
+        .kind = BACKEND_WORK, .flags = lane | HELPER_WITHDRAWABLE, .work = work, .work_arg = arg};
     struct await wait = {.op = &op, .stop = stop};
     chaos_point();
     if (skein_cancelled())
@@ -90,4 +101,65 @@ work_until(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *
     int64_t result = submit_and_park(&wait, deadline_ns, false);
     *out_reason = wait.reason;
     return result;
+}
+
+int64_t
+work_own(int64_t (*work)(void *arg), void *arg)
+{
+    return work_to_end(HELPER_LANE_OWN, work, arg);
+}
+
+int64_t
+work_until(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *out_reason,
+           uint64_t deadline_ns)
+{
+    return work_withdrawable(HELPER_LANE_OWN, work, stop, arg, out_reason, deadline_ns);
+}
+
+int64_t
+work_statement(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *out_reason,
+               uint64_t deadline_ns)
+{
+    return work_withdrawable(HELPER_LANE_STATEMENT, work, stop, arg, out_reason, deadline_ns);
+}
+
+int64_t
+skein_work(int64_t (*work)(void *arg), void *arg)
+{
+    USAGE_REQUIRE(work != NULL, "`work` is NULL; it is required, so set it");
+    return work_to_end(HELPER_LANE_USER, work, arg);
+}
+
+/* The simulator withdraws no work, so the job itself also checks that it is still wanted. */
+struct job {
+    int64_t (*work)(void *arg);
+    void *arg;
+    atomic_bool is_abandoned;
+};
+
+static int64_t
+run_job(void *arg)
+{
+    struct job *job = arg;
+    if (atomic_load(&job->is_abandoned))
+        return -SKEIN_ECANCELED;
+    return job->work(job->arg);
+}
+
+static void
+abandon_job(void *arg)
+{
+    struct job *job = arg;
+    atomic_store(&job->is_abandoned, true);
+}
+
+int64_t
+skein_work_until(int64_t (*work)(void *arg), void *arg, uint64_t deadline_ns)
+{
+    USAGE_REQUIRE(work != NULL, "`work` is NULL; it is required, so set it");
+    struct job job = {.work = work, .arg = arg};
+    int reason;
+    if (!skein_cancelled() && skein_deadline_nearest(deadline_ns) <= skein_now_ns())
+        return -SKEIN_ETIMEDOUT;
+    return work_withdrawable(HELPER_LANE_USER, run_job, abandon_job, &job, &reason, deadline_ns);
 }

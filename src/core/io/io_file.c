@@ -366,11 +366,3 @@ skein_file_sync_directory(const char *path)
     int close_rc = skein_close(handle);
     return rc < 0 ? rc : close_rc;
 }
-
-int64_t
-skein_work(int64_t (*work)(void *arg), void *arg)
-{
-    USAGE_REQUIRE(work != NULL, "`work` is NULL; it is required, so set it");
-    struct backend_op op = {.kind = BACKEND_WORK, .work = work, .work_arg = arg};
-    return await_op_to_end(&op);
-}

@@ -9,6 +9,7 @@
 #include "base/have.h"
 #include "base/mem.h"
 #include "core/io/await.h"
+#include "core/io/work.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "base/page.h"
@@ -139,7 +140,7 @@ skein_map_close(struct skein_map *map)
         mem_free(map->data);
     } else {
         struct range_call call = pages_of(map, 0, map->bytes, 0);
-        skein_assert(skein_work(run_unmap, &call) == 0);
+        skein_assert(work_own(run_unmap, &call) == 0);
     }
     OBJECT_CLOSE(map);
     mem_free(map);
@@ -167,10 +168,10 @@ skein_map_load(struct skein_map *map, uint64_t offset, uint64_t bytes)
     if (map->is_copy || bytes == 0)
         return 0;
     struct range_call call = pages_of(map, offset, bytes, MADV_POPULATE_READ);
-    rc = HAVE_LINUX_MADVISE ? (int)skein_work(run_advise, &call) : -EINVAL;
+    rc = HAVE_LINUX_MADVISE ? (int)work_own(run_advise, &call) : -EINVAL;
     if (rc == -EINVAL) { /* an older kernel: begin to read, and no promise */
         call.advice = MADV_WILLNEED;
-        rc = (int)skein_work(run_advise, &call);
+        rc = (int)work_own(run_advise, &call);
     }
 #ifdef EHWPOISON
     if (rc == -EHWPOISON)
@@ -230,7 +231,7 @@ skein_map_flush(struct skein_map *map, uint64_t offset, uint64_t bytes)
     if (map->is_copy)
         return flush_copy(map, offset, bytes);
     struct range_call call = pages_of(map, offset, bytes, 0);
-    int rc = (int)skein_work(run_sync, &call);
+    int rc = (int)work_own(run_sync, &call);
 #ifdef __APPLE__ /* msync leaves the data in the drive's cache */
     if (rc == 0)
         rc = skein_file_sync(map->handle, 0);
@@ -255,5 +256,5 @@ skein_map_advise(struct skein_map *map, uint64_t offset, uint64_t bytes,
     if (map->is_copy || bytes == 0)
         return 0;
     struct range_call call = pages_of(map, offset, bytes, kernels[advice]);
-    return (int)skein_work(run_advise, &call);
+    return (int)work_own(run_advise, &call);
 }

@@ -4,8 +4,14 @@
 
 #include <stdint.h>
 
+/* Blocking calls of Skein itself. They have other helper threads than skein_work, so that they
+ * never wait behind a program's work. */
+
+/* work_own - like skein_work. */
+int64_t work_own(int64_t (*work)(void *arg), void *arg);
+
 /*
- * work_until - like skein_work, but with a deadline. When it passes or the fiber is cancelled, work
+ * work_until - like work_own, but with a deadline. When it passes or the fiber is cancelled, work
  * that still waits for a helper thread is withdrawn. Work that is running is waited for, and
  * @stop(@arg), which may be NULL, is called on the shard to make it return early. @stop must not
  * suspend.
@@ -14,5 +20,10 @@
  */
 int64_t work_until(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg, int *out_reason,
                    uint64_t deadline_ns);
+
+/* work_statement - work_until for a statement of an embedded database. It takes as long as the
+ * program's SQL makes it, so statements have helper threads of their own too. */
+int64_t work_statement(int64_t (*work)(void *arg), void (*stop)(void *arg), void *arg,
+                       int *out_reason, uint64_t deadline_ns);
 
 #endif

@@ -91,7 +91,7 @@ run(struct sqlite *lite, int64_t (*work)(void *arg))
     for (struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);;) {
         int reason;
         lite->may_wait = false;
-        int status = (int)work_until(work, ask_to_stop, lite, &reason, db->deadline_ns);
+        int status = (int)work_statement(work, ask_to_stop, lite, &reason, db->deadline_ns);
         atomic_store_explicit(&lite->stop, false, memory_order_relaxed);
         bool blocked =
             status > 0 && (status & 0xff) == SQLITE_BUSY && (lite->may_wait || !in_transaction(db));
@@ -342,10 +342,10 @@ refill(struct sqlite *lite)
         return;
     }
     /* A row that could not be copied leaves the statement running, and its reset would commit. */
-    if (lite->status == SQLITE_NOMEM && sqlite3_stmt_busy(stmt) && skein_work(abandon, lite) < 0)
+    if (lite->status == SQLITE_NOMEM && sqlite3_stmt_busy(stmt) && work_own(abandon, lite) < 0)
         abandon(lite);
     if (lite->status < 0)
-        lite->status = sqlite3_stmt_busy(stmt) ? (int)skein_work(abandon, lite) : SQLITE_INTERRUPT;
+        lite->status = sqlite3_stmt_busy(stmt) ? (int)work_own(abandon, lite) : SQLITE_INTERRUPT;
     /* The first step may have prepared the statement again, with other columns. */
     db_set_columns(&lite->base, (size_t)sqlite3_column_count(stmt));
     for (int i = 0; i < sqlite3_column_count(stmt); i++) {
@@ -479,7 +479,7 @@ static void
 close_connection(struct skein_db *db)
 {
     struct sqlite *lite = sqlite_of(db);
-    if (lite->conn && skein_work(close_file, lite) < 0)
+    if (lite->conn && work_own(close_file, lite) < 0)
         close_file(lite);
     wire_writer_deinit(&lite->chunk);
 }

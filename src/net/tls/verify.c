@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/io/work.h"
 #include "net/authorities.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
@@ -43,7 +44,7 @@ load_once(void *unused)
 void
 tls_system_trust_preload(void)
 {
-    skein_work(load_once, NULL);
+    work_own(load_once, NULL);
 }
 
 bool

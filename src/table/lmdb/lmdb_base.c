@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/wire.h"
 #include "core/backend.h"
+#include "core/io/work.h"
 #include "disk/explain.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -281,7 +282,7 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
         return rc;
     struct opening *opening = mem_zalloc(sizeof(*opening));
     opening->table = table;
-    rc = (int)skein_work(open_work, opening);
+    rc = (int)work_own(open_work, opening);
     if (opening->is_foreign) {
         lmdb_format_explain(table->dir, out_why);
     } else if (rc < 0) {

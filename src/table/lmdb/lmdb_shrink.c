@@ -17,6 +17,7 @@
 #include "base/amount.h"
 #include "base/mem.h"
 #include "core/io/space.h"
+#include "core/io/work.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -170,7 +171,7 @@ take_steps(struct lmdb_table *table, struct copy *copy, uint64_t spare_bytes)
     while (rc == 0 && !copy->is_done) {
         if (copy->walk.rc == 0)
             table->base.ops->disk->warm_from(&table->base, copy->walk.at_key, copy->step_bytes);
-        rc = has_room(table, spare_bytes) ? (int)skein_work(step_work, copy) : -ENOSPC;
+        rc = has_room(table, spare_bytes) ? (int)work_own(step_work, copy) : -ENOSPC;
         table->progress = (double)copy->record.data_bytes / (double)(rows->data_bytes + 1);
     }
     /* A damaged branch hides rows without an error. */
@@ -287,6 +288,6 @@ lmdb_shrink_release(struct lmdb_table *table)
     if (!lmdb_shrink_can_release(table))
         return;
     table->replaced_env = NULL;
-    if (skein_work(close_work, env) < 0)
+    if (work_own(close_work, env) < 0)
         mdb_env_close(env);
 }

@@ -4,6 +4,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
+#include "core/io/work.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -87,7 +88,7 @@ static void
 run_job(const struct lmdb_access *access, const struct lmdb_run *runs, size_t count)
 {
     skein_shield(true);
-    (void)skein_work(fetch_work, &(struct job){&access->view->pages, runs, count});
+    (void)work_own(fetch_work, &(struct job){&access->view->pages, runs, count});
     skein_shield(false);
     store_pulse_beat(0);
 }
@@ -252,7 +253,7 @@ lmdb_warm(struct store_table *base, const struct bytes *keys, size_t key_count)
     table->warming_count++;
     skein_shield(true);
     if (access.view->pages.depth == 0 && warming.count > 0)
-        (void)skein_work(look_up_work, &warming);
+        (void)work_own(look_up_work, &warming);
     skein_shield(false);
     for (size_t left = WARM_ROUNDS_MAX + 2 * key_count / STORE_MISS_COUNT_MAX;
          left > 0 && warming.count > 0; left--) {

@@ -24,6 +24,7 @@
 
 #include "base/amount.h"
 #include "base/sometimes.h"
+#include "core/io/work.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 #include "table/lmdb/lmdb_int.h"
@@ -306,7 +307,7 @@ run_step(struct flush *flush, struct lmdb_table *table)
             seek(&flush->scout, table->frozen, before.done_count);
         }
         flush->pages = table->view->pages;
-        int rc = (int)skein_work(step_work, flush);
+        int rc = (int)work_own(step_work, flush);
         if (rc != -SKEIN_ETOOBIG)
             return rc;
         flush->at = before;
