@@ -17,6 +17,11 @@
  * on which nothing comes need none.
  */
 
+/* Flag of the op: the caller also receives from the source between splices, and releases nothing.
+ * The backend stops reading ahead on it for good, and answers -EBUSY until a receive has taken what
+ * it holds. */
+#define SPLICE_NO_READ_AHEAD 1u
+
 #define SPLICE_IDLE_MAX 8
 /* Up to here a copy costs less. */
 #define SPLICE_COPY_BYTES (32 << 10)

@@ -162,7 +162,9 @@ is_for_helpers(enum backend_op_kind kind)
 static int64_t
 splice_streams(struct uring *uring, const struct backend_op *op)
 {
-    if (op->passage->held_bytes == 0 && stream_receives(uring, op->source))
+    bool is_busy = op->flags & SPLICE_NO_READ_AHEAD ? !stream_end_read_ahead(uring, op->source)
+                                                    : stream_receives(uring, op->source);
+    if (op->passage->held_bytes == 0 && is_busy)
         return -EBUSY;
     return splice_now(&uring->pipes, op);
 }

@@ -138,7 +138,8 @@ struct uring_stream {
     enum stream_state state;
     int fd;
     bool listens; /* a listener: what it receives are connections */
-    bool single;  /* no multishot requests: the kernel refuses them, or the peer has hung up */
+    bool single;  /* no multishot requests: they are refused, spoil splices, or the peer has hung up
+                   */
     uint8_t bulk; /* while not 0, it brings more than the buffers are for */
     bool ended;
     bool close_done;
@@ -258,6 +259,9 @@ void stream_submit_close(struct uring *uring, struct backend_op *op);
 void stream_release(struct uring *uring, struct backend_op *op);
 /* stream_receives - whether the kernel may be receiving from @fd, or has. */
 bool stream_receives(const struct uring *uring, int fd);
+/* stream_end_read_ahead - receive from @fd only on request. Returns whether nothing is held or
+ * under way, so that the next bytes are in the kernel. */
+bool stream_end_read_ahead(struct uring *uring, int fd);
 void stream_flush_due(struct uring *uring);
 void stream_stop_all(struct uring *uring);
 void stream_free_all(struct uring *uring);

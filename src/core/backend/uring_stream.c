@@ -453,6 +453,17 @@ stream_receives(const struct uring *uring, int fd)
     return stream && !stream->listens;
 }
 
+bool
+stream_end_read_ahead(struct uring *uring, int fd)
+{
+    struct uring_stream *stream = find(uring, fd);
+    if (!stream || stream->listens)
+        return true;
+    stream->single = true;
+    pump(uring, stream);
+    return stream->state == STREAM_IDLE && !has_some(stream) && !stream->release;
+}
+
 /* A full buffer is mostly the beginning of a longer message, whose rest completes behind it: who
  * waits gets all of it at once. */
 static bool

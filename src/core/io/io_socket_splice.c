@@ -3,7 +3,9 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/backend/splice.h"
 #include "core/io/await.h"
+#include "core/io/splice.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/net.h"
@@ -11,34 +13,34 @@
 
 #define COPY_BYTES ((size_t)64 << 10)
 
-/* What @to has not taken by the deadline was taken from the other stream: that is no mere delay. */
-static int
-sending_result(int rc)
+static uint64_t
+send_deadline(const struct splice_call *call)
 {
-    return rc == -SKEIN_ETIMEDOUT ? -EPIPE : rc;
+    return call->send_ns ? skein_deadline_in(call->send_ns) : call->receive_deadline_ns;
 }
 
 static ssize_t
-copy_through(int to, int from, char *data, size_t count, bool ahead, uint64_t deadline_ns)
+copy_through(struct splice_call *call, char *data, size_t count, bool ahead)
 {
-    ssize_t n = ahead ? skein_socket_release(from, data, count) : -SKEIN_ETOOBIG;
+    ssize_t n = ahead ? skein_socket_release(call->from, data, count) : -SKEIN_ETOOBIG;
     if (n == 0)
         return -EAGAIN;
     if (n == -SKEIN_ETOOBIG)
-        n = skein_socket_recv(from, data, count, deadline_ns);
-    int rc = n > 0 ? sending_result(skein_socket_send(to, data, (size_t)n, deadline_ns)) : 0;
+        n = skein_socket_recv(call->from, data, count, call->receive_deadline_ns);
+    call->has_taken = n > 0;
+    int rc = n > 0 ? skein_socket_send(call->to, data, (size_t)n, send_deadline(call)) : 0;
     return rc < 0 ? rc : n;
 }
 
 /* @ahead: only what the shard has received already; -EAGAIN: that is nothing. */
 static ssize_t
-copy(int to, int from, size_t count, bool ahead, uint64_t deadline_ns)
+copy(struct splice_call *call, bool ahead)
 {
-    count = count < COPY_BYTES ? count : COPY_BYTES;
+    size_t count = call->count < COPY_BYTES ? call->count : COPY_BYTES;
     char *data = mem_try_alloc(count);
     if (!data)
         return -ENOMEM;
-    ssize_t n = copy_through(to, from, data, count, ahead, deadline_ns);
+    ssize_t n = copy_through(call, data, count, ahead);
     mem_free(data);
     return n;
 }
@@ -60,7 +62,7 @@ finish(struct backend_op *op, int64_t result, uint64_t deadline_ns)
         if (result < 0) {
             (void)!skein_close(op->passage->ends[0]);
             (void)!skein_close(op->passage->ends[1]);
-            return sending_result((int)result);
+            return (int)result;
         }
         result = await_op_to_end(op);
     }
@@ -69,32 +71,49 @@ finish(struct backend_op *op, int64_t result, uint64_t deadline_ns)
 
 /* What can go on now; -EAGAIN: nothing has come. */
 static ssize_t
-pass_on(int to, int from, size_t count, uint64_t deadline_ns)
+pass_on(struct splice_call *call)
 {
     struct backend_passage passage = {0};
-    struct backend_op op = {
-        .kind = BACKEND_SPLICE, .handle = to, .source = from, .bytes = count, .passage = &passage};
+    struct backend_op op = {.kind = BACKEND_SPLICE,
+                            .flags = call->is_shared ? SPLICE_NO_READ_AHEAD : 0,
+                            .handle = call->to,
+                            .source = call->from,
+                            .bytes = call->count,
+                            .passage = &passage};
     int64_t n = await_op(&op, SKEIN_NEVER);
     if (passage.held_bytes > 0) {
         int64_t taken = (int64_t)passage.held_bytes + (n > 0 ? n : 0);
-        int rc = finish(&op, n, deadline_ns);
+        call->has_taken = true;
+        int rc = finish(&op, n, send_deadline(call));
         return rc < 0 ? rc : (ssize_t)taken;
     }
     if (n == -EBUSY || n == -EOPNOTSUPP)
-        return copy(to, from, count, n == -EBUSY, deadline_ns);
+        return copy(call, n == -EBUSY && !call->is_shared);
     return (ssize_t)n;
+}
+
+ssize_t
+splice_run(struct splice_call *call)
+{
+    call->has_taken = false;
+    for (;;) {
+        ssize_t n = pass_on(call);
+        if (n != -EAGAIN)
+            return n;
+        int rc = wait_for(call->from, SKEIN_READABLE, call->receive_deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
 }
 
 ssize_t
 skein_socket_splice(int to, int from, size_t count, uint64_t deadline_ns)
 {
     USAGE_REQUIRE(count > 0, "`count` is 0; pass at least 1");
-    for (;;) {
-        ssize_t n = pass_on(to, from, count, deadline_ns);
-        if (n != -EAGAIN)
-            return n;
-        int rc = wait_for(from, SKEIN_READABLE, deadline_ns);
-        if (rc < 0)
-            return rc;
-    }
+    struct splice_call call = {
+        .to = to, .from = from, .count = count, .receive_deadline_ns = deadline_ns};
+    ssize_t n = splice_run(&call);
+    /* What @to has not taken by the deadline was taken from the other stream: that is no mere
+     * delay. */
+    return n == -SKEIN_ETIMEDOUT && call.has_taken ? -EPIPE : n;
 }

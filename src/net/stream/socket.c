@@ -75,6 +75,12 @@ socket_stream_borrow(struct socket_stream *stream, int handle)
 }
 
 int
+socket_stream_plain_handle(struct skein_stream *stream)
+{
+    return stream->ops == &socket_ops ? handle_of(stream) : -1;
+}
+
+int
 socket_stream_take(struct skein_stream *stream)
 {
     skein_assert(stream->ops == &socket_ops);

@@ -18,4 +18,7 @@ void socket_stream_borrow(struct socket_stream *stream, int handle);
  * only be closed. */
 int socket_stream_take(struct skein_stream *stream);
 
+/* socket_stream_plain_handle - the handle of a stream that is nothing but a socket, or else -1. */
+int socket_stream_plain_handle(struct skein_stream *stream);
+
 #endif
