@@ -123,6 +123,13 @@ int skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
                        struct skein_pool_conn *out_conn, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /*
+ * skein_pool_answered - report that the target has begun to answer on @conn. If the call is the
+ * trial of a half-open breaker, it succeeds now and not at its release, so that a long response
+ * does not keep other callers out.
+ */
+void skein_pool_answered(struct skein_pool *pool, const struct skein_pool_conn *conn);
+
+/*
  * skein_pool_release - return a connection. SKEIN_OUTCOME_OK keeps it for reuse, so it must be
  * intact and between requests. SKEIN_OUTCOME_FAILED closes it and counts against its target.
  * SKEIN_OUTCOME_NONE only closes it.

@@ -338,6 +338,31 @@ one_open_breaker_is_not_all(struct check *check)
     tear_down(&fixture);
 }
 
+/* Trials that have been answered keep nobody out, however long their connections are held. */
+static void
+answered_trials_close_the_breaker(struct check *check)
+{
+    struct skein_pool_options options = usual();
+    struct skein_pool_conn trial, other;
+    struct fixture fixture;
+    options.breaker.call_count_min = options.breaker.probe_count = 1;
+    options.breaker.open_ns = MS_NS;
+    options.check = NULL;
+    set_up(&fixture, check, &options);
+    for (uint32_t i = 1; i < SERVERS; i++)
+        CHECK(check, skein_pool_remove(fixture.pool, (struct skein_target_id){i}) == 0);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &trial, soon()) == 0);
+    skein_pool_release(fixture.pool, &trial, SKEIN_OUTCOME_FAILED);
+    CHECK(check, skein_sleep(skein_deadline_in(MS_NS)) == 0);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &trial, soon()) == 0);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &other, soon()) == -SKEIN_EBUSY);
+    skein_pool_answered(fixture.pool, &trial);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &other, soon()) == 0);
+    skein_pool_release(fixture.pool, &trial, SKEIN_OUTCOME_NONE);
+    skein_pool_release(fixture.pool, &other, SKEIN_OUTCOME_NONE);
+    tear_down(&fixture);
+}
+
 /* What the server closed while it was idle is not handed out. */
 static void
 closed_ones_are_not_handed_out(struct check *check)
@@ -454,6 +479,7 @@ pool_cases(void *arg)
     waiters_are_served_in_order(arg);
     dead_servers_are_failed_over(arg);
     one_open_breaker_is_not_all(arg);
+    answered_trials_close_the_breaker(arg);
     closed_ones_are_not_handed_out(arg);
     targets_come_and_go(arg);
     drained_pools_give_nothing(arg);

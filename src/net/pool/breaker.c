@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "net/pool/breaker.h"
 #include "net/pool/options.h"
 
 #define BUCKETS SKEIN_BREAKER_BUCKET_COUNT
@@ -48,6 +49,13 @@ enter(struct skein_breaker *breaker, enum skein_breaker_state state, uint64_t no
     breaker->probing_count = 0;
     breaker->probe_ok_count = 0;
     forget_calls(breaker, now_ns);
+}
+
+void
+breaker_close(struct skein_breaker *breaker, uint64_t now_ns)
+{
+    enter(breaker, SKEIN_BREAKER_CLOSED, now_ns);
+    breaker->next_open_ns = breaker->options.open_ns;
 }
 
 static void
@@ -130,10 +138,8 @@ report_probe(struct skein_breaker *breaker, enum skein_outcome outcome, uint64_t
     if (outcome == SKEIN_OUTCOME_FAILED)
         open_for_a_while(breaker, now_ns);
     else if (outcome == SKEIN_OUTCOME_OK &&
-             ++breaker->probe_ok_count == breaker->options.probe_count) {
-        enter(breaker, SKEIN_BREAKER_CLOSED, now_ns);
-        breaker->next_open_ns = breaker->options.open_ns;
-    }
+             ++breaker->probe_ok_count == breaker->options.probe_count)
+        breaker_close(breaker, now_ns);
 }
 
 void

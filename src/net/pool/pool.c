@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <errno.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -6,8 +7,10 @@
 #include "core/failure.h"
 #include "core/why.h"
 #include "net/metrics.h"
+#include "net/pool/breaker.h"
 #include "net/pool/options.h"
 #include "net/pool/pool_internal.h"
+#include "skein/timer.h"
 
 /* Closing says what it waits for after this long. */
 #define CLOSE_PATIENCE_NS UINT64_C(3000000000)
@@ -128,6 +131,35 @@ pool_probe_open_targets(struct skein_pool *pool)
     }
 }
 
+/* Forgets every verdict against a target. Returns whether there was any. */
+static bool
+readmit_targets(struct skein_pool *pool)
+{
+    bool any = false;
+    list_for_each (link, &pool->targets) {
+        struct pool_target *target = LIST_ENTRY(link, struct pool_target, link);
+        if (target->removed || (!target->down && target->breaker.state == SKEIN_BREAKER_CLOSED))
+            continue;
+        breaker_close(&target->breaker, skein_now_ns());
+        target->down = false;
+        int rc = skein_balancer_set_up(pool->balancer, target->id, true);
+        skein_assert(rc == 0);
+        any = true;
+    }
+    return any;
+}
+
+/* The target has shown that it works, so a trial need not wait for the connection's release. */
+static void
+end_trial(struct pool_conn *conn)
+{
+    struct skein_breaker *breaker = &conn->target->breaker;
+    if (conn->is_reported || breaker->state != SKEIN_BREAKER_HALF_OPEN)
+        return;
+    skein_breaker_report(breaker, &conn->pass, SKEIN_OUTCOME_OK, skein_now_ns());
+    conn->is_reported = true;
+}
+
 /* ---- acquiring ---- */
 
 /* Targets that one round tries. */
@@ -203,9 +235,13 @@ try_target(struct search *search, struct pool_target *target, const struct skein
     if (rc == 0) {
         (*out_conn)->pick = *pick;
         (*out_conn)->pass = pass;
+        (*out_conn)->is_reported = false;
+        /* A connector logs in, so the server has answered. */
+        if (search->pool->connector)
+            end_trial(*out_conn);
     } else {
         bool late = now_ns >= search->deadline_ns;
-        bool ours = rc == -SKEIN_ECANCELED || late;
+        bool ours = rc == -SKEIN_ECANCELED || rc == -EMFILE || rc == -ENFILE || late;
         target->suspect = target->suspect || late || rc == -SKEIN_ETIMEDOUT;
         skein_breaker_report(&target->breaker, &pass,
                              ours ? SKEIN_OUTCOME_NONE : SKEIN_OUTCOME_FAILED, now_ns);
@@ -244,6 +280,20 @@ search_once(struct search *search, struct pool_conn **out_conn)
     }
 }
 
+/* A caller that avoids some targets has other connections, and can do without this one. */
+static int
+search_with_last_resort(struct search *search, struct pool_conn **out_conn)
+{
+    start_over(search);
+    bool may_readmit = search->pool->never_refuses && search->avoid_count == 0;
+    int rc = search_once(search, out_conn);
+    if (rc == 0 || !may_readmit || rc == -SKEIN_ECANCELED ||
+        skein_now_ns() >= search->deadline_ns || !readmit_targets(search->pool))
+        return rc;
+    start_over(search);
+    return search_once(search, out_conn);
+}
+
 /* Rounds over the targets, with pauses, as far as the budget goes. */
 static int
 search_targets(struct search *search, struct pool_conn **out_conn)
@@ -252,8 +302,7 @@ search_targets(struct search *search, struct pool_conn **out_conn)
     skein_retry_call(&pool->retry);
     for (uint32_t round = 0;; round++) {
         uint64_t delay_ns;
-        start_over(search);
-        int rc = search_once(search, out_conn);
+        int rc = search_with_last_resort(search, out_conn);
         bool hopeless = rc == 0 || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EBUSY ||
                         rc == -SKEIN_ECANCELED || pool->closed ||
                         skein_now_ns() >= search->deadline_ns;
@@ -321,6 +370,19 @@ skein_pool_acquire(struct skein_pool *pool, const struct skein_ask *ask,
 }
 
 void
+skein_pool_answered(struct skein_pool *pool, const struct skein_pool_conn *handed)
+{
+    OBJECT_CHECK(pool);
+    USAGE_NOT_NULL(handed);
+    OWNER_CHECK(pool->shard);
+    struct pool_conn *conn = handed->owned;
+    USAGE_REQUIRE(conn != NULL, "the connection is not acquired, or was released; call this "
+                                "between skein_pool_acquire and skein_pool_release");
+    conn->target->answered_ns = skein_coarse_now_ns();
+    end_trial(conn);
+}
+
+void
 skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *handed,
                    enum skein_outcome outcome)
 {
@@ -332,7 +394,8 @@ skein_pool_release(struct skein_pool *pool, struct skein_pool_conn *handed,
                                 "each skein_pool_acquire that returned 0");
     uint64_t now_ns = skein_now_ns();
     *handed = (struct skein_pool_conn){.handle = -1};
-    skein_breaker_report(&conn->target->breaker, &conn->pass, outcome, now_ns);
+    if (!conn->is_reported)
+        skein_breaker_report(&conn->target->breaker, &conn->pass, outcome, now_ns);
     skein_balancer_done(pool->balancer, &conn->pick, outcome != SKEIN_OUTCOME_FAILED, now_ns);
     conn->idle_since_ns = now_ns;
     if (outcome == SKEIN_OUTCOME_OK && conn->stream)

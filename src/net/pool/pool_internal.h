@@ -29,6 +29,7 @@ struct pool_target {
     bool down;              /* the keeper found it so, and tries it */
     bool suspect;           /* an acquire ran out of time at it: the keeper will look */
     uint64_t checked_ns;    /* while down: when it was tried last */
+    uint64_t answered_ns;   /* of the last skein_pool_answered */
 };
 
 struct pool_conn {
@@ -40,6 +41,7 @@ struct pool_conn {
     uint64_t expires_ns;    /* pool_set_expiry; 0: never */
     struct skein_pick pick; /* while in use */
     struct skein_breaker_pass pass;
+    bool is_reported; /* the breaker has the outcome of `pass` already */
 };
 
 /*
@@ -65,6 +67,9 @@ struct skein_pool {
     struct skein_semaphore places;
     struct skein_gate gate;
     bool closed;
+    /* An acquire that finds no working target readmits those that are open or down, instead of
+     * failing fast. Breakers then only choose among targets. Set before the first acquire. */
+    bool never_refuses;
     uint32_t open_count, waiting_count;
     struct skein_scope keeper_scope;
     struct skein_pool_stats stats;
@@ -102,6 +107,13 @@ static inline void
 pool_set_expiry(const struct skein_pool_conn *handed, uint64_t expires_ns)
 {
     ((struct pool_conn *)handed->owned)->expires_ns = expires_ns;
+}
+
+/* pool_answered_ns - when the target of an acquired connection has last begun a response. */
+static inline uint64_t
+pool_answered_ns(const struct skein_pool_conn *handed)
+{
+    return ((const struct pool_conn *)handed->owned)->target->answered_ns;
 }
 
 /* pool_probe_open_targets - make every open circuit breaker half open now. */

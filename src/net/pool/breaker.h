@@ -1,0 +1,10 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_POOL_BREAKER_H
+#define NET_POOL_BREAKER_H
+
+#include "skein/breaker.h"
+
+/* breaker_close - close a breaker without a trial. Calls that are in flight are not counted. */
+void breaker_close(struct skein_breaker *breaker, uint64_t now_ns);
+
+#endif
