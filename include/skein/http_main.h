@@ -123,6 +123,38 @@ struct skein_http_main_options {
  */
 int skein_http_main_with(const struct skein_http_main_options *options);
 
+struct skein_http_main_extras {
+    size_t struct_bytes; /* set by SKEIN_HTTP_MAIN_EXTRAS_INIT, so that the struct can grow */
+    /* The initializer turns idle polling off. A `shard_count` in the main options replaces the one
+     * here, and the shards are then pinned only if `cpus` is set. */
+    struct skein_runtime_options runtime;
+    /* A second address, which serves /healthz, /readyz and /metrics without TLS or a login. It has
+     * limits of its own, and stays open until the requests have drained. NULL or "": none. */
+    const char *admin_listen;
+    const struct skein_http_route_row *admin_routes; /* further rows for it; may be NULL */
+};
+
+/* clang-format off */
+#define SKEIN_HTTP_MAIN_EXTRAS_INIT                                                               \
+    {sizeof(struct skein_http_main_extras),                                                       \
+     {0, NULL, true, false, 0, 0, 0, 0, 0, 0, 0, SKEIN_BACKEND_AUTO, 0, 0, false, NULL},          \
+     NULL, NULL}
+
+/* Rows for the struct skein_http_main_extras @member: --admin-listen and --helper-threads. */
+/* NOLINTBEGIN(bugprone-macro-parentheses): a member's name cannot stand in parentheses. */
+#define SKEIN_HTTP_MAIN_EXTRAS_ROWS(type, member)                                                 \
+    SKEIN_HTTP_MAIN_ROW_("admin-listen", "ADDRESS", NULL, skein_option_text, type,                \
+        member.admin_listen, 0, 0, 0, "A second address, for /healthz, /readyz and /metrics."),   \
+    SKEIN_HTTP_MAIN_ROW_("helper-threads", "N", "2", skein_option_number, type,                   \
+        member.runtime.helper_count, 1, 64, 0,                                                    \
+        "The number of threads that each shard may use for each kind of blocking work.")
+/* NOLINTEND(bugprone-macro-parentheses) */
+/* clang-format on */
+
+/* skein_http_main_with_extras - skein_http_main_with, and @extras unless that is NULL. */
+int skein_http_main_with_extras(const struct skein_http_main_options *options,
+                                const struct skein_http_main_extras *extras);
+
 /* skein_http_main_state - the current shard's state, from its `start` hook to its `stop` hook. */
 void *skein_http_main_state(void);
 
@@ -133,7 +165,7 @@ struct skein_health *skein_http_main_health(void);
 /*
  * skein_http_serve_healthz, skein_http_serve_readyz - handlers for the liveness and the readiness
  * probe. They answer 200, or 503 with the name of a failing check but without its details.
- * Readiness also fails while the server is stopping.
+ * Readiness also fails, on every port of the program, while it starts or stops.
  * @health: NULL, or further checks, which belong to the shard that started the server. A program
  * with its own runtime passes its checks here.
  */

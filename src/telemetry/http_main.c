@@ -45,10 +45,17 @@ close_exporters(void *local)
 }
 
 int
-skein_http_main_with(const struct skein_http_main_options *options)
+skein_http_main_with_extras(const struct skein_http_main_options *options,
+                            const struct skein_http_main_extras *extras)
 {
     /* `close` runs on all shards at once, so their waits for the collector do not add up. */
     static const struct skein_service_ops ops = {
         .bytes = sizeof(struct exporters), .start = open_exporters, .close = close_exporters};
-    return http_main_service(options, &ops);
+    return http_main_service(options, extras, &ops);
+}
+
+int
+skein_http_main_with(const struct skein_http_main_options *options)
+{
+    return skein_http_main_with_extras(options, NULL);
 }

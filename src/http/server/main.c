@@ -14,13 +14,18 @@
 #include "core/sched/watchdog.h"
 #include "http/server/server.h"
 #include "net/notify.h"
+#include "skein/http_middleware.h"
 #include "skein/process.h"
 
 #define DRAIN_NS (10 * SECOND_NS)
 #define RELOAD_NS SECOND_NS
+/* For a scrape of the metrics that is in flight when all other requests have ended. */
+#define ADMIN_DRAIN_NS SECOND_NS
 
 struct program {
     struct skein_http_main_options options;
+    struct skein_http_main_extras extras;
+    _Atomic enum http_phase phase;
     /* False under the plain skein_http_main, which prints its address and reports nothing else. */
     bool is_service;
     const struct skein_service_ops *telemetry_ops;
@@ -28,6 +33,8 @@ struct program {
     struct skein_http_router *router; /* NULL if the program has its own, or none */
     struct skein_service *telemetry, *hooks;
     struct skein_http_server *server;
+    struct skein_http_router *admin_router; /* NULL without a second port */
+    struct skein_http_server *admin;
     struct skein_task life; /* starts everything and then serves reloads, until it is cancelled */
     struct skein_waitq reload;
     bool reload_wanted;
@@ -62,6 +69,11 @@ report_listening(const struct program *program)
 {
     char text[SKEIN_ENDPOINT_TEXT_BYTES];
     const char *address = skein_net_format(&program->server->endpoint, text);
+    if (program->admin) {
+        char admin[SKEIN_ENDPOINT_TEXT_BYTES];
+        skein_log(SKEIN_LOG_INFO, "main", "serving probes and metrics", "addr=%s",
+                  skein_net_format(&program->admin->endpoint, admin));
+    }
     if (program->is_service) {
         skein_log(SKEIN_LOG_INFO, "main", "listening", "addr=%s shards=%u", address,
                   skein_shard_count());
@@ -70,6 +82,20 @@ report_listening(const struct program *program)
         printf("listening on %s\n", address);
         fflush(stdout);
     }
+}
+
+/* A server of its own has its own limits, so it still answers while the main port is full. */
+static int
+start_admin(struct program *program)
+{
+    struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    options.listen = program->extras.admin_listen;
+    options.name = "admin";
+    options.handler = skein_http_dispatch;
+    options.arg = program->admin_router;
+    options.all_shards = false;
+    options.stack = program->options.server.stack;
+    return skein_http_server_start(&program->admin, &options, program->why);
 }
 
 static int
@@ -82,11 +108,14 @@ start_and_serve(void *arg)
         rc = skein_service_start(&program->telemetry, program->telemetry_ops,
                                  (void *)name_of(program));
     if (rc == 0)
-        rc = http_hooks_start(&program->hooks, options, program->why);
+        rc = http_hooks_start(&program->hooks, options, &program->phase, program->why);
+    if (rc == 0 && program->admin_router)
+        rc = start_admin(program);
     if (rc == 0)
         rc = skein_http_server_start(&program->server, &options->server, program->why);
     if (rc < 0)
         return rc;
+    program->phase = HTTP_SERVING;
     report_listening(program);
     while (program->reload_wanted || skein_wait(&program->reload, SKEIN_NEVER) == 0) {
         program->reload_wanted = false;
@@ -100,8 +129,8 @@ start_and_serve(void *arg)
 static void
 stop_all(struct program *program)
 {
+    program->phase = HTTP_STOPPING;
     if (program->server && program->is_service) {
-        program->server->is_leaving = true;
         skein_log(SKEIN_LOG_INFO, "main", "stopping", "signal=%d", program->stop_signal);
         notify_manager("STOPPING=1");
         /* The delay is for load balancers. A person who presses Ctrl-C does not want it. */
@@ -109,6 +138,7 @@ stop_all(struct program *program)
             (void)skein_sleep(skein_deadline_in(program->options.stop_delay_ns));
     }
     skein_http_server_stop(program->server, skein_deadline_in(program->options.drain_ns));
+    skein_http_server_stop(program->admin, skein_deadline_in(ADMIN_DRAIN_NS));
     skein_service_stop(program->hooks);
     skein_service_stop(program->telemetry);
 }
@@ -134,21 +164,17 @@ serve_until_signal(void *arg)
 }
 
 static int
-add_routes(struct program *program)
+add_rows(struct program *program, struct skein_http_router *router,
+         const struct skein_http_route_row *rows)
 {
-    struct skein_http_server_options *server = &program->options.server;
-    if (!server->handler) {
-        server->handler = skein_http_dispatch;
-        server->arg = program->router = skein_http_router_open();
-    }
-    for (const struct skein_http_route_row *row = program->options.routes; row->pattern; row++) {
+    for (const struct skein_http_route_row *row = rows; row->pattern; row++) {
         const char *fault;
         int rc;
         if (row->method && strcmp(row->method, SKEIN_HTTP_USE) == 0) {
-            rc = skein_http_use(server->arg, row->pattern, row->handler, row->arg);
+            rc = skein_http_use(router, row->pattern, row->handler, row->arg);
             fault = "needs a handler, and a prefix such as /users, without :name or *";
         } else {
-            rc = skein_http_route(server->arg, row->method, row->pattern, row->handler, row->arg);
+            rc = skein_http_route(router, row->method, row->pattern, row->handler, row->arg);
             fault = "needs a handler, a method such as GET, and a pattern such as /users/:id";
         }
         if (rc == -SKEIN_EEXIST)
@@ -160,6 +186,41 @@ add_routes(struct program *program)
         }
     }
     return 0;
+}
+
+static int
+add_routes(struct program *program)
+{
+    struct skein_http_server_options *server = &program->options.server;
+    if (!server->handler) {
+        server->handler = skein_http_dispatch;
+        server->arg = program->router = skein_http_router_open();
+    }
+    return add_rows(program, server->arg, program->options.routes);
+}
+
+static int
+adopt_extras(struct program *program, const struct skein_http_main_extras *extras)
+{
+    static const struct skein_http_route_row usual[] = {
+        {"GET", "/healthz", skein_http_serve_healthz},
+        {"GET", "/readyz", skein_http_serve_readyz},
+        {"GET", "/metrics", skein_http_serve_metrics},
+        {NULL},
+    };
+    if (extras->struct_bytes != sizeof(*extras)) {
+        snprintf(program->why, sizeof(program->why),
+                 "the extras must begin as SKEIN_HTTP_MAIN_EXTRAS_INIT");
+        return -SKEIN_EINVALID;
+    }
+    program->extras = *extras;
+    if (!extras->admin_listen || !extras->admin_listen[0])
+        return 0;
+    program->admin_router = skein_http_router_open();
+    int rc = add_rows(program, program->admin_router, usual);
+    if (rc == 0 && extras->admin_routes)
+        rc = add_rows(program, program->admin_router, extras->admin_routes);
+    return rc;
 }
 
 static int
@@ -179,12 +240,13 @@ run_shards(struct program *program)
                  skein_error_text(rc));
         return rc;
     }
-    struct skein_runtime_options runtime = SKEIN_RUNTIME_OPTIONS_INIT;
-    /* Polling speeds up calls between shards. Requests make few, so it would only burn CPU. */
-    runtime.idle_poll_ns = 0;
-    runtime.shard_count = options->shard_count;
-    /* Services that each take a part of a machine would all be pinned to its first processors. */
-    runtime.pin = options->shard_count == 0;
+    struct skein_runtime_options runtime = program->extras.runtime;
+    if (options->shard_count > 0) {
+        runtime.shard_count = options->shard_count;
+        /* Services that each take a part of a machine would all be pinned to its first processors.
+         */
+        runtime.pin = runtime.pin && runtime.cpus;
+    }
     int result = 0;
     watchdog_limit_shutdown(http_after(options->stop_delay_ns, options->drain_ns));
     rc = skein_runtime_run(&runtime, serve_until_signal, program, &result, program->why);
@@ -205,8 +267,10 @@ report_failure(const struct program *program, int rc)
 }
 
 static int
-run_program(struct program *program)
+run_program(struct program *program, const struct skein_http_main_extras *extras)
 {
+    /* Polling speeds up calls between shards. Requests make few, so by default it is off. */
+    static const struct skein_http_main_extras no_extras = SKEIN_HTTP_MAIN_EXTRAS_INIT;
     struct skein_http_main_options *options = &program->options;
     if (options->server.tls_reload_ns == 0)
         options->server.tls_reload_ns = RELOAD_NS;
@@ -224,11 +288,14 @@ run_program(struct program *program)
 
     int rc = options->routes ? add_routes(program) : 0;
     if (rc == 0)
+        rc = adopt_extras(program, extras ? extras : &no_extras);
+    if (rc == 0)
         rc = run_shards(program);
     if (rc < 0)
         report_failure(program, rc);
     skein_signals_close(program->signals);
     skein_http_router_close(program->router);
+    skein_http_router_close(program->admin_router);
     skein_log_set_sink(before);
     return rc < 0;
 }
@@ -238,23 +305,31 @@ skein_http_main(const struct skein_http_server_options *options)
 {
     struct program program = {.options = SKEIN_HTTP_MAIN_OPTIONS_INIT};
     program.options.server = *options;
-    return run_program(&program);
+    return run_program(&program, NULL);
 }
 
 int
 http_main_service(const struct skein_http_main_options *options,
+                  const struct skein_http_main_extras *extras,
                   const struct skein_service_ops *telemetry)
 {
     struct program program = {.options = *options, .is_service = true, .telemetry_ops = telemetry};
     limits_raise_descriptors();
-    return run_program(&program);
+    return run_program(&program, extras);
 }
 
-/* Where the telemetry layer is built, it has this function. */
+/* Where the telemetry layer is built, it has these functions. */
 #ifdef WITHOUT_TELEMETRY
+int
+skein_http_main_with_extras(const struct skein_http_main_options *options,
+                            const struct skein_http_main_extras *extras)
+{
+    return http_main_service(options, extras, NULL);
+}
+
 int
 skein_http_main_with(const struct skein_http_main_options *options)
 {
-    return http_main_service(options, NULL);
+    return skein_http_main_with_extras(options, NULL);
 }
 #endif

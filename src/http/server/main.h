@@ -2,26 +2,39 @@
 #ifndef HTTP_SERVER_MAIN_H
 #define HTTP_SERVER_MAIN_H
 
+#include <stdatomic.h>
+
 #include "skein/http_main.h"
 #include "skein/service.h"
 
+/* Only a program that is serving is ready, on whichever port it is asked. */
+enum http_phase { HTTP_STARTING, HTTP_SERVING, HTTP_STOPPING };
+
 /* ---- main.c ---- */
 
-/* http_main_service - skein_http_main_with. Telemetry is a higher layer, so it comes as a sharded
- * service, which gets the server's name and outlives the hooks. @telemetry may be NULL. */
+/* http_main_service - skein_http_main_with_extras. Telemetry is a higher layer, so it comes as a
+ * sharded service, which gets the server's name and outlives the hooks. @telemetry may be NULL. */
 int http_main_service(const struct skein_http_main_options *options,
+                      const struct skein_http_main_extras *extras,
                       const struct skein_service_ops *telemetry);
 
 /* ---- hooks.c ---- */
 
-/* http_hooks_start - run the start hooks. Stopping *@out_service runs the stop hooks. */
+/* http_hooks_start - run the start hooks. Stopping *@out_service runs the stop hooks. All shards
+ * read *@phase until then. */
 int http_hooks_start(struct skein_service **out_service,
                      const struct skein_http_main_options *options,
+                     const _Atomic enum http_phase *phase,
                      char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 /* http_hooks_health - this shard's checks, or NULL in a program with its own runtime. */
 struct skein_health *http_hooks_health(void);
+/* http_hooks_phase - the program's phase, or HTTP_SERVING in a program with its own runtime. */
+enum http_phase http_hooks_phase(void);
 
 /* ---- probes.c ---- */
+
+/* http_is_ready - what /readyz would say on the port of @x. It may suspend. */
+bool http_is_ready(struct skein_http_exchange *x);
 
 /* http_reply_checks - answer with the result of every check, as JSON for the dashboard. */
 int http_reply_checks(struct skein_http_exchange *x, const struct skein_health *health);

@@ -59,8 +59,10 @@ survey_shard(void *arg)
     struct survey *survey = arg;
     const struct skein_http_server *server = survey->server;
     if (server->shard == skein_shard_current()) {
-        if (server->is_leaving || http_front_of(server)->draining)
+        if (http_hooks_phase() == HTTP_STOPPING || http_front_of(server)->draining)
             note_unready(survey, "serving", "the server is stopping");
+        else if (http_hooks_phase() == HTTP_STARTING)
+            note_unready(survey, "serving", "the server is starting");
         if (survey->given)
             skein_health_run(survey->given, survey->probe, note_result, survey);
     }
@@ -80,6 +82,16 @@ survey_all(struct survey *survey)
         else if (skein_call(i, survey_shard, survey, SKEIN_NEVER) < 0)
             note_unready(survey, "shards", "a shard cannot take more work");
     }
+}
+
+bool
+http_is_ready(struct skein_http_exchange *x)
+{
+    struct survey survey = {.server = x->front->server, .probe = SKEIN_HEALTH_READY};
+    if (!http_hooks_health()) /* then no other shard has anything to add */
+        return !x->front->draining;
+    survey_all(&survey);
+    return !survey.failed[0];
 }
 
 static int

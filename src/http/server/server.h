@@ -22,8 +22,7 @@ struct skein_http_server {
     struct owner_hold hold;
     struct skein_tls *tls;
     struct skein_endpoint endpoint;
-    bool local;      /* serves only the shard that started it */
-    bool is_leaving; /* it will stop soon, so it is not ready; only for its own shard */
+    bool local; /* serves only the shard that started it */
     struct http_front **fronts;
     /* TCP on all shards uses the listener; everything else the acceptor. */
     struct skein_listener *listener;
