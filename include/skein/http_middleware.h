@@ -4,6 +4,7 @@
 
 #include "skein/error.h"
 #include "skein/http.h"
+#include "skein/http_form.h"
 
 #ifdef __cplusplus
 extern "C" {
@@ -26,6 +27,23 @@ extern "C" {
  * query is left out. The sink's `lines_per_second` does not apply. A program with its own runtime
  * needs a sink (skein/log.h) before it starts the runtime. */
 int skein_http_access_log(struct skein_http_exchange *x, void *unused);
+
+struct skein_http_access_log_options {
+    size_t struct_bytes; /* set by the initializer, so that the struct can grow */
+    /* If `trusted` is set, the field `client` has the address that skein_http_remote finds, or
+     * "unknown". The field `peer` stays that of the connection. */
+    struct skein_http_proxies proxies;
+    /* The field `trace_id` has the request's trace, or else that of a valid traceparent header. */
+    bool trace_id;
+};
+
+#define SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT                                \
+    {                                                                     \
+        sizeof(struct skein_http_access_log_options), {NULL, NULL}, false \
+    }
+
+/* skein_http_access_log_with - middleware: skein_http_access_log with further fields. */
+int skein_http_access_log_with(struct skein_http_exchange *x, void *access_log_options);
 
 /* skein_http_measure - middleware: count responses and time them by route, in
  * skein_http_route_responses_total and skein_http_route_duration_seconds. */

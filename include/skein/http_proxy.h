@@ -37,7 +37,7 @@ struct skein_http_proxy_options {
     uint64_t idle_ns;    /* a WebSocket or an event stream may be silent this long; 0: 1 hour */
     /* For TLS, HTTP/2, Unix sockets, several backends and the pool's limits. Redirects are never
      * followed, and bodies never decoded. A `pool.conn_count_max` that is left at its default
-     * becomes 1,024. May be NULL. */
+     * becomes 65,536, so that each request gets a connection. May be NULL. */
     const struct skein_http_client_options *client;
     /* The backend serves gRPC, whose streams may be long and silent. This selects HTTP/2, lifts the
      * server's limits on the bodies of calls, and makes `idle_ns` the default of `timeout_ns`. */
@@ -45,6 +45,31 @@ struct skein_http_proxy_options {
 };
 
 #define SKEIN_HTTP_PROXY_OPTIONS_INIT SKEIN_ZEROED
+
+/* Further options, whose strings are borrowed too. */
+struct skein_http_proxy_extras {
+    size_t struct_bytes; /* set by SKEIN_HTTP_PROXY_EXTRAS_INIT, so that the struct can grow */
+    /* Headers that pass from a trusted proxy and from nobody else, such as "X-Forwarded-Host,
+     * X-Forwarded-Port". List only those that it always replaces. NULL: none. */
+    const char *trusted_headers;
+    /* Keep serving an HTTP/1 client that has closed its sending side. A client that has left looks
+     * the same, so it is then noticed only when something is written to it. */
+    bool serve_half_closed;
+    /* Use the circuit breakers as a client does: every timeout counts, and requests are refused
+     * while all breakers are open. Changing `client->pool.breaker` has this effect too. */
+    bool fail_fast;
+    /* Runs when @x has got the status and the headers of the @backend's response, and may change
+     * them. It may also answer by itself, or return an error as a handler does. It must not read
+     * the backend's body. May be NULL. */
+    int (*on_response)(struct skein_http_exchange *x, const struct skein_http_exchange *backend,
+                       void *arg);
+    void *arg;
+};
+
+#define SKEIN_HTTP_PROXY_EXTRAS_INIT                                           \
+    {                                                                          \
+        sizeof(struct skein_http_proxy_extras), NULL, false, false, NULL, NULL \
+    }
 
 /*
  * skein_http_proxy_open - check the options and create a proxy. It needs no shard. @out_why, which
@@ -55,6 +80,16 @@ int skein_http_proxy_open(struct skein_http_proxy **out_proxy,
                           const struct skein_http_proxy_options *options,
                           char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+/*
+ * skein_http_proxy_open_with - the same with @extras, which may be NULL.
+ * **Returns** also -SKEIN_EINVALID if `struct_bytes` is wrong, or if `trusted_headers` is malformed
+ * or names a header that the proxy sets itself.
+ */
+int skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
+                               const struct skein_http_proxy_options *options,
+                               const struct skein_http_proxy_extras *extras,
+                               char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
+
 /* skein_http_proxy_close - free @proxy, which may be NULL, after its servers have stopped. */
 void skein_http_proxy_close(struct skein_http_proxy *proxy);
 
@@ -62,7 +97,8 @@ void skein_http_proxy_close(struct skein_http_proxy *proxy);
  * skein_http_proxy_pass - a handler that forwards the request through @proxy. If the backend fails,
  * it logs the cause and answers 502, or 504 after a timeout. It answers 503 only if the request was
  * not sent, and aborts a response that has begun. A gRPC call gets a gRPC status instead.
- * The server's limits on request bodies apply.
+ * The server's limits on request bodies apply. If the client leaves, the request is ended at the
+ * backend too; see "A reverse proxy" in docs/library/http.md.
  */
 int skein_http_proxy_pass(struct skein_http_exchange *x, void *proxy);
 

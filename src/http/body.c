@@ -55,6 +55,20 @@ http_read_raw(struct skein_http_exchange *x, void *data, size_t count, uint64_t 
     return in->bytes > in->bytes_max ? -SKEIN_ETOOBIG : n;
 }
 
+/* The protocols interrupt their wait for early hints, because passing those on may suspend. */
+static int
+await_past_hints(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
+    int rc = x->ops->await(x, deadline_ns);
+    while (rc == 0 && http_has_hints(x)) {
+        const struct http_fields hints = x->tap->hints;
+        x->tap->hints = (struct http_fields){0};
+        x->tap->on_hints(x->tap, &hints);
+        rc = x->ops->await(x, deadline_ns);
+    }
+    return rc;
+}
+
 static int
 await_head(struct skein_http_exchange *x, uint64_t deadline_ns)
 {
@@ -62,7 +76,7 @@ await_head(struct skein_http_exchange *x, uint64_t deadline_ns)
         return -ECONNABORTED;
     if (x->front || (x->status != 0 && !x->decompress))
         return 0;
-    int rc = x->ops->await(x, deadline_ns);
+    int rc = await_past_hints(x, deadline_ns);
     if (x->aborted)
         return -ECONNABORTED;
     if (rc == 0 && x->decompress && !x->is_head && http_status_has_body(x->status))

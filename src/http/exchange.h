@@ -17,6 +17,11 @@
 /* The most that one call of `send` gets, and the unit of the write timeout. */
 #define HTTP_PIECE_BYTES ((size_t)65536)
 
+struct http_fields {
+    struct skein_http_field *at;
+    uint32_t count, capacity;
+};
+
 struct http_exchange_ops {
     ssize_t (*read)(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns);
     /* Sends the head unless x->head_sent, and the trailers if @last. */
@@ -28,6 +33,8 @@ struct http_exchange_ops {
     /* HTTP/1 only. */
     int (*upgrade)(struct skein_http_exchange *x, struct skein_stream **out_stream,
                    uint64_t deadline_ns);
+    /* Servers only: send "103 Early Hints" with fields that are known to be valid. */
+    int (*send_hints)(struct skein_http_exchange *x, const struct http_fields *hints);
     /* Clients only. `close` returns OK if an HTTP/1 connection can be used again. */
     int (*await)(struct skein_http_exchange *x, uint64_t deadline_ns);
     enum skein_outcome (*close)(struct skein_http_exchange *x);
@@ -39,11 +46,6 @@ struct http_coding {
     int (*send)(struct skein_http_exchange *x, const void *data, size_t count, bool last,
                 uint64_t deadline_ns);
     void (*close)(struct skein_http_exchange *x);
-};
-
-struct http_fields {
-    struct skein_http_field *at;
-    uint32_t count, capacity;
 };
 
 struct http_incoming {
@@ -67,7 +69,8 @@ struct http_outgoing {
     struct http_coding *coding;
     int failure;
     bool head_sent, ended, close, has_date;
-    bool refused; /* a field was invalid, so the message must not go out without it */
+    bool refused;         /* a field was invalid, so the message must not go out without it */
+    bool has_cors_policy; /* middleware has decided on CORS, if only by adding no header */
 };
 
 /* What a client knows about a request that has failed without a response. */
@@ -77,6 +80,15 @@ enum http_loss {
     HTTP_LOSS_DISPLACED,
     /* With a lost connection: it was reused, so the server may have closed it while it was idle. */
     HTTP_LOSS_STALE,
+};
+
+/* Lets the reverse proxy follow a request through all the attempts of a client. */
+struct http_tap {
+    struct skein_http_exchange *attempt; /* NULL between attempts */
+    bool is_abandoned;                   /* no further attempt may begin */
+    struct http_fields hints;            /* not yet passed on; in the memory of `attempt` */
+    /* Runs in the fiber that waits for the response, and may suspend. */
+    void (*on_hints)(struct http_tap *tap, const struct http_fields *hints);
 };
 
 /* Whose fault it is that a request has failed, where its status cannot tell. */
@@ -96,8 +108,12 @@ struct skein_http_exchange {
     struct skein_shard *shard;
     struct skein_budget *budget;
     struct http_front *front; /* on a server */
+    struct http_conn *conn;   /* on a server */
     struct http_call *call;   /* on a client */
-    struct skein_span *span;  /* NULL unless it is traced (http/trace.h) */
+    struct http_tap *tap;     /* on a client; may be NULL */
+    /* HTTP/1 calls this, unless it is NULL, when the head of a client's response has arrived. */
+    void (*on_answer)(struct skein_http_exchange *x);
+    struct skein_span *span; /* NULL unless it is traced (http/trace.h) */
     const char *method, *target, *authority, *path;
     const char *route_path; /* `path`, with HTTP_ENCODED_SLASH for each %2F */
     int version, status;
@@ -130,6 +146,18 @@ int http_fields_add(struct skein_http_exchange *x, struct http_fields *fields, c
                     const char *value) SKEIN_MUST_CHECK;
 const char *http_fields_find(const struct http_fields *fields, const char *name);
 void http_fields_remove(struct http_fields *fields, const char *name);
+/* http_add_parsed_header - skein_http_add_header without its checks, for a field that the parser of
+ * HTTP/1 has checked and trimmed, and that is not Transfer-Encoding. */
+int http_add_parsed_header(struct skein_http_exchange *x, const struct skein_http_field *field);
+/* http_keep_hints - hand the headers of an interim response with @status to the tap of @x, if they
+ * are early hints. Returns 0 or -SKEIN_ENOMEM. */
+int http_keep_hints(struct skein_http_exchange *x, int status) SKEIN_MUST_CHECK;
+
+static inline bool
+http_has_hints(const struct skein_http_exchange *x)
+{
+    return x->tap && x->tap->hints.count > 0;
+}
 
 /* http_read_raw, http_send_raw - read and send below the content coding. */
 ssize_t http_read_raw(struct skein_http_exchange *x, void *data, size_t count,

@@ -41,6 +41,22 @@ http_fields_remove(struct http_fields *fields, const char *name)
     fields->count = kept;
 }
 
+/* Browsers act on these fields of early hints, and on no others. */
+int
+http_keep_hints(struct skein_http_exchange *x, int status)
+{
+    int rc = 0;
+    for (uint32_t i = 0; x->tap && status == 103 && rc == 0 && i < x->in.headers.count; i++) {
+        const struct skein_http_field *field = &x->in.headers.at[i];
+        if (!http_list_find("link,content-security-policy,referrer-policy", field->name))
+            continue;
+        const char *name = http_copy(x, field->name, strlen(field->name));
+        const char *value = http_copy(x, field->value, strlen(field->value));
+        rc = name && value ? http_fields_add(x, &x->tap->hints, name, value) : -SKEIN_ENOMEM;
+    }
+    return rc;
+}
+
 const char *
 skein_http_header(const struct skein_http_exchange *x, const char *name)
 {
@@ -113,17 +129,9 @@ interpret(struct skein_http_exchange *x, const char *name, size_t name_bytes, co
 }
 
 static int
-add(struct skein_http_exchange *x, struct http_fields *fields, const char *name, const char *value)
+store(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
+      size_t name_bytes, const char *value, size_t value_bytes)
 {
-    /* HTTP/2 forbids white space around a value, and HTTP/1 ignores it. */
-    while (*value == ' ' || *value == '\t')
-        value++;
-    size_t name_bytes = http_token_bytes(name), value_bytes = strlen(value);
-    if (name_bytes == 0 || http_value_span(value, value_bytes) != value_bytes ||
-        IS(name, name_bytes, "transfer-encoding"))
-        return refuse(x, -SKEIN_EINVALID);
-    while (value_bytes > 0 && (value[value_bytes - 1] == ' ' || value[value_bytes - 1] == '\t'))
-        value_bytes--;
     char *copy = skein_http_alloc(x, name_bytes + value_bytes + 2);
     if (!copy)
         return refuse(x, -SKEIN_ENOMEM);
@@ -136,6 +144,30 @@ add(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
         rc = http_fields_add(x, fields, copy, value_copy);
     x->out.field_bytes += name_bytes + value_bytes + 4;
     return rc < 0 ? refuse(x, rc) : 0;
+}
+
+static int
+add(struct skein_http_exchange *x, struct http_fields *fields, const char *name, const char *value)
+{
+    /* HTTP/2 forbids white space around a value, and HTTP/1 ignores it. */
+    while (*value == ' ' || *value == '\t')
+        value++;
+    size_t name_bytes = http_token_bytes(name), value_bytes = strlen(value);
+    if (name_bytes == 0 || http_value_span(value, value_bytes) != value_bytes ||
+        IS(name, name_bytes, "transfer-encoding"))
+        return refuse(x, -SKEIN_EINVALID);
+    while (value_bytes > 0 && (value[value_bytes - 1] == ' ' || value[value_bytes - 1] == '\t'))
+        value_bytes--;
+    return store(x, fields, name, name_bytes, value, value_bytes);
+}
+
+int
+http_add_parsed_header(struct skein_http_exchange *x, const struct skein_http_field *field)
+{
+    if (x->out.head_sent)
+        return -SKEIN_ECLOSED;
+    return store(x, &x->out.headers, field->name, strlen(field->name), field->value,
+                 strlen(field->value));
 }
 
 int

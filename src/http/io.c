@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "core/fiber/expire.h"
+#include "core/io/splice.h"
 
 /* fiber_expire needs a wait that has a timer. */
 #define DISTANT_NS (SKEIN_NEVER - 1)
@@ -34,6 +35,18 @@ http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec *io
     io->fiber = NULL;
     skein_deadline_pop(&deadline);
     return rc;
+}
+
+ssize_t
+http_io_splice(struct http_io *reading, struct http_io *writing, struct splice_call *call)
+{
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, DISTANT_NS);
+    reading->fiber = writing->fiber = skein_fiber_self();
+    ssize_t n = splice_run(call);
+    reading->fiber = writing->fiber = NULL;
+    skein_deadline_pop(&deadline);
+    return n;
 }
 
 void

@@ -6,6 +6,8 @@
 #include "skein/fiber.h"
 #include "skein/stream.h"
 
+struct splice_call;
+
 /* One direction of a stream, in which another fiber can cut a call short. Zeroed is idle. */
 struct http_io {
     struct skein_fiber *fiber;
@@ -15,6 +17,9 @@ ssize_t http_io_read(struct http_io *io, struct skein_stream *stream, void *data
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec *iov,
                    int iov_count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* http_io_splice - splice_run, which either direction can cut short. */
+ssize_t http_io_splice(struct http_io *reading, struct http_io *writing,
+                       struct splice_call *call) SKEIN_MUST_CHECK;
 /* http_io_interrupt - make the call in progress, if any, time out now. Unlike a cancellation, this
  * leaves the fiber's later calls alone. */
 void http_io_interrupt(struct http_io *io);

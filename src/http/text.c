@@ -68,6 +68,8 @@ http_skip_prefix(const char *text, const char *prefix)
 bool
 http_same(const char *a, const char *b)
 {
+    if ((a[0] ^ b[0]) & ~0x20) /* most names differ in their first letter */
+        return false;
     const char *rest = http_skip_prefix(a, b);
     return rest && !*rest;
 }

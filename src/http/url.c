@@ -132,9 +132,8 @@ http_url_of(const struct url *parts, uint16_t default_port, struct http_url *out
     if (parts->hosts.count >= sizeof(out_url->authority) ||
         url_split_host(parts->hosts, &host, &out_url->port) || host.count >= sizeof(out_url->host))
         return false;
-    snprintf(out_url->authority, sizeof(out_url->authority), "%.*s", (int)parts->hosts.count,
-             parts->hosts.data);
-    snprintf(out_url->host, sizeof(out_url->host), "%.*s", (int)host.count, host.data);
+    *(char *)mempcpy(out_url->authority, parts->hosts.data, parts->hosts.count) = '\0';
+    *(char *)mempcpy(out_url->host, host.data, host.count) = '\0';
     out_url->port = out_url->port ? out_url->port : default_port;
     out_url->secure = url_has_scheme(parts, "https");
     out_url->target = parts->target.data;

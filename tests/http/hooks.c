@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A service for main_test.py. It prints when its hooks run, and misbehaves as its options say. */
+#include <stdatomic.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/units.h"
@@ -12,12 +14,19 @@ enum fault { NONE, EXPLAINED, SILENT, HANG, DUPLICATE, PREFIX };
 
 static struct settings {
     struct skein_http_main_options main;
+    struct skein_http_main_extras extras;
+    const char *own_listen;
     enum fault fault;
     bool own_sink;
-} settings = {SKEIN_HTTP_MAIN_OPTIONS_INIT};
+} settings = {SKEIN_HTTP_MAIN_OPTIONS_INIT, SKEIN_HTTP_MAIN_EXTRAS_INIT};
 
 static const struct skein_option options[] = {
     SKEIN_HTTP_MAIN_ROWS(struct settings, main),
+    SKEIN_HTTP_MAIN_EXTRAS_ROWS(struct settings, extras),
+    {"own-listen", "ADDRESS", NULL, "The start hook serves the readiness probe here.",
+     skein_option_text, SKEIN_OPTION_FIELD(struct settings, own_listen)},
+    {"connections", "N", "10000", "The limit of each shard.", skein_option_number,
+     SKEIN_OPTION_FIELD(struct settings, main.server.connection_count_max), 1, 10000},
     {"shards", "N", "3", "This row replaces the usual one.", skein_option_number,
      SKEIN_OPTION_FIELD(struct settings, main.shard_count), 1, 3},
     {"fault", "none|explained|silent|hang|duplicate|prefix", "none", "What goes wrong.",
@@ -29,6 +38,8 @@ static const struct skein_option options[] = {
 struct shard {
     bool is_dead, is_cold;
 };
+
+static struct skein_http_server *own_server;
 
 static void
 say(const char *event)
@@ -64,6 +75,11 @@ start(void *state, struct skein_scope *scope, void *arg, char why[SKEIN_WHY_BYTE
     skein_assert(
         skein_health_watch(health, scope, "warm", check_flag, &shard->is_cold, 20 * MS_NS) == 0);
     skein_assert(skein_health_watch(health, scope, "warm", check_flag, NULL, 0) == -SKEIN_EEXIST);
+    if (skein_shard_index() == 0 && settings.own_listen) {
+        struct skein_http_server_options own = {.listen = settings.own_listen,
+                                                .handler = skein_http_serve_readyz};
+        skein_assert(skein_http_server_start(&own_server, &own, NULL) == 0);
+    }
     if (skein_shard_index() != 1 || settings.fault == NONE)
         return 0;
     if (settings.fault == EXPLAINED)
@@ -76,6 +92,8 @@ stop(void *state, void *arg)
 {
     skein_assert(state == skein_http_main_state());
     say("stop");
+    if (skein_shard_index() == 0)
+        skein_http_server_stop(own_server, 0);
 }
 
 static void
@@ -114,6 +132,34 @@ save(struct skein_http_exchange *x, void *arg)
     return bytes < 0 ? (int)bytes : skein_http_reply_text(x, 200, text);
 }
 
+static int64_t
+meet(void *arg)
+{
+    atomic_int *count = arg;
+    for (++*count; *count < 5;)
+        usleep(1000);
+    return 0;
+}
+
+static void
+meet_on_helper(void *count)
+{
+    skein_assert(skein_work(meet, count) == 0);
+}
+
+/* It answers only if five helper threads run at once. */
+static int
+gather(struct skein_http_exchange *x, void *arg)
+{
+    atomic_int count = 0;
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    for (int i = 0; i < 5; i++)
+        skein_assert(skein_spawn(&scope, "meet", meet_on_helper, &count, SKEIN_STACK_SMALL) == 0);
+    skein_scope_join(&scope);
+    return 0;
+}
+
 int
 main(int argc, char **argv)
 {
@@ -121,7 +167,12 @@ main(int argc, char **argv)
     struct skein_http_auth_options auth = {.check = skein_http_check_accounts, .arg = accounts};
     struct skein_config_schema schema = {"HOOKS_", options, BASE_COUNT_OF(options)};
     struct skein_config *config = skein_config_load_or_exit(&schema, argc, argv, &settings, NULL);
+    struct skein_http_access_log_options log = SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT;
+    log.proxies.trusted = "127.0.0.1";
+    log.trace_id = true;
+    const struct skein_http_route_row admin_routes[] = {{"GET", "/gather", gather}, {NULL}};
     const struct skein_http_route_row routes[] = {
+        {SKEIN_HTTP_USE, "/logged", skein_http_access_log_with, &log},
         {SKEIN_HTTP_USE, settings.fault == PREFIX ? "/a/*" : "/a", skein_http_basic_auth, &auth},
         {"GET", "/a/board", skein_http_serve_dashboard},
         {"GET", "/healthz", skein_http_serve_healthz},
@@ -138,7 +189,8 @@ main(int argc, char **argv)
     settings.main.stop = stop;
     settings.main.reload = reload;
     settings.main.arg = &settings;
-    int status = skein_http_main_with(&settings.main);
+    settings.extras.admin_routes = admin_routes;
+    int status = skein_http_main_with_extras(&settings.main, &settings.extras);
     skein_log_set_sink(NULL);
     skein_config_close(config);
     return status;

@@ -153,6 +153,60 @@ def it_serves_but_is_not_ready_during_the_delay(box):
     assert [ask(box, path).status for path in ("/readyz", "/healthz", "/set/well")] == [503, 200, 200]
 
 
+def ask_port(box, offset, path):
+    return request("127.0.0.1", box.base + offset, "GET", path)
+
+
+def all_ports_agree_on_readiness(box):
+    ports = "--admin-listen", f"127.0.0.1:{box.base + 1}", "--own-listen", f"127.0.0.1:{box.base + 2}"
+
+    def readiness():
+        return [ask_port(box, offset, "/readyz").status for offset in range(3)]
+
+    box.spawn("starting", command(box, *ports, "--fault=hang"))
+    box.logged("starting", "hook start 1")
+    assert ask_port(box, 2, "/readyz").status == 503
+    box.stop("starting")
+    process = start(box, *ports, "--stop-delay-ms=1h")
+    assert readiness() == [200] * 3
+    ask(box, "/set/cold")
+    until(lambda: readiness() == [503] * 3, "no port is ready")
+    ask(box, "/set/well")
+    until(lambda: readiness() == [200] * 3, "all ports are ready")
+    process.terminate()
+    box.logged("app", "main stopping")
+    assert readiness() == [503] * 3 and ask_port(box, 1, "/healthz").status == 200
+
+
+def the_second_port_outlasts_a_full_first_one(box):
+    with socket.create_server(("127.0.0.1", box.base + 1)):
+        assert "cannot listen" in run(*command(box, "--admin-listen", f"127.0.0.1:{box.base + 1}"), status=1).stderr
+    os.mkdir("uploads")
+    process = start(box, "--admin-listen", f"127.0.0.1:{box.base + 1}", "--shards=1", "--connections=1",
+                    "--drain-ms=1h", "--helper-threads=5")
+    assert ask(box, "/metrics").status == 404
+    upload = begin_upload(box)
+    assert b'skein_http_requests_in_flight{server="http"' in ask_port(box, 1, "/metrics").body
+    assert [ask_port(box, 1, path).status for path in ("/readyz", "/gather", "/set/well")] == [200, 200, 404]
+    process.terminate()
+    box.logged("app", "main stopping")
+    assert [ask_port(box, 1, path).status for path in ("/readyz", "/healthz")] == [503, 200]
+    upload.close()
+    box.await_exit("app")
+
+
+def the_access_log_has_the_client_and_the_trace(box):
+    start(box, "--log-format=json")
+    trace = "1" * 32
+    ask(box, "/logged/a", headers={"X-Forwarded-For": "192.0.2.9, 192.0.2.1", "traceparent": f"00-{trace}-{'2' * 16}-01"})
+    ask(box, "/logged/b", headers={"X-Forwarded-For": 'a" b=c', "traceparent": "nonsense"})
+    box.stop("app")
+    lines = [json.loads(line)["fields"] for line in box.log("app").splitlines() if '"event":"request"' in line]
+    assert sorted((one["path"], one["client"], one.get("trace_id")) for one in lines) == [
+        ("/logged/a", "192.0.2.1", trace), ("/logged/b", "unknown", None)], lines
+
+
 run_cases([help_and_bad_options, failed_starts, a_signal_ends_a_start_that_hangs, probes_cover_all_shards,
            uploads_are_whole_or_absent, a_request_in_flight_ends_before_the_hooks, the_drain_has_a_limit,
-           it_serves_but_is_not_ready_during_the_delay], sys.argv[2:], Sandbox)
+           it_serves_but_is_not_ready_during_the_delay, all_ports_agree_on_readiness,
+           the_second_port_outlasts_a_full_first_one, the_access_log_has_the_client_and_the_trace], sys.argv[2:], Sandbox)

@@ -7,6 +7,13 @@ foreach t : ['exchange', 'wire', 'middleware', 'form', 'client', 'failover', 'ke
 endforeach
 test('http/reverse_proxy', executable('http_reverse_proxy_test', 'reverse_proxy_test.c',
   link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)
+foreach t : ['sharing', 'forwarding']
+  test('http/' + t, executable('http_' + t + '_test', t + '_test.c', link_with: http_fixture,
+    dependencies: [http, sim]), suite: 'unit', timeout: 300)
+endforeach
+test('http/beside_nginx', find_program('beside_nginx_test.py'),
+  args: executable('http_gateway', 'gateway.c', dependencies: http), suite: ['program', 'long'],
+  timeout: 300)
 
 if have_http2
   test('http/h2spec', bash, args: [files('h2spec_test.sh'), http_examples['http_server']],

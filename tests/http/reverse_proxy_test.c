@@ -378,16 +378,27 @@ open_websocket(void)
 }
 
 static void
+stop_proxy(void *arg)
+{
+    skein_http_server_stop(rig.server, SKEIN_NEVER);
+    rig.server = NULL;
+}
+
+static void
 websockets(void)
 {
+    struct skein_ws_info info;
+    struct skein_ws_message m;
     start("", (struct skein_http_proxy_options){0});
     skein_ws_close(open_websocket(), soon());
     WAIT_UNTIL(rig.done_count == 1);
     struct skein_ws *ws = open_websocket();
-    skein_http_server_stop(rig.server, SKEIN_NEVER);
-    rig.server = NULL;
-    WAIT_UNTIL(rig.done_count == 2);
-    skein_ws_close(ws, 0);
+    rig_spawn(stop_proxy, NULL);
+    EXPECT(skein_ws_recv(ws, &m, soon()) == -SKEIN_ECLOSED);
+    skein_ws_info(ws, &info);
+    EXPECT(info.close_code == SKEIN_WS_GOING_AWAY);
+    skein_ws_close(ws, soon());
+    WAIT_UNTIL(rig.done_count == 2 && !rig.server);
     stop();
 }
 

@@ -30,6 +30,9 @@ struct skein_http_client {
     struct skein_once tls_opened, dns_opened;
     struct skein_list origins; /* the one used last comes first */
     uint32_t origin_count;
+    /* For a reverse proxy, whose requests are unrelated: the breakers only choose among servers,
+     * and do not hold a slow route against them (verdict.c). Set before the first request. */
+    bool is_patient;
 };
 
 struct http_target {
@@ -57,6 +60,13 @@ struct http_failure {
     char text[SKEIN_WHY_BYTES];
 };
 
+/* When any server of an origin has last answered a route. Routes that collide replace each other.
+ */
+#define HTTP_ANSWER_COUNT 64
+struct http_answer {
+    uint64_t route_hash, answered_ns;
+};
+
 /* The connections to one scheme, host and port. */
 struct http_origin {
     struct skein_list link;
@@ -82,6 +92,7 @@ struct http_origin {
     struct http_sessions sessions;
     struct http_failure failure;
     uint64_t shut_since_ns; /* since when, or since which probe, all breakers are open; else 0 */
+    struct http_answer answers[HTTP_ANSWER_COUNT];
 };
 
 /* A connection for one request: a session, or else an HTTP/1.1 connection of its own. */
@@ -108,6 +119,24 @@ int http_client_tls(struct http_origin *origin, struct skein_tls **out_tls) SKEI
 /* http_origin_acquire - find or make the origin of @url, and count one use of it. */
 int http_origin_acquire(struct skein_http_client *client, const struct http_url *url, bool upgrade,
                         struct http_origin **out_origin) SKEIN_MUST_CHECK;
+
+/* ---- fetch.c ---- */
+
+/* http_fetch_tapped, http_begin_tapped - skein_http_fetch and skein_http_begin with a @tap, which
+ * may be NULL and must outlive the exchange. An abandoned tap gives -ECONNABORTED. */
+int http_fetch_tapped(struct skein_http_client *client, const struct skein_http_request *request,
+                      struct http_tap *tap, struct skein_http_exchange **out_exchange,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+int http_begin_tapped(struct skein_http_client *client, const struct skein_http_request *request,
+                      struct http_tap *tap, struct skein_http_exchange **out_exchange,
+                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- verdict.c: for exchanges on a connection of the pool ---- */
+
+/* http_verdict_answered - the head of the response has arrived. */
+void http_verdict_answered(struct skein_http_exchange *x);
+/* http_verdict_excuses - whether @x has timed out without that telling against its server. */
+bool http_verdict_excuses(const struct skein_http_exchange *x);
 
 /* ---- resolve.c ---- */
 

@@ -14,9 +14,10 @@
 struct hop {
     struct skein_http_request request;
     struct http_url url;
-    bool foreign;        /* the chain has left the first origin, so credentials stay behind */
-    bool bodiless;       /* a redirect has turned the request into a GET */
-    bool may_have_acted; /* a server may have processed this request or an earlier one */
+    struct http_tap *tap; /* may be NULL */
+    bool foreign;         /* the chain has left the first origin, so credentials stay behind */
+    bool bodiless;        /* a redirect has turned the request into a GET */
+    bool may_have_acted;  /* a server may have processed this request or an earlier one */
     struct failures *paused;
     char why[SKEIN_WHY_BYTES]; /* for the server's log, if the caller wants no reason */
 };
@@ -54,8 +55,9 @@ has_user(const char *url)
 
 /* Whatever the result, hop_finish must follow. */
 static int
-hop_init(struct hop *hop, const struct skein_http_request *request)
+hop_init(struct hop *hop, const struct skein_http_request *request, struct http_tap *tap)
 {
+    hop->tap = tap;
     hop->request = *request;
     hop->foreign = hop->bodiless = hop->may_have_acted = false;
     hop->why[0] = '\0';
@@ -138,6 +140,18 @@ describe(struct http_origin *origin, struct skein_http_exchange *x, const struct
 }
 
 static int
+attach_tap(struct skein_http_exchange *x, struct http_tap *tap)
+{
+    if (tap->is_abandoned)
+        return -ECONNABORTED;
+    skein_assert(!tap->attempt);
+    x->tap = tap;
+    tap->attempt = x;
+    tap->hints = (struct http_fields){0};
+    return 0;
+}
+
+static int
 begin_at(struct http_origin *origin, const struct hop *hop, bool verify,
          struct skein_http_exchange **out_x, uint64_t deadline_ns)
 {
@@ -147,7 +161,9 @@ begin_at(struct http_origin *origin, const struct hop *hop, bool verify,
         http_origin_explain(origin, rc, hop->request.out_why);
     if (rc != 0)
         return rc;
-    if ((rc = describe(origin, x, hop)) == 0) {
+    if (hop->tap)
+        rc = attach_tap(x, hop->tap);
+    if (rc == 0 && (rc = describe(origin, x, hop)) == 0) {
         *out_x = x;
         return 0;
     }
@@ -173,14 +189,13 @@ origin_of(struct skein_http_client *client, const struct hop *hop, struct http_o
 }
 
 int
-skein_http_begin(struct skein_http_client *client, const struct skein_http_request *request,
-                 struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
+http_begin_tapped(struct skein_http_client *client, const struct skein_http_request *request,
+                  struct http_tap *tap, struct skein_http_exchange **out_exchange,
+                  uint64_t deadline_ns)
 {
-    OBJECT_CHECK(client);
-    OWNER_CHECK(client->shard);
     struct hop hop;
     struct http_origin *origin;
-    int rc = hop_init(&hop, request);
+    int rc = hop_init(&hop, request, tap);
     if (rc < 0 || (rc = origin_of(client, &hop, &origin)) < 0)
         return hop_finish(&hop, rc);
     rc = begin_at(origin, &hop, true, out_exchange, deadline_ns);
@@ -291,15 +306,14 @@ follow(struct hop *hop, int status, const char *url_text)
 }
 
 int
-skein_http_fetch(struct skein_http_client *client, const struct skein_http_request *request,
-                 struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
+http_fetch_tapped(struct skein_http_client *client, const struct skein_http_request *request,
+                  struct http_tap *tap, struct skein_http_exchange **out_exchange,
+                  uint64_t deadline_ns)
 {
-    OBJECT_CHECK(client);
-    OWNER_CHECK(client->shard);
     uint32_t count_max = client->options.redirect_count_max;
     struct hop hop;
     char *url_text = NULL; /* that `hop.url` points into, after a redirect */
-    int rc = hop_init(&hop, request);
+    int rc = hop_init(&hop, request, tap);
     for (uint32_t count = 0; rc == 0; count++) {
         struct http_origin *origin;
         struct skein_http_exchange *x;
@@ -323,4 +337,22 @@ skein_http_fetch(struct skein_http_client *client, const struct skein_http_reque
     }
     mem_free(url_text);
     return hop_finish(&hop, rc);
+}
+
+int
+skein_http_begin(struct skein_http_client *client, const struct skein_http_request *request,
+                 struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(client);
+    OWNER_CHECK(client->shard);
+    return http_begin_tapped(client, request, NULL, out_exchange, deadline_ns);
+}
+
+int
+skein_http_fetch(struct skein_http_client *client, const struct skein_http_request *request,
+                 struct skein_http_exchange **out_exchange, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(client);
+    OWNER_CHECK(client->shard);
+    return http_fetch_tapped(client, request, NULL, out_exchange, deadline_ns);
 }

@@ -103,7 +103,10 @@ http_origin_open_pool(struct http_origin *origin)
     options.arg = origin;
     if (!origin->h1_only)
         options.conn_count_min = 0; /* nobody would answer an idle HTTP/2 server's settings */
-    return skein_pool_open(&origin->pool, &options);
+    int rc = skein_pool_open(&origin->pool, &options);
+    if (rc == 0)
+        origin->pool->never_refuses = origin->client->is_patient;
+    return rc;
 }
 
 /* An address that drops packets must leave the caller time for the next one. */
@@ -240,6 +243,8 @@ http_origin_begin(struct http_origin *origin, bool verify,
     x->call = skein_http_alloc(x, sizeof(*x->call));
     *x->call =
         (struct http_call){.origin = origin, .pooled = lease.conn, .begun_ns = skein_now_ns()};
+    if (!lease.session && origin->pool)
+        x->on_answer = http_verdict_answered;
     origin->use_count++;
     *out_exchange = x;
     return 0;
@@ -289,7 +294,13 @@ skein_http_close(struct skein_http_exchange *x)
     struct http_call call = *x->call;
     bool upgraded = x->upgraded;
     uint64_t expires_ns = expiry_of(x);
+    bool is_excused = x->on_answer && http_verdict_excuses(x);
+    if (x->tap)
+        x->tap->attempt = NULL;
+    x->tap = NULL;
     enum skein_outcome outcome = x->ops->close(x);
+    if (is_excused)
+        outcome = SKEIN_OUTCOME_NONE;
     if (call.pooled.stream && call.origin->pool)
         pool_set_expiry(&call.pooled, expires_ns);
     else if (!call.origin->spare)

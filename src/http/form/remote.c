@@ -97,38 +97,94 @@ parse_node(const char *begin, const char *end, struct skein_endpoint *out)
     return true;
 }
 
-/* "proto=https;for=192.0.2.1". A second `for` can only come from text that a proxy has copied. */
+/* Finds a parameter such as "for=" in "proto=https;for=192.0.2.1". A second one can only come from
+ * text that a proxy has copied, so then there is none. */
 static bool
-parse_forwarded(const char *begin, const char *end, struct skein_endpoint *out)
+find_parameter(struct http_text element, const char *name, struct http_text *out_value)
 {
     unsigned count = 0;
-    bool valid = false;
-    for (const char *next; begin < end; begin = next + 1) {
-        next = memchr(begin, ';', (size_t)(end - begin));
-        next = next ? next : end;
-        const char *node = http_skip_prefix(begin + strspn(begin, " \t"), "for=");
-        if (node && node <= next && count++ == 0)
-            valid = parse_node(node, next, out);
+    for (const char *begin = element.begin, *next; begin < element.end; begin = next + 1) {
+        next = memchr(begin, ';', (size_t)(element.end - begin));
+        next = next ? next : element.end;
+        const char *value = http_skip_prefix(begin + strspn(begin, " \t"), name);
+        if (value && value <= next && count++ == 0)
+            *out_value = (struct http_text){value, next};
     }
-    return valid && count == 1;
+    return count == 1;
+}
+
+static bool
+parse_element(struct http_text element, bool is_forwarded, struct skein_endpoint *out)
+{
+    struct http_text node = element;
+    return (!is_forwarded || find_parameter(element, "for=", &node)) &&
+           parse_node(node.begin, node.end, out);
 }
 
 /* The value is split from its end, so no quote of the client's can swallow what a proxy has added.
  * **Returns** like http_is_trusted_proxy, for the address that it stops at; -SKEIN_EPROTO. */
 static int
-walk_back(const char *value, bool is_forwarded, const char *trusted, struct skein_endpoint *hop)
+walk_back(const char *value, bool is_forwarded, const char *trusted, struct http_remote *remote)
 {
     int rc = 1;
     for (const char *end = value + strlen(value); rc > 0 && end > value;) {
         const char *comma = memrchr(value, ',', (size_t)(end - value));
         const char *begin = comma ? comma + 1 : value;
-        if (begin + strspn(begin, " \t") < end)
-            rc = (is_forwarded ? parse_forwarded : parse_node)(begin, end, hop)
-                     ? http_is_trusted_proxy(trusted, hop)
+        if (begin + strspn(begin, " \t") < end) {
+            remote->element = (struct http_text){begin, end};
+            rc = parse_element(remote->element, is_forwarded, &remote->endpoint)
+                     ? http_is_trusted_proxy(trusted, &remote->endpoint)
                      : -SKEIN_EPROTO;
+        }
         end = comma ? comma : value;
     }
     return rc;
+}
+
+int
+http_remote_find(const struct skein_http_exchange *x, const struct skein_http_proxies *proxies,
+                 const struct skein_endpoint *peer, struct http_remote *out_remote)
+{
+    const char *header = proxies->header ? proxies->header : "x-forwarded-for";
+    const struct skein_http_field *fields;
+    int rc = http_is_trusted_proxy(proxies->trusted, peer);
+    *out_remote = (struct http_remote){.endpoint = *peer, .is_behind_proxy = rc > 0};
+    for (size_t i = skein_http_headers(x, &fields); rc > 0 && i-- > 0;)
+        if (http_same(fields[i].name, header))
+            rc = walk_back(fields[i].value, http_same(header, "forwarded"), proxies->trusted,
+                           out_remote);
+    return rc < 0 ? rc : 0;
+}
+
+/* The value without white space and quotes around it. */
+static struct http_text
+trimmed(struct http_text text)
+{
+    while (text.begin < text.end && strchr(" \t\"", *text.begin))
+        text.begin++;
+    while (text.begin < text.end && strchr(" \t\"", text.end[-1]))
+        text.end--;
+    return text;
+}
+
+struct http_text
+http_remote_report(const struct skein_http_exchange *x, const struct skein_http_proxies *proxies,
+                   const struct http_remote *remote, const char *parameter, const char *header)
+{
+    struct http_text none = {0}, value;
+    const struct skein_http_field *fields;
+    if (!remote->is_behind_proxy)
+        return none;
+    if (proxies->header && http_same(proxies->header, "forwarded"))
+        return find_parameter(remote->element, parameter, &value) ? trimmed(value) : none;
+    /* A proxy that appends leaves the client's own claim in front of its report. */
+    for (size_t i = skein_http_headers(x, &fields); i-- > 0;) {
+        if (!http_same(fields[i].name, header))
+            continue;
+        const char *text = fields[i].value, *comma = strrchr(text, ',');
+        return trimmed((struct http_text){comma ? comma + 1 : text, text + strlen(text)});
+    }
+    return none;
 }
 
 int
@@ -136,17 +192,31 @@ skein_http_remote(struct skein_http_exchange *x, const struct skein_http_proxies
                   struct skein_endpoint *out_endpoint)
 {
     OBJECT_CHECK(x);
-    const char *header = proxies->header ? proxies->header : "x-forwarded-for";
-    const struct skein_http_field *fields;
-    struct skein_endpoint hop = {0};
-    int rc = skein_http_peer(x, &hop);
+    struct skein_endpoint peer = {0};
+    struct http_remote remote;
+    int rc = skein_http_peer(x, &peer);
     if (rc == 0)
-        rc = http_is_trusted_proxy(proxies->trusted, &hop);
-    for (size_t i = skein_http_headers(x, &fields); rc > 0 && i-- > 0;)
-        if (http_same(fields[i].name, header))
-            rc = walk_back(fields[i].value, http_same(header, "forwarded"), proxies->trusted, &hop);
-    if (rc < 0)
-        return rc;
-    *out_endpoint = hop;
-    return 0;
+        rc = http_remote_find(x, proxies, &peer, &remote);
+    if (rc == 0)
+        *out_endpoint = remote.endpoint;
+    return rc;
+}
+
+const char *
+http_remote_format(const struct skein_endpoint *endpoint, char out[INET6_ADDRSTRLEN])
+{
+    static const uint8_t mapped[12] = {[10] = 0xff, 0xff};
+    if (!endpoint || endpoint->is_unix)
+        return "unknown";
+    const uint8_t *ip = endpoint->addr.ip;
+    if (memcmp(ip, mapped, sizeof(mapped)) != 0)
+        return inet_ntop(AF_INET6, ip, out, INET6_ADDRSTRLEN);
+    /* A proxy does this for every request, and inet_ntop would call sprintf. */
+    char *at = out;
+    for (size_t i = sizeof(mapped); i < sizeof(endpoint->addr.ip); i++) {
+        at += http_format_number(at, ip[i]);
+        *at++ = '.';
+    }
+    at[-1] = '\0';
+    return out;
 }

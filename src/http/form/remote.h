@@ -2,10 +2,41 @@
 #ifndef HTTP_FORM_REMOTE_H
 #define HTTP_FORM_REMOTE_H
 
+#include <netinet/in.h>
+
+#include "skein/http_form.h"
 #include "skein/net.h"
+
+/* A part of a header's value. Zeroed is empty. */
+struct http_text {
+    const char *begin, *end;
+};
+
+/* Where a request has entered the first trusted proxy. */
+struct http_remote {
+    struct skein_endpoint endpoint;
+    bool is_behind_proxy;     /* the connection's peer is trusted */
+    struct http_text element; /* of `proxies.header`, which that proxy has added; may be empty */
+};
 
 /* http_is_trusted_proxy - whether @list, as in struct skein_http_proxies, covers @endpoint.
  * **Returns** 1 or 0; -SKEIN_EINVALID if the list is malformed. */
 int http_is_trusted_proxy(const char *list, const struct skein_endpoint *endpoint);
+
+/* http_remote_find - skein_http_remote for a request from @peer. After an error, only the
+ * `endpoint` of *@out_remote is undefined. */
+int http_remote_find(const struct skein_http_exchange *x, const struct skein_http_proxies *proxies,
+                     const struct skein_endpoint *peer,
+                     struct http_remote *out_remote) SKEIN_MUST_CHECK;
+
+/* http_remote_report - what the trusted proxies say in one form: in a @parameter such as "proto="
+ * if they use Forwarded, and else in @header. They may pass the other form on from the client. */
+struct http_text http_remote_report(const struct skein_http_exchange *x,
+                                    const struct skein_http_proxies *proxies,
+                                    const struct http_remote *remote, const char *parameter,
+                                    const char *header);
+
+/* http_remote_format - the IP address without a port, or "unknown" for NULL or a Unix socket. */
+const char *http_remote_format(const struct skein_endpoint *endpoint, char out[INET6_ADDRSTRLEN]);
 
 #endif

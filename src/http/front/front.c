@@ -6,13 +6,27 @@
 #include "skein/timer.h"
 
 void
-http_front_adopt(struct http_front *front, struct skein_http_exchange *x)
+http_front_adopt(struct http_conn *conn, struct skein_http_exchange *x)
 {
+    struct http_front *front = conn->front;
     x->front = front;
+    x->conn = conn;
     x->status = 200;
     x->in.bytes_max = front->options->body_bytes_max;
     x->in.credit_ns = x->in.credit_ns_max = front->options->body_ns;
     x->out.piece_ns = front->options->write_ns;
+}
+
+const struct skein_endpoint *
+http_front_peer(struct skein_http_exchange *x)
+{
+    struct http_conn *conn = x->conn;
+    struct skein_endpoint peer;
+    if (!conn->knows_peer && skein_http_peer(x, &peer) == 0) {
+        conn->peer = peer;
+        conn->knows_peer = true;
+    }
+    return conn->knows_peer ? &conn->peer : NULL;
 }
 
 const char *

@@ -56,10 +56,14 @@ struct http_conn {
     void (*drain)(void *arg);
     void *drain_arg;
     uint32_t failed_login_count;
+    bool knows_peer; /* http_front_peer */
+    struct skein_endpoint peer;
 };
 
-/* http_front_adopt - make a new exchange a request to this server. */
-void http_front_adopt(struct http_front *front, struct skein_http_exchange *x);
+/* http_front_adopt - make a new exchange a request on @conn. */
+void http_front_adopt(struct http_conn *conn, struct skein_http_exchange *x);
+/* http_front_peer - like skein_http_peer, but it asks once for each connection. NULL on failure. */
+const struct skein_endpoint *http_front_peer(struct skein_http_exchange *x);
 /* http_front_client_left - in the fiber of the request @x: whether its client has closed the
  * connection, has reset the stream or has stopped reading. */
 bool http_front_client_left(const struct skein_http_exchange *x);

@@ -79,6 +79,8 @@ take_head(struct call *call, size_t bytes)
     int rc = make_room_for_fields(x, text, bytes);
     if (rc == 0 && h1_parse_response(text, bytes, bodiless, &x->in.headers, &head) != 0)
         rc = -SKEIN_EPROTO;
+    if (rc == 0 && head.status < 200)
+        rc = http_keep_hints(x, head.status);
     if (rc < 0 || (head.status < 200 && head.status != 101)) {
         x->in.headers.count = 0;
         h1_conn_unpin(&call->conn);
@@ -96,6 +98,8 @@ take_head(struct call *call, size_t bytes)
     call->lookout.body_refused = head.status >= 300 || (head.close && complete);
     if (call->lookout.body_refused)
         http_io_interrupt(&call->conn.writing);
+    if (x->on_answer)
+        x->on_answer(x);
     return 0;
 }
 
@@ -121,6 +125,8 @@ read_head(struct call *call, uint64_t deadline_ns)
 {
     int rc = call->h1.read_failure;
     while (rc == 0 && call->h1.x.status == 0 && (rc = skip_empty_lines(call)) == 0) {
+        if (call->lookout.caller_awaits && http_has_hints(&call->h1.x))
+            return 0;
         ssize_t bytes = h1_find_head(&call->conn);
         if (bytes > 0)
             rc = take_head(call, (size_t)bytes);

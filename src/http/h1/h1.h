@@ -75,12 +75,24 @@ struct skein_stream *h1_transport(struct skein_http_exchange *x);
 /* Room for the start line without its target, and the headers that Skein adds. */
 #define H1_HEAD_SPARE_BYTES 256
 
+/* h1_put_hints - append a whole "103 Early Hints". Returns 0 or -SKEIN_ENOMEM. */
+int h1_put_hints(struct h1_exchange *h1, const struct http_fields *hints) SKEIN_MUST_CHECK;
 /* h1_put_headers - append the framing, the caller's headers and the empty line to reserved room. */
 void h1_put_headers(struct h1_exchange *h1, bool framed);
 /* h1_put_body - append or send body bytes; @hold allows them to stay in the buffer. */
 int h1_put_body(struct h1_exchange *h1, const void *data, size_t count, bool last, bool hold,
                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int h1_flush(struct h1_exchange *h1, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- splice.c ---- */
+
+/* h1_may_splice - whether the next part of the response that the client's exchange @from reads can
+ * go to the server's exchange @to within the kernel. Either may have any version. */
+bool h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from);
+/* h1_splice - move such a part, waiting for it until @deadline_ns. Returns its size, or an error of
+ * skein_http_read, or of skein_http_write if `to->out.failure` is set. */
+ssize_t h1_splice(struct skein_http_exchange *to, struct skein_http_exchange *from,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* ---- serve.c ---- */
 

@@ -23,6 +23,20 @@ put_fields(struct http_buffer *output, const struct http_fields *fields)
     HTTP_PUT_LITERAL(output, "\r\n");
 }
 
+int
+h1_put_hints(struct h1_exchange *h1, const struct http_fields *hints)
+{
+    size_t bytes = H1_HEAD_SPARE_BYTES;
+    for (uint32_t i = 0; i < hints->count; i++)
+        bytes += strlen(hints->at[i].name) + strlen(hints->at[i].value) + 4;
+    int rc = http_buffer_reserve(&h1->output, h1->x.budget, bytes);
+    if (rc < 0)
+        return rc;
+    HTTP_PUT_LITERAL(&h1->output, "HTTP/1.1 103 Early Hints\r\n");
+    put_fields(&h1->output, hints);
+    return 0;
+}
+
 void
 h1_put_headers(struct h1_exchange *h1, bool framed)
 {

@@ -24,10 +24,16 @@ mentions_framing(const char *line)
 static char *
 copy_value(char *out, const char *at, const char *end)
 {
-    for (; at < end; at++) {
+    for (;; at++) {
+        size_t valid_bytes = http_value_span(at, (size_t)(end - at));
+        memmove(out, at, valid_bytes);
+        out += valid_bytes;
+        at += valid_bytes;
+        if (at == end)
+            break;
         if (*at == '\0' || *at == '\r')
             return NULL;
-        *out++ = (char)(http_value_span(at, 1) == 1 ? *at : ' ');
+        *out++ = ' ';
     }
     *out++ = '\n';
     return out;

@@ -154,6 +154,23 @@ serve_send(struct skein_http_exchange *x, const void *data, size_t count, bool l
     return rc;
 }
 
+static int
+serve_send_hints(struct skein_http_exchange *x, const struct http_fields *hints)
+{
+    struct h1_exchange *h1 = h1_of(x);
+    uint64_t deadline_ns = write_deadline(x->front->options);
+    if (x->version == 10) /* it has no interim responses */
+        return 0;
+    int rc = skein_mutex_lock(&h1->output_lock, deadline_ns);
+    if (rc < 0)
+        return rc;
+    rc = h1_put_hints(h1, hints);
+    if (rc == 0)
+        rc = h1_flush(h1, deadline_ns);
+    skein_mutex_unlock(&h1->output_lock);
+    return rc;
+}
+
 static ssize_t
 serve_read(struct skein_http_exchange *x, void *data, size_t count, uint64_t deadline_ns)
 {
@@ -198,7 +215,8 @@ static const struct http_exchange_ops serve_ops = {.read = serve_read,
                                                    .send = serve_send,
                                                    .abort = h1_abort,
                                                    .transport = h1_transport,
-                                                   .upgrade = serve_upgrade};
+                                                   .upgrade = serve_upgrade,
+                                                   .send_hints = serve_send_hints};
 
 int
 skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns)
@@ -310,7 +328,7 @@ serve_request(struct serving *serving, size_t bytes, int refusal)
     struct h1_exchange *h1 = serving->h1;
     struct skein_http_exchange *x = &h1->x;
     h1_exchange_init(h1, &serve_ops, &serving->wire);
-    http_front_adopt(serving->conn->front, x);
+    http_front_adopt(serving->conn, x);
     if (refusal == 0)
         refusal = parse(serving, bytes);
     x->out.close = refusal != 0 || skein_coarse_now_ns() >= serving->conn->aged_ns;

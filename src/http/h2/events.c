@@ -154,10 +154,13 @@ on_headers_end(struct h2_stream *stream)
         h2_stream_reset(stream, NGHTTP2_CANCEL, stream->refusal);
     } else if (!stream->head_received && stream->status < 200) {
         /* An interim response. Its memory stays, so their number is limited. */
+        int rc = http_keep_hints(x, stream->status);
         x->in.headers.count = 0;
         stream->discarded_bytes += stream->head_bytes;
         if (stream->discarded_bytes > stream->session->limits.head_bytes_max)
-            h2_stream_reset(stream, NGHTTP2_CANCEL, -SKEIN_EPROTO);
+            rc = -SKEIN_EPROTO;
+        if (rc < 0)
+            h2_stream_reset(stream, NGHTTP2_CANCEL, rc);
     } else if (!stream->head_received) {
         stream->head_received = true;
         x->status = stream->status;

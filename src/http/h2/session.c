@@ -363,6 +363,7 @@ h2_serve(struct http_conn *conn, const char *data, size_t count)
         .age_grace_ns = options->age_grace_ns};
     struct h2_session *session =
         session_open(conn->stream, conn->front, &conn->front->budget, &limits);
+    session->conn = conn;
     session->runners.connection = skein_fiber_self();
     conn->drain = drain;
     conn->drain_arg = session;

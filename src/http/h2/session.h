@@ -71,6 +71,7 @@ struct h2_session {
     nghttp2_session *ng;
     struct skein_stream *stream; /* NULL once a client's connection is closed */
     struct http_front *front;    /* NULL on a client */
+    struct http_conn *conn;      /* likewise */
     struct skein_budget *budget;
     struct h2_limits limits;
     struct skein_list streams;

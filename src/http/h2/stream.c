@@ -157,7 +157,7 @@ stream_await(struct skein_http_exchange *x, uint64_t deadline_ns)
 {
     struct h2_stream *stream = stream_of(x);
     int rc = 0;
-    while (rc == 0 && !stream->head_received)
+    while (rc == 0 && !stream->head_received && !http_has_hints(x))
         rc = stream->failure ? stream->failure : skein_wait(&stream->readable, deadline_ns);
     return rc;
 }
@@ -197,6 +197,23 @@ static nghttp2_nv *
 room_for(struct skein_http_exchange *x, size_t count, nghttp2_nv *on_stack)
 {
     return count <= STACK_FIELD_COUNT ? on_stack : skein_http_alloc(x, count * sizeof(*on_stack));
+}
+
+static int
+stream_send_hints(struct skein_http_exchange *x, const struct http_fields *hints)
+{
+    struct h2_stream *stream = stream_of(x);
+    nghttp2_nv on_stack[STACK_FIELD_COUNT];
+    if (stream->failure != 0)
+        return stream->failure;
+    nghttp2_nv *nvs = room_for(x, hints->count + 1, on_stack);
+    if (!nvs)
+        return -SKEIN_ENOMEM;
+    nvs[0] = own_field(":status", "103");
+    int rc = nghttp2_submit_headers(stream->session->ng, NGHTTP2_FLAG_NONE, stream->id, NULL, nvs,
+                                    put_fields(nvs, 1, hints), NULL);
+    h2_wake(stream->session);
+    return rc < 0 ? -ECONNRESET : 0;
 }
 
 static bool
@@ -348,6 +365,7 @@ static const struct http_exchange_ops stream_ops = {.read = stream_read,
                                                     .send = stream_send,
                                                     .abort = stream_abort,
                                                     .transport = stream_transport,
+                                                    .send_hints = stream_send_hints,
                                                     .await = stream_await,
                                                     .close = stream_close};
 
@@ -369,7 +387,7 @@ h2_stream_open(struct h2_session *session)
                        sizeof(stream->memory));
     stream->x.version = 20;
     if (session->front)
-        http_front_adopt(session->front, &stream->x);
+        http_front_adopt(session->conn, &stream->x);
     stream->session = session;
     stream->progress_ns = session->active_ns = skein_coarse_now_ns();
     skein_waitq_init(&stream->readable);

@@ -1,10 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The URL and the fields that a reverse proxy forwards. */
-#include <arpa/inet.h>
-#include <netinet/in.h>
-#include <stdio.h>
-#include <sys/socket.h>
-
 #include "http/form/remote.h"
 #include "http/proxy/proxy.h"
 #include "http/server/server.h"
@@ -57,24 +52,57 @@ proxy_url(struct skein_http_exchange *x, const struct skein_http_proxy *proxy)
     return url;
 }
 
-/* These fields describe one connection (RFC 9110, section 7.6.1). */
+/* Received names are in lower case. This runs for every field, so it avoids http_list_find. */
 static bool
-is_hop_by_hop(const struct skein_http_exchange *from, const char *name)
+is_among(const char *name, const char *const *names)
 {
-    return http_list_find("connection,keep-alive,transfer-encoding,te,upgrade,proxy-connection,"
-                          "proxy-authorization,proxy-authenticate,http2-settings",
-                          name) ||
-           skein_http_header_has(from, "connection", name);
+    for (; *names; names++)
+        if (name[0] == (*names)[0] && strcmp(name, *names) == 0)
+            return true;
+    return false;
+}
+
+/* These fields describe one connection (RFC 9110, section 7.6.1). */
+static const char *const hop_by_hop_names[] = {"connection",
+                                               "keep-alive",
+                                               "transfer-encoding",
+                                               "te",
+                                               "upgrade",
+                                               "proxy-connection",
+                                               "proxy-authorization",
+                                               "proxy-authenticate",
+                                               "http2-settings",
+                                               NULL};
+
+/* Whether the message's Connection header may name further such fields. */
+static bool
+has_own_hop_fields(const struct skein_http_exchange *from)
+{
+    const struct http_fields *in = &from->in.headers;
+    for (uint32_t i = 0; i < in->count; i++)
+        if (in->at[i].name[0] == 'c' && strcmp(in->at[i].name, "connection") == 0 &&
+            !http_same(in->at[i].value, "keep-alive"))
+            return true;
+    return false;
+}
+
+static bool
+is_hop_by_hop(const struct skein_http_exchange *from, bool has_own, const char *name)
+{
+    return is_among(name, hop_by_hop_names) ||
+           (has_own && skein_http_header_has(from, "connection", name));
 }
 
 #define NAME_BYTES 128
 
 /* CGI, WSGI and Rack do not tell "_" from "-", so a client could forge a header of ours with the
- * other spelling. Returns @out. */
+ * other spelling. Returns @name or @out. */
 static const char *
 with_hyphens(const char *name, char out[NAME_BYTES])
 {
     size_t bytes = 0;
+    if (!strchr(name, '_'))
+        return name;
     for (; name[bytes] && bytes + 1 < NAME_BYTES; bytes++)
         out[bytes] = (char)(name[bytes] == '_' ? '-' : name[bytes]);
     out[bytes] = '\0';
@@ -91,16 +119,53 @@ is_overridden(const char *name, const struct skein_http_field *overrides, size_t
     return false;
 }
 
-/* The proxy sets these fields itself. CGI would turn "Proxy" into the variable HTTP_PROXY. */
-static bool
-is_reserved(const char *name)
+/* CGI would turn "Proxy" into the variable HTTP_PROXY. */
+bool
+proxy_sets_itself(const char *name)
 {
+    static const char *const names[] = {"forwarded",
+                                        "x-forwarded-for",
+                                        "x-forwarded-proto",
+                                        "proxy",
+                                        "host",
+                                        "content-length",
+                                        "expect",
+                                        "traceparent",
+                                        "tracestate",
+                                        "transfer-encoding",
+                                        NULL};
+    char spelling[NAME_BYTES];
+    return is_among(with_hyphens(name, spelling), names);
+}
+
+/* Backends take these for a proxy's word on the client, the scheme or the host. */
+static bool
+is_forwarding(const char *name)
+{
+    static const char *const names[] = {"x-real-ip", "x-scheme", "x-url-scheme", "front-end-https",
+                                        NULL};
     char spelling[NAME_BYTES];
     name = with_hyphens(name, spelling);
-    return http_skip_prefix(name, "x-forwarded-") ||
-           http_list_find("forwarded,x-real-ip,proxy,host,content-length,expect,traceparent,"
-                          "tracestate,transfer-encoding",
-                          name);
+    return (name[0] == 'x' && http_skip_prefix(name, "x-forwarded-")) || is_among(name, names);
+}
+
+/* Whether a request's field may reach the backend as it is. */
+static bool
+may_pass(const struct skein_http_proxy *proxy, bool is_behind_proxy, const char *name)
+{
+    const char *listed = proxy->extras.trusted_headers, *own = proxy->options.proxies.header;
+    char spelling[NAME_BYTES];
+    if (proxy_sets_itself(name))
+        return false;
+    if (listed && http_list_find(listed, name)) /* the host goes into both forms instead */
+        return is_behind_proxy && strcmp(name, "x-forwarded-host") != 0;
+    if (listed && http_list_find(listed, with_hyphens(name, spelling)))
+        return false;
+    if (is_forwarding(name))
+        return false;
+    if (own && http_same(own, with_hyphens(name, spelling)))
+        return is_behind_proxy && http_same(own, name);
+    return true;
 }
 
 /* A URL's host may contain separators, with which a client could add its own "for=". */
@@ -121,52 +186,68 @@ add_copy(struct skein_http_exchange *x, struct http_fields *headers, const char 
 
 /* Where the request entered the first trusted proxy. */
 struct origin {
-    char address[INET6_ADDRSTRLEN];
-    const char *host;
-    bool is_secure;
+    const char *address, *host;
+    bool is_secure, is_behind_proxy;
+    char address_text[INET6_ADDRSTRLEN];
 };
 
-static struct origin
-origin_of(struct skein_http_exchange *x, const struct skein_http_proxies *proxies)
+static bool
+is_word(struct http_text text, const char *word)
 {
-    static const uint8_t mapped[12] = {[10] = 0xff, 0xff};
-    struct origin origin = {"unknown", x->authority, x->front->server->tls != NULL};
-    struct skein_endpoint peer;
-    if (skein_http_peer(x, &peer) == 0 && http_is_trusted_proxy(proxies->trusted, &peer) > 0) {
-        const char *scheme = skein_http_header(x, "x-forwarded-proto");
-        if (scheme)
-            origin.is_secure = http_same(scheme, "https");
-    }
-    if (skein_http_remote(x, proxies, &peer) < 0 || peer.is_unix)
-        return origin;
-    if (memcmp(peer.addr.ip, mapped, sizeof(mapped)) == 0)
-        inet_ntop(AF_INET, peer.addr.ip + sizeof(mapped), origin.address, sizeof(origin.address));
-    else
-        inet_ntop(AF_INET6, peer.addr.ip, origin.address, sizeof(origin.address));
-    return origin;
+    return http_skip_prefix(text.begin, word) == text.end;
 }
 
 static int
-add_forwarding(struct skein_http_exchange *x, const struct skein_http_proxy_options *options,
+find_origin(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
+            struct origin *origin)
+{
+    const struct skein_http_proxies *proxies = &proxy->options.proxies;
+    const struct skein_endpoint *peer = http_front_peer(x);
+    struct http_remote remote = {0};
+    bool is_known = peer && http_remote_find(x, proxies, peer, &remote) == 0;
+    origin->address = http_remote_format(is_known ? &remote.endpoint : NULL, origin->address_text);
+    origin->host = x->authority;
+    origin->is_secure = x->front->server->tls != NULL;
+    origin->is_behind_proxy = remote.is_behind_proxy;
+    struct http_text scheme =
+        http_remote_report(x, proxies, &remote, "proto=", "x-forwarded-proto");
+    if (scheme.begin != scheme.end)
+        origin->is_secure = is_word(scheme, "https") || is_word(scheme, "wss");
+    if (!http_list_find(proxy->extras.trusted_headers, "x-forwarded-host"))
+        return 0;
+    struct http_text host = http_remote_report(x, proxies, &remote, "host=", "x-forwarded-host");
+    if (host.begin != host.end)
+        origin->host = http_copy(x, host.begin, (size_t)(host.end - host.begin));
+    return origin->host ? 0 : -SKEIN_ENOMEM;
+}
+
+static int
+add_forwarding(struct skein_http_exchange *x, const struct origin *origin, bool keep_host,
                struct http_fields *headers)
 {
-    char forwarded[HTTP_AUTHORITY_BYTES + INET6_ADDRSTRLEN + 32];
-    const struct origin origin = origin_of(x, &options->proxies);
-    const char *scheme = origin.is_secure ? "https" : "http";
-    bool is_ipv6 = strchr(origin.address, ':') != NULL;
-    if (origin.host[0] && !is_plain_host(origin.host))
+    const char *scheme = origin->is_secure ? "https" : "http";
+    bool is_ipv6 = strchr(origin->address, ':') != NULL;
+    if (!is_plain_host(x->authority) ||
+        (origin->host != x->authority && !is_plain_host(origin->host)))
         return -SKEIN_EINVALID;
-    snprintf(forwarded, sizeof(forwarded), "for=%s%s%s;proto=%s;host=\"%s\"", is_ipv6 ? "\"[" : "",
-             origin.address, is_ipv6 ? "]\"" : "", scheme, origin.host);
+    size_t address_bytes = strlen(origin->address);
+    char *address = http_copy(x, origin->address, address_bytes);
+    char *forwarded = skein_http_alloc(x, sizeof("for=\"[]\";proto=https;host=\"\"") +
+                                              address_bytes + strlen(origin->host));
+    if (!address || !forwarded)
+        return -SKEIN_ENOMEM;
+    char *at = stpcpy(stpcpy(forwarded, is_ipv6 ? "for=\"[" : "for="), address);
+    at = stpcpy(stpcpy(at, is_ipv6 ? "]\";proto=" : ";proto="), scheme);
+    stpcpy(stpcpy(stpcpy(at, ";host=\""), origin->host), "\"");
     const struct skein_http_field fields[] = {{"Forwarded", forwarded},
-                                              {"X-Forwarded-For", origin.address},
+                                              {"X-Forwarded-For", address},
                                               {"X-Forwarded-Proto", scheme},
-                                              {"X-Forwarded-Host", origin.host},
-                                              {"Host", options->keep_host ? origin.host : ""}};
+                                              {"X-Forwarded-Host", origin->host},
+                                              {"Host", keep_host ? x->authority : ""}};
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < BASE_COUNT_OF(fields); i++)
         if (fields[i].value[0])
-            rc = add_copy(x, headers, fields[i].name, fields[i].value);
+            rc = http_fields_add(x, headers, fields[i].name, fields[i].value);
     return rc;
 }
 
@@ -176,7 +257,8 @@ static int
 add_trace_context(struct skein_http_exchange *x, struct http_fields *headers)
 {
     struct skein_trace_context parent;
-    char state[HTTP_TRACE_STATE_BYTES_MAX + 1] = "";
+    char state[HTTP_TRACE_STATE_BYTES_MAX + 1];
+    state[0] = '\0';
     if (trace_current_span() || !http_trace_read_headers(x, &parent, state))
         return 0;
     int rc = http_fields_add(x, headers, "traceparent", skein_http_header(x, "traceparent"));
@@ -214,11 +296,17 @@ proxy_request_headers(struct skein_http_exchange *x, const struct skein_http_pro
 {
     const struct http_fields *in = &x->in.headers;
     *out_headers = (struct http_fields){0};
-    int rc = add_forwarding(x, &proxy->options, out_headers);
-    for (uint32_t i = 0; rc == 0 && i < in->count; i++)
-        if (!is_hop_by_hop(x, in->at[i].name) && !is_reserved(in->at[i].name) &&
-            !is_overridden(in->at[i].name, overrides, override_count))
-            rc = http_fields_add(x, out_headers, in->at[i].name, in->at[i].value);
+    struct origin origin;
+    bool has_own = has_own_hop_fields(x);
+    int rc = find_origin(x, proxy, &origin);
+    if (rc == 0)
+        rc = add_forwarding(x, &origin, proxy->options.keep_host, out_headers);
+    for (uint32_t i = 0; rc == 0 && i < in->count; i++) {
+        const char *name = in->at[i].name;
+        if (!is_hop_by_hop(x, has_own, name) && may_pass(proxy, origin.is_behind_proxy, name) &&
+            !is_overridden(name, overrides, override_count))
+            rc = http_fields_add(x, out_headers, name, in->at[i].value);
+    }
     if (rc == 0)
         rc = add_trace_context(x, out_headers);
     if (rc == 0)
@@ -231,30 +319,54 @@ proxy_request_headers(struct skein_http_exchange *x, const struct skein_http_pro
     return rc;
 }
 
+static bool
+is_cors(const char *name)
+{
+    return http_skip_prefix(name, "access-control-") != NULL;
+}
+
+static bool
+has_cors_policy(const struct skein_http_exchange *x)
+{
+    for (uint32_t i = 0; i < x->out.headers.count; i++)
+        if (is_cors(x->out.headers.at[i].name))
+            return true;
+    return x->out.has_cors_policy;
+}
+
 void
 proxy_copy_response_headers(struct skein_http_exchange *x,
                             const struct skein_http_exchange *upstream)
 {
     const struct http_fields *in = &upstream->in.headers;
-    /* What middleware has set takes precedence: browsers refuse two CORS origins, for example. */
+    /* What middleware has set takes precedence. CORS headers do so as a whole, because a mixture of
+     * two policies may allow what neither does. */
     const struct http_fields own = x->out.headers;
+    bool drops_cors = has_cors_policy(x), has_own = has_own_hop_fields(upstream);
+    x->out.length = HTTP_LENGTH_UNKNOWN;
     for (uint32_t i = 0; i < in->count; i++) {
         const char *name = in->at[i].name;
-        if (is_hop_by_hop(upstream, name) || http_same(name, "content-length"))
+        if (is_hop_by_hop(upstream, has_own, name) || strcmp(name, "content-length") == 0 ||
+            (drops_cors && is_cors(name)))
             continue;
-        if (!http_fields_find(&own, name) || http_list_find("set-cookie,vary", name))
+        if (own.count > 0 && http_fields_find(&own, name) &&
+            !http_list_find("set-cookie,vary", name))
+            continue;
+        if (upstream->version < 20)
+            http_add_parsed_header(x, &in->at[i]);
+        else
             skein_http_add_header(x, name, in->at[i].value);
     }
-    const char *length = skein_http_header(upstream, "content-length");
-    if (!length || !http_parse_digits(length, &x->out.length))
-        x->out.length = HTTP_LENGTH_UNKNOWN;
 }
 
 void
-proxy_copy_trailers(struct skein_http_exchange *to, const struct skein_http_exchange *from)
+proxy_copy_trailers(struct skein_http_exchange *to, const struct skein_http_exchange *from,
+                    const struct skein_http_proxy *proxy)
 {
     const struct http_fields *in = &from->in.trailers;
-    for (uint32_t i = 0; i < in->count; i++)
-        if (!is_hop_by_hop(from, in->at[i].name) && !(from->front && is_reserved(in->at[i].name)))
-            skein_http_add_trailer(to, in->at[i].name, in->at[i].value);
+    for (uint32_t i = 0; i < in->count; i++) {
+        const char *name = in->at[i].name;
+        if (!is_hop_by_hop(from, true, name) && (!from->front || may_pass(proxy, false, name)))
+            skein_http_add_trailer(to, name, in->at[i].value);
+    }
 }

@@ -12,18 +12,26 @@
 
 #include "core/owner.h"
 #include "http/blame.h"
+#include "http/client/client.h"
+#include "http/h1/h1.h"
 #include "http/proxy/proxy.h"
 #include "http/trace.h"
 
+/* Event streams are many and long-lived, and their buffers count against the server's memory. */
+#define EVENT_PIECE_BYTES 4096
+
 struct pass {
     struct skein_http_exchange *x, *upstream;
+    const struct skein_http_proxy *proxy;
     const struct skein_http_proxy_options *options;
-    char *request_piece, *response_piece;
+    struct http_tap tap;
+    struct proxy_watch watch;
+    char *request_piece;
     /* Its `body` is what had arrived at the start: all of it, unless `is_uploading`. */
     struct skein_http_request request;
     uint64_t request_length;
     struct skein_scope fibers;
-    bool is_uploading;
+    bool is_uploading, is_body_read;
     uint64_t uploaded_ns;
     int client_failure; /* of reading from the client */
     char why[SKEIN_WHY_BYTES];
@@ -32,7 +40,7 @@ struct pass {
 static uint64_t
 next_deadline(const struct pass *pass)
 {
-    return skein_deadline_in(pass->options->timeout_ns);
+    return http_after(skein_coarse_now_ns(), pass->options->timeout_ns);
 }
 
 /* Returns -SKEIN_ETIMEDOUT if nothing has arrived, which is not held against the sender. */
@@ -104,6 +112,13 @@ fail(struct pass *pass, int rc)
     int client_rc = pass->client_failure;
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
+    if (pass->watch.has_left) {
+        pass->x->blame = HTTP_BLAME_CLIENT;
+        skein_http_abort(pass->x, SKEIN_HTTP_RESET_CANCEL);
+        return http_blame_peer(pass->x, -ECONNRESET, NULL);
+    }
+    if (client_rc == -SKEIN_ENOMEM && !pass->upstream) /* nothing was sent */
+        return skein_http_reply_error(pass->x, 503);
     if (client_rc == -SKEIN_ENOMEM)
         return fail_with(pass, 500, client_rc);
     if (client_rc < 0 && pass->x->out.head_sent)
@@ -115,14 +130,14 @@ fail(struct pass *pass, int rc)
     return fail_with(pass, rc == -SKEIN_ETIMEDOUT ? 504 : 502, rc);
 }
 
-static void
-abandon(struct pass *pass, int client_rc)
-{
-    pass->client_failure = pass->x->in.failure = client_rc;
-    skein_http_abort(pass->upstream, SKEIN_HTTP_RESET_CANCEL);
-}
-
 /* ---- the request ---- */
+
+static void
+watch_client(struct pass *pass)
+{
+    if (!pass->proxy->extras.serve_half_closed)
+        proxy_watch_start(&pass->watch);
+}
 
 /* A request that is held whole can be sent again if the backend refuses it unprocessed, as HTTP/2
  * servers do whenever they retire a connection. So a body that is known to be short is awaited. */
@@ -137,21 +152,30 @@ take_arrived_body(struct pass *pass)
     }
     pass->request_length = x->in.coding ? HTTP_LENGTH_UNKNOWN : x->in.length;
     bool is_short = pass->request_length < PROXY_PIECE_BYTES;
-    size_t bytes = 0;
-    ssize_t n;
-    do {
+    /* One byte more lets the read find the end of the body. */
+    size_t piece_bytes = is_short ? pass->request_length + 1 : PROXY_PIECE_BYTES, bytes = 0;
+    char first;
+    /* Most requests have no body, and need no buffer. */
+    ssize_t n =
+        is_short ? skein_http_read(x, &first, 1, SKEIN_NEVER) : read_without_waiting(x, &first, 1);
+    if (n != 0 && !(pass->request_piece = skein_http_alloc(x, piece_bytes)))
+        return pass->client_failure = -SKEIN_ENOMEM;
+    if (n > 0)
+        pass->request_piece[bytes++] = first;
+    while (n > 0 && bytes < piece_bytes) {
         char *rest = pass->request_piece + bytes;
         if (is_short)
-            n = skein_http_read(x, rest, PROXY_PIECE_BYTES - bytes, SKEIN_NEVER);
+            n = skein_http_read(x, rest, piece_bytes - bytes, SKEIN_NEVER);
         else
-            n = read_without_waiting(x, rest, PROXY_PIECE_BYTES - bytes);
+            n = read_without_waiting(x, rest, piece_bytes - bytes);
         if (n > 0)
             bytes += (size_t)n;
-    } while (n > 0 && bytes < PROXY_PIECE_BYTES);
+    }
     if (n < 0 && (is_short || n != -SKEIN_ETIMEDOUT))
         return pass->client_failure = (int)n;
     pass->request.body = pass->request_piece;
     pass->request.body_bytes = bytes;
+    pass->is_body_read = n == 0;
     pass->is_uploading = n != 0 || x->in.trailers.count > 0;
     return 0;
 }
@@ -166,15 +190,18 @@ upload_main(void *arg)
     do {
         pass->uploaded_ns = skein_now_ns();
         rc = skein_http_write(pass->upstream, pass->request_piece, (size_t)n, next_deadline(pass));
-        if (rc == 0)
+        n = 0;
+        if (rc == 0 && !pass->is_body_read)
             n = skein_http_read(pass->x, pass->request_piece, PROXY_PIECE_BYTES, SKEIN_NEVER);
     } while (rc == 0 && n > 0);
     if (n < 0 && !skein_cancelled()) {
-        abandon(pass, (int)n);
+        pass->client_failure = pass->x->in.failure = (int)n;
+        proxy_abandon(&pass->tap);
     } else if (rc == 0 && n == 0) {
-        proxy_copy_trailers(pass->upstream, pass->x);
+        proxy_copy_trailers(pass->upstream, pass->x, pass->proxy);
         (void)!skein_http_end(pass->upstream, NULL, 0, next_deadline(pass));
         pass->uploaded_ns = skein_now_ns();
+        watch_client(pass);
     }
     pass->is_uploading = false;
 }
@@ -192,13 +219,26 @@ extend_for_upload(const struct pass *pass, uint64_t *deadline_ns)
     return since_ns > 0 && *deadline_ns > now_ns;
 }
 
+/* A client that cannot take hints cannot take the response either, so that will report it. */
+static void
+pass_hints_on(struct http_tap *tap, const struct http_fields *hints)
+{
+    struct skein_http_exchange *x = BASE_CONTAINER_OF(tap, struct pass, tap)->x;
+    if (!x->out.head_sent && !x->aborted)
+        (void)x->ops->send_hints(x, hints);
+}
+
 static int
 send_and_await(struct pass *pass, struct skein_http_client *client)
 {
-    /* This repeats a request that is safe to repeat, if its connection fails. */
-    if (!pass->is_uploading)
-        return skein_http_fetch(client, &pass->request, &pass->upstream, next_deadline(pass));
-    int rc = skein_http_begin(client, &pass->request, &pass->upstream, next_deadline(pass));
+    if (!pass->is_uploading) {
+        watch_client(pass);
+        /* This repeats a request that is safe to repeat, if its connection fails. */
+        return http_fetch_tapped(client, &pass->request, &pass->tap, &pass->upstream,
+                                 next_deadline(pass));
+    }
+    int rc =
+        http_begin_tapped(client, &pass->request, &pass->tap, &pass->upstream, next_deadline(pass));
     if (rc < 0)
         return rc;
     pass->upstream->out.length = pass->request_length;
@@ -217,53 +257,104 @@ send_and_await(struct pass *pass, struct skein_http_client *client)
 
 /* ---- the response ---- */
 
-/* Without this, a silent event stream would keep its connection to the backend for `idle_ns`. */
-static void
-watch_client_main(void *arg)
+/* Gives the client's response the backend's head, as the program's hook has changed it. */
+static int
+adopt_head(struct pass *pass)
 {
-    struct pass *pass = arg;
-    if (skein_http_wait_gone(pass->x, SKEIN_NEVER) == 0)
-        abandon(pass, -ECONNRESET);
+    struct skein_http_exchange *x = pass->x, *upstream = pass->upstream;
+    const struct skein_http_proxy_extras *extras = &pass->proxy->extras;
+    struct http_fields own = x->out.headers;
+    bool had_date = x->out.has_date;
+    if (extras->on_response && own.count > 0) {
+        if (!(own.at = skein_http_alloc(x, own.count * sizeof(own.at[0]))))
+            return -SKEIN_ENOMEM;
+        memcpy(own.at, x->out.headers.at, own.count * sizeof(own.at[0]));
+        own.capacity = own.count;
+    }
+    if (upstream->status != 101)
+        skein_http_set_status(x, upstream->status);
+    proxy_copy_response_headers(x, upstream);
+    int rc = extras->on_response ? extras->on_response(x, upstream, extras->arg) : 0;
+    if (x->out.head_sent)
+        return rc;
+    if (rc < 0) { /* the error must not carry the backend's cookies, for example */
+        x->out.headers = own;
+        x->out.has_date = had_date;
+        return rc;
+    }
+    const char *length = skein_http_header(upstream, "content-length");
+    if (!length || !http_parse_digits(length, &x->out.length))
+        x->out.length = HTTP_LENGTH_UNKNOWN;
+    return 0;
 }
 
+/* The buffer for a response's body. */
+struct piece {
+    char *data;
+    size_t bytes;
+};
+
 static ssize_t
-read_response(struct pass *pass, uint64_t wait_ns)
+read_response(struct pass *pass, struct piece piece, uint64_t deadline_ns)
 {
-    uint64_t deadline_ns = skein_deadline_in(wait_ns);
     ssize_t n;
     do
-        n = skein_http_read(pass->upstream, pass->response_piece, PROXY_PIECE_BYTES, deadline_ns);
+        n = skein_http_read(pass->upstream, piece.data, piece.bytes, deadline_ns);
     while (n == -SKEIN_ETIMEDOUT && extend_for_upload(pass, &deadline_ns));
     return n;
+}
+
+/* HTTP/2 may send trailers after a body that has a length. */
+static bool
+is_response_read(const struct skein_http_exchange *upstream)
+{
+    return upstream->version < 20 && upstream->in.bytes == upstream->in.length;
+}
+
+/* Sends the @n bytes that were read, or only the head if @n is negative, and then the rest. */
+static int
+copy_body(struct pass *pass, struct piece piece, ssize_t n, uint64_t wait_ns)
+{
+    struct skein_http_exchange *x = pass->x, *upstream = pass->upstream;
+    while (n != 0 && !is_response_read(upstream)) {
+        int rc = skein_http_write(x, piece.data, n > 0 ? (size_t)n : 0, SKEIN_NEVER);
+        if (rc < 0)
+            return rc;
+        for (n = 0; n >= 0 && h1_may_splice(x, upstream);)
+            n = h1_splice(x, upstream, skein_deadline_in(wait_ns));
+        if (n < 0 && x->out.failure < 0)
+            return (int)n;
+        if (n >= 0)
+            n = is_response_read(upstream) ? 0
+                                           : read_response(pass, piece, skein_deadline_in(wait_ns));
+        if (n < 0)
+            return fail(pass, (int)n);
+    }
+    proxy_copy_trailers(x, upstream, pass->proxy);
+    return skein_http_end(x, piece.data, n > 0 ? (size_t)n : 0, SKEIN_NEVER);
 }
 
 static int
 copy_response(struct pass *pass)
 {
     struct skein_http_exchange *x = pass->x, *upstream = pass->upstream;
-    uint64_t wait_ns = pass->options->timeout_ns;
+    bool has_events = skein_http_header_has(upstream, "content-type", "text/event-stream");
+    size_t piece_bytes =
+        http_min(has_events ? EVENT_PIECE_BYTES : PROXY_PIECE_BYTES, upstream->in.length);
+    /* The backend has acted, so its response also has to pass when the memory budget is used up. */
+    char small[2048],
+        *large = piece_bytes > sizeof(small) ? skein_http_alloc(x, piece_bytes) : NULL;
+    const struct piece piece = {large ? large : small, large ? piece_bytes : sizeof(small)};
     /* The head of a stream must not wait for the body. An empty response must be one frame of
      * HTTP/2, because that is how gRPC reports an early error. */
-    ssize_t n = read_without_waiting(upstream, pass->response_piece, PROXY_PIECE_BYTES);
+    ssize_t n = read_without_waiting(upstream, piece.data, piece.bytes);
     if (n < 0 && n != -SKEIN_ETIMEDOUT)
         return fail(pass, (int)n);
-    skein_http_set_status(x, upstream->status);
-    proxy_copy_response_headers(x, upstream);
-    if (skein_http_header_has(upstream, "content-type", "text/event-stream")) {
-        wait_ns = pass->options->idle_ns;
-        if (!pass->is_uploading && x->version < 20)
-            (void)!skein_spawn(&pass->fibers, "proxy-watch", watch_client_main, pass,
-                               SKEIN_STACK_SMALL);
-    }
-    while (n != 0) {
-        int rc = skein_http_write(x, pass->response_piece, n > 0 ? (size_t)n : 0, SKEIN_NEVER);
-        if (rc < 0)
-            return rc;
-        if ((n = read_response(pass, wait_ns)) < 0)
-            return fail(pass, (int)n);
-    }
-    proxy_copy_trailers(x, upstream);
-    return skein_http_end(x, NULL, 0, SKEIN_NEVER);
+    int rc = adopt_head(pass);
+    if (rc < 0 || x->out.head_sent)
+        return rc;
+    return copy_body(pass, piece, n,
+                     has_events ? pass->options->idle_ns : pass->options->timeout_ns);
 }
 
 static int
@@ -273,14 +364,16 @@ switch_protocols(struct pass *pass)
     if (!proxy_wants_websocket(pass->x) || pass->is_uploading ||
         !skein_http_header_has(pass->upstream, "upgrade", "websocket"))
         return fail(pass, -SKEIN_EPROTO);
+    proxy_watch_stop(&pass->watch);
     int rc = skein_http_upgrade(pass->upstream, &backend, next_deadline(pass));
     if (rc < 0)
         return fail(pass, rc);
-    proxy_copy_response_headers(pass->x, pass->upstream);
+    rc = adopt_head(pass);
     /* The tunnel may last for days, and must not count against the pool's limit. */
     skein_http_close(pass->upstream);
     pass->upstream = NULL;
-    rc = proxy_tunnel(pass->x, backend, pass->options, pass->request_piece);
+    if (rc == 0 && !pass->x->out.head_sent)
+        rc = proxy_tunnel(pass->x, backend, pass->options);
     skein_stream_close(backend);
     return rc;
 }
@@ -317,21 +410,22 @@ skein_http_proxy_pass_with(struct skein_http_exchange *x, struct skein_http_prox
     OBJECT_CHECK(proxy);
     OWNER_CHECK(x->shard);
     USAGE_REQUIRE(x->front, "the exchange is a client's; pass the one that a handler was given");
-    struct pass pass = {.x = x, .options = &proxy->options};
+    struct pass pass = {
+        .x = x, .proxy = proxy, .options = &proxy->options, .tap.on_hints = pass_hints_on};
     struct http_fields fields;
     int rc = proxy_request_headers(x, proxy, headers, header_count, &fields);
     if (rc == -SKEIN_EINVALID || x->target[0] != '/')
         return skein_http_reply_error(x, 400);
     pass.request = (struct skein_http_request){x->method, proxy_url(x, proxy), fields.at,
                                                fields.count, .out_why = pass.why};
-    pass.request_piece = skein_http_alloc(x, (size_t)2 * PROXY_PIECE_BYTES);
-    if (rc < 0 || !pass.request.url || !pass.request_piece)
+    if (rc < 0 || !pass.request.url)
         return -SKEIN_ENOMEM;
-    pass.response_piece = pass.request_piece + PROXY_PIECE_BYTES;
     skein_scope_init(&pass.fibers);
+    proxy_watch_init(&pass.watch, x, &pass.tap);
     rc = forward(&pass, proxy);
     skein_scope_cancel(&pass.fibers);
     skein_scope_join(&pass.fibers);
+    proxy_watch_stop(&pass.watch); /* after the upload, which may start it */
     skein_http_close(pass.upstream);
     /* The backend may have acted, so no error may now become a status that invites a retry. */
     if (rc == -SKEIN_ENOMEM)

@@ -13,7 +13,8 @@
 
 #define TIMEOUT_NS (60 * SECOND_NS)
 #define IDLE_NS (3600 * SECOND_NS)
-#define CONNECTION_COUNT_MAX 1024
+/* As many as a shard has fibers by default. The server already limits the requests. */
+#define CONNECTION_COUNT_MAX 65536
 
 static const char *
 fault_of(const struct skein_http_proxy_options *options, struct http_url *out_url)
@@ -30,12 +31,57 @@ fault_of(const struct skein_http_proxy_options *options, struct http_url *out_ur
     return NULL;
 }
 
+static const char *
+fault_of_extras(const struct skein_http_proxy_extras *extras)
+{
+    if (extras->struct_bytes != sizeof(*extras))
+        return "the proxy's extras must begin as SKEIN_HTTP_PROXY_EXTRAS_INIT";
+    const char *list = extras->trusted_headers;
+    while (list && *(list += strspn(list, ", \t"))) {
+        char name[64] = "";
+        size_t bytes = strcspn(list, ", \t");
+        for (size_t i = 0; bytes < sizeof(name) && i < bytes; i++)
+            name[i] = http_token_chars[(uint8_t)list[i]];
+        list += bytes + strspn(list + bytes, " \t");
+        if (strlen(name) != bytes || (*list && *list != ','))
+            return "`trusted_headers` must be names of headers, separated by commas";
+        if (proxy_sets_itself(name))
+            return "`trusted_headers` must not name a header that the proxy sets itself, such as "
+                   "Forwarded, X-Forwarded-For, X-Forwarded-Proto or Host";
+    }
+    return NULL;
+}
+
+static bool
+is_usual_breaker(const struct skein_breaker_options *own)
+{
+    static const struct skein_breaker_options usual = SKEIN_BREAKER_OPTIONS_INIT;
+    return own->window_ns == usual.window_ns && own->call_count_min == usual.call_count_min &&
+           own->failure_per_mille == usual.failure_per_mille && own->open_ns == usual.open_ns &&
+           own->open_ns_max == usual.open_ns_max && own->probe_count == usual.probe_count &&
+           own->failure_run == usual.failure_run;
+}
+
 int
 skein_http_proxy_open(struct skein_http_proxy **out_proxy,
                       const struct skein_http_proxy_options *options, char out_why[SKEIN_WHY_BYTES])
 {
+    return skein_http_proxy_open_with(out_proxy, options, NULL, out_why);
+}
+
+int
+skein_http_proxy_open_with(struct skein_http_proxy **out_proxy,
+                           const struct skein_http_proxy_options *options,
+                           const struct skein_http_proxy_extras *extras,
+                           char out_why[SKEIN_WHY_BYTES])
+{
+    static const struct skein_http_proxy_extras no_extras = SKEIN_HTTP_PROXY_EXTRAS_INIT;
     struct http_url url;
+    if (!extras)
+        extras = &no_extras;
     const char *fault = fault_of(options, &url);
+    if (!fault)
+        fault = fault_of_extras(extras);
     if (fault) {
         if (out_why)
             snprintf(out_why, SKEIN_WHY_BYTES, "%s", fault);
@@ -44,13 +90,15 @@ skein_http_proxy_open(struct skein_http_proxy **out_proxy,
     struct skein_http_proxy *proxy = mem_zalloc(sizeof(*proxy));
     OBJECT_OPEN(proxy);
     proxy->options = *options;
+    proxy->extras = *extras;
     proxy->has_path = url.target_bytes > 0;
     if (options->idle_ns == 0)
         proxy->options.idle_ns = IDLE_NS;
     if (options->timeout_ns == 0)
         proxy->options.timeout_ns = options->grpc ? proxy->options.idle_ns : TIMEOUT_NS;
     proxy->client = http_client_options_complete(options->client);
-    /* Each download and event stream holds a connection, so a client's default is too small. */
+    proxy->extras.fail_fast |= !is_usual_breaker(&proxy->client.pool.breaker);
+    /* Each download, long poll and event stream holds a connection, and would keep others out. */
     if (proxy->client.pool.conn_count_max == http_client_options_complete(NULL).pool.conn_count_max)
         proxy->client.pool.conn_count_max = CONNECTION_COUNT_MAX;
     if (!options->client)
@@ -102,6 +150,7 @@ proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *proxy
     }
     /* The client serves all requests, whichever group the first one runs in. */
     opened->group = skein_group_preset(SKEIN_PRIORITY_NORMAL);
+    opened->is_patient = !proxy->extras.fail_fast;
     struct http_proxy_client *entry = mem_alloc(sizeof(*entry));
     *entry = (struct http_proxy_client){front->proxy_clients, proxy, opened};
     front->proxy_clients = entry;

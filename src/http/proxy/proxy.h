@@ -4,6 +4,7 @@
 
 #include "http/exchange.h"
 #include "skein/http_proxy.h"
+#include "skein/timer.h"
 
 /* The reverse proxy. Here `x` is the client's exchange, and `upstream` the one with the backend. */
 
@@ -14,6 +15,7 @@
 struct skein_http_proxy {
     uint64_t magic; /* base/usage.h */
     struct skein_http_proxy_options options;
+    struct skein_http_proxy_extras extras;
     struct skein_http_client_options client;
     bool has_path; /* in `options.url` */
 };
@@ -29,6 +31,8 @@ int proxy_client(struct skein_http_exchange *x, const struct skein_http_proxy *p
 
 /* proxy_url - the URL of the request at the backend; NULL if there is no memory. */
 const char *proxy_url(struct skein_http_exchange *x, const struct skein_http_proxy *proxy);
+/* proxy_sets_itself - whether no peer's header of this name, in lower case, is ever passed on. */
+bool proxy_sets_itself(const char *name);
 /* proxy_request_headers - the headers for the backend, without Content-Length. Returns 0;
  * -SKEIN_EINVALID if the request's host cannot be forwarded; -SKEIN_ENOMEM. */
 int proxy_request_headers(struct skein_http_exchange *x, const struct skein_http_proxy *proxy,
@@ -36,17 +40,38 @@ int proxy_request_headers(struct skein_http_exchange *x, const struct skein_http
                           struct http_fields *out_headers) SKEIN_MUST_CHECK;
 /* proxy_wants_websocket - whether the request asks for the only upgrade that is forwarded. */
 bool proxy_wants_websocket(const struct skein_http_exchange *x);
-/* proxy_copy_response_headers, proxy_copy_trailers - a field that is refused fails the next write.
- */
+/* proxy_copy_response_headers - all but Content-Length. Here and in proxy_copy_trailers, a field
+ * that is refused fails the next write. */
 void proxy_copy_response_headers(struct skein_http_exchange *x,
                                  const struct skein_http_exchange *upstream);
-void proxy_copy_trailers(struct skein_http_exchange *to, const struct skein_http_exchange *from);
+void proxy_copy_trailers(struct skein_http_exchange *to, const struct skein_http_exchange *from,
+                         const struct skein_http_proxy *proxy);
+
+/* ---- watch.c ---- */
+
+/* Ends the request at the backend when an HTTP/1 client has left. HTTP/2 cancels the handler. */
+struct proxy_watch {
+    struct skein_http_exchange *x;
+    struct http_tap *tap;
+    struct skein_timer timer;
+    struct skein_scope fiber;
+    bool has_left;
+};
+
+void proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x,
+                      struct http_tap *tap);
+/* proxy_watch_start - the request's body has been read. The watch now counts as its reader. */
+void proxy_watch_start(struct proxy_watch *watch);
+/* proxy_watch_stop - may suspend, and may be repeated. */
+void proxy_watch_stop(struct proxy_watch *watch);
+/* proxy_abandon - abort the current attempt, and let no other begin. */
+void proxy_abandon(struct http_tap *tap);
 
 /* ---- tunnel.c ---- */
 
-/* proxy_tunnel - answer 101, and copy bytes in both directions until either side or the server
- * ends. @buffers has two pieces. Returns 0, or an error of skein_http_upgrade. */
+/* proxy_tunnel - answer 101, and copy frames in both directions until either side or the server
+ * ends. Returns 0; -SKEIN_ENOMEM; an error of skein_http_upgrade. */
 int proxy_tunnel(struct skein_http_exchange *x, struct skein_stream *backend,
-                 const struct skein_http_proxy_options *options, char *buffers) SKEIN_MUST_CHECK;
+                 const struct skein_http_proxy_options *options) SKEIN_MUST_CHECK;
 
 #endif

@@ -35,6 +35,7 @@ skein_http_cors(struct skein_http_exchange *x, void *cors_options)
     bool any = http_list_find(options->origins, "*") != NULL;
     bool listed =
         origin && origin[0] && !strchr(origin, ',') && http_list_find(options->origins, origin);
+    x->out.has_cors_policy = true;
     if (!any)
         skein_http_add_header(x, "Vary", "Origin");
     if (!any && !listed)

@@ -6,7 +6,9 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "http/form/remote.h"
 #include "http/server/server.h"
+#include "http/trace.h"
 #include "skein/http_middleware.h"
 #include "skein/log.h"
 #include "skein/metrics.h"
@@ -140,10 +142,46 @@ skein_http_measure(struct skein_http_exchange *x, void *unused)
     return rc;
 }
 
+/* Returns NULL unless the options ask for the client. */
+static const char *
+client_of(struct skein_http_exchange *x, const struct skein_http_access_log_options *options,
+          const struct skein_endpoint *peer, char out[INET6_ADDRSTRLEN])
+{
+    struct http_remote remote;
+    if (!options->proxies.trusted)
+        return NULL;
+    bool is_known = peer && http_remote_find(x, &options->proxies, peer, &remote) == 0;
+    return http_remote_format(is_known ? &remote.endpoint : NULL, out);
+}
+
+/* Returns NULL if the request belongs to no trace. */
+static const char *
+trace_id_of(const struct skein_http_exchange *x, char out[SKEIN_TRACE_TEXT_BYTES])
+{
+    char state[HTTP_TRACE_STATE_BYTES_MAX + 1] = "";
+    struct skein_trace_context parent;
+    const struct skein_trace_context *context = skein_trace_current();
+    if (!context && !http_trace_read_headers(x, &parent, state))
+        return NULL;
+    /* The id is the second field of a traceparent, after "00-". */
+    skein_trace_format(context ? context : &parent, out);
+    out[3 + 2 * sizeof(parent.trace_id)] = '\0';
+    return out + 3;
+}
+
 /* The query is left out because it often carries secrets. */
 static __attribute__((noinline)) void
-log_request(struct skein_http_exchange *x, const struct skein_endpoint *peer, uint64_t took_ns)
+log_request(struct skein_http_exchange *x, const struct skein_http_access_log_options *options,
+            const struct skein_endpoint *peer, uint64_t took_ns)
 {
+    char client_text[INET6_ADDRSTRLEN], trace_text[SKEIN_TRACE_TEXT_BYTES];
+    const char *client = client_of(x, options, peer, client_text);
+    const char *trace_id = options->trace_id ? trace_id_of(x, trace_text) : NULL;
+    char more[sizeof(client_text) + sizeof(trace_text) + 32] = "", *at = more;
+    if (client)
+        at = stpcpy(stpcpy(at, " client="), client);
+    if (trace_id) /* the quotes keep an id of only digits from becoming a number in JSON */
+        stpcpy(stpcpy(stpcpy(at, " trace_id=\""), trace_id), "\"");
     char address[SKEIN_ENDPOINT_TEXT_BYTES], quoted[SKEIN_ENDPOINT_TEXT_BYTES + 8], path[512];
     const char *from = peer ? skein_net_format(peer, address) : "";
     int status = x->out.head_sent ? x->status : effective_status(x);
@@ -153,17 +191,17 @@ log_request(struct skein_http_exchange *x, const struct skein_endpoint *peer, ui
             x->blame == HTTP_BLAME_CLIENT ? " aborted=true by=client" : " aborted=true by=server";
     skein_log(SKEIN_LOG_INFO, "http", "request",
               "peer=%s method=%.32s path=%s version=%d.%d status=%d bytes=%" PRIu64
-              " duration_us=%" PRIu64 "%s%s%s",
+              " duration_us=%" PRIu64 "%s%s%s%s",
               skein_log_quote(quoted, sizeof(quoted), from, strlen(from)), x->method,
               skein_log_quote(path, sizeof(path), x->target, strcspn(x->target, "?")),
               x->version / 10, x->version % 10, status, x->out.bytes, took_ns / 1000,
-              x->rpc_status ? " grpc_status=" : "", x->rpc_status ? x->rpc_status : "", aborted);
+              x->rpc_status ? " grpc_status=" : "", x->rpc_status ? x->rpc_status : "", aborted,
+              more);
 }
 
-int
-skein_http_access_log(struct skein_http_exchange *x, void *unused)
+static int
+serve_logged(struct skein_http_exchange *x, const struct skein_http_access_log_options *options)
 {
-    OBJECT_CHECK(x);
     if (!skein_log_enabled(SKEIN_LOG_INFO))
         return skein_http_next(x);
     struct skein_endpoint peer;
@@ -178,9 +216,28 @@ skein_http_access_log(struct skein_http_exchange *x, void *unused)
         return rc;
     uint32_t lines_per_second = sink->lines_per_second;
     sink->lines_per_second = 0;
-    log_request(x, has_peer ? &peer : NULL, skein_now_ns() - begun_ns);
+    log_request(x, options, has_peer ? &peer : NULL, skein_now_ns() - begun_ns);
     sink->lines_per_second = lines_per_second;
     return rc;
+}
+
+int
+skein_http_access_log(struct skein_http_exchange *x, void *unused)
+{
+    static const struct skein_http_access_log_options usual = SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT;
+    OBJECT_CHECK(x);
+    return serve_logged(x, &usual);
+}
+
+int
+skein_http_access_log_with(struct skein_http_exchange *x, void *access_log_options)
+{
+    const struct skein_http_access_log_options *options = access_log_options;
+    OBJECT_CHECK(x);
+    USAGE_REQUIRE(
+        options && options->struct_bytes == sizeof(*options),
+        "the options are missing or zeroed; begin with SKEIN_HTTP_ACCESS_LOG_OPTIONS_INIT");
+    return serve_logged(x, options);
 }
 
 struct page {

@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Passing a long body from one plain socket to another, without copying it through the process. */
+#include <errno.h>
+
+#include "core/io/splice.h"
+#include "http/blame.h"
+#include "http/h1/h1.h"
+#include "net/stream/socket.h"
+
+/* Below this, a copy costs less than the connection loses by doing without read-ahead. */
+#define BODY_BYTES_MIN 65536
+/* This many units of the write timeout fill a pipe. */
+#define PIECE_COUNT 4
+
+static bool
+is_plain_socket(struct skein_http_exchange *x)
+{
+    return x->version < 20 && !x->aborted &&
+           socket_stream_plain_handle(h1_of(x)->conn->stream) >= 0;
+}
+
+bool
+h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from)
+{
+    if (from->in.length < BODY_BYTES_MIN || !is_plain_socket(from) || !is_plain_socket(to))
+        return false;
+    const struct h1_exchange *source = h1_of(from), *sink = h1_of(to);
+    bool is_source_bare = source->body == H1_BODY_LENGTH && !from->in.coding &&
+                          source->conn->begin == source->conn->end;
+    /* While a request's body is unread, its reader competes for the output. */
+    bool is_sink_bare = to->out.head_sent && !to->out.coding && to->out.failure == 0 &&
+                        sink->output.end == 0 && sink->body == H1_BODY_DONE && http_sends_body(to);
+    return is_source_bare && is_sink_bare && to->out.length != HTTP_LENGTH_UNKNOWN &&
+           to->out.length - to->out.bytes == source->chunks.left;
+}
+
+ssize_t
+h1_splice(struct skein_http_exchange *to, struct skein_http_exchange *from, uint64_t deadline_ns)
+{
+    struct h1_exchange *source = h1_of(from), *sink = h1_of(to);
+    struct splice_call call = {
+        .to = socket_stream_plain_handle(sink->conn->stream),
+        .from = socket_stream_plain_handle(source->conn->stream),
+        .count = http_min(source->chunks.left, PIECE_COUNT * HTTP_PIECE_BYTES),
+        .receive_deadline_ns = deadline_ns,
+        .is_shared = true,
+        .send_ns = http_min(to->out.piece_ns, SKEIN_NEVER / PIECE_COUNT) * PIECE_COUNT};
+    skein_assert(call.to >= 0 && call.from >= 0 && call.count > 0);
+    ssize_t n = http_io_splice(&source->conn->reading, &sink->conn->writing, &call);
+    if (n > 0) {
+        from->in.bytes += (uint64_t)n;
+        to->out.bytes += (uint64_t)n;
+        source->chunks.left -= (uint64_t)n;
+        if (source->chunks.left == 0)
+            source->body = H1_BODY_DONE;
+        return n;
+    }
+    int rc = n == 0 ? -SKEIN_EEOF : (int)n;
+    if (to->aborted || from->aborted)
+        return -ECONNABORTED;
+    if (call.has_taken) {
+        sink->conn->broken = true;
+        return to->out.failure = http_blame_peer(to, rc, NULL);
+    }
+    if (rc != -SKEIN_ETIMEDOUT && rc != -SKEIN_ECANCELED)
+        source->read_failure = rc;
+    return http_blame_peer(from, rc, NULL);
+}

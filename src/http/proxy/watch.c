@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Noticing that an HTTP/1 client has left, which takes a fiber that reads from it. Most requests
+ * end before that fiber is due, and pay only for a timer.
+ */
+#include "http/h1/h1.h"
+#include "http/proxy/proxy.h"
+
+#define WATCH_AFTER_NS (100 * MS_NS)
+/* Many servers drop a request whose connection closes before its handler has begun. */
+#define DELIVERY_NS (2 * SECOND_NS)
+
+void
+proxy_abandon(struct http_tap *tap)
+{
+    tap->is_abandoned = true;
+    if (tap->attempt)
+        skein_http_abort(tap->attempt, SKEIN_HTTP_RESET_CANCEL);
+}
+
+/* A client may send a write and leave without waiting, as a beacon or a webhook does. Returns 0
+ * once the backend has answered, or has had the whole request for a while. */
+static int
+await_delivery(const struct http_tap *tap)
+{
+    uint64_t held_ns = 0;
+    while (held_ns < DELIVERY_NS && !(tap->attempt && tap->attempt->status != 0)) {
+        held_ns = tap->attempt && tap->attempt->out.ended ? held_ns + WATCH_AFTER_NS : 0;
+        int rc = skein_sleep(skein_deadline_in(WATCH_AFTER_NS));
+        if (rc < 0)
+            return rc;
+    }
+    return 0;
+}
+
+static void
+watch_main(void *arg)
+{
+    struct proxy_watch *watch = arg;
+    bool may_write = !http_list_find("GET,HEAD,OPTIONS,TRACE", watch->x->method);
+    if (h1_of(watch->x)->conn->reading.fiber) /* the handler has a watch of its own */
+        return;
+    if (skein_http_wait_gone(watch->x, SKEIN_NEVER) < 0 ||
+        (may_write && await_delivery(watch->tap) < 0))
+        return;
+    watch->has_left = true;
+    proxy_abandon(watch->tap);
+}
+
+static void
+on_timer(void *arg)
+{
+    struct proxy_watch *watch = arg;
+    if (skein_spawn(&watch->fiber, "proxy-watch", watch_main, watch, SKEIN_STACK_SMALL) < 0)
+        skein_timer_arm(&watch->timer, skein_deadline_in(SECOND_NS));
+}
+
+void
+proxy_watch_init(struct proxy_watch *watch, struct skein_http_exchange *x, struct http_tap *tap)
+{
+    watch->x = x;
+    watch->tap = tap;
+    watch->has_left = false;
+    skein_timer_init(&watch->timer, on_timer, watch);
+    skein_scope_init(&watch->fiber);
+}
+
+void
+proxy_watch_start(struct proxy_watch *watch)
+{
+    if (watch->x->version < 20)
+        skein_timer_arm(&watch->timer, skein_coarse_now_ns() + WATCH_AFTER_NS);
+}
+
+void
+proxy_watch_stop(struct proxy_watch *watch)
+{
+    skein_timer_cancel(&watch->timer);
+    skein_scope_cancel(&watch->fiber);
+    skein_scope_join(&watch->fiber);
+}
