@@ -41,8 +41,8 @@ PLAIN, PIPELINED, H2 = "HTTP/1.1, 64 connections", "HTTP/1.1, 64x16 pipelined", 
 
 
 @contextlib.contextmanager
-def serving(command: list[object], port: int) -> Iterator[int]:
-    with subprocess.Popen(pinned(0, *command), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+def serving(command: list[object], port: int, core: int = 0) -> Iterator[int]:
+    with subprocess.Popen(pinned(core, *command), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
         try:
             while True:
                 with socket.socket() as probe:
