@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/callback.h"
+#include "core/io/work.h"
 #include "net/authorities.h"
 #include "net/identity/key_der.h"
 #include "net/tls/context.h"
@@ -44,7 +45,7 @@ load_once(void *unused)
 void
 tls_system_trust_preload(void)
 {
-    skein_work(load_once, NULL);
+    work_own(load_once, NULL);
 }
 
 bool
