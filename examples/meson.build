@@ -100,6 +100,8 @@ example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_
   include_directories: example_inc, dependencies: [node, sim_user])
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')
 executable('counters', 'counters/counters.c', include_directories: example_inc, dependencies: node)
+executable('counters_simulate', 'counters/simulate.c', include_directories: example_inc,
+  dependencies: [http, sim_user])
 example_pinboard = executable('pinboard', 'pinboard.c', include_directories: example_inc,
   dependencies: node)
 executable('raft_core', 'raft_core.c', include_directories: example_inc, dependencies: [raft, base])

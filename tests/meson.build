@@ -38,6 +38,7 @@ if build_tests
   endif
   subdir('packaging')
   subdir('scenario')
+  subdir('sim')
   subdir('telemetry')
   subdir('websocket')
   subdir('admin')

@@ -33,8 +33,8 @@ extern "C" {
  * A connection belongs to one shard, and one fiber uses it at a time. Every function runs in a
  * fiber with at least 64 KiB of stack, and suspends unless it says otherwise. When the deadline
  * passes or the fiber is cancelled, the statement is cancelled on the server, and the call waits up
- * to cleanup_ns for that. The client libraries do their own I/O, so these functions do not run in
- * the simulator.
+ * to cleanup_ns for that. In the simulator SQLite runs on the simulated disk, and the other
+ * databases are refused.
  *
  * After a failure skein_db_last_error has the details. The codes are:
  * - -SKEIN_EEXIST: a unique constraint was violated.

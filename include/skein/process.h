@@ -17,8 +17,8 @@ extern "C" {
 /*
  * Signals, child processes, graceful shutdown and backtraces.
  *
- * Signals, children and backtraces are not simulated, and opening signals or a child in the
- * simulator fails with -ENOSYS. Graceful shutdown works everywhere.
+ * In the simulator, only a machine that runs a whole program has signals, and none has children.
+ * Graceful shutdown works everywhere.
  */
 
 /* ---- signals, as events ---- */
@@ -35,7 +35,7 @@ struct skein_signal {
  * before the process starts other threads, which inherit the signal mask. SIGKILL, SIGSTOP and
  * signals raised by faults are not allowed. Use each signal in only one object at a time: of two
  * objects, only one would receive it, and closing either would unblock it.
- * **Returns** 0; -SKEIN_EINVALID for a bad number; -EMFILE; -ENOSYS in the simulator.
+ * **Returns** 0; -SKEIN_EINVALID for a bad number; -EMFILE; -ENOSYS in a simulated node_main.
  */
 int skein_signals_open(struct skein_signals **out_signals, const int *numbers,
                        size_t count) SKEIN_MUST_CHECK;

@@ -3,6 +3,7 @@
 #define SKEIN_SIM_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 
@@ -22,9 +23,10 @@ extern "C" {
  *     options.workload_main = clients;
  *     rc = skein_sim_run(&options, &result);
  *
- * Machines 1 to n each have a disk and run node_main. They suffer crashes, pauses, disk faults and
- * clock jumps. Machine n + 1 has no disk, runs workload_main and never fails. The network between
- * them delays, loses datagrams and partitions. After faults_ns, all faults are healed.
+ * Machines 1 to n each have a disk, and run either a whole program (struct skein_sim_setup) or
+ * node_main. They suffer crashes, pauses, disk faults and clock jumps. Machine n + 1 runs
+ * workload_main and never fails, and has a disk only in a run with a setup. The network between
+ * them delays, loses datagrams and partitions. After faults_ns, all random faults are healed.
  *
  * Both functions run on shard 0, like the main function of skein_runtime_run, and may use calls,
  * services and listeners across shards. A machine's shards share one thread.
@@ -34,18 +36,21 @@ extern "C" {
  * with skein/linear.h. Any code reports a safety violation with skein_sim_fail. The run ends when
  * workload_main returns, and fails with SKEIN_SIM_LIVENESS if that has not happened by time_ns_max.
  *
- * The same options give the same events and the same trace_hash. For that, the code must get time,
+ * The same options give the same events and the same trace_hash. For that, node_main must get time,
  * entropy, files and sockets only from the runtime, start no threads, and let no order depend on
- * addresses. A crash discards memory from skein_alloc, but not from malloc. A failed assertion ends
- * the real process, so run each seed in its own process to continue past one.
+ * addresses. Each function of the C library that breaks this rule is named once on standard error.
+ * A crash discards memory from skein_alloc, but not from malloc, and resets only the global
+ * variables of a whole program. A failed assertion ends the real process, so run each seed in its
+ * own process to continue past one.
  *
  * Log lines (skein/log.h) go to the sink of the thread that calls skein_sim_run, with its levels,
  * and end with sim_node and sim_time. They also appear in the trace, from level info if there is no
  * sink, but not in trace_hash. Stack overflows and misuse are reported as in the real runtime. A
  * turn of more than 100 ms of real time is logged as a stall, to the sink alone.
  *
- * What cannot be simulated is refused, with a message: child processes, signals, SQL databases, and
- * whatever needs a real thread (skein/msg_thread.h, a second runtime, a rig, a network emulator).
+ * What cannot be simulated is refused, with a message: child processes, PostgreSQL, MariaDB, and
+ * whatever needs a real thread (skein/msg_thread.h, a rig, a network emulator). Only a whole
+ * program can have signals or start a runtime.
  *
  * TLS gives the same trace with certificates too. They expire by the machine's simulated wall
  * clock, which starts on 1 January 2026. Their start dates are not checked, so that a certificate
@@ -156,6 +161,55 @@ int skein_sim_set(struct skein_sim_options *options, const char *list,
 int skein_sim_plan(struct skein_sim_options *options, FILE *file,
                    char out_why[SKEIN_SIM_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+/* ---- whole programs ---- */
+
+/* What a program may do in the real world, as bits. The simulator neither sees nor replays that. */
+enum skein_sim_allowance {
+    SKEIN_SIM_ALLOW_FILES = 1 << 0,   /* write real files */
+    SKEIN_SIM_ALLOW_SOCKETS = 1 << 1, /* use real sockets and the real resolver */
+    SKEIN_SIM_ALLOW_THREADS = 1 << 2, /* start threads and timers, which must not call Skein */
+    SKEIN_SIM_ALLOW_PROGRAMS = 1 << 3 /* start and signal processes, and call dlopen */
+};
+
+/*
+ * The machines of a run, and the programs on them. Build each program from its unchanged source
+ * with -shared -fPIC, and link both it and the test to Skein's shared libraries.
+ *
+ *     struct skein_sim_setup setup = SKEIN_SIM_SETUP_INIT;
+ *     setup.machines[0] = "gateway: ./gateway.so --worker http://worker:8080";
+ *     setup.machines[1] = "worker: LEVEL=debug ./worker.so --data 'my data'";
+ *
+ * Each entry is a name, a colon and a command line, which is split as by a shell but not expanded.
+ * Assignments before the program are its whole environment. The name resolves on every machine, and
+ * without one, machine N is called nodeN. A name without a command runs node_main.
+ *
+ * Each start gets fresh global variables, and runs the constructors and main. A program that exits
+ * is started again. Its runtime has the shards that it asks for, up to SKEIN_SIM_SHARDS_MAX, or
+ * else options.shard_count. The C library's clocks, sleeps and entropy follow the machine and the
+ * seed, in the workload too. A program's call that reaches the real world fails the run, apart from
+ * reading files and printing.
+ */
+struct skein_sim_setup {
+    size_t struct_bytes;
+    const char *machines[SKEIN_SIM_NODES_MAX]; /* up to the first NULL; they set node_count */
+    /* Real files and folders, separated by spaces, that each disk has under the same paths. */
+    const char *files;
+    uint32_t allowed; /* of enum skein_sim_allowance */
+};
+
+#define SKEIN_SIM_SETUP_INIT                                  \
+    {                                                         \
+        sizeof(struct skein_sim_setup), SKEIN_ZEROED, NULL, 0 \
+    }
+
+/*
+ * skein_sim_run_with - like skein_sim_run, on the machines of @setup, which may be NULL. Only one
+ * thread at a time may run programs, and they stay loaded until the process ends.
+ * **Returns** as skein_sim_run; -SKEIN_EINVALID also if a program or a file cannot be loaded.
+ */
+int skein_sim_run_with(const struct skein_sim_options *options, const struct skein_sim_setup *setup,
+                       struct skein_sim_result *out_result) SKEIN_MUST_CHECK;
+
 /* ---- for simulated code ---- */
 
 /* skein_sim_addr - get the address at which node @node listens and is reached. */
@@ -174,6 +228,64 @@ bool skein_sim_calm(const struct skein_sim *sim);
 /* skein_sim_protect_disk - from now on, SKEIN_SIM_REFORMAT and SKEIN_SIM_ROT are plain power losses
  * for @node. Protect a majority, because no replicated service survives the loss of all copies. */
 void skein_sim_protect_disk(struct skein_sim *sim, uint32_t node);
+
+/* ---- directed faults ---- */
+
+/*
+ * The workload causes these at a moment of its choice. Each takes effect at once, and lasts until
+ * the test undoes it, whatever the random faults do meanwhile. Set options.faults to 0 to have no
+ * others. @node is a number from 1 to node_count. Only skein_sim_stop suspends.
+ */
+
+/* At either end of a link, this stands for the workload's machine. */
+#define SKEIN_SIM_WORKLOAD 0
+
+/* skein_sim_crash - kill the node's process. It stays down until skein_sim_restart. */
+void skein_sim_crash(struct skein_sim *sim, uint32_t node);
+
+/* skein_sim_power_off - like skein_sim_crash, but unsynced data may be lost, and the peers of the
+ * node's connections are not told. */
+void skein_sim_power_off(struct skein_sim *sim, uint32_t node);
+
+/*
+ * skein_sim_stop - send SIGTERM to a program, or cancel the fiber of a node_main, and wait until it
+ * has ended. It stays down until skein_sim_restart. With a deadline of 0 this does not suspend.
+ * **Returns** the exit status as a shell shows it, which is 1 for any error of a node_main;
+ * -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED, in which case the node goes on stopping.
+ */
+int skein_sim_stop(struct skein_sim *sim, uint32_t node, uint64_t deadline_ns);
+
+/* skein_sim_restart - start the node as soon as it is down. If it is up, it is stopped first. */
+void skein_sim_restart(struct skein_sim *sim, uint32_t node);
+
+/* skein_sim_set_command - from its next start on, the node runs @command, such as a new version of
+ * its program. The text is copied, and has no name in front. The run must have a setup. */
+void skein_sim_set_command(struct skein_sim *sim, uint32_t node, const char *command);
+
+/* skein_sim_signal - send a signal such as SIGHUP to the node's program, if that is up. */
+void skein_sim_signal(struct skein_sim *sim, uint32_t node, int number);
+
+/* skein_sim_is_up - check whether the node's process exists. It need not be listening yet. */
+bool skein_sim_is_up(const struct skein_sim *sim, uint32_t node);
+
+/* skein_sim_pause - freeze the node's process for @duration_ns. A duration of 0 ends a pause. */
+void skein_sim_pause(struct skein_sim *sim, uint32_t node, uint64_t duration_ns);
+
+/* skein_sim_cut - let nothing pass from machine @from to machine @to, until skein_sim_heal. */
+void skein_sim_cut(struct skein_sim *sim, uint32_t from, uint32_t to);
+
+/* skein_sim_slow - delay what is sent from @from to @to by @delay_ns more, until skein_sim_heal. */
+void skein_sim_slow(struct skein_sim *sim, uint32_t from, uint32_t to, uint64_t delay_ns);
+
+/* skein_sim_heal - undo skein_sim_cut and skein_sim_slow in this direction. */
+void skein_sim_heal(struct skein_sim *sim, uint32_t from, uint32_t to);
+
+/* skein_sim_fill_disk - while @is_full, a write that needs more space fails with -ENOSPC. */
+void skein_sim_fill_disk(struct skein_sim *sim, uint32_t node, bool is_full);
+
+/* skein_sim_shift_clock - make the node's wall clock jump by @offset_ns, forwards or backwards. A
+ * random fault of the clock sets it anew. */
+void skein_sim_shift_clock(struct skein_sim *sim, uint32_t node, int64_t offset_ns);
 
 /* ---- marks and fault points ---- */
 
@@ -194,7 +306,7 @@ void skein_sim_protect_disk(struct skein_sim *sim, uint32_t node);
  *
  * After the last run, SKEIN_SIM_REPORT(file) prints how many runs of this process reached each mark
  * or fired each point, and returns the number that none did. It knows all that are linked into the
- * calling executable or shared library, and others once they have been visited.
+ * calling executable, shared library or simulated program, and others once they have been visited.
  */
 #ifdef __ELF__
 #define SKEIN_SOMETIMES(name) ((void)SKEIN_SIM_SITE(name, false))
@@ -262,10 +374,21 @@ struct skein_sim_program {
  * settings under which new pairs of marks and faults occur close together. Skein's own marks count
  * too. It prints each failure with the command that replays it, and finally the marks that no seed
  * has reached. With --seed N --shrink it searches for a smaller run that still fails.
+ *
+ * It silently repeats each failure and a sample of the passing seeds, and warns if the traces
+ * differ. A seed in which one turn takes 30 s of processor time is stopped, with a backtrace.
  * **Returns** the exit status: 0 if all seeds have passed, 1 if one has failed, 64 for a mistake in
  * the flags or the options, and 71 if no process could be started.
  */
 int skein_sim_main(const struct skein_sim_program *program, int argc, char **argv);
+
+/*
+ * skein_sim_main_with - like skein_sim_main, on the machines of @setup, which may be NULL. With a
+ * setup, a seed fails if its repetition differs or a turn takes 10 s. What the programs print is
+ * shown only in the run of a single seed. Within program->run, skein_sim_run uses @setup too.
+ */
+int skein_sim_main_with(const struct skein_sim_program *program,
+                        const struct skein_sim_setup *setup, int argc, char **argv);
 
 #ifdef __cplusplus
 }

@@ -1,7 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 # Whole clusters of the store.
-draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_page.c',
-  command: [find_program('../../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 commands_sources = files('commands/commands.c', 'commands/exchange.c', 'commands/generate.c', 'commands/reference.c',
   'commands/scripts.c', 'commands/turn_special.c', 'commands/turn_table.c', 'commands/values.c',
   'commands/turn_api.c', 'commands/turn_export.c', 'commands/turn_scatter.c', 'commands/payloads.c', 'commands/edges.c')
@@ -16,7 +14,7 @@ transcript_sources = files('transcript/transcript.c', 'transcript/manage.c', 'tr
 transcript_sources += [files('inspection.c'), custom_target('inspection_text', input: 'inspection.txt',
   output: 'inspection_text.c', command: [find_program('../../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
   capture: true)]
-sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
+sim_lib = static_library('skein_sim', commands_sources, transcript_sources,
   'cold.c', 'dense.c', 'kinds.c', 'transactions/crowd.c', 'transactions/abandoned.c',
   'faults_midway.c', 'node_discovery.c', 'replicas.c', 'routers.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/shipping.c', 'operator/careless.c', 'operator/careless_check.c',

@@ -5,8 +5,6 @@
 #include <string.h>
 #include <time.h>
 
-#include "sim/runner/runner.h"
-
 #define ARGC_MAX 64
 #define CPU_SECONDS_MIN 60u
 #define COST_FACTOR_MAX 40u
@@ -205,14 +203,18 @@ on_end(void *owner, const struct sim_job *job)
     (void)sim_guide_on_result(&hunt->guide, &seed->trial, &seed->coverage, job->status == 0,
                               job->cpu_ns);
     if (job->crash[0])
-        snprintf(seed->why, sizeof(seed->why), "crashed: %s", job->crash);
+        snprintf(seed->why, sizeof(seed->why), "%s%s",
+                 job->status == SIM_JOB_CRASHED ? "crashed: " : "", job->crash);
     if (job->status != 0) {
         hunt->failed_count++;
         hunt->status = hunt->status ? hunt->status : job->status;
         printf("FAILED (%s, after %.0f s of processor time): %s\n  replay: %s %s\n",
                hunt->options->kinds[seed->trial.kind].name, in_seconds(hunt->cpu_ns), seed->why,
                hunt->options->command, seed->flags);
+    } else if (job->difference[0]) {
+        printf("passed, but its runs differ: %s %s\n", hunt->options->command, seed->flags);
     }
+    sim_job_print_notes(job);
     if (sim_runner_now_ns() - hunt->progress_ns >= PROGRESS_NS) {
         hunt->progress_ns = sim_runner_now_ns();
         print_sum(hunt, "so far, ");
@@ -232,7 +234,8 @@ sim_hunt(const struct sim_hunt_options *options)
                                       .run = run_trial,
                                       .job_count = options->job_count,
                                       .next = next_seed,
-                                      .on_end = on_end};
+                                      .on_end = on_end,
+                                      .checks = options->checks};
     hunt->options = options;
     hunt->next_seed = options->first_seed ? options->first_seed : fresh_seed();
     hunt->marks = *options->marks;

@@ -3,6 +3,7 @@
 #define SIM_HUNT_H
 
 #include "sim/hunt/guide.h"
+#include "sim/runner/runner.h"
 #include "sim/world/marks.h"
 
 /*
@@ -34,6 +35,7 @@ struct sim_hunt_options {
     /* May be NULL. It gets a line for each mark, with the flags of the cheapest seed that has
      * reached it and passed. */
     FILE *pins;
+    struct sim_checks checks;
 };
 
 /* sim_hunt - **Returns** 0 if all seeds have passed; else the status of the first failure, which is

@@ -10,14 +10,18 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
+#include <sysexits.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "sim/runner/loop.h"
+#include "sim/runner/repeat.h"
 #include "sim/world/world.h"
 
 struct shared {
     bool has_returned;
+    struct sim_loop loop;
     max_align_t data[];
 };
 
@@ -25,6 +29,9 @@ struct child {
     struct sim_job job;
     struct shared *shared;
     pid_t pid;
+    /* Both are NULL unless the job may be repeated. */
+    struct sim_recording *recording;
+    void *first_data; /* as it was before the run */
 };
 
 uint64_t
@@ -65,6 +72,8 @@ child_deinit(const struct sim_runner *runner, struct child *child)
         while (waitpid(child->pid, NULL, 0) < 0 && errno == EINTR)
             continue;
     }
+    sim_repeat_close(child->recording);
+    mem_free(child->first_data);
     munmap(child->shared, sizeof(*child->shared) + runner->data_bytes);
 }
 
@@ -74,10 +83,13 @@ child_main(const struct sim_runner *runner, const struct child *child)
     rlim_t seconds = child->job.cpu_seconds_max;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (seconds > 0) {
-        setrlimit(RLIMIT_CPU, &(struct rlimit){seconds, seconds + 1});
+        setrlimit(RLIMIT_CPU, &(struct rlimit){seconds, seconds + 2});
         setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
     }
     mem_prefer_huge_pages();
+    sim_loop_watch(&child->shared->loop, runner->checks.turn_seconds_max);
+    if (child->recording)
+        sim_repeat_enter(child->recording);
     int status = runner->run(runner->owner, child->job.data);
     child->shared->has_returned = true;
     if (runner->calls_exit_handlers)
@@ -89,6 +101,7 @@ child_main(const struct sim_runner *runner, const struct child *child)
 static int
 child_start(const struct sim_runner *runner, struct child *child)
 {
+    sim_loop_prepare();
     fflush(NULL);
     child->pid = fork();
     if (child->pid == 0)
@@ -104,7 +117,10 @@ note_end(struct child *child, int wait_status, const struct rusage *usage)
     job->cpu_ns = (uint64_t)(usage->ru_utime.tv_sec + usage->ru_stime.tv_sec) * SECOND_NS +
                   (uint64_t)(usage->ru_utime.tv_usec + usage->ru_stime.tv_usec) * 1000;
     job->status = SIM_JOB_CRASHED;
-    if (WIFSIGNALED(wait_status))
+    sim_loop_describe(&child->shared->loop, job->backtrace, sizeof(job->backtrace));
+    if (child->shared->loop.is_one_turn)
+        snprintf(job->crash, sizeof(job->crash), "stopped in an endless loop");
+    else if (WIFSIGNALED(wait_status))
         snprintf(job->crash, sizeof(job->crash), "ended by signal %d (%s)", WTERMSIG(wait_status),
                  strsignal(WTERMSIG(wait_status)));
     else if (!child->shared->has_returned)
@@ -149,6 +165,18 @@ sim_runner_one(const struct sim_runner *runner, struct sim_job *job)
     return rc;
 }
 
+void
+sim_job_print_notes(const struct sim_job *job)
+{
+    if (job->backtrace[0])
+        printf("  stopped in: %s\n", job->backtrace);
+    if (job->difference[0] && job->is_difference_fatal)
+        printf("  %s\n", job->difference);
+    fflush(stdout);
+    if (job->difference[0] && !job->is_difference_fatal)
+        fprintf(stderr, "skein: warning: %s\n", job->difference);
+}
+
 /* ---- many ---- */
 
 struct pool {
@@ -156,7 +184,49 @@ struct pool {
     struct child children[SIM_JOBS_MAX];
     uint32_t count;
     bool is_stopped;
+    uint64_t passed_count;
+    bool has_warned; /* of a job that passed, but not in the same way twice */
 };
+
+/* A job that ran out of processor time would only do that again. */
+static bool
+is_repeated(struct pool *pool, const struct child *child)
+{
+    const struct sim_checks *checks = &pool->runner->checks;
+    if (!child->recording || child->job.backtrace[0] || child->job.status == EX_USAGE)
+        return false;
+    if (child->job.status != 0)
+        return true;
+    pool->passed_count++;
+    return !pool->has_warned &&
+           pool->passed_count % checks->repeat_every == (checks->repeats_first ? 1 : 0);
+}
+
+static void
+repeat(struct pool *pool, struct child *first)
+{
+    const struct sim_runner *runner = pool->runner;
+    struct sim_job *job = &first->job;
+    struct child again;
+    if (!child_init(runner, &again))
+        return;
+    memcpy(again.job.data, first->first_data, runner->data_bytes);
+    again.job.cpu_seconds_max = job->cpu_seconds_max;
+    again.recording = first->recording;
+    first->recording = NULL;
+    again.recording->is_repeating = true;
+    if (child_start(runner, &again) == 0 && await_any(&again, 1) == 0)
+        sim_repeat_compare(again.recording, job, &again.job);
+    child_deinit(runner, &again);
+    job->is_difference_fatal = runner->checks.is_difference_fatal;
+    if (!job->difference[0] || job->status != 0)
+        return;
+    pool->has_warned = !job->is_difference_fatal;
+    if (job->is_difference_fatal) {
+        job->status = 1;
+        snprintf(job->crash, sizeof(job->crash), "two runs of this seed differ");
+    }
+}
 
 static int
 end_one(struct pool *pool)
@@ -164,6 +234,8 @@ end_one(struct pool *pool)
     int at = await_any(pool->children, pool->count);
     if (at < 0)
         return at;
+    if (is_repeated(pool, &pool->children[at]))
+        repeat(pool, &pool->children[at]);
     pool->is_stopped = !pool->runner->on_end(pool->runner->owner, &pool->children[at].job);
     child_deinit(pool->runner, &pool->children[at]);
     pool->children[at] = pool->children[--pool->count];
@@ -180,6 +252,9 @@ start_next(struct pool *pool)
     if (!child_init(runner, &child))
         return -ENOMEM;
     if (runner->next(runner->owner, &child.job)) {
+        if (runner->checks.repeat_every > 0 && (child.recording = sim_repeat_open()))
+            child.first_data =
+                memcpy(mem_alloc(runner->data_bytes), child.job.data, runner->data_bytes);
         /* At a limit on processes, the job waits for another one's end. */
         do
             rc = child_start(runner, &child);

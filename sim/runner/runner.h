@@ -27,6 +27,18 @@ struct sim_job {
     int status;     /* what `run` has returned, or SIM_JOB_CRASHED */
     char crash[64]; /* such as "ended by signal 6 (Aborted)"; empty if `run` has returned */
     uint64_t cpu_ns;
+    char backtrace[1024]; /* of a child that was stopped for its processor time, or empty */
+    char difference[512]; /* how a repetition went otherwise, or empty */
+    bool is_difference_fatal;
+};
+
+/* What the runner checks in a simulation of skein/sim.h. All zero means nothing. */
+struct sim_checks {
+    /* Each failure is repeated, and so is one passing job in this many. */
+    uint32_t repeat_every;
+    bool repeats_first;        /* the sample begins with the first job */
+    bool is_difference_fatal;  /* a job that has passed then gets the status 1 */
+    uint32_t turn_seconds_max; /* of processor time, for one turn of a machine */
 };
 
 struct sim_runner {
@@ -43,7 +55,11 @@ struct sim_runner {
     bool (*next)(void *owner, struct sim_job *job);
     /* Jobs end in any order. False kills those that still run. */
     bool (*on_end)(void *owner, const struct sim_job *job);
+    struct sim_checks checks; /* sim_runner_one heeds only turn_seconds_max */
 };
+
+/* sim_job_print_notes - print the job's backtrace and difference, below its result. */
+void sim_job_print_notes(const struct sim_job *job);
 
 /* sim_runner_many - **Returns** 0, or -errno if no child could be started. */
 int sim_runner_many(const struct sim_runner *runner) SKEIN_MUST_CHECK;

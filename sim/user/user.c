@@ -32,31 +32,61 @@ static void
 restart_later(struct user_node *node)
 {
     struct sim_world *world = &node->sim->world;
+    node->orders.is_stopping = false;
+    node->orders.paused_until_ns = 0;
+    if (node->orders.stays_down)
+        return;
+    if (node->orders.restarts_at_once) {
+        sim_event_at(world, &node->restart_event, world->now_ns);
+        return;
+    }
     uint64_t delay_ns = sim_chance(world, 700) ? sim_draw(world, 1, 200) * MS_NS
                                                : sim_draw(world, 200, 5000) * MS_NS;
     sim_event_at(world, &node->restart_event, world->now_ns + delay_ns);
+}
+
+void
+user_node_start(struct user_node *node)
+{
+    char why[SKEIN_SIM_WHY_BYTES];
+    node->orders.restarts_at_once = false;
+    if (!node->command)
+        sim_host_start(node->host);
+    else if (!sim_process_start_program(node->process, node->command, why))
+        skein_sim_fail(node->sim, "%s", why);
+    user_faults_keep_orders(node);
 }
 
 static void
 on_restart(struct sim_event *event)
 {
     struct user_node *node = event->owner;
-    if (node->host->state != SIM_HOST_DOWN)
+    if (node->host->state != SIM_HOST_DOWN || node->orders.stays_down)
         return;
     if (node->sim->before_restart)
         node->sim->before_restart(node);
-    sim_host_start(node->host);
+    user_node_start(node);
 }
 
 static void
 on_node_exit(struct sim_host *host, int result)
 {
     struct skein_sim *sim = host->world->owner;
+    struct user_node *node = &sim->nodes[host->number - 1];
+    bool has_main = node->process->base.stand_in.has_main;
     sim->result.exits++;
+    if (node->orders.is_stopping && result == -SKEIN_ECANCELED)
+        result = 0;
+    node->status = has_main && result >= 0 ? result : result != 0;
+    if (has_main && !node->orders.is_stopping) {
+        node->failure_count = result != 0 ? node->failure_count + 1 : 0;
+        snprintf(node->last_error, sizeof(node->last_error), "%s",
+                 node->process->output.last_error);
+    }
     /* Once the faults are healed, a failure is the program's own. */
-    if (result != 0 && sim->calm)
+    if (result != 0 && sim->calm && !has_main && !node->orders.is_stopping)
         sim->last_exit = (struct user_exit){host->number, result};
-    restart_later(&sim->nodes[host->number - 1]);
+    restart_later(node);
 }
 
 static void
@@ -75,6 +105,7 @@ user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille
     if (node->host->state != SIM_HOST_UP)
         return;
     node->sim->result.crashes++;
+    node->status = 128 + SIGKILL;
     sim_disk_faults(node->host->disk)->torn_per_mille = torn_per_mille;
     sim_host_crash(node->host, power_loss);
     restart_later(node);
@@ -142,6 +173,8 @@ open_world(struct skein_sim *sim)
     sim_world_open(world, options->seed, options->trace);
     world->owner = sim;
     user_diagnostics_open(sim);
+    sim_hooks_install();
+    sim->processes = mem_zalloc((options->node_count + 1) * sizeof(sim->processes[0]));
     world->event_count_max = EVENTS_PER_SECOND_MAX * (options->time_ns_max / SECOND_NS + 1);
     struct sim_net_options *net = sim_net_options(world->net);
     net->latency_ns_max = options->latency_ns_max;
@@ -156,14 +189,17 @@ open_world(struct skein_sim *sim)
         node->host->main_fn = node_main;
         node->host->main_arg = node;
         node->host->on_exit = on_node_exit;
-        sim_host_start(node->host);
+        user_setup_add(sim, node->host);
+        user_node_start(node);
     }
-    sim->workload = sim_host_add(world, NULL);
+    /* The resolver needs a disk, on which it looks for its files. */
+    sim->workload = sim_host_add(world, sim->setup ? sim_disk_open(world) : NULL);
     user_diagnostics_add(sim, sim->workload);
     sim->workload->shard_count = 1;
     sim->workload->main_fn = workload_main;
     sim->workload->main_arg = sim;
     sim->workload->on_exit = on_workload_exit;
+    user_setup_add(sim, sim->workload);
     sim_host_start(sim->workload);
     sim->calm_event = (struct sim_event){.fire = on_calm, .owner = sim};
     sim_event_at(world, &sim->calm_event, world->now_ns + options->faults_ns);
@@ -183,6 +219,11 @@ close_world(struct skein_sim *sim)
         sim_event_cancel(world, &sim->nodes[i].restart_event);
     user_diagnostics_close(sim);
     sim_world_close(world);
+    for (uint32_t i = 0; i <= sim->options.node_count; i++)
+        sim_process_deinit(&sim->processes[i]);
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        mem_free(sim->nodes[i].command);
+    mem_free(sim->processes);
 }
 
 static bool
@@ -208,13 +249,14 @@ has_valid_weights(const struct skein_sim_options *options)
 
 /* Which option is out of its range, and what it may be; whether there is one. */
 static bool
-is_refused(const struct skein_sim_options *options, char out_why[SKEIN_SIM_WHY_BYTES])
+is_refused(const struct skein_sim_options *options, bool has_setup,
+           char out_why[SKEIN_SIM_WHY_BYTES])
 {
     const struct {
         bool wrong;
         const char *why;
     } rows[] = {
-        {!options->node_main, "node_main is missing"},
+        {!options->node_main && !has_setup, "node_main is missing"},
         {!options->workload_main, "workload_main is missing"},
         {options->node_count < 1 || options->node_count > SKEIN_SIM_NODES_MAX,
          "node_count is not from 1 to SKEIN_SIM_NODES_MAX"},
@@ -272,6 +314,26 @@ explain_exits(struct skein_sim *sim)
              last->node, last->result, last->result < 0 ? skein_error_name(last->result) : "not 0");
 }
 
+/* The same goes for a program, which has usually printed what it dislikes. */
+static void
+explain_programs(struct skein_sim *sim)
+{
+    size_t at = strlen(sim->result.why);
+    for (uint32_t i = 0; sim->result.verdict != SKEIN_SIM_PASSED && i < sim->options.node_count;
+         i++) {
+        const struct user_node *node = &sim->nodes[i];
+        /* One that has been up for a while has recovered. */
+        bool is_failing = node->host->state != SIM_HOST_UP ||
+                          sim->world.now_ns - node->process->life.started_ns < SECOND_NS;
+        if (node->failure_count == 0 || !is_failing)
+            continue;
+        if (snprintf(sim->result.why + at, sizeof(sim->result.why) - at,
+                     "; %s has exited with an error%s%s", node->process->name,
+                     node->last_error[0] ? ": " : "", node->last_error) > 0)
+            return;
+    }
+}
+
 static void
 on_violation(void *owner, const char *why)
 {
@@ -288,7 +350,14 @@ are_faults_on(void *owner)
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
-    struct skein_sim sim = {.options = *options};
+    return skein_sim_run_with(options, user_session.setup, out_result);
+}
+
+int
+skein_sim_run_with(const struct skein_sim_options *options, const struct skein_sim_setup *setup,
+                   struct skein_sim_result *out_result)
+{
+    struct skein_sim sim = {.options = *options, .setup = setup};
     if (sim.options.shard_count == 0)
         sim.options.shard_count = 1;
     if (sim.options.faults_ns == 0)
@@ -301,7 +370,8 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
         sim.options.time_ns_max = sim.options.faults_ns < SKEIN_SIM_TIME_NS_MAX - 600 * SECOND_NS
                                       ? sim.options.faults_ns + 600 * SECOND_NS
                                       : SKEIN_SIM_TIME_NS_MAX;
-    if (is_refused(&sim.options, out_result->why))
+    if ((setup && !user_setup_check(setup, &sim.options, out_result->why)) ||
+        is_refused(&sim.options, setup != NULL, out_result->why))
         return -SKEIN_EINVALID;
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};
@@ -319,6 +389,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
                  (unsigned long long)(sim.world.now_ns - SIM_TIME_START) / SECOND_NS);
     }
     explain_exits(&sim);
+    explain_programs(&sim);
     explain_loopback(&sim);
     close_world(&sim);
     sim_judge_stop(&judge);

@@ -2,6 +2,7 @@
 #ifndef SIM_USER_H
 #define SIM_USER_H
 
+#include "sim/program/process.h"
 #include "sim/world/world.h"
 #include "skein/sim.h"
 
@@ -16,6 +17,16 @@ struct user_node {
     struct sim_event restart_event;
     bool is_disk_protected;
     uint64_t delayed_until_ns; /* a fault may hold its work up until then */
+    struct sim_process *process;
+    char *command;          /* of its next start; NULL means node_main */
+    int status;             /* with which its last life ended, as a shell would show it */
+    uint32_t failure_count; /* of the last lives in a row, which all exited with an error */
+    char last_error[160];   /* the last line on stderr of the last of these */
+    /* What the test has asked for (user_direct.c). Random faults do not undo it. */
+    struct user_orders {
+        bool stays_down, is_stopping, restarts_at_once, is_disk_full;
+        uint64_t paused_until_ns;
+    } orders;
 };
 
 /* A node_main that returned an error. */
@@ -31,6 +42,9 @@ struct skein_sim {
     struct user_exit last_exit;
     struct user_node nodes[SKEIN_SIM_NODES_MAX];
     struct sim_host *workload;
+    const struct skein_sim_setup *setup; /* may be NULL */
+    struct sim_process *processes;       /* of the nodes, and then the workload's */
+    char hosts[(SKEIN_SIM_NODES_MAX + 1) * (SIM_NAME_BYTES + 16)];
     struct sim_event fault_event, calm_event;
     struct user_node *target; /* of the next fault; NULL: any */
     bool calm, done, failed;
@@ -43,6 +57,36 @@ struct skein_sim {
 /* user_node_crash - and it is started again later. @torn_per_mille: of the blocks that are in
  * flight, when the power goes. */
 void user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille);
+
+/* user_node_start - start a node that is down. */
+void user_node_start(struct user_node *node);
+
+/* ---- user_setup.c ---- */
+
+/* What skein_sim_main_with tells the runs in a child process. */
+extern struct user_session {
+    const struct skein_sim_setup *setup; /* for skein_sim_run in a program's `run` */
+    bool is_quiet;                       /* the programs' output is dropped */
+} user_session;
+
+/* user_setup_check - check @setup and load its programs. It sets options->node_count.
+ * **Returns** false with the cause in @out_why. */
+bool user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *options,
+                      char out_why[SKEIN_SIM_WHY_BYTES]);
+/* user_setup_name - the name of a machine; the one after the last node is the workload's.
+ * **Returns** its command line, or NULL if it has none. */
+const char *user_setup_name(const struct skein_sim_setup *setup, uint32_t node_count,
+                            uint32_t number, char out_name[SIM_NAME_BYTES]);
+/* user_command_problem - **Returns** what is wrong with a command line, or NULL. */
+const char *user_command_problem(const char *line);
+/* user_setup_add - give @host its process, and a node its command and files. */
+void user_setup_add(struct skein_sim *sim, struct sim_host *host);
+void user_setup_copy_files(struct skein_sim *sim, struct sim_disk *disk);
+
+/* user_draw - write the page for --html. @verdict is "passed" or the failure. */
+void user_draw(FILE *trace, const struct skein_sim_setup *setup,
+               const struct skein_sim_options *options, const struct skein_sim_result *result,
+               const char *verdict, FILE *page);
 
 /* user_log - print the log lines of all machines from now on. */
 void user_log(struct skein_sim *sim);
@@ -72,6 +116,10 @@ void user_faults_start(struct skein_sim *sim);
 void user_faults_note_delay(struct user_node *node);
 /* user_faults_strike - the next fault comes at once, and is for @node. */
 void user_faults_strike(struct user_node *node);
+/* user_faults_on_file_op - a power loss may strike within a statement of SQLite. */
+void user_faults_on_file_op(struct sim_process *process, const struct backend_op *op);
+/* user_faults_keep_orders - put back what the test has asked for, after a fault has changed it. */
+void user_faults_keep_orders(struct user_node *node);
 /* user_faults_end - all is mended. */
 void user_faults_end(struct skein_sim *sim);
 

@@ -68,6 +68,16 @@ was_delayed(uint64_t within_ns)
            sim->nodes[host->number - 1].delayed_until_ns + within_ns > sim->world.now_ns;
 }
 
+void
+user_faults_keep_orders(struct user_node *node)
+{
+    struct sim_host *host = node->host;
+    if (node->orders.is_disk_full)
+        sim_disk_faults(host->disk)->capacity_bytes = 1;
+    if (node->orders.paused_until_ns > amount_max(host->paused_until_ns, host->world->now_ns))
+        host->paused_until_ns = node->orders.paused_until_ns;
+}
+
 static void
 calm_machine(struct user_node *node)
 {
@@ -80,6 +90,7 @@ calm_machine(struct user_node *node)
                                  .write_error_per_mille = always->write_error,
                                  .sync_error_per_mille = always->sync_error};
     node->host->memory_error_per_mille = always->memory;
+    user_faults_keep_orders(node);
 }
 
 static void
@@ -126,8 +137,10 @@ lose_power(struct skein_sim *sim, enum skein_sim_fault fault, struct user_node *
     user_node_crash(node, true, torn);
     if (node->host->state != SIM_HOST_DOWN || node->is_disk_protected)
         return;
-    if (fault == SKEIN_SIM_REFORMAT)
+    if (fault == SKEIN_SIM_REFORMAT) {
         sim_disk_wipe(node->host->disk);
+        user_setup_copy_files(sim, node->host->disk);
+    }
     if (fault == SKEIN_SIM_ROT && sim_disk_rot_any(node->host->disk, where, sizeof(where)))
         sim_trace_text(&sim->world.trace, node->number, "rot", "%s", where);
 }
@@ -221,6 +234,8 @@ on_fault(struct sim_event *event)
     sim_trace_event(&world->trace, 0, "fault", fault, 0, 0);
     sim->result.faults++;
     begin(sim, (enum skein_sim_fault)fault);
+    for (uint32_t i = 0; i < sim->options.node_count; i++)
+        user_faults_keep_orders(&sim->nodes[i]);
     sim_event_at(world, event, world->now_ns + sim_draw(world, 1, sim->options.fault_gap_ns_max));
 }
 
@@ -235,6 +250,18 @@ user_faults_start(struct skein_sim *sim)
     if (sim->options.faults != 0)
         sim_event_at(&sim->world, &sim->fault_event,
                      sim->world.now_ns + sim_draw(&sim->world, 1, sim->options.fault_gap_ns_max));
+}
+
+/* Such operations run ahead of the world's time, where no scheduled fault could reach them. */
+void
+user_faults_on_file_op(struct sim_process *process, const struct backend_op *op)
+{
+    struct skein_sim *sim = process->sim;
+    bool is_fault_due =
+        sim->fault_event.slot != 0 && sim->fault_event.at_ns <= sim_host_now_ns(process->host);
+    if (is_fault_due && (op->kind == BACKEND_WRITE || op->kind == BACKEND_SYNC) &&
+        (sim->options.faults & SKEIN_SIM_POWER_LOSS) && sim_chance(&sim->world, 200))
+        sim_process_doom(process, SIM_END_POWER_LOSS, 0);
 }
 
 void
@@ -255,5 +282,6 @@ user_faults_end(struct skein_sim *sim)
         struct user_node *node = &sim->nodes[i];
         calm_machine(node);
         sim_host_resume(node->host);
+        user_faults_keep_orders(node);
     }
 }

@@ -29,7 +29,9 @@ write_line(void *owner, const char *line, uint64_t line_bytes)
                          line, host->number, seconds, rest_ns);
     skein_assert(count > 0 && (size_t)count < sizeof(text));
     struct mem_arena *arena = mem_arena_set_current(NULL);
+    struct stand_in *left = stand_in_leave(); /* the sink belongs to the test */
     sim->sink->write(sim->sink->owner, text, (uint64_t)count);
+    stand_in_return(left);
     mem_arena_set_current(arena);
 }
 
@@ -45,6 +47,8 @@ user_diagnostics_open(struct skein_sim *sim)
 void
 user_diagnostics_add(struct skein_sim *sim, struct sim_host *host)
 {
+    if (sim->setup) /* a program may turn its log on */
+        host->sink.write = write_line;
     if (!sim->sink && !sim->options.trace)
         return;
     host->sink.write = write_line;

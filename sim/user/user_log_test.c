@@ -57,7 +57,8 @@ noisy_node(struct skein_sim *sim, uint32_t number, void *arg)
     skein_log(SKEIN_LOG_INFO, "app", "hello", "n=%u", number);
     skein_assert(skein_child_open(&child, &(struct skein_child_options){"/bin/true", argv}) ==
                  -ENOSYS);
-    skein_assert(skein_db_open(&db, "sqlite::memory:", NULL, &error, SKEIN_NEVER) == -EOPNOTSUPP);
+    skein_assert(skein_db_open(&db, "postgresql://host/name", NULL, &error, SKEIN_NEVER) ==
+                 -EOPNOTSUPP);
     skein_assert(strstr(error.text, "escape the simulation") != NULL);
     if (arg)
         usleep(150000);

@@ -14,6 +14,13 @@
 #define SECONDS_MAX 10000000
 #define SHRINK_STEP_MS 100u
 #define SHRUNK_TEXT_BYTES 512u
+/* Released simulations repeat fewer of their seeds and may have longer turns, so that they keep
+ * their speed and their verdicts. */
+#define REPEAT_EVERY 16u
+#define REPEAT_EVERY_RELEASED 64u
+#define TURN_SECONDS_MAX 10u
+#define TURN_SECONDS_MAX_RELEASED 30u
+#define FEW_SEEDS 10u
 
 static const char help[] =
     "  --seed N         The first seed (default 1; in a hunt, a fresh one).\n"
@@ -22,6 +29,7 @@ static const char help[] =
     "  --faults LIST    The same as --set.\n"
     "  --aim            Aim faults at marks, and arm the fault points of Skein's own code.\n"
     "  --trace          Print every event and log line.\n"
+    "  --html FILE      Draw the run of one seed as a page for a browser.\n"
     "  --shrink         Search for a smaller failure of the seed, with fewer and shorter faults.\n"
     "  --hunt SECONDS   Run fresh seeds for this long, and favour the settings that reach new\n"
     "                   pairs of marks and faults.\n"
@@ -31,7 +39,7 @@ static const char help[] =
 
 struct flags {
     uint64_t seed, seed_count, seconds, cpu_seconds, job_count;
-    const char *set;
+    const char *set, *html;
     bool has_seed, aims, traces, shrinks, stops, helps;
 };
 
@@ -70,6 +78,7 @@ parse(int argc, char **argv, struct flags *out, char out_why[SKEIN_SIM_WHY_BYTES
                                 {"--jobs", NULL, &out->job_count, 0, SIM_JOBS_MAX},
                                 {"--set", .text = &out->set},
                                 {"--faults", .text = &out->set},
+                                {"--html", .text = &out->html},
                                 {"--aim", &out->aims},
                                 {"--trace", &out->traces},
                                 {"--shrink", &out->shrinks},
@@ -118,6 +127,8 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
         why = "--set: a hunt takes at most 128 bytes, without spaces";
     else if (flags->shrinks && (hunts || flags->seed_count || !flags->has_seed))
         why = "--shrink applies to a single run; give --seed, and neither --seeds nor a hunt";
+    else if (flags->html && (hunts || flags->seed_count || flags->shrinks))
+        why = "--html draws a single run; leave out --seeds, --shrink and a hunt";
     else if (!hunts && flags->job_count && (!flags->seed_count || flags->traces))
         why = "--jobs is for many seeds without --trace; add --seeds N or --hunt SECONDS";
     if (why)
@@ -126,6 +137,15 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
 }
 
 /* ---- seeds ---- */
+
+static struct sim_checks
+checks_of(const struct flags *flags)
+{
+    bool is_long = flags->seconds || flags->cpu_seconds || flags->seed_count >= FEW_SEEDS;
+    if (user_session.setup)
+        return (struct sim_checks){REPEAT_EVERY, true, true, TURN_SECONDS_MAX};
+    return (struct sim_checks){REPEAT_EVERY_RELEASED, is_long, false, TURN_SECONDS_MAX_RELEASED};
+}
 
 struct seed {
     uint64_t number;
@@ -144,6 +164,7 @@ struct command {
     uint64_t begun_count, passed_count, failed_count;
     int status;
     struct seed smallest; /* of the failures with that status, while shrinking */
+    FILE *trace;          /* for --html */
 };
 
 /* Each setting begins with a comma. */
@@ -175,6 +196,8 @@ run_seed(void *owner, void *data)
         program->prepare(options);
     if (seed->traces)
         options->trace = stdout;
+    if (command->trace)
+        options->trace = command->trace;
     user_marks_watch_library(seed->aims);
     list_shrunk(seed, shrunk);
     seed->result = (struct skein_sim_result){0};
@@ -214,6 +237,7 @@ print_end(const struct command *command, const struct sim_job *job)
         printf("seed %" PRIu64 ": passed; %" PRIu64 " faults, %s%strace %016" PRIx64 "\n",
                seed->number, seed->result.faults, why, why[0] ? ", " : "", seed->result.trace_hash);
     }
+    sim_job_print_notes(job);
 }
 
 static bool
@@ -223,6 +247,8 @@ next_seed(void *owner, struct sim_job *job)
     const struct flags *flags = command->flags;
     struct seed *seed = job->data;
     *seed = (struct seed){flags->seed + command->begun_count, flags->aims, flags->traces};
+    if (user_session.setup && flags->seed_count)
+        job->cpu_seconds_max = SIM_JOB_CPU_SECONDS;
     return command->begun_count++ < (flags->seed_count ? flags->seed_count : 1);
 }
 
@@ -251,12 +277,53 @@ sweep(const struct skein_sim_program *program, const struct flags *flags)
                                       .job_count =
                                           flags->job_count ? (uint32_t)flags->job_count : 1,
                                       .next = next_seed,
-                                      .on_end = on_end};
+                                      .on_end = on_end,
+                                      .checks = checks_of(flags)};
     int rc = sim_runner_many(&runner);
     if (rc == 0 && command.status != EX_USAGE)
         printf("%" PRIu64 " of %" PRIu64 " seeds passed\n", command.passed_count,
                command.passed_count + command.failed_count);
     return rc < 0 ? rc : command.status;
+}
+
+static int
+run_alone(struct command *command, struct sim_job *job)
+{
+    const struct sim_runner runner = {command, sizeof(struct seed), run_seed,
+                                      .checks = checks_of(command->flags)};
+    return sim_runner_one(&runner, job);
+}
+
+/* It ignores --trace, so that --html can be added to any command that replays a failure. */
+static int
+draw(const struct skein_sim_program *program, const struct flags *flags)
+{
+    struct seed seed = {flags->seed, flags->aims};
+    struct sim_job job = {&seed};
+    struct command command = {program, flags};
+    FILE *page = fopen(flags->html, "we");
+    int rc = EX_USAGE;
+    if (page && (command.trace = tmpfile())) {
+        setvbuf(command.trace, NULL, _IOLBF, 0); /* the child may crash */
+        rc = run_alone(&command, &job);
+    }
+    if (rc == 0)
+        print_end(&command, &job);
+    if (rc == 0 && job.status != EX_USAGE) {
+        const char *why = job.crash[0] ? job.crash : seed.result.why;
+        rewind(command.trace);
+        user_draw(command.trace, user_session.setup, &seed.options, &seed.result,
+                  job.status == 0 ? "passed" : why, page);
+    }
+    if (rc == EX_USAGE || fflush(page) != 0 || ferror(page)) {
+        fprintf(stderr, "%s: --html %s: %s\n", program->command, flags->html, strerror(errno));
+        rc = EX_USAGE;
+    }
+    if (command.trace)
+        fclose(command.trace);
+    if (page)
+        fclose(page);
+    return rc != 0 ? rc : job.status;
 }
 
 /* ---- shrinking ---- */
@@ -287,7 +354,7 @@ try_size(void *owner, uint32_t which, uint64_t value)
         seed.aims = false;
     else
         seed.faults_off |= 1u << (which - FIRST_FAULT);
-    int rc = sim_runner_one(&(struct sim_runner){command, sizeof(seed), run_seed}, &job);
+    int rc = run_alone(command, &job);
     if (rc < 0 || job.status != command->status)
         return rc;
     command->smallest = seed;
@@ -301,7 +368,7 @@ shrink(const struct skein_sim_program *program, const struct flags *flags)
 {
     struct command command = {program, flags, .smallest = {flags->seed, flags->aims}};
     struct sim_job job = {&command.smallest, SIM_JOB_CPU_SECONDS};
-    int rc = sim_runner_one(&(struct sim_runner){&command, sizeof(struct seed), run_seed}, &job);
+    int rc = run_alone(&command, &job);
     if (rc < 0)
         return rc;
     print_end(&command, &job);
@@ -342,6 +409,12 @@ list_weights(uint32_t faults, char *out, size_t capacity)
                                    user_fault_name(kind));
 }
 
+static void
+declare_mark(void *marks, const char *name)
+{
+    (void)sim_mark_declare(marks, name);
+}
+
 static int
 hunt(const struct skein_sim_program *program, const struct flags *flags)
 {
@@ -353,7 +426,8 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
     const struct sim_kind kind = {"all", 1, 1000, "", knobs};
     struct sim_mark_table *marks = mem_zalloc(sizeof(*marks));
     for (const char *name = program->names; name != program->names_end; name += strlen(name) + 1)
-        (void)sim_mark_declare(marks, name);
+        declare_mark(marks, name);
+    sim_images_list_marks(declare_mark, marks);
     const struct sim_hunt_options options = {.command = program->command,
                                              .kinds = &kind,
                                              .kind_count = 1,
@@ -365,7 +439,8 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
                                              .stops_at_failure = flags->stops,
                                              .run = run_trial,
                                              .owner = program,
-                                             .marks = marks};
+                                             .marks = marks,
+                                             .checks = checks_of(flags)};
     int rc = sim_hunt(&options);
     mem_free(marks);
     return rc;
@@ -373,6 +448,13 @@ hunt(const struct skein_sim_program *program, const struct flags *flags)
 
 int
 skein_sim_main(const struct skein_sim_program *program, int argc, char **argv)
+{
+    return skein_sim_main_with(program, NULL, argc, argv);
+}
+
+int
+skein_sim_main_with(const struct skein_sim_program *program, const struct skein_sim_setup *setup,
+                    int argc, char **argv)
 {
     struct skein_sim_program named = *program;
     char why[SKEIN_SIM_WHY_BYTES];
@@ -389,13 +471,25 @@ skein_sim_main(const struct skein_sim_program *program, int argc, char **argv)
                named.command, help);
         return 0;
     }
+    /* What is loaded and replaced here is inherited by the processes of all seeds. */
+    if (setup && !user_setup_check(setup, &named.options, why)) {
+        fprintf(stderr, "%s: %s\n", named.command, why);
+        return EX_USAGE;
+    }
+    sim_hooks_install();
+    sim_calls_share();
+    bool hunts = flags.seconds || flags.cpu_seconds;
+    user_session = (struct user_session){setup, hunts || flags.shrinks || flags.seed_count > 1};
     int rc;
-    if (flags.seconds || flags.cpu_seconds)
+    if (hunts)
         rc = hunt(&named, &flags);
     else if (flags.shrinks)
         rc = shrink(&named, &flags);
+    else if (flags.html)
+        rc = draw(&named, &flags);
     else
         rc = sweep(&named, &flags);
+    user_session = (struct user_session){0};
     if (rc >= 0)
         return rc == EX_USAGE ? rc : rc != 0;
     fprintf(stderr, "%s: no process could be started: %s\n", named.command, strerror(-rc));

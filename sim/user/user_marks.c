@@ -112,10 +112,17 @@ skein_sim_reached(const char *name)
     return number < table.count ? table.reached_counts[number] : 0;
 }
 
+static void
+declare_mark(void *marks, const char *name)
+{
+    (void)sim_mark_declare(marks, name);
+}
+
 uint32_t
 skein_sim_report(FILE *file, const char *names, const char *names_end)
 {
     for (const char *name = names; name != names_end; name += strlen(name) + 1)
-        (void)sim_mark_declare(&table, name);
+        declare_mark(&table, name);
+    sim_images_list_marks(declare_mark, &table);
     return sim_mark_report(&table, file);
 }

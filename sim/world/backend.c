@@ -11,6 +11,8 @@
 #define HANDLE_FIRST 3
 #define HANDLE_COUNT_MAX 20000
 #define WAITS_ONE_IN 4
+/* Of BACKEND_WORK: the function has run, and only its time has yet to pass. */
+#define HAS_WORKED(op) ((op)->scratch[1])
 
 static struct sim_backend *
 backend_of(struct backend *backend)
@@ -28,8 +30,7 @@ now_ns(struct backend *backend)
 static uint64_t
 wall_ns(struct backend *backend)
 {
-    struct sim_host *host = backend_of(backend)->host;
-    return SIM_WALL_START + host->world->now_ns + (uint64_t)host->wall_offset_ns;
+    return sim_host_wall_ns(backend_of(backend)->host);
 }
 
 static void
@@ -66,11 +67,18 @@ sim_ops_close(struct sim_world *world)
     }
 }
 
+static void begin(struct sim_world *world, struct sim_op *sop);
+
 static void
 on_op(struct sim_event *event)
 {
     struct sim_op *sop = event->owner;
     struct sim_host *host = sop->host;
+    if (sop->is_deferred && !sop->decided) {
+        sop->is_deferred = sop->waiting = false;
+        begin(host->world, sop);
+        return;
+    }
     sop->is_held_back = sim_host_paused(host);
     if (sop->is_held_back) {
         sim_event_at(host->world, event, host->paused_until_ns);
@@ -123,25 +131,103 @@ submit_file(struct sim_world *world, struct sim_op *sop)
 }
 
 static void
-submit(struct backend *backend, struct backend_op *op)
+begin(struct sim_world *world, struct sim_op *sop)
 {
-    struct sim_backend *sim = backend_of(backend);
-    struct sim_world *world = sim->host->world;
-    if (sim->host->dying)
-        return;
-    struct mem_arena *previous = mem_arena_set_current(NULL);
-    struct sim_op *sop = op_new(world);
-    *sop = (struct sim_op){
-        .op = op, .host = sim->host, .shard = sim->shard, .event = {.fire = on_op, .owner = sop}};
-    op->scratch[0] = (uint64_t)(uintptr_t)sop;
-    list_push_back(&sim->host->backend.ops, &sop->link);
-    if (op->kind == BACKEND_WORK)
+    if (sop->op->kind == BACKEND_WORK)
         sim_event_at(world, &sop->event, world->now_ns + sim_draw(world, 5000, 2 * MS_NS));
-    else if (sim_is_file_op(op->kind))
+    else if (sim_is_file_op(sop->op->kind))
         submit_file(world, sop);
     else
         sim_net_submit(world->net, sop);
+}
+
+static struct sim_op *
+add_op(struct sim_host *host, unsigned shard, struct backend_op *op)
+{
+    struct sim_op *sop = op_new(host->world);
+    *sop = (struct sim_op){
+        .op = op, .host = host, .shard = shard, .event = {.fire = on_op, .owner = sop}};
+    op->scratch[0] = (uint64_t)(uintptr_t)sop;
+    list_push_back(&host->backend.ops, &sop->link);
+    return sop;
+}
+
+static bool
+is_blocked(const struct sim_host *host)
+{
+    return host->blocked_until_ns > host->world->now_ns;
+}
+
+static void
+submit(struct backend *backend, struct backend_op *op)
+{
+    struct sim_host *host = backend_of(backend)->host;
+    if (host->dying)
+        return;
+    struct mem_arena *previous = mem_arena_set_current(NULL);
+    struct sim_op *sop = add_op(host, backend_of(backend)->shard, op);
+    HAS_WORKED(op) = false;
+    if (is_blocked(host)) {
+        sop->is_deferred = true;
+        sop->waiting = op->kind == BACKEND_RECV || op->kind == BACKEND_SEND ||
+                       op->kind == BACKEND_ACCEPT || op->kind == BACKEND_CONNECT ||
+                       op->kind == BACKEND_POLL;
+        sim_event_at(host->world, &sop->event, host->blocked_until_ns);
+    } else {
+        begin(host->world, sop);
+    }
     mem_arena_set_current(previous);
+}
+
+static void
+call_work(void *arg)
+{
+    struct backend_op *op = arg;
+    op->result = op->work(op->work_arg);
+}
+
+/* A helper that blocks holds up only its own result, so its time is taken back from the host. */
+bool
+sim_work_run(struct sim_host *host, unsigned shard, struct backend_op *op)
+{
+    if (HAS_WORKED(op))
+        return true;
+    if (!host->process) {
+        call_work(op);
+        return true;
+    }
+    uint64_t before_ns = sim_host_now_ns(host);
+    host->is_working = true;
+    host->process->call(host->process, call_work, op);
+    host->is_working = false;
+    uint64_t taken_ns = sim_host_now_ns(host) - before_ns;
+    host->blocked_until_ns = before_ns;
+    if (host->dying || taken_ns == 0)
+        return !host->dying;
+    struct mem_arena *previous = mem_arena_set_current(NULL);
+    HAS_WORKED(op) = true;
+    sim_op_finish(add_op(host, shard, op), op->result, taken_ns);
+    mem_arena_set_current(previous);
+    return false;
+}
+
+int64_t
+sim_backend_perform(struct sim_host *host, struct backend_op *op)
+{
+    if (host->dying)
+        return -EIO;
+    struct mem_arena *previous = mem_arena_set_current(NULL);
+    struct sim_op sop = {.op = op, .host = host};
+    if (op->kind == BACKEND_CLOSE) {
+        skein_assert(sim_net_try_now(host, op));
+    } else {
+        sim_host_block(host, sim_file_latency_ns(&sop));
+        op->result = sim_file_perform(&sop);
+    }
+    sim_trace_event(&host->world->trace, host->number, "op.now", (uint64_t)op->kind,
+                    (uint64_t)op->result, 0);
+    mem_arena_set_current(previous);
+    return op->result;
 }
 
 /* What real backends and kernels mostly have done when the call returns. */
@@ -162,7 +248,8 @@ try_now(struct backend *backend, struct backend_op *op)
     struct sim_backend *sim = backend_of(backend);
     struct sim_host *host = sim->host;
     struct sim_world *world = host->world;
-    if (!is_quick(op) || host->dying || prng_chance(&world->random, 1, WAITS_ONE_IN))
+    if (!is_quick(op) || host->dying || is_blocked(host) ||
+        prng_chance(&world->random, 1, WAITS_ONE_IN))
         return false;
     struct mem_arena *previous = mem_arena_set_current(NULL);
     bool done = true;
@@ -211,6 +298,16 @@ struct file_user {
     void *user;
 };
 
+void
+sim_backend_add_user(struct sim_backend *backend, void (*abandon)(void *user), void *user)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    struct file_user *entry = mem_alloc(sizeof(*entry));
+    *entry = (struct file_user){.abandon = abandon, .user = user};
+    list_push_back(&backend->file_users, &entry->link);
+    mem_arena_set_current(arena);
+}
+
 /* The real file is in memory and belongs to the inode, so it is renamed, deleted and wiped with its
  * directory. No fault touches it. */
 static int
@@ -224,9 +321,7 @@ file_acquire(struct backend *base, const char *path, void (*abandon)(void *user)
     struct mem_arena *arena = mem_arena_set_current(NULL);
     int rc = sim_disk_lookup(disk, path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, &inode);
     if (rc == 0) {
-        struct file_user *entry = mem_alloc(sizeof(*entry));
-        *entry = (struct file_user){.abandon = abandon, .user = user};
-        list_push_back(&backend->file_users, &entry->link);
+        sim_backend_add_user(backend, abandon, user);
         rc = sim_inode_memory_file(inode);
         if (rc < 0)
             base_die(__FILE__, __LINE__, "the simulator cannot create a file in memory");
@@ -295,7 +390,7 @@ sim_backend_drop(struct sim_backend *backend, bool power_loss)
         sim_event_cancel(backend->host->world, &sop->event);
         if (sop->slot)
             *sop->slot = NULL;
-        if (sim_is_file_op(sop->op->kind) && !sop->decided)
+        if (sim_is_file_op(sop->op->kind) && !sop->decided && !sop->is_deferred)
             sim_file_cut(sop);
         op_free(backend->host->world, sop);
     }

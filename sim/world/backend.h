@@ -53,6 +53,7 @@ struct sim_op {
     bool decided;      /* result stands */
     bool waiting;      /* a socket op without an event: cancel may end it */
     bool is_held_back; /* its event waits for the end of a pause */
+    bool is_deferred;  /* its host was blocked, and its event begins it */
     int64_t result;
     struct sim_op **slot; /* while waiting on a socket: where it is noted there */
     struct sim_op *next_free;
@@ -64,6 +65,14 @@ void sim_backend_init(struct sim_backend *backend, struct sim_host *host, unsign
 /* sim_backend_drop - the process died: draw what the ops in flight did, forget them and the
  * handles. */
 void sim_backend_drop(struct sim_backend *backend, bool power_loss);
+
+/* sim_backend_add_user - @abandon(@user) is called if the process dies before file_release. */
+void sim_backend_add_user(struct sim_backend *backend, void (*abandon)(void *user), void *user);
+/* sim_backend_perform - carry a file op out at once, and block the host for its latency. */
+int64_t sim_backend_perform(struct sim_host *host, struct backend_op *op);
+/* sim_work_run - call a helper thread's function. **Returns** false if @op is not complete yet,
+ * because the function has blocked or has ended the process. */
+bool sim_work_run(struct sim_host *host, unsigned shard, struct backend_op *op);
 
 /* sim_ops_close - what the world keeps for ops to come. */
 void sim_ops_close(struct sim_world *world);

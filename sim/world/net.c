@@ -68,6 +68,15 @@ sim_net_block(struct sim_net *net, uint32_t from, uint32_t to, bool blocked)
     net->blocked[from][to] = blocked;
 }
 
+struct sim_net_rule *
+sim_net_rule(struct sim_net *net, uint32_t from, uint32_t to)
+{
+    skein_assert(net->world->host_count < SIM_HOST_MAX);
+    skein_assert(from < SIM_HOST_MAX && to < SIM_HOST_MAX);
+    net->has_rules = true;
+    return &net->rules[from][to];
+}
+
 void
 sim_net_refuse(struct sim_net *net, uint32_t host, uint16_t port)
 {
@@ -97,7 +106,7 @@ sim_net_clogged(const struct sim_net *net, uint32_t from, uint32_t to)
 bool
 sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to)
 {
-    return net->blocked[from][to];
+    return net->blocked[from][to] || (net->has_rules && net->rules[from][to].is_cut);
 }
 
 /* Heads before the first tail: half of the time 0, a quarter 1 ... */
@@ -150,6 +159,8 @@ sim_net_latency_ns(struct sim_net *net, uint32_t from, uint32_t to)
         latency_ns += sim_draw(net->world, 0, options->tail_ns_max);
     if (net->clogged_until_ns[from][to] > net->world->now_ns)
         latency_ns += net->clogged_until_ns[from][to] - net->world->now_ns;
+    if (net->has_rules)
+        latency_ns += net->rules[from][to].delay_ns;
     return latency_ns;
 }
 

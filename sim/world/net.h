@@ -51,6 +51,13 @@ struct sim_net_options *sim_net_options(struct sim_net *net);
 
 /* sim_net_block - nothing gets from host @from to host @to (one way) until unblocked. */
 void sim_net_block(struct sim_net *net, uint32_t from, uint32_t to, bool blocked);
+/* What a test has done to a link in one direction. sim_net_heal does not undo it. */
+struct sim_net_rule {
+    bool is_cut;
+    uint64_t delay_ns;
+};
+/* sim_net_rule - both hosts are below SIM_HOST_MAX. */
+struct sim_net_rule *sim_net_rule(struct sim_net *net, uint32_t from, uint32_t to);
 /* sim_net_clog - what is sent from @from to @to arrives after @until_ns. */
 void sim_net_clog(struct sim_net *net, uint32_t from, uint32_t to, uint64_t until_ns);
 /* sim_net_reset - break all connections between two hosts at both ends, as a firewall may. */

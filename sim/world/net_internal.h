@@ -105,6 +105,8 @@ struct sim_net {
     uint16_t next_port;
     uint16_t mistaken_port; /* see sim_net_mistaken_port */
     bool blocked[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
+    bool has_rules;
+    struct sim_net_rule rules[SIM_HOST_MAX][SIM_HOST_MAX];
     uint16_t refused_ports[SIM_MACHINE_MAX + 1];
     uint64_t clogged_until_ns[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1];
     uint32_t send_counts[SIM_MACHINE_MAX + 1][SIM_MACHINE_MAX + 1]; /* on streams; from, to */

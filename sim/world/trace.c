@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/wire.h"
 
 #define HASH_BASIS 0xcbf29ce484222325ull
@@ -37,6 +38,35 @@ hash_of(struct sim_trace *trace, const char *what)
     return word->hash;
 }
 
+struct sim_recording *sim_recording;
+
+/* **Returns** whether this is the first event of a repetition that differs. */
+static bool
+record(const struct sim_trace *trace)
+{
+    struct sim_recording *recording = sim_recording;
+    uint32_t hash = (uint32_t)trace->hash;
+    if (!recording->is_repeating) {
+        if (recording->count < SIM_RECORDING_COUNT_MAX)
+            recording->hashes[recording->count] = hash;
+        recording->count++;
+        return false;
+    }
+    uint64_t at = recording->repeated_count;
+    if (recording->difference[0])
+        return false;
+    if (at >= recording->count || (at < SIM_RECORDING_COUNT_MAX && recording->hashes[at] != hash))
+        return true;
+    recording->repeated_count++;
+    return false;
+}
+
+#define LINE_START "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " %s "
+#define FIGURES_LINE                                                                              \
+    LINE_START "%" PRIu64 " %" PRIu64 " %" PRIu64 "\n", now_ns / 1000000000, now_ns % 1000000000, \
+        node, what, a, b, c
+#define TEXT_LINE LINE_START "\"%s\"\n", now_ns / 1000000000, now_ns % 1000000000, node, what, text
+
 void
 sim_trace_init(struct sim_trace *trace, const uint64_t *now_ns, FILE *file)
 {
@@ -52,9 +82,9 @@ sim_trace_event(struct sim_trace *trace, uint32_t node, const char *what, uint64
     trace->hash = mix(mix(mix(hash, a), b), c);
     trace->event_count++;
     if (trace->file)
-        fprintf(trace->file,
-                "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " %s %" PRIu64 " %" PRIu64 " %" PRIu64 "\n",
-                now_ns / 1000000000, now_ns % 1000000000, node, what, a, b, c);
+        fprintf(trace->file, FIGURES_LINE);
+    if (sim_recording && record(trace))
+        snprintf(sim_recording->difference, sizeof(sim_recording->difference), FIGURES_LINE);
 }
 
 void
@@ -75,8 +105,10 @@ sim_trace_line(struct sim_trace *trace, uint32_t node, const char *what, const c
     trace->hash = mix_text(mix_text(mix(mix(trace->hash, now_ns), node), what), text);
     trace->event_count++;
     if (trace->file)
-        fprintf(trace->file, "%" PRIu64 ".%09" PRIu64 " %" PRIu32 " %s \"%s\"\n",
-                now_ns / 1000000000, now_ns % 1000000000, node, what, text);
+        fprintf(trace->file, TEXT_LINE);
+    if (sim_recording && record(trace) &&
+        snprintf(sim_recording->difference, sizeof(sim_recording->difference), TEXT_LINE) < 0)
+        skein_unreachable();
 }
 
 int

@@ -16,6 +16,20 @@
 
 #define SIM_TRACE_WORDS 64
 
+#define SIM_RECORDING_COUNT_MAX ((uint64_t)1 << 26)
+
+/* The events of one run, with which a repetition in another process compares its own. */
+struct sim_recording {
+    uint64_t count;
+    bool is_repeating;
+    uint64_t repeated_count; /* of the events that were the same */
+    char difference[200];    /* the repetition's first event that was not */
+    uint32_t hashes[SIM_RECORDING_COUNT_MAX];
+};
+
+/* Where this process records or compares all its runs. It may be NULL. */
+extern struct sim_recording *sim_recording;
+
 struct sim_trace {
     const uint64_t *now_ns; /* the world's clock */
     /* What the @what of late events hash to, by where they lie; the hash is of their text. */

@@ -153,10 +153,26 @@ sim_host_add(struct sim_world *world, struct sim_disk *disk)
     return host;
 }
 
+static void
+switch_process(struct sim_host_process *next)
+{
+    struct sim_host_process *previous = (struct sim_host_process *)stand_in_leave();
+    if (previous)
+        previous->on_leave(previous);
+    if (!next)
+        return;
+    next->enter_count++;
+    next->on_enter(next);
+    stand_in_return(&next->stand_in);
+}
+
 struct sim_context
 sim_host_enter(struct sim_host *host)
 {
-    struct sim_context context = {.arena = mem_arena_set_current(host->arena)};
+    struct sim_context context = {.stand_in = stand_in};
+    if (context.stand_in || host->process)
+        switch_process(host->process);
+    context.arena = mem_arena_set_current(host->arena);
     context.sink = obs_set_sink(&host->sink);
     mem_on_exhausted(die_exhausted, host);
     if (host->memory_error_per_mille > 0 || (host->fails_once && host->failing_in > 0)) {
@@ -182,6 +198,8 @@ sim_host_leave(struct sim_context context)
     }
     obs_set_sink(context.sink);
     mem_arena_set_current(context.arena);
+    if (stand_in || context.stand_in)
+        switch_process((struct sim_host_process *)context.stand_in);
 }
 
 static struct skein_shard *
@@ -198,14 +216,14 @@ open_shard(struct sim_world *world, struct backend *backend)
     return shard;
 }
 
-/* What skein_runtime_run does, without its threads. */
+/* What skein_runtime_run does, without its threads. The caller starts the first shard's main. */
 static void
-start_runtime(struct sim_host *host)
+start_runtime(struct sim_host *host, int (*main_fn)(void *arg), void *arg)
 {
     unsigned count = host->shard_count;
     skein_assert(count <= SIM_SHARD_MAX);
     struct launch *launch = mem_zalloc(sizeof(*launch));
-    *launch = (struct launch){.main_fn = host->main_fn, .main_arg = host->main_arg, .count = count};
+    *launch = (struct launch){.main_fn = main_fn, .main_arg = arg, .count = count};
     launch->shards = mem_zalloc(count * sizeof(launch->shards[0]));
     launch->runtime = group_open(count, 0, PORT_FENCE_NONE);
     host->launch = launch;
@@ -219,8 +237,8 @@ start_runtime(struct sim_host *host)
     }
     for (unsigned i = 0; i < count; i++) {
         port_connect(launch->shards[i].port);
-        skein_shard_start(shard_of(host, i), i == 0 ? launch_main_first : launch_main_other,
-                          &launch->shards[i]);
+        if (i > 0)
+            skein_shard_start(shard_of(host, i), launch_main_other, &launch->shards[i]);
     }
 }
 
@@ -239,6 +257,44 @@ stop_runtime(struct sim_host *host)
 }
 
 void
+sim_host_wake(struct sim_host *host)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    for (unsigned i = 0; i < shard_count(host); i++)
+        sim_event_at(host->world, sim_turn_event(host, i), host->world->now_ns);
+    mem_arena_set_current(arena);
+}
+
+int
+sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *arg), void *arg)
+{
+    struct skein_scope scope;
+    struct skein_task task;
+    int result = 0, other;
+    skein_assert(!host->launch && skein_shard_current() == host->shard);
+    skein_scope_init(&scope);
+    host->shard_count = count;
+    start_runtime(host, main_fn, arg);
+    sim_host_wake(host);
+    int rc = skein_task_spawn(&task, &scope, "main", launch_main_first, host->launch->shards,
+                              SKEIN_STACK_LARGE);
+    if (rc < 0 || skein_task_join(&task, SKEIN_NEVER, &result) < 0)
+        mem_exhausted("the main fiber of a simulated runtime");
+    skein_scope_join(&scope);
+    for (unsigned i = 1; i < count; i++)
+        while (!skein_shard_finished(shard_of(host, i), &other))
+            (void)skein_sleep(skein_deadline_in(BUSY_TURN_NS));
+    stop_runtime(host);
+    for (unsigned i = 1; i < count; i++) {
+        sim_event_cancel(host->world, sim_turn_event(host, i));
+        skein_shard_close(shard_of(host, i));
+    }
+    host->shard_count = 0;
+    skein_scope_init(skein_shard_scope()); /* it was cancelled, and another runtime may follow */
+    return result;
+}
+
+void
 sim_host_start(struct sim_host *host)
 {
     struct sim_world *world = host->world;
@@ -250,19 +306,20 @@ sim_host_start(struct sim_host *host)
     host->chaos_others = (struct skein_chaos){.seed = host->chaos.seed};
     host->boot++;
     host->state = SIM_HOST_UP;
-    host->paused_until_ns = 0;
+    host->paused_until_ns = host->blocked_until_ns = 0;
     host->mono_offset_ns = sim_draw(world, 0, 1000 * SECOND_NS);
     host->arena = arena_init(host->region, SIM_ARENA_LIMIT_BYTES);
     sim_trace_event(&world->trace, host->number, "host.start", host->boot, 0, 0);
     struct sim_context context = sim_host_enter(host);
     host->shard = open_shard(world, &host->backend.base);
-    if (host->shard_count > 0)
-        start_runtime(host);
-    else
+    if (host->shard_count > 0) {
+        start_runtime(host, host->main_fn, host->main_arg);
+        skein_shard_start(host->shard, launch_main_first, host->launch->shards);
+    } else {
         skein_shard_start(host->shard, host->main_fn, host->main_arg);
+    }
     sim_host_leave(context);
-    for (unsigned i = 0; i < shard_count(host); i++)
-        sim_event_at(world, sim_turn_event(host, i), world->now_ns);
+    sim_host_wake(host);
 }
 
 /* The host's life is over: @finished: its main returned, so nothing of it is left to abandon. */
@@ -293,6 +350,8 @@ end_life(struct sim_host *host, bool finished, bool power_loss)
             skein_shard_abandon(shard_of(host, i));
     }
     sim_host_leave(context);
+    if (host->process)
+        host->process->on_end(host->process);
     if (finished)
         host->leaked_bytes = arena_used_bytes(host->arena);
     size_t touched_bytes = arena_touched_bytes(host->arena);
@@ -315,6 +374,31 @@ sim_host_crash(struct sim_host *host, bool power_loss)
     end_life(host, false, power_loss);
 }
 
+static void
+finish(struct sim_host *host, int result, bool is_unwound)
+{
+    sim_trace_event(&host->world->trace, host->number, "host.exit", (uint64_t)(int64_t)result, 0,
+                    0);
+    end_life(host, is_unwound, false);
+    if (host->on_exit)
+        host->on_exit(host, result);
+}
+
+void
+sim_host_exit(struct sim_host *host, int result)
+{
+    skein_assert(host->state == SIM_HOST_UP);
+    finish(host, result, false);
+}
+
+void
+sim_host_block(struct sim_host *host, uint64_t ns)
+{
+    host->blocked_until_ns = sim_host_now_ns(host) + ns;
+    if (!host->is_working && host->paused_until_ns < host->blocked_until_ns)
+        host->paused_until_ns = host->blocked_until_ns;
+}
+
 void
 sim_host_pause(struct sim_host *host, uint64_t pause_ns)
 {
@@ -333,8 +417,7 @@ sim_host_resume(struct sim_host *host)
         if (sop->is_held_back)
             sim_event_at(world, &sop->event, world->now_ns);
     }
-    for (unsigned shard = 0; shard < shard_count(host); shard++)
-        sim_event_at(world, sim_turn_event(host, shard), world->now_ns);
+    sim_host_wake(host);
 }
 
 void
@@ -382,9 +465,7 @@ sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op *don
     }
     host->turns++;
     struct sim_context context = sim_host_enter(host);
-    if (done && done->kind == BACKEND_WORK)
-        done->result = done->work(done->work_arg);
-    if (done)
+    if (done && (done->kind != BACKEND_WORK || sim_work_run(host, shard, done)))
         done->complete(done);
     uint64_t next_ns = skein_shard_turn(shard_of(host, shard));
     int result = 0;
@@ -393,10 +474,7 @@ sim_shard_complete(struct sim_host *host, unsigned shard, struct backend_op *don
     if (host->dying)
         return;
     if (finished) {
-        sim_trace_event(&world->trace, host->number, "host.exit", (uint64_t)(int64_t)result, 0, 0);
-        end_life(host, true, false);
-        if (host->on_exit)
-            host->on_exit(host, result);
+        finish(host, result, true);
         return;
     }
     if (next_ns == UINT64_MAX) {

@@ -12,6 +12,7 @@
 #include "base/prng.h"
 #include "base/units.h"
 #include "core/backend.h"
+#include "core/stand_in.h"
 #include "skein/shard.h"
 #include "obs/log.h"
 #include "sim/world/trace.h"
@@ -99,6 +100,18 @@ struct sim_shard {
     struct sim_event turn_event;
 };
 
+/* What a machine of skein/sim.h has beyond its shards (sim/program/process.h). */
+struct sim_host_process {
+    struct stand_in stand_in; /* first */
+    /* Around each call into the host's code, and after each life. */
+    void (*on_enter)(struct sim_host_process *process);
+    void (*on_leave)(struct sim_host_process *process);
+    void (*on_end)(struct sim_host_process *process);
+    /* Calls a helper thread's function, which may end the process. */
+    void (*call)(struct sim_host_process *process, void (*fn)(void *arg), void *arg);
+    uint64_t enter_count;
+};
+
 struct sim_host {
     struct sim_world *world;
     uint32_t number; /* 1 ... */
@@ -119,6 +132,9 @@ struct sim_host {
     int64_t drift_ppm, drifted_ns;
     uint64_t drift_from_ns;
     uint64_t paused_until_ns;
+    uint64_t blocked_until_ns;        /* see sim_host_block */
+    bool is_working;                  /* a helper thread's function is running */
+    struct sim_host_process *process; /* may be NULL */
     struct sim_event turn_event;
     /* Set before the start for a process of several shards (skein/runtime.h); 0: one, without a
      * runtime. */
@@ -188,6 +204,17 @@ void sim_host_start(struct sim_host *host);
  * was written and resets the connections.
  */
 void sim_host_crash(struct sim_host *host, bool power_loss);
+/* sim_host_exit - the process ends as by exit: nothing is unwound, and on_exit gets @result. */
+void sim_host_exit(struct sim_host *host, int result);
+/* sim_host_run_shards - what skein_runtime_run does, for a fiber of a host that was started without
+ * a runtime. **Returns** the result of @main_fn. */
+int sim_host_run_shards(struct sim_host *host, unsigned count, int (*main_fn)(void *arg),
+                        void *arg);
+/* sim_host_block - the running code takes @ns without suspending. Its clocks run ahead of the
+ * world's, and what it does next takes effect only once the world has caught up. */
+void sim_host_block(struct sim_host *host, uint64_t ns);
+/* sim_host_wake - each shard gets a turn now. */
+void sim_host_wake(struct sim_host *host);
 /* sim_host_pause - no event reaches it for @pause_ns. */
 void sim_host_pause(struct sim_host *host, uint64_t pause_ns);
 /* sim_host_resume - end a pause early. The ops that it has held back complete now. */
@@ -204,11 +231,25 @@ sim_host_drifted_ns(const struct sim_host *host)
     return host->drifted_ns + past_ns / 1000 * host->drift_ppm / 1000;
 }
 
-/* sim_host_mono_ns - what that clock says. */
+/* sim_host_now_ns - the world's time, as far as the host's code has come. */
+static inline uint64_t
+sim_host_now_ns(const struct sim_host *host)
+{
+    return host->blocked_until_ns > host->world->now_ns ? host->blocked_until_ns
+                                                        : host->world->now_ns;
+}
+
+static inline uint64_t
+sim_host_wall_ns(const struct sim_host *host)
+{
+    return SIM_WALL_START + sim_host_now_ns(host) + (uint64_t)host->wall_offset_ns;
+}
+
+/* sim_host_mono_ns - what its monotonic clock says. */
 static inline uint64_t
 sim_host_mono_ns(const struct sim_host *host)
 {
-    return host->world->now_ns + host->mono_offset_ns + (uint64_t)sim_host_drifted_ns(host);
+    return sim_host_now_ns(host) + host->mono_offset_ns + (uint64_t)sim_host_drifted_ns(host);
 }
 
 static inline bool
@@ -222,6 +263,7 @@ struct sim_context {
     struct mem_arena *arena;
     struct obs_sink *sink;
     struct sim_host *failing; /* whose allocations may fail meanwhile; NULL: nobody's */
+    struct stand_in *stand_in;
 };
 struct sim_context sim_host_enter(struct sim_host *host);
 void sim_host_leave(struct sim_context context);

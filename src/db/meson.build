@@ -17,7 +17,7 @@ foreach name, driver : {
     'postgres': ['libpq', ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'values.c']],
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
-    'sqlite': ['sqlite3', ['driver.c']],
+    'sqlite': ['sqlite3', ['driver.c', 'simulated.c']],
   }
   client = libs[driver[0]]
   if client.found()

@@ -12,6 +12,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "core/backend.h"
+#include "core/stand_in.h"
 #include "obs/log.h"
 #include "skein/backend.h"
 #include "skein/call.h"
@@ -73,8 +74,10 @@ map_simulated(struct crash_log *log, struct backend *backend, const char *path)
     if (file < 0)
         return file;
     void *page = MAP_FAILED;
+    struct stand_in *left = stand_in_leave();
     if (ftruncate(file, sizeof *log->page) == 0)
         page = mmap(NULL, sizeof *log->page, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    stand_in_return(left);
     if (page == MAP_FAILED)
         base_die(__FILE__, __LINE__, "the simulator cannot map a file in memory");
     log->page = page;

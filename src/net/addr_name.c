@@ -5,9 +5,11 @@
 #include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/socket.h>
 
 #include "base/mem.h"
+#include "core/stand_in.h"
 #include "skein/dns.h"
 #include "skein/error.h"
 
@@ -57,6 +59,23 @@ resolve(const char *name, char out_why[128])
     return known;
 }
 
+/* A simulated machine knows only the other machines, and must leave nothing in the list above. */
+static int
+resolve_simulated(const char *name, const char *port, struct skein_addr *out_addr,
+                  char out_why[128])
+{
+    char ip[16], known[64], text[48];
+    int bytes;
+    for (const char *at = stand_in->hosts; sscanf(at, "%15s %63s%n", ip, known, &bytes) == 2;
+         at += bytes) {
+        snprintf(text, sizeof text, "%s%.20s", ip, port);
+        if (strcasecmp(known, name) == 0)
+            return net_addr_parse(text, out_addr, out_why);
+    }
+    snprintf(out_why, 128, "cannot resolve %.60s: no simulated machine has that name", name);
+    return -SKEIN_EINVALID;
+}
+
 int
 net_addr_parse_name(const char *text, struct skein_addr *out_addr, char out_why[128])
 {
@@ -69,6 +88,8 @@ net_addr_parse_name(const char *text, struct skein_addr *out_addr, char out_why[
     snprintf(name, sizeof name, "%.*s", (int)bytes, text);
     snprintf(with_port, sizeof with_port, "[::]%.20s", text + bytes);
     rc = net_addr_parse(with_port, &addr, out_why);
+    if (rc == 0 && stand_in && stand_in->hosts)
+        return resolve_simulated(name, text + bytes, out_addr, out_why);
     const struct known_name *known = rc == 0 ? resolve(name, out_why) : NULL;
     if (!known)
         return -SKEIN_EINVALID;

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "core/process/limits.h"
 #include "core/smp/placement.h"
+#include "core/stand_in.h"
 #include "obs/log.h"
 #include "skein/runtime.h"
 #include "skein/shard.h"
@@ -75,6 +76,14 @@ node_run_shards(const char *program, unsigned shard_count, struct skein_backend_
     struct backend *backend;
     char why[SKEIN_WHY_BYTES];
     int status;
+    if (stand_in_has_main()) {
+        const struct skein_runtime_options simulated = {.shard_count = shard_count};
+        *out_choice = (struct skein_backend_choice){.why = "the machine is simulated"};
+        if (skein_runtime_run(&simulated, main_fn, arg, &status, why) == 0)
+            return status;
+        fprintf(stderr, "%s: %s\n", program, why);
+        return 1;
+    }
     /* The runtime does not say which backend it chose, or why. */
     if (skein_backend_open(&backend, &wanted, out_choice) < 0) {
         fprintf(stderr, "%s: %s\n", program, out_choice->why);

@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "core/housekeeping.h"
 #include "core/owner.h"
+#include "core/stand_in.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 #include "skein/telemetry.h"
@@ -239,6 +240,8 @@ static int64_t
 read_blocking(void *arg)
 {
     struct skein_host_metrics *metrics = arg;
+    if (stand_in_has_main()) /* the real figures would make the replies of a replay differ */
+        return 0;
     read_process(&metrics->next);
     read_host(&metrics->next);
     if (metrics->directory)

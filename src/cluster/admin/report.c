@@ -27,12 +27,14 @@
 #include "skein/file.h"
 #include "skein/metrics.h"
 #include "skein/version.h"
+#include "core/stand_in.h"
 #include "table/compactor.h"
 
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105
 #define RESOURCES_NS (2 * SECOND_NS)
 #define REPLACED_NS (5 * SECOND_NS)
+#define SIMULATED_BYTES (64 << 20)
 #define MEASURE_NS (200 * MS_NS)
 
 const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
@@ -156,6 +158,8 @@ measure_resources(void *arg)
         *resources = *fixed_resources;
         return 0;
     }
+    if (stand_in_has_main()) /* the real figures would make the messages of a replay differ */
+        return 0;
     int64_t page_bytes = sysconf(_SC_PAGESIZE);
     char line[128];
     FILE *statm = fopen("/proc/self/statm", "re");
@@ -165,6 +169,8 @@ measure_resources(void *arg)
         resources->anonymous_bytes =
             (uint64_t)(resources->memory_bytes - strtoll(shared, NULL, 10) * page_bytes);
     }
+    if (stand_in) /* so would these two, which change from run to run */
+        resources->anonymous_bytes = (uint64_t)(resources->memory_bytes = SIMULATED_BYTES);
     resources->table_bytes = store_memory().used_bytes;
     resources->gap_bytes = store_memory().free_bytes;
     if (statm)

@@ -10,6 +10,7 @@
 #include "core/backend/descriptor.h"
 #include "core/sched/internal.h"
 #include "core/sched/watchdog.h"
+#include "core/stand_in.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/process.h"
@@ -19,9 +20,10 @@
 #endif
 
 struct skein_signals {
-    uint64_t magic; /* base/usage.h */
-    int fd;
-    sigset_t changed; /* those whose blocking is to be undone */
+    uint64_t magic;     /* base/usage.h */
+    int fd;             /* -1 in a simulated program */
+    uint64_t simulated; /* its signals, as bits */
+    sigset_t changed;   /* those whose blocking is to be undone */
 #if !HAVE_SIGNALFD
     int write_fd;
     sigset_t handled;
@@ -131,11 +133,24 @@ number_ok(int number)
     return number > 0 && number < NSIG;
 }
 
+static int
+open_simulated(struct skein_signals **out_signals, const int *numbers, size_t count)
+{
+    struct skein_signals *signals = mem_zalloc(sizeof(*signals));
+    OBJECT_OPEN(signals);
+    signals->fd = -1;
+    for (size_t i = 0; i < count; i++)
+        signals->simulated |= STAND_IN_SIGNAL(numbers[i]);
+    stand_in->ops->block_signals(signals->simulated, true);
+    *out_signals = signals;
+    return 0;
+}
+
 int
 skein_signals_open(struct skein_signals **out_signals, const int *numbers, size_t count)
 {
     sigset_t set, before;
-    if (skein_shard_current() && skein_shard_backend()->ops->virtual_time) {
+    if (!stand_in_has_main() && skein_shard_current() && skein_shard_backend()->ops->virtual_time) {
         obs_log(OBS_INFO, "sim", "signals are not simulated", "fix=\"continue without them\"");
         return -ENOSYS;
     }
@@ -143,6 +158,8 @@ skein_signals_open(struct skein_signals **out_signals, const int *numbers, size_
     for (size_t i = 0; i < count; i++)
         if (!number_ok(numbers[i]) || sigaddset(&set, numbers[i]) < 0)
             return -SKEIN_EINVALID;
+    if (stand_in_has_main())
+        return open_simulated(out_signals, numbers, count);
     descriptor_hold_standard();
     struct skein_signals *signals = mem_zalloc(sizeof(*signals));
     OBJECT_OPEN(signals);
@@ -165,6 +182,8 @@ skein_signals_next(struct skein_signals *signals, struct skein_signal *out_signa
                    uint64_t deadline_ns)
 {
     OBJECT_CHECK(signals);
+    if (signals->fd < 0)
+        return stand_in->ops->next_signal(signals->simulated, out_signal, deadline_ns);
     for (;;) {
         if (source_read(signals, out_signal)) {
             skein_shard_current()->stats.signals++;
@@ -184,8 +203,12 @@ skein_signals_close(struct skein_signals *signals)
     OBJECT_CHECK_OR_NULL(signals);
     if (!signals)
         return;
-    pthread_sigmask(MASK_UNDO, &signals->changed, NULL);
-    source_close(signals);
+    if (signals->fd < 0) {
+        stand_in->ops->block_signals(signals->simulated, false);
+    } else {
+        pthread_sigmask(MASK_UNDO, &signals->changed, NULL);
+        source_close(signals);
+    }
     OBJECT_CLOSE(signals);
     mem_free(signals);
 }

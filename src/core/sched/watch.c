@@ -15,6 +15,7 @@
 #include "core/sched/preempt.h"
 #include "core/sched/stall.h"
 #include "core/sched/watchdog.h"
+#include "core/stand_in.h"
 #include "skein/metrics.h"
 
 #ifdef SKEIN_VALGRIND
@@ -71,7 +72,9 @@ static uint64_t
 clock_ns(void)
 {
     struct timespec now;
+    struct stand_in *left = stand_in_leave(); /* a simulated machine stalls in real time too */
     clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
+    stand_in_return(left);
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 

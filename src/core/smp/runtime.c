@@ -11,6 +11,7 @@
 #include "core/sched/internal.h"
 #include "core/mem/heap.h"
 #include "core/process/limits.h"
+#include "core/stand_in.h"
 #include "obs/log.h"
 
 #define HELPER_COUNT_DEFAULT 2
@@ -259,6 +260,10 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     out_why[0] = '\0';
     descriptor_hold_standard(); /* before threads open files at the same time */
     int rc = check_options(options, out_why);
+    if (rc == 0 && stand_in_has_main()) {
+        *out_result = stand_in->ops->run_shards(options->shard_count, main_fn, arg);
+        return 0;
+    }
     if (rc == 0)
         rc = place(&launch, out_why);
     if (rc < 0)

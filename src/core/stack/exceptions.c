@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/stack/exceptions.h"
 
+#include "core/stand_in.h"
+
 #ifdef __APPLE__
 #include <dlfcn.h>
 
@@ -21,6 +23,8 @@ struct exceptions *
 exceptions_of_thread(void)
 {
     static __thread struct exceptions none;
-    return __cxa_get_globals ? __cxa_get_globals() : &none;
+    if (__cxa_get_globals)
+        return __cxa_get_globals();
+    return stand_in && stand_in->get_exceptions ? stand_in->get_exceptions() : &none;
 }
 #endif

@@ -43,7 +43,8 @@ describe_plain(uintptr_t address, char *out, size_t out_bytes)
 /* clang-format off */
 #define LIBDW_FUNCTIONS(X) \
     X(dwfl_addrmodule) X(dwfl_begin) X(dwfl_end) X(dwfl_lineinfo) X(dwfl_linux_proc_find_elf) \
-    X(dwfl_linux_proc_report) X(dwfl_module_addrname) X(dwfl_module_getsrc) X(dwfl_report_end)
+    X(dwfl_linux_proc_report) X(dwfl_module_addrname) X(dwfl_module_getsrc) X(dwfl_report_end) \
+    X(dwfl_report_elf)
 /* clang-format on */
 
 static struct {
@@ -90,7 +91,7 @@ session_open(void)
 }
 
 static void
-describe(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
+describe_in(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
 {
     Dwfl_Module *module = dwfl ? dw.dwfl_addrmodule(dwfl, address) : NULL;
     const char *name = module ? dw.dwfl_module_addrname(module, address) : NULL;
@@ -105,6 +106,24 @@ describe(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
         snprintf(out, out_bytes, "%s (%s:%d)", name, base_name(file), line);
     else
         snprintf(out, out_bytes, "%s", name);
+}
+
+/* A simulated program is loaded from a file in memory, which only the loader has a path for. */
+static void
+describe(Dwfl *dwfl, uintptr_t address, char *out, size_t out_bytes)
+{
+    Dl_info info;
+    Dwfl *own = NULL;
+    if (dwfl && dladdr((void *)address, &info) && info.dli_fname &&
+        strncmp(info.dli_fname, "/proc/", 6) == 0)
+        own = dw.dwfl_begin(&dw.callbacks);
+    bool is_reported =
+        own &&
+        dw.dwfl_report_elf(own, "program", info.dli_fname, -1, (uintptr_t)info.dli_fbase, false) &&
+        dw.dwfl_report_end(own, NULL, NULL) == 0;
+    describe_in(is_reported ? own : dwfl, address, out, out_bytes);
+    if (own)
+        dw.dwfl_end(own);
 }
 #endif
 

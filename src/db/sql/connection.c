@@ -7,6 +7,7 @@
 #include "core/owner.h"
 #include "core/backend.h"
 #include "core/process/plugin.h"
+#include "core/stand_in.h"
 #include "core/why.h"
 #include "db/sql/driver.h"
 #include "db/url.h"
@@ -58,10 +59,11 @@ db_check_target(const char *url, const struct db_driver **out_driver,
     for (size_t i = 0; i < BASE_COUNT_OF(schemes); i++) {
         if (strncmp(url, schemes[i].prefix, strlen(schemes[i].prefix)) != 0)
             continue;
-        if (skein_shard_current() && skein_shard_backend()->ops->virtual_time)
+        bool is_simulated = skein_shard_current() && skein_shard_backend()->ops->virtual_time;
+        if (is_simulated && !(stand_in && strcmp(schemes[i].feature, "sqlite") == 0))
             return db_error_set(out_error, -EOPNOTSUPP,
-                                "a database client does its own I/O, which "
-                                "would escape the simulation; test this code in the real runtime");
+                                "this database's client does its own I/O, which would escape the "
+                                "simulation; use a URL such as sqlite:test.db there");
         if (schemes[i].driver) {
             char why[256];
             *out_driver = plugin_load(schemes[i].driver, why, sizeof(why));

@@ -11,8 +11,10 @@
 
 #include "core/backoff.h"
 #include "core/io/work.h"
+#include "core/stand_in.h"
 #include "db/number.h"
 #include "db/sql/driver.h"
+#include "db/sqlite/simulated.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
@@ -390,10 +392,11 @@ static int64_t
 open_file(void *arg)
 {
     struct sqlite *lite = arg;
-    return sqlite3_open_v2(lite->sql, &lite->conn,
-                           SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_URI |
-                               SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE,
-                           NULL);
+    int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX |
+                SQLITE_OPEN_EXRESCODE;
+    if (stand_in)
+        return sqlite_simulated_open(lite->sql, &lite->conn, flags);
+    return sqlite3_open_v2(lite->sql, &lite->conn, flags, NULL);
 }
 
 /* SQLite ends a URI at a #, and Skein 0.2.0 let it. A database that got its name that way must not
@@ -472,6 +475,8 @@ close_file(void *arg)
     if (lite->base.running && lite->statement->stmt)
         abandon(lite);
     db_forget_statements(&lite->base);
+    if (stand_in)
+        stand_in->ops->forget_crash(lite->conn);
     return sqlite3_close(lite->conn);
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/stand_in.h"
 #include "http/server/main.h"
 
 #define OUTSIDE                                                                                    \
@@ -23,11 +24,19 @@ struct part {
     bool needs_stop;
 };
 
-static __thread struct part *this_part;
+/* The simulator runs the shards of all machines on one thread. */
+static void **
+part_slot(void)
+{
+    static __thread void *of_thread;
+    return stand_in_has_main() && skein_shard_current() ? &stand_in->http_parts[skein_shard_index()]
+                                                        : &of_thread;
+}
 
 void *
 skein_http_main_state(void)
 {
+    const struct part *this_part = *part_slot();
     USAGE_REQUIRE(this_part, OUTSIDE);
     USAGE_REQUIRE(this_part->state, "there is no state; set the option `state_bytes`");
     return this_part->state;
@@ -36,6 +45,7 @@ skein_http_main_state(void)
 struct skein_health *
 skein_http_main_health(void)
 {
+    const struct part *this_part = *part_slot();
     USAGE_REQUIRE(this_part, OUTSIDE);
     return this_part->health;
 }
@@ -43,6 +53,7 @@ skein_http_main_health(void)
 struct skein_health *
 http_hooks_health(void)
 {
+    const struct part *this_part = *part_slot();
     return this_part ? this_part->health : NULL;
 }
 
@@ -55,7 +66,7 @@ open_part(void *local, struct skein_scope *scope, void *launch)
     part->health = skein_health_open();
     if (part->launch.options->state_bytes > 0)
         part->state = mem_zalloc(part->launch.options->state_bytes);
-    this_part = part;
+    *part_slot() = part;
     return 0;
 }
 
@@ -75,7 +86,7 @@ close_part(void *local)
     const struct skein_http_main_options *options = part->launch.options;
     if (part->needs_stop && options->stop)
         options->stop(part->state, options->arg);
-    this_part = NULL;
+    *part_slot() = NULL;
     skein_health_close(part->health);
     mem_free(part->state);
 }

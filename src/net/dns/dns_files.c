@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "core/stand_in.h"
 #include "net/dns/dns_internal.h"
 #include "skein/file.h"
 
@@ -98,6 +99,8 @@ read_files(const struct skein_dns *dns, const struct dns_stamp stamps[2], struct
     mem_free(text);
     if (rc < 0)
         return rc;
+    if (dns->options.hosts_path && stand_in && stand_in->hosts)
+        dns_config_hosts(config, stand_in->hosts, strlen(stand_in->hosts));
     rc = read_one(dns->options.resolv_conf_path, &stamps[1], &text, &count);
     if (text)
         read_resolv_conf(dns, config, text, count);

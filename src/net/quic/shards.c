@@ -2,6 +2,7 @@
 /* Several shards on one port. The kernel picks a socket by the sender's address, so after a
  * migration, and for dialed connections, packets may arrive at another shard than their owner. */
 #include "base/usage.h"
+#include "core/stand_in.h"
 #include "net/quic/internal.h"
 #include "skein/call.h"
 
@@ -61,6 +62,16 @@ find(uint64_t shards_id)
     return at;
 }
 
+/* A simulated machine that crashes takes the member's memory along, but not this thread. */
+static void
+drop_member(void *member)
+{
+    struct member **at = &members;
+    while (*at != member)
+        at = &(*at)->next;
+    *at = (*at)->next;
+}
+
 int
 quic_shards_join(struct skein_quic *quic)
 {
@@ -74,6 +85,8 @@ quic_shards_join(struct skein_quic *quic)
     struct member *member = mem_alloc(sizeof(*member));
     *member = (struct member){shards->id, quic->shard, quic, members};
     members = member;
+    if (stand_in)
+        stand_in->ops->on_crash(drop_member, member);
     return 0;
 }
 
@@ -84,6 +97,8 @@ quic_shards_leave(struct skein_quic *quic)
     if (!member || member->quic != quic)
         return;
     *at = member->next;
+    if (stand_in)
+        stand_in->ops->forget_crash(member);
     mem_free(member);
 }
 

@@ -179,7 +179,9 @@ fleet_run_node(struct fleet *fleet, uint32_t number, const struct skein_node_opt
     snprintf(out_why, 512, "%s", rc == -SKEIN_EINVALID || rc == -ENOTSUP ? why : "");
     if (rc == 0)
         rc = serve(&agent, why);
-    if (rc < 0 && fleet->is_calm && ++agent.self->failure_count >= FAILURE_COUNT_MAX)
+    /* A node is cancelled when the test stops it. */
+    if (rc < 0 && rc != -SKEIN_ECANCELED && fleet->is_calm &&
+        ++agent.self->failure_count >= FAILURE_COUNT_MAX)
         snprintf(out_why, 512, "node %u cannot run the %s version: %.400s", number,
                  agent.self->runs_old ? "old" : "new", why);
     mem_free(argv);

@@ -6,8 +6,19 @@
  */
 #include <unistd.h>
 
+#include "core/stand_in.h"
 #include "skein/error.h"
 #include "table/lmdb/lmdb_int.h"
+
+/* LMDB's file is a real one in the simulator too, which is no fault of the simulated program. */
+static int
+resize(int file, uint64_t bytes)
+{
+    struct stand_in *left = stand_in_leave();
+    int rc = ftruncate(file, (off_t)bytes);
+    stand_in_return(left);
+    return rc;
+}
 
 /* LMDB's own tree of free pages: the number of a transaction to what it has set free. */
 #define FREE_TREE 0u
@@ -73,11 +84,11 @@ lmdb_length_check(MDB_env *env, uint64_t file_bytes)
     if (first >= page_count)
         return 0;
     /* Not a byte behind the end of a file can be read in a mapping: zeros can. */
-    if (ftruncate(file, (off_t)(page_count * stat_now.ms_psize)) < 0)
+    if (resize(file, page_count * stat_now.ms_psize) < 0)
         return -SKEIN_ECORRUPT;
     rc = count_free(env, first, &free_count);
     if (rc == 0 && free_count == page_count - first)
         return 0;
     /* As it was found, so that the next one is told, too. */
-    return ftruncate(file, (off_t)file_bytes) < 0 || rc == 0 ? -SKEIN_ECORRUPT : rc;
+    return resize(file, file_bytes) < 0 || rc == 0 ? -SKEIN_ECORRUPT : rc;
 }

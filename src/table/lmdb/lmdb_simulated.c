@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "core/backend.h"
+#include "core/stand_in.h"
 #include "table/lmdb/lmdb_int.h"
 
 /* All the nodes' tables share this process's address space. */
@@ -51,7 +52,9 @@ lmdb_open_simulated(struct lmdb_table *table, unsigned flags)
     int file = table->simulator->ops->file_acquire(table->simulator, path, abandon, table);
     if (file < 0)
         return -file;
+    struct stand_in *left = stand_in_leave();
     int rc = open_on(table->env, file, flags);
+    stand_in_return(left);
     /* As a node's failure, this would look like a bug of the simulated program. */
     if (rc != 0) {
         fprintf(stderr, "cannot open LMDB in $TMPDIR or /tmp: %s\n", mdb_strerror(rc));

@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The C library's clocks and sleeps. */
+#include <errno.h>
+#include <poll.h>
+#include <sys/select.h>
+#include <sys/time.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "sim/program/process.h"
+
+/* A loop that waits for the clock must end, so this many readings of one instant take a while. */
+#define SPIN_COUNT 10000
+#define SPIN_NS MS_NS
+
+#define READING(name) \
+    sim_call_simulate(SIM_CALL(name, "reads the real clock", "use skein_now_ns or skein_wall_ns"))
+#define SLEEPING(name) sim_call_simulate(SIM_CALL(name, "sleeps in real time", "use skein_sleep"))
+
+static uint64_t
+read_clock(struct sim_process *process, clockid_t clock)
+{
+    struct sim_host *host = process->host;
+    if (process->life.read_ns != sim_host_now_ns(host)) {
+        process->life.read_ns = sim_host_now_ns(host);
+        process->life.read_count = 0;
+    } else if (++process->life.read_count == SPIN_COUNT) {
+        sim_host_block(host, SPIN_NS);
+    }
+    switch (clock) {
+    case CLOCK_REALTIME:
+    case CLOCK_REALTIME_COARSE:
+    case CLOCK_REALTIME_ALARM:
+    case CLOCK_TAI:
+        return sim_host_wall_ns(host);
+    case CLOCK_PROCESS_CPUTIME_ID:
+    case CLOCK_THREAD_CPUTIME_ID:
+        return sim_host_now_ns(host) - process->life.started_ns;
+    default:
+        return sim_host_mono_ns(host);
+    }
+}
+
+static struct timespec
+to_timespec(uint64_t ns)
+{
+    return (struct timespec){(time_t)(ns / SECOND_NS), (long)(ns % SECOND_NS)};
+}
+
+HOOK(int, clock_gettime, clockid_t clock, struct timespec *out)
+{
+    struct sim_process *process = READING("clock_gettime");
+    if (!process)
+        return real_clock_gettime(clock, out);
+    *out = to_timespec(read_clock(process, clock));
+    return 0;
+}
+
+HOOK(int, timespec_get, struct timespec *out, int base)
+{
+    struct sim_process *process = READING("timespec_get");
+    if (!process || base != TIME_UTC)
+        return real_timespec_get(out, base);
+    *out = to_timespec(read_clock(process, CLOCK_REALTIME));
+    return base;
+}
+
+HOOK(int, gettimeofday, struct timeval *out, struct timezone *zone)
+{
+    struct sim_process *process = READING("gettimeofday");
+    if (!process)
+        return real_gettimeofday(out, zone);
+    struct timespec now = to_timespec(read_clock(process, CLOCK_REALTIME));
+    if (out)
+        *out = (struct timeval){now.tv_sec, now.tv_nsec / 1000};
+    if (zone)
+        *zone = (struct timezone){0};
+    return 0;
+}
+
+HOOK(time_t, time, time_t *out)
+{
+    struct sim_process *process = READING("time");
+    if (!process)
+        return real_time(out);
+    time_t now = (time_t)(read_clock(process, CLOCK_REALTIME) / SECOND_NS);
+    if (out)
+        *out = now;
+    return now;
+}
+
+HOOK(clock_t, clock, void)
+{
+    struct sim_process *process = READING("clock");
+    if (!process)
+        return real_clock();
+    return (clock_t)(read_clock(process, CLOCK_PROCESS_CPUTIME_ID) / (SECOND_NS / CLOCKS_PER_SEC));
+}
+
+/* **Returns** 0 or an error number, as clock_nanosleep does. */
+static int
+sleep_on(struct sim_process *process, clockid_t clock, int flags, const struct timespec *time,
+         struct timespec *out_left)
+{
+    if (time->tv_sec < 0 || time->tv_nsec < 0 || time->tv_nsec >= (long)SECOND_NS)
+        return EINVAL;
+    uint64_t seconds = amount_min((uint64_t)time->tv_sec, UINT32_MAX);
+    uint64_t ns = seconds * SECOND_NS + (uint64_t)time->tv_nsec;
+    if (flags & TIMER_ABSTIME)
+        ns = amount_less(ns, read_clock(process, clock));
+    uint64_t left_ns = sim_process_sleep(process, ns);
+    if (left_ns > 0 && out_left && !(flags & TIMER_ABSTIME))
+        *out_left = to_timespec(left_ns);
+    return left_ns > 0 ? EINTR : 0;
+}
+
+static int
+to_result(int error)
+{
+    if (error == 0)
+        return 0;
+    errno = error;
+    return -1;
+}
+
+static int
+sleep_for(struct sim_process *process, uint64_t ns)
+{
+    return to_result(sim_process_sleep(process, ns) > 0 ? EINTR : 0);
+}
+
+HOOK(int, clock_nanosleep, clockid_t clock, int flags, const struct timespec *time,
+     struct timespec *out_left)
+{
+    struct sim_process *process = SLEEPING("clock_nanosleep");
+    if (!process)
+        return real_clock_nanosleep(clock, flags, time, out_left);
+    return sleep_on(process, clock, flags, time, out_left);
+}
+
+HOOK(int, nanosleep, const struct timespec *time, struct timespec *out_left)
+{
+    struct sim_process *process = SLEEPING("nanosleep");
+    if (!process)
+        return real_nanosleep(time, out_left);
+    return to_result(sleep_on(process, CLOCK_MONOTONIC, 0, time, out_left));
+}
+
+HOOK(int, thrd_sleep, const struct timespec *time, struct timespec *out_left)
+{
+    struct sim_process *process = SLEEPING("thrd_sleep");
+    if (!process)
+        return real_thrd_sleep(time, out_left);
+    int error = sleep_on(process, CLOCK_MONOTONIC, 0, time, out_left);
+    return error == EINVAL ? -2 : to_result(error);
+}
+
+HOOK(int, usleep, useconds_t us)
+{
+    struct sim_process *process = SLEEPING("usleep");
+    return process ? sleep_for(process, (uint64_t)us * 1000) : real_usleep(us);
+}
+
+HOOK(unsigned, sleep, unsigned seconds)
+{
+    struct sim_process *process = SLEEPING("sleep");
+    if (!process)
+        return real_sleep(seconds);
+    return (unsigned)(sim_process_sleep(process, seconds * SECOND_NS) / SECOND_NS);
+}
+
+HOOK(int, pause, void)
+{
+    struct sim_process *process = SLEEPING("pause");
+    return process ? sleep_for(process, SKEIN_SIM_TIME_NS_MAX) : real_pause();
+}
+
+#define WAITING(name)                                                                     \
+    sim_call_escape(SIM_CALL(name, "waits for real descriptors", "use skein_socket_recv", \
+                             SKEIN_SIM_ALLOW_SOCKETS))
+
+/* Without descriptors, poll and select are common ways to sleep. */
+HOOK(int, poll, struct pollfd *fds, nfds_t count, int ms)
+{
+    struct sim_process *process = count == 0 ? SLEEPING("poll") : NULL;
+    if (process)
+        return sleep_for(process, ms < 0 ? SKEIN_SIM_TIME_NS_MAX : (uint64_t)ms * MS_NS);
+    if (count > 0 && ms != 0)
+        WAITING("poll");
+    return real_poll(fds, count, ms);
+}
+
+HOOK(int, select, int count, fd_set *reads, fd_set *writes, fd_set *errors, struct timeval *time)
+{
+    bool is_sleep = count == 0 || (!reads && !writes && !errors);
+    struct sim_process *process = is_sleep ? SLEEPING("select") : NULL;
+    if (process && !time)
+        return sleep_for(process, SKEIN_SIM_TIME_NS_MAX);
+    if (process)
+        return sleep_for(process,
+                         (uint64_t)time->tv_sec * SECOND_NS + (uint64_t)time->tv_usec * 1000);
+    if (!is_sleep)
+        WAITING("select");
+    return real_select(count, reads, writes, errors, time);
+}
+
+const struct sim_hook sim_clock_hooks[] = {
+    HOOK_ROW(clock_gettime, USERS), HOOK_ROW(timespec_get, USERS),
+    HOOK_ROW(gettimeofday, USERS),  HOOK_ROW(time, USERS),
+    HOOK_ROW(clock, USERS),         HOOK_ROW(clock_nanosleep, USERS),
+    HOOK_ROW(nanosleep, USERS),     HOOK_ROW(thrd_sleep, USERS),
+    HOOK_ROW(usleep, USERS),        HOOK_ROW(sleep, USERS),
+    HOOK_ROW(pause, USERS),         HOOK_ROW(poll, USERS),
+    HOOK_ROW(select, USERS),        {NULL}};

@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The calls that reach the real world. Reading a file and printing are not among them. */
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "sim/program/process.h"
+
+#define FILES(instead) "changes a real file", "use " instead, SKEIN_SIM_ALLOW_FILES
+#define SOCKETS(instead) "uses the real network", "use " instead, SKEIN_SIM_ALLOW_SOCKETS
+#define THREADS "starts a real thread", "use skein_spawn or skein_work", SKEIN_SIM_ALLOW_THREADS
+#define TIMERS "sets a real timer", "use skein/timer.h", SKEIN_SIM_ALLOW_THREADS
+#define PROGRAMS "starts a real process", "give it a machine", SKEIN_SIM_ALLOW_PROGRAMS
+#define BLOCKING(instead) "waits for a real signal", "use " instead, 0
+
+/* Each takes at most six integers or pointers, which the calling conventions pass alike. */
+typedef intptr_t word;
+#define WORDS word a, word b, word c, word d, word e, word f
+
+static bool
+is_printing(word path)
+{
+    static const char *const paths[] = {"/dev/null", "/dev/stdout", "/dev/stderr", "/dev/tty"};
+    for (size_t i = 0; path && i < BASE_COUNT_OF(paths); i++)
+        if (strcmp((const char *)path, paths[i]) == 0)
+            return true;
+    return false;
+}
+
+static bool
+opens_to_write(word path, word flags)
+{
+    return ((int)flags & (O_WRONLY | O_RDWR | O_CREAT | O_TRUNC)) && !is_printing(path);
+}
+
+static bool
+streams_to_file(word path, word mode)
+{
+    return strcspn((const char *)mode, "wa+") < strcspn((const char *)mode, ",") &&
+           !is_printing(path);
+}
+
+/* A handle of Skein's is no descriptor here, so this also catches write and fsync on those. */
+static bool
+is_file(word fd)
+{
+    return (int)fd > STDERR_FILENO;
+}
+
+/* A write to a socket or pipe that was allowed needs no second permission. */
+#define DESCRIPTORS(instead) \
+    "writes to a real descriptor", "use " instead, SKEIN_SIM_ALLOW_FILES | SKEIN_SIM_ALLOW_SOCKETS
+
+/* clang-format off */
+#define ESCAPES(X) \
+    X(creat, !is_printing(a), FILES("skein_file_open")) \
+    X(creat64, !is_printing(a), FILES("skein_file_open")) \
+    X(freopen, streams_to_file(a, b), FILES("skein_file_open")) \
+    X(freopen64, streams_to_file(a, b), FILES("skein_file_open")) \
+    X(tmpfile, true, FILES("skein_file_open")) \
+    X(tmpfile64, true, FILES("skein_file_open")) \
+    X(mkstemp, true, FILES("skein_file_store")) \
+    X(mkstemp64, true, FILES("skein_file_store")) \
+    X(mkstemps, true, FILES("skein_file_store")) \
+    X(mkostemp, true, FILES("skein_file_store")) \
+    X(mkostemp64, true, FILES("skein_file_store")) \
+    X(mkdtemp, true, FILES("skein_file_mkdir")) \
+    X(shm_open, true, FILES("skein_file_open")) \
+    X(mkdir, true, FILES("skein_file_mkdir")) \
+    X(mkdirat, true, FILES("skein_file_mkdir")) \
+    X(mkfifo, true, FILES("a socket")) \
+    X(rmdir, true, FILES("skein_file_unlink")) \
+    X(remove, true, FILES("skein_file_unlink")) \
+    X(unlink, true, FILES("skein_file_unlink")) \
+    X(unlinkat, true, FILES("skein_file_unlink")) \
+    X(rename, true, FILES("skein_file_rename")) \
+    X(renameat, true, FILES("skein_file_rename")) \
+    X(renameat2, true, FILES("skein_file_rename")) \
+    X(link, true, FILES("skein_file_rename")) \
+    X(linkat, true, FILES("skein_file_rename")) \
+    X(symlink, true, FILES("skein_file_store")) \
+    X(symlinkat, true, FILES("skein_file_store")) \
+    X(chmod, true, FILES("the mode of skein_file_open")) \
+    X(fchmodat, true, FILES("the mode of skein_file_open")) \
+    X(truncate, true, FILES("skein_file_truncate")) \
+    X(truncate64, true, FILES("skein_file_truncate")) \
+    X(chdir, true, "changes the folder of all machines", "use whole paths", SKEIN_SIM_ALLOW_FILES) \
+    X(write, is_file(a), DESCRIPTORS("skein_file_pwrite or skein_socket_send")) \
+    X(writev, is_file(a), DESCRIPTORS("skein_file_pwritev")) \
+    X(pwrite, is_file(a), FILES("skein_file_pwrite")) \
+    X(pwrite64, is_file(a), FILES("skein_file_pwrite")) \
+    X(pwritev, is_file(a), FILES("skein_file_pwritev")) \
+    X(pwritev64, is_file(a), FILES("skein_file_pwritev")) \
+    X(ftruncate, is_file(a), FILES("skein_file_truncate")) \
+    X(ftruncate64, is_file(a), FILES("skein_file_truncate")) \
+    X(fsync, is_file(a), FILES("skein_file_sync")) \
+    X(fdatasync, is_file(a), FILES("skein_file_sync")) \
+    X(sync, true, FILES("skein_file_sync")) \
+    X(socket, true, SOCKETS("skein_socket_connect or skein_socket_listen")) \
+    X(socketpair, true, SOCKETS("skein/channel.h")) \
+    X(connect, true, SOCKETS("skein_socket_connect")) \
+    X(accept, true, SOCKETS("skein_socket_accept")) \
+    X(accept4, true, SOCKETS("skein_socket_accept")) \
+    X(send, true, SOCKETS("skein_socket_send")) \
+    X(sendto, true, SOCKETS("skein_socket_send")) \
+    X(sendmsg, true, SOCKETS("skein_socket_send")) \
+    X(recv, true, SOCKETS("skein_socket_recv")) \
+    X(recvfrom, true, SOCKETS("skein_socket_recv")) \
+    X(recvmsg, true, SOCKETS("skein_socket_recv")) \
+    X(setsockopt, true, SOCKETS("the options of skein/net.h")) \
+    X(epoll_wait, true, SOCKETS("skein_socket_recv")) \
+    X(getaddrinfo, !c || !(((struct addrinfo *)c)->ai_flags & AI_NUMERICHOST), \
+      SOCKETS("skein_dns_lookup")) \
+    X(gethostbyname, true, SOCKETS("skein_dns_lookup")) \
+    X(gethostbyname_r, true, SOCKETS("skein_dns_lookup")) \
+    X(thrd_create, true, THREADS) \
+    X(timer_create, true, TIMERS) \
+    X(timerfd_create, true, TIMERS) \
+    X(setitimer, true, TIMERS) \
+    X(alarm, (unsigned)a > 0, TIMERS) \
+    X(sigwait, true, BLOCKING("skein_signals_next")) \
+    X(sigwaitinfo, true, BLOCKING("skein_signals_next")) \
+    X(sigsuspend, true, BLOCKING("skein_signals_next")) \
+    X(fork, true, PROGRAMS) \
+    X(daemon, true, PROGRAMS) \
+    X(system, true, PROGRAMS) \
+    X(popen, true, PROGRAMS) \
+    X(posix_spawn, true, PROGRAMS) \
+    X(posix_spawnp, true, PROGRAMS) \
+    X(execv, true, PROGRAMS) \
+    X(execve, true, PROGRAMS) \
+    X(execvp, true, PROGRAMS)
+
+/* These are replaced only in a program, because the original depends on its caller, or is Skein's.
+ */
+#define PROGRAM_ESCAPES(X) \
+    X(execl, true, PROGRAMS) \
+    X(execlp, true, PROGRAMS) \
+    X(dlopen, a != 0, "loads code that all machines would share", "link it to the program", \
+      SKEIN_SIM_ALLOW_PROGRAMS) \
+    X(skein_backend_open, true, "opens a real backend", "use skein_runtime_run", 0) \
+    X(skein_child_open, true, "starts a real process", "give it a machine", 0) \
+    X(skein_msgt_open, true, "starts a real thread", "use skein_msg_open", 0)
+/* clang-format on */
+
+#define DEFINE(name, condition, ...)                       \
+    HOOK(word, name, WORDS)                                \
+    {                                                      \
+        if (stand_in && (condition))                       \
+            sim_call_escape(SIM_CALL(#name, __VA_ARGS__)); \
+        return real_##name(a, b, c, d, e, f);              \
+    }
+ESCAPES(DEFINE)
+PROGRAM_ESCAPES(DEFINE)
+DEFINE(pthread_create, true, THREADS)
+
+#define DRAWING(name) \
+    sim_call_simulate(SIM_CALL(name " of /dev/urandom", "draws real entropy", "use skein_entropy"))
+
+#define DEFINE_OPEN(name, shown, path, flags)                           \
+    HOOK(word, name, WORDS)                                             \
+    {                                                                   \
+        struct sim_process *process = NULL;                             \
+        if (stand_in && sim_entropy_is_device((const char *)(path)))    \
+            process = DRAWING(shown);                                   \
+        else if (stand_in && opens_to_write(path, flags))               \
+            sim_call_escape(SIM_CALL(shown, FILES("skein_file_open"))); \
+        word fd = real_##name(a, b, c, d, e, f);                        \
+        if (process)                                                    \
+            sim_entropy_adopt(process, (int)fd);                        \
+        return fd;                                                      \
+    }
+DEFINE_OPEN(open, "open", a, b)
+DEFINE_OPEN(open64, "open", a, b)
+DEFINE_OPEN(__open_2, "open", a, b)
+DEFINE_OPEN(__open64_2, "open", a, b)
+DEFINE_OPEN(openat, "openat", b, c)
+DEFINE_OPEN(openat64, "openat", b, c)
+
+#define DEFINE_FOPEN(name)                                                                    \
+    HOOK(void *, name, const char *path, const char *mode)                                    \
+    {                                                                                         \
+        struct sim_process *process = sim_entropy_is_device(path) ? DRAWING("fopen") : NULL;  \
+        if (process)                                                                          \
+            return sim_entropy_stream(                                                        \
+                process, (int)real_open((word)path, O_RDONLY | O_CLOEXEC, 0, 0, 0, 0));       \
+        if (stand_in && streams_to_file((word)path, (word)mode))                              \
+            sim_call_escape(SIM_CALL("fopen", FILES("skein_file_open or skein_file_store"))); \
+        return real_##name(path, mode);                                                       \
+    }
+DEFINE_FOPEN(fopen)
+DEFINE_FOPEN(fopen64)
+
+/* Rust and some C libraries make these system calls by number. */
+HOOK(word, syscall, word number, WORDS)
+{
+    struct sim_process *process = NULL;
+    if (number == SYS_getrandom)
+        process =
+            sim_call_simulate(SIM_CALL("getrandom", "draws real entropy", "use skein_entropy"));
+    if (process) {
+        prng_fill(&process->host->entropy, (void *)a, (size_t)b);
+        return b;
+    }
+    if (stand_in && number == SYS_openat && opens_to_write(b, c))
+        sim_call_escape(SIM_CALL("openat", FILES("skein_file_open")));
+    if (stand_in && (number == SYS_socket || number == SYS_io_uring_setup))
+        sim_call_escape(SIM_CALL("syscall", SOCKETS("skein/socket.h")));
+    if (stand_in && (number == SYS_clock_gettime || number == SYS_gettimeofday))
+        sim_call_escape(SIM_CALL("syscall", "reads the real clock", "use skein_now_ns"));
+    return real_syscall(number, a, b, c, d, e, f);
+}
+
+#define USERS_ROW(name, ...) HOOK_ROW(name, USERS),
+#define COPIES_ROW(name, ...) HOOK_ROW(name, COPIES),
+
+const struct sim_hook sim_escape_hooks[] = {
+    /* A function that returns twice cannot be wrapped, so an allowed vfork becomes a fork. */
+    {"vfork", (void *)hook_fork, (void **)&real_fork, SIM_HOOK_COPIES},
+    HOOK_ROW(pthread_create, SKEIN),
+    HOOK_ROW(open, USERS),
+    HOOK_ROW(open64, USERS),
+    HOOK_ROW(__open_2, USERS),
+    HOOK_ROW(__open64_2, USERS),
+    HOOK_ROW(openat, USERS),
+    HOOK_ROW(openat64, USERS),
+    HOOK_ROW(fopen, USERS),
+    HOOK_ROW(fopen64, USERS),
+    HOOK_ROW(syscall, USERS),
+    ESCAPES(USERS_ROW) PROGRAM_ESCAPES(COPIES_ROW){NULL}};

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_LINKAGE_H
+#define SIM_LINKAGE_H
+
+#include <link.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* The references of a loaded ELF object to symbols, and how the simulator treats each library. */
+
+struct sim_object {
+    uintptr_t base;
+    const ElfW(Phdr) * segments;
+    size_t segment_count;
+};
+
+enum sim_reference_kind {
+    SIM_REFERENCE_TABLE,      /* an entry of the global offset table */
+    SIM_REFERENCE_DATA,       /* a variable's initial value, which the program may have changed */
+    SIM_REFERENCE_TLS_MODULE, /* the module of a thread-local variable */
+    SIM_REFERENCE_TLS_OFFSET  /* and its offset there */
+};
+
+struct sim_reference {
+    enum sim_reference_kind kind;
+    const char *name;
+    uintptr_t value, addend;
+};
+
+/* sim_object_rebind - call @choose for each reference, and store the value that it returns. */
+void sim_object_rebind(const struct sim_object *object,
+                       uintptr_t (*choose)(void *arg, const struct sim_reference *reference),
+                       void *arg);
+
+/* sim_object_segment - the first of that type, or NULL. */
+const ElfW(Phdr) * sim_object_segment(const struct sim_object *object, uint32_t type);
+bool sim_object_contains(const struct sim_object *object, uintptr_t address);
+
+enum sim_library_kind {
+    SIM_LIBRARY_OTHER,   /* each machine has a copy, and its calls are watched */
+    SIM_LIBRARY_HELPER,  /* the same, but Skein calls the original, which is not watched */
+    SIM_LIBRARY_RUNTIME, /* shared, and watched: the C++ runtime */
+    SIM_LIBRARY_SKEIN,   /* shared, and only a few of its calls are watched */
+    SIM_LIBRARY_SYSTEM,  /* shared, and not watched */
+    SIM_LIBRARY_SANITIZER,
+    SIM_LIBRARY_COPY /* a machine's copy */
+};
+
+enum sim_library_kind sim_library_kind(const char *path);
+
+#endif

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Names the calls that leave a simulation, with their callers. */
+#include <dlfcn.h>
+#include <errno.h>
+#include <execinfo.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/mman.h>
+
+#include "core/stack/symbol.h"
+#include "sim/program/process.h"
+
+#define WARNED_COUNT_MAX 256
+
+/* The names for which a warning has been given. They are constants, so a forked child has them at
+ * the same addresses. */
+static _Atomic(const char *) own_warned[WARNED_COUNT_MAX];
+static _Atomic(const char *) *warned = own_warned;
+
+void
+sim_calls_share(void)
+{
+    if (warned != own_warned)
+        return;
+    void *shared =
+        mmap(NULL, sizeof(own_warned), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared != MAP_FAILED)
+        warned = memcpy(shared, (const void *)own_warned, sizeof(own_warned));
+}
+
+static bool
+has_warned(const char *name)
+{
+    for (size_t i = 0; i < WARNED_COUNT_MAX && warned[i]; i++)
+        if (warned[i] == name)
+            return true;
+    return false;
+}
+
+static bool
+is_first_warning(const char *name)
+{
+    for (size_t i = 0; i < WARNED_COUNT_MAX; i++) {
+        const char *found = warned[i];
+        if (!found && atomic_compare_exchange_strong(&warned[i], &found, name))
+            return true;
+        if (found == name)
+            return false;
+    }
+    return false;
+}
+
+/* The C and C++ runtimes have no frame pointers, so this takes the unwinder. */
+static void
+note_call(struct sim_process *process, const struct sim_call *call)
+{
+    void *frames[SIM_CALL_FRAME_COUNT + 6];
+    int saved_errno = errno, count = backtrace(frames, BASE_COUNT_OF(frames)), first = 0;
+    struct sim_call *noted = &process->calls[process->call_count++];
+    *noted = *call;
+    while (first < count && frames[first] != call->frames[0])
+        first++;
+    for (noted->frame_count = 1; ++first < count && noted->frame_count < SIM_CALL_FRAME_COUNT;)
+        noted->frames[noted->frame_count++] = frames[first];
+    errno = saved_errno;
+}
+
+/* nghttp2 reads the clock for Skein, in order to limit the rate of resets. */
+static bool
+is_for_skein(const struct sim_call *call)
+{
+    static __thread void *last_found;
+    Dl_info info;
+    if (call->frames[0] != last_found && dladdr(call->frames[0], &info) && info.dli_fname &&
+        strstr(info.dli_fname, "/libnghttp2."))
+        last_found = call->frames[0];
+    return call->frames[0] == last_found;
+}
+
+static void
+warn_once(struct sim_process *process, const struct sim_call *call)
+{
+    if (process->is_node && process->call_count < BASE_COUNT_OF(process->calls) &&
+        !has_warned(call->name) && !is_for_skein(call) && is_first_warning(call->name))
+        note_call(process, call);
+}
+
+struct sim_process *
+sim_call_simulate(const struct sim_call *call)
+{
+    struct sim_process *process = sim_process_current();
+    if (process && !process->simulates_libc) {
+        warn_once(process, call);
+        return NULL;
+    }
+    return process;
+}
+
+void
+sim_call_escape(const struct sim_call *call)
+{
+    struct sim_process *process = sim_process_current();
+    if (!process || (process->allowed & call->permission))
+        return;
+    if (!process->base.stand_in.has_main) {
+        warn_once(process, call);
+        return;
+    }
+    if (process->call_count == 0)
+        note_call(process, call);
+    sim_process_doom(process, SIM_END_CRASH, 0);
+    sim_process_halt(process);
+}
+
+/* A call through a library, such as std::ofstream, is blamed on the program's own function. */
+static void
+name_caller(const struct sim_process *process, const struct sim_call *call, char *out,
+            size_t out_bytes)
+{
+    for (int i = 0; i < call->frame_count; i++) {
+        void *address = (char *)call->frames[i] - 1;
+        Dl_info info;
+        bool is_own = process->image ? sim_image_is_program(process->image, address)
+                                     : dladdr(address, &info) && info.dli_fname &&
+                                           !strstr(info.dli_fname, ".so");
+        if (!is_own)
+            continue;
+        symbol_list(&address, 1, out, out_bytes);
+        /* These are C++'s templates and inline functions, in the namespace std. */
+        if (strncmp(out, "_ZNSt", 5) != 0 && strncmp(out, "_ZNKSt", 6) != 0 &&
+            strncmp(out, "_ZSt", 4) != 0)
+            return;
+    }
+    symbol_list(&(void *){(char *)call->frames[0] - 1}, 1, out, out_bytes);
+}
+
+static const char *
+permission_name(uint32_t permission)
+{
+    switch (permission) {
+    case SKEIN_SIM_ALLOW_FILES:
+        return ", or set SKEIN_SIM_ALLOW_FILES";
+    case SKEIN_SIM_ALLOW_SOCKETS:
+        return ", or set SKEIN_SIM_ALLOW_SOCKETS";
+    case SKEIN_SIM_ALLOW_THREADS:
+        return ", or set SKEIN_SIM_ALLOW_THREADS";
+    case SKEIN_SIM_ALLOW_PROGRAMS:
+        return ", or set SKEIN_SIM_ALLOW_PROGRAMS";
+    default:
+        return "";
+    }
+}
+
+void
+sim_calls_report(struct sim_process *process)
+{
+    for (size_t i = 0; i < process->call_count; i++) {
+        const struct sim_call *call = &process->calls[i];
+        char caller[100];
+        name_caller(process, call, caller, sizeof(caller));
+        if (process->base.stand_in.has_main)
+            skein_sim_fail(process->sim, "%s called %s in %s, which %s; %s%s", process->name,
+                           call->name, caller, call->effect, call->remedy,
+                           permission_name(call->permission));
+        else
+            fprintf(stderr, "skein: warning: node %u called %s in %s, which %s; %s\n",
+                    process->host->number, call->name, caller, call->effect, call->remedy);
+    }
+    process->call_count = 0;
+}

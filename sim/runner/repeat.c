@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/runner/repeat.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "core/backend.h"
+
+#define SHIFT_COUNT 320 /* blocks of so many sizes use up the free space within the heap */
+
+struct sim_recording *
+sim_repeat_open(void)
+{
+    void *recording = mmap(NULL, sizeof(struct sim_recording), PROT_READ | PROT_WRITE,
+                           MAP_SHARED | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (recording == MAP_FAILED)
+        return NULL;
+    madvise(recording, sizeof(struct sim_recording), MADV_DONTDUMP);
+    return recording;
+}
+
+void
+sim_repeat_close(struct sim_recording *recording)
+{
+    if (recording)
+        munmap(recording, sizeof(*recording));
+}
+
+/* A forked child has its parent's addresses, but a replay from the shell will have others. */
+static void
+shift_addresses(void)
+{
+    static void *volatile kept[SHIFT_COUNT];
+    for (size_t i = 0; i < SHIFT_COUNT; i++)
+        kept[i] = malloc(8 + 16 * i);
+    (void)kept[0];
+    (void)mmap(NULL, (size_t)37 << 16, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+}
+
+void
+sim_repeat_enter(struct sim_recording *recording)
+{
+    sim_recording = recording;
+    if (!recording->is_repeating)
+        return;
+    int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+    if (null > STDERR_FILENO) {
+        dup2(null, STDOUT_FILENO);
+        dup2(null, STDERR_FILENO);
+        close(null);
+    }
+    setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+    shift_addresses();
+}
+
+/* The trace gives an operation by its number. */
+static const char *
+explain_event(const char *line)
+{
+    static const char *const texts[] = {[BACKEND_OPEN] = " (a file is opened)",
+                                        [BACKEND_CLOSE] = " (a file or socket is closed)",
+                                        [BACKEND_READ] = " (a file is read)",
+                                        [BACKEND_WRITE] = " (a file is written)",
+                                        [BACKEND_SYNC] = " (a file is synced)",
+                                        [BACKEND_ACCEPT] = " (a connection is accepted)",
+                                        [BACKEND_CONNECT] = " (a connection is made)",
+                                        [BACKEND_RECV] = " (bytes are received)",
+                                        [BACKEND_SEND] = " (bytes are sent)",
+                                        [BACKEND_WORK] = " (skein_work ends)"};
+    const char *event = strstr(line, " op");
+    if (!event || strchr(line, '"'))
+        return "";
+    unsigned long kind = strtoul(event + 1 + strcspn(event + 1, " "), NULL, 10);
+    return kind < BASE_COUNT_OF(texts) && texts[kind] ? texts[kind] : "";
+}
+
+void
+sim_repeat_compare(const struct sim_recording *recording, struct sim_job *first,
+                   const struct sim_job *again)
+{
+    const char *line = recording->difference;
+    const char *outcome = again->status == 0 ? "passed" : "failed";
+    if (line[0])
+        snprintf(first->difference, sizeof(first->difference),
+                 "the program is not deterministic: a repetition of the seed %s, and its event "
+                 "%" PRIu64 " is the first that differs: %.*s%s",
+                 outcome, recording->repeated_count + 1, (int)strcspn(line, "\n"), line,
+                 explain_event(line));
+    else if (recording->repeated_count != recording->count || again->status != first->status)
+        snprintf(first->difference, sizeof(first->difference),
+                 "the program is not deterministic: a repetition of the seed %s after %" PRIu64
+                 " of the same %" PRIu64 " events",
+                 outcome, recording->repeated_count, recording->count);
+}

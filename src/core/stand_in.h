@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CORE_STAND_IN_H
+#define CORE_STAND_IN_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/*
+ * What stands in for the operating system's process on a machine of skein/sim.h. A backend belongs
+ * to a shard, but this also exists before the shards start, and within skein_work.
+ */
+
+struct backend_op;
+struct skein_signal;
+
+#define STAND_IN_SHARDS_MAX 4
+#define STAND_IN_SIGNAL(number) (UINT64_C(1) << ((number)-1))
+
+struct stand_in_ops {
+    /* These three are only for a machine that runs a program's main. A count of 0 is the default,
+     * and @signals are bits of STAND_IN_SIGNAL. */
+    int (*run_shards)(unsigned shard_count, int (*main_fn)(void *arg), void *arg);
+    void (*block_signals)(uint64_t signals, bool are_blocked);
+    int (*next_signal)(uint64_t signals, struct skein_signal *out_signal, uint64_t deadline_ns);
+
+    /* Performs a file operation without suspending, and returns its result. */
+    int64_t (*perform)(struct backend_op *op);
+    uint64_t (*wall_ns)(void);
+    void (*entropy)(void *data, size_t count);
+    /* @abandon(@user) is called if the machine crashes before forget_crash(@user). */
+    void (*on_crash)(void (*abandon)(void *user), void *user);
+    void (*forget_crash)(const void *user);
+};
+
+struct stand_in {
+    const struct stand_in_ops *ops;
+    bool has_main;     /* the machine runs a program's main, and not a node_main */
+    const char *hosts; /* the machines' names, in the format of /etc/hosts; may be NULL */
+    /* __cxa_get_globals, if the C++ runtime was loaded only with the program. */
+    void *(*get_exceptions)(void);
+    /* The shards of all machines share one thread, so this replaces a thread's variable. */
+    void *http_parts[STAND_IN_SHARDS_MAX];
+};
+
+/* NULL unless the code of such a machine is running. */
+extern __thread struct stand_in *stand_in;
+
+static inline bool
+stand_in_has_main(void)
+{
+    return stand_in && stand_in->has_main;
+}
+
+/* stand_in_leave - until stand_in_return, the C library is the real one, and no call is reported.
+ */
+static inline struct stand_in *
+stand_in_leave(void)
+{
+    struct stand_in *left = stand_in;
+    stand_in = NULL;
+    return left;
+}
+
+static inline void
+stand_in_return(struct stand_in *left)
+{
+    stand_in = left;
+}
+
+#endif

@@ -1,0 +1,563 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: whole programs run on simulated machines as they would on real ones, nothing leaves the
+ * simulation unnoticed, a test can direct the faults, and the runner notices what does not replay.
+ * It runs in the folder that has subject1.so and subject2.so, which are both built from subject.c.
+ */
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "base/units.h"
+#include "skein/core.h"
+#include "skein/http_client.h"
+#include "skein/sim.h"
+
+#define WEB "web: ./subject1.so"
+
+static struct skein_sim *sim;
+static struct skein_http_client *client;
+static void (*script)(void);
+static struct skein_sim_options options;
+static struct skein_sim_setup setup;
+static struct skein_sim_result result;
+static char text[300];
+
+#define CHECK(condition) \
+    ((condition) ? (void)0 : skein_sim_fail(sim, "line %d: %s [%s]", __LINE__, #condition, text))
+#define EXPECT(host, path, body, wanted) CHECK(strcmp(ask(host, path, body), wanted) == 0)
+
+static void
+wait_ms(uint64_t ms)
+{
+    (void)skein_sleep(skein_deadline_in(ms * MS_NS));
+}
+
+/* Returns the reply, or "down". */
+static const char *
+ask(const char *host, const char *path, const char *body)
+{
+    char url[100];
+    struct skein_http_request request = {"POST", url, NULL, 0, body, strlen(body)};
+    struct skein_http_exchange *x = NULL;
+    uint64_t deadline_ns = skein_deadline_in(5 * SECOND_NS);
+    const char *reply = "down";
+    snprintf(url, sizeof(url), "http://%s:8080/%s", host, path);
+    if (skein_http_fetch(client, &request, &x, deadline_ns) == 0 &&
+        skein_http_body(x, &reply, NULL, deadline_ns) < 0)
+        reply = "down";
+    snprintf(text, sizeof(text), "%s", reply);
+    skein_http_close(x);
+    return text;
+}
+
+static void
+restart(uint32_t node)
+{
+    skein_sim_restart(sim, node);
+    wait_ms(500);
+}
+
+static int
+workload(struct skein_sim *run, void *arg)
+{
+    char why[SKEIN_WHY_BYTES_MAX];
+    sim = run;
+    if (skein_http_client_open_why(&client, NULL, why) < 0)
+        return 1;
+    wait_ms(500);
+    script();
+    skein_http_client_close(client);
+    return 0;
+}
+
+static int
+prepare(void **state)
+{
+    options = (struct skein_sim_options)SKEIN_SIM_OPTIONS_INIT;
+    options.faults = 0;
+    options.workload_main = workload;
+    setup = (struct skein_sim_setup)SKEIN_SIM_SETUP_INIT;
+    setup.machines[0] = WEB;
+    return 0;
+}
+
+/* Returns the failure, or "". */
+static const char *
+run(void (*fn)(void))
+{
+    script = fn;
+    result = (struct skein_sim_result){0};
+    int rc = skein_sim_run_with(&options, &setup, &result);
+    assert_int_equal(rc < 0 || result.verdict != SKEIN_SIM_PASSED, result.why[0] != '\0');
+    return result.why;
+}
+
+static void
+assert_has(const char *whole, const char *part)
+{
+    if (!strstr(whole, part))
+        fail_msg("\"%s\" lacks \"%s\"", whole, part);
+}
+
+static void
+do_nothing(void)
+{
+}
+
+static void
+a_bad_setup_is_explained(void **state)
+{
+    const char *const rows[][3] = {
+        {NULL, NULL, "has no machine"},
+        {"web: ./missing.so", NULL, "cannot load ./missing.so: No such file"},
+        {"web: ./sim_program_test", NULL, "-shared -fPIC"},
+        {"web: /dev/null", NULL, "-shared -fPIC"},
+        {"web: ./subject1.so 'open", NULL, "quote"},
+        {"web: A=1", NULL, "names no program"},
+        {"web:", NULL, "node_main is missing"},
+        {WEB, "WEB: ./subject2.so", "the same name"},
+        {"a-name-that-has-thirty-two-bytes: ./subject1.so", NULL, "longer than 31"},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        setup.machines[0] = rows[i][0];
+        setup.machines[1] = rows[i][1];
+        assert_has(run(do_nothing), rows[i][2]);
+    }
+    prepare(state);
+    setup.files = "missing-folder";
+    assert_has(run(do_nothing), "cannot copy missing-folder");
+    setup.machines[2] = WEB;
+    assert_has(run(do_nothing), "gap");
+    setup.struct_bytes = 0;
+    assert_has(run(do_nothing), "SKEIN_SIM_SETUP_INIT");
+}
+
+static void
+count_across_restarts(void)
+{
+    char first[sizeof(text)];
+    strcpy(first, ask("web", "count", ""));
+    CHECK(strncmp(first, "41 1 1 ", 7) == 0);
+    CHECK(strncmp(ask("web", "count", ""), "42 2 1 ", 7) == 0);
+    EXPECT("node2", "count", "", first);
+    EXPECT("web", "shards", "", "8 2008");
+    EXPECT("web", "shards", "", "9 2009");
+    skein_sim_crash(sim, 1);
+    CHECK(!skein_sim_is_up(sim, 1));
+    wait_ms(60000);
+    EXPECT("web", "count", "", "down");
+    restart(1);
+    EXPECT("web", "count", "", first);
+    EXPECT("web", "shards", "", "8 2008");
+}
+
+static void
+each_start_and_machine_has_its_own_variables(void **state)
+{
+    setup.machines[1] = "./subject1.so";
+    options.shard_count = 3;
+    assert_string_equal(run(count_across_restarts), "");
+    uint64_t hash = result.trace_hash;
+    assert_string_equal(run(count_across_restarts), "");
+    assert_int_equal(result.trace_hash, hash);
+}
+
+static void
+upgrade(void)
+{
+    EXPECT("web", "identify", "", "web v1 [two words] dark red 0");
+    EXPECT("web", "relay", "worker", "worker v2 [] - 0");
+    EXPECT("worker", "relay", "localhost", "worker v2 [] worker 0");
+    EXPECT("web", "identify", "", "web v1 [two words] web 0");
+    CHECK(!getenv("COLOUR"));
+    skein_sim_signal(sim, 1, SIGHUP);
+    EXPECT("web", "identify", "", "web v1 [two words] web 1");
+    skein_sim_set_command(sim, 1, "./subject2.so new");
+    CHECK(skein_sim_stop(sim, 1, SKEIN_NEVER) == 0);
+    restart(1);
+    EXPECT("web", "identify", "", "web v2 [new] - 0");
+    EXPECT("web", "load", "stopped", "gracefully");
+    EXPECT("worker", "load", "stopped", "");
+    restart(2);
+    EXPECT("worker", "load", "stopped", "gracefully");
+    CHECK(strncmp(ask("worker", "load", "subject2.so"), "\177ELF", 4) == 0);
+}
+
+static void
+programs_have_arguments_names_files_and_signals(void **state)
+{
+    setup.machines[0] = "web: COLOUR='dark red' ./subject1.so two\\ words";
+    setup.machines[1] = "worker: ./subject2.so";
+    setup.files = "subject2.so";
+    assert_string_equal(run(upgrade), "");
+}
+
+static void
+stop_plain_program(void)
+{
+    CHECK(skein_sim_stop(sim, 1, SKEIN_NEVER) == 32);
+    skein_sim_restart(sim, 1);
+    wait_ms(100);
+    skein_sim_signal(sim, 1, SIGUSR1);
+    wait_ms(1);
+    CHECK(skein_sim_stop(sim, 1, SKEIN_NEVER) == 128 + SIGUSR1);
+}
+
+static void
+quit_and_come_back(void)
+{
+    EXPECT("web", "quit", "", "down");
+    wait_ms(6000);
+    EXPECT("web", "identify", "", "web v1 [] - 0");
+}
+
+static void
+a_program_ends_only_its_own_machine(void **state)
+{
+    assert_string_equal(run(quit_and_come_back), "");
+    assert_int_equal(result.exits, 1);
+    setup.machines[0] = WEB " -p";
+    options.shard_count = 2;
+    assert_string_equal(run(stop_plain_program), "");
+    setup.machines[0] = WEB " -f";
+    assert_has(run(quit_and_come_back), "web has exited with an error: the exit handler has run");
+}
+
+static void
+count_soon(void *arg)
+{
+    wait_ms(1000);
+    ask("web", "count", "");
+}
+
+static void
+watch_time(void)
+{
+    EXPECT("web", "clocks", "", "20454 20454 1"); /* 1 January 2026 */
+    skein_sim_shift_clock(sim, 1, (int64_t)(48 * 3600 * SECOND_NS));
+    EXPECT("web", "clocks", "", "20454 20456 1");
+    for (int is_helper = 0; is_helper < 2; is_helper++) {
+        time_t begun = time(NULL);
+        CHECK(skein_spawn(skein_shard_scope(), "other", count_soon, NULL, SKEIN_STACK_SMALL) == 0);
+        EXPECT("web", "sleeps", is_helper ? "helper" : "",
+               is_helper ? "3 s, 1 others" : "3 s, 0 others");
+        CHECK(time(NULL) - begun == 3);
+        wait_ms(10);
+    }
+    EXPECT("web", "sleeps", "spin", "0 s, 0 others");
+    ask("web", "entropy", "");
+}
+
+static void
+the_c_library_follows_the_machine_and_the_seed(void **state)
+{
+    char first[sizeof(text)];
+    assert_string_equal(run(watch_time), "");
+    strcpy(first, text);
+    assert_string_equal(run(watch_time), "");
+    assert_string_equal(text, first);
+    options.seed++;
+    assert_string_equal(run(watch_time), "");
+    assert_string_not_equal(text, first);
+    assert_true(time(NULL) / 86400 > 20456); /* the test's own clock is the real one */
+}
+
+static const char *call;
+
+static void
+try_call(void)
+{
+    EXPECT("web", "escape", call, "done");
+}
+
+static void
+an_escape_fails_unless_it_is_allowed(void **state)
+{
+    const struct {
+        const char *call, *remedy;
+        uint32_t allowed;
+    } rows[] = {{"fopen", "skein_file_open", SKEIN_SIM_ALLOW_FILES},
+                {"fsync", "skein_file_sync", SKEIN_SIM_ALLOW_FILES},
+                {"socket", "skein_socket_connect", SKEIN_SIM_ALLOW_SOCKETS},
+                {"pthread_create", "skein_spawn", SKEIN_SIM_ALLOW_THREADS}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        char wanted[64];
+        call = rows[i].call;
+        snprintf(wanted, sizeof(wanted), "web called %s in ", call);
+        setup.allowed = 15 & ~rows[i].allowed;
+        assert_has(run(try_call), wanted);
+        assert_has(result.why, rows[i].remedy);
+        assert_has(result.why, HAS_SYMBOLS ? " in escape" : " in ");
+        setup.allowed = rows[i].allowed;
+        assert_string_equal(run(try_call), "");
+    }
+    call = "read";
+    setup.allowed = 0;
+    assert_string_equal(run(try_call), "");
+}
+
+static uint64_t
+ms_to_relay(void)
+{
+    uint64_t begun_ns = skein_now_ns();
+    CHECK(strncmp(ask("web", "relay", "node2"), "node2", 5) == 0);
+    return (skein_now_ns() - begun_ns) / MS_NS;
+}
+
+static void
+direct_faults(void)
+{
+    for (uint32_t from = 1; from <= 2; from++) {
+        skein_sim_cut(sim, from, 3 - from);
+        wait_ms(40000); /* neither a random fault nor their end heals it */
+        EXPECT("web", "relay", "node2", "unreachable");
+        skein_sim_heal(sim, from, 3 - from);
+        CHECK(ms_to_relay() < 50);
+    }
+    skein_sim_slow(sim, 1, 2, 700 * MS_NS);
+    CHECK(ms_to_relay() / 100 == 7);
+    skein_sim_heal(sim, 1, 2);
+    skein_sim_pause(sim, 2, 1500 * MS_NS);
+    CHECK(ms_to_relay() / 100 == 15);
+    skein_sim_pause(sim, 2, SKEIN_NEVER);
+    EXPECT("web", "relay", "node2", "unreachable");
+    skein_sim_pause(sim, 2, 0);
+    CHECK(ms_to_relay() < 50);
+    skein_sim_fill_disk(sim, 1, true);
+    EXPECT("web", "store", "x", "ENOSPC");
+    skein_sim_fill_disk(sim, 1, false);
+    EXPECT("web", "store", "kept", "ok");
+    skein_sim_power_off(sim, 1);
+    restart(1);
+    ask("web", "count", ""); /* it finds the old connection dead */
+    EXPECT("web", "load", "stored", "kept");
+    skein_sim_cut(sim, SKEIN_SIM_WORKLOAD, 1);
+    EXPECT("web", "count", "", "down");
+}
+
+static void
+directed_faults_last_until_they_are_undone(void **state)
+{
+    setup.machines[1] = "./subject1.so";
+    options.faults = SKEIN_SIM_CLOCK | SKEIN_SIM_LOSS;
+    assert_string_equal(run(direct_faults), "");
+}
+
+static const char *
+insist(const char *statement)
+{
+    while (strcmp(ask("web", "sql", statement), "down") == 0 || strcmp(text, "failed") == 0)
+        wait_ms(20);
+    return text;
+}
+
+static const char *pragma;
+
+static void
+insert_rows(void)
+{
+    char statement[100];
+    long count = 0;
+    insist("CREATE TABLE IF NOT EXISTS t (id INTEGER PRIMARY KEY, data BLOB)");
+    CHECK(strncmp(insist("SELECT date()"), "202", 3) == 0 && strcmp(text, "2026-01-02") < 0);
+    while (!skein_sim_calm(sim)) {
+        if (pragma)
+            insist(pragma);
+        snprintf(statement, sizeof(statement),
+                 "INSERT OR IGNORE INTO t VALUES (%ld, randomblob(abs(random()) %% 9000))",
+                 ++count);
+        insist(statement);
+        wait_ms(20);
+    }
+    if (atol(insist("SELECT count(*) FROM t")) != count)
+        skein_sim_fail(sim, "a row was lost");
+    CHECK(strcmp(insist("PRAGMA integrity_check"), "ok") == 0);
+}
+
+static void
+sqlite_is_as_durable_as_it_is_told_to_be(void **state)
+{
+    if (!HAS_SQLITE)
+        skip();
+    const char *seeds = getenv("SEEDS");
+    setup.machines[0] = "web: DATABASE=sqlite:test.db ./subject1.so";
+    options.faults = SKEIN_SIM_FAULTS_USUAL;
+    options.faults_ns = 10 * SECOND_NS;
+    options.shard_count = 2;
+    assert_int_equal(skein_sim_set(&options, "power-loss=30", result.why), 0);
+    for (options.seed = 1; options.seed <= (seeds ? strtoull(seeds, NULL, 10) : 8); options.seed++)
+        if (run(insert_rows)[0])
+            fail_msg("seed %d: %s", (int)options.seed, result.why);
+    uint64_t hash = result.trace_hash;
+    options.seed--;
+    assert_string_equal(run(insert_rows), "");
+    assert_int_equal(result.trace_hash, hash);
+    pragma = "PRAGMA synchronous = OFF";
+    for (options.seed = 1; !run(insert_rows)[0]; options.seed++)
+        assert_true(options.seed < 20);
+    assert_has(result.why, "a row was lost");
+    pragma = NULL;
+}
+
+/* ---- node_main, and the runner ---- */
+
+static int
+careless_node(struct skein_sim *run, uint32_t node, void *arg)
+{
+    uint32_t delay_ns = 0;
+    if (arg && getrandom(&delay_ns, sizeof(delay_ns), 0) > 0 && time(NULL) / 86400 > 20456)
+        skein_sim_fail(run, "the real entropy is %u", delay_ns);
+    return skein_sleep(SKEIN_NEVER) == -SKEIN_ECANCELED ? 0 : 1;
+}
+
+static void
+stop_node(void)
+{
+    CHECK(skein_sim_stop(sim, 2, 0) == -SKEIN_ETIMEDOUT);
+    while (skein_sim_is_up(sim, 2))
+        usleep(1000);
+    CHECK(skein_sim_stop(sim, 2, SKEIN_NEVER) == 0);
+    restart(2);
+    CHECK(skein_sim_is_up(sim, 2));
+}
+
+static void
+a_node_main_runs_beside_a_program(void **state)
+{
+    setup.machines[1] = "plain:";
+    options.node_main = careless_node;
+    assert_string_equal(run(stop_node), "");
+}
+
+static char output[16384];
+
+/* Runs the command line in a child, and returns its status. */
+static int
+run_main(const struct skein_sim_setup *machines, const char *flag, const char *value)
+{
+    FILE *file = tmpfile();
+    int status;
+    fflush(NULL);
+    if (fork() == 0) {
+        struct skein_sim_program program = SKEIN_SIM_PROGRAM_INIT;
+        char *argv[] = {(char *)"test", (char *)flag, (char *)value, NULL};
+        program.options = options;
+        dup2(fileno(file), STDOUT_FILENO);
+        dup2(fileno(file), STDERR_FILENO);
+        exit(skein_sim_main_with(&program, machines, 3, argv));
+    }
+    assert_true(wait(&status) > 0 && WIFEXITED(status));
+    rewind(file);
+    output[fread(output, 1, sizeof(output) - 1, file)] = '\0';
+    fclose(file);
+    return WEXITSTATUS(status);
+}
+
+static void
+a_released_simulation_only_gets_warnings(void **state)
+{
+    options.node_main = careless_node;
+    options.arg = &options;
+    script = do_nothing;
+    assert_int_equal(run_main(NULL, "--seeds", "3"), 1);
+    assert_has(output, "the real entropy is");
+    assert_has(output, "warning: node 1 called time in ");
+    assert_has(output, "warning: node 1 called getrandom in ");
+    assert_null(strstr(strstr(output, "called getrandom") + 1, "called getrandom"));
+    assert_has(output, "warning: the program is not deterministic");
+    options.arg = NULL;
+    assert_int_equal(run_main(NULL, "--seeds", "10"), 0);
+    assert_null(strstr(output, "warning"));
+}
+
+static void
+ask_for_call(void)
+{
+    ask("web", call, "");
+}
+
+static void
+a_program_must_replay(void **state)
+{
+    script = ask_for_call;
+    call = "entropy";
+    assert_int_equal(run_main(&setup, "--seeds", "3"), 0);
+    call = "address";
+    assert_int_equal(run_main(&setup, "--seeds", "3"), 1);
+    assert_has(output, "seed 1: FAILED");
+    assert_has(output, "not deterministic");
+    assert_has(output, "is the first that differs: ");
+}
+
+static void
+a_hunt_knows_the_marks_of_programs(void **state)
+{
+    script = do_nothing;
+    assert_int_equal(run_main(&setup, "--hunt", "1"), 0);
+    assert_has(output, "subject.quits");
+}
+
+static void
+a_run_is_drawn(void **state)
+{
+    static char page[1 << 20];
+    char path[] = "/tmp/skein-page-XXXXXX";
+    int fd = mkstemp(path);
+    setup.machines[1] = "./subject1.so";
+    script = direct_faults;
+    int status = run_main(&setup, "--html", path);
+    unlink(path);
+    assert_int_equal(status, 0);
+    assert_true(read(fd, page, sizeof(page) - 1) > 0);
+    close(fd);
+    assert_has(page, "\"names\":[\"web\",\"node2\",\"workload\"]");
+    assert_has(page, "the link from web to node2 is cut");
+    assert_has(page, "\"messages\":[[");
+    assert_int_equal(run_main(&setup, "--html", "/nonexistent/page"), 64);
+}
+
+static void
+an_endless_loop_shows_its_backtrace(void **state)
+{
+    script = ask_for_call;
+    call = "spin";
+    assert_int_equal(run_main(&setup, "--seed", "1"), 1);
+    assert_has(output, "stopped in an endless loop");
+    assert_has(output, HAS_SYMBOLS ? "stopped in: spin" : "stopped in: ");
+}
+
+int
+main(int argc, char **argv)
+{
+#define TEST(name) cmocka_unit_test_setup(name, prepare)
+    const struct CMUnitTest quick[] = {
+        TEST(a_bad_setup_is_explained),
+        TEST(each_start_and_machine_has_its_own_variables),
+        TEST(programs_have_arguments_names_files_and_signals),
+        TEST(a_program_ends_only_its_own_machine),
+        TEST(the_c_library_follows_the_machine_and_the_seed),
+        TEST(an_escape_fails_unless_it_is_allowed),
+        TEST(directed_faults_last_until_they_are_undone),
+        TEST(sqlite_is_as_durable_as_it_is_told_to_be),
+        TEST(a_node_main_runs_beside_a_program),
+        TEST(a_released_simulation_only_gets_warnings),
+        TEST(a_program_must_replay),
+        TEST(a_hunt_knows_the_marks_of_programs),
+        TEST(a_run_is_drawn),
+    };
+    const struct CMUnitTest slow[] = {TEST(an_endless_loop_shows_its_backtrace)};
+    if (argc > 1)
+        return cmocka_run_group_tests(slow, NULL, NULL);
+    return cmocka_run_group_tests(quick, NULL, NULL);
+}

@@ -1,0 +1,325 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A program for tests/sim to simulate. GET /NAME runs the function NAME below, and replies with the
+ * text that it has written. It is built twice, with different values of VERSION. */
+#include <err.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/socket.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "skein/core.h"
+#include "skein/db.h"
+#include "skein/file.h"
+#include "skein/http_client.h"
+#include "skein/http_main.h"
+#include "skein/sim.h"
+
+#define TEXT_BYTES 256
+#define SAY(...) snprintf(out, TEXT_BYTES, __VA_ARGS__)
+
+struct shard {
+    struct skein_db_pool *db;
+    unsigned index;
+};
+
+static int initialized = 40, constructed, reloads;
+static char zeroed[1 << 20];
+static __thread int of_shard = 7;
+static time_t constructed_at;
+static const char *argument;
+static volatile sig_atomic_t is_stopped;
+
+/* The C library has a function of this name, which must not take the place of the program's. */
+int advance(void);
+int
+advance(void)
+{
+    return VERSION;
+}
+
+__attribute__((constructor)) static void
+construct(void)
+{
+    constructed++;
+    constructed_at = time(NULL);
+}
+
+static void
+count(const char *arg, char *out)
+{
+    SAY("%d %d %d %d", ++initialized, ++zeroed[sizeof(zeroed) - 1], constructed, rand());
+}
+
+static void
+identify(const char *arg, char *out)
+{
+    char host[32] = "";
+    const char *colour = getenv("COLOUR");
+    gethostname(host, sizeof(host));
+    SAY("%s v%d [%s] %s %d", host, advance(), argument, colour ? colour : "-", reloads);
+    setenv("COLOUR", host, 1);
+}
+
+static int64_t
+visit_shard(void *arg)
+{
+    return 1000 * ((struct shard *)skein_http_main_state())->index + ++of_shard;
+}
+
+static void
+shards(const char *arg, char *out)
+{
+    int64_t first = skein_call(0, visit_shard, NULL, SKEIN_NEVER);
+    int64_t last = skein_call(skein_shard_count() - 1, visit_shard, NULL, SKEIN_NEVER);
+    SAY("%" PRId64 " %" PRId64, first, last);
+}
+
+static void
+clocks(const char *arg, char *out)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    SAY("%lld %lld %d", (long long)constructed_at / 86400, (long long)time(NULL) / 86400,
+        (uint64_t)now.tv_sec == skein_now_ns() / 1000000000);
+}
+
+static int64_t
+nap(void *arg)
+{
+    return sleep(3);
+}
+
+static void
+sleeps(const char *arg, char *out)
+{
+    int before = initialized;
+    time_t begun = time(NULL);
+    if (strcmp(arg, "helper") == 0)
+        (void)!skein_work(nap, NULL);
+    else if (strcmp(arg, "spin") == 0)
+        for (clock_t until = clock() + CLOCKS_PER_SEC / 100; clock() < until;)
+            continue;
+    else
+        nap(NULL);
+    SAY("%d s, %d others", (int)(time(NULL) - begun), initialized - before);
+}
+
+static void
+entropy(const char *arg, char *out)
+{
+    uint64_t numbers[3] = {0};
+    int fd = open("/dev/urandom", O_RDONLY);
+    FILE *file = fopen("/dev/urandom", "r");
+    if (getrandom(&numbers[0], 8, 0) != 8 || read(fd, &numbers[1], 8) != 8 ||
+        fread(&numbers[2], 8, 1, file) != 1)
+        abort();
+    close(fd);
+    fclose(file);
+    SAY("%" PRIx64 " %" PRIx64 " %" PRIx64 " %d", numbers[0], numbers[1], numbers[2], getpid());
+}
+
+static void *
+idle(void *arg)
+{
+    return NULL;
+}
+
+static void
+escape(const char *arg, char *out)
+{
+    pthread_t thread;
+    if (strcmp(arg, "socket") == 0)
+        close(socket(AF_UNIX, SOCK_STREAM, 0));
+    else if (strcmp(arg, "pthread_create") == 0 && pthread_create(&thread, NULL, idle, NULL) == 0)
+        pthread_join(thread, NULL);
+    else if (strcmp(arg, "fsync") == 0)
+        fsync(skein_file_open("file", SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600));
+    else if (strcmp(arg, "fopen") == 0)
+        SAY("%p", (void *)fopen("/nonexistent/file", "a"));
+    else if (strcmp(arg, "read") == 0)
+        fclose(fopen("/proc/self/stat", "r"));
+    SAY("done");
+}
+
+static void
+quit(const char *arg, char *out)
+{
+    SKEIN_SOMETIMES("subject.quits");
+    errx(3, "giving up");
+}
+
+static void
+store(const char *arg, char *out)
+{
+    int rc = skein_file_store("stored", arg, strlen(arg), 0600);
+    SAY("%s", rc < 0 ? skein_error_name(rc) : "ok");
+}
+
+static void
+load(const char *arg, char *out)
+{
+    void *data;
+    size_t bytes;
+    if (skein_file_load(arg, 100000, &data, &bytes) < 0)
+        return;
+    SAY("%.*s", (int)bytes, (char *)data);
+    skein_free(data);
+}
+
+static void
+relay(const char *arg, char *out)
+{
+    struct skein_http_client *client = NULL;
+    struct skein_http_exchange *x = NULL;
+    char url[100], why[SKEIN_WHY_BYTES_MAX];
+    const char *body = "unreachable";
+    snprintf(url, sizeof(url), "http://%s:8080/identify", arg);
+    if (skein_http_client_open_why(&client, NULL, why) == 0 &&
+        skein_http_fetch(client, &(struct skein_http_request){"GET", url}, &x,
+                         skein_deadline_in(2000000000)) == 0)
+        (void)!skein_http_body(x, &body, NULL, SKEIN_NEVER);
+    SAY("%s", body);
+    skein_http_close(x);
+    skein_http_client_close(client);
+}
+
+static void
+say_row(void *out, size_t step, const struct skein_db_row *row)
+{
+    if (row->values[0].type == SKEIN_DB_INT)
+        SAY("%" PRId64, row->values[0].integer);
+    else
+        SAY("%s", row->values[0].type == SKEIN_DB_TEXT ? row->values[0].data : "null");
+}
+
+static void
+sql(const char *arg, char *out)
+{
+    struct shard *shard = skein_http_main_state();
+    SAY("ok");
+    if (skein_db_pool_query(shard->db, arg, NULL, 0, say_row, out, NULL, SKEIN_NEVER) < 0)
+        SAY("failed");
+}
+
+/* The simulator cannot see this source of entropy. */
+static void
+address(const char *arg, char *out)
+{
+    void *block = malloc(4000);
+    (void)skein_sleep(skein_deadline_in((uintptr_t)block / 16 % 3989 * 1000000));
+    free(block);
+}
+
+static void
+spin(const char *arg, char *out)
+{
+    while (!is_stopped)
+        continue;
+}
+
+static int
+handle(struct skein_http_exchange *x, void *unused)
+{
+#define ROW(name)       \
+    {                   \
+        "/" #name, name \
+    }
+    static const struct {
+        const char *path;
+        void (*fn)(const char *arg, char *out);
+    } rows[] = {ROW(count),   ROW(identify), ROW(shards),  ROW(clocks), ROW(sleeps),
+                ROW(entropy), ROW(escape),   ROW(quit),    ROW(store),  ROW(load),
+                ROW(relay),   ROW(sql),      ROW(address), ROW(spin)};
+    const char *arg;
+    char out[TEXT_BYTES] = "";
+    int rc = skein_http_body(x, &arg, NULL, SKEIN_NEVER);
+    for (size_t i = 0; rc == 0 && i < sizeof(rows) / sizeof(rows[0]); i++)
+        if (strcmp(skein_http_path(x), rows[i].path) == 0)
+            rows[i].fn(arg, out);
+    return rc < 0 ? rc : skein_http_reply_text(x, 200, out);
+}
+
+static int
+start(void *state, struct skein_scope *scope, void *arg, char why[SKEIN_WHY_BYTES_MAX])
+{
+    struct shard *shard = state;
+    const char *url = getenv("DATABASE");
+    shard->index = skein_shard_index();
+    return url ? skein_db_pool_open_why(&shard->db, url, NULL, why) : 0;
+}
+
+static void
+stop(void *state, void *arg)
+{
+    skein_db_pool_close(((struct shard *)state)->db);
+    if (skein_shard_index() == 0)
+        (void)!skein_file_store("stopped", "gracefully", 10, 0600);
+}
+
+static void
+reload(void *arg)
+{
+    reloads++;
+}
+
+static void
+note_stop(int number)
+{
+    is_stopped = 1;
+}
+
+static void
+say_goodbye(void)
+{
+    fprintf(stderr, "the exit handler has run\n");
+}
+
+static int
+count_shards(void *arg)
+{
+    return (int)skein_shard_count();
+}
+
+/* A plain program, which runs two runtimes and then waits for a signal. */
+static int
+run_plainly(void)
+{
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    char why[SKEIN_WHY_BYTES];
+    int first = 0, second = 0;
+    options.shard_count = 3;
+    if (skein_shard_current() || skein_runtime_run(&options, count_shards, NULL, &first, why) < 0 ||
+        skein_runtime_run(NULL, count_shards, NULL, &second, why) < 0)
+        return 1;
+    signal(SIGTERM, note_stop);
+    while (!is_stopped)
+        sleep(1000);
+    return 10 * first + second;
+}
+
+int
+main(int argc, char **argv)
+{
+    struct skein_http_main_options options = SKEIN_HTTP_MAIN_OPTIONS_INIT;
+    for (int flag; (flag = getopt(argc, argv, "pf")) != -1;) {
+        if (flag == 'p')
+            return run_plainly();
+        atexit(say_goodbye);
+        return 64;
+    }
+    argument = optind < argc ? argv[optind] : "";
+    options.server.listen = "127.0.0.1:8080";
+    options.server.handler = handle;
+    options.state_bytes = sizeof(struct shard);
+    options.start = start;
+    options.stop = stop;
+    options.reload = reload;
+    return skein_http_main_with(&options);
+}
