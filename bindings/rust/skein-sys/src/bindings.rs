@@ -6,7 +6,7 @@ pub const SKEIN_WHY_BYTES_MAX: u32 = 512;
 pub const SKEIN_SIM_WHY_BYTES: u32 = 256;
 pub const SKEIN_TABLE_KEY_BYTES_MAX: u32 = 65600;
 pub const SKEIN_VERSION_MAJOR: u32 = 0;
-pub const SKEIN_VERSION_MINOR: u32 = 7;
+pub const SKEIN_VERSION_MINOR: u32 = 8;
 #[repr(C)]
 #[derive(Debug, Copy, Clone)]
 pub struct skein_list {
@@ -374,6 +374,36 @@ extern "C" {
 }
 extern "C" {
     pub fn skein_sim_protect_disk(sim: *mut skein_sim, node: u32);
+}
+extern "C" {
+    pub fn skein_sim_crash(sim: *mut skein_sim, node: u32);
+}
+extern "C" {
+    pub fn skein_sim_power_off(sim: *mut skein_sim, node: u32);
+}
+extern "C" {
+    pub fn skein_sim_stop(sim: *mut skein_sim, node: u32, deadline_ns: u64) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_sim_restart(sim: *mut skein_sim, node: u32);
+}
+extern "C" {
+    pub fn skein_sim_is_up(sim: *const skein_sim, node: u32) -> bool;
+}
+extern "C" {
+    pub fn skein_sim_pause(sim: *mut skein_sim, node: u32, duration_ns: u64);
+}
+extern "C" {
+    pub fn skein_sim_cut(sim: *mut skein_sim, from: u32, to: u32);
+}
+extern "C" {
+    pub fn skein_sim_slow(sim: *mut skein_sim, from: u32, to: u32, delay_ns: u64);
+}
+extern "C" {
+    pub fn skein_sim_heal(sim: *mut skein_sim, from: u32, to: u32);
+}
+extern "C" {
+    pub fn skein_sim_fill_disk(sim: *mut skein_sim, node: u32, is_full: bool);
 }
 pub type skein_binding_run_fn = ::core::option::Option<
     unsafe extern "C" fn(

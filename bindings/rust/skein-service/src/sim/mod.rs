@@ -56,6 +56,12 @@
 //! `SKEIN_SEEDS=1000` runs more of them. With a `tracing` subscriber, you see the nodes' logs.
 //! Tests that run in parallel take turns with their seeds.
 //!
+//! # Directed faults
+//!
+//! A client can also cause a fault at a moment of its choice, with [`World::crash`], [`World::cut`]
+//! and the methods beside them. It lasts until the client undoes it, whatever the random faults do.
+//! With a [`duration`](Simulation::duration) of zero there are no random faults.
+//!
 //! # Clients
 //!
 //! Clients are futures that this crate polls, on one thread. **tokio does not run here**, and nor
@@ -69,6 +75,7 @@
 compile_error!("the feature `sim` needs 64-bit Linux");
 
 pub(crate) mod clock;
+mod faults;
 mod world;
 
 use std::cell::{Cell, RefCell};
@@ -86,6 +93,7 @@ use crate::machine::Machine;
 use crate::node::nanos;
 use crate::program::c_string;
 use crate::{Node, Service, encoding, log};
+pub use faults::CLIENTS;
 use world::Executor;
 pub use world::{Task, World};
 
@@ -467,10 +475,13 @@ unsafe extern "C" fn poll(arg: *mut c_void, sim: *mut sys::skein_sim, now_ns: u6
         }
     }
     let _clock = clock::enter_clients(wall_ns);
-    let message = match ffi::catch(|| {
+    run.executor.sim.set(ptr::NonNull::new(sim));
+    let outcome = ffi::catch(|| {
         run.executor
             .turn(now_ns, is_calm && !run.is_upgrading.get())
-    }) {
+    });
+    run.executor.sim.set(None);
+    let message = match outcome {
         Ok(_) if run.has_ended.get() => return 0,
         Ok(next_ns) => return next_ns,
         Err(Unwound::Panic(message)) => format!("a client {message}"),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::ops::Range;
 use std::pin::Pin;
+use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
@@ -22,9 +23,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// What the clients of a simulation can do. It is cheap to clone, and stays on its thread.
 pub struct World<S: Service> {
-    executor: Rc<Executor>,
+    pub(super) executor: Rc<Executor>,
     node: Node<S>,
-    node_count: u32,
+    pub(super) node_count: u32,
 }
 
 impl<S: Service> World<S> {
@@ -173,6 +174,8 @@ pub(super) struct Executor {
     now_ns: Cell<u64>,
     is_calm: Cell<bool>,
     random: Cell<u64>,
+    /// The run, but only while the clients are being polled.
+    pub(super) sim: Cell<Option<NonNull<skein_sys::skein_sim>>>,
 }
 
 impl Executor {

@@ -7,6 +7,7 @@ mod bank;
 mod cluster;
 mod determinism;
 mod encoding;
+mod faults;
 mod services;
 mod soundness;
 mod tables;
