@@ -198,8 +198,9 @@ is_repeated(struct pool *pool, const struct child *child)
     if (child->job.status != 0)
         return true;
     pool->passed_count++;
-    return !pool->has_warned &&
-           pool->passed_count % checks->repeat_every == (checks->repeats_first ? 1 : 0);
+    if (pool->passed_count == 1 && child->job.cpu_ns < checks->first_cpu_ns_max)
+        return true;
+    return !pool->has_warned && pool->passed_count % checks->repeat_every == 0;
 }
 
 static void

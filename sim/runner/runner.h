@@ -36,7 +36,7 @@ struct sim_job {
 struct sim_checks {
     /* Each failure is repeated, and so is one passing job in this many. */
     uint32_t repeat_every;
-    bool repeats_first;        /* the sample begins with the first job */
+    uint64_t first_cpu_ns_max; /* the first passing job is repeated too, unless it took longer */
     bool is_difference_fatal;  /* a job that has passed then gets the status 1 */
     uint32_t turn_seconds_max; /* of processor time, for one turn of a machine */
 };

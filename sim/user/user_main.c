@@ -20,7 +20,7 @@
 #define REPEAT_EVERY_RELEASED 64u
 #define TURN_SECONDS_MAX 10u
 #define TURN_SECONDS_MAX_RELEASED 30u
-#define FEW_SEEDS 10u
+#define CHEAP_SEED_NS (100 * MS_NS)
 
 static const char help[] =
     "  --seed N         The first seed (default 1; in a hunt, a fresh one).\n"
@@ -141,10 +141,11 @@ are_usable(const struct skein_sim_program *program, const struct flags *flags,
 static struct sim_checks
 checks_of(const struct flags *flags)
 {
-    bool is_long = flags->seconds || flags->cpu_seconds || flags->seed_count >= FEW_SEEDS;
+    bool has_many = flags->seconds || flags->cpu_seconds || flags->seed_count > 1;
     if (user_session.setup)
-        return (struct sim_checks){REPEAT_EVERY, true, true, TURN_SECONDS_MAX};
-    return (struct sim_checks){REPEAT_EVERY_RELEASED, is_long, false, TURN_SECONDS_MAX_RELEASED};
+        return (struct sim_checks){REPEAT_EVERY, UINT64_MAX, true, TURN_SECONDS_MAX};
+    return (struct sim_checks){REPEAT_EVERY_RELEASED, has_many ? CHEAP_SEED_NS : 0, false,
+                               TURN_SECONDS_MAX_RELEASED};
 }
 
 struct seed {
