@@ -19,7 +19,7 @@ foreach name, driver : {
     'mysql': ['libmariadb',
       ['connect.c', 'delimiter.c', 'driver.c', 'error_names.c', 'placeholders.c', 'server.c',
         'tls.c', 'values.c']],
-    'sqlite': ['sqlite3', ['driver.c', 'error_names.c']],
+    'sqlite': ['sqlite3', ['driver.c', 'error_names.c', 'simulated.c']],
   }
   client = libs[driver[0]]
   if client.found()

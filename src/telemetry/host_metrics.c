@@ -15,6 +15,7 @@
 #include "core/housekeeping.h"
 #include "core/io/work.h"
 #include "core/owner.h"
+#include "core/stand_in.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 #include "skein/telemetry.h"
@@ -240,6 +241,8 @@ static int64_t
 read_blocking(void *arg)
 {
     struct skein_host_metrics *metrics = arg;
+    if (stand_in_has_main()) /* the real figures would make the replies of a replay differ */
+        return 0;
     read_process(&metrics->next);
     read_host(&metrics->next);
     if (metrics->directory)
