@@ -23,11 +23,24 @@ promise_of(size_t window_bytes)
     return window_bytes + window_bytes / 2 + window_bytes / 8 + 2 * datagram_bytes(window_bytes);
 }
 
+void
+quic_budget_for_all(struct skein_quic *quic)
+{
+    uint64_t bytes =
+        (uint64_t)quic->options.connection_count_max * promise_of(QUIC_WINDOW_BYTES_MIN);
+    quic->extra_budget_bytes = (size_t)MIN(bytes, SIZE_MAX - quic->options.budget_bytes);
+}
+
+static size_t
+total_bytes(const struct skein_quic *quic)
+{
+    return quic->options.budget_bytes + quic->extra_budget_bytes;
+}
+
 bool
 quic_budget_has_room(const struct skein_quic *quic)
 {
-    return quic->stats.promised_bytes + promise_of(QUIC_WINDOW_BYTES_MIN) <=
-           quic->options.budget_bytes;
+    return quic->stats.promised_bytes + promise_of(QUIC_WINDOW_BYTES_MIN) <= total_bytes(quic);
 }
 
 bool
@@ -40,7 +53,7 @@ quic_budget_grant(struct skein_quic_conn *conn)
         window = MAX(window / 8, QUIC_WINDOW_BYTES_MIN);
     if (others + promise_of(window) > budget / 4 * 3)
         window = QUIC_WINDOW_BYTES_MIN;
-    if (window <= conn->window_bytes || others + promise_of(window) > budget)
+    if (window <= conn->window_bytes || others + promise_of(window) > total_bytes(quic))
         return conn->window_bytes > 0;
     quic->stats.promised_bytes = others + promise_of(window);
     ngtcp2_conn_extend_max_offset(conn->ng,
@@ -102,7 +115,7 @@ quic_budget_is_exceeded(const struct skein_quic_conn *conn)
     const struct skein_quic *quic = conn->quic;
     if (conn->library_bytes <= LIBRARY_BYTES_BASE)
         return false;
-    return quic->stats.memory_bytes > quic->options.budget_bytes ||
+    return quic->stats.memory_bytes > total_bytes(quic) ||
            conn->library_bytes > LIBRARY_BYTES_BASE + 2 * conn->window_bytes +
                                      conn->stream_count_peak * LIBRARY_BYTES_PER_STREAM;
 }

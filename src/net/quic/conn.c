@@ -122,6 +122,9 @@ report_failed_handshake(struct skein_quic_conn *conn)
     list_remove(&conn->wait_link);
     quic->stats.handshake_count--;
     quic->stats.handshake_failure_counts[error->failure]++;
+    quic_note_rejection(quic, &conn->route,
+                        error->failure == SKEIN_TLS_OVERLOAD ? -SKEIN_EBUSY : conn->error,
+                        error->text);
 }
 
 void

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/why.h"
+#include "net/quic/admission.h"
 #include "net/quic/refusal.h"
 #include "net/quic/relay.h"
 #include "skein/quic.h"
@@ -202,6 +203,18 @@ skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES])
 {
     out_text[0] = '\0';
     return out_text;
+}
+
+void
+quic_budget_for_all(struct skein_quic *quic)
+{
+    skein_unreachable();
+}
+
+void
+quic_report_rejections(struct skein_quic *quic, struct quic_rejection_handler handler)
+{
+    skein_unreachable();
 }
 
 void

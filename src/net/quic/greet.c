@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Packets that belong to no connection: new handshakes, and the answers that keep no state. */
+#include <stdio.h>
+
 #include "net/quic/internal.h"
 
 #define RETRY_TOKEN_LIFE_NS (10 * SECOND_NS)
@@ -91,6 +93,33 @@ refuse(struct skein_quic *quic, const struct quic_route *route, const ngtcp2_pkt
                                                          0));
 }
 
+void
+quic_report_rejections(struct skein_quic *quic, struct quic_rejection_handler handler)
+{
+    quic->rejections = handler;
+}
+
+void
+quic_note_rejection(struct skein_quic *quic, const struct quic_route *route, int error,
+                    const char *why)
+{
+    if (quic->rejections.on_rejection && !quic->closing)
+        quic->rejections.on_rejection(quic->rejections.arg, &route->remote, error, why);
+}
+
+static void
+note_full(struct skein_quic *quic, const struct quic_route *route)
+{
+    char why[SKEIN_WHY_BYTES];
+    if (quic_budget_has_room(quic))
+        snprintf(why, sizeof(why), "too many connections; QUIC's connection_count_max is %u",
+                 quic->options.connection_count_max);
+    else
+        snprintf(why, sizeof(why), "too many connections; QUIC's budget_bytes is %zu",
+                 quic->options.budget_bytes);
+    quic_note_rejection(quic, route, -SKEIN_EBUSY, why);
+}
+
 static bool
 has_retry_token(const ngtcp2_pkt_hd *header)
 {
@@ -161,6 +190,7 @@ start_handshake(struct skein_quic *quic, const struct quic_packet *packet)
     if (quic->closing || quic->accepted_count >= quic->options.connection_count_max ||
         !quic_budget_has_room(quic)) {
         refuse(quic, route, &header, NGTCP2_CONNECTION_REFUSED);
+        note_full(quic, route);
         return;
     }
     if (quic->stats.handshake_count >= quic->options.handshake_count_max)

@@ -12,6 +12,7 @@
 #include "base/units.h"
 #include "core/owner.h"
 #include "net/identity/digest.h"
+#include "net/quic/admission.h"
 #include "net/quic/buffer.h"
 #include "net/quic/compat.h"
 #include "net/quic/relay.h"
@@ -103,6 +104,8 @@ struct skein_quic {
     struct skein_list handshakes; /* incoming and unfinished, oldest first */
     struct skein_list farewells;  /* ended, and ready to repeat CONNECTION_CLOSE */
     size_t farewell_count, accepted_count;
+    size_t extra_budget_bytes; /* quic_budget_for_all, or 0 */
+    struct quic_rejection_handler rejections;
 
     struct quic_listener listeners[SKEIN_TLS_PROTOCOL_COUNT_MAX];
     size_t listener_count;
@@ -305,6 +308,9 @@ void quic_greet(struct skein_quic *quic, const struct quic_route *route,
 void quic_send_retry(struct skein_quic *quic, const struct quic_route *route, const uint8_t *data,
                      size_t count);
 bool quic_stateless_allowed(struct skein_quic *quic);
+/* Tells the handler of quic_report_rejections, if there is one. */
+void quic_note_rejection(struct skein_quic *quic, const struct quic_route *route, int error,
+                         const char *why);
 
 /* ---- send.c ---- */
 /* How long an acknowledgement waits for a reply to travel with. */

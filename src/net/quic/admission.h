@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_QUIC_ADMISSION_H
+#define NET_QUIC_ADMISSION_H
+
+#include "skein/quic.h"
+
+/* For a server that promises its users a number of peers, and tells them of every refusal. */
+
+/*
+ * quic_budget_for_all - extend the budget by the smallest window of each connection that
+ * connection_count_max allows, so that only that limit refuses a connection. Larger windows still
+ * come out of budget_bytes alone.
+ */
+void quic_budget_for_all(struct skein_quic *quic);
+
+/*
+ * Is told of an incoming connection that skein_quic_accept will never return. @error is
+ * -SKEIN_EBUSY at a limit, and otherwise says why the handshake failed. It must not suspend or call
+ * the endpoint.
+ */
+struct quic_rejection_handler {
+    void (*on_rejection)(void *arg, const struct skein_addr *peer, int error, const char *why);
+    void *arg;
+};
+
+/* quic_report_rejections - use @handler until skein_quic_close is called. */
+void quic_report_rejections(struct skein_quic *quic, struct quic_rejection_handler handler);
+
+#endif
