@@ -149,6 +149,7 @@ struct msg_peer {
     struct skein_waitq resumed;
     struct skein_timer timer; /* the end of the handshake, then heartbeats, then the farewell */
     struct skein_list link;   /* while handshaking */
+    struct skein_timer writer_retry; /* there was no fiber for the writer */
     size_t ready_index;
     size_t in_flight_count; /* messages in the write that is in progress */
     uint64_t ready_ns, sample_due_ns, wrote_ns;
@@ -262,6 +263,7 @@ msg_peer_may_read(const struct msg_peer *peer)
 /* ---- writer.c ---- */
 
 void msg_writer_start(struct msg_peer *peer);
+void msg_writer_on_retry(void *peer);
 
 /* msg_peer_wake_writer - have the queue written. This may fail the peer, which frees the queue. */
 static inline void

@@ -260,6 +260,11 @@ int msg_socket_wait(struct skein_msg_socket *socket, struct skein_waitq *queue,
 uint64_t msg_linger_next(const struct skein_msg_socket *socket, struct msg_linger *linger,
                          uint64_t deadline_ns);
 
+/* msg_listener_report - count and report a connection that the listener at @place has turned away
+ * before it could become a peer. @error is -SKEIN_EBUSY at a limit, and @from may be empty. */
+void msg_listener_report(struct skein_msg_socket *socket, const struct skein_msg_place *place,
+                         const char *from, int error, const char *why);
+
 /* msg_endpoint_is_connected - whether the endpoint with this number has a peer. */
 bool msg_endpoint_is_connected(const struct skein_msg_socket *socket, int number);
 

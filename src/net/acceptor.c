@@ -4,7 +4,9 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/backoff.h"
+#include "net/listen.h"
 #include "obs/log.h"
+#include "skein/file.h"
 #include "skein/net.h"
 
 #define PAUSE_NS_MIN UINT64_C(10000000)
@@ -32,6 +34,22 @@ is_of_the_peer(int rc)
 {
     return rc == -ECONNABORTED || rc == -EPROTO || rc == -ENETDOWN || rc == -ENOPROTOOPT ||
            rc == -EHOSTDOWN || rc == -ENONET || rc == -EHOSTUNREACH || rc == -ENETUNREACH;
+}
+
+int
+net_accept(int listener)
+{
+    for (bool is_waiting = false;;) {
+        int rc = skein_socket_accept(listener, NULL, SKEIN_NEVER);
+        if (is_of_the_peer(rc))
+            continue;
+        if (rc != -EMFILE || is_waiting)
+            return rc;
+        /* The kernel reserves the descriptor first, and so fails even if nobody connects. */
+        if ((rc = skein_wait_readable(listener, SKEIN_NEVER)) < 0)
+            return rc;
+        is_waiting = true;
+    }
 }
 
 static int

@@ -11,6 +11,7 @@
 
 #define BULK_COUNT 40
 #define BULK_BYTES 50000
+#define LIMIT_BYTES ((size_t)100000)
 
 static struct skein_msg_endpoint_options
 listening(const struct msg_transport_subject *subject)
@@ -19,15 +20,22 @@ listening(const struct msg_transport_subject *subject)
                                                .transport_options = subject->listen_options};
 }
 
+static void
+connect_to(const struct msg_transport_subject *subject, struct skein_msg_socket *socket,
+           const char *url, enum skein_msg_dialect dialect)
+{
+    struct skein_msg_endpoint_options options = {.dialect = dialect,
+                                                 .transport = subject->transport,
+                                                 .transport_options = subject->connect_options};
+    MUST(skein_msg_connect(socket, url, &options, NULL) >= 0);
+}
+
 static struct skein_msg_socket *
 dial(const struct msg_transport_subject *subject, enum skein_msg_pattern pattern, const char *url,
      enum skein_msg_dialect dialect)
 {
     struct skein_msg_socket *socket = msg_test_open(pattern, NULL);
-    struct skein_msg_endpoint_options options = {.dialect = dialect,
-                                                 .transport = subject->transport,
-                                                 .transport_options = subject->connect_options};
-    MUST(skein_msg_connect(socket, url, &options, NULL) >= 0);
+    connect_to(subject, socket, url, dialect);
     return socket;
 }
 
@@ -191,6 +199,129 @@ uses_every_address_of_a_name(const struct msg_transport_subject *subject)
     skein_dns_close(dns);
 }
 
+/* ---- the limits of the manual ---- */
+
+static bool
+says(struct skein_msg_socket *socket, const char *text)
+{
+    return strstr(skein_msg_last_error(socket), text) != NULL;
+}
+
+static void
+takes_exactly_its_peers(const struct msg_transport_subject *subject, enum skein_msg_dialect dialect)
+{
+    struct skein_msg_socket *pull =
+        msg_test_open(SKEIN_MSG_PULL, &(struct skein_msg_options){.peer_count_max = 2});
+    struct skein_msg_endpoint_options options = listening(subject);
+    const char *url = msg_test_listen(pull, subject->url, &options);
+    struct skein_msg_socket *pushers[3];
+    for (size_t i = 0; i < 2; i++) {
+        pushers[i] = dial(subject, SKEIN_MSG_PUSH, url, dialect);
+        MUST_BE(skein_msg_wait_peers(pull, i + 1, msg_test_soon()), 0);
+    }
+    pushers[2] = dial(subject, SKEIN_MSG_PUSH, url, dialect);
+    EVENTUALLY(msg_test_stats(pull).refused_count > 0 && says(pull, "peer_count_max is 2"));
+    if (dialect == SKEIN_MSG_DIALECT_MSG)
+        EVENTUALLY(says(pushers[2], "peer_count_max is 2"));
+    MUST_BE(msg_test_stats(pull).peer_count, 2);
+    msg_test_abort(pushers[0]);
+    msg_test_send(pushers[2], "there is room now");
+    msg_test_expect_text(pull, "there is room now");
+    msg_test_abort(pushers[1]);
+    msg_test_abort(pushers[2]);
+    msg_test_abort(pull);
+}
+
+/* The body, the topic and the number of parts are all at their limits in one publication. */
+static void
+carries_the_largest_message(const struct msg_transport_subject *subject,
+                            enum skein_msg_dialect dialect)
+{
+    static char text[LIMIT_BYTES];
+    static struct skein_bytes parts[SKEIN_MSG_PART_COUNT_MAX];
+    memset(text, 't', sizeof(text));
+    struct skein_msg_options limited = {.message_bytes_max = LIMIT_BYTES};
+    struct skein_msg_socket *subscriber = msg_test_open(SKEIN_MSG_SUB, &limited);
+    struct skein_msg_socket *publisher = msg_test_open(SKEIN_MSG_PUB, &limited);
+    struct skein_msg_endpoint_options options = listening(subject);
+    MUST_BE(skein_msg_subscribe(subscriber, "", 0), 0);
+    connect_to(subject, publisher, msg_test_listen(subscriber, subject->url, &options), dialect);
+    struct skein_msg message = skein_msg_of(text, LIMIT_BYTES);
+    message.topic = skein_bytes_static(text, SKEIN_MSG_TOPIC_BYTES_MAX);
+    message.parts = parts;
+    message.part_count = SKEIN_MSG_PART_COUNT_MAX - 1;
+    MUST_BE(skein_msg_wait_subscribers(publisher, "t", 1, 1, msg_test_soon()), 0);
+    struct skein_msg beyond[3] = {message, message, message};
+    beyond[0].body.count++;
+    beyond[1].topic.count++;
+    beyond[2].part_count++;
+    for (size_t i = 0; i < BASE_COUNT_OF(beyond); i++)
+        MUST_BE(skein_msg_send_batch(publisher, &beyond[i], 1, msg_test_soon()), -SKEIN_ETOOBIG);
+    /* The other protocols do not set a topic apart, so there it counts as a part of the message. */
+    if (dialect != SKEIN_MSG_DIALECT_MSG) {
+        message.body.count -= message.topic.count;
+        message.part_count--;
+    }
+    MUST_BE(skein_msg_send_batch(publisher, &message, 1, msg_test_soon()), 1);
+    struct skein_msg received = msg_test_recv(subscriber);
+    MUST_BE(received.body.count + received.topic.count, message.body.count + message.topic.count);
+    MUST_BE(received.part_count, dialect == SKEIN_MSG_DIALECT_SP ? 0 : message.part_count);
+    skein_msg_release(&received, 1);
+    msg_test_abort(publisher);
+    msg_test_abort(subscriber);
+}
+
+static void
+refuses_a_larger_message(const struct msg_transport_subject *subject,
+                         enum skein_msg_dialect dialect, size_t bytes)
+{
+    static char body[4 * LIMIT_BYTES];
+    struct skein_msg_socket *pull = msg_test_open(
+        SKEIN_MSG_PULL, &(struct skein_msg_options){.message_bytes_max = LIMIT_BYTES});
+    struct skein_msg_endpoint_options options = listening(subject);
+    struct skein_msg_socket *push =
+        dial(subject, SKEIN_MSG_PUSH, msg_test_listen(pull, subject->url, &options), dialect);
+    MUST_BE(skein_msg_send(push, body, bytes, msg_test_soon()), 0);
+    EVENTUALLY(says(pull, "message_bytes_max is 100000"));
+    MUST_BE(msg_test_drops(pull, SKEIN_MSG_DROP_TOO_BIG), 1);
+    MUST_BE(msg_test_stats(pull).traffic.received_count, 0);
+    msg_test_abort(push);
+    msg_test_abort(pull);
+}
+
+static void
+refuses_a_further_subscription(const struct msg_transport_subject *subject)
+{
+    struct skein_msg_socket *publisher = msg_test_open(SKEIN_MSG_PUB, NULL);
+    struct skein_msg_endpoint_options options = listening(subject);
+    MUST_BE(skein_msg_set(publisher, SKEIN_MSG_SUBSCRIPTION_COUNT_MAX, 1, NULL), 0);
+    struct skein_msg_socket *subscriber =
+        dial(subject, SKEIN_MSG_SUB, msg_test_listen(publisher, subject->url, &options),
+             SKEIN_MSG_DIALECT_MSG);
+    MUST_BE(skein_msg_subscribe(subscriber, "a", 1), 0);
+    MUST_BE(skein_msg_wait_subscribed(subscriber, msg_test_soon()), 0);
+    MUST_BE(skein_msg_subscribe(subscriber, "b", 1), 0);
+    MUST_BE(skein_msg_wait_subscribed(subscriber, msg_test_soon()), -SKEIN_ETOOBIG);
+    MUST(says(subscriber, "subscription_count_max") && says(publisher, "subscription_count_max"));
+    msg_test_abort(subscriber);
+    msg_test_abort(publisher);
+}
+
+static void
+keeps_the_stated_limits(const struct msg_transport_subject *subject)
+{
+    for (unsigned dialect = 0; dialect < SKEIN_MSG_DIALECT_COUNT; dialect++) {
+        if (subject->dialect_mask && !(subject->dialect_mask & 1u << dialect))
+            continue;
+        takes_exactly_its_peers(subject, dialect);
+        carries_the_largest_message(subject, dialect);
+        refuses_a_larger_message(subject, dialect, LIMIT_BYTES + 1);
+        refuses_a_larger_message(subject, dialect, 4 * LIMIT_BYTES);
+        if (dialect == SKEIN_MSG_DIALECT_MSG)
+            refuses_a_further_subscription(subject);
+    }
+}
+
 /* ---- the transport's streams by themselves ---- */
 
 struct streams {
@@ -259,6 +390,7 @@ msg_transport_suite_run(struct check *check, const struct msg_transport_subject 
     serves_all_dialects_at_once(subject);
     closing_delivers_everything(subject);
     reconnects_to_the_same_address(subject);
+    keeps_the_stated_limits(subject);
     if (strstr(subject->url, "://127.0.0.1:") || strstr(subject->url, "://localhost:"))
         uses_every_address_of_a_name(subject);
     if (!subject->sockets_only)

@@ -7,29 +7,93 @@
 #include "base/usage.h"
 #include "core/backoff.h"
 #include "msg/dialect.h"
+#include "obs/log.h"
 
 #define ACCEPT_PAUSE_NS (100 * MS_NS)
 #define ALL_DIALECTS ((1u << SKEIN_MSG_DIALECT_COUNT) - 1)
 
 static void
+report_failure(struct msg_endpoint *endpoint, const char *from, int error, const char *why)
+{
+    struct skein_msg_socket *socket = endpoint->socket;
+    char text[MSG_ERROR_BYTES];
+    snprintf(text, sizeof(text), "%.200s%s%.64s: %.230s", endpoint->url, from[0] ? " from " : "",
+             from, why);
+    msg_socket_note_error(socket, text);
+    struct skein_msg_event event = {
+        .kind = SKEIN_MSG_FAILED, .endpoint = endpoint->number, .error = error, .text = text};
+    if (socket->options.on_event)
+        socket->options.on_event(socket->options.arg, &event);
+}
+
+void
+msg_listener_report(struct skein_msg_socket *socket, const struct skein_msg_place *place,
+                    const char *from, int error, const char *why)
+{
+    if (error == -SKEIN_EBUSY)
+        socket->stats.refused_count++;
+    else
+        socket->stats.handshake_failure_count++;
+    /* The list is not intact while msg_endpoints_close frees its entries. */
+    if (socket->closing)
+        return;
+    list_for_each (link, &socket->endpoints) {
+        struct msg_endpoint *endpoint = LIST_ENTRY(link, struct msg_endpoint, link);
+        if (&endpoint->place == place)
+            report_failure(endpoint, from, error, why);
+    }
+}
+
+static const char *
+shortage_text(int error)
+{
+    switch (-error) {
+    case EMFILE:
+        return "the process has no free descriptor; raise its limit (ulimit -n)";
+    case ENFILE:
+        return "the system has no free descriptor; raise the sysctl fs.file-max";
+    case SKEIN_EAGAIN:
+        return "the shard has no free fiber; raise the runtime's fiber_count_max";
+    case ENOMEM:
+        return "there is no memory, or no mapping for a stack (the sysctl vm.max_map_count)";
+    default:
+        return skein_error_text(error);
+    }
+}
+
+static void
+report_shortage(struct msg_endpoint *endpoint, const char *action, int error)
+{
+    char why[SKEIN_MSG_WHY_BYTES];
+    snprintf(why, sizeof(why), "cannot %s: %s", action, shortage_text(error));
+    report_failure(endpoint, "", error, why);
+}
+
+static void
 accept_main(void *arg)
 {
     struct msg_endpoint *endpoint = arg;
-    struct skein_msg_socket *socket = endpoint->socket;
+    uint64_t quiet_until_ns = 0; /* 0 while accepting works */
     while (!skein_cancelled()) {
         struct skein_stream *stream = NULL;
         int rc = endpoint->options.transport->accept(endpoint->listener, &stream);
-        if (rc == 0 && (rc = msg_peer_start(endpoint, stream)) < 0) {
-            socket->stats.refused_count++;
+        bool was_accepted = rc == 0;
+        if (was_accepted && (rc = msg_peer_start(endpoint, stream)) < 0)
             skein_stream_close(stream);
+        if (rc == 0 || skein_cancelled()) {
+            quiet_until_ns = 0;
+            continue;
         }
-        if (rc < 0 && !skein_cancelled()) {
-            char text[MSG_ERROR_BYTES];
-            snprintf(text, sizeof(text), "%s: cannot accept: %s", endpoint->url,
-                     skein_error_text(rc));
-            msg_socket_note_error(socket, text);
-            skein_sleep(skein_deadline_in(ACCEPT_PAUSE_NS));
+        if (quiet_until_ns == 0)
+            obs_log(OBS_WARN, "net", "cannot accept", "error=%s connections=%zu",
+                    skein_error_name(rc), endpoint->socket->peers.count);
+        /* A connection that could not be accepted is still waiting, and fails on each attempt. */
+        if (was_accepted || skein_now_ns() >= quiet_until_ns) {
+            quiet_until_ns = skein_deadline_in(SECOND_NS);
+            endpoint->socket->stats.refused_count++;
+            report_shortage(endpoint, "accept", rc);
         }
+        skein_sleep(skein_deadline_in(ACCEPT_PAUSE_NS));
     }
 }
 
@@ -42,10 +106,13 @@ dial_main(void *arg)
     struct backoff backoff = backoff_of(options->reconnect_ns_min, options->reconnect_ns_max);
     while (!socket->closing || msg_socket_needs_peer(socket)) {
         endpoint->was_useful = false;
-        if (msg_peer_start(endpoint, NULL) < 0)
+        int rc = msg_peer_start(endpoint, NULL);
+        if (rc < 0) {
             socket->stats.dial_failure_count++;
-        else if (skein_wait(&endpoint->ended, SKEIN_NEVER) < 0)
+            report_shortage(endpoint, "connect", rc);
+        } else if (skein_wait(&endpoint->ended, SKEIN_NEVER) < 0) {
             return;
+        }
         if (endpoint->was_useful)
             backoff_reset(&backoff);
         uint64_t pause_ns = backoff_next(&backoff);

@@ -315,6 +315,7 @@ finish(struct msg_peer *peer)
     if (peer->id != 0 || peer->error != -SKEIN_ECLOSED)
         msg_peer_report(peer, peer->id != 0 ? SKEIN_MSG_DISCONNECTED : SKEIN_MSG_FAILED,
                         peer->error, peer->why ? peer->why : skein_error_text(peer->error));
+    skein_timer_cancel(&peer->writer_retry);
     skein_scope_join(&peer->writer);
     skein_assert(peer->traffic.send_queue_bytes == 0);
     msg_refusal_write_last(peer);
@@ -402,6 +403,7 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     skein_scope_init(&peer->writer);
     skein_waitq_init(&peer->resumed);
     skein_timer_init(&peer->timer, msg_control_on_timer, peer);
+    skein_timer_init(&peer->writer_retry, msg_writer_on_retry, peer);
     list_push_back(&socket->peers.handshaking, &peer->link);
     socket->stats.handshake_count++;
     if (socket->peers.count + socket->stats.handshake_count > options->peer_count_max)

@@ -149,6 +149,12 @@ on_end(struct msg_peer *peer, ssize_t result)
 {
     if (result == 0)
         msg_control_on_eof(peer);
+    if (result == -SKEIN_ETOOBIG && peer->sp_websocket) {
+        msg_peer_count_drop(peer, SKEIN_MSG_DROP_TOO_BIG, 1);
+        msg_peer_fail(peer, -SKEIN_ETOOBIG,
+                      "the peer sent too large a WebSocket message; message_bytes_max is %zu",
+                      peer->socket->options.message_bytes_max);
+    }
     /* A Skein sender counts the loss itself. */
     if (peer->state != PEER_FAILED && peer->id != 0 && !peer->extended && !peer->shut_down &&
         peer->role != ROLE_PUBLISH && result != -SKEIN_ECANCELED && is_within_message(&peer->input))

@@ -11,6 +11,7 @@
 #define WRITE_PIECE_COUNT_MAX MSG_INPROC_PIECE_COUNT_MAX
 /* Budgets are released after each write, so a write is not much larger than this. */
 #define WRITE_BYTES_MAX ((size_t)512 << 10)
+#define RETRY_NS (10 * MS_NS)
 
 uint8_t *
 msg_peer_reserve(struct msg_peer *peer, size_t bytes)
@@ -104,12 +105,25 @@ writer_main(void *arg)
 }
 
 void
+msg_writer_on_retry(void *arg)
+{
+    struct msg_peer *peer = arg;
+    peer->writing = false;
+    msg_writer_start(peer);
+}
+
+void
 msg_writer_start(struct msg_peer *peer)
 {
     if (peer->state > PEER_READY || peer->shut_down)
         return;
     int rc = skein_spawn(&peer->writer, "msg-writer", writer_main, peer, SKEIN_STACK_LARGE);
-    if (rc < 0) {
+    /* One publication starts the writers of all peers at once, which can take more stacks than a
+     * process may have. Most of them end with their first write, so the others can wait. */
+    if (rc < 0 && peer->state == PEER_READY) {
+        msg_peer_note_error(peer, "writing is delayed, because there is no free fiber or stack");
+        skein_timer_arm(&peer->writer_retry, skein_deadline_in(RETRY_NS));
+    } else if (rc < 0) {
         msg_peer_fail(peer, rc, "cannot start a fiber to write: %s", skein_error_text(rc));
         return;
     }

@@ -5,16 +5,25 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "msg/socket.h"
 #include "msg/transport/ip.h"
+#include "net/addr.h"
+#include "net/quic/admission.h"
 #include "net/tls/secret.h"
 #include "skein/msg_quic.h"
 
 #define PROTOCOL "msg"
 #define DRAIN_NS_DEFAULT UINT64_C(5000000000)
+#define IDLE_NS_MIN (30 * SECOND_NS)
+/* Connections beyond peer_count_max: those that are being told so, and those that are ending. */
+#define SURPLUS_COUNT 1024
 
 struct endpoint {
     struct skein_quic *quic;
     uint64_t drain_ns;
+    struct skein_msg_socket *socket;
+    const struct skein_msg_place
+        *place; /* only to be compared; the caller may have passed a copy */
 };
 
 /* The connection as a stream. msg-rs opens its stream only with its first message, so an accepted
@@ -151,6 +160,19 @@ explain(int rc, const struct skein_tls_error *error, char out_why[SKEIN_MSG_WHY_
     return rc;
 }
 
+/* Unless the user has chosen QUIC's limits, they must not come before those of the socket. */
+static void
+follow_socket(struct skein_quic_options *quic, const struct skein_msg_options *socket)
+{
+    if (quic->connection_count_max == 0)
+        quic->connection_count_max =
+            (uint32_t)msg_min((uint64_t)socket->peer_count_max + SURPLUS_COUNT, UINT32_MAX);
+    if (quic->handshake_timeout_ns == 0)
+        quic->handshake_timeout_ns = socket->handshake_ns;
+    if (quic->idle_timeout_ns == 0 && socket->heartbeat_ns != SKEIN_NEVER)
+        quic->idle_timeout_ns = msg_max(IDLE_NS_MIN, socket->heartbeat_timeout_ns);
+}
+
 static int
 endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
               const struct skein_addr *local, struct skein_tls_error *out_error)
@@ -161,8 +183,11 @@ endpoint_open(struct endpoint *endpoint, const struct skein_msg_place *place,
     int rc = options.quic.tls ? 0 : skein_tls_open(&own, &fallback, out_error);
     options.quic.tls = own ? own : options.quic.tls;
     options.quic.stream_count_max = 1;
+    follow_socket(&options.quic, &place->socket->options);
     *endpoint =
-        (struct endpoint){.drain_ns = options.drain_ns ? options.drain_ns : DRAIN_NS_DEFAULT};
+        (struct endpoint){.drain_ns = options.drain_ns ? options.drain_ns : DRAIN_NS_DEFAULT,
+                          .socket = place->socket,
+                          .place = place};
     /* With a reset key, a restarted listener ends its former connections at once. A throwaway
      * certificate has no secret that lasts, so its key is all zeros. Forging a reset then takes the
      * connection's ID, which is seen only on the path, from where anybody can pose as it anyway. */
@@ -229,6 +254,14 @@ quic_close(void *endpoint)
     mem_free(endpoint);
 }
 
+static void
+on_rejection(void *arg, const struct skein_addr *peer, int error, const char *why)
+{
+    const struct endpoint *endpoint = arg;
+    char from[NET_ADDR_TEXT_BYTES];
+    msg_listener_report(endpoint->socket, endpoint->place, net_addr_format(peer, from), error, why);
+}
+
 static int
 listen_one(const struct skein_msg_place *place, struct skein_addr *local, void **out_listener,
            char *out_why)
@@ -242,6 +275,9 @@ listen_one(const struct skein_msg_place *place, struct skein_addr *local, void *
         quic_close(endpoint);
         return explain(rc, &error, out_why);
     }
+    if (options_of(place).quic.budget_bytes == 0)
+        quic_budget_for_all(endpoint->quic);
+    quic_report_rejections(endpoint->quic, (struct quic_rejection_handler){on_rejection, endpoint});
     skein_quic_local(endpoint->quic, local);
     *out_listener = endpoint;
     return 0;

@@ -22,7 +22,7 @@
 #define KEEPALIVE_S_MAX 7200
 
 struct listener {
-    struct skein_acceptor acceptor;
+    int handle;
     struct skein_endpoint local;
     struct msg_fork_entry fork_entry;
     uint64_t file_made_ns; /* tells its socket file from a later one at that path; 0 if unknown */
@@ -111,7 +111,7 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
     }
     struct listener *listener = mem_zalloc(sizeof(*listener));
     listener->local = local;
-    skein_acceptor_init(&listener->acceptor, handle, UINT32_MAX);
+    listener->handle = handle;
     msg_fork_add(&listener->fork_entry, handle);
     listener->file_made_ns = file_made_ns(&local);
     *out_listener = listener;
@@ -122,10 +122,9 @@ static int
 socket_accept(void *arg, struct skein_stream **out_stream)
 {
     struct listener *listener = arg;
-    int handle = skein_acceptor_accept(&listener->acceptor, NULL, SKEIN_NEVER);
+    int handle = net_accept(listener->handle);
     if (handle < 0)
         return handle;
-    skein_acceptor_release(&listener->acceptor); /* the messaging socket has its own limit */
     *out_stream = skein_stream_from_socket(handle);
     return 0;
 }
@@ -139,7 +138,7 @@ socket_close(void *arg)
         (listener->file_made_ns == 0 || listener->file_made_ns == file_made_ns(&listener->local)))
         (void)!skein_file_unlink(listener->local.unix_addr.path, 0);
     msg_fork_remove(&listener->fork_entry);
-    skein_close(listener->acceptor.listener);
+    skein_close(listener->handle);
     mem_free(listener);
 }
 

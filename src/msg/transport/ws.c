@@ -9,11 +9,14 @@
 
 #include "base/mem.h"
 #include "http/ws/stream.h"
+#include "msg/socket.h"
 #include "msg/transport/builtin.h"
 #include "skein/fiber.h"
 
-/* The socket enforces its own limit, but only after the WebSocket message has arrived. */
-#define MESSAGE_BYTES_MAX ((size_t)64 << 20)
+/* Room for a topic and a route, which message_bytes_max does not count. */
+#define OVERHEAD_BYTES ((size_t)128 << 10)
+/* In a byte stream, a peer may put any number of messages into one WebSocket message. */
+#define STREAM_MESSAGE_BYTES ((size_t)64 << 20)
 
 /* The transport underneath, and its view of the endpoint. */
 struct lower {
@@ -57,14 +60,16 @@ check(const char *scheme, const struct skein_msg_place *place, char out_why[SKEI
     return rc == 0 && lower.transport->check ? lower.transport->check(&lower.place, out_why) : rc;
 }
 
-/* The socket has heartbeats and write budgets of its own. */
+/* The socket has heartbeats and write budgets of its own. It also limits a message, but only sees
+ * one that has arrived whole. */
 static struct skein_ws_options
-options_with(const char *const *protocols)
+options_with(const struct skein_msg_place *place, const char *const *protocols, bool is_sp)
 {
+    size_t bytes_max = place->socket->options.message_bytes_max + OVERHEAD_BYTES;
     struct skein_ws_options options = SKEIN_WS_OPTIONS_INIT;
     options.protocols = protocols;
     options.compress = false;
-    options.message_bytes_max = MESSAGE_BYTES_MAX;
+    options.message_bytes_max = is_sp ? bytes_max : msg_max(bytes_max, STREAM_MESSAGE_BYTES);
     options.ping_ns = 0;
     options.write_ns = SKEIN_NEVER;
     options.ignore_server_stop = true; /* connections outlive their listener */
@@ -104,7 +109,7 @@ dial(const char *scheme, const struct skein_msg_place *place, struct skein_strea
     snprintf(url, sizeof(url), "ws://%s", place->address);
     bool sp = place->dialect == SKEIN_MSG_DIALECT_SP;
     const char *const protocols[] = {sp ? place->sp_protocol : NULL, NULL};
-    const struct skein_ws_options options = options_with(protocols);
+    const struct skein_ws_options options = options_with(place, protocols, sp);
     struct skein_ws *ws;
     rc = skein_ws_connect(client, &(struct skein_http_request){.url = url}, &options, &ws, &status,
                           deadline_ns);
@@ -130,10 +135,11 @@ upgrade(struct skein_http_exchange *x, void *arg)
     const struct skein_msg_place *place = &lower->place;
     bool sp = (place->dialect_mask & 1u << SKEIN_MSG_DIALECT_SP) && place->sp_protocol;
     const char *const protocols[] = {sp ? place->sp_protocol : NULL, NULL};
-    const struct skein_ws_options options = options_with(protocols);
+    bool has_protocol = skein_http_header(x, "sec-websocket-protocol") != NULL;
+    const struct skein_ws_options options = options_with(place, protocols, has_protocol);
     if (strcmp(skein_http_path(x), lower->path) != 0)
         return -SKEIN_ENOTFOUND;
-    if (skein_http_header(x, "sec-websocket-protocol") &&
+    if (has_protocol &&
         !(sp && skein_http_header_has(x, "sec-websocket-protocol", place->sp_protocol)))
         return skein_http_reply_text(x, 400, "the subprotocol does not match this socket\n");
     return skein_ws_accept(x, &options, skein_local_get(&accepted));
@@ -149,6 +155,7 @@ listen_on(const char *scheme, const struct skein_msg_place *place, void **out_li
     http.handler = upgrade;
     http.arg = lower;
     http.name = place->address;
+    http.head_ns = place->socket->options.handshake_ns;
     http.all_shards = http.http2 = false;
     int rc = lower_init(lower, scheme, place, out_why);
     if (rc == 0)
