@@ -48,6 +48,7 @@ extern "C" {
  */
 
 struct skein_msgt;
+struct skein_msgt_mailbox;
 struct skein_msgt_pending;
 struct skein_tls;
 struct skein_tls_error;
@@ -93,6 +94,11 @@ int skein_msgt_disconnect(struct skein_msgt *socket, uint64_t peer_id);
 int skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
                         const struct skein_tls_options *options,
                         struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
+
+/* skein_msgt_tls_reload - read the files of @tls again, on the background thread of @socket.
+ * @out_error may be NULL. **Returns** as skein_tls_reload; -SKEIN_ECLOSED. */
+int skein_msgt_tls_reload(struct skein_msgt *socket, struct skein_tls *tls,
+                          struct skein_tls_error *out_error) SKEIN_MUST_CHECK;
 
 /*
  * skein_msgt_send - queue a copy of @message, waiting while the queues are full. A ROUTER waits
@@ -277,12 +283,71 @@ int skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
                         struct skein_msg_close_report *out_report);
 
 /*
+ * skein_msgt_retire - after skein_msgt_shutdown, wait for the calls in progress to end, and give up
+ * the socket's descriptors and its share in the background thread. Other threads may go on calling
+ * it, and get -SKEIN_ECLOSED. This is for a program that cannot tell when they have stopped, such
+ * as one with a garbage collector; skein_msgt_close then frees the remaining kilobyte.
+ * **Returns** 0, also the second time; -SKEIN_EINVALID before the shutdown; -SKEIN_ETIMEDOUT;
+ * -EINTR; -EDEADLK in a callback.
+ */
+int skein_msgt_retire(struct skein_msgt *socket, int timeout_ms);
+
+/*
  * skein_msgt_close - shut the socket down, unless that was done, and free it. Calls in progress end
- * first, but no thread may begin another one. @socket may be NULL.
+ * first, except that of skein_msgt_retire, and no thread may begin another one. @socket may be
+ * NULL.
  * **Returns** 0; -SKEIN_ETIMEDOUT if this call left messages unsent or unconfirmed, or -EINTR if it
  * did so because of a signal. The socket is freed in every case.
  */
 int skein_msgt_close(struct skein_msgt *socket);
+
+/*
+ * A mailbox takes the callbacks `on_event` and `release` off the background thread. It is for code
+ * that may have to wait, as an interpreter does for its lock. Give one of the two functions below
+ * as the callback and a ticket as its `arg`, and take the notices on a thread of your own:
+ *
+ *     void *ticket = skein_msgt_mailbox_ticket(mailbox, 7);
+ *     if (skein_msgt_send_lent(socket, &message, skein_msgt_mailbox_release, ticket, -1) < 0)
+ *         skein_msgt_mailbox_release(ticket);
+ *
+ *     while (skein_msgt_mailbox_wait(mailbox, -1) == 0)
+ *         handle(skein_msgt_mailbox_take(mailbox));
+ *
+ * Any thread may call these functions, and only skein_msgt_mailbox_wait waits.
+ */
+struct skein_msgt_notice {
+    uint64_t tag;                        /* of the ticket */
+    const struct skein_msg_event *event; /* a copy; NULL if the ticket was released */
+    /* The events, of any ticket, that were dropped just before this notice because 65,536 notices
+     * were waiting. A release is never dropped. */
+    uint64_t dropped_count;
+};
+
+/* skein_msgt_mailbox_open - make an empty mailbox. It does not fail. */
+struct skein_msgt_mailbox *skein_msgt_mailbox_open(void);
+
+/* skein_msgt_mailbox_close - free @mailbox, which may be NULL, with the notices in it. Every ticket
+ * must have been released, and no thread may be waiting. */
+void skein_msgt_mailbox_close(struct skein_msgt_mailbox *mailbox);
+
+/* skein_msgt_mailbox_ticket - make the `arg` for the next two functions, whose notices will carry
+ * @tag. It does not fail. */
+void *skein_msgt_mailbox_ticket(struct skein_msgt_mailbox *mailbox, uint64_t tag);
+
+/* skein_msgt_mailbox_on_event - post a copy of @event. Release the ticket once its socket has been
+ * shut down. */
+void skein_msgt_mailbox_on_event(void *ticket, const struct skein_msg_event *event);
+
+/* skein_msgt_mailbox_release - post the last notice of @ticket, which must not be used again. */
+void skein_msgt_mailbox_release(void *ticket);
+
+/* skein_msgt_mailbox_wait - wait until there is a notice, and leave it there.
+ * **Returns** 0; -SKEIN_ETIMEDOUT; -EINTR. */
+int skein_msgt_mailbox_wait(struct skein_msgt_mailbox *mailbox, int timeout_ms) SKEIN_MUST_CHECK;
+
+/* skein_msgt_mailbox_take - take the oldest notice, which stays valid until the next call of this
+ * function or skein_msgt_mailbox_close. **Returns** NULL if there is none. */
+const struct skein_msgt_notice *skein_msgt_mailbox_take(struct skein_msgt_mailbox *mailbox);
 
 #ifdef __cplusplus
 }

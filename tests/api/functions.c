@@ -199,6 +199,7 @@ messaging(void)
     skein_tls_close(skein_tls_retain(tls));
     skein_tls_stats_read(tls, &stats);
     EXPECT(stats.expiry_wall_ns > 0);
+    EXPECT(skein_msgt_tls_reload(socket, tls, NULL) == 0);
     skein_tls_close(tls);
     skein_msgt_close(socket);
 }

@@ -310,16 +310,93 @@ the_outbox_takes_a_mebibyte_of_lent_bodies(void **state)
     assert_int_equal(skein_msgt_close(push), 0);
 }
 
+static const struct skein_msgt_notice *
+next_notice(struct skein_msgt_mailbox *mailbox)
+{
+    assert_int_equal(skein_msgt_mailbox_wait(mailbox, WAIT_MS), 0);
+    return skein_msgt_mailbox_take(mailbox);
+}
+
+static void
+a_mailbox_gets_events_and_releases(void **state)
+{
+    struct skein_msgt_mailbox *mailbox = skein_msgt_mailbox_open();
+    struct skein_msg_options watched = {.on_event = skein_msgt_mailbox_on_event,
+                                        .arg = skein_msgt_mailbox_ticket(mailbox, 1)};
+    struct skein_msg_options named = {.routing_id = "ada", .routing_id_bytes = 3};
+    struct skein_msgt *router, *dealer;
+    assert_int_equal(skein_msgt_mailbox_wait(mailbox, 1), -SKEIN_ETIMEDOUT);
+    assert_null(skein_msgt_mailbox_take(mailbox));
+    assert_int_equal(skein_msgt_open(&router, SKEIN_MSG_ROUTER, &watched, NULL), 0);
+    assert_int_equal(skein_msgt_open(&dealer, SKEIN_MSG_DEALER, &named, NULL), 0);
+    link_sockets(router, (struct skein_msg_hook){0}, dealer,
+                 (struct skein_msg_endpoint_options){0});
+    const struct skein_msgt_notice *notice = next_notice(mailbox);
+    assert_true(notice->tag == 1 && notice->event->kind == SKEIN_MSG_CONNECTED);
+    struct skein_msg message = skein_msg_of(large_bodies[0], LARGE_BYTES);
+    assert_int_equal(skein_msgt_send_lent(dealer, &message, skein_msgt_mailbox_release,
+                                          skein_msgt_mailbox_ticket(mailbox, 2), WAIT_MS),
+                     0);
+    assert_int_equal(skein_msgt_close(dealer), 0);
+    assert_int_equal(skein_msgt_close(router), 0);
+    /* The copy has outlived its peer. */
+    assert_true(skein_bytes_equal(notice->event->routing_id, skein_bytes_static("ada", 3)));
+    assert_non_null(strstr(notice->event->text, "connected"));
+    notice = next_notice(mailbox);
+    assert_true(notice->tag == 2 && !notice->event);
+    skein_msgt_mailbox_release(watched.arg);
+    skein_msgt_mailbox_close(mailbox);
+}
+
+static void
+a_full_mailbox_counts_the_events_that_it_drops(void **state)
+{
+    struct skein_msgt_mailbox *mailbox = skein_msgt_mailbox_open();
+    void *ticket = skein_msgt_mailbox_ticket(mailbox, 0);
+    for (int i = 0; i < 65536 + 5; i++)
+        skein_msgt_mailbox_on_event(ticket, &(struct skein_msg_event){.text = ""});
+    skein_msgt_mailbox_release(ticket);
+    const struct skein_msgt_notice *notice;
+    while ((notice = next_notice(mailbox))->event)
+        assert_int_equal(notice->dropped_count, 0);
+    assert_int_equal(notice->dropped_count, 5);
+    skein_msgt_mailbox_close(mailbox);
+}
+
+static void
+a_retired_socket_holds_no_descriptor(void **state)
+{
+    unsigned before_count = net_test_descriptor_count();
+    struct skein_msgt *old = open_socket(SKEIN_MSG_PULL);
+    struct skein_msg *message;
+    assert_true(skein_msgt_fd(old, POLLIN) >= 0);
+    assert_int_equal(skein_msgt_retire(old, WAIT_MS), -SKEIN_EINVALID);
+    assert_int_equal(skein_msgt_shutdown(old, 0, NULL), 0);
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(skein_msgt_retire(old, WAIT_MS), 0);
+    assert_int_equal(net_test_descriptor_count(), before_count);
+    struct skein_msgt *later = open_socket(SKEIN_MSG_PULL);
+    assert_int_equal(skein_msgt_recv(old, &message, -1), -SKEIN_ECLOSED);
+    assert_int_equal(skein_msgt_fd(old, POLLIN), -SKEIN_ECLOSED);
+    assert_int_equal(skein_msgt_close(old), 0);
+    assert_true(skein_msgt_listen(later, "inproc://later", NULL, NULL) >= 0);
+    assert_int_equal(skein_msgt_close(later), 0);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(senders_keep_their_order),
-                                       cmocka_unit_test(replies_find_their_thread),
-                                       cmocka_unit_test(the_first_request_keeps_its_parts),
-                                       cmocka_unit_test(a_full_socket_pushes_back_and_reports),
-                                       cmocka_unit_test(lent_bodies_stay_unchanged),
-                                       cmocka_unit_test(an_unsent_body_is_released),
-                                       cmocka_unit_test(the_outbox_takes_a_mebibyte_of_lent_bodies),
-                                       cmocka_unit_test(hooks_name_the_peer)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(senders_keep_their_order),
+        cmocka_unit_test(replies_find_their_thread),
+        cmocka_unit_test(the_first_request_keeps_its_parts),
+        cmocka_unit_test(a_full_socket_pushes_back_and_reports),
+        cmocka_unit_test(lent_bodies_stay_unchanged),
+        cmocka_unit_test(an_unsent_body_is_released),
+        cmocka_unit_test(the_outbox_takes_a_mebibyte_of_lent_bodies),
+        cmocka_unit_test(a_mailbox_gets_events_and_releases),
+        cmocka_unit_test(a_full_mailbox_counts_the_events_that_it_drops),
+        cmocka_unit_test(a_retired_socket_holds_no_descriptor),
+        cmocka_unit_test(hooks_name_the_peer)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

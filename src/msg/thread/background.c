@@ -19,7 +19,8 @@
 
 struct background {
     pthread_t thread;
-    size_t ref_count;
+    size_t ref_count;  /* keeps this struct */
+    size_t user_count; /* keeps the thread */
     bool inherited;
     pthread_mutex_t start_lock;
     pthread_cond_t start_changed;
@@ -131,7 +132,8 @@ discard(void)
 {
     pthread_cond_destroy(&current->start_changed);
     pthread_mutex_destroy(&current->start_lock);
-    mem_free(current);
+    if (current->ref_count == 0)
+        mem_free(current);
     current = NULL;
     msg_spare_keep(false);
 }
@@ -150,10 +152,12 @@ background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BY
         msg_spare_keep(true);
         rc = start(current, out_why);
     }
-    if (rc < 0)
+    if (rc < 0) {
         discard();
-    else
+    } else {
         current->ref_count++;
+        current->user_count++;
+    }
     *out_background = current;
     pthread_mutex_unlock(&lock);
     return rc;
@@ -166,15 +170,25 @@ stop(void *arg)
 }
 
 void
-background_release(struct background *background)
+background_leave(struct background *background)
 {
     pthread_mutex_lock(&lock);
     skein_assert(background == current);
-    if (--background->ref_count == 0) {
+    if (--background->user_count == 0) {
         background_post(background, stop, background);
         pthread_join(background->thread, NULL);
         discard();
     }
+    pthread_mutex_unlock(&lock);
+}
+
+void
+background_release(struct background *background)
+{
+    pthread_mutex_lock(&lock);
+    skein_assert(background->ref_count > background->user_count);
+    if (--background->ref_count == 0)
+        mem_free(background);
     pthread_mutex_unlock(&lock);
 }
 

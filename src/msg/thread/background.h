@@ -14,7 +14,11 @@ struct background;
 int background_acquire(struct background **out_background,
                        char out_why[SKEIN_WHY_BYTES]) SKEIN_MUST_CHECK;
 
-/* background_release - drop a reference. The last one stops and joins the thread. */
+/* background_leave - stop using the thread. The last user stops and joins it. Afterwards only
+ * background_inherited, background_note_callback and background_release may be called. */
+void background_leave(struct background *background);
+
+/* background_release - drop the reference, after background_leave. */
 void background_release(struct background *background);
 
 /* background_inherited - whether this process is a fork of the one that has the thread. */

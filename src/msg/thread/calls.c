@@ -156,6 +156,21 @@ skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
 }
 
 static int
+do_tls_reload(struct skein_msg_socket *core, void *arg)
+{
+    struct tls_arguments *a = arg;
+    return skein_tls_reload(*a->out_tls, a->out_error);
+}
+
+int
+skein_msgt_tls_reload(struct skein_msgt *socket, struct skein_tls *tls,
+                      struct skein_tls_error *out_error)
+{
+    OBJECT_CHECK(socket);
+    return skein_msgt_call(socket, do_tls_reload, &(struct tls_arguments){&tls, NULL, out_error});
+}
+
+static int
 do_subscribe(struct skein_msg_socket *core, void *arg)
 {
     struct arguments *a = arg;

@@ -150,14 +150,40 @@ socket_new(enum skein_msg_pattern pattern)
 }
 
 static void
+lamp_close(struct msgt_lamp *lamp)
+{
+    if (lamp->exists)
+        wakeup_close(&lamp->wakeup);
+    lamp->exists = false;
+}
+
+static int64_t
+nothing(void *arg)
+{
+    return 0;
+}
+
+/* Is called with the lock and no call in progress, and lets go of the lock. */
+static void
+retire(struct skein_msgt *socket)
+{
+    struct background *background = socket->retired ? NULL : socket->background;
+    socket->retired = true;
+    lamp_close(&socket->in.lamp);
+    lamp_close(&socket->out.lamp);
+    pthread_mutex_unlock(&socket->lock);
+    if (!background)
+        return;
+    /* After this the last posts, which point into the socket, have run. */
+    background_call_surely(background, nothing, NULL);
+    background_leave(background);
+}
+
+static void
 socket_free(struct skein_msgt *socket)
 {
     if (socket->background)
         background_release(socket->background);
-    if (socket->in.lamp.exists)
-        wakeup_close(&socket->in.lamp.wakeup);
-    if (socket->out.lamp.exists)
-        wakeup_close(&socket->out.lamp.wakeup);
     condition_deinit(&socket->out.changed);
     condition_deinit(&socket->in.changed);
     condition_deinit(&socket->calls_ended);
@@ -183,6 +209,8 @@ skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
         if (rc == 0)
             rc = background_call(socket->background, open_on_shard,
                                  &(struct opening){socket, options, why});
+        if (rc < 0 && socket->background)
+            background_leave(socket->background);
         if (rc < 0)
             socket_free(socket);
     }
@@ -276,10 +304,26 @@ skein_msgt_shutdown(struct skein_msgt *socket, int timeout_ms,
     return rc;
 }
 
-static int64_t
-nothing(void *arg)
+int
+skein_msgt_retire(struct skein_msgt *socket, int timeout_ms)
 {
-    return 0;
+    OBJECT_CHECK(socket);
+    if (background_inherited(socket->background))
+        return 0;
+    uint64_t deadline_ns = condition_deadline(timeout_ms);
+    int rc = msgt_may_wait();
+    pthread_mutex_lock(&socket->lock);
+    if (rc == 0 && !socket->closing)
+        rc = -SKEIN_EINVALID;
+    while (rc == 0 && socket->call_count > 0)
+        rc = condition_wait(&socket->calls_ended, &socket->lock, deadline_ns);
+    if (rc == 0 && socket->close.unattended) /* a signal has interrupted the shutdown */
+        rc = -SKEIN_EINVALID;
+    if (rc == 0)
+        retire(socket);
+    else
+        pthread_mutex_unlock(&socket->lock);
+    return rc;
 }
 
 int
@@ -302,9 +346,7 @@ skein_msgt_close(struct skein_msgt *socket)
             condition_wait(&socket->calls_ended, &socket->lock, SKEIN_NEVER);
         }
     }
-    pthread_mutex_unlock(&socket->lock);
-    /* After this the last posts, which point into the socket, have run. */
-    background_call_surely(socket->background, nothing, NULL);
+    retire(socket);
     socket_free(socket);
     return rc == -SKEIN_ECLOSED ? 0 : rc;
 }

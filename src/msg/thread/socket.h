@@ -83,6 +83,7 @@ struct skein_msgt {
     unsigned call_count; /* jobs, and threads that are inside a function */
     struct condition calls_ended;
     bool closing;
+    bool retired; /* it has no lamps any more, and may have outlived the background thread */
     char last_error[SKEIN_MSG_WHY_BYTES]; /* a copy, which can be read while a callback runs */
     struct msgt_closing close;
 
