@@ -4,6 +4,7 @@
 import asyncio
 import contextlib
 import ctypes
+import gc
 import io
 import math
 import os
@@ -519,6 +520,41 @@ class SecurityTest(Fixture):
         with self.assertRaisesRegex(skein.Error, "both.pem"):
             self.open("pull").listen("tls://127.0.0.1:0", **mutual)
 
+    def test_a_renewed_certificate_is_reloaded(self):
+        def certify(name):
+            pem = Path(folder) / name
+            subprocess.run(
+                ["openssl", "req", "-x509", "-nodes", "-newkey", "ed25519", "-subj", f"/CN={name}"]
+                + ["-addext", "subjectAltName=IP:127.0.0.1", "-keyout", pem, "-out", pem],
+                check=True,
+                capture_output=True,
+            )
+            return pem
+
+        def connected(ca):
+            client = self.open("push")
+            for url in urls:
+                client.connect(url, tls=skein.Tls(ca=ca))
+            client.wait_peers(len(urls), timeout=WAIT)
+            return client
+
+        with tempfile.TemporaryDirectory() as folder:
+            old, new, live = certify("old"), certify("new"), Path(folder) / "live"
+            live.write_bytes(old.read_bytes())
+            server = self.open("pull")
+            urls = [
+                server.listen(f"{scheme}://127.0.0.1:0", tls=skein.Tls(live))
+                for scheme in ("tls", "wss", "quic")
+            ]
+            self.assertFalse(server.reload_tls())
+            live.write_text("half a file")
+            self.assertRaisesRegex(skein.Error, "live", server.reload_tls)
+            early = connected(old)
+            live.write_bytes(new.read_bytes())
+            self.assertTrue(server.reload_tls())
+            connected(new)
+            self.assertEqual((early.stats().peers, early.stats().reconnects), (3, 0))
+
     def test_authorize(self):
         publisher = self.open("pub", authorize=lambda who, access, topic: topic != "secret")
         subscriber = self.open("sub")
@@ -599,6 +635,27 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await client.recv()).tag, 7)
         with self.assertRaises(skein.Timeout):
             await client.request("unanswered", timeout=0.01)
+
+    async def test_a_socket_may_change_loops_or_be_collected_after_waiting(self):
+        async def wait_in_vain(socket):
+            with self.assertRaises(skein.Timeout):
+                await socket.recv(timeout=0.001)
+
+        pull, push = self.linked("pull", "push")
+        await asyncio.to_thread(asyncio.run, wait_in_vain(pull))
+        await wait_in_vain(skein.asyncio.Socket("pull"))
+        gc.collect()  # so the next descriptor gets the number of that socket's
+        receiving = asyncio.create_task(pull.recv())
+        await asyncio.sleep(0)
+        await push.send("x")
+        self.assertEqual((await asyncio.wait_for(receiving, WAIT)).body, b"x")
+
+    async def test_a_task_that_never_waits_gives_way(self):
+        async with skein.asyncio.Socket("pub") as publisher:
+            other = asyncio.create_task(asyncio.sleep(0))
+            for _ in range(1000):
+                await publisher.publish("t", "b")
+            self.assertTrue(other.done())
 
     async def test_calls_without_copies(self):
         server, client = self.linked("rep", "req")

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The usual sends and receives of the Python package, as an extension module. A call through ctypes
- * costs more than the library needs for a whole message.
+ * The sends and receives of the Python package, as an extension module. A call through ctypes costs
+ * more than the library needs for a whole message.
  *
- * The module is optional. It handles only plain bodies and reports no errors: whatever it has not
- * done, the package does again through ctypes. It calls the library that ctypes has loaded.
+ * The module is optional. It copies every payload and explains no errors: whatever it has not done,
+ * the package does again through ctypes. It calls the library that ctypes has loaded.
+ *
+ * Every call of a socket releases the GIL, even one that does not wait for a peer, because it may
+ * wait for the background thread while that runs `admit` or `authorize`.
  */
 #define Py_LIMITED_API 0x030a0000
 #include <Python.h>
@@ -14,6 +17,19 @@
 
 /* Signal handlers run only between calls (_convert.py). */
 #define SLICE_MS 100
+/* A message with more pieces than this takes an allocation. */
+#define USUAL_PIECE_COUNT 16
+
+/* Python 3.11 has added the buffer protocol to the stable ABI in the form that 3.10 has too. */
+struct python_buffer {
+    void *data;
+    PyObject *owner;
+    Py_ssize_t bytes, item_bytes;
+    int is_readonly, dimension_count;
+    void *format, *shape, *strides, *suboffsets, *internal;
+};
+PyAPI_FUNC(int) PyObject_GetBuffer(PyObject *object, struct python_buffer *out_buffer, int flags);
+PyAPI_FUNC(void) PyBuffer_Release(struct python_buffer *buffer);
 
 static struct {
     __typeof__(skein_msgt_send) *send;
@@ -25,10 +41,32 @@ static struct {
     __typeof__(skein_msgt_request_end) *request_end;
 } library;
 
-enum attribute { BODY, TOPIC, PEER, TAG, IDENTITY, POINTER, OWNER, ATTRIBUTE_COUNT };
+/* What a received message becomes; _fast.py has the same values. */
+enum form {
+    FORM_ANSWERABLE = 1, /* it keeps the C message, for a reply */
+    FORM_ROUTED = 2,     /* its topic is a routing id */
+    FORM_FRAMES = 4,     /* a list, instead of a Message */
+};
 
-static const char *const attribute_texts[ATTRIBUTE_COUNT] = {"body",     "topic",    "peer",  "tag",
-                                                             "identity", "_pointer", "_owner"};
+enum attribute {
+    BODY,
+    TOPIC,
+    ROUTING_ID,
+    PARTS,
+    PEER,
+    TAG,
+    IDENTITY,
+    GAP,
+    RECONNECTED,
+    FLAGS,
+    POINTER,
+    OWNER,
+    ATTRIBUTE_COUNT
+};
+
+static const char *const attribute_texts[ATTRIBUTE_COUNT] = {
+    "body",     "topic", "routing_id",  "parts",  "peer",     "tag",
+    "identity", "gap",   "reconnected", "_flags", "_pointer", "_owner"};
 static PyObject *attribute_names[ATTRIBUTE_COUNT], *message_type, *no_arguments;
 
 static bool
@@ -40,18 +78,98 @@ has_arguments(Py_ssize_t count, Py_ssize_t wanted)
     return false;
 }
 
-/* Only a call without a timeout waits here, so that there is no time left to work out. */
-static int
-wait_ms(PyObject *timeout)
+/* ---- messages to send ---- */
+
+/* A message, and what keeps its bytes in place while the GIL is released. */
+struct outgoing {
+    struct skein_msg message;
+    struct skein_bytes *pieces; /* the topic, the body and the parts */
+    struct python_buffer *holds;
+    size_t piece_count, hold_count;
+    struct skein_bytes usual_pieces[USUAL_PIECE_COUNT];
+    struct python_buffer usual_holds[USUAL_PIECE_COUNT];
+};
+
+static void
+outgoing_deinit(struct outgoing *out)
 {
-    return timeout == Py_None ? SLICE_MS : 0;
+    for (size_t i = 0; i < out->hold_count; i++)
+        PyBuffer_Release(&out->holds[i]);
+    if (out->pieces != out->usual_pieces) {
+        PyMem_Free(out->pieces);
+        PyMem_Free(out->holds);
+    }
 }
 
-static struct skein_msg
-message_of(PyObject *body)
+static bool
+add_piece(struct outgoing *out, PyObject *object)
 {
-    return (struct skein_msg){.body = {.data = (const uint8_t *)PyBytes_AsString(body),
-                                       .count = (size_t)PyBytes_Size(body)}};
+    struct python_buffer *hold = &out->holds[out->hold_count];
+    PyObject *encoded = NULL;
+    if (!PyBytes_CheckExact(object) && PyUnicode_Check(object) &&
+        !(object = encoded = PyUnicode_AsEncodedString(object, NULL, "surrogateescape")))
+        return false;
+    int rc = PyObject_GetBuffer(object, hold, 0); /* which is contiguous, or fails */
+    Py_XDECREF(encoded);
+    if (rc < 0)
+        return false;
+    out->hold_count++;
+    out->pieces[out->piece_count++] =
+        (struct skein_bytes){.data = hold->data, .count = (size_t)hold->bytes};
+    return true;
+}
+
+/* **Returns** the length of a list or a tuple; -1 for anything else. */
+static Py_ssize_t
+length_of(PyObject *sequence)
+{
+    if (PyTuple_CheckExact(sequence))
+        return PyTuple_Size(sequence);
+    return PyList_CheckExact(sequence) ? PyList_Size(sequence) : -1;
+}
+
+/*
+ * The pieces are @topic, @body and @rest. Where one of the first two is Ellipsis, it is the next
+ * item of @rest; @topic may be NULL. Call outgoing_deinit afterwards in every case.
+ * **Returns** false, perhaps with an exception, for arguments that ctypes has to handle or explain.
+ */
+static bool
+outgoing_init(struct outgoing *out, PyObject *topic, PyObject *body, PyObject *rest)
+{
+    Py_ssize_t count = length_of(rest);
+    out->pieces = out->usual_pieces;
+    out->holds = out->usual_holds;
+    out->piece_count = out->hold_count = 0;
+    if (count < 0 || count > SKEIN_MSG_PART_COUNT_MAX + 1)
+        return false;
+    if (count + 2 > USUAL_PIECE_COUNT) {
+        out->pieces = PyMem_Malloc((size_t)(count + 2) * sizeof(*out->pieces));
+        out->holds = PyMem_Malloc((size_t)(count + 2) * sizeof(*out->holds));
+        if (!out->pieces || !out->holds)
+            return false;
+    }
+    if (!topic)
+        out->pieces[out->piece_count++] = (struct skein_bytes){0};
+    else if (topic != Py_Ellipsis && !add_piece(out, topic))
+        return false;
+    if (body != Py_Ellipsis && !add_piece(out, body))
+        return false;
+    for (Py_ssize_t i = 0; i < count; i++) {
+        PyObject *item = PySequence_GetItem(rest, i);
+        bool is_added = item && add_piece(out, item);
+        Py_XDECREF(item);
+        if (!is_added)
+            return false;
+    }
+    if (out->piece_count < 2)
+        return false;
+    out->message = skein_msg_of(out->pieces[1].data, out->pieces[1].count);
+    out->message.topic = out->pieces[0];
+    out->message.part_count = (uint32_t)out->piece_count - 2;
+    out->message.parts = out->piece_count > 2 ? out->pieces + 2 : NULL;
+    if (topic == Py_Ellipsis && out->message.topic.count == 0)
+        out->message.flags = SKEIN_MSG_TOPIC_EMPTY;
+    return true;
 }
 
 /* ---- received messages ---- */
@@ -65,25 +183,73 @@ set(PyObject *object, enum attribute attribute, PyObject *value)
     return done;
 }
 
+static bool
+set_number(PyObject *object, enum attribute attribute, uint64_t value)
+{
+    return value == 0 || set(object, attribute, PyLong_FromUnsignedLongLong(value));
+}
+
 static PyObject *
 text_of(const void *data, size_t count, const char *errors)
 {
     return PyUnicode_DecodeUTF8(data, (Py_ssize_t)count, errors);
 }
 
+static PyObject *
+bytes_of(const struct skein_bytes *view)
+{
+    return PyBytes_FromStringAndSize((const char *)view->data, (Py_ssize_t)view->count);
+}
+
+/* Lists the parts, after the last @head_count of the topic and the body. */
+static PyObject *
+list_of(const struct skein_msg *message, Py_ssize_t head_count)
+{
+    const struct skein_bytes *heads[] = {&message->topic, &message->body};
+    Py_ssize_t count = head_count + message->part_count;
+    PyObject *list = PyList_New(count);
+    for (Py_ssize_t i = 0; list && i < count; i++) {
+        PyObject *item =
+            bytes_of(i < head_count ? heads[2 - head_count + i] : &message->parts[i - head_count]);
+        if (!item || PyList_SetItem(list, i, item) < 0)
+            Py_CLEAR(list);
+    }
+    return list;
+}
+
+/* The same as Message.frames. */
+static PyObject *
+frames_of(const struct skein_msg *message, long form)
+{
+    bool has_topic = message->topic.count > 0 && !(form & FORM_ROUTED) &&
+                     !(message->flags & SKEIN_MSG_TOPIC_IN_BODY);
+    return list_of(message, has_topic || message->flags & SKEIN_MSG_TOPIC_EMPTY ? 2 : 1);
+}
+
+static bool
+fill_topic(PyObject *object, const struct skein_bytes *topic, long form)
+{
+    if (topic->count == 0)
+        return true;
+    if (form & FORM_ROUTED)
+        return set(object, ROUTING_ID, bytes_of(topic));
+    return set(object, TOPIC, text_of(topic->data, topic->count, "surrogateescape"));
+}
+
 /* The class has the defaults of all that is left out. */
 static bool
-fill(PyObject *object, const struct skein_msg *message)
+fill(PyObject *object, const struct skein_msg *message, long form)
 {
     const char *name = message->identity ? message->identity->name : "";
-    const struct skein_bytes *body = &message->body, *topic = &message->topic;
-    return set(object, BODY,
-               PyBytes_FromStringAndSize((const char *)body->data, (Py_ssize_t)body->count)) &&
+    return set(object, BODY, bytes_of(&message->body)) &&
            set(object, PEER, PyLong_FromUnsignedLongLong(message->peer)) &&
-           (message->tag == 0 || set(object, TAG, PyLong_FromUnsignedLongLong(message->tag))) &&
+           fill_topic(object, &message->topic, form) &&
+           (message->part_count == 0 || set(object, PARTS, list_of(message, 0))) &&
            (!name[0] || set(object, IDENTITY, text_of(name, strlen(name), "replace"))) &&
-           (topic->count == 0 ||
-            set(object, TOPIC, text_of(topic->data, topic->count, "surrogateescape")));
+           set_number(object, TAG, message->tag) && set_number(object, GAP, message->gap_count) &&
+           set_number(object, FLAGS, message->flags) &&
+           (!(message->flags & SKEIN_MSG_RECONNECTED) ||
+            set(object, RECONNECTED, Py_NewRef(Py_True)));
 }
 
 static void
@@ -92,16 +258,20 @@ free_owned(PyObject *capsule)
     library.free(PyCapsule_GetPointer(capsule, NULL));
 }
 
-/* Takes over @message. **Returns** a Message; its address if it is not plain; NULL. */
+/* Takes over @message. **Returns** it in its @form; its address if it has a status; NULL. */
 static PyObject *
-adopt(struct skein_msg *message, bool to_answer)
+adopt(struct skein_msg *message, long form)
 {
-    if (message->status != 0 || message->part_count > 0 || message->flags != 0 ||
-        message->gap_count > 0)
+    if (message->status != 0)
         return PyLong_FromVoidPtr(message);
+    if (form & FORM_FRAMES) {
+        PyObject *frames = frames_of(message, form);
+        library.free(message);
+        return frames;
+    }
     newfunc make = (newfunc)PyType_GetSlot((PyTypeObject *)message_type, Py_tp_new);
     PyObject *object = make((PyTypeObject *)message_type, no_arguments, NULL);
-    bool done = object && fill(object, message);
+    bool done = object && fill(object, message, form), to_answer = form & FORM_ANSWERABLE;
     PyObject *owner = done && to_answer ? PyCapsule_New(message, NULL, free_owned) : NULL;
     if (!owner)
         library.free(message);
@@ -114,58 +284,80 @@ adopt(struct skein_msg *message, bool to_answer)
 
 /* ---- the functions ---- */
 
-/* send(socket, body, request, timeout): whether it is queued. `request` is an address, or None. */
+/* Only a call without a timeout waits here, so that there is no time left to work out. */
 static PyObject *
-send_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+offer(PyObject *address, struct outgoing *out, bool is_valid, const struct skein_msg *request,
+      PyObject *timeout)
 {
-    if (!has_arguments(count, 4))
-        return NULL;
-    if (!PyBytes_CheckExact(arguments[1]))
-        Py_RETURN_FALSE;
-    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
-    struct skein_msg message = message_of(arguments[1]);
-    struct skein_msg *request = arguments[2] == Py_None ? NULL : PyLong_AsVoidPtr(arguments[2]);
-    if (PyErr_Occurred())
-        return NULL;
-    int timeout_ms = wait_ms(arguments[3]);
-    PyThreadState *thread = PyEval_SaveThread();
-    int rc = request ? library.reply(socket, request, &message, timeout_ms)
-                     : library.send(socket, &message, timeout_ms);
-    PyEval_RestoreThread(thread);
+    struct skein_msgt *socket = is_valid ? PyLong_AsVoidPtr(address) : NULL;
+    int rc = -SKEIN_EINVALID, timeout_ms = timeout == Py_None ? SLICE_MS : 0;
+    if (socket && !PyErr_Occurred()) {
+        PyThreadState *thread = PyEval_SaveThread();
+        rc = request ? library.reply(socket, request, &out->message, timeout_ms)
+                     : library.send(socket, &out->message, timeout_ms);
+        PyEval_RestoreThread(thread);
+    }
+    if (rc < 0)
+        PyErr_Clear();
+    outgoing_deinit(out);
     return PyBool_FromLong(rc == 0);
 }
 
-/* recv(socket, to_answer, timeout): as adopt(), or a negative error. */
+/* send(socket, timeout, topic, body, parts[, peer, tag, deadline_ns]): whether it is queued. */
 static PyObject *
-recv_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+send_message(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 {
-    if (!has_arguments(count, 3))
+    if (!has_arguments(count, count > 5 ? 8 : 5))
         return NULL;
-    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
-    if (!socket)
-        return NULL;
-    struct skein_msg *message;
-    int timeout_ms = wait_ms(arguments[2]);
-    PyThreadState *thread = PyEval_SaveThread();
-    int rc = library.recv(socket, &message, timeout_ms);
-    PyEval_RestoreThread(thread);
-    return rc < 0 ? PyLong_FromLong(rc) : adopt(message, arguments[1] == Py_True);
+    struct outgoing out;
+    bool is_valid = outgoing_init(&out, arguments[2], arguments[3], arguments[4]);
+    uint64_t *numbers[] = {&out.message.peer, &out.message.tag, &out.message.deadline_ns};
+    for (Py_ssize_t i = 5; i < count && is_valid; i++) {
+        *numbers[i - 5] = PyLong_AsUnsignedLongLong(arguments[i]);
+        is_valid = *numbers[i - 5] != UINT64_MAX || !PyErr_Occurred();
+    }
+    return offer(arguments[0], &out, is_valid, NULL, arguments[1]);
 }
 
-/* request(socket, body, timeout_ms): as recv. `body` must be bytes. */
+/* reply(socket, timeout, request, body, parts): as send. `request` is an address. */
 static PyObject *
-request_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+send_reply(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+{
+    if (!has_arguments(count, 5))
+        return NULL;
+    const struct skein_msg *request = PyLong_AsVoidPtr(arguments[2]);
+    if (!request)
+        return NULL;
+    struct outgoing out;
+    bool is_valid = outgoing_init(&out, NULL, arguments[3], arguments[4]);
+    return offer(arguments[0], &out, is_valid, request, arguments[1]);
+}
+
+/* recv(socket, form, timeout_ms): as adopt(), or a negative error. */
+static PyObject *
+receive(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
 {
     if (!has_arguments(count, 3))
         return NULL;
     struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
-    struct skein_msg message = message_of(arguments[1]), *reply = NULL;
+    long form = PyLong_AsLong(arguments[1]);
     int timeout_ms = (int)PyLong_AsLong(arguments[2]);
     if (PyErr_Occurred())
         return NULL;
-    struct skein_msgt_pending *pending;
+    struct skein_msg *message;
     PyThreadState *thread = PyEval_SaveThread();
-    int rc = library.request_start(socket, &message, &pending, timeout_ms);
+    int rc = library.recv(socket, &message, timeout_ms);
+    PyEval_RestoreThread(thread);
+    return rc < 0 ? PyLong_FromLong(rc) : adopt(message, form);
+}
+
+static PyObject *
+exchange(struct skein_msgt *socket, const struct skein_msg *request, int timeout_ms)
+{
+    struct skein_msgt_pending *pending;
+    struct skein_msg *reply = NULL;
+    PyThreadState *thread = PyEval_SaveThread();
+    int rc = library.request_start(socket, request, &pending, timeout_ms);
     for (bool waits = rc == 0; waits;) {
         rc = library.request_wait(pending, &reply, SLICE_MS);
         if (rc != -SKEIN_EAGAIN && rc != -EINTR)
@@ -177,8 +369,27 @@ request_plain(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
     library.request_end(pending);
     PyEval_RestoreThread(thread);
     if (reply)
-        return adopt(reply, false);
+        return adopt(reply, 0);
     return PyErr_Occurred() ? NULL : PyLong_FromLong(rc);
+}
+
+/* request(socket, timeout_ms, body, parts): as recv, or None if nothing was sent. */
+static PyObject *
+send_request(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+{
+    if (!has_arguments(count, 4))
+        return NULL;
+    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
+    int timeout_ms = (int)PyLong_AsLong(arguments[1]);
+    if (PyErr_Occurred())
+        return NULL;
+    struct outgoing out;
+    bool is_valid = outgoing_init(&out, NULL, arguments[2], arguments[3]);
+    if (!is_valid)
+        PyErr_Clear();
+    PyObject *result = is_valid ? exchange(socket, &out.message, timeout_ms) : Py_NewRef(Py_None);
+    outgoing_deinit(&out);
+    return result;
 }
 
 /* bind(Message, addresses): `addresses` are those of `library`'s functions, in its order. */
@@ -205,9 +416,10 @@ PyMODINIT_FUNC
 PyInit__speedups(void)
 {
     static PyMethodDef methods[] = {{"bind", bind_library, METH_VARARGS, NULL},
-                                    {"send", FASTCALL(send_plain)},
-                                    {"recv", FASTCALL(recv_plain)},
-                                    {"request", FASTCALL(request_plain)},
+                                    {"send", FASTCALL(send_message)},
+                                    {"reply", FASTCALL(send_reply)},
+                                    {"recv", FASTCALL(receive)},
+                                    {"request", FASTCALL(send_request)},
                                     {0}};
     static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_speedups", .m_size = -1,
                                      .m_methods = methods};

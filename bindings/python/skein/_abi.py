@@ -180,6 +180,12 @@ class msgt_poll_item(Structure):
     _fields_ = _fields(("socket", c_void_p), ("fd", c_int), ("events revents", c_short))
 
 
+class msgt_notice(Structure):
+    _fields_ = _fields(
+        ("tag", c_uint64), ("event", POINTER(skein_msg_event)), ("dropped_count", c_uint64)
+    )
+
+
 class skein_msg_traffic(Structure):
     _fields_ = _fields(
         ("sent_count sent_bytes received_count received_bytes", c_uint64),
@@ -210,8 +216,6 @@ class skein_msg_close_report(Structure):
     )
 
 
-release_fn = CFUNCTYPE(None, c_void_p)
-on_event_fn = CFUNCTYPE(None, c_void_p, POINTER(skein_msg_event))
 authorize_fn = CFUNCTYPE(c_bool, c_void_p, POINTER(skein_identity), c_int, c_void_p, c_size_t)
 token_admit_fn = CFUNCTYPE(c_bool, c_void_p, c_void_p, c_size_t, c_void_p)
 lookup_fn = CFUNCTYPE(c_ssize_t, c_void_p, c_char_p, c_void_p)
@@ -232,6 +236,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_endpoint_close": [c_int, c_void_p, c_int],
     "skein_msgt_disconnect": [c_int, c_void_p, c_uint64],
     "skein_msgt_tls_open": [c_int, c_void_p, c_void_p, c_void_p, c_void_p],
+    "skein_msgt_tls_reload": [c_int, c_void_p, c_void_p, c_void_p],
     "skein_msgt_send": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_reply": [c_int, c_void_p, c_void_p, c_void_p, c_int],
     "skein_msgt_recv": [c_int, c_void_p, c_void_p, c_int],
@@ -257,7 +262,12 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_stats_read": [c_int, c_void_p, c_void_p],
     "skein_msgt_last_error": [c_char_p, c_void_p, c_char_p],
     "skein_msgt_shutdown": [c_int, c_void_p, c_int, c_void_p],
+    "skein_msgt_retire": [c_int, c_void_p, c_int],
     "skein_msgt_close": [c_int, c_void_p],
+    "skein_msgt_mailbox_open": [c_void_p],
+    "skein_msgt_mailbox_ticket": [c_void_p, c_void_p, c_uint64],
+    "skein_msgt_mailbox_release": [None, c_void_p],
+    "skein_msgt_mailbox_wait": [c_int, c_void_p, c_int],
 }
 
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from select import POLLIN
 from typing import Any, Literal, get_args
 
-from . import _abi
+from . import _abi, _mailbox
 from ._abi import lib
 from ._convert import (
     Data,
@@ -29,6 +29,7 @@ from ._convert import (
     callback,
     choice,
     end_of,
+    guarded,
     milliseconds,
     name_of,
     nanoseconds,
@@ -38,10 +39,9 @@ from ._convert import (
     verdict,
 )
 from ._errors import Error, UnsentWarning, end_daemon_at_exit, error_of, exiting
-from ._events import dispatcher
-from ._fast import speedups
+from ._fast import ANSWERABLE, FRAMES, ROUTED, speedups
 from ._message import ANSWERING, DoesNotFit, Message, Outgoing
-from ._security import Challenge, Curve, Plain, Security, Tls, Token
+from ._security import Challenge, Curve, Plain, Security, Tls, TlsContext, Token
 
 # In the order of the C enums.
 Pattern = Literal[
@@ -57,6 +57,9 @@ EventKind = Literal["connected", "disconnected", "failed", "refused"]
 
 NO_WAIT = 1e-9
 """As `linger`: closing does not wait for unsent messages. (0 selects the default.)"""
+# How long close() waits for other threads to leave the socket. After that, garbage collection
+# gives its descriptors back.
+_RETIRE_MS = 1000
 
 
 @dataclass(frozen=True)
@@ -135,14 +138,25 @@ def _event(pointer: Any) -> Event:
     return Event(kind, c.peer, name_of(c.identity), read(c.routing_id), error, text)
 
 
+@dataclass(eq=False)
+class _Endpoint:
+    number: int
+    given_url: str
+    url: str
+    borrowed: list[Any]  # what the C endpoint points to
+
+
 class _Resources:
-    """The C socket and what it points to. They outlive the Python socket until it is freed."""
+    """The C socket and what it points to. Closing leaves only the handle, which other threads may
+    still be using, and which is freed with the Python socket."""
 
     def __init__(self, label: str) -> None:
         self.handle = ctypes.c_void_p()
         self.borrowed: list[Any] = []
         self.label = label
-        self.urls: list[str] = []
+        self.pid = os.getpid()
+        self.endpoints: list[_Endpoint] = []
+        self.event_tickets: list[int] = []  # at most one
 
     def shut_down(self, timeout: float | None, warn: bool) -> CloseReport:
         c = _abi.skein_msg_close_report()
@@ -156,19 +170,34 @@ class _Resources:
                 rest = _abi.skein_msg_close_report()
                 if retried(lib.skein_msgt_shutdown, self.handle, 0, byref(rest)) != -_abi.ECLOSED:
                     c = rest
+            urls = ", ".join(endpoint.url for endpoint in self.endpoints[:3])
+            if rc not in (-_abi.ECLOSED, -errno.EDEADLK):  # so this call has closed it
+                self._release()
             if warn and c.unsent_count + c.unconfirmed_count:
-                self._warn(c.unsent_count, c.unconfirmed_count)
+                self._warn(urls, c.unsent_count, c.unconfirmed_count)
         if rc == -errno.EDEADLK:
             raise error_of(rc)
         stats = None if rc == -_abi.ECLOSED else _stats(c.stats)
         return CloseReport(c.unsent_count, c.unconfirmed_count, c.unread_count, stats)
 
-    def _warn(self, unsent: int, unconfirmed: int) -> None:
+    def _release(self) -> None:
+        if retried(lib.skein_msgt_retire, self.handle, _RETIRE_MS) == 0:
+            self.endpoints.clear()
+            self.borrowed.clear()
+            self.end_events()
+        _mailbox.loans.deliver()
+        _mailbox.events.catch_up()
+
+    def end_events(self) -> None:
+        with contextlib.suppress(IndexError):
+            lib.skein_msgt_mailbox_release(self.event_tickets.pop())
+
+    def _warn(self, urls: str, unsent: int, unconfirmed: int) -> None:
         level, frame = 1, sys._getframe()
         while frame.f_back and frame.f_globals.get("__package__") == __package__:
             level, frame = level + 1, frame.f_back
         warnings.warn(
-            f"the {self.label} socket ({', '.join(self.urls) or 'no endpoint'}) was closed with "
+            f"the {self.label} socket ({urls or 'no endpoint'}) was closed with "
             f"{unsent} messages unsent and {unconfirmed} unconfirmed; give it a longer linger, "
             "or discard them with close(warn=False)",
             UnsentWarning,
@@ -184,6 +213,8 @@ class _Resources:
             self.shut_down(None, True)
         finally:
             lib.skein_msgt_close(self.handle)
+            if self.pid == os.getpid():
+                self.end_events()
 
 
 _open_sockets: weakref.WeakSet[BaseSocket] = weakref.WeakSet()
@@ -295,6 +326,7 @@ class BaseSocket:
             unsigned("subscription_bytes_max", subscription_bytes_max),
             unsigned("ipc_mode", ipc_mode, 32),
         )
+        number = choice("pattern", pattern, Pattern)
         resources = _Resources(name or pattern)
         if authorize is not None:
             allows = authorize
@@ -305,29 +337,32 @@ class BaseSocket:
 
             options.authorize = callback(_abi.authorize_fn, on_access, False, resources.borrowed)
         if on_event is not None:
-            notify, submit = on_event, dispatcher().submit
+            notify = on_event
 
-            def on_report(pointer: Any) -> None:
-                event = _event(pointer)
-                submit(lambda: verdict(notify(event)))
+            def on_notice(pointer: Any) -> None:
+                if pointer:
+                    guarded(lambda: verdict(notify(_event(pointer))), None)
 
-            options.on_event = callback(_abi.on_event_fn, on_report, None, resources.borrowed)
+            resources.event_tickets.append(_mailbox.events.ticket(on_notice))
+            options.on_event, options.arg = _mailbox.ON_EVENT, resources.event_tickets[0]
         why = ctypes.create_string_buffer(_abi.TEXT_BYTES)
-        number = choice("pattern", pattern, Pattern)
         if (rc := lib.skein_msgt_open(byref(resources.handle), number, byref(options), why)) < 0:
+            resources.end_events()
             raise error_of(rc, why.value)
         weakref.finalize(self, resources.free).atexit = False
         for setting, value in enumerate(settings):
             if value and (rc := lib.skein_msgt_set(resources.handle, setting, value, why)) < 0:
                 raise error_of(rc, why.value)
         self.pattern: Pattern = pattern
-        self._pid = os.getpid()
         self._resources, self._handle, self._raw = resources, resources.handle, raw
-        self._endpoints: list[tuple[int, str, str]] = []  # the number, the URL as given and in use
+        self._has_events = on_event is not None
         self._asked = threading.local()  # .request is the one that send() answers
         self._answers = pattern in ANSWERING
-        # For speedups.c, which does not know a router's messages.
-        self._address = resources.handle.value if speedups and pattern != "router" else None
+        self._routes = pattern == "router"
+        self._address = resources.handle.value if speedups else None  # for speedups.c
+        self._form = ANSWERABLE | ROUTED if self._routes else ANSWERABLE if self._answers else 0
+        # A rep needs the Message itself, for its next send.
+        self._frames_form = self._form if self._answers else self._form | FRAMES
         self._prepare()
         _open_sockets.add(self)
         _watch_exit()
@@ -341,7 +376,7 @@ class BaseSocket:
             raise error_of(rc, b"timed out; " + cause if cause else b"timed out")
         if rc == -errno.ECONNRESET:
             raise error_of(rc, lib.skein_error_text(rc) + b"; " + self.last_error().encode())
-        if rc == -_abi.ECLOSED and self._pid != os.getpid():
+        if rc == -_abi.ECLOSED and self._resources.pid != os.getpid():
             raise error_of(rc, b"the socket belongs to the parent process; open one after the fork")
         if rc < 0:
             raise error_of(rc)
@@ -349,6 +384,7 @@ class BaseSocket:
 
     def _subscribed(self, timeout_ms: int) -> int:
         rc = lib.skein_msgt_wait_subscribed(self._handle, timeout_ms)
+        _mailbox.events.catch_up()
         if rc in (-errno.EACCES, -_abi.ETOOBIG, -_abi.EINVALID):
             raise error_of(rc, lib.skein_error_text(rc) + b"; " + self.last_error().encode())
         return int(rc)
@@ -366,7 +402,8 @@ class BaseSocket:
         security: Security | None,
         tls: Tls | None,
     ) -> str:
-        c_url, borrowed = c_string("URL", url), self._resources.borrowed
+        c_url = c_string("URL", url)
+        borrowed: list[Any] = []
         if [token, secret, security].count(None) < 2:
             raise ValueError("give a token or a secret or security, not both")
         if token is not None:
@@ -383,13 +420,21 @@ class BaseSocket:
         if tls is not None:
             options.transport_options = tls._transport_options(self._handle, url, borrowed)
         text = ctypes.create_string_buffer(_abi.TEXT_BYTES)
-        if (endpoint := retried(function, self._handle, c_url, byref(options), text)) < 0:
-            raise error_of(endpoint, text.value)
-        self._check(lib.skein_msgt_endpoint_url(self._handle, endpoint, text))
-        in_use = as_text(text.value)
-        self._endpoints.append((endpoint, url, in_use))
-        self._resources.urls = [entry[2] for entry in self._endpoints[:3]]
-        return in_use
+        # It is listed first, because a signal handler can raise an exception right after the call.
+        endpoint = _Endpoint(-1, url, url, borrowed)
+        self._resources.endpoints.append(endpoint)
+        endpoint.number = retried(function, self._handle, c_url, byref(options), text)
+        if endpoint.number < 0:
+            self._forget(endpoint)
+            raise error_of(endpoint.number, text.value)
+        self._check(lib.skein_msgt_endpoint_url(self._handle, endpoint.number, text))
+        endpoint.url = as_text(text.value)
+        return endpoint.url
+
+    def _forget(self, endpoint: _Endpoint) -> None:
+        with contextlib.suppress(ValueError):  # another thread has closed the socket
+            self._resources.endpoints.remove(endpoint)
+        endpoint.borrowed.clear()
 
     def listen(
         self,
@@ -433,11 +478,31 @@ class BaseSocket:
     def close_endpoint(self, url: str) -> None:
         """Stop listening at `url` or connecting to it, and disconnect its peers once their queues
         are written, or after the linger time."""
-        entry = next((entry for entry in self._endpoints if url in entry[1:]), None)
-        if entry is None:
-            raise ValueError(f"the socket has no endpoint {url}")
-        self._endpoints.remove(entry)
-        self._check(retried(lib.skein_msgt_endpoint_close, self._handle, entry[0]))
+        for endpoint in list(self._resources.endpoints):
+            if url in (endpoint.given_url, endpoint.url) and endpoint.number >= 0:
+                number, endpoint.number = endpoint.number, -1
+                self._check(retried(lib.skein_msgt_endpoint_close, self._handle, number))
+                return self._forget(endpoint)
+        self.stats()  # which raises Closed if that is the reason
+        raise ValueError(f"the socket has no endpoint {url}")
+
+    def reload_tls(self) -> bool:
+        """Read the files of every endpoint's Tls again, and return whether any had changed. New
+        connections use the new contents, and established ones go on. Files that cannot be used
+        leave the old contents in place, and raise Error once the others have been read."""
+        endpoints = list(self._resources.endpoints)
+        contexts = [x for e in endpoints for x in list(e.borrowed) if isinstance(x, TlsContext)]
+        self.stats()  # which raises Closed
+        has_changed, failure = False, None
+        for context in contexts:
+            error = _abi.tls_error()
+            rc = retried(lib.skein_msgt_tls_reload, self._handle, context, byref(error))
+            has_changed |= rc > 0
+            if rc < 0 and not failure:
+                failure = error_of(rc, error.text)
+        if failure:
+            raise failure
+        return has_changed
 
     def disconnect(self, peer: int) -> None:
         """End one connection, and count its queue as dropped."""
@@ -463,37 +528,76 @@ class BaseSocket:
         """Read the counters."""
         c = _abi.skein_msg_stats()
         self._check(lib.skein_msgt_stats_read(self._handle, byref(c)))
+        _mailbox.events.catch_up()
         return _stats(c)
 
     def last_error(self) -> str:
         """Why a connection last failed or ended, or what was last refused; else empty."""
         buffer = ctypes.create_string_buffer(_abi.TEXT_BYTES)
-        return str(lib.skein_msgt_last_error(self._handle, buffer).decode(errors="replace"))
+        text = lib.skein_msgt_last_error(self._handle, buffer)
+        _mailbox.events.catch_up()
+        return str(text.decode(errors="replace"))
 
-    # ---- building messages ----
+    # ---- received messages ----
 
     def _received(self, pointer: ctypes.c_void_p, copy: bool = True) -> Message:
-        message = Message(pointer, self.pattern, copy)
-        if self.pattern in ANSWERING:
-            self._asked.request = message
+        message: Message = self._adopted(Message(pointer, self.pattern, copy))
         return message
 
-    def _adopted(self, result: Message | int) -> Message:
-        """Finish a message of the extension module, which gives an unusual one as an address."""
+    def _adopted(self, result: Any) -> Any:
+        """Finish a message or its frames. speedups.c gives one that has a status as an address."""
         if isinstance(result, int):
-            return self._received(ctypes.c_void_p(result))
+            return self._received(ctypes.c_void_p(self._check(result)))
         if self._answers:
             self._asked.request = result
+        if self._has_events:
+            _mailbox.events.catch_up()
         return result
 
-    def _answered_fast(self, request: Message | None, body: Data, timeout: float | None) -> bool:
-        if not (self._address and request and request._pointer):
+    # ---- sending through speedups.c ----
+    # These return whether the message is queued, and leave the rest, errors included, to ctypes.
+    # A body of ... stands for the first of the parts.
+
+    def _sent(
+        self,
+        body: Any,
+        parts: Sequence[Data],
+        peer: int,
+        routing_id: Data,
+        tag: int,
+        timeout: float | None,
+    ) -> Any:
+        if self._answers:
+            return self._replied(getattr(self._asked, "request", None), body, parts, timeout)
+        if not (peer or routing_id or tag):
+            return speedups.send(self._address, timeout, b"", body, parts)
+        if routing_id and (not self._routes or self._raw):
             return False
-        if not speedups.send(self._address, body, request._pointer, timeout):
+        return speedups.send(self._address, timeout, routing_id, body, parts, peer, tag, 0)
+
+    def _sent_frames(
+        self, frames: Sequence[Data], peer: int, routing_id: Data, timeout: float | None
+    ) -> Any:
+        if self._raw and not (peer or routing_id):
+            return speedups.send(self._address, timeout, b"", ..., frames)
+        if self.pattern in ("pub", "xpub") and type(frames) in (list, tuple) and len(frames) > 1:
+            return speedups.send(self._address, timeout, ..., ..., frames)
+        if self._routes and not (peer or routing_id):
             return False
-        if getattr(self._asked, "request", None) is request:
+        return self._sent(..., frames, peer, routing_id, 0, timeout)
+
+    def _replied(
+        self, request: Message | None, body: Any, parts: Sequence[Data], timeout: float | None
+    ) -> bool:
+        if not (request and request._pointer):
+            return False
+        if not speedups.reply(self._address, timeout, request._pointer, body, parts):
+            return False
+        if self._answers and getattr(self._asked, "request", None) is request:
             self._asked.request = None
         return True
+
+    # ---- sending through ctypes ----
 
     def _plain(
         self, body: Data, parts: Sequence[Data], peer: int, routing_id: Data, tag: int = 0

@@ -9,8 +9,10 @@ import weakref
 from collections.abc import Callable
 
 from . import _abi
+from ._abi import lib
 from ._convert import Data, as_bytes
 from ._errors import error_of
+from ._mailbox import ON_RELEASE, loans
 
 _COPIED_BYTES_MAX = 8192  # which take less time to copy than to pin
 _get_buffer = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, ctypes.c_void_p, ctypes.c_int)(
@@ -49,7 +51,7 @@ class Received:
     """Owns a received C message."""
 
     def __init__(self, pointer: ctypes.c_void_p) -> None:
-        weakref.finalize(self, _abi.lib.skein_msgt_free, pointer).atexit = False
+        weakref.finalize(self, lib.skein_msgt_free, pointer).atexit = False
 
     def view(self, part: _abi.skein_bytes) -> memoryview:
         """A read-only view that keeps the message alive."""
@@ -69,28 +71,28 @@ class Loan:
     @property
     def done(self) -> bool:
         """Whether the socket has finished with the buffers."""
+        if not self._done.is_set():
+            loans.deliver()
         return self._done.is_set()
 
     def wait(self, timeout: float | None = None) -> None:
         """Block until it is done, or raise Timeout."""
-        if not self._done.wait(None if timeout is None else min(timeout, threading.TIMEOUT_MAX)):
+        limit = None if timeout is None else min(timeout, threading.TIMEOUT_MAX)
+        if not (self.done or self._done.wait(limit)):
             raise error_of(-_abi.ETIMEDOUT)
 
     def _lend(self, buffers: list[bytes | memoryview], send: Callable[[object, int], int]) -> int:
         """Call `send(release, arg)`, and keep the buffers until the library releases them."""
-        _loans[id(self)] = self, buffers
-        if (rc := send(_release, id(self))) < 0:
-            del _loans[id(self)]
+        is_refused = False
+
+        def on_release(_: object) -> None:
+            if not is_refused:  # or else the caller may try again with the same buffers
+                buffers.clear()
+                self._done.set()
+
+        ticket = loans.ticket(on_release)
+        if (rc := send(ON_RELEASE, ticket)) < 0:
+            is_refused = True
+            lib.skein_msgt_mailbox_release(ticket)
+            loans.deliver()
         return rc
-
-
-_loans: dict[int, tuple[Loan, list[bytes | memoryview]]] = {}
-
-
-def _on_release(key: int) -> None:
-    loan, buffers = _loans.pop(key)
-    buffers.clear()
-    loan._done.set()
-
-
-_release = _abi.release_fn(_on_release)

@@ -15,7 +15,7 @@ Data = bytes | bytearray | memoryview | str
 
 _TIMEOUT_MS_MAX = 2**31 - 1
 # A signal that comes just before a C call, or to another thread, does not interrupt that call.
-_SLICE_MS = 100
+SLICE_MS = 100
 
 
 def as_bytes(data: Data) -> bytes:
@@ -83,12 +83,12 @@ def retried(function: Callable[..., int], *arguments: Any) -> int:
 
 
 def sliced(
-    function: Callable[..., int],
+    function: Callable[..., Any],
     timeout: float | None,
     not_yet: int,
     *arguments: Any,
-    slice_ms: int = _SLICE_MS,
-) -> int:
+    slice_ms: int = SLICE_MS,
+) -> Any:
     """Call a function whose last argument is a timeout, until it returns more than `not_yet`."""
     end = end_of(timeout)
     while True:

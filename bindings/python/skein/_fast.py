@@ -12,6 +12,9 @@ from typing import Any
 from ._abi import lib
 from ._message import Message
 
+# The enum form of speedups.c.
+ANSWERABLE, ROUTED, FRAMES = 1, 2, 4
+
 _FUNCTIONS = ("send", "reply", "recv", "free", "request_start", "request_wait", "request_end")
 
 

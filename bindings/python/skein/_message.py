@@ -43,8 +43,7 @@ class Outgoing:
         return int(self.c.peer) or bytes(self.buffers[1] or self.buffers[0])
 
 
-def to_json(value: Any) -> bytes:
-    return json.dumps(value, separators=(",", ":")).encode()
+to_json = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class Message:
@@ -57,7 +56,7 @@ class Message:
     and `parts` are read-only memoryviews.
     """
 
-    # speedups.c makes plain messages without __init__, and sets only what differs from these.
+    # speedups.c makes messages without __init__, and sets only what differs from these.
     body: bytes
     peer: int
     topic: str = ""

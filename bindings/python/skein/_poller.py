@@ -6,7 +6,7 @@ from __future__ import annotations
 from select import POLLIN
 from typing import Any, Protocol
 
-from . import _abi
+from . import _abi, _mailbox
 from ._base import BaseSocket
 from ._convert import sliced
 from ._errors import error_of
@@ -43,4 +43,5 @@ class Poller:
                 item.fd = source if isinstance(source, int) else source.fileno()
         if (rc := sliced(_abi.lib.skein_msgt_poll, timeout, 0, items, len(items))) < 0:
             raise error_of(rc)
+        _mailbox.events.catch_up()
         return [(source, item.revents) for item, (source, _) in zip(items, sources) if item.revents]

@@ -147,7 +147,7 @@ def _path(file: _File | None) -> bytes | None:
     return None if file is None else c_string("path", os.fsencode(file))
 
 
-class _TlsContext(ctypes.c_void_p):
+class TlsContext(ctypes.c_void_p):
     def __del__(self, close: Any = lib.skein_tls_close) -> None:
         close(self)
 
@@ -173,7 +173,7 @@ class Tls:
     insecure_skip_verify: bool = False
     allow_tls12: bool = False
 
-    def _open(self, handle: ctypes.c_void_p, borrowed: list[Any]) -> _TlsContext:
+    def _open(self, handle: ctypes.c_void_p, borrowed: list[Any]) -> TlsContext:
         if any(len(pin) != _PIN_BYTES for pin in self.pins):
             raise ValueError(f"a pin has {_PIN_BYTES} bytes")
         config = _abi.tls_options(
@@ -192,7 +192,7 @@ class Tls:
             config.admit = callback(
                 _abi.tls_admit_fn, lambda peer: verdict(admit(name_of(peer))), False, borrowed
             )
-        context, error = _TlsContext(), _abi.tls_error()
+        context, error = TlsContext(), _abi.tls_error()
         rc = retried(lib.skein_msgt_tls_open, handle, byref(context), byref(config), byref(error))
         if rc < 0:
             raise error_of(rc, error.text)

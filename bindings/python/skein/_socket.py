@@ -4,17 +4,18 @@
 from __future__ import annotations
 
 import ctypes
+import errno
 import signal
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from ctypes import byref
 from typing import Any
 
-from . import _abi
+from . import _abi, _mailbox
 from ._abi import lib
 from ._base import BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
-from ._convert import Data, as_bytes, milliseconds, retried, sliced
+from ._convert import SLICE_MS, Data, as_bytes, milliseconds, retried, sliced
 from ._errors import Closed, Error, error_of
 from ._fast import speedups
 from ._message import Message, Outgoing, to_json
@@ -43,6 +44,7 @@ class Socket(BaseSocket):
 
     def _wait(self, function: Callable[..., int], timeout: float | None, *arguments: Any) -> None:
         self._check(sliced(function, timeout, -_abi.ETIMEDOUT, self._handle, *arguments))
+        _mailbox.events.catch_up()
 
     def _send(
         self, message: Outgoing, timeout: float | None, copy: bool = True
@@ -65,11 +67,11 @@ class Socket(BaseSocket):
     ) -> Loan | None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
         request's outcome. A rep answers the request that this thread received last."""
-        if self._address and copy and not (parts or peer or routing_id or tag):
-            if self._answers:
-                if self._answered_fast(getattr(self._asked, "request", None), body, timeout):
+        if self._address and copy:
+            if self._answers or peer or routing_id or tag:
+                if self._sent(body, parts, peer, routing_id, tag, timeout):
                     return None
-            elif speedups.send(self._address, body, None, timeout):
+            elif speedups.send(self._address, timeout, b"", body, parts):
                 return None
         return self._send(self._plain(body, parts, peer, routing_id, tag), timeout, copy)
 
@@ -83,13 +85,15 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Loan | None:
         """Send exactly these parts. A publication's first frame is its topic."""
+        if self._address and copy and self._sent_frames(frames, peer, routing_id, timeout):
+            return None
         return self._send(self._framed(frames, peer, routing_id), timeout, copy)
 
     def send_json(
         self, value: Any, *, peer: int = 0, routing_id: Data = b"", timeout: float | None = None
     ) -> None:
         """Send `value` as JSON."""
-        self._send(self._plain(to_json(value), (), peer, routing_id), timeout)
+        Socket.send(self, to_json(value), peer=peer, routing_id=routing_id, timeout=timeout)
 
     def publish(
         self,
@@ -101,6 +105,9 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Loan | None:
         """Queue a message for the subscribers of `topic`."""
+        if self._address and copy and not self._routes:
+            if speedups.send(self._address, timeout, topic, body, parts):
+                return None
         return self._send(self._publication(topic, body, parts), timeout, copy)
 
     def reply(
@@ -114,29 +121,41 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Loan | None:
         """Answer a request or a survey. With `error`, the body is the text of an error reply."""
-        if parts or error or not copy or not self._answered_fast(request, body, timeout):
-            return self._send(self._answer(request, body, parts, error), timeout, copy)
-        return None
+        if self._address and copy and not error and self._replied(request, body, parts, timeout):
+            return None
+        return self._send(self._answer(request, body, parts, error), timeout, copy)
+
+    def _finish_recv(self, result: Any, form: int, timeout: float | None) -> Any:
+        """Go on after the first attempt of speedups.c, which has given `result`."""
+        if result in (-_abi.ETIMEDOUT, -errno.EINTR):
+            result = sliced(speedups.recv, timeout, -_abi.ETIMEDOUT, self._address, form)
+        return self._adopted(result)
 
     def recv(self, *, timeout: float | None = None, copy: bool = True) -> Message:
         """Wait for the next message. With `copy=False` its contents are memoryviews."""
         if self._address and copy:
-            result = speedups.recv(self._address, self._answers, timeout)
-            if type(result) is Message:
-                if self._answers:
-                    self._asked.request = result
-                return result
-            if result > 0:
-                return self._adopted(result)
+            result: Message
+            result = speedups.recv(self._address, self._form, SLICE_MS if timeout is None else 0)
+            if type(result) is not Message or self._has_events:
+                result = self._finish_recv(result, self._form, timeout)
+            elif self._answers:
+                self._asked.request = result
+            return result
         pointer = ctypes.c_void_p()
-        self._wait(lib.skein_msgt_recv, timeout, byref(pointer))
+        receive = lib.skein_msgt_recv
+        self._check(sliced(receive, timeout, -_abi.ETIMEDOUT, self._handle, byref(pointer)))
         return self._received(pointer, copy)
 
     def recv_multipart(
         self, *, timeout: float | None = None, copy: bool = True
     ) -> list[bytes]:
         """Receive a message's frames. A request that failed raises its error."""
-        return checked(self.recv(timeout=timeout, copy=copy)).frames
+        if not (self._address and copy):
+            return checked(self.recv(timeout=timeout, copy=copy)).frames
+        result = speedups.recv(self._address, self._frames_form, SLICE_MS if timeout is None else 0)
+        if type(result) is not list or self._has_events:
+            result = self._finish_recv(result, self._frames_form, timeout)
+        return result if type(result) is list else checked(result).frames
 
     def recv_into(self, buffer: bytearray | memoryview, *, timeout: float | None = None) -> int:
         """Receive a body into `buffer` and return its size, or raise DoesNotFit."""
@@ -161,11 +180,10 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Message:
         """Send a request and wait for its reply, by default for the socket's timeout."""
-        if self._address and copy and not parts and isinstance(body, (bytes, str)):
-            result = speedups.request(self._address, as_bytes(body), milliseconds(timeout))
-            if isinstance(result, int):
-                self._check(result)
-            return checked(self._adopted(result))
+        if self._address and copy:
+            result = speedups.request(self._address, milliseconds(timeout), body, parts)
+            if result is not None:
+                return checked(self._adopted(result))
         message = Outgoing(body, parts=parts)
         pending, pointer = ctypes.c_void_p(), ctypes.c_void_p()
         head, tail = (self._handle, byref(message.c)), (byref(pending), milliseconds(timeout))
@@ -208,6 +226,7 @@ class Socket(BaseSocket):
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until everything queued was written or counted as dropped."""
         self._wait(lib.skein_msgt_flush, timeout)
+        _mailbox.loans.deliver()
 
     def close(self, *, timeout: float | None = None, warn: bool = True) -> CloseReport:
         """Send what is queued, for at most the linger time, and wake every waiting thread. Messages

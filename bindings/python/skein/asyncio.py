@@ -19,6 +19,7 @@ import ctypes
 import errno
 import itertools
 import math
+import os
 import time
 import weakref
 from collections import OrderedDict, deque
@@ -27,12 +28,13 @@ from ctypes import byref
 from select import POLLIN, POLLOUT
 from typing import Any
 
-from . import _abi
+from . import _abi, _mailbox
 from ._abi import lib
 from ._base import BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, end_of, nanoseconds, retried
 from ._errors import Closed, Error, error_of
+from ._fast import speedups
 from ._message import Message, Outgoing, to_json
 
 __all__ = ["Socket"]
@@ -61,27 +63,62 @@ async def _until(future: asyncio.Future[Any], end: float) -> None:
 
 
 class _Watch:
-    """The tasks that wait for one descriptor, for which a loop takes only one callback."""
+    """The tasks that wait for one of a socket's descriptors.
 
-    def __init__(self) -> None:
+    Registering it with the loop costs more than a message does, so it stays registered until it is
+    ready and nobody waits. The socket may be gone by then, so the watch uses a duplicate.
+    """
+
+    def __init__(self, event: int) -> None:
+        self._event = event
         self._waiters: dict[asyncio.Future[None], None] = {}  # in the order of their arrival
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._fd = -1
+        self._has_woken = False
+        self.collect: Callable[[], None] | None = None  # takes the messages for the waiters
+
+    def __del__(self, close: Callable[[int], None] = os.close) -> None:
+        if self._fd >= 0:  # the loop was closed first
+            close(self._fd)
+
+    def start(self, socket: Socket) -> asyncio.AbstractEventLoop:
+        loop = asyncio.get_running_loop()
+        if loop is not self._loop:
+            self.stop()
+            self._fd = os.dup(socket._descriptor(self._event))
+            loop.add_reader(self._fd, self._on_ready)
+            self._loop = loop
+        return loop
+
+    def stop(self) -> None:
+        if self._loop and not self._loop.is_closed():
+            self._loop.remove_reader(self._fd)
+        if self._fd >= 0:
+            os.close(self._fd)
+        self._loop, self._fd = None, -1
+
+    def _on_ready(self) -> None:
+        if self.collect:
+            self.collect()
+        elif self._has_woken:  # the loop has polled again before it ran the tasks
+            self._has_woken = False
+        elif self._waiters:
+            self._has_woken = True
+            self.wake()
+        else:
+            self.stop()
 
     def wake(self) -> None:
         for waiter in self._waiters:
             _settle(waiter)
 
-    async def wait(self, fd: int, end: float) -> None:
-        loop = asyncio.get_running_loop()
-        if not self._waiters:
-            loop.add_reader(fd, self.wake)
-        waiter = loop.create_future()
+    async def wait(self, socket: Socket, end: float) -> None:
+        waiter = self.start(socket).create_future()
         self._waiters[waiter] = None
         try:
-            await _until(waiter, end)
+            await (waiter if end == math.inf else _until(waiter, end))
         finally:
             del self._waiters[waiter]
-            if not self._waiters:
-                loop.remove_reader(fd)
 
 
 class Socket(BaseSocket):
@@ -91,16 +128,16 @@ class Socket(BaseSocket):
     """
 
     def _prepare(self) -> None:
-        self._watches = {POLLIN: _Watch(), POLLOUT: _Watch()}
-        self._calls = itertools.count(1)
-        self._sender: weakref.ref[asyncio.Task[Any]] | None = None
-        self._streak = 0  # the sends of that task in a row
+        self._watches = {POLLIN: _Watch(POLLIN), POLLOUT: _Watch(POLLOUT)}
+        self._is_closing = False
+        self._recv_turns = itertools.cycle([False] * (_TURN_COUNT - 1) + [True])
+        self._send_turns = itertools.cycle([False] * (_TURN_COUNT - 1) + [True])
+        self._sender: weakref.ref[asyncio.Task[Any]] | None = None  # at the end of the last turn
         self._lines: dict[int | bytes, OrderedDict[Outgoing, asyncio.Future[None] | None]] = {}
         self._tags = itertools.count(_REQUEST_MARK << _MARK_SHIFT)
         self._requests: dict[int, asyncio.Future[Message | Error | None]] = {}
-        self._reply_copies: dict[int, bool] = {}  # the argument `copy` of each request
-        self._collector: asyncio.Task[None] | None = None
-        self._set_aside: deque[Message] = deque()  # outcomes of send() that the collector met
+        self._viewing_tags: set[int] = set()  # of the requests with copy=False
+        self._set_aside: deque[Message] = deque()  # outcomes of send() that _collect met
 
     async def __aenter__(self) -> Socket:
         return self
@@ -116,14 +153,16 @@ class Socket(BaseSocket):
         except Closed:
             return
 
-    async def _share_loop(self) -> None:
-        if next(self._calls) % _TURN_COUNT == 0:
-            await asyncio.sleep(0)
+    def _descriptor(self, event: int) -> int:
+        # Another thread is closing the socket, and may take the descriptor away at any moment.
+        return self._check(
+            -_abi.ECLOSED if self._is_closing else lib.skein_msgt_fd(self._handle, event)
+        )
 
     async def _ready(self, event: int, end: float) -> None:
-        if time.monotonic() >= end:
+        if end < math.inf and time.monotonic() >= end:
             self._check(-_abi.ETIMEDOUT)
-        await self._watches[event].wait(self._check(lib.skein_msgt_fd(self._handle, event)), end)
+        await self._watches[event].wait(self, end)
 
     async def _poll(self, attempt: Callable[..., int], end: float, *arguments: Any) -> None:
         """Wait for something that no descriptor shows."""
@@ -135,19 +174,20 @@ class Socket(BaseSocket):
             pause = min(2 * pause, _PAUSE_MAX)
         self._check(rc)
 
+    async def _end_turn(self) -> None:
+        """Only a task that sends in a loop gives way. One that sends once would be overtaken."""
+        task = asyncio.current_task()
+        if self._sender and self._sender() is task:
+            await asyncio.sleep(0)
+        elif task:
+            self._sender = weakref.ref(task)
+
     async def _send(
         self, message: Outgoing, timeout: float | None, copy: bool = True
     ) -> Loan | None:
         if not copy:
             message.lend()
         end = end_of(timeout)
-        # Only a task that sends in a loop gives way. One that sends once would be overtaken.
-        task = asyncio.current_task()
-        if task and (not self._sender or self._sender() is not task):
-            self._sender, self._streak = weakref.ref(task), 0
-        self._streak += 1
-        if self._streak % _TURN_COUNT == 0:
-            await asyncio.sleep(0)
         if self._lines or (rc := self._offer(message, 0)) == -_abi.ETIMEDOUT:
             await self._send_in_turn(message, end)
         else:
@@ -194,6 +234,12 @@ class Socket(BaseSocket):
     ) -> Loan | None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
         request's outcome. A rep answers the last request; with several tasks, use reply."""
+        # If a rep gave way here, another task could receive a later request. Its recv gives way.
+        if not self._answers and next(self._send_turns):
+            await self._end_turn()
+        if self._address and copy and not self._lines:
+            if self._sent(body, parts, peer, routing_id, tag, 0):
+                return None
         return await self._send(self._plain(body, parts, peer, routing_id, tag), timeout, copy)
 
     async def send_multipart(
@@ -206,13 +252,18 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Loan | None:
         """Send exactly these parts. A publication's first frame is its topic."""
+        if not self._answers and next(self._send_turns):
+            await self._end_turn()
+        if self._address and copy and not self._lines:
+            if self._sent_frames(frames, peer, routing_id, 0):
+                return None
         return await self._send(self._framed(frames, peer, routing_id), timeout, copy)
 
     async def send_json(
         self, value: Any, *, peer: int = 0, routing_id: Data = b"", timeout: float | None = None
     ) -> None:
         """Send `value` as JSON."""
-        await self._send(self._plain(to_json(value), (), peer, routing_id), timeout)
+        await Socket.send(self, to_json(value), peer=peer, routing_id=routing_id, timeout=timeout)
 
     async def publish(
         self,
@@ -224,6 +275,11 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Loan | None:
         """Queue a message for the subscribers of `topic`."""
+        if next(self._send_turns):
+            await self._end_turn()
+        if self._address and copy and not (self._lines or self._routes):
+            if speedups.send(self._address, 0, topic, body, parts):
+                return None
         return await self._send(self._publication(topic, body, parts), timeout, copy)
 
     async def reply(
@@ -237,39 +293,67 @@ class Socket(BaseSocket):
         copy: bool = True,
     ) -> Loan | None:
         """Answer a request or a survey. With `error`, the body is the text of an error reply."""
+        if next(self._send_turns):
+            await self._end_turn()
+        if self._address and copy and not (self._lines or error):
+            if self._replied(request, body, parts, 0):
+                return None
         return await self._send(self._answer(request, body, parts, error), timeout, copy)
 
-    def _take(self, copy: bool = True) -> Message | None:
-        """The next message that is not the outcome of a request(), without waiting."""
-        while True:
-            pointer = ctypes.c_void_p()
-            if (rc := retried(lib.skein_msgt_recv, self._handle, byref(pointer), 0)) < 0:
-                if rc == -_abi.ETIMEDOUT:
-                    return None
-                raise error_of(rc)
-            wants_copy = copy
-            if self._requests:
-                tag = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents.tag
-                wants_copy = self._reply_copies.get(tag, copy)
-            message = self._received(pointer, wants_copy)
-            if self.pattern != "req" or message.tag >> _MARK_SHIFT != _REQUEST_MARK:
+    def _take_any(self, form: int, copy: bool) -> Any:
+        """The next message, which the extension module gives in `form`, or None."""
+        if self._address and copy and not self._viewing_tags:
+            result = speedups.recv(self._address, form, 0)
+            if type(result) is not int:
+                return self._adopted(result) if self._answers or self._has_events else result
+            if result != -errno.EINTR:
+                return None if result == -_abi.ETIMEDOUT else self._adopted(result)
+        pointer = ctypes.c_void_p()
+        if (rc := retried(lib.skein_msgt_recv, self._handle, byref(pointer), 0)) == -_abi.ETIMEDOUT:
+            return None
+        self._check(rc)
+        if self._requests:
+            tag = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents.tag
+            if tag in self._requests:
+                copy = tag not in self._viewing_tags
+        return self._received(pointer, copy)
+
+    def _take(self, form: int, copy: bool) -> Any:
+        """The next message that is not the outcome of a request(), or None."""
+        if self.pattern != "req":
+            return self._take_any(form, copy)
+        while message := self._take_any(self._form, copy):
+            if message.tag >> _MARK_SHIFT != _REQUEST_MARK:
                 return message
             if future := self._requests.get(message.tag):
                 _settle(future, message)
+        return None
+
+    async def _await_message(self, form: int, timeout: float | None, copy: bool) -> Any:
+        end = end_of(timeout)
+        while True:
+            if not self._set_aside:
+                await self._ready(POLLIN, end)
+            if message := self._set_aside.popleft() if self._set_aside else self._take(form, copy):
+                return message
 
     async def recv(self, *, timeout: float | None = None, copy: bool = True) -> Message:
         """Wait for the next message. With `copy=False` its contents are memoryviews."""
-        end = end_of(timeout)
-        await self._share_loop()
-        while not (message := self._set_aside.popleft() if self._set_aside else self._take(copy)):
-            await self._ready(POLLIN, end)
+        if next(self._recv_turns):
+            await asyncio.sleep(0)
+        taken = None if self._set_aside else self._take(self._form, copy)
+        message: Message = taken or await self._await_message(self._form, timeout, copy)
         return message
 
     async def recv_multipart(
         self, *, timeout: float | None = None, copy: bool = True
     ) -> list[bytes]:
         """Receive a message's frames. A request that failed raises its error."""
-        return checked(await self.recv(timeout=timeout, copy=copy)).frames
+        if next(self._recv_turns):
+            await asyncio.sleep(0)
+        result = None if self._set_aside else self._take(self._frames_form, copy)
+        result = result or await self._await_message(self._frames_form, timeout, copy)
+        return result if type(result) is list else checked(result).frames
 
     async def recv_into(
         self, buffer: bytearray | memoryview, *, timeout: float | None = None
@@ -285,17 +369,19 @@ class Socket(BaseSocket):
         """Receive a message and decode its body. A request that failed raises its error."""
         return checked(await self.recv(timeout=timeout)).json()
 
-    async def _collect(self) -> None:
-        """One task reads for all outstanding requests, so a reply wakes only its own."""
+    def _collect(self) -> None:
+        """The loop reads for all outstanding requests, so a reply wakes only its own task."""
         try:
-            while True:
-                while message := self._take():
-                    self._set_aside.append(message)
-                    self._watches[POLLIN].wake()
-                await self._ready(POLLIN, math.inf)
+            while message := self._take(self._form, True):
+                self._set_aside.append(message)
+                self._watches[POLLIN].wake()
         except Error as error:
-            for future in self._requests.values():
-                _settle(future, error)
+            self._fail_requests(error)
+
+    def _fail_requests(self, error: Error) -> None:
+        self._watches[POLLIN].collect = None
+        for future in self._requests.values():
+            _settle(future, error)
 
     async def request(
         self,
@@ -309,22 +395,28 @@ class Socket(BaseSocket):
         a cancelled request is discarded."""
         if self.pattern != "req":
             raise error_of(-errno.EOPNOTSUPP)
-        end, message = end_of(timeout), Outgoing(body, parts=parts)
-        tag = message.c.tag = next(self._tags)
-        if timeout is not None:
-            message.c.deadline_ns = nanoseconds("timeout", max(end, 1e-9))
-        future = self._requests[tag] = asyncio.get_running_loop().create_future()
-        self._reply_copies[tag] = copy
-        if not self._collector or self._collector.done():
-            self._collector = asyncio.create_task(self._collect())
+        end, tag, watch = end_of(timeout), next(self._tags), self._watches[POLLIN]
+        deadline_ns = 0 if timeout is None else nanoseconds("timeout", max(end, 1e-9))
+        future = self._requests[tag] = watch.start(self).create_future()
+        watch.collect = self._collect
+        if not copy:
+            self._viewing_tags.add(tag)
         try:
-            await self._send(message, timeout, copy)
+            if next(self._send_turns):
+                await self._end_turn()
+            is_sent = False
+            if self._address and copy and not self._lines:
+                is_sent = speedups.send(self._address, 0, b"", body, parts, 0, tag, deadline_ns)
+            if not is_sent:
+                message = Outgoing(body, parts=parts)
+                message.c.tag, message.c.deadline_ns = tag, deadline_ns
+                await self._send(message, timeout, copy)
             await _until(future, end)
         finally:
-            del self._requests[tag], self._reply_copies[tag]
-            if not self._requests and self._collector:
-                self._collector.cancel()
-                self._collector = None
+            del self._requests[tag]
+            self._viewing_tags.discard(tag)
+            if not self._requests:
+                watch.collect = None
         outcome = future.result()
         if isinstance(outcome, Error):
             raise outcome
@@ -345,25 +437,35 @@ class Socket(BaseSocket):
         """Wait until `count` peers would receive `topic`."""
         data, wait = as_bytes(topic), lib.skein_msgt_wait_subscribers
         await self._poll(wait, end_of(timeout), self._handle, data, len(data), count)
+        _mailbox.events.catch_up()
 
     async def wait_peers(self, count: int = 1, *, timeout: float | None = None) -> None:
         """Wait until `count` peers are connected."""
         await self._poll(lib.skein_msgt_wait_peers, end_of(timeout), self._handle, count)
+        _mailbox.events.catch_up()
 
     async def wait_routing_id(self, routing_id: Data, *, timeout: float | None = None) -> int:
         """Wait until a router has a peer with this routing id, and return that peer."""
         data, peer, wait = as_bytes(routing_id), ctypes.c_uint64(), lib.skein_msgt_wait_routing_id
         await self._poll(wait, end_of(timeout), self._handle, data, len(data), byref(peer))
+        _mailbox.events.catch_up()
         return peer.value
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """Wait until everything queued was written or counted as dropped."""
         await self._poll(lib.skein_msgt_flush, end_of(timeout), self._handle)
+        _mailbox.loans.deliver()
 
     async def close(self, *, timeout: float | None = None, warn: bool = True) -> CloseReport:
         """As skein.Socket.close. If this is cancelled, closing goes on in the background."""
         # The bound method keeps the socket from being freed meanwhile.
-        return await asyncio.to_thread(self._close, timeout, warn)
+        closing = asyncio.get_running_loop().run_in_executor(None, self._close, timeout, warn)
+        self._is_closing = True
+        self._fail_requests(error_of(-_abi.ECLOSED))
+        for watch in self._watches.values():
+            watch.stop()
+            watch.wake()
+        return await asyncio.shield(closing)
 
     def _close(self, timeout: float | None, warn: bool) -> CloseReport:
         return self._resources.shut_down(timeout, warn)
