@@ -21,10 +21,12 @@ foreach t : ['tool', 'nng', 'zmq', 'msgrs']
     suite: ['program'] + (t == 'msgrs' ? ['soak'] : []), timeout: 300)
 endforeach
 foreach name, speedups : {'python': 'yes', 'python_ctypes': 'no'}
-  test('msg/' + name, msg_python, args: ['-B', files('../../bindings/python/skein_test.py')],
-    env: {'SKEIN_LIBRARY': libskein.full_path(), 'SKEIN_PYTHON_SPEEDUPS': speedups},
-    depends: [libskein_files, python_speedups],
-    suite: ['program', 'unsanitized'] + (speedups == 'no' ? ['long'] : []), timeout: 120)
+  foreach suffix, script : {'': 'skein_test.py', '_native': 'native_test.py'}
+    test('msg/' + name + suffix, msg_python, args: ['-B', files('../../bindings/python' / script)],
+      env: {'SKEIN_LIBRARY': libskein.full_path(), 'SKEIN_PYTHON_SPEEDUPS': speedups},
+      depends: [libskein_files, python_speedups],
+      suite: ['program', 'unsanitized'] + (speedups == 'no' ? ['long'] : []), timeout: 120)
+  endforeach
 endforeach
 msg_python_env = {'SKEIN_LIBRARY': libskein.full_path(), 'PYTHONDONTWRITEBYTECODE': '1'}
 test('msg/copies', msg_python, args: [files('copies_test.py'), shared_module('copy_counter',
@@ -37,6 +39,16 @@ endforeach
 test('msg/jupyter', msg_python, args: files('jupyter_test.py'), env: msg_python_env,
   depends: libskein_files, suite: ['program', 'soak'], timeout: 300)
 test('msg/pip', find_program('pip_test.sh'), suite: ['program', 'soak'], timeout: 900)
+if have_quic
+  msg_listener = executable('msg_listener_test', 'listener_test.c', dependencies: msg)
+  test('msg/listener', msg_listener, suite: 'unit', protocol: 'exitcode', timeout: 240)
+  test('msg/crowd_quic_short', msg_listener, args: ['quic', '1120'],
+    suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 300)
+  foreach scheme : ['ipc', 'tcp', 'tls', 'ws', 'wss', 'quic']
+    test('msg/crowd_' + scheme, msg_listener, args: [scheme, '16384'],
+      suite: ['unit', 'full', 'unsanitized'], protocol: 'exitcode', timeout: 900)
+  endforeach
+endif
 if have_tls
   test('msg/tls', executable('msg_tls_test', 'tls_test.c',
     dependencies: [tls_fixture, msg_transport_suite, msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
