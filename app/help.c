@@ -174,7 +174,7 @@ static const struct page pages[] = {
              {"count", "stop after this many messages"}),
       SECTIONS({"Sending and receiving",
                 "whole prefix interval-ms timeout-ms peers overflow routing-id json"},
-               {"Proxies", "back-*"},
+               {"Proxies and long runs", "back-* heartbeat-* metrics"},
                {"Security", "token secret plain curve-* tls-* key pin allow-tls12 ipc-mode"},
                {"Limits", "max-*"}, {"Tuning", "compress* profile poll quic-*"},
                {"Benchmarks", "size outstanding warmup"})}},

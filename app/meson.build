@@ -69,7 +69,7 @@ endif
 
 if have_msg
   app_sources += files('msg/bench.c', 'msg/cmd_msg.c', 'msg/connect.c', 'msg/modes.c',
-    'msg/options.c', 'msg/secure.c', 'msg/text.c')
+    'msg/metrics.c', 'msg/options.c', 'msg/secure.c', 'msg/text.c')
   app_args += '-DSKEIN_HAVE_MSG'
   app_dependencies += msg
 endif

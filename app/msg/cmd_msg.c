@@ -4,6 +4,7 @@
 
 #include "app/commands.h"
 #include "app/msg/tool.h"
+#include "core/process/limits.h"
 #include "skein/process.h"
 #include "skein/runtime.h"
 
@@ -97,6 +98,8 @@ run_mode(void *arg)
 {
     struct tool *tool = arg;
     int status = tool_open(tool);
+    if (status == 0 && !skein_cancelled())
+        status = tool_serve_metrics(tool);
     if (status == 0)
         status = (tool->bench ? tool->mode->bench : tool->mode->run)(tool);
     return status;
@@ -121,20 +124,21 @@ main_fiber(void *arg)
 {
     struct session *session = arg;
     struct tool *tool = &session->tool;
-    struct skein_scope scope;
+    struct skein_scope *scope = &tool->scope;
     int status = 1;
-    skein_scope_init(&scope);
-    int rc = skein_spawn(&scope, "signals", watch_signals, session, SKEIN_STACK_SMALL);
+    skein_scope_init(scope);
+    int rc = skein_spawn(scope, "signals", watch_signals, session, SKEIN_STACK_SMALL);
     if (rc == 0)
-        rc = skein_task_spawn(&tool->task, &scope, "msg", run_mode, tool, SKEIN_STACK_LARGE);
+        rc = skein_task_spawn(&tool->task, scope, "msg", run_mode, tool, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_task_join(&tool->task, SKEIN_NEVER, &status);
     if (rc < 0)
         fprintf(stderr, "skein msg: %s\n", skein_error_text(rc));
     status = tool_close(tool, status);
+    skein_http_server_stop(tool->metrics, 0);
+    skein_scope_cancel(scope);
+    skein_scope_join(scope);
     skein_tls_close(tool->secure.tls);
-    skein_scope_cancel(&scope);
-    skein_scope_join(&scope);
     return status;
 }
 
@@ -145,6 +149,7 @@ run(struct session *session)
         .shard_count = 1, .idle_poll_ns = session->tool.options.poll ? SKEIN_IDLE_POLL_ALWAYS : 0};
     char why[SKEIN_WHY_BYTES] = "cannot watch for signals";
     int status = 1;
+    limits_raise_descriptors(); /* each peer takes one, and the usual soft limit is 1,024 */
     int rc = skein_signals_open(&session->signals, (const int[]){SIGINT, SIGTERM}, 2);
     if (rc == 0)
         rc = skein_runtime_run(&options, main_fiber, session, &status, why);

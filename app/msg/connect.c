@@ -31,6 +31,7 @@ flag_hint(const char *text)
     static const char *const hints[][2] = {
         {"message_bytes_max", " (--max-message)"},
         {"peer_count_max", " (--max-peers)"},
+        {"sending heartbeats", " (--heartbeat-timeout-ms)"},
         {"subscription_count_max", " (--max-subscriptions)"},
         {"subscription_bytes_max", " (--max-subscription-bytes)"}};
     for (size_t i = 0; i < BASE_COUNT_OF(hints); i++)
@@ -160,6 +161,13 @@ tool_open(struct tool *tool)
                     : serves    ? SKEIN_MSG_OVERFLOW_DROP_OLDEST
                                 : SKEIN_MSG_OVERFLOW_BLOCK,
         .message_bytes_max = o->message_bytes_max,
+        .peer_send_bytes_max = o->peer_send_bytes_max,
+        .peer_recv_bytes_max = o->peer_recv_bytes_max,
+        .send_bytes_max = o->send_bytes_max,
+        .recv_bytes_max = o->recv_bytes_max,
+        .last_value_bytes_max = o->last_value_bytes_max,
+        .heartbeat_ns = o->heartbeat_ns,
+        .heartbeat_timeout_ns = o->heartbeat_timeout_ns,
         .peer_count_max = o->peer_count_max,
         .request_count_max = proxy ? 0 : (uint32_t)o->outstanding,
         .timeout_ns = o->timeout_ns,

@@ -53,6 +53,16 @@ parse_mode(const struct flags_row *row, const char *text, void *field, char out_
     return 0;
 }
 
+/* To the library, 0 means the default. */
+static int
+parse_heartbeat(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    int rc = flags_parse_number(row, text, field, out_why);
+    if (rc == 0 && *(uint64_t *)field == 0)
+        *(uint64_t *)field = SKEIN_NEVER;
+    return rc;
+}
+
 /* SKEIN_DATA, SKEIN_LISTEN and others mean something else to other commands. */
 #define ROW(flag, value, fallback, help, parse, member, ...)                          \
     {                                                                                 \
@@ -101,7 +111,14 @@ static const struct flags_row rows[] = {
         "message (no limit).",
         flags_parse_number, timeout_ns, .min = 1, .max = 86400000, .scale = 1000000),
     ROW("peers", "N", "1", "Wait for this many peers or subscribers before the first message.",
-        flags_parse_number, peers, .max = 16384),
+        flags_parse_number, peers, .max = INT32_MAX),
+    ROW("heartbeat-ms", "MS", NULL,
+        "The time between heartbeats (5000, or a third of --heartbeat-timeout-ms if that is less). "
+        "0 turns them off.",
+        parse_heartbeat, heartbeat_ns, .max = 86400000, .scale = 1000000),
+    ROW("heartbeat-timeout-ms", "MS", NULL,
+        "Disconnect a peer that is silent for this long (three heartbeats).", flags_parse_number,
+        heartbeat_timeout_ns, .min = 3, .max = 86400000, .scale = 1000000),
     ROW("overflow", "drop-oldest|drop-newest|block|conflate|disconnect", NULL,
         "What pub, bus and survey do about a slow peer. By default they wait, and disconnect a "
         "peer that reads nothing for --timeout-ms.",
@@ -149,6 +166,21 @@ static const struct flags_row rows[] = {
         message_bytes_max, .min = 1, .max = 1 << 30),
     ROW("max-peers", "N", NULL, "The maximum number of connections of a socket (16384).",
         flags_parse_number, peer_count_max, .min = 1, .max = INT32_MAX),
+    ROW("max-peer-send-bytes", "BYTES", NULL, "The size of each peer's send queue (4M).",
+        flags_parse_bytes, peer_send_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("max-peer-recv-bytes", "BYTES", NULL, "The size of each peer's receive queue (1M).",
+        flags_parse_bytes, peer_recv_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("max-send-bytes", "BYTES", NULL, "The size of all send queues of a socket (256M).",
+        flags_parse_bytes, send_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("max-recv-bytes", "BYTES", NULL, "The size of all receive queues of a socket (256M).",
+        flags_parse_bytes, recv_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("max-last-value-bytes", "BYTES", NULL,
+        "pub and proxy xsub-xpub: keep the latest message of each topic for new subscribers, in a "
+        "cache of this size.",
+        flags_parse_bytes, last_value_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("metrics", "ADDR:PORT", NULL,
+        "Serve the sockets' metrics over HTTP at /metrics. Port 0 picks a free port.",
+        flags_parse_text, metrics),
     ROW("max-subscriptions", "N", NULL,
         "pub and proxy: the maximum number of subscriptions of one peer (250000).",
         flags_parse_number, subscription_count_max, .min = 1, .max = INT32_MAX),
@@ -211,6 +243,22 @@ has_ipc(const struct tool_list *urls)
 }
 
 static const char *
+limit_conflict(const struct tool *tool)
+{
+    const struct tool_options *o = &tool->options;
+    enum skein_msg_pattern pattern = tool->mode->pattern;
+    if (o->heartbeat_timeout_ns && o->heartbeat_ns == SKEIN_NEVER)
+        return "--heartbeat-timeout-ms needs heartbeats; remove it or --heartbeat-ms 0";
+    if (o->heartbeat_timeout_ns && o->heartbeat_timeout_ns <= o->heartbeat_ns)
+        return "--heartbeat-timeout-ms must exceed --heartbeat-ms";
+    if (o->last_value_bytes_max && pattern != SKEIN_MSG_PUB && pattern != SKEIN_MSG_XSUB)
+        return "--max-last-value-bytes is only for pub and proxy xsub-xpub";
+    if (tool->bench && o->size > o->message_bytes_max)
+        return "--size exceeds --max-message; raise that on both sides";
+    return NULL;
+}
+
+static const char *
 conflict(const struct tool *tool)
 {
     const struct tool_options *o = &tool->options;
@@ -249,9 +297,7 @@ conflict(const struct tool *tool)
         return "--plain and CURVE keys are only for --dialect zmtp";
     if (o->compress > 1 && (o->plain || curve || o->dialect > 1))
         return "--compress is only for --dialect msg";
-    if (tool->bench && o->size > o->message_bytes_max)
-        return "--size exceeds --max-message; raise that on both sides";
-    return NULL;
+    return limit_conflict(tool);
 }
 
 int

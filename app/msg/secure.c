@@ -3,6 +3,10 @@
 #include <stdio.h>
 
 #include "app/msg/tool.h"
+#include "base/units.h"
+#include "net/tls/watch.h"
+
+#define RELOAD_NS SECOND_NS
 
 static bool
 has_scheme(const char *url, const char *scheme)
@@ -46,6 +50,23 @@ refuse(int status, const char *what, const char *why)
     return status;
 }
 
+static void
+reload_main(void *arg)
+{
+    struct tool *tool = arg;
+    struct tls_expiry_metrics expiry = {0};
+    struct tls_watch watch;
+    tls_expiry_metrics_add(&expiry, tool->secure.tls, "msg");
+    /* The watch logs what expires soon, which a command that ends at once need not hear of. */
+    if (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0) {
+        tls_watch_init(&watch, tool->secure.tls, "msg", "msg");
+        do
+            (void)tls_watch_turn(&watch);
+        while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0);
+    }
+    tls_expiry_metrics_remove(&expiry);
+}
+
 static int
 open_context(struct tool *tool, struct skein_tls_options *options)
 {
@@ -68,7 +89,11 @@ open_context(struct tool *tool, struct skein_tls_options *options)
     complete.pin_count = o->pins.count;
     rc = skein_tls_open(&tool->secure.tls, &complete, &error);
     skein_key_wipe(&key);
-    return rc < 0 ? refuse(1, error.text, "") : 0;
+    if (rc < 0)
+        return refuse(1, error.text, "");
+    if (o->certificate_file || o->ca_file)
+        rc = skein_spawn(&tool->scope, "tls-reload", reload_main, tool, SKEIN_STACK_LARGE);
+    return rc < 0 ? refuse(1, "cannot watch the TLS files", skein_error_text(rc)) : 0;
 }
 
 int

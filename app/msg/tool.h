@@ -5,6 +5,7 @@
 #include "app/flags.h"
 #include "base/wire.h"
 #include "skein/fiber.h"
+#include "skein/http.h"
 #include "skein/msg_auth.h"
 #include "skein/msg_quic.h"
 #include "skein/msg_tls.h"
@@ -31,7 +32,10 @@ struct tool_tls_options {
 struct tool_options {
     struct tool_tls_options tls;
     uint32_t quic_packet_bytes, subscription_count_max, peer_count_max, ipc_mode;
-    uint64_t subscription_bytes_max;
+    uint64_t subscription_bytes_max, last_value_bytes_max;
+    uint64_t peer_send_bytes_max, peer_recv_bytes_max, send_bytes_max, recv_bytes_max;
+    uint64_t heartbeat_ns, heartbeat_timeout_ns;
+    const char *metrics;
     struct tool_list connect, listen, back_connect, back_listen, topics;
     const char *data, *token, *secret, *routing_id;
     const char *plain, *curve_secret_key, *curve_server_key;
@@ -64,8 +68,10 @@ struct tool {
     struct skein_msg_challenge challenge;
     struct skein_msg_tls_options secure;
     struct skein_msg_quic_options quic;
+    struct skein_http_server *metrics;
     char username[256];
-    struct skein_task task; /* runs the mode */
+    struct skein_task task;   /* runs the mode */
+    struct skein_scope scope; /* of that task and of the fibers that accompany it */
     bool had_peer, refused, interrupted;
     char last_failure[SKEIN_MSG_WHY_BYTES]; /* that was reported */
     int last_error;
@@ -122,11 +128,17 @@ struct skein_bytes tool_topic(const struct tool *tool);
 
 /* ---- secure.c ---- */
 
-/* tool_secure - open the TLS context that the flags ask for. **Returns** 0 or an exit status. */
+/* tool_secure - open the TLS context that the flags ask for, and keep reloading its files.
+ * **Returns** 0 or an exit status. */
 int tool_secure(struct tool *tool);
 
 /* tool_transport_options - for an endpoint at @url; NULL if its transport does not encrypt. */
 const void *tool_transport_options(const struct tool *tool, const char *url);
+
+/* ---- metrics.c ---- */
+
+/* tool_serve_metrics - start the server of --metrics, if any. **Returns** 0 or an exit status. */
+int tool_serve_metrics(struct tool *tool);
 
 /* ---- text.c ---- */
 

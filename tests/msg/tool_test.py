@@ -1,13 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """`skein msg` against itself, and the examples. Usage: tool_test.py SKEIN [FUNCTION...]"""
 
+import contextlib
+import http.client
 import json
+import signal
 import socket
 import struct
 import sys
 from pathlib import Path
 
 import programs
+from harness import until
 
 WAIT = ["--timeout-ms", 30000]
 
@@ -42,6 +46,49 @@ def whole_input_is_one_message(case):
     refuses(case, "not both", *push, "--data", "x")
     refuses(case, "--whole is only", "rep", "--connect", url, "--whole")
     receiver.stop()
+
+
+def a_proxy_has_limits_and_metrics(case):
+    words = ["proxy", "xsub-xpub", "--back-listen", "tcp://127.0.0.1:0"]
+    dialing = [*words, "--connect", case.url("tcp")]
+    refuses(case, "must exceed", *dialing, "--heartbeat-ms", 9, "--heartbeat-timeout-ms", 9)
+    refuses(case, "needs heartbeats", *dialing, "--heartbeat-ms", 0, "--heartbeat-timeout-ms", 9)
+    refuses(case, "--metrics", *dialing, "--metrics", "nowhere")
+    refuses(case, "only for pub", "pull", "--listen", "ipc://*", "--max-last-value-bytes", "1M")
+    limits = ["--max-peer-send-bytes", "64K", "--max-send-bytes", "1M", "--max-recv-bytes", "1M",
+              "--max-peer-recv-bytes", "64K", "--max-last-value-bytes", "1M"]
+    proxy, front = case.listen(*words, *limits, "--metrics", "127.0.0.1:0", "--heartbeat-ms", 0)
+    back, port = (proxy.error_line().split()[-1] for _ in range(2))
+    # An SP subscriber that reads nothing.
+    with socket.socket() as stuck:
+        stuck.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        stuck.connect(("127.0.0.1", int(back.rpartition(":")[2])))
+        stuck.sendall(b"\0SP\0\0\x21\0\0")
+        lines = (b"x" * 1000 + b"\n") * 3000  # which the default queue would hold
+        case.skein("pub", "--connect", front, "--topic", "t", *WAIT, stdin=lines).finish()
+        until(lambda: metric(port, "dropped_total", "xpub", "oldest") > 0, "a drop")
+        assert metric(port, "send_queue_bytes", "xpub") < 128 << 10
+    proxy.stop()
+
+
+def metric(port, name, *labels):
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", int(port))) as connection:
+        connection.request("GET", "/metrics")
+        lines = connection.getresponse().read().decode().splitlines()
+    return sum(float(line.split()[-1]) for line in lines
+               if line.startswith(f"skein_msg_{name}{{") and all(label in line for label in labels))
+
+
+def a_proxy_notices_a_silent_worker(case):
+    proxy, _ = case.listen("proxy", "pull-push", "--back-listen", "tcp://127.0.0.1:0",
+                           "--metrics", "127.0.0.1:0", "--heartbeat-ms", 2,
+                           "--heartbeat-timeout-ms", 500)
+    back, port = (proxy.error_line().split()[-1] for _ in range(2))
+    worker = case.skein("pull", "--connect", back)
+    until(lambda: metric(port, "sent_bytes_total") > 2000, "far more heartbeats than by default")
+    worker.child.send_signal(signal.SIGSTOP)
+    until(lambda: metric(port, "heartbeat_failures_total") > 0, "the timeout")
+    proxy.stop()
 
 
 def json_is_exact(case):
@@ -198,6 +245,8 @@ programs.run(
         (refuses, "only for listening at ipc", "pull", "--listen", "inproc://x", "--ipc-mode", 600),
         (nothing_is_lost, "push", "pull"),
         (nothing_is_lost, "pub", "sub"),
+        (a_proxy_has_limits_and_metrics,),
+        (a_proxy_notices_a_silent_worker,),
         (survey,),
         (both_ways, "pair"),
         (both_ways, "bus"),

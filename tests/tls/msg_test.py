@@ -10,7 +10,7 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
-from harness import free_port, need, skip, until
+from harness import free_port, need, replace_file, skip, until
 from fixture import background, expect, run, workspace
 
 SKEIN, MAKE_CERTIFICATES = (os.path.abspath(path) for path in sys.argv[1:3])
@@ -30,6 +30,21 @@ def dial(mode, url, *flags):
     return run(SKEIN, "msg", mode, f"--connect={url}", "--timeout-ms=50000", *flags)
 
 
+def renewal(scheme):
+    def install(folder):
+        parts = (pathlib.Path(folder, name).read_text() for name in ("server.pem", "server.key"))
+        replace_file("live.pem", "".join(parts))
+
+    install(".")
+    with listen("rep", "--tls-cert=live.pem", "--tls-key=live.pem", scheme=scheme) as (_, url, output):
+        replace_file("live.pem", "half a file")
+        until(lambda: "cannot reload" in output(), "the complaint")
+        expect(dial("req", url, "--data=hello", "--tls-ca=ca.pem"), 0, "^hello$")
+        install("other")
+        until(lambda: "certificates reloaded" in output(), "the renewal")
+        expect(dial("req", url, "--data=hello", "--tls-ca=other/ca.pem"), 0, "^hello$")
+
+
 def tool():
     for scheme in ("tls", "wss"):
         with listen("rep", *SERVER, scheme=scheme) as (_, url, _):
@@ -42,6 +57,8 @@ def tool():
         expect(dial("req", url, "--data=hello", "--tls-insecure"), 0, "^hello$")
         expect(dial("req", url, "--data=hello", "--tls-ca=other/ca.pem"), 1, "trusted authority")
         expect(dial("req", url, "--data=x", "--tls-ca=ca.pem", "--tls-name=x"), 1, "for the name")
+    for scheme in ("tls", "quic"):
+        renewal(scheme)
     expect(dial("req", "tcp://127.0.0.1:1", "--tls-ca=ca.pem"), 64, "need a URL that encrypts")
     expect(run(SKEIN, "msg", "rep", "--listen=tls://127.0.0.1:0"), 64, "needs --tls-cert")
 
