@@ -227,6 +227,37 @@ def python(session: Session) -> None:
         session.target(f"Python to pyzmq, {case.title}", factors, 0.8, 1.5)
 
 
+def python_cpu(session: Session, system: str, case: Case) -> Run:
+    count = max(int(case.count * session.form.scale), 1000)
+    url = f"tcp://127.0.0.1:{free_port()}"
+    listener, dialer = (command(session, system, case, mode, url, count) for mode in case.modes)
+    server = Process(listener, CPUS[:1])
+    try:
+        server.wait_ready()
+        runs = Process(dialer, CPUS[1:2]).finish(), server.finish()
+    finally:
+        server.finish(kill=True)
+    return {"cpu_us": sum(run["cpu_ns"] for run in runs) / 1000}
+
+
+def python_paths(session: Session) -> None:
+    """The CPU time of both processes for one message or one echo, with the libraries' threads. The
+    body has 200 bytes, and a dealer keeps 100 messages outstanding."""
+    session.program("_speedups.abi3.so")
+    session.program("libskein.so.1")
+    rows = session.table("CPU, us", "Skein", "pyzmq", "ratio")
+    for case, floor, goal in [
+        (Case("publishing with a topic", PS, 200, 500_000), 0.9, 0.5),
+        (Case("ROUTER and DEALER, with three parts", ("router", "dealer"), 200, 100_000), 1.0, 0.6),
+        (Case("the same with asyncio", ("async-router", "async-dealer"), 200, 30_000), 0.8, 0.5),
+    ]:
+        runs = session.turns(["python", "pyzmq"], functools.partial(python_cpu, session, case=case))
+        factors = ratios(runs["python"], runs["pyzmq"], "cpu_us")
+        rows.append([case.title, median(runs["python"], "cpu_us"), median(runs["pyzmq"], "cpu_us"),
+                     spread(factors)])
+        session.target(f"Python's CPU to pyzmq's, {case.title}", factors, floor, goal)
+
+
 def quic(session: Session) -> None:
     """Requests per second between two pinned processes. Packets of 1,452 bytes are those of Ethernet,
     which msg-rs always uses. Skein's default on loopback is 32,000 bytes."""
