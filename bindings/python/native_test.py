@@ -27,12 +27,15 @@ class ExtensionTest(Fixture):
         seen, addresses = [], (sender._address, receiver._address)
         for sender._address in None, addresses[0]:
             for receiver._address in None, addresses[1]:
-                send()
-                send()
-                message = receiver.recv(timeout=WAIT)
-                self.assertEqual(receiver.recv_multipart(timeout=WAIT), message.frames)
-                seen.append((message.frames, message.topic, message.routing_id, message.parts))
-        self.assertEqual(seen, seen[:1] * 4)
+                for copy in True, False:
+                    send(copy=copy)
+                    send(copy=copy)
+                    message = receiver.recv(timeout=WAIT, copy=copy)
+                    frames = receiver.recv_multipart(timeout=WAIT, copy=copy)
+                    self.assertEqual(frames, message.frames)
+                    self.assertTrue(type(frames[-1]) is bytes if copy else frames[-1].readonly)
+                    seen.append((frames, message.topic, message.routing_id, message.parts))
+        self.assertEqual(seen, seen[:1] * 8)
         return seen[0][0]
 
     def test_both_ways_agree_on_frames(self):
@@ -53,6 +56,7 @@ class ExtensionTest(Fixture):
                     send = functools.partial(sender.send_multipart, frames, routing_id=to)
                     self.assertEqual(self.frames_by_each_way(sender, receiver, send), wanted)
             self.assertRaisesRegex(skein.Error, "limit", dealer.send_multipart, [*many, b""])
+            self.assertRaisesRegex(skein.Error, "limit", dealer.send_multipart, many * 2, copy=False)
             self.assertRaises(TypeError, dealer.send_multipart, [b"a", 5])
             self.assertRaises(TypeError, pub.publish, None, b"a")
             self.assertRaises(ValueError, dealer.send_multipart, [])
@@ -73,8 +77,8 @@ class ExtensionTest(Fixture):
             await finished(sub.wait_subscribed(timeout=WAIT))
             await finished(pub.publish("t", bytearray(b"b"), parts=["p"]))
             self.assertEqual((await finished(sub.recv(timeout=WAIT))).frames, [b"t", b"b", b"p"])
-            await finished(dealer.send_multipart([b"a", b"", b"c"]))
-            await finished(router.send_multipart(await finished(router.recv_multipart())))
+            await finished(dealer.send_multipart([b"a", b"", b"c"], copy=False))
+            await finished(router.send_multipart(await finished(router.recv_multipart(copy=False))))
             self.assertEqual(await finished(dealer.recv_multipart()), [b"a", b"", b"c"])
             ask = functools.partial(req.request, "a", parts=["b"], timeout=WAIT)
             loop = asyncio.get_running_loop()
@@ -85,7 +89,7 @@ class ExtensionTest(Fixture):
                 await finished(socket.close())
 
         with (
-            mock.patch.object(skein._message.Outgoing, "__init__", side_effect=AssertionError),
+            mock.patch.object(skein._message.Outgoing, "for_ctypes", side_effect=AssertionError),
             mock.patch.object(skein.Message, "__init__", side_effect=AssertionError),
         ):
             for kind in Socket, skein.asyncio.Socket:

@@ -3,8 +3,8 @@
  * The sends and receives of the Python package, as an extension module. A call through ctypes costs
  * more than the library needs for a whole message.
  *
- * The module is optional. It copies every payload and explains no errors: whatever it has not done,
- * the package does again through ctypes. It calls the library that ctypes has loaded.
+ * The module is optional. It explains no errors: what `send`, `reply` and `request` have not done,
+ * the package checks and does again the slow way. It calls the library that ctypes has loaded.
  *
  * Every call of a socket releases the GIL, even one that does not wait for a peer, because it may
  * wait for the background thread while that runs `admit` or `authorize`.
@@ -30,10 +30,15 @@ struct python_buffer {
 };
 PyAPI_FUNC(int) PyObject_GetBuffer(PyObject *object, struct python_buffer *out_buffer, int flags);
 PyAPI_FUNC(void) PyBuffer_Release(struct python_buffer *buffer);
+PyAPI_FUNC(int) PyBuffer_FillInfo(struct python_buffer *out_buffer, PyObject *owner, void *data,
+                                  Py_ssize_t bytes, int is_readonly, int flags);
+#define SLOT_GET_BUFFER 1
 
 static struct {
     __typeof__(skein_msgt_send) *send;
     __typeof__(skein_msgt_reply) *reply;
+    __typeof__(skein_msgt_send_lent) *send_lent;
+    __typeof__(skein_msgt_reply_lent) *reply_lent;
     __typeof__(skein_msgt_recv) *recv;
     __typeof__(skein_msgt_free) *free;
     __typeof__(skein_msgt_request_start) *request_start;
@@ -46,6 +51,7 @@ enum form {
     FORM_ANSWERABLE = 1, /* it keeps the C message, for a reply */
     FORM_ROUTED = 2,     /* its topic is a routing id */
     FORM_FRAMES = 4,     /* a list, instead of a Message */
+    FORM_VIEWS = 8,      /* its contents are memoryviews of the C message */
 };
 
 enum attribute {
@@ -67,7 +73,7 @@ enum attribute {
 static const char *const attribute_texts[ATTRIBUTE_COUNT] = {
     "body",     "topic", "routing_id",  "parts",  "peer",     "tag",
     "identity", "gap",   "reconnected", "_flags", "_pointer", "_owner"};
-static PyObject *attribute_names[ATTRIBUTE_COUNT], *message_type, *no_arguments;
+static PyObject *attribute_names[ATTRIBUTE_COUNT], *message_type, *piece_type, *no_arguments;
 
 static bool
 has_arguments(Py_ssize_t count, Py_ssize_t wanted)
@@ -201,16 +207,60 @@ bytes_of(const struct skein_bytes *view)
     return PyBytes_FromStringAndSize((const char *)view->data, (Py_ssize_t)view->count);
 }
 
+/* What a memoryview shows: a part of the message that @owner keeps alive. */
+struct piece {
+    PyObject base;
+    PyObject *owner;
+    struct skein_bytes bytes;
+};
+
+static int
+piece_get_buffer(PyObject *object, struct python_buffer *out_buffer, int flags)
+{
+    const struct skein_bytes *bytes = &((struct piece *)object)->bytes;
+    const void *data = bytes->count > 0 ? (const void *)bytes->data : "";
+    return PyBuffer_FillInfo(out_buffer, object, (void *)(uintptr_t)data, (Py_ssize_t)bytes->count,
+                             true, flags);
+}
+
+static void
+piece_free(PyObject *object)
+{
+    Py_XDECREF(((struct piece *)object)->owner);
+    PyObject_Free(object);
+    Py_DECREF(piece_type);
+}
+
+/* A memoryview that keeps @viewed alive; a copy if that is NULL. */
+static PyObject *
+contents_of(const struct skein_bytes *bytes, PyObject *viewed)
+{
+    if (!viewed)
+        return bytes_of(bytes);
+    struct piece *piece = PyObject_New(struct piece, (PyTypeObject *)piece_type);
+    if (!piece)
+        return NULL;
+    piece->owner = Py_NewRef(viewed);
+    piece->bytes = *bytes;
+    PyObject *view = PyMemoryView_FromObject(&piece->base);
+    Py_DECREF(&piece->base);
+    return view;
+}
+
 /* Lists the parts, after the last @head_count of the topic and the body. */
 static PyObject *
-list_of(const struct skein_msg *message, Py_ssize_t head_count)
+list_of(const struct skein_msg *message, Py_ssize_t head_count, PyObject *viewed)
 {
-    const struct skein_bytes *heads[] = {&message->topic, &message->body};
     Py_ssize_t count = head_count + message->part_count;
     PyObject *list = PyList_New(count);
     for (Py_ssize_t i = 0; list && i < count; i++) {
-        PyObject *item =
-            bytes_of(i < head_count ? heads[2 - head_count + i] : &message->parts[i - head_count]);
+        PyObject *item;
+        if (i >= head_count)
+            item = contents_of(&message->parts[i - head_count], viewed);
+        else if (i == head_count - 1)
+            item = contents_of(&message->body, viewed);
+        else
+            item = bytes_of(&message->topic);
         if (!item || PyList_SetItem(list, i, item) < 0)
             Py_CLEAR(list);
     }
@@ -219,11 +269,11 @@ list_of(const struct skein_msg *message, Py_ssize_t head_count)
 
 /* The same as Message.frames. */
 static PyObject *
-frames_of(const struct skein_msg *message, long form)
+frames_of(const struct skein_msg *message, long form, PyObject *viewed)
 {
     bool has_topic = message->topic.count > 0 && !(form & FORM_ROUTED) &&
                      !(message->flags & SKEIN_MSG_TOPIC_IN_BODY);
-    return list_of(message, has_topic || message->flags & SKEIN_MSG_TOPIC_EMPTY ? 2 : 1);
+    return list_of(message, has_topic || message->flags & SKEIN_MSG_TOPIC_EMPTY ? 2 : 1, viewed);
 }
 
 static bool
@@ -238,13 +288,13 @@ fill_topic(PyObject *object, const struct skein_bytes *topic, long form)
 
 /* The class has the defaults of all that is left out. */
 static bool
-fill(PyObject *object, const struct skein_msg *message, long form)
+fill(PyObject *object, const struct skein_msg *message, long form, PyObject *viewed)
 {
     const char *name = message->identity ? message->identity->name : "";
-    return set(object, BODY, bytes_of(&message->body)) &&
+    return set(object, BODY, contents_of(&message->body, viewed)) &&
            set(object, PEER, PyLong_FromUnsignedLongLong(message->peer)) &&
            fill_topic(object, &message->topic, form) &&
-           (message->part_count == 0 || set(object, PARTS, list_of(message, 0))) &&
+           (message->part_count == 0 || set(object, PARTS, list_of(message, 0, viewed))) &&
            (!name[0] || set(object, IDENTITY, text_of(name, strlen(name), "replace"))) &&
            set_number(object, TAG, message->tag) && set_number(object, GAP, message->gap_count) &&
            set_number(object, FLAGS, message->flags) &&
@@ -258,27 +308,37 @@ free_owned(PyObject *capsule)
     library.free(PyCapsule_GetPointer(capsule, NULL));
 }
 
+/* @owner frees the C message, and is NULL if the form needs none. */
+static PyObject *
+convert(struct skein_msg *message, long form, PyObject *owner)
+{
+    PyObject *viewed = form & FORM_VIEWS ? owner : NULL;
+    if (form & FORM_FRAMES)
+        return frames_of(message, form, viewed);
+    newfunc make = (newfunc)PyType_GetSlot((PyTypeObject *)message_type, Py_tp_new);
+    PyObject *object = make((PyTypeObject *)message_type, no_arguments, NULL);
+    bool done = object && fill(object, message, form, viewed);
+    if (done && form & FORM_ANSWERABLE)
+        done = set(object, OWNER, Py_NewRef(owner)) &&
+               set(object, POINTER, PyLong_FromVoidPtr(message));
+    if (!done)
+        Py_CLEAR(object);
+    return object;
+}
+
 /* Takes over @message. **Returns** it in its @form; its address if it has a status; NULL. */
 static PyObject *
 adopt(struct skein_msg *message, long form)
 {
     if (message->status != 0)
         return PyLong_FromVoidPtr(message);
-    if (form & FORM_FRAMES) {
-        PyObject *frames = frames_of(message, form);
+    bool is_kept = form & (FORM_ANSWERABLE | FORM_VIEWS);
+    PyObject *owner = is_kept ? PyCapsule_New(message, NULL, free_owned) : NULL;
+    PyObject *object = owner || !is_kept ? convert(message, form, owner) : NULL;
+    if (owner)
+        Py_DECREF(owner);
+    else
         library.free(message);
-        return frames;
-    }
-    newfunc make = (newfunc)PyType_GetSlot((PyTypeObject *)message_type, Py_tp_new);
-    PyObject *object = make((PyTypeObject *)message_type, no_arguments, NULL);
-    bool done = object && fill(object, message, form), to_answer = form & FORM_ANSWERABLE;
-    PyObject *owner = done && to_answer ? PyCapsule_New(message, NULL, free_owned) : NULL;
-    if (!owner)
-        library.free(message);
-    if (done && to_answer)
-        done = set(object, OWNER, owner) && set(object, POINTER, PyLong_FromVoidPtr(message));
-    if (!done)
-        Py_CLEAR(object);
     return object;
 }
 
@@ -286,8 +346,8 @@ adopt(struct skein_msg *message, long form)
 
 /* Only a call without a timeout waits here, so that there is no time left to work out. */
 static PyObject *
-offer(PyObject *address, struct outgoing *out, bool is_valid, const struct skein_msg *request,
-      PyObject *timeout)
+attempt(PyObject *address, struct outgoing *out, bool is_valid, const struct skein_msg *request,
+        PyObject *timeout)
 {
     struct skein_msgt *socket = is_valid ? PyLong_AsVoidPtr(address) : NULL;
     int rc = -SKEIN_EINVALID, timeout_ms = timeout == Py_None ? SLICE_MS : 0;
@@ -316,7 +376,7 @@ send_message(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
         *numbers[i - 5] = PyLong_AsUnsignedLongLong(arguments[i]);
         is_valid = *numbers[i - 5] != UINT64_MAX || !PyErr_Occurred();
     }
-    return offer(arguments[0], &out, is_valid, NULL, arguments[1]);
+    return attempt(arguments[0], &out, is_valid, NULL, arguments[1]);
 }
 
 /* reply(socket, timeout, request, body, parts): as send. `request` is an address. */
@@ -330,7 +390,53 @@ send_reply(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
         return NULL;
     struct outgoing out;
     bool is_valid = outgoing_init(&out, NULL, arguments[3], arguments[4]);
-    return offer(arguments[0], &out, is_valid, request, arguments[1]);
+    return attempt(arguments[0], &out, is_valid, request, arguments[1]);
+}
+
+/*
+ * offer(socket, timeout_ms, request, pieces, peer, tag, deadline_ns, flags, status, release,
+ * ticket): the result of the library, for a message that the package has checked. `pieces` are its
+ * topic, body and parts. `request` may be 0. Unless `release` is 0, the caller keeps the pieces in
+ * place.
+ */
+static PyObject *
+offer(PyObject *module, PyObject *const *arguments, Py_ssize_t count)
+{
+    if (!has_arguments(count, 11))
+        return NULL;
+    struct outgoing out;
+    struct skein_msg *message = &out.message;
+    if (!outgoing_init(&out, Py_Ellipsis, Py_Ellipsis, arguments[3])) {
+        outgoing_deinit(&out);
+        return PyErr_Occurred() ? NULL : PyLong_FromLong(-SKEIN_ETOOBIG);
+    }
+    struct skein_msgt *socket = PyLong_AsVoidPtr(arguments[0]);
+    int timeout_ms = (int)PyLong_AsLong(arguments[1]);
+    const struct skein_msg *request = PyLong_AsVoidPtr(arguments[2]);
+    message->peer = PyLong_AsUnsignedLongLongMask(arguments[4]);
+    message->tag = PyLong_AsUnsignedLongLongMask(arguments[5]);
+    message->deadline_ns = PyLong_AsUnsignedLongLongMask(arguments[6]);
+    message->flags = (uint32_t)PyLong_AsLong(arguments[7]);
+    message->status = (int32_t)PyLong_AsLong(arguments[8]);
+    void (*release)(void *) = (void (*)(void *))PyLong_AsVoidPtr(arguments[9]);
+    void *ticket = PyLong_AsVoidPtr(arguments[10]);
+    PyObject *result = NULL;
+    if (!PyErr_Occurred()) {
+        PyThreadState *thread = PyEval_SaveThread();
+        int rc;
+        if (release && request)
+            rc = library.reply_lent(socket, request, message, release, ticket, timeout_ms);
+        else if (release)
+            rc = library.send_lent(socket, message, release, ticket, timeout_ms);
+        else if (request)
+            rc = library.reply(socket, request, message, timeout_ms);
+        else
+            rc = library.send(socket, message, timeout_ms);
+        PyEval_RestoreThread(thread);
+        result = PyLong_FromLong(rc);
+    }
+    outgoing_deinit(&out);
+    return result;
 }
 
 /* recv(socket, form, timeout_ms): as adopt(), or a negative error. */
@@ -397,9 +503,9 @@ static PyObject *
 bind_library(PyObject *module, PyObject *arguments)
 {
     PyObject *type;
-    unsigned long at[7];
-    if (!PyArg_ParseTuple(arguments, "O!(kkkkkkk)", &PyType_Type, &type, &at[0], &at[1], &at[2],
-                          &at[3], &at[4], &at[5], &at[6]))
+    unsigned long at[9];
+    if (!PyArg_ParseTuple(arguments, "O!(kkkkkkkkk)", &PyType_Type, &type, &at[0], &at[1], &at[2],
+                          &at[3], &at[4], &at[5], &at[6], &at[7], &at[8]))
         return NULL;
     _Static_assert(sizeof(at) == sizeof(library), "one address for each function");
     memcpy(&library, at, sizeof(library));
@@ -420,9 +526,16 @@ PyInit__speedups(void)
                                     {"reply", FASTCALL(send_reply)},
                                     {"recv", FASTCALL(receive)},
                                     {"request", FASTCALL(send_request)},
+                                    {"offer", FASTCALL(offer)},
                                     {0}};
     static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_speedups", .m_size = -1,
                                      .m_methods = methods};
+    static PyType_Slot slots[] = {
+        {SLOT_GET_BUFFER, (void *)piece_get_buffer}, {Py_tp_dealloc, (void *)piece_free}, {0}};
+    static PyType_Spec piece = {"skein._speedups.Piece", sizeof(struct piece), 0,
+                                Py_TPFLAGS_DEFAULT | Py_TPFLAGS_DISALLOW_INSTANTIATION, slots};
+    if (!(piece_type = PyType_FromSpec(&piece)))
+        return NULL;
     for (size_t i = 0; i < ATTRIBUTE_COUNT; i++)
         if (!(attribute_names[i] = PyUnicode_InternFromString(attribute_texts[i])))
             return NULL;

@@ -265,7 +265,6 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_retire": [c_int, c_void_p, c_int],
     "skein_msgt_close": [c_int, c_void_p],
     "skein_msgt_mailbox_open": [c_void_p],
-    "skein_msgt_mailbox_ticket": [c_void_p, c_void_p, c_uint64],
     "skein_msgt_mailbox_release": [None, c_void_p],
     "skein_msgt_mailbox_wait": [c_int, c_void_p, c_int],
 }

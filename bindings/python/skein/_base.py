@@ -7,6 +7,7 @@ import atexit
 import contextlib
 import ctypes
 import errno
+import operator
 import os
 import sys
 import threading
@@ -16,6 +17,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from ctypes import byref
 from dataclasses import dataclass, field
+from functools import partial
 from select import POLLIN
 from typing import Any, Literal, get_args
 
@@ -362,7 +364,7 @@ class BaseSocket:
         self._address = resources.handle.value if speedups else None  # for speedups.c
         self._form = ANSWERABLE | ROUTED if self._routes else ANSWERABLE if self._answers else 0
         # A rep needs the Message itself, for its next send.
-        self._frames_form = self._form if self._answers else self._form | FRAMES
+        self._frames_form = self._form if self._answers else self._form & ROUTED | FRAMES
         self._prepare()
         _open_sockets.add(self)
         _watch_exit()
@@ -544,18 +546,18 @@ class BaseSocket:
         message: Message = self._adopted(Message(pointer, self.pattern, copy))
         return message
 
-    def _adopted(self, result: Any) -> Any:
+    def _adopted(self, result: Any, copy: bool = True) -> Any:
         """Finish a message or its frames. speedups.c gives one that has a status as an address."""
         if isinstance(result, int):
-            return self._received(ctypes.c_void_p(self._check(result)))
+            return self._received(ctypes.c_void_p(self._check(result)), copy)
         if self._answers:
             self._asked.request = result
         if self._has_events:
             _mailbox.events.catch_up()
         return result
 
-    # ---- sending through speedups.c ----
-    # These return whether the message is queued, and leave the rest, errors included, to ctypes.
+    # ---- shortcuts through speedups.c ----
+    # These return whether the message is queued, and leave the rest, errors included, to _offer.
     # A body of ... stands for the first of the parts.
 
     def _sent(
@@ -597,7 +599,7 @@ class BaseSocket:
             self._asked.request = None
         return True
 
-    # ---- sending through ctypes ----
+    # ---- checking and offering a message ----
 
     def _plain(
         self, body: Data, parts: Sequence[Data], peer: int, routing_id: Data, tag: int = 0
@@ -609,7 +611,7 @@ class BaseSocket:
         if routing_id and (self.pattern != "router" or self._raw):
             raise ValueError("routing_id is for a router; a raw one takes it as the first frame")
         message = Outgoing(body, routing_id, parts)
-        message.c.peer, message.c.tag = peer, tag
+        message.peer, message.tag = operator.index(peer), operator.index(tag)
         return message
 
     def _publication(self, topic: Data, body: Data, parts: Sequence[Data]) -> Outgoing:
@@ -628,31 +630,42 @@ class BaseSocket:
         if self.pattern not in ("pub", "xpub") or len(frames) == 1:
             return self._plain(frames[0], frames[1:], peer, routing_id)
         message = Outgoing(frames[1], frames[0], frames[2:])
-        message.c.flags = 0 if message.c.topic.count else _abi.MSG_TOPIC_EMPTY
+        message.flags = 0 if message.buffers[0] else _abi.MSG_TOPIC_EMPTY
         return message
 
     def _answer(self, request: Message, body: Data, parts: Sequence[Data], error: bool) -> Outgoing:
         if request._pointer is None:
             raise Error(_abi.EINVALID, "only a rep, a respondent or a router receives requests")
         message = Outgoing(body, parts=parts)
-        message.c.status = -errno.EREMOTEIO if error else 0
+        message.status = -errno.EREMOTEIO if error else 0
         message.request = request
         return message
 
     def _offer(self, message: Outgoing, timeout_ms: int) -> int:
         request = message.request
-        head = (self._handle, request._pointer) if request else (self._handle,)
+        offer = self._offer_by_extension if self._address else self._offer_by_ctypes
         if message.loan:
-            lend = lib.skein_msgt_reply_lent if request else lib.skein_msgt_send_lent
-            rc = message.loan._lend(
-                message.buffers, lambda *loan: lend(*head, byref(message.c), *loan, timeout_ms)
-            )
+            rc = message.loan._lend(message.buffers, partial(offer, message, timeout_ms))
         else:
-            send = lib.skein_msgt_reply if request else lib.skein_msgt_send
-            rc = send(*head, byref(message.c), timeout_ms)
+            rc = offer(message, timeout_ms, 0, 0)
         if rc == 0 and request and getattr(self._asked, "request", None) is request:
             self._asked.request = None
         return int(rc)
+
+    def _offer_by_extension(self, m: Outgoing, timeout_ms: int, release: int, ticket: int) -> Any:
+        request = m.request._pointer if m.request else 0
+        return speedups.offer(
+            self._address, timeout_ms, request, m.buffers,
+            m.peer, m.tag, m.deadline_ns, m.flags, m.status, release, ticket,
+        )  # fmt: skip
+
+    def _offer_by_ctypes(self, m: Outgoing, timeout_ms: int, release: int, ticket: int) -> Any:
+        head = (self._handle, m.request._pointer) if m.request else (self._handle,)
+        if release:
+            lend = lib.skein_msgt_reply_lent if m.request else lib.skein_msgt_send_lent
+            return lend(*head, byref(m.for_ctypes()), release, ticket, timeout_ms)
+        send = lib.skein_msgt_reply if m.request else lib.skein_msgt_send
+        return send(*head, byref(m.for_ctypes()), timeout_ms)
 
 
 def checked(message: Message) -> Message:

@@ -23,7 +23,9 @@ _release_buffer = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyBuffer_Release", 
 
 def pinned(data: Data) -> bytes | memoryview:
     """An object whose bytes stay at one address for as long as it lives."""
-    if isinstance(data, (bytes, str)):
+    if isinstance(data, bytes):
+        return data
+    if isinstance(data, str):
         return as_bytes(data)
     view = memoryview(data)
     return view if view.c_contiguous and view.nbytes > _COPIED_BYTES_MAX else view.tobytes()
@@ -66,29 +68,37 @@ class Loan:
     """What a send with `copy=False` returns. The buffers must stay unchanged until it is done."""
 
     def __init__(self) -> None:
-        self._done = threading.Event()
+        self._is_done = False
+        self._lent = threading.Lock()  # held until it is done; an Event costs more than a send
+        self._lent.acquire()
 
     @property
     def done(self) -> bool:
         """Whether the socket has finished with the buffers."""
-        if not self._done.is_set():
+        if not self._is_done:
             loans.deliver()
-        return self._done.is_set()
+        return self._is_done
 
     def wait(self, timeout: float | None = None) -> None:
         """Block until it is done, or raise Timeout."""
-        limit = None if timeout is None else min(timeout, threading.TIMEOUT_MAX)
-        if not (self.done or self._done.wait(limit)):
+        if self.done:
+            return
+        limit = -1 if timeout is None else min(max(timeout, 0), threading.TIMEOUT_MAX)
+        with loans.hurried():
+            if self._lent.acquire(timeout=limit):
+                self._lent.release()
+        if not self._is_done:
             raise error_of(-_abi.ETIMEDOUT)
 
-    def _lend(self, buffers: list[bytes | memoryview], send: Callable[[object, int], int]) -> int:
+    def _lend(self, buffers: list[bytes | memoryview], send: Callable[[Any, int], int]) -> int:
         """Call `send(release, arg)`, and keep the buffers until the library releases them."""
         is_refused = False
 
         def on_release(_: object) -> None:
             if not is_refused:  # or else the caller may try again with the same buffers
                 buffers.clear()
-                self._done.set()
+                self._is_done = True
+                self._lent.release()
 
         ticket = loans.ticket(on_release)
         if (rc := send(ON_RELEASE, ticket)) < 0:

@@ -13,9 +13,12 @@ from ._abi import lib
 from ._message import Message
 
 # The enum form of speedups.c.
-ANSWERABLE, ROUTED, FRAMES = 1, 2, 4
+ANSWERABLE, ROUTED, FRAMES, VIEWS = 1, 2, 4, 8
 
-_FUNCTIONS = ("send", "reply", "recv", "free", "request_start", "request_wait", "request_end")
+_FUNCTIONS = (
+    "send", "reply", "send_lent", "reply_lent", "recv", "free",
+    "request_start", "request_wait", "request_end",
+)  # fmt: skip
 
 
 def _load() -> Any:

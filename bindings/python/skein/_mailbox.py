@@ -3,12 +3,13 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import itertools
 import os
 import threading
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from . import _abi
@@ -23,6 +24,7 @@ _IDLE_MS = 1000
 # These never wait, so they keep the GIL, which another thread could then hold for milliseconds.
 _pointer = ctypes.c_void_p
 _wait = ctypes.PYFUNCTYPE(ctypes.c_int, _pointer, ctypes.c_int)(("skein_msgt_mailbox_wait", lib))
+_ticket = ctypes.PYFUNCTYPE(_pointer, _pointer, ctypes.c_uint64)(("skein_msgt_mailbox_ticket", lib))
 _take = ctypes.PYFUNCTYPE(ctypes.POINTER(_abi.msgt_notice), _pointer)(
     ("skein_msgt_mailbox_take", lib)
 )
@@ -31,8 +33,9 @@ _take = ctypes.PYFUNCTYPE(ctypes.POINTER(_abi.msgt_notice), _pointer)(
 class Mailbox:
     """A mailbox of the library, and a thread that empties it for as long as there are tickets."""
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, name: str, pause: float = 0) -> None:
+        """Each turn of the thread takes the GIL from the program, so `pause` spaces them out."""
+        self._name, self._pause = name, pause
         self._reset()
         os.register_at_fork(after_in_child=self._reset)
 
@@ -45,6 +48,8 @@ class Mailbox:
         self._starting = threading.RLock()
         self._thread: threading.Thread | None = None
         self._is_busy = self._is_behind = False
+        self._hurry = threading.Event()
+        self._hurriers: set[object] = set()
 
     def ticket(self, handler: Callable[[Any], object]) -> int:
         """`handler` gets the pointer to each event, and last a null pointer for the release. It
@@ -58,17 +63,31 @@ class Mailbox:
                     self._thread.start()
                 except RuntimeError:  # the interpreter is ending
                     self._thread = None
-        return int(lib.skein_msgt_mailbox_ticket(self._handle, tag))
+        return int(_ticket(self._handle, tag))
 
     def _run(self) -> None:
         while True:
             if lib.skein_msgt_mailbox_wait(self._handle, _IDLE_MS) == 0:
                 self.deliver()
+                if self._pause:
+                    self._hurry.clear()
+                    if not self._hurriers:
+                        self._hurry.wait(self._pause)
                 continue
             with self._starting:
                 if not self._handlers:
                     self._thread = None
                     return
+
+    @contextlib.contextmanager
+    def hurried(self) -> Iterator[None]:
+        """The thread makes no pause while somebody waits for a notice."""
+        self._hurriers.add(token := object())
+        self._hurry.set()
+        try:
+            yield
+        finally:
+            self._hurriers.discard(token)
 
     def deliver(self) -> None:
         """Handle the notices on this thread. Afterwards all that had been posted are handled."""
@@ -104,4 +123,4 @@ class Mailbox:
 
 
 events = Mailbox("skein-events")
-loans = Mailbox("skein-loans")
+loans = Mailbox("skein-loans", pause=0.01)

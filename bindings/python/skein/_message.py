@@ -19,28 +19,34 @@ ANSWERING = ("rep", "respondent")
 
 
 class Outgoing:
-    """A C message, and the objects that it points into."""
+    """A message to send, whose buffers stay in place for as long as it lives."""
+
+    peer = tag = deadline_ns = flags = status = 0
+    request: Message | None = None  # what this answers
+    loan: Loan | None = None
 
     def __init__(self, body: Data, topic: Data = b"", parts: Sequence[Data] = ()) -> None:
         if parts and isinstance(parts, (str, bytes, bytearray, memoryview)):
             raise ValueError("give the parts as a list, even if there is only one")
-        self.buffers = [pinned(data) for data in (body, topic, *parts)]
-        views = [c_view(data) for data in self.buffers]
-        self.c = _abi.skein_msg(views[0], views[1], part_count=len(parts))
+        self.buffers = list(map(pinned, (topic, body, *parts)))
+
+    def for_ctypes(self) -> _abi.skein_msg:
+        topic, body, *parts = map(c_view, self.buffers)
+        c = _abi.skein_msg(body, topic, None, len(parts), self.status, self.peer, self.tag)
+        c.deadline_ns, c.flags = self.deadline_ns, self.flags
         if parts:
-            self.c.parts = (_abi.skein_bytes * len(parts))(*views[2:])
-        self.request: Message | None = None  # what this answers
-        self.loan: Loan | None = None
+            c.parts = (_abi.skein_bytes * len(parts))(*parts)
+        return c
 
     def lend(self) -> None:
         self.loan = Loan()
-        self.c.flags |= _abi.MSG_SHARE_PARTS
+        self.flags |= _abi.MSG_SHARE_PARTS
 
     def addressee(self) -> int | bytes:
         """The peer or routing id of a reply or a router's message; a raw one's is its body."""
         if self.request is not None:
             return self.request.peer
-        return int(self.c.peer) or bytes(self.buffers[1] or self.buffers[0])
+        return self.peer or bytes(self.buffers[0] or self.buffers[1])
 
 
 to_json = json.JSONEncoder(separators=(",", ":")).encode

@@ -3,12 +3,14 @@
 
 from __future__ import annotations
 
+import errno
 from select import POLLIN
 from typing import Any, Protocol
 
 from . import _abi, _mailbox
+from ._abi import lib
 from ._base import BaseSocket
-from ._convert import sliced
+from ._convert import SLICE_MS, sliced
 from ._errors import error_of
 
 
@@ -16,32 +18,55 @@ class _File(Protocol):
     def fileno(self) -> int: ...
 
 
+_Prepared = tuple[list[_File | int], list[tuple[int, _File]], Any]
+
+
 class Poller:
     """Waits for Skein's sockets, descriptors, and other objects with a fileno method."""
 
     def __init__(self) -> None:
         self._events: dict[_File | int, int] = {}
+        # At most one result of _prepare. A change replaces the list, also during a poll.
+        self._prepared: list[_Prepared] = []
+
+    def _prepare(self) -> _Prepared:
+        """Build the C items, of which each poll takes a copy. A file's descriptor may change."""
+        sources = list(self._events.items())
+        items = (_abi.msgt_poll_item * len(sources))()
+        files = []
+        for index, (source, events) in enumerate(sources):
+            items[index].events = events
+            if isinstance(source, BaseSocket):
+                items[index].socket = source._handle
+            elif isinstance(source, int):
+                items[index].fd = source
+            else:
+                files.append((index, source))
+        return [source for source, _ in sources], files, items
 
     def register(self, source: _File | int, events: int = POLLIN) -> None:
         """Watch `source` for POLLIN, POLLOUT or both. Registering it again changes the events."""
         self._events[source] = events
+        self._prepared = []
 
     def unregister(self, source: _File | int) -> None:
         """Stop watching `source`."""
         del self._events[source]
+        self._prepared = []
 
     def poll(self, timeout: float | None = None) -> list[tuple[Any, int]]:
         """Wait for at most `timeout` seconds, and list what is ready with its events. A socket that
         was closed has POLLHUP."""
-        sources = list(self._events.items())
-        items = (_abi.msgt_poll_item * len(sources))()
-        for item, (source, events) in zip(items, sources):
-            item.events = events
-            if isinstance(source, BaseSocket):
-                item.socket = source._handle
-            else:
-                item.fd = source if isinstance(source, int) else source.fileno()
-        if (rc := sliced(_abi.lib.skein_msgt_poll, timeout, 0, items, len(items))) < 0:
+        if not (prepared := self._prepared):
+            prepared.append(self._prepare())
+        sources, files, template = prepared[0]
+        items = type(template).from_buffer_copy(template)
+        for index, file in files:
+            items[index].fd = file.fileno()
+        rc = lib.skein_msgt_poll(items, len(sources), SLICE_MS if timeout is None else 0)
+        if rc == -errno.EINTR or (rc == 0 and timeout != 0):
+            rc = sliced(lib.skein_msgt_poll, timeout, 0, items, len(sources))
+        if rc < 0:
             raise error_of(rc)
         _mailbox.events.catch_up()
-        return [(source, item.revents) for item, (source, _) in zip(items, sources) if item.revents]
+        return [(source, item.revents) for source, item in zip(sources, items) if item.revents]

@@ -17,7 +17,7 @@ from ._base import BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
 from ._convert import SLICE_MS, Data, as_bytes, milliseconds, retried, sliced
 from ._errors import Closed, Error, error_of
-from ._fast import speedups
+from ._fast import VIEWS, speedups
 from ._message import Message, Outgoing, to_json
 
 
@@ -129,15 +129,15 @@ class Socket(BaseSocket):
         """Go on after the first attempt of speedups.c, which has given `result`."""
         if result in (-_abi.ETIMEDOUT, -errno.EINTR):
             result = sliced(speedups.recv, timeout, -_abi.ETIMEDOUT, self._address, form)
-        return self._adopted(result)
+        return self._adopted(result, not form & VIEWS)
 
     def recv(self, *, timeout: float | None = None, copy: bool = True) -> Message:
         """Wait for the next message. With `copy=False` its contents are memoryviews."""
-        if self._address and copy:
-            result: Message
-            result = speedups.recv(self._address, self._form, SLICE_MS if timeout is None else 0)
+        if self._address:
+            form = self._form if copy else self._form | VIEWS
+            result: Message = speedups.recv(self._address, form, SLICE_MS if timeout is None else 0)
             if type(result) is not Message or self._has_events:
-                result = self._finish_recv(result, self._form, timeout)
+                result = self._finish_recv(result, form, timeout)
             elif self._answers:
                 self._asked.request = result
             return result
@@ -150,11 +150,12 @@ class Socket(BaseSocket):
         self, *, timeout: float | None = None, copy: bool = True
     ) -> list[bytes]:
         """Receive a message's frames. A request that failed raises its error."""
-        if not (self._address and copy):
+        if not self._address:
             return checked(self.recv(timeout=timeout, copy=copy)).frames
-        result = speedups.recv(self._address, self._frames_form, SLICE_MS if timeout is None else 0)
+        form = self._frames_form if copy else self._frames_form | VIEWS
+        result = speedups.recv(self._address, form, SLICE_MS if timeout is None else 0)
         if type(result) is not list or self._has_events:
-            result = self._finish_recv(result, self._frames_form, timeout)
+            result = self._finish_recv(result, form, timeout)
         return result if type(result) is list else checked(result).frames
 
     def recv_into(self, buffer: bytearray | memoryview, *, timeout: float | None = None) -> int:
@@ -186,7 +187,7 @@ class Socket(BaseSocket):
                 return checked(self._adopted(result))
         message = Outgoing(body, parts=parts)
         pending, pointer = ctypes.c_void_p(), ctypes.c_void_p()
-        head, tail = (self._handle, byref(message.c)), (byref(pending), milliseconds(timeout))
+        head, tail = (self._handle, byref(message.for_ctypes())), (byref(pending), milliseconds(timeout))
         try:
             if copy:
                 rc = lib.skein_msgt_request_start(*head, *tail)

@@ -34,7 +34,7 @@ from ._base import BaseSocket, CloseReport, checked, fitted
 from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, end_of, nanoseconds, retried
 from ._errors import Closed, Error, error_of
-from ._fast import speedups
+from ._fast import VIEWS, speedups
 from ._message import Message, Outgoing, to_json
 
 __all__ = ["Socket"]
@@ -302,12 +302,12 @@ class Socket(BaseSocket):
 
     def _take_any(self, form: int, copy: bool) -> Any:
         """The next message, which the extension module gives in `form`, or None."""
-        if self._address and copy and not self._viewing_tags:
-            result = speedups.recv(self._address, form, 0)
+        if self._address and (not self._requests or (copy and not self._viewing_tags)):
+            result = speedups.recv(self._address, form if copy else form | VIEWS, 0)
             if type(result) is not int:
                 return self._adopted(result) if self._answers or self._has_events else result
             if result != -errno.EINTR:
-                return None if result == -_abi.ETIMEDOUT else self._adopted(result)
+                return None if result == -_abi.ETIMEDOUT else self._adopted(result, copy)
         pointer = ctypes.c_void_p()
         if (rc := retried(lib.skein_msgt_recv, self._handle, byref(pointer), 0)) == -_abi.ETIMEDOUT:
             return None
@@ -409,7 +409,7 @@ class Socket(BaseSocket):
                 is_sent = speedups.send(self._address, 0, b"", body, parts, 0, tag, deadline_ns)
             if not is_sent:
                 message = Outgoing(body, parts=parts)
-                message.c.tag, message.c.deadline_ns = tag, deadline_ns
+                message.tag, message.deadline_ns = tag, deadline_ns
                 await self._send(message, timeout, copy)
             await _until(future, end)
         finally:
