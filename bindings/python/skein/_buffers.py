@@ -90,7 +90,7 @@ class Loan:
         if not self._is_done:
             raise error_of(-_abi.ETIMEDOUT)
 
-    def _lend(self, buffers: list[bytes | memoryview], send: Callable[[Any, int], int]) -> int:
+    def _lend(self, buffers: list[bytes | memoryview], send: Callable[[int, int], int]) -> int:
         """Call `send(release, arg)`, and keep the buffers until the library releases them."""
         is_refused = False
 

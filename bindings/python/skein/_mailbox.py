@@ -16,8 +16,8 @@ from . import _abi
 from ._abi import lib
 from ._convert import guarded
 
-ON_EVENT = ctypes.cast(lib.skein_msgt_mailbox_on_event, ctypes.c_void_p).value
-ON_RELEASE = ctypes.cast(lib.skein_msgt_mailbox_release, ctypes.c_void_p).value
+ON_EVENT = ctypes.cast(lib.skein_msgt_mailbox_on_event, ctypes.c_void_p).value or 0
+ON_RELEASE = ctypes.cast(lib.skein_msgt_mailbox_release, ctypes.c_void_p).value or 0
 
 _PATIENCE = 0.1
 _IDLE_MS = 1000
