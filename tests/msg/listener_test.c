@@ -108,9 +108,10 @@ out_of_descriptors(const char *where)
     MUST_BE(getrlimit(RLIMIT_NOFILE, &before), 0);
     MUST_BE(setrlimit(RLIMIT_NOFILE, &(struct rlimit){64, before.rlim_max}), 0);
     const char *url = msg_test_listen(pull, where, NULL);
-    int held[64], count = 0;
+    int held[64] = {0}, count = 0;
     while ((held[count] = dup(STDERR_FILENO)) >= 0)
         count++;
+    MUST(count > 0);
     close(held[--count]); /* for the dialer */
     struct skein_msg_socket *push = dial(SKEIN_MSG_PUSH, NULL, url);
     EVENTUALLY(witness.has_seen);
