@@ -55,14 +55,15 @@ reload_main(void *arg)
 {
     struct tool *tool = arg;
     struct tls_expiry_metrics expiry = {0};
-    struct tls_watch watch;
+    struct skein_tls_error error, reported = {0};
     tls_expiry_metrics_add(&expiry, tool->secure.tls, "msg");
-    /* The watch logs what expires soon, which a command that ends at once need not hear of. */
-    if (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0) {
-        tls_watch_init(&watch, tool->secure.tls, "msg", "msg");
-        do
-            (void)tls_watch_turn(&watch);
-        while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0);
+    while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0) {
+        int rc = skein_tls_reload(tool->secure.tls, &error);
+        if (rc > 0)
+            fputs("skein msg: certificates reloaded\n", stderr);
+        else if (rc < 0 && !skein_cancelled() && strcmp(error.text, reported.text) != 0)
+            fprintf(stderr, "skein msg: cannot reload, so the old contents stay: %s\n", error.text);
+        reported = error;
     }
     tls_expiry_metrics_remove(&expiry);
 }
