@@ -132,7 +132,8 @@ struct skein_msg {
     int32_t status;
     uint64_t peer; /* the sender; for a ROUTER also the addressee. Never reused by a socket. */
     uint64_t tag;  /* REQ and SURVEYOR: any value; it comes back with the outcome */
-    /* REQ and SURVEYOR, when sending: when to give up; 0 means after the socket's timeout_ns. */
+    /* REQ and SURVEYOR, when sending: when to give up; 0 means after the socket's timeout_ns. With
+     * SKEIN_MSG_SEND_DEADLINES a job may have one too, and the receiver finds it here, or 0. */
     uint64_t deadline_ns;
     /* Who sent it, as proved by the transport, the hook or ZMTP. NULL only without a peer. */
     const struct skein_identity *identity;
@@ -398,7 +399,20 @@ enum skein_msg_option_name {
     SKEIN_MSG_SUBSCRIPTION_BYTES_MAX,
     /* The permissions of the socket files of ipc://PATH, such as 0660, from the first connection
      * on. Abstract names, which have none, are then refused. By default the umask decides. */
-    SKEIN_MSG_IPC_MODE
+    SKEIN_MSG_IPC_MODE,
+    /*
+     * REQ, PUSH and DEALER: send each message to the peer that has the fewest outstanding, and
+     * wait while every peer has this many. A request is outstanding until it is answered or
+     * skipped, and a job until its worker has taken it and asks for the next one. By default the
+     * peers take turns. A PULL of another library reports nothing, and just gets its turn.
+     */
+    SKEIN_MSG_PEER_OUTSTANDING_MAX,
+    /*
+     * REQ, PUSH and DEALER: with 1, a message's deadline travels to a Skein peer, also through
+     * proxies. The receiver finds it in skein_msg.deadline_ns, and skips a message that has
+     * expired before it is taken. The machines' clocks need not agree.
+     */
+    SKEIN_MSG_SEND_DEADLINES
 };
 
 /*
@@ -540,13 +554,22 @@ int skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *req
 
 /* skein_msg_recv_batch - wait for a message, and take up to @count (at least 1) that are there.
  * Peers take turns, one message each. Release the messages afterwards. **Returns** how many were
- * stored. */
+ * stored; -SKEIN_EEOF after skein_msg_leave, once nothing more will come. */
 int skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_messages,
                          size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_msg_recv - skein_msg_recv_batch for one message. **Returns** 0. */
 int skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message,
                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msg_leave - let a PULL, REP, DEALER or ROUTER leave its pool of workers without loss. Skein
+ * senders (PUSH, REQ and DEALER) give it no more work. Receiving returns what they had sent, and
+ * then -SKEIN_EEOF; send the last replies and close the socket. Other senders cannot be told, so
+ * they are no longer read from. A second call does nothing. Does not suspend. **Returns** 0;
+ * -EOPNOTSUPP for another pattern.
+ */
+int skein_msg_leave(struct skein_msg_socket *socket);
 
 /* ---- subscriptions ---- */
 
@@ -613,7 +636,7 @@ enum skein_msg_drop {
     /* Counted by the receiver. */
     SKEIN_MSG_DROP_MALFORMED, /* bad compression, or a bad envelope */
     SKEIN_MSG_DROP_TOO_BIG,   /* above message_bytes_max */
-    SKEIN_MSG_DROP_LATE,      /* a reply to no outstanding request or survey */
+    SKEIN_MSG_DROP_LATE,      /* a reply that nothing awaits, or a message past its deadline */
     SKEIN_MSG_DROP_DUPLICATE, /* a resent request that had arrived before */
     SKEIN_MSG_DROP_FILTERED,  /* from an SP or ZMTP publisher, and not subscribed to */
     SKEIN_MSG_DROP_COUNT

@@ -149,6 +149,10 @@ int skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message,
 int skein_msgt_recv_into(struct skein_msgt *socket, void *data, size_t capacity,
                          struct skein_msg **out_message, int timeout_ms) SKEIN_MUST_CHECK;
 
+/* skein_msgt_leave - stop getting new work. Any thread may call it while others receive. They get
+ * the rest and then -SKEIN_EEOF, for which the socket also polls as readable. **Returns** 0. */
+int skein_msgt_leave(struct skein_msgt *socket);
+
 /*
  * skein_msgt_request - send a request and wait for its reply; -1 waits for the socket's timeout_ns.
  * To keep many requests outstanding from one thread, use skein_msgt_send and skein_msgt_recv.
