@@ -93,7 +93,8 @@ enum skein_msg_dialect {
 
 /* ---- messages ---- */
 
-/* In skein_msg.flags: the first publication after a reconnect. Any number may have been missed. */
+/* In skein_msg.flags: the first publication after a reconnect, also one behind a proxy. Any number
+ * may have been missed. */
 #define SKEIN_MSG_RECONNECTED 1u
 /* In skein_msg.flags: the body starts with the topic, so SP and ZMTP do not send it again, and
  * prefix filters are compared with the body. A publication without a topic is treated alike. */
@@ -137,7 +138,9 @@ struct skein_msg {
     uint64_t deadline_ns;
     /* Who sent it, as proved by the transport, the hook or ZMTP. NULL only without a peer. */
     const struct skein_identity *identity;
-    uint32_t gap_count; /* SUB: how many messages a Skein publisher dropped just before this one */
+    /* SUB: how many messages a Skein publisher dropped just before this one. What was dropped on
+     * the way to a proxy counts for all its subscribers. */
+    uint32_t gap_count;
     uint32_t flags;
     struct {
         const uint8_t *route;
@@ -197,8 +200,8 @@ enum skein_msg_overflow {
 /* How much a busy sender queues before it lets the socket write. */
 enum skein_msg_profile {
     SKEIN_MSG_BALANCED,
-    SKEIN_MSG_LATENCY, /* small batches, and skein_hurry while the socket is open */
-    SKEIN_MSG_THROUGHPUT,
+    SKEIN_MSG_LATENCY,    /* small batches, and skein_hurry while the socket is open */
+    SKEIN_MSG_THROUGHPUT, /* large batches; a proxy's XPUB gathers a steady feed for 0.5 ms */
 };
 
 enum skein_msg_compression {
@@ -285,7 +288,8 @@ struct skein_msg_options {
     /* SUB: filters are prefixes instead of dotted patterns. msg-rs publishers have no prefixes. */
     bool prefix_topics;
     /* PUB: keep the latest message of each topic, up to this many bytes in all, and send it to each
-     * new subscription that matches; default: no cache. */
+     * new subscription that matches; default: no cache. A proxy passes its publishers' values on
+     * without one, and its own cache forgets what may be outdated. */
     size_t last_value_bytes_max;
 
     uint32_t peer_metrics_count_max; /* peers that get their own series in the metrics; 32 */
@@ -590,8 +594,8 @@ int skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, s
 
 /*
  * skein_msg_wait_subscribed - wait until a SUB has a peer and its subscriptions are in effect at
- * every connected Skein publisher, so that nothing published afterwards is missed. Other publishers
- * do not acknowledge; for them it waits until the subscriptions were sent.
+ * every connected Skein publisher, also behind proxies, so that nothing published afterwards is
+ * missed. Other publishers do not acknowledge; for them it waits until the subscriptions were sent.
  * **Returns** 0. If a publisher has refused a subscription since the last call: -EACCES from its
  * function authorize, or -SKEIN_ETOOBIG at one of its limits, which skein_msg_last_error names.
  */
@@ -614,7 +618,8 @@ int skein_msg_wait_subscribers(struct skein_msg_socket *socket, const void *topi
  * the two sockets meanwhile. A message that cannot be forwarded is counted as a drop by the socket
  * that should have sent it. Runs in a fiber, until @deadline_ns, cancellation, or the closing of
  * one of the sockets.
- * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EINVALID if
+ * **Returns** -SKEIN_ETIMEDOUT, -SKEIN_ECANCELED or -SKEIN_ECLOSED accordingly; -SKEIN_EEOF once a
+ * PULL has left its pool (skein_msg_leave) and everything is forwarded; -SKEIN_EINVALID if
  * a socket is a REQ, REP, SURVEYOR or RESPONDENT, if nothing could flow, or if @capture cannot send
  * or is a ROUTER; an error of skein_spawn.
  */
@@ -645,7 +650,8 @@ enum skein_msg_drop {
 /*
  * Counters of one peer or of a whole socket. A message counts as sent once for each addressee, even
  * if it is dropped at once. When the queues are empty, the sent messages equal those received, plus
- * the drops of both sides, plus at most the socket's unconfirmed_count.
+ * the drops of both sides, plus at most the socket's unconfirmed_count. A message that a worker
+ * skips after its deadline counts both as received and as dropped.
  */
 struct skein_msg_traffic {
     uint64_t sent_count, sent_bytes; /* bytes as written, with framing */

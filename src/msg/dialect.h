@@ -11,9 +11,8 @@ struct msg_outgoing {
     const struct skein_msg *message;
     size_t queued_bytes; /* an upper bound of its size in a send queue */
     uint64_t stamp_us;
-    uint32_t id;          /* of a request, or the number of bytes at `route` */
+    uint32_t id;          /* of a request; the bytes at `route`; a publication's audience */
     bool is_error;        /* an error reply */
-    bool may_drop;        /* even under the blocking policy */
     bool compress_tried;  /* the body is compressed once for all peers */
     const uint8_t *route; /* of a reply in SP and ZMTP */
     struct skein_bytes compressed;
@@ -143,6 +142,7 @@ int msg_zmtp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadlin
 
 /* Subscription changes, at a SUB. */
 void msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count);
+void msg_native_put_proxy_notice(struct msg_peer *peer);
 void msg_zmtp_put_filter(struct msg_peer *peer, bool add, const void *prefix, size_t count);
 
 /* Probes that a peer without Skein's extensions answers. */

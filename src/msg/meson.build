@@ -17,7 +17,9 @@ msg_libraries += sodium
 msg_sources = files(
   'api/endpoint.c',
   'pattern/backlog.c',
+  'pattern/balance.c',
   'pattern/conflate.c',
+  'pattern/fetch.c',
   'pattern/last_value.c',
   'pattern/leftover.c',
   'pattern/publish.c',
@@ -26,7 +28,9 @@ msg_sources = files(
   'pattern/reply.c',
   'pattern/request.c',
   'pattern/router.c',
+  'pattern/source.c',
   'pattern/subscribe.c',
+  'pattern/worker.c',
   'topic/topic.c',
   'peer/control.c',
   'peer/handshake.c',
@@ -34,6 +38,7 @@ msg_sources = files(
   'peer/reader.c',
   'peer/refusal.c',
   'peer/target.c',
+  'peer/watch.c',
   'peer/writer.c',
   'api/proxy.c',
   'queue/buffer.c',
@@ -91,7 +96,8 @@ if build_tests
     dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
-  foreach t : ['pattern/leftover', 'pattern/router', 'peer/refusal', 'api/proxy', 'transport/address']
+  foreach t : ['pattern/feed', 'pattern/leftover', 'pattern/pool', 'pattern/router',
+      'peer/refusal', 'api/proxy', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach

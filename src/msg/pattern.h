@@ -81,10 +81,12 @@ void msg_raw_on_peer_end(struct msg_peer *peer);
 /* msg_xpub_on_filter - report a subscription that has begun or ended. A PUB ignores it. */
 void msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
                         size_t count);
-/* msg_xpub_retry_refused - for a new subscription: if a publisher behind the proxy has refused its
- * prefix before, ask again, so that this subscriber gets the messages or the refusal too. */
-void msg_xpub_retry_refused(struct skein_msg_socket *socket, enum topic_kind kind,
-                            const void *filter, size_t count);
+/* msg_xpub_ask_again - in a proxy, repeat a filter's prefix to the publishers, so that its latest
+ * subscriber gets their last values or their refusal too. */
+void msg_xpub_ask_again(struct skein_msg_socket *socket, enum topic_kind kind,
+                        struct skein_bytes filter);
+/* msg_xpub_link - from now on, give subscriptions to @xsub at once, starting with the unread. */
+void msg_xpub_link(struct skein_msg_socket *socket, struct skein_msg_socket *xsub);
 void msg_xpub_on_peer_end(struct msg_peer *peer);
 int msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out) SKEIN_MUST_CHECK;
 /* msg_xsub_on_refusal - in a proxy, pass a publisher's refusal on to the subscribers of @prefix. */
@@ -93,33 +95,142 @@ void msg_xsub_on_refusal(struct skein_msg_socket *socket, enum msg_refusal reaso
 
 /* ---- last_value.c: the latest publication of each topic ---- */
 
-/* msg_last_values_put - **Returns** 0; -SKEIN_ENOMEM. */
-int msg_last_values_put(struct skein_msg_socket *socket,
-                        const struct msg_outgoing *out) SKEIN_MUST_CHECK;
-/* msg_last_values_visit - call @visit for the values that match @filter, oldest first. */
-void msg_last_values_visit(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter,
-                           void (*visit)(struct msg_peer *peer, const struct msg_entry *entry));
+/* The cached values that one or more filters match, each once. It starts with only `socket` set. */
+struct msg_search {
+    struct skein_msg_socket *socket;
+    struct msg_entry **found;
+    size_t count, capacity;
+    uint32_t id;
+};
+
+/* msg_last_values_put - take over @entry as the latest value of its topic. */
+void msg_last_values_put(struct skein_msg_socket *socket, struct msg_entry *entry,
+                         const struct msg_audience *audience);
+/* msg_last_values_retire - take over an entry that lives only while subscribers wait for it. */
+void msg_last_values_retire(struct skein_msg_socket *socket, struct msg_entry *entry);
+/* msg_last_values_unref - one subscriber fewer waits for @entry. */
+void msg_last_values_unref(struct skein_msg_socket *socket, struct msg_entry *entry);
+/* msg_last_values_enforce_budget - drop waiting values if they keep too much memory alive. */
+void msg_last_values_enforce_budget(struct skein_msg_socket *socket);
+/* msg_last_values_find - add the values of @filter that the subscription @serial has not got. */
+void msg_last_values_find(struct msg_search *search, enum topic_kind kind,
+                          struct skein_bytes filter, uint64_t serial);
+/* msg_last_values_send - end the search, and queue its values for @peer, oldest first. */
+void msg_last_values_send(struct msg_search *search, struct msg_peer *peer);
+/* msg_last_values_forget_source - forget the values of the publisher @key, or with 0 of all, that
+ * were cached after @after_serial. **Returns** the serial of the latest value. */
+uint64_t msg_last_values_forget_source(struct skein_msg_socket *socket, uint64_t key,
+                                       uint64_t after_serial);
+/* msg_last_values_forget_uncovered - forget the values of @prefix that @sub no longer receives. */
+void msg_last_values_forget_uncovered(struct skein_msg_socket *socket, struct skein_msg_socket *sub,
+                                      struct skein_bytes prefix);
 void msg_last_values_deinit(struct skein_msg_socket *socket);
 
 /* ---- publish.c: PUB, and the fan-out of BUS and SURVEYOR ---- */
 
 int msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out,
                 uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_publish_for - msg_publish for some of the subscriptions, in a proxy. */
+int msg_publish_for(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                    const struct msg_audience *audience, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_publisher_admits - whether a matching peer gets @message. If not, that has been counted. */
+bool msg_publisher_admits(struct msg_peer *peer, const struct skein_msg *message);
 /* msg_broadcast_wait - under the blocking policy, wait until every peer has room. */
 int msg_broadcast_wait(struct skein_msg_socket *socket, const struct msg_outgoing *out,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_broadcast - offer a message to every peer, under the overflow policy. */
 void msg_broadcast(struct skein_msg_socket *socket, struct msg_outgoing *out);
+
+/* msg_match - topic_match for a publication, among the subscriptions that topic_restrict names. */
+static inline size_t
+msg_match(struct topic_index *index, const struct skein_msg *message, uint64_t after,
+          uint64_t until)
+{
+    const struct skein_bytes *topic = &message->topic, *body = &message->body;
+    topic_restrict(index, after, until);
+    return msg_topic_is_separate(message)
+               ? topic_match(index, topic->data, topic->count)
+               : topic_match_body(index, topic->data, topic->count, body->data, body->count);
+}
+
+/* ---- fetch.c: how subscriptions take effect at a PUB ---- */
+
 /* msg_publisher_on_filter - apply a subscriber's change. */
 void msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind,
-                             const void *filter, size_t count);
+                             const void *text, size_t count);
+/* msg_publisher_acknowledge - tell a Skein subscriber if all its changes are in effect. */
+void msg_publisher_acknowledge(struct msg_peer *peer);
+/* msg_publisher_on_proxy - the subscriber has said that it is a proxy. */
+void msg_publisher_on_proxy(struct msg_peer *peer);
+void msg_publisher_on_fetch(struct msg_peer *peer);
+/* msg_publisher_settle - the subscriptions up to @serial are in effect at every publisher. */
+void msg_publisher_settle(struct skein_msg_socket *socket, uint64_t serial);
+void msg_publisher_on_peer_end(struct msg_peer *peer);
 
-/* ---- backlog.c: the overflow policies ---- */
+/* ---- source.c: the SUB or XSUB of a proxy ---- */
+
+/* msg_sources_link, msg_sources_unlink - a proxy from @socket to @pub starts, or ends. */
+void msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub);
+void msg_sources_unlink(struct skein_msg_socket *socket);
+/* msg_sources_answer - whether a connected publisher answers fetches. */
+bool msg_sources_answer(const struct skein_msg_socket *socket);
+/* msg_sources_catch_up - act on the answers that no unforwarded message precedes. */
+void msg_sources_catch_up(struct skein_msg_socket *socket);
+/* msg_source_forward - publish a received message. **Returns** 0, or as msg_publish. */
+int msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message) SKEIN_MUST_CHECK;
+/* msg_source_stamp - note in an arriving publication which subscriptions it is for. */
+void msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message);
+/* msg_source_forget - the cached values of this publisher may be outdated. */
+void msg_source_forget(struct msg_peer *peer);
+void msg_source_before_write(struct msg_peer *peer);
+void msg_source_on_frame(struct msg_peer *peer, uint32_t flags);
+void msg_source_on_ready(struct msg_peer *peer);
+void msg_source_on_stop(struct msg_peer *peer);
+
+/* ---- backlog.c: the overflow policies, and last values that wait ---- */
 
 /* msg_backlog_offer - queue or drop a message that cannot go straight into the send queue. */
 void msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out);
 /* msg_backlog_refill - move a batch from the backlog to the send queue. */
 void msg_backlog_refill(struct msg_peer *peer);
+/* msg_backlog_note_missed - flag the next message that is queued for a subscriber. */
+void msg_backlog_note_missed(struct msg_peer *peer, struct msg_missed missed);
+/* msg_backlog_add_value - queue a last value with its audience, or without one FEED_DONE. */
+void msg_backlog_add_value(struct msg_peer *peer, struct msg_entry *entry, unsigned flags);
+/* msg_backlog_drop_values - replace the waiting values by gaps. This may fail the peer. */
+void msg_backlog_drop_values(struct msg_peer *peer);
+/* msg_backlog_clear_values - for a peer that has ended. **Returns** how many were waiting. */
+size_t msg_backlog_clear_values(struct msg_peer *peer);
+
+/* ---- balance.c: giving work to a pool ---- */
+
+/* msg_balance_next_peer - msg_next_peer for a socket whose peers do not simply take turns. */
+struct msg_peer *msg_balance_next_peer(struct skein_msg_socket *socket, size_t bytes);
+/* msg_balance_send - msg_peer_send for work that expires at @deadline_ns, unless that is 0. */
+int msg_balance_send(struct msg_peer *peer, struct msg_outgoing *out,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_balance_resume - a worker of the socket @arg may have room again. */
+void msg_balance_resume(void *arg);
+/* msg_balance_put_deadline - send this side's time, and the next message's deadline or 0. */
+void msg_balance_put_deadline(struct msg_peer *peer, uint64_t deadline_ns);
+void msg_balance_on_report(struct msg_peer *peer, const uint8_t *body);
+void msg_balance_on_leave(struct msg_peer *peer);
+
+/* ---- worker.c: taking work in a pool ---- */
+
+/* msg_worker_on_return - the application asks for more, so it has finished what it took. */
+void msg_worker_on_return(struct skein_msg_socket *socket);
+/* msg_worker_on_taken - **Returns** false for an expired message, which has been released. */
+bool msg_worker_on_taken(struct skein_msg_socket *socket, struct skein_msg *message);
+/* msg_worker_set_awaited - say whether leaving has to wait for this peer's last message. */
+void msg_worker_set_awaited(struct msg_peer *peer, bool is_awaited);
+/* msg_worker_dismiss - if the socket is leaving, make @peer stop sending. */
+void msg_worker_dismiss(struct msg_peer *peer);
+void msg_worker_put_report(struct msg_peer *peer);
+void msg_worker_on_deadline(struct msg_peer *peer, const uint8_t *body);
+void msg_worker_on_hello(struct msg_peer *peer);
+void msg_worker_on_peer_end(struct msg_peer *peer);
+void msg_worker_on_close(struct skein_msg_socket *socket);
 
 /* ---- leftover.c: what was still queued for a connection that has ended ---- */
 
@@ -132,6 +243,8 @@ void msg_leftovers_deinit(struct skein_msg_socket *socket);
 
 /* ---- subscribe.c: SUB ---- */
 
+/* msg_filters_add - skein_msg_subscribe. **Returns** 1 for a new filter; 0; an error. */
+int msg_filters_add(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes);
 /* msg_filters_repeat - send one filter to the publishers again. */
 void msg_filters_repeat(struct skein_msg_socket *socket, const void *filter, size_t count);
 void msg_filters_deinit(struct skein_msg_socket *socket);
@@ -164,6 +277,8 @@ msg_subscriber_deliver(struct msg_peer *peer, struct skein_msg *message)
     message->flags |= peer->next_flags;
     message->internal.queued_bytes += (uint32_t)message->topic.count;
     peer->gap_count = peer->next_flags = 0;
+    if (MSG_UNLIKELY(peer->source.is_announced))
+        msg_source_stamp(peer, message);
     msg_peer_commit(peer, message);
 }
 
@@ -180,6 +295,8 @@ msg_next_peer(struct skein_msg_socket *socket, size_t bytes)
     struct msg_peers *peers = &socket->peers;
     if (MSG_UNLIKELY(socket->leftovers.go_first))
         return NULL;
+    if (MSG_UNLIKELY(socket->pool.chooses))
+        return msg_balance_next_peer(socket, bytes);
     for (size_t tried = 0; tried < peers->count; tried++) {
         if (peers->next >= peers->count)
             peers->next = 0;
@@ -188,6 +305,15 @@ msg_next_peer(struct skein_msg_socket *socket, size_t bytes)
             return peer;
     }
     return NULL;
+}
+
+/* msg_peer_send_work - send to the peer that msg_next_peer chose. @deadline_ns may be 0. */
+static inline int
+msg_peer_send_work(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_ns)
+{
+    if (MSG_UNLIKELY(peer->socket->pool.chooses))
+        return msg_balance_send(peer, out, deadline_ns);
+    return msg_peer_send(peer, out);
 }
 
 #endif

@@ -68,6 +68,9 @@ struct msg_control {
     bool takes_traces;   /* the peer reads FRAME_FLAG_TRACE */
     bool takes_shapes;   /* the peer reads FRAME_FLAG_IN_BODY and FRAME_FLAG_EMPTY */
     bool takes_busy;     /* the peer accepts silence after STATUS_BUSY */
+    bool takes_feeds;    /* the peer reads FEED frames, and answers a fetch */
+    bool reports_work;   /* the peer reads DEADLINE frames, and sends reports if it is asked to */
+    bool pulses;         /* while the peer is busy, its kernel sends keepalives (peer/watch.c) */
     bool is_busy;        /* this side has said that, and sends no heartbeats */
     bool has_paused;     /* the reader, since the last heartbeat */
     bool peer_is_busy;
@@ -78,8 +81,9 @@ struct msg_control {
     bool farewell_sent;   /* the socket is closing and nothing more will be queued */
     uint64_t remote_id, connection_id;
     uint64_t written_count, confirmed_count, read_count; /* messages */
-    uint32_t filter_count;                               /* subscription changes sent, or applied */
-    uint32_t filter_ack_count, denied_count;
+    uint32_t filter_count;                               /* subscription changes sent, or read */
+    uint32_t filter_ack_count;                           /* of those, the ones that are in effect */
+    uint32_t denied_count;
     uint64_t heartbeat_ns;
     uint64_t silent_ns;      /* for how long nothing was read */
     uint64_t answered_count; /* read_count + 1 when the peer last asked for a status */
@@ -89,6 +93,15 @@ struct msg_control {
     uint64_t probe_written_count;    /* what an answer to the probe confirms */
     uint64_t heard_bytes, ticked_ns; /* traffic.received_bytes at the last heartbeat, and when */
     uint64_t last_write_count;       /* messages in the last write */
+};
+
+/* What TCP last showed of the peer's machine (peer/watch.c). */
+struct msg_watch {
+    bool is_running, is_impossible;
+    bool is_suspect; /* a segment was unanswered */
+    bool has_pulse;  /* the peer's keepalives are known to get here */
+    uint32_t segment_count;
+    uint64_t sampled_ns, pulse_ns;
 };
 
 struct msg_zmtp {
@@ -124,7 +137,6 @@ struct msg_peer {
     bool sp_ipc, sp_hops, sp_websocket;
     bool has_metrics;
     bool keeps_envelopes; /* a raw DEALER has sent requests to it */
-    bool gap_unreported;  /* a status frame has to tell the subscriber of the last drops */
     uint32_t sequence;    /* of the next publication in either direction, or a DEALER's last id */
     uint32_t gap_count;   /* to report with the next message */
     uint32_t next_flags;  /* likewise */
@@ -135,6 +147,7 @@ struct msg_peer {
     struct msg_input input;
     struct msg_lane *lane;
     struct msg_store backlog; /* messages that can still be dropped; they follow the queue */
+    struct msg_feed feed;
     struct topic_subscriber subscriber;
     struct msg_latency_run latency;
     struct msg_control control;
@@ -159,6 +172,10 @@ struct msg_peer {
     struct skein_identity identity;
     struct msg_recent_refusals refusals;
     struct msg_asked asked;
+    struct msg_source source;
+    struct msg_worker worker;
+    struct msg_sender sender;
+    struct msg_watch watch;
 };
 
 /* ---- peer.c ---- */
@@ -198,6 +215,9 @@ void msg_peer_stop_sending(struct msg_peer *peer);
 
 /* msg_peer_find - the ready peer with this id, or NULL. */
 struct msg_peer *msg_peer_find(const struct skein_msg_socket *socket, uint64_t id);
+
+/* msg_peer_origin - a number that is the same for the peer's next connection; 0 if unknown. */
+uint64_t msg_peer_origin(const struct msg_peer *peer);
 
 /* msg_peer_own_routing_id - what this side calls itself on the connection; it may be empty. */
 struct skein_bytes msg_peer_own_routing_id(const struct msg_peer *peer);
@@ -269,6 +289,13 @@ msg_peer_wake_writer(struct msg_peer *peer)
 {
     if (!peer->writing)
         msg_writer_start(peer);
+}
+
+/* msg_peer_has_backlog - whether messages or last values wait behind the send queue. */
+static inline bool
+msg_peer_has_backlog(const struct msg_peer *peer)
+{
+    return (peer->backlog.count | peer->feed.values.count) != 0;
 }
 
 /* msg_peer_has_room - whether the budgets allow @bytes more in the peer's send queue. */

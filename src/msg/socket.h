@@ -6,6 +6,8 @@
 #include "base/prng.h"
 #include "base/units.h"
 #include "core/owner.h"
+#include "msg/feed.h"
+#include "msg/pool.h"
 #include "msg/topic/topic.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/store.h"
@@ -31,6 +33,7 @@ struct msg_request;
 struct msg_shard {
     size_t socket_count;
     uint64_t opened_count;
+    uint64_t serial; /* of the latest subscription at a proxy (pattern/fetch.c) */
     struct msg_buffers *buffers;
     struct skein_list inproc_listeners;
 };
@@ -137,9 +140,7 @@ struct msg_filters {
     /* The text of each filter up to its first wildcard, which is all that SP and ZMTP can use. */
     struct topic_index prefix_index;
     struct topic_subscriber prefixes;
-    int error;                           /* of a refusal since the last skein_msg_wait_subscribed */
-    struct skein_msg_socket *downstream; /* the XPUB from which a proxy takes the filters */
-    struct skein_msg_socket *upstream;   /* of that XPUB: the XSUB that gets them */
+    int error; /* of a refusal since the last skein_msg_wait_subscribed */
 };
 
 /* The topics in a PUB's `cache`, so that a filter need not try them all (pattern/last_value.c). */
@@ -147,6 +148,8 @@ struct msg_last_values {
     struct topic_index index;
     struct topic_subscriber topics;
     uint64_t serial; /* the `tag` of the latest entry */
+    uint32_t search_id;
+    size_t waiting_bytes; /* what subscribers' waiting values take beyond the cache */
 };
 
 /* The reasons for which there was an event within the last second (peer/refusal.c). */
@@ -159,6 +162,8 @@ struct msg_recent_refusals {
 struct msg_settings {
     uint32_t subscription_count_max, ipc_mode;
     size_t subscription_bytes_max;
+    uint64_t outstanding_max;
+    bool send_deadlines;
 };
 
 struct skein_msg_socket {
@@ -190,6 +195,7 @@ struct skein_msg_socket {
     struct msg_store cache;
     struct msg_store prefixes; /* XPUB: `id` is the number of subscriptions to each */
     uint64_t answered_ns;      /* raw DEALER: when a REP peer last answered */
+    uint64_t sweep_ns;         /* raw DEALER: from when an envelope may have expired */
     uint64_t stamp_us, stamp_at_ns;
 
     struct skein_waitq room;    /* a send queue has shrunk, or a peer has come or gone */
@@ -216,6 +222,8 @@ struct skein_msg_socket {
     struct msg_target target;
     struct msg_filters filters;
     struct msg_last_values last_values;
+    struct msg_relay relay;
+    struct msg_pool pool;
     struct msg_recent_refusals refusals; /* of the application's own messages */
     char last_error[MSG_ERROR_BYTES];
     void (*on_error)(void *arg, const char *text); /* a socket for threads keeps a copy */
@@ -289,6 +297,29 @@ msg_socket_receives(const struct skein_msg_socket *socket)
 {
     return socket->pattern != SKEIN_MSG_PUSH &&
            (socket->pattern != SKEIN_MSG_PUB || socket->relays_filters);
+}
+
+/* msg_socket_deals - whether the pattern can give work to a pool. */
+static inline bool
+msg_socket_deals(const struct skein_msg_socket *socket)
+{
+    return socket->pattern == SKEIN_MSG_REQ || socket->pattern == SKEIN_MSG_PUSH ||
+           socket->pattern == SKEIN_MSG_DEALER;
+}
+
+/* msg_socket_works - whether the pattern can be a worker of a pool. */
+static inline bool
+msg_socket_works(const struct skein_msg_socket *socket)
+{
+    return socket->pattern == SKEIN_MSG_REP || socket->pattern == SKEIN_MSG_PULL ||
+           socket->pattern == SKEIN_MSG_DEALER || socket->pattern == SKEIN_MSG_ROUTER;
+}
+
+/* msg_socket_has_left - whether it is a worker that has left its pool and taken all its work. */
+static inline bool
+msg_socket_has_left(const struct skein_msg_socket *socket)
+{
+    return socket->pool.is_leaving && socket->pool.awaited_count == 0 && socket->inbox.count == 0;
 }
 
 /* msg_socket_needs_peer - whether it has messages that are in no peer's queue yet. */

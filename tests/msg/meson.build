@@ -34,6 +34,8 @@ foreach form, suite : {'short': 'long', 'long': 'soak'}
   test('msg/differential_' + form, find_program('differential_test.py'), args: form,
     env: msg_python_env, depends: libskein_files, suite: ['program', suite], timeout: 900)
 endforeach
+test('msg/vanish', msg_python, args: files('vanish_test.py'), env: msg_python_env,
+  depends: libskein_files, suite: ['program', 'full', 'unsanitized'], timeout: 300)
 test('msg/jupyter', msg_python, args: files('jupyter_test.py'), env: msg_python_env,
   depends: libskein_files, suite: ['program', 'soak'], timeout: 300)
 test('msg/pip', find_program('pip_test.sh'), suite: ['program', 'soak'], timeout: 900)

@@ -10,6 +10,7 @@
 #include "base/have.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/socket_call.h"
+#include "core/backend/socket_health.h"
 
 /* An option that this system lacks fails with -EOPNOTSUPP. */
 #define ABSENT (-1)
@@ -150,10 +151,40 @@ socket_send_buffer_enlarge(int fd)
     return grown_bytes > 0 && 2 * option.value > grown_bytes ? set_one(fd, &option) : 0;
 }
 
+#ifdef __linux__
+static int
+get_health(int fd, int64_t *out_value)
+{
+    /* The C library's struct tcp_info may end before the kernel's field tcpi_segs_in. */
+    enum { SEGMENT_COUNT_INDEX = 35 };
+    union {
+        struct tcp_info info;
+        uint32_t words[SEGMENT_COUNT_INDEX + 1];
+    } reply;
+    socklen_t bytes = sizeof(reply);
+    memset(&reply, 0, sizeof(reply));
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &reply, &bytes) < 0)
+        return -errno;
+    if (bytes < sizeof(reply.words))
+        return -EOPNOTSUPP;
+    const struct tcp_info *info = &reply.info;
+    struct socket_health health = {reply.words[SEGMENT_COUNT_INDEX], info->tcpi_last_ack_recv,
+                                   (uint32_t)info->tcpi_retransmits + info->tcpi_probes};
+    if (info->tcpi_last_data_recv < health.quiet_ms)
+        health.quiet_ms = info->tcpi_last_data_recv;
+    *out_value = socket_health_pack(health);
+    return 0;
+}
+#endif
+
 int
 socket_option_get(int fd, struct skein_socket_option *option)
 {
     int level, name;
+#ifdef __linux__
+    if (option->name == SOCKET_HEALTH)
+        return get_health(fd, &option->value);
+#endif
     if ((unsigned)option->name >= SKEIN_SOCKET_OPTION_COUNT)
         return -SKEIN_EINVALID;
     int rc = find(fd, option->name, &level, &name);

@@ -5,6 +5,7 @@
 #include "msg/stats.h"
 
 #define BATCH_COUNT 64
+#define GATHER_NS (MS_NS / 2)
 
 struct proxy {
     struct skein_msg_socket *capture;
@@ -55,11 +56,8 @@ send_with_topic(struct skein_msg_socket *to, const struct skein_msg *message)
 
 /* **Returns** 0, or the error that ends the proxy. */
 static int
-forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_topic)
+count_failure(struct skein_msg_socket *to, int rc)
 {
-    int rc = has_topic && to->pattern != SKEIN_MSG_PUB && msg_topic_is_separate(message)
-                 ? send_with_topic(to, message)
-                 : skein_msg_send_batch(to, message, 1, SKEIN_NEVER);
     if (rc >= 0)
         return 0;
     bool ends = msg_stats_count_unsendable(to, rc) == SKEIN_MSG_DROP_CLOSED;
@@ -67,28 +65,86 @@ forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_t
     return ends ? rc : 0;
 }
 
+/* A message waits for a worker only until its deadline. */
+static int
+forward_expiring(struct skein_msg_socket *to, const struct skein_msg *message)
+{
+    int rc = -SKEIN_ETIMEDOUT;
+    if (message->deadline_ns > skein_now_ns())
+        rc = skein_msg_send_batch(to, message, 1, message->deadline_ns);
+    if (rc != -SKEIN_ETIMEDOUT || message->deadline_ns > skein_now_ns())
+        return count_failure(to, rc);
+    to->stats.traffic.sent_count++;
+    to->stats.traffic.drop_counts[SKEIN_MSG_DROP_LATE]++;
+    return 0;
+}
+
+/* **Returns** as count_failure. */
+static int
+forward(struct skein_msg_socket *to, const struct skein_msg *message, bool has_topic)
+{
+    if (MSG_UNLIKELY(message->deadline_ns != 0)) {
+        to->settings.send_deadlines = msg_socket_deals(to);
+        to->pool.chooses |= to->settings.send_deadlines;
+        return forward_expiring(to, message);
+    }
+    if (has_topic && to->pattern != SKEIN_MSG_PUB && msg_topic_is_separate(message))
+        return count_failure(to, send_with_topic(to, message));
+    return count_failure(to, skein_msg_send_batch(to, message, 1, SKEIN_NEVER));
+}
+
+static bool
+carries_feed(const struct direction *direction)
+{
+    return direction->from->pattern == SKEIN_MSG_SUB && direction->to->pattern == SKEIN_MSG_PUB;
+}
+
+/* Even after an error every message is sent or counted. **Returns** as count_failure. */
+static int
+forward_batch(const struct direction *direction, struct skein_msg *batch, int count)
+{
+    struct skein_msg_socket *from = direction->from, *capture = direction->proxy->capture;
+    bool has_topic = from->pattern == SKEIN_MSG_SUB, is_feed = carries_feed(direction);
+    int result = 0;
+    from->relay.is_forwarding = true;
+    for (int i = 0; i < count; i++) {
+        int rc = is_feed ? count_failure(direction->to, msg_source_forward(from, &batch[i]))
+                         : forward(direction->to, &batch[i], has_topic);
+        result = rc < 0 ? rc : result;
+        batch[i].flags &= ~MSG_APPLIED;
+        batch[i].deadline_ns = 0;
+        if (capture && (rc = forward(capture, &batch[i], has_topic)) < 0)
+            result = rc;
+    }
+    from->relay.is_forwarding = false;
+    msg_sources_catch_up(from);
+    return result;
+}
+
 static void
 direction_main(void *arg)
 {
     const struct direction *direction = arg;
     struct proxy *proxy = direction->proxy;
-    bool has_topic = direction->from->pattern == SKEIN_MSG_SUB;
+    bool gathers =
+        carries_feed(direction) && direction->to->options.profile == SKEIN_MSG_THROUGHPUT;
     struct skein_msg batch[BATCH_COUNT];
     int result = 0;
     while (result == 0 && !skein_cancelled()) {
         int count = skein_msg_recv_batch(direction->from, batch, BATCH_COUNT, SKEIN_NEVER);
+        /* A socket that has left its pool may still have replies to send. */
+        if (count == -SKEIN_EEOF && sends(direction->from))
+            return;
         if (count < 0) {
             result = count;
             break;
         }
-        /* Even after an error, so that every message that was taken is sent or counted. */
-        for (int i = 0; i < count; i++) {
-            int rc = forward(direction->to, &batch[i], has_topic);
-            result = rc < 0 ? rc : result;
-            if (proxy->capture && (rc = forward(proxy->capture, &batch[i], has_topic)) < 0)
-                result = rc;
-        }
+        result = forward_batch(direction, batch, count);
         skein_msg_release(batch, (size_t)count);
+        /* Waking its subscribers is most of what a steady feed costs, so let publications gather.
+         */
+        if (gathers && direction->from->inbox.count == 0)
+            skein_sleep(skein_deadline_in(GATHER_NS));
     }
     if (proxy->result == 0)
         proxy->result = result;
@@ -155,15 +211,15 @@ skein_msg_proxy(struct skein_msg_socket *front, struct skein_msg_socket *back,
             sockets[i]->pattern == SKEIN_MSG_ROUTER || sockets[i]->pattern == SKEIN_MSG_DEALER;
     for (size_t i = 0; i < count; i++)
         msg_socket_enter(sockets[i]);
-    for (size_t i = 0; i < 2; i++) {
-        if (directions[i].from->pattern == SKEIN_MSG_PUB && flows(&directions[i])) {
-            directions[i].to->filters.downstream = directions[i].from;
-            directions[i].from->filters.upstream = directions[i].to;
-        }
-    }
+    for (size_t i = 0; i < 2; i++)
+        if (carries_feed(&directions[i]))
+            msg_sources_link(directions[i].from, directions[i].to);
     int rc = run(&proxy, directions, deadline_ns);
-    front->filters.downstream = back->filters.downstream = NULL;
-    front->filters.upstream = back->filters.upstream = NULL;
+    for (size_t i = 0; i < 2; i++) {
+        if (carries_feed(&directions[i]))
+            msg_sources_unlink(directions[i].from);
+        sockets[i]->settings.send_deadlines = sockets[i]->given.send_deadlines;
+    }
     front->options.raw = was_raw[0];
     back->options.raw = was_raw[1];
     for (size_t i = 0; i < count; i++)

@@ -70,16 +70,6 @@ needs_one_order(const struct skein_msg_socket *socket)
            pattern == SKEIN_MSG_PUB || pattern == SKEIN_MSG_PUSH || socket->inbox.common.conflates;
 }
 
-static uint64_t
-origin_of(const struct msg_peer *peer)
-{
-    if (!peer->endpoint->place.listens)
-        return (uint64_t)peer->endpoint->number + 1;
-    if (peer->routing_id.count > 0)
-        return msg_store_hash(&peer->socket->cache, peer->routing_id);
-    return peer->control.remote_id;
-}
-
 void
 msg_lane_join(struct msg_peer *peer)
 {
@@ -87,7 +77,7 @@ msg_lane_join(struct msg_peer *peer)
     if (needs_one_order(socket))
         return;
     /* A sender that has reconnected must not overtake what it sent before. */
-    uint64_t origin = origin_of(peer);
+    uint64_t origin = msg_peer_origin(peer);
     struct msg_lane *lane = NULL;
     list_for_each (link, &socket->inbox.turns)
         if (origin != 0 && LIST_ENTRY(link, struct msg_lane, link)->origin == origin)
@@ -223,9 +213,35 @@ wait_for_message(struct skein_msg_socket *socket, uint64_t deadline_ns)
     if (!msg_socket_receives(socket))
         return -EOPNOTSUPP;
     int rc = 0;
-    while (rc == 0 && socket->inbox.count == 0)
+    while (rc == 0 && socket->inbox.count == 0 && !socket->pool.is_worker)
         rc = msg_socket_wait(socket, &socket->inbox.readable, deadline_ns);
     return rc;
+}
+
+/* **Returns** as skein_msg_recv_batch. */
+static __attribute__((noinline)) int
+take_work(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count,
+          uint64_t deadline_ns)
+{
+    size_t taken_count = 0;
+    if (!socket->pool.is_pumped)
+        msg_worker_on_return(socket);
+    for (;;) {
+        while (taken_count < count && take(socket, &out_messages[taken_count], 1) == 1)
+            taken_count += msg_worker_on_taken(socket, &out_messages[taken_count]);
+        if (msg_socket_has_left(socket))
+            msg_wake_all(&socket->inbox.readable);
+        if (taken_count > 0)
+            break;
+        if (msg_socket_has_left(socket) && !socket->closing)
+            return -SKEIN_EEOF;
+        int rc = msg_socket_wait(socket, &socket->inbox.readable, deadline_ns);
+        if (rc < 0)
+            return rc;
+    }
+    if (socket->pattern == SKEIN_MSG_ROUTER)
+        msg_router_label(socket, out_messages, taken_count);
+    return (int)taken_count;
 }
 
 int
@@ -238,6 +254,8 @@ skein_msg_recv_batch(struct skein_msg_socket *socket, struct skein_msg *out_mess
     int rc = socket->inbox.count > 0 ? 0 : wait_for_message(socket, deadline_ns);
     if (rc < 0)
         return rc;
+    if (MSG_UNLIKELY(socket->pool.is_worker))
+        return take_work(socket, out_messages, msg_min(count, INT32_MAX), deadline_ns);
     count = take(socket, out_messages, msg_min(count, INT32_MAX));
     if (socket->pattern == SKEIN_MSG_ROUTER)
         msg_router_label(socket, out_messages, count);
@@ -252,6 +270,10 @@ skein_msg_recv(struct skein_msg_socket *socket, struct skein_msg *out_message, u
     int rc = socket->inbox.count > 0 ? 0 : wait_for_message(socket, deadline_ns);
     if (rc < 0)
         return rc;
+    if (MSG_UNLIKELY(socket->pool.is_worker)) {
+        rc = take_work(socket, out_message, 1, deadline_ns);
+        return rc < 0 ? rc : 0;
+    }
     take(socket, out_message, 1);
     if (socket->pattern == SKEIN_MSG_ROUTER)
         msg_router_label(socket, out_message, 1);

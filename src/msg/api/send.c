@@ -22,7 +22,7 @@ send_in_turn(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
     }
     if (MSG_UNLIKELY(peer->role == ROLE_ASK)) /* a DEALER ignores the id that comes back */
         out->id = peer->sequence = peer->sequence % INT32_MAX + 1;
-    return msg_peer_send(peer, out);
+    return msg_peer_send_work(peer, out, out->message->deadline_ns);
 }
 
 int

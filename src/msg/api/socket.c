@@ -153,6 +153,7 @@ apply_settings(struct skein_msg_socket *socket)
                msg_max(512 * MIB, 2 * KIB * settings->subscription_count_max));
     if (socket->pattern == SKEIN_MSG_PUB)
         socket->topics.bytes_max = settings->subscription_bytes_max;
+    socket->pool.chooses = settings->outstanding_max > 0 || settings->send_deadlines;
 }
 
 static const char *
@@ -262,6 +263,9 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     list_init(&socket->endpoints);
     list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
+    list_init(&socket->relay.unsettled);
+    list_init(&socket->pool.holders);
+    skein_timer_init(&socket->pool.timer, msg_balance_resume, socket);
     msg_inbox_init(socket);
     skein_waitq_init(&socket->room);
     skein_waitq_init(&socket->changed);
@@ -296,6 +300,20 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
             return msg_explain(-SKEIN_EINVALID, out_why,
                                "ipc_mode must be at most 0777; write it in octal");
         socket->given.ipc_mode = (uint32_t)value;
+        break;
+    case SKEIN_MSG_PEER_OUTSTANDING_MAX:
+        if (value != 0 && !msg_socket_deals(socket))
+            return msg_explain(-SKEIN_EINVALID, out_why,
+                               "peer_outstanding_max is only for req, push and dealer sockets; "
+                               "set it on the side that sends the work");
+        socket->given.outstanding_max = value;
+        break;
+    case SKEIN_MSG_SEND_DEADLINES:
+        if (value > 1 || (value != 0 && !msg_socket_deals(socket)))
+            return msg_explain(-SKEIN_EINVALID, out_why,
+                               "send_deadlines is 0 or 1, and only for req, push and dealer "
+                               "sockets; a worker needs no option");
+        socket->given.send_deadlines = value;
         break;
     default:
         return msg_explain(-SKEIN_EINVALID, out_why, "there is no option %d", (int)name);
@@ -440,8 +458,10 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
     USAGE_REQUIRE(!socket->closing, "the socket is already being closed; close it once");
     socket->closing = true;
     dismiss_callers(socket);
+    msg_worker_on_close(socket);
     linger(socket, deadline_ns);
     msg_endpoints_close(socket);
+    skein_timer_cancel(&socket->pool.timer);
     msg_requests_deinit(socket);
     msg_leftovers_deinit(socket);
     msg_inbox_discard(socket);

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "msg/pattern.h"
 #include "msg/codec/compress.h"
+#include "msg/peer/control.h"
 
 struct leftover {
     struct skein_list link;
@@ -22,6 +23,7 @@ struct leftover {
     struct skein_bytes piece; /* the one being decoded, up to `at` */
     size_t at;
     struct skein_bytes plain; /* a decompressed body */
+    uint64_t deadline_ns;     /* of the next message, or 0 */
     struct skein_bytes *parts;
     size_t part_count, part_capacity; /* of the next message, with its body; 0 if not decoded */
 };
@@ -98,9 +100,12 @@ decode_native(struct leftover *left)
 {
     struct frame frame = {0};
     struct skein_bytes body;
+    left->deadline_ns = 0;
     do {
         frame_parse_msg(find_header(left), SIZE_MAX, &frame);
         body = take_body(left, frame.header_bytes, frame.body_bytes);
+        if (frame.type == FRAME_CONTROL && frame.flags == CONTROL_DEADLINE)
+            left->deadline_ns = frame_load(body.data + 8, 8);
     } while (frame.type != FRAME_DATA);
     unsigned kind = frame.flags & ~(FRAME_FLAG_PARTS | FRAME_FLAG_TRACE | FRAME_FLAG_ERROR);
     if (kind != COMPRESS_NONE) {
@@ -233,7 +238,8 @@ send_next(struct skein_msg_socket *socket, struct leftover *left)
     skein_assert(left->part_count > 0);
     struct skein_msg message = {.body = left->parts[0],
                                 .parts = left->parts + 1,
-                                .part_count = (uint32_t)left->part_count - 1};
+                                .part_count = (uint32_t)left->part_count - 1,
+                                .deadline_ns = left->deadline_ns};
     struct msg_outgoing out;
     if ((rc = msg_outgoing_init(&out, socket, &message)) < 0)
         return rc;

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sending one message to many peers: publications, surveys and the bus. */
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/usage.h"
 #include "msg/pattern.h"
@@ -21,29 +19,36 @@ offer(struct msg_peer *peer, struct msg_outgoing *out)
 {
     const struct skein_msg_socket *socket = peer->socket;
     msg_peer_count_sent(peer);
-    if (MSG_UNLIKELY(peer->backlog.count > 0 || peer->queue.bytes >= socket->committed_bytes_max ||
+    if (MSG_UNLIKELY(msg_peer_has_backlog(peer) ||
+                     peer->queue.bytes >= socket->committed_bytes_max ||
                      !msg_peer_has_room(peer, out->queued_bytes) || msg_peer_put(peer, out) < 0))
         msg_backlog_offer(peer, out);
     msg_peer_wake_writer(peer);
 }
 
-static inline void
-offer_publication(struct msg_peer *peer, struct msg_outgoing *out)
+static inline bool
+admits(struct msg_peer *peer, const struct skein_msg *message)
 {
     if (MSG_UNLIKELY(peer->state != PEER_READY)) {
         /* A failed peer keeps its subscriptions until its fiber has ended. */
         msg_peer_count_sent(peer);
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
         peer->socket->yield_due = true;
-        return;
+        return false;
     }
-    if (MSG_UNLIKELY(!msg_authorized(peer, SKEIN_MSG_ACCESS_RECEIVE, out->message->topic))) {
+    if (MSG_UNLIKELY(!msg_authorized(peer, SKEIN_MSG_ACCESS_RECEIVE, message->topic))) {
         msg_peer_count_sent(peer);
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DENIED, 1);
         msg_peer_count_burst(peer, MSG_FRAMING_BYTES);
-        return;
+        return false;
     }
-    offer(peer, out);
+    return true;
+}
+
+bool
+msg_publisher_admits(struct msg_peer *peer, const struct skein_msg *message)
+{
+    return admits(peer, message);
 }
 
 static void
@@ -130,18 +135,78 @@ all_have_room(const struct skein_msg_socket *socket, size_t match_count, size_t 
     return true;
 }
 
-int
-msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
+/* Whether the publication is for the subscriptions of a proxy's unanswered fetch. */
+static inline bool
+is_for_fetch(const struct msg_peer *peer, const struct msg_audience *audience)
+{
+    return peer->feed.fetch_serial > audience->after && peer->feed.fetch_serial <= audience->until;
+}
+
+static inline __attribute__((always_inline)) void
+offer_to_matches(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                 const struct msg_audience *audience, size_t count)
 {
     const struct skein_msg *message = out->message;
+    struct skein_msg shared;
+    if (MSG_UNLIKELY(should_share(message, count)))
+        share_body(socket, out, &shared);
+    for (size_t i = 0; i < count; i++) {
+        struct msg_peer *peer = peer_of(socket->topics.matches[i]);
+        out->id = is_for_fetch(peer, audience) ? FEED_FOR_NEW : 0;
+        if (admits(peer, out->message))
+            offer(peer, out);
+    }
+    unshare_body(out, &shared, message);
+}
+
+static void
+add_value_to_matches(struct skein_msg_socket *socket, struct msg_entry *entry,
+                     const struct msg_audience *audience, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct msg_peer *peer = peer_of(socket->topics.matches[i]);
+        unsigned flags = FEED_VALUE | (is_for_fetch(peer, audience) ? FEED_FOR_NEW : 0) |
+                         (audience->after != 0 ? FEED_NOT_FOR_OLD : 0);
+        if (!peer->feed.is_proxy)
+            flags = 0;
+        if (flags != (FEED_VALUE | FEED_NOT_FOR_OLD) && admits(peer, &entry->message)) {
+            msg_peer_count_burst(peer, entry->bytes);
+            msg_backlog_add_value(peer, entry, flags);
+        }
+    }
+}
+
+static __attribute__((noinline)) int
+publish_and_keep(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                 const struct msg_audience *audience, size_t count)
+{
+    struct msg_entry *entry = msg_entry_open_cached(out->message);
+    if (!entry)
+        return -SKEIN_ENOMEM;
+    entry->stamp_us = out->stamp_us;
+    /* This reference keeps the entry alive if a peer that has just got it fails. */
+    entry->ref_count = 1;
+    if (audience->is_value)
+        add_value_to_matches(socket, entry, audience, count);
+    else
+        offer_to_matches(socket, out, audience, count);
+    entry->ref_count--;
+    if (socket->options.last_value_bytes_max > 0)
+        msg_last_values_put(socket, entry, audience);
+    else
+        msg_last_values_retire(socket, entry);
+    msg_last_values_enforce_budget(socket);
+    return 0;
+}
+
+static inline __attribute__((always_inline)) int
+publish(struct skein_msg_socket *socket, struct msg_outgoing *out,
+        const struct msg_audience *audience, uint64_t deadline_ns)
+{
     size_t count;
     for (;;) {
-        const struct skein_bytes *topic = &message->topic, *body = &message->body;
-        count = msg_topic_is_separate(message)
-                    ? topic_match(&socket->topics, topic->data, topic->count)
-                    : topic_match_body(&socket->topics, topic->data, topic->count, body->data,
-                                       body->count);
-        if (socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK ||
+        count = msg_match(&socket->topics, out->message, audience->after, audience->until);
+        if (socket->options.overflow != SKEIN_MSG_OVERFLOW_BLOCK || audience->is_value ||
             all_have_room(socket, count, out->queued_bytes))
             break;
         int rc = msg_socket_wait(socket, &socket->room, deadline_ns);
@@ -149,89 +214,34 @@ msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t 
             return rc;
     }
     out->stamp_us = msg_stamp_us(socket);
-    if (MSG_UNLIKELY(socket->options.last_value_bytes_max > 0) &&
-        msg_last_values_put(socket, out) < 0)
-        return -SKEIN_ENOMEM;
     if (MSG_UNLIKELY(count == 0))
         count_unmatched(socket);
-    struct skein_msg shared;
-    if (MSG_UNLIKELY(should_share(message, count)))
-        share_body(socket, out, &shared);
-    for (size_t i = 0; i < count; i++)
-        offer_publication(peer_of(socket->topics.matches[i]), out);
-    unshare_body(out, &shared, message);
+    if (MSG_UNLIKELY(socket->options.last_value_bytes_max > 0 || audience->is_value))
+        return publish_and_keep(socket, out, audience, count);
+    offer_to_matches(socket, out, audience, count);
     return 0;
 }
 
-static void
-send_cached(struct msg_peer *peer, const struct msg_entry *entry)
+int
+msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
-    struct msg_outgoing out;
-    if (msg_outgoing_init(&out, peer->socket, &entry->message) < 0)
-        return;
-    out.stamp_us = entry->stamp_us;
-    /* The blocking policy cannot wait here, and a peer could otherwise subscribe without end. */
-    out.may_drop = true;
-    offer_publication(peer, &out);
-    msg_outgoing_deinit(&out);
+    static const struct msg_audience everyone = {.until = UINT64_MAX};
+    return publish(socket, out, &everyone, deadline_ns);
 }
 
-static void
-refuse_filter(struct msg_peer *peer, int error, struct skein_bytes filter)
+int
+msg_publish_for(struct skein_msg_socket *socket, struct msg_outgoing *out,
+                const struct msg_audience *audience, uint64_t deadline_ns)
 {
-    const struct msg_settings *settings = &peer->socket->settings;
-    char why[SKEIN_MSG_WHY_BYTES];
-    if (error == -EACCES) {
-        msg_refuse_subscription(peer, REFUSAL_DENIED, filter, "authorize denied it");
-        return;
-    }
-    if (error == -SKEIN_EINVALID) {
-        msg_refuse_subscription(
-            peer, REFUSAL_MALFORMED, filter,
-            "a filter is limited to 65,535 bytes and 32 wildcards, with > last");
-        return;
-    }
-    if (peer->subscriber.subscriptions.count >= settings->subscription_count_max)
-        snprintf(why, sizeof(why),
-                 "too many subscriptions; the limit subscription_count_max is %" PRIu32,
-                 settings->subscription_count_max);
-    else
-        snprintf(why, sizeof(why),
-                 "the limit subscription_bytes_max is %zu, and half of that for one peer",
-                 settings->subscription_bytes_max);
-    msg_refuse_subscription(peer, REFUSAL_LIMIT, filter, why);
-}
-
-void
-msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
-                        size_t count)
-{
-    struct skein_msg_socket *socket = peer->socket;
-    int rc = 0;
-    if (add && !msg_authorized(peer, SKEIN_MSG_ACCESS_SUBSCRIBE, skein_bytes_static(filter, count)))
-        rc = -EACCES;
-    else if (add)
-        rc = topic_subscribe(&socket->topics, &peer->subscriber, kind, filter, count);
-    if (add && rc >= 0)
-        msg_xpub_retry_refused(socket, kind, filter, count);
-    if (rc < 0) {
-        refuse_filter(peer, rc, skein_bytes_static(filter, count));
-    } else if (rc == 0) {
-        /* A cancellation, or a repeat: msg-rs and ZeroMQ cancel once however often they asked. */
-        if (topic_unsubscribe(&socket->topics, &peer->subscriber, kind, filter, count) == 1)
-            msg_xpub_on_filter(peer, false, kind, filter, count);
-    } else {
-        msg_xpub_on_filter(peer, true, kind, filter, count);
-        msg_wake_all(&socket->changed);
-        if (!socket->closing)
-            msg_last_values_visit(peer, kind, skein_bytes_static(filter, count), send_cached);
-    }
+    return publish(socket, out, audience, deadline_ns);
 }
 
 /* A peer that has failed stays in the index until its fiber has run. */
 static size_t
 count_subscribers(struct skein_msg_socket *socket, const void *topic, size_t topic_bytes)
 {
+    const struct msg_relay *relay = &socket->relay;
+    topic_restrict(&socket->topics, 0, relay->upstream ? relay->settled_serial : UINT64_MAX);
     size_t match_count = topic_match(&socket->topics, topic, topic_bytes), count = 0;
     for (size_t i = 0; i < match_count; i++)
         count += peer_of(socket->topics.matches[i])->state == PEER_READY;

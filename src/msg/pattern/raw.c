@@ -12,6 +12,7 @@
 #define GENERATED_ID_BYTES 9
 #define ID_BYTES 4
 #define KEY_BYTES 12
+#define SWEEP_NS (100 * MS_NS)
 
 /* @message without its first @count parts, borrowed. */
 static struct skein_msg
@@ -22,6 +23,7 @@ rest_of(const struct skein_msg *message, uint32_t count)
                               .parts = count > 0 ? message->parts + count : message->parts,
                               .part_count = message->part_count - count,
                               .status = message->status,
+                              .deadline_ns = message->deadline_ns,
                               .flags =
                                   message->flags & (MSG_TRACE_TO_SEND | SKEIN_MSG_SHARE_PARTS)};
 }
@@ -158,6 +160,28 @@ key_of(const struct msg_peer *peer, uint32_t id, uint8_t key[KEY_BYTES])
     return skein_bytes_static(key, KEY_BYTES);
 }
 
+static bool
+has_room_for_envelope(const struct skein_msg_socket *socket)
+{
+    return socket->cache.count < socket->options.request_count_max &&
+           socket->cache.bytes <= socket->options.send_bytes_max / 2;
+}
+
+/* Workers skip these requests. **Returns** when it is worth looking again. */
+static uint64_t
+sweep_expired_envelopes(struct skein_msg_socket *socket)
+{
+    uint64_t now_ns = skein_now_ns(), next_ns = SKEIN_NEVER;
+    list_for_each_safe (link, &socket->cache.entries) {
+        struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
+        if (entry->message.deadline_ns <= now_ns)
+            msg_store_delete(&socket->cache, entry);
+        else
+            next_ns = msg_min(next_ns, entry->message.deadline_ns);
+    }
+    return msg_max(next_ns, now_ns + SWEEP_NS);
+}
+
 /* A REP need not answer. When too many envelopes are kept and no reply has come for timeout_ns, the
  * oldest is given up. **Returns** 0 if there is room, or else when to look again. */
 static uint64_t
@@ -167,11 +191,13 @@ make_room_for_envelope(struct skein_msg_socket *socket)
     struct msg_store *kept = &socket->cache;
     if (kept->count == 0)
         socket->answered_ns = skein_coarse_now_ns();
-    if (kept->count < options->request_count_max && kept->bytes <= options->send_bytes_max / 2)
+    if (!has_room_for_envelope(socket) && socket->sweep_ns <= skein_now_ns())
+        socket->sweep_ns = sweep_expired_envelopes(socket);
+    if (has_room_for_envelope(socket))
         return 0;
     uint64_t until_ns = msg_after(socket->answered_ns, options->timeout_ns);
     if (until_ns > skein_now_ns())
-        return until_ns;
+        return msg_min(until_ns, socket->sweep_ns);
     msg_store_delete(kept, msg_store_oldest(kept));
     msg_store_trim(kept, options->send_bytes_max / 2);
     return 0;
@@ -199,7 +225,7 @@ ask(struct msg_peer *peer, const struct skein_msg *message)
         envelope.part_count = count - 1;
     }
     struct msg_entry *entry = msg_entry_open(&envelope);
-    rc = entry ? msg_peer_send(peer, &out) : -SKEIN_ENOMEM;
+    rc = entry ? msg_peer_send_work(peer, &out, message->deadline_ns) : -SKEIN_ENOMEM;
     msg_outgoing_deinit(&out);
     if (rc < 0) {
         msg_entry_close(entry);
@@ -210,6 +236,9 @@ ask(struct msg_peer *peer, const struct skein_msg *message)
         msg_store_delete(&socket->cache, stale);
     entry->id = count;
     entry->message.peer = peer->id;
+    bool expires = socket->settings.send_deadlines && message->deadline_ns != 0;
+    entry->message.deadline_ns = expires ? message->deadline_ns : SKEIN_NEVER;
+    socket->sweep_ns = msg_min(socket->sweep_ns, entry->message.deadline_ns);
     msg_store_push(&socket->cache, entry);
     peer->keeps_envelopes = true;
     return 0;
@@ -221,7 +250,7 @@ msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t
     for (;;) {
         struct msg_peer *peer = msg_next_peer(socket, out->queued_bytes);
         if (peer && peer->role != ROLE_ASK)
-            return msg_peer_send(peer, out);
+            return msg_peer_send_work(peer, out, out->message->deadline_ns);
         uint64_t until_ns = peer ? make_room_for_envelope(socket) : SKEIN_NEVER;
         if (peer && until_ns == 0)
             return ask(peer, out->message);

@@ -4,9 +4,7 @@
 
 #include "base/mem.h"
 #include "msg/pattern.h"
-
-/* Of an entry in `prefixes`: a publisher behind the proxy has refused it. */
-#define STATUS_REFUSED 1
+#include "msg/stats.h"
 
 /* **Returns** whether this was the first subscription to @prefix, or the end of the last. */
 static bool
@@ -27,6 +25,29 @@ count_prefix(struct skein_msg_socket *socket, bool add, struct skein_bytes prefi
     return true;
 }
 
+static bool
+is_filter(const struct skein_msg *message)
+{
+    return message->body.count > 0 && message->body.data[0] <= 1;
+}
+
+/* **Returns** whether the publishers were told of a new prefix. */
+static bool
+apply(struct skein_msg_socket *xsub, struct skein_msg *message)
+{
+    const uint8_t *prefix = message->body.data + 1;
+    size_t count = message->body.count - 1;
+    message->flags |= MSG_APPLIED;
+    if (message->body.data[0] == 0) {
+        (void)skein_msg_unsubscribe(xsub, prefix, count);
+        return false;
+    }
+    int rc = msg_filters_add(xsub, prefix, count);
+    if (rc < 0)
+        msg_stats_count_unsendable(xsub, -SKEIN_ETOOBIG);
+    return rc == 1;
+}
+
 void
 msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const void *filter,
                    size_t count)
@@ -36,9 +57,12 @@ msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const 
         return;
     if (kind == TOPIC_DOTTED)
         count = topic_pattern_prefix(filter, count);
-    if (!count_prefix(socket, add, skein_bytes_static(filter, count)) &&
-        !socket->options.verbose_subscriptions)
+    struct skein_bytes prefix = skein_bytes_static(filter, count);
+    if (!count_prefix(socket, add, prefix) && !socket->options.verbose_subscriptions) {
+        if (add)
+            msg_xpub_ask_again(socket, TOPIC_PREFIX, prefix);
         return;
+    }
     struct skein_bytes body = msg_buffer_alloc(socket->shared->buffers, 1 + count);
     if (!body.buf)
         mem_exhausted("a subscription cannot be reported");
@@ -51,21 +75,51 @@ msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, const 
     peer->refs++;
     peer->traffic.recv_queue_bytes += message->internal.queued_bytes;
     msg_inbox_commit(socket, peer->lane, message);
+    /* In a proxy the XSUB gets it at once, so that both sockets see changes in the same order. */
+    if (socket->relay.upstream && !apply(socket->relay.upstream, message) && add)
+        msg_xpub_ask_again(socket, TOPIC_PREFIX, prefix);
 }
 
 void
-msg_xpub_retry_refused(struct skein_msg_socket *socket, enum topic_kind kind, const void *filter,
-                       size_t count)
+msg_xpub_ask_again(struct skein_msg_socket *socket, enum topic_kind kind, struct skein_bytes filter)
 {
-    if (!socket->filters.upstream)
+    if (socket->relay.upstream)
+        msg_filters_repeat(socket->relay.upstream, filter.data,
+                           kind == TOPIC_DOTTED ? topic_pattern_prefix(filter.data, filter.count)
+                                                : filter.count);
+}
+
+/* These subscriptions are in effect already, and only their last values are missing. */
+static void
+ask_for_unasked(struct msg_peer *peer, uint64_t serial)
+{
+    const struct topic_list *list = &peer->subscriber.subscriptions;
+    for (uint32_t i = 0; i < list->count; i++) {
+        struct topic_subscription *item = list->items[i];
+        if (item->renewed != MSG_SERIAL_UNASKED)
+            continue;
+        topic_renew(&peer->socket->topics, item, item->since, serial);
+        msg_xpub_ask_again(peer->socket, item->kind,
+                           skein_bytes_static(item->pattern, item->pattern_bytes));
+    }
+}
+
+void
+msg_xpub_link(struct skein_msg_socket *socket, struct skein_msg_socket *xsub)
+{
+    const struct msg_lane *lane = &socket->inbox.common;
+    socket->relay.upstream = xsub;
+    for (size_t i = 0; i < lane->count; i++) {
+        struct skein_msg *message = msg_lane_at(lane, i);
+        if (is_filter(message) && !(message->flags & MSG_APPLIED))
+            apply(xsub, message);
+    }
+    if (!socket->relay.has_unasked)
         return;
-    if (kind == TOPIC_DOTTED)
-        count = topic_pattern_prefix(filter, count);
-    struct msg_entry *entry = msg_store_find(&socket->prefixes, skein_bytes_static(filter, count));
-    if (!entry || entry->message.status != STATUS_REFUSED)
-        return;
-    entry->message.status = 0;
-    msg_filters_repeat(socket->filters.upstream, filter, count);
+    socket->relay.has_unasked = false;
+    uint64_t serial = ++socket->shared->serial;
+    for (size_t i = 0; i < socket->peers.count; i++)
+        ask_for_unasked(socket->peers.ready[i], serial);
 }
 
 void
@@ -102,12 +156,9 @@ void
 msg_xsub_on_refusal(struct skein_msg_socket *socket, enum msg_refusal reason,
                     struct skein_bytes prefix, const char *why)
 {
-    const struct skein_msg_socket *xpub = socket->filters.downstream;
-    if (!xpub)
+    const struct skein_msg_socket *xpub = socket->relay.downstream;
+    if (!xpub || xpub->relay.upstream != socket)
         return;
-    struct msg_entry *entry = msg_store_find(&xpub->prefixes, prefix);
-    if (entry)
-        entry->message.status = STATUS_REFUSED;
     struct upstream_refusal refusal = {.reason = reason, .prefix_bytes = prefix.count};
     snprintf(refusal.why, sizeof(refusal.why), "behind the proxy, %s", why);
     for (int kind = TOPIC_DOTTED; kind <= TOPIC_PREFIX; kind++)
@@ -137,7 +188,9 @@ int
 msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out)
 {
     struct skein_bytes body = out->message->body;
-    if (body.count == 0 || body.data[0] > 1) {
+    if (out->message->flags & MSG_APPLIED)
+        return 0;
+    if (!is_filter(out->message)) {
         send_upstream(socket, out);
         return 0;
     }

@@ -26,6 +26,7 @@ struct msg_request {
     bool has_timer;
     struct msg_peer *peer; /* NULL while it is unsent, and for a survey */
     uint64_t tag, deadline_ns, sent_ns;
+    uint64_t expires_ns; /* the deadline, or that of its waiter if that is earlier */
     struct waiter *waiter;
     struct msg_entry *kept; /* for sending it later, or again; its link is in `unsent` */
     struct skein_msg_socket *socket;
@@ -163,6 +164,7 @@ set_deadline(struct skein_msg_socket *socket, struct msg_request *request, uint6
 {
     struct msg_requests *requests = &socket->requests;
     if (MSG_UNLIKELY(own_ns != 0)) {
+        request->deadline_ns = own_ns;
         list_push_back(&requests->others, &request->link);
         request->socket = socket;
         request->has_timer = true;
@@ -245,10 +247,13 @@ start_request(struct skein_msg_socket *socket, struct msg_outgoing *out, struct 
     request->waiter = waiter;
     request->sent_ns = skein_coarse_now_ns();
     set_deadline(socket, request, out->message->deadline_ns);
+    request->expires_ns = request->deadline_ns;
+    if (waiter)
+        request->expires_ns = skein_deadline_nearest(msg_min(request->deadline_ns, deadline_ns));
     out->id = request->id;
     int rc = keeps ? keep_copy(socket, request, out->message) : 0;
     if (rc == 0 && peer)
-        rc = msg_peer_send(peer, out);
+        rc = msg_peer_send_work(peer, out, request->expires_ns);
     else if (rc == 0)
         list_push_back(&requests->unsent, &request->kept->link);
     if (MSG_UNLIKELY(rc < 0))
@@ -301,7 +306,7 @@ msg_requests_pump(struct skein_msg_socket *socket)
         out.id = entry->id;
         request->peer = peer;
         list_remove(&entry->link);
-        rc = msg_peer_send(peer, &out);
+        rc = msg_peer_send_work(peer, &out, request->expires_ns);
         msg_outgoing_deinit(&out);
         if (rc < 0)
             end_without_reply(socket, request, rc);
@@ -357,6 +362,7 @@ void
 msg_requests_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
 {
     struct skein_msg_socket *socket = peer->socket;
+    peer->worker.reply_count++;
     if (MSG_UNLIKELY(socket->pattern == SKEIN_MSG_DEALER)) {
         if (peer->keeps_envelopes)
             msg_raw_on_reply(peer, message, id);
@@ -386,6 +392,7 @@ void
 msg_requests_on_bad_reply(struct msg_peer *peer, uint32_t id, int error)
 {
     struct msg_request *request = find(&peer->socket->requests, id);
+    peer->worker.reply_count++;
     if (request && request->peer == peer)
         end_without_reply(peer->socket, request, error);
 }

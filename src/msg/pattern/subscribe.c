@@ -46,10 +46,22 @@ msg_filters_send(struct msg_peer *peer)
              filter_of(peer->socket, list->items[i]->pattern, list->items[i]->pattern_bytes));
 }
 
-/* Only the msg dialect carries refusals, and its publishers ignore a filter that they have. */
+/* The next fetch covers the subscription that is being passed on. **Returns** its serial. */
+static uint64_t
+note_serial(struct skein_msg_socket *socket)
+{
+    if (socket->relay.fetches)
+        socket->relay.serial = socket->shared->serial;
+    return socket->relay.serial;
+}
+
+/* Only the msg dialect carries refusals and fetches. A repeated filter has no other effect. */
 void
 msg_filters_repeat(struct skein_msg_socket *socket, const void *filter, size_t count)
 {
+    note_serial(socket);
+    if (count > SKEIN_MSG_TOPIC_BYTES_MAX)
+        return;
     for (size_t i = socket->peers.count; i-- > 0;)
         if (socket->peers.ready[i]->extended)
             tell(socket->peers.ready[i], true, filter_of(socket, filter, count));
@@ -65,12 +77,8 @@ msg_filters_deinit(struct skein_msg_socket *socket)
 }
 
 int
-skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes)
+msg_filters_add(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes)
 {
-    OBJECT_CHECK(socket);
-    OWNER_CHECK(socket->shard);
-    if (socket->pattern != SKEIN_MSG_SUB)
-        return -EOPNOTSUPP;
     if (filter_bytes > SKEIN_MSG_TOPIC_BYTES_MAX ||
         (!socket->options.prefix_topics && filter_bytes > 0 &&
          !topic_pattern_valid(TOPIC_DOTTED, filter, filter_bytes)))
@@ -83,9 +91,24 @@ skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t 
     rc = topic_subscribe(&filters->prefix_index, &filters->prefixes, TOPIC_PREFIX, filter,
                          added.prefix_bytes);
     skein_assert(rc >= 0);
+    topic_renew(&socket->topics,
+                topic_find(&socket->topics, &filters->own, added.kind, filter, filter_bytes),
+                note_serial(socket), 0);
     for (size_t i = socket->peers.count; i-- > 0;)
         tell(socket->peers.ready[i], true, added);
-    return 0;
+    return 1;
+}
+
+int
+skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t filter_bytes)
+{
+    OBJECT_CHECK(socket);
+    OWNER_CHECK(socket->shard);
+    if (socket->pattern != SKEIN_MSG_SUB)
+        return -EOPNOTSUPP;
+    socket->shared->serial += socket->relay.fetches;
+    int rc = msg_filters_add(socket, filter, filter_bytes);
+    return rc < 0 ? rc : 0;
 }
 
 int
@@ -105,6 +128,11 @@ skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, size_
     for (size_t i = socket->peers.count; i-- > 0;)
         if (prefix_is_unused || socket->peers.ready[i]->dialect == SKEIN_MSG_DIALECT_MSG)
             tell(socket->peers.ready[i], false, removed);
+    if (socket->relay.downstream)
+        msg_last_values_forget_uncovered(socket->relay.downstream, socket,
+                                         skein_bytes_static(filter, removed.prefix_bytes));
+    else
+        socket->relay.has_forgotten = true;
     return 0;
 }
 
@@ -149,6 +177,7 @@ msg_subscriber_on_unfiltered(struct msg_peer *peer, struct skein_msg *message, b
 {
     struct skein_msg_socket *socket = peer->socket;
     struct skein_bytes topic = has_topic ? message->topic : message->body;
+    topic_restrict(&socket->topics, 0, UINT64_MAX);
     /* Where the topic has no end, a wildcard cannot be checked. */
     ptrdiff_t prefix_bytes =
         has_topic ? 0

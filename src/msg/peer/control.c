@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "msg/pattern.h"
+#include "msg/peer/watch.h"
 
 #define VERSION 1
 #define HELLO_BYTES 40
@@ -13,6 +14,12 @@
 #define HELLO_TRACES 4u
 #define HELLO_SHAPES 8u
 #define HELLO_BUSY 16u
+#define HELLO_PULSES 32u
+#define HELLO_FEEDS 64u
+#define HELLO_WORKS 128u
+#define HELLO_DEALS 256u
+#define HELLO_WANTS_REPORTS 512u
+#define HELLO_LEAVING 1024u
 #define STATUS_BYTES 20
 #define STATUS_ANSWER 1u
 #define STATUS_BUSY 2u
@@ -27,8 +34,8 @@
 /* A shorter round trip is a local one, where a reset comes back before the write returns. */
 #define REMOTE_RTT_NS (2 * MS_NS)
 
-static uint8_t *
-put_control(struct msg_peer *peer, enum control_type type, uint32_t flags, size_t body_bytes)
+uint8_t *
+msg_control_put(struct msg_peer *peer, enum control_type type, uint32_t flags, size_t body_bytes)
 {
     uint8_t *frame = msg_peer_reserve(peer, FRAME_DATA_HEADER_BYTES + body_bytes);
     if (!frame)
@@ -148,7 +155,7 @@ settle_previous(struct msg_peer *peer)
     if (!ledger)
         return;
     settle(peer->socket, ledger, control->previous_read_count);
-    uint8_t *body = put_control(peer, CONTROL_SETTLE, 0, SETTLE_BYTES);
+    uint8_t *body = msg_control_put(peer, CONTROL_SETTLE, 0, SETTLE_BYTES);
     if (body)
         frame_store(frame_store(body, control->previous_id, 8), ledger->read_count, 8);
 }
@@ -187,12 +194,43 @@ on_reconnected(struct msg_peer *peer, uint64_t previous_id, uint64_t read_count)
 
 /* ---- HELLO ---- */
 
-/* While a peer is busy, only TCP notices its death, which takes minutes. That is too long for
- * requests, and for an application that has chosen a timeout. */
+/* A busy peer is watched only through TCP (watch.c), which does not show a frozen process. That is
+ * not enough for requests, nor for an application that has chosen a timeout. QUIC leaves nothing in
+ * a kernel when it closes, so there heartbeats do no harm. */
 static bool
 accepts_busy(const struct msg_peer *peer)
 {
-    return !peer->socket->heartbeat_chosen && !has_outcomes(peer);
+    const char *scheme = peer->endpoint->options.transport->scheme;
+    return !peer->socket->heartbeat_chosen && !has_outcomes(peer) &&
+           !(scheme && strcmp(scheme, "quic") == 0);
+}
+
+static unsigned
+hello_flags(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    return HELLO_TRACES | HELLO_SHAPES | HELLO_PULSES | HELLO_FEEDS |
+           (accepts_busy(peer) ? HELLO_BUSY : 0) | (socket->options.resend ? HELLO_RESENDS : 0) |
+           (socket->options.prefix_topics ? HELLO_PREFIXES : 0) |
+           (msg_socket_works(socket) ? HELLO_WORKS : 0) |
+           (msg_socket_deals(socket) ? HELLO_DEALS : 0) |
+           (socket->settings.outstanding_max > 0 ? HELLO_WANTS_REPORTS : 0) |
+           (socket->pool.is_leaving ? HELLO_LEAVING : 0);
+}
+
+static void
+on_hello_flags(struct msg_peer *peer, uint64_t flags)
+{
+    struct msg_control *control = &peer->control;
+    control->prefixes = flags & HELLO_PREFIXES;
+    control->takes_traces = flags & HELLO_TRACES;
+    control->takes_shapes = flags & HELLO_SHAPES;
+    control->takes_busy = flags & HELLO_BUSY;
+    control->pulses = flags & HELLO_PULSES;
+    control->takes_feeds = flags & HELLO_FEEDS;
+    control->reports_work = flags & HELLO_WORKS;
+    peer->sender.takes_leave = flags & HELLO_DEALS;
+    peer->sender.wants_reports = (flags & HELLO_WANTS_REPORTS) && msg_socket_works(peer->socket);
 }
 
 void
@@ -203,22 +241,20 @@ msg_control_put_hello(struct msg_peer *peer)
     if (peer->control.hello_sent)
         return;
     peer->control.hello_sent = true;
+    msg_worker_set_awaited(peer, msg_socket_works(socket));
     const struct msg_ledger *previous = NULL;
     if (!peer->endpoint->place.listens) {
         peer->control.connection_id = skein_random() | 1;
         previous = find_ledger(socket, peer->endpoint->previous_connection_id);
     }
     struct skein_bytes name = msg_peer_own_routing_id(peer);
-    uint8_t *at = put_control(peer, CONTROL_HELLO, 0, HELLO_BYTES + (name.count > 0) + name.count);
+    uint8_t *at =
+        msg_control_put(peer, CONTROL_HELLO, 0, HELLO_BYTES + (name.count > 0) + name.count);
     if (!at)
         return;
     *at++ = VERSION;
     *at++ = (uint8_t)socket->pattern;
-    at = frame_store(at,
-                     HELLO_TRACES | HELLO_SHAPES | (accepts_busy(peer) ? HELLO_BUSY : 0) |
-                         (options->resend ? HELLO_RESENDS : 0) |
-                         (options->prefix_topics ? HELLO_PREFIXES : 0),
-                     2);
+    at = frame_store(at, hello_flags(peer), 2);
     at = frame_store(at, msg_min(options->heartbeat_ns / MS_NS, UINT32_MAX), 4);
     at = frame_store(at, socket->id, 8);
     at = frame_store(at, peer->control.connection_id, 8);
@@ -247,10 +283,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
     uint64_t flags = frame_load(body + 2, 2), heartbeat_ms = frame_load(body + 4, 4);
     control->hello_received = peer->extended = true;
     control->resends = body[1] == SKEIN_MSG_REQ && (flags & HELLO_RESENDS);
-    control->prefixes = flags & HELLO_PREFIXES;
-    control->takes_traces = flags & HELLO_TRACES;
-    control->takes_shapes = flags & HELLO_SHAPES;
-    control->takes_busy = flags & HELLO_BUSY;
+    on_hello_flags(peer, flags);
     if (body_bytes > HELLO_BYTES && body[HELLO_BYTES] < body_bytes - HELLO_BYTES)
         msg_router_name(peer, skein_bytes_static(body + HELLO_BYTES + 1, body[HELLO_BYTES]));
     /* Mixed with the identity, so that nobody gets another client's replies by naming its id. */
@@ -267,6 +300,11 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
         if (frame_load(body + 24, 8) != 0)
             on_reconnected(peer, frame_load(body + 24, 8), frame_load(body + 32, 8));
     }
+    if (flags & HELLO_LEAVING)
+        msg_balance_on_leave(peer);
+    if (control->reports_work && peer->socket->given.send_deadlines)
+        msg_balance_put_deadline(peer, 0);
+    msg_worker_on_hello(peer);
     if (peer->state == PEER_HANDSHAKE && msg_peer_ready(peer) < 0)
         return;
     msg_control_start_heartbeats(peer);
@@ -290,7 +328,7 @@ may_say_farewell(const struct msg_peer *peer)
 {
     const struct skein_msg_socket *socket = peer->socket;
     return socket->closing && peer->state == PEER_READY && !peer->control.farewell_sent &&
-           peer->backlog.count == 0 && !msg_socket_needs_peer(socket);
+           !msg_peer_has_backlog(peer) && !msg_socket_needs_peer(socket);
 }
 
 void
@@ -304,13 +342,16 @@ msg_control_before_write(struct msg_peer *peer)
     control->status_due = false;
     uint32_t flags =
         (control->farewell_sent ? STATUS_ANSWER : 0) | (control->is_busy ? STATUS_BUSY : 0);
-    uint8_t *at = put_control(peer, CONTROL_STATUS, flags, STATUS_BYTES);
+    uint8_t *at = msg_control_put(peer, CONTROL_STATUS, flags, STATUS_BYTES);
     if (!at)
         return;
     at = frame_store(at, control->read_count, 8);
     at = frame_store(at, peer->sequence, 4);
-    at = frame_store(at, control->filter_count, 4);
+    at = frame_store(at, control->filter_ack_count, 4);
     frame_store(at, control->denied_count, 4);
+    if (peer->worker.needs_clock)
+        msg_balance_put_deadline(peer, 0);
+    peer->sender.report_due |= peer->sender.wants_reports;
 }
 
 static void
@@ -324,9 +365,13 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
     }
     control->confirmed_count = read_count;
     control->peer_is_busy = (flags & STATUS_BUSY) && accepts_busy(peer);
+    if (control->peer_is_busy)
+        msg_watch_start(peer);
     if (peer->role == ROLE_SUBSCRIBE) {
         uint32_t denied_count = (uint32_t)frame_load(body + 16, 4);
         msg_subscriber_on_sequence(peer, (uint32_t)frame_load(body + 8, 4));
+        if (peer->gap_count > 0)
+            msg_source_forget(peer);
         control->filter_ack_count = (uint32_t)frame_load(body + 12, 4);
         /* Before version 0.4.0 a publisher sent only this count, and no reason. */
         if (denied_count != control->denied_count)
@@ -341,6 +386,26 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
     }
     if (control->status_due || control->farewell_sent)
         msg_peer_wake_writer(peer);
+}
+
+static void
+on_feed(struct msg_peer *peer, uint32_t flags)
+{
+    if (peer->role == ROLE_SUBSCRIBE)
+        msg_source_on_frame(peer, flags);
+    else if (peer->role == ROLE_PUBLISH && (flags & FEED_FETCH))
+        msg_publisher_on_fetch(peer);
+}
+
+static void
+on_work(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
+{
+    if ((frame->id & WORK_REPORT) && frame->body_bytes >= WORK_REPORT_BYTES)
+        msg_balance_on_report(peer, body);
+    if (frame->id & WORK_LEAVE)
+        msg_balance_on_leave(peer);
+    if (frame->id & WORK_LAST)
+        msg_worker_set_awaited(peer, false);
 }
 
 void
@@ -360,6 +425,12 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
         struct msg_ledger *ledger = find_ledger(peer->socket, frame_load(body, 8));
         if (ledger)
             settle(peer->socket, ledger, frame_load(body + 8, 8));
+    } else if (frame->flags == CONTROL_FEED) {
+        on_feed(peer, frame->id);
+    } else if (frame->flags == CONTROL_WORK) {
+        on_work(peer, frame, body);
+    } else if (frame->flags == CONTROL_DEADLINE && frame->body_bytes >= DEADLINE_BYTES) {
+        msg_worker_on_deadline(peer, body);
     } else if (frame->flags <= CONTROL_SETTLE) { /* later types are skipped */
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed control frame");
     }
@@ -412,6 +483,7 @@ msg_control_on_behind(struct msg_peer *peer)
 {
     peer->control.is_busy = true;
     msg_control_send_status(peer);
+    msg_watch_start(peer);
 }
 
 void
@@ -429,7 +501,7 @@ msg_control_on_pong(struct msg_peer *peer)
  * A peer may have closed its socket while its kernel still holds messages for us. Any byte from us
  * then makes that kernel reset the connection and discard them. So a probe is sent only after a
  * whole period in which we were ready to read and nothing came. A PULL or a SUB does not even run
- * that small risk unless heartbeats were asked for; TCP keepalive watches its peers.
+ * that small risk unless heartbeats were asked for; watch.c looks after its peers.
  */
 static bool
 is_safe_to_probe(struct msg_peer *peer)
@@ -495,8 +567,12 @@ msg_control_on_timer(void *arg)
     if (!control->is_busy)
         msg_control_send_status(peer);
     bool expected = peer->extended ? !control->peer_is_busy : probe(peer);
-    if (!expected || peer->paused || options->heartbeat_ns == SKEIN_NEVER)
+    if (options->heartbeat_ns == SKEIN_NEVER)
         return;
+    if (!expected || peer->paused) {
+        msg_watch_start(peer);
+        return;
+    }
     /* Silence is counted in heartbeats, so a pause of this process does not look like one. */
     if (control->silent_ns >= options->heartbeat_timeout_ns) {
         peer->socket->stats.heartbeat_failure_count++;

@@ -6,7 +6,20 @@
 
 /* Skein's control frames, heartbeats, and the orderly end of a connection. */
 
-enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE, CONTROL_REFUSAL };
+enum control_type {
+    CONTROL_HELLO = 1,
+    CONTROL_STATUS,
+    CONTROL_SETTLE,
+    CONTROL_REFUSAL,
+    CONTROL_FEED,
+    CONTROL_WORK,
+    CONTROL_DEADLINE
+};
+
+/* msg_control_put - queue a control frame. **Returns** its body, or NULL as msg_peer_reserve does.
+ */
+uint8_t *msg_control_put(struct msg_peer *peer, enum control_type type, uint32_t flags,
+                         size_t body_bytes);
 
 /* msg_control_put_hello - send this side's HELLO, once. */
 void msg_control_put_hello(struct msg_peer *peer);

@@ -197,10 +197,14 @@ msg_peer_ready(struct msg_peer *peer)
     msg_peer_report(peer, SKEIN_MSG_CONNECTED, 0, "connected");
     if (!has_own_name)
         msg_router_refuse_name(peer);
-    if (peer->role == ROLE_SUBSCRIBE)
+    if (peer->role == ROLE_SUBSCRIBE) {
+        msg_source_on_ready(peer);
         msg_filters_send(peer);
-    else if (peer->role == ROLE_PUBLISH && peer->dialect == SKEIN_MSG_DIALECT_SP)
+    } else if (peer->role == ROLE_PUBLISH && peer->dialect == SKEIN_MSG_DIALECT_SP) {
         msg_publisher_on_filter(peer, true, TOPIC_PREFIX, "", 0); /* it filters by itself */
+    } else if (!peer->extended) {
+        msg_worker_dismiss(peer);
+    }
     msg_requests_pump(socket);
     msg_leftovers_pump(socket);
     if (socket->closing)
@@ -215,6 +219,7 @@ drop_queues(struct msg_peer *peer)
     msg_peer_count_dequeued(peer, peer->queue.bytes + peer->backlog.bytes);
     size_t count = peer->backlog.count + msg_send_queue_clear(&peer->queue);
     msg_store_clear(&peer->backlog);
+    count += msg_backlog_clear_values(peer);
     bool closed = socket->closing && peer->error == -SKEIN_ECLOSED;
     msg_peer_count_drop(peer, closed ? SKEIN_MSG_DROP_CLOSED : SKEIN_MSG_DROP_DISCONNECTED, count);
     if (socket->closing)
@@ -231,6 +236,13 @@ msg_peer_stop_sending(struct msg_peer *peer)
         msg_leftovers_keep(peer);
     drop_queues(peer);
     table_remove(peer);
+    if (peer->role == ROLE_SUBSCRIBE)
+        msg_source_on_stop(peer);
+    /* A dialer reconnects only after it has read this connection to its end, and an application
+     * that waits to send takes nothing until then. The rest is no more than the kernel holds. */
+    if (!peer->endpoint->place.listens &&
+        (peer->socket->pattern == SKEIN_MSG_DEALER || peer->socket->pattern == SKEIN_MSG_PAIR))
+        peer->recv_bytes_max = peer->socket->options.recv_bytes_max;
     skein_wake_all(&peer->resumed);
 }
 
@@ -279,6 +291,16 @@ msg_peer_too_big(struct msg_peer *peer, uint64_t bytes)
                          bytes, peer->socket->options.message_bytes_max);
 }
 
+uint64_t
+msg_peer_origin(const struct msg_peer *peer)
+{
+    if (!peer->endpoint->place.listens)
+        return (uint64_t)peer->endpoint->number + 1;
+    if (peer->routing_id.count > 0)
+        return msg_store_hash(&peer->socket->cache, peer->routing_id);
+    return peer->control.remote_id;
+}
+
 struct skein_bytes
 msg_peer_own_routing_id(const struct msg_peer *peer)
 {
@@ -305,8 +327,9 @@ finish(struct msg_peer *peer)
     struct msg_endpoint *endpoint = peer->endpoint;
     skein_assert(peer->state == PEER_FAILED);
     peer->reader = NULL;
-    msg_xpub_on_peer_end(peer);
-    topic_remove_subscriber(&socket->topics, &peer->subscriber);
+    msg_publisher_on_peer_end(peer);
+    msg_sources_catch_up(socket);
+    msg_worker_on_peer_end(peer);
     msg_raw_on_peer_end(peer);
     msg_lane_leave(peer);
     msg_leftovers_pump(socket);
@@ -399,6 +422,7 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     peer->queue.buffers = socket->shared->buffers;
     peer->control.heartbeat_ns = options->heartbeat_ns;
     msg_store_init(&peer->backlog, options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE, socket->seed);
+    msg_store_init(&peer->feed.held, true, socket->seed);
     skein_scope_init(&peer->writer);
     skein_waitq_init(&peer->resumed);
     skein_timer_init(&peer->timer, msg_control_on_timer, peer);

@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
-#include "msg/inbox.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/peer/target.h"
 #include "msg/stats.h"
@@ -225,7 +225,7 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
     if (rc == -SKEIN_ETIMEDOUT && watched)
         msg_control_on_behind(peer);
     peer->paused = false;
-    peer->control.has_paused = true;
+    peer->control.has_paused = peer->sender.offset.has_paused = true;
     peer->control.silent_ns = 0;
     peer->control.heard_bytes = 0; /* the pause was no silence of the peer */
     if (rc < 0 && rc != -SKEIN_ETIMEDOUT)
@@ -362,6 +362,8 @@ consume(struct msg_peer *peer)
     if (MSG_UNLIKELY(peer->socket->target.peer == peer))
         msg_target_finish(peer);
     msg_stats_flush_latency(peer);
+    if (MSG_UNLIKELY(peer->socket->pool.chooses))
+        msg_balance_resume(peer->socket);
     if (MSG_UNLIKELY(peer->socket->closing))
         msg_inbox_discard(peer->socket);
     struct msg_input *input = &peer->input;

@@ -13,7 +13,8 @@
 static bool
 has_other_message(const struct skein_msg_socket *socket)
 {
-    return socket->inbox.count > 0 || socket->target.is_overtaken ||
+    /* A worker of a pool has to look at each message before the application gets it. */
+    return socket->inbox.count > 0 || socket->target.is_overtaken || socket->pool.is_worker ||
            socket->stats.traffic.received_count != socket->target.received_count;
 }
 
@@ -128,7 +129,7 @@ msg_target_finish(struct msg_peer *peer)
     struct skein_msg_socket *socket = peer->socket;
     struct msg_target *target = &socket->target;
     struct msg_lane *lane = peer->lane;
-    if (!socket->options.raw && lane->count > 0 &&
+    if (!socket->options.raw && !socket->pool.is_worker && lane->count > 0 &&
         msg_lane_at(lane, 0)->body.data == target->hole) {
         list_remove(&lane->link);
         list_push_front(&socket->inbox.turns, &lane->link);

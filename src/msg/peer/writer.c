@@ -62,7 +62,7 @@ write_batch(struct msg_peer *peer)
     if (rc < 0) {
         if (peer->state == PEER_READY && rc != -SKEIN_ENOMEM)
             msg_peer_stop_sending(peer);
-        else
+        else if (peer->state != PEER_DRAINING)
             msg_peer_fail(peer, rc, NULL);
         msg_leftovers_pump(socket);
         return;
@@ -84,19 +84,24 @@ writer_main(void *arg)
 {
     struct msg_peer *peer = arg;
     while (peer->state <= PEER_READY) {
-        if (peer->backlog.count > 0)
+        if (msg_peer_has_backlog(peer))
             msg_backlog_refill(peer);
-        if (peer->gap_unreported && peer->backlog.count == 0) {
-            peer->gap_unreported = false;
+        if (peer->feed.gap_unreported && !msg_peer_has_backlog(peer)) {
+            peer->feed.gap_unreported = false;
             peer->control.status_due = true;
         }
         if (peer->control.status_due || peer->socket->closing)
             msg_control_before_write(peer);
-        if (peer->queue.bytes == 0 && peer->backlog.count == 0)
+        if (peer->sender.report_due)
+            msg_worker_put_report(peer);
+        if (peer->source.is_announced)
+            msg_source_before_write(peer);
+        if (peer->queue.bytes == 0 && !msg_peer_has_backlog(peer))
             break;
         if (peer->queue.bytes > 0)
             write_batch(peer);
     }
+    msg_wake_all(&peer->socket->room);  /* the last of a backlog may have needed no write */
     msg_send_queue_clear(&peer->queue); /* an idle peer keeps no chunk */
     if (peer->socket->closing)
         msg_control_on_drained(peer);

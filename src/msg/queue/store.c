@@ -161,7 +161,7 @@ msg_store_find(const struct msg_store *store, struct skein_bytes topic)
 }
 
 void
-msg_store_delete(struct msg_store *store, struct msg_entry *entry)
+msg_store_remove(struct msg_store *store, struct msg_entry *entry)
 {
     if (store->keyed) {
         struct msg_entry **place = bucket_of(store, entry->hash);
@@ -172,6 +172,12 @@ msg_store_delete(struct msg_store *store, struct msg_entry *entry)
     list_remove(&entry->link);
     store->count--;
     store->bytes -= entry->bytes;
+}
+
+void
+msg_store_delete(struct msg_store *store, struct msg_entry *entry)
+{
+    msg_store_remove(store, entry);
     msg_entry_close(entry);
 }
 

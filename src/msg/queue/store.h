@@ -16,7 +16,9 @@ struct msg_entry {
     uint64_t hash;
     size_t bytes; /* the memory that it keeps alive */
     uint64_t stamp_us;
+    uint64_t serial; /* of a subscription at a proxy */
     uint32_t id;
+    uint32_t ref_count;       /* of a last value: the subscribers that wait for it */
     struct skein_msg message; /* only body, topic, parts, status and flags are set */
 };
 
@@ -48,6 +50,8 @@ uint64_t msg_store_hash(const struct msg_store *store, struct skein_bytes key);
 void msg_store_push(struct msg_store *store, struct msg_entry *entry);
 /* msg_store_find - the entry of a keyed store with this topic, or NULL. */
 struct msg_entry *msg_store_find(const struct msg_store *store, struct skein_bytes topic);
+/* msg_store_remove - remove @entry without freeing it. */
+void msg_store_remove(struct msg_store *store, struct msg_entry *entry);
 /* msg_store_delete - remove and free @entry. */
 void msg_store_delete(struct msg_store *store, struct msg_entry *entry);
 /* msg_store_trim - delete the oldest entries until at most @bytes_max remain. */

@@ -186,6 +186,19 @@ skein_msgt_unsubscribe(struct skein_msgt *socket, const void *filter, size_t fil
 }
 
 static int
+do_leave(struct skein_msg_socket *core, void *arg)
+{
+    return skein_msg_leave(core);
+}
+
+int
+skein_msgt_leave(struct skein_msgt *socket)
+{
+    OBJECT_CHECK(socket);
+    return skein_msgt_call(socket, do_leave, NULL);
+}
+
+static int
 do_wait_subscribed(struct skein_msg_socket *core, void *arg)
 {
     return skein_msg_wait_subscribed(core, *(uint64_t *)arg);

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
+#include "msg/pattern.h"
 #include "msg/peer/target.h"
 #include "msg/thread/socket.h"
 
@@ -60,16 +61,26 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     pthread_mutex_lock(&socket->lock);
     handoff_move(&pump->queue, &pump->in_hand);
     window_adapt(window, skein_coarse_now_ns());
+    window->is_worker = socket->core->pool.is_worker;
+    window->open &= !window->is_worker;
+    window->has_left = msg_socket_has_left(socket->core);
+    /* A program that polls asks only once a message is there, so for it taking is finishing. */
+    bool has_returned =
+        window->has_returned || pump->lamp.exists || window->waiter_count > pump->queue.count;
+    window->has_returned = false;
     size_t count_max = window->open ? window->count_max : window->waiter_count;
     bool full = pump->queue.bytes >= MSGT_QUEUE_BYTES || pump->queue.count >= count_max;
     size_t room = full || window->proxied ? 0 : count_max - pump->queue.count;
     window->has_waiting = !window->proxied && socket->core->inbox.count > 0;
-    bool has_news = pump->queue.first || (!window->has_waiting && !window->caught_up);
+    bool has_news =
+        pump->queue.first || window->has_left || (!window->has_waiting && !window->caught_up);
     socket->core->target.is_overtaken |= pump->queue.first != NULL;
     window->caught_up = !window->has_waiting;
     *out_sleep = pump->asleep = window->proxied || (full && window->has_waiting);
     msgt_lamps_update(socket);
     pthread_mutex_unlock(&socket->lock);
+    if (has_returned && window->is_worker && !window->proxied)
+        msg_worker_on_return(socket->core);
     if (has_news)
         condition_broadcast(&pump->changed);
     if (socket->core->target.data)
@@ -114,6 +125,15 @@ msgt_receive_pump(void *arg)
     }
 }
 
+static void
+wake_for_return(void *arg)
+{
+    struct skein_msgt *socket = arg;
+    skein_wake_all(&socket->in.wake);
+    if (socket->core)
+        skein_wake_all(&socket->core->inbox.readable);
+}
+
 /* An empty inbox proves nothing while the pump is behind, so that wait has no deadline. */
 static int
 await_message(struct skein_msgt *socket, int timeout_ms)
@@ -122,10 +142,17 @@ await_message(struct skein_msgt *socket, int timeout_ms)
     struct msgt_window *window = &socket->window;
     uint64_t deadline_ns = condition_deadline(timeout_ms);
     int rc = msgt_may_wait();
-    window->open = !window->conflates && !window->proxied;
+    window->open = !window->conflates && !window->proxied && !window->is_worker;
     window->waiter_count++;
+    if (rc == 0 && window->is_worker) {
+        window->has_returned = true;
+        pump->asleep = false;
+        msgt_post(socket, wake_for_return, socket);
+    }
     while (rc == 0 && !pump->queue.first && !socket->closing) {
-        if (pump->asleep && !window->caught_up)
+        if (window->has_left)
+            rc = -SKEIN_EEOF;
+        else if (pump->asleep && !window->caught_up)
             msgt_pump_wake(socket, pump);
         else
             rc = condition_wait(&pump->changed, &socket->lock,
@@ -215,7 +242,7 @@ is_worth_offering(struct skein_msgt *socket, size_t capacity)
         msgt_is_one_of(socket, MSGT_DEAF | MSGT_PATTERN(XPUB)) || !msgt_enter(socket))
         return false;
     const struct handoff_record *next = socket->in.queue.first;
-    bool worth = !next || next->message.body.count >= MSG_BULK_BYTES;
+    bool worth = !socket->window.is_worker && (!next || next->message.body.count >= MSG_BULK_BYTES);
     msgt_leave(socket);
     return worth;
 }

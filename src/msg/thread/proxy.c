@@ -21,8 +21,10 @@ set_proxied(struct skein_msgt *socket, bool proxied)
     }
     pthread_mutex_unlock(&socket->lock);
     skein_wake_all(&socket->in.wake);
-    if (socket->core)
+    if (socket->core) {
+        socket->core->pool.is_pumped = !socket->window.proxied;
         skein_wake_all(&socket->core->inbox.readable);
+    }
     return possible;
 }
 

@@ -124,6 +124,7 @@ open_on_shard(void *arg)
         background_note_callback(socket->background);
     socket->core->on_error = on_error;
     socket->core->on_error_arg = socket;
+    socket->core->pool.is_pumped = true;
     socket->raw = socket->core->options.raw;
     socket->window.conflates = socket->core->inbox.common.conflates;
     if ((rc = pumps_start(socket)) < 0) {

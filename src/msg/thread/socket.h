@@ -56,6 +56,9 @@ struct msgt_window {
      * never reads ahead, and no socket does before its first skein_msgt_recv or during a proxy. */
     bool open;
     bool conflates;
+    bool is_worker;      /* of a pool, whose senders must know what the threads have really taken */
+    bool has_returned;   /* a thread has asked for more since the pump last looked */
+    bool has_left;       /* the pool, and nothing more will come */
     bool proxied;        /* the pump keeps away from the socket */
     size_t waiter_count; /* threads in skein_msgt_recv */
     bool has_waiting;    /* when the pump last looked, the socket had more */
@@ -146,8 +149,8 @@ static inline void
 msgt_lamps_update(struct skein_msgt *socket)
 {
     struct msgt_pump *in = &socket->in, *out = &socket->out;
-    if (in->lamp.exists &&
-        in->lamp.lit != (socket->closing || in->queue.first || socket->window.has_waiting))
+    if (in->lamp.exists && in->lamp.lit != (socket->closing || in->queue.first ||
+                                            socket->window.has_waiting || socket->window.has_left))
         msgt_lamp_flip(&in->lamp);
     if (out->lamp.exists &&
         out->lamp.lit != (socket->closing || (out->queue.bytes < MSGT_QUEUE_BYTES &&

@@ -29,7 +29,7 @@ static size_t
 subscription_cost(size_t pattern_bytes)
 {
     return sizeof(struct topic_subscription) + 2 * sizeof(struct topic_node) + 3 * pattern_bytes +
-           192;
+           176;
 }
 
 static uint32_t
@@ -160,9 +160,9 @@ node_at(struct place at)
     return at.node && at.depth == at.node->key_bytes ? at.node : NULL;
 }
 
-static struct topic_subscription *
-subscription_find(const struct topic_index *index, const struct topic_subscriber *subscriber,
-                  enum topic_kind kind, const char *pattern, size_t count)
+struct topic_subscription *
+topic_find(const struct topic_index *index, const struct topic_subscriber *subscriber,
+           enum topic_kind kind, const void *pattern, size_t count)
 {
     const struct topic_node *node =
         node_at(advance((struct place){index->roots[kind], 0}, pattern, count));
@@ -213,7 +213,7 @@ topic_subscribe(struct topic_index *index, struct topic_subscriber *subscriber,
 {
     if (!topic_pattern_valid(kind, pattern, count))
         return -SKEIN_EINVALID;
-    struct topic_subscription *item = subscription_find(index, subscriber, kind, pattern, count);
+    struct topic_subscription *item = topic_find(index, subscriber, kind, pattern, count);
     if (item) {
         item->ref_count++;
         return 0;
@@ -251,7 +251,7 @@ int
 topic_unsubscribe(struct topic_index *index, struct topic_subscriber *subscriber,
                   enum topic_kind kind, const void *pattern, size_t count)
 {
-    struct topic_subscription *item = subscription_find(index, subscriber, kind, pattern, count);
+    struct topic_subscription *item = topic_find(index, subscriber, kind, pattern, count);
     if (!item)
         return -SKEIN_ENOTFOUND;
     if (--item->ref_count > 0)
@@ -272,8 +272,12 @@ static void
 collect(struct topic_index *index, const struct topic_node *node)
 {
     for (uint32_t i = 0; node && i < node->subscriptions.count; i++) {
-        struct topic_subscriber *subscriber = node->subscriptions.items[i]->subscriber;
-        if (subscriber->match_id != index->match_id) {
+        const struct topic_subscription *item = node->subscriptions.items[i];
+        struct topic_subscriber *subscriber = item->subscriber;
+        bool counts = item->since <= index->until;
+        if (index->after != 0)
+            counts = item->renewed > index->after && item->renewed <= index->until;
+        if (counts && subscriber->match_id != index->match_id) {
             subscriber->match_id = index->match_id;
             index->matches[index->match_count++] = subscriber;
         }

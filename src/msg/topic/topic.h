@@ -34,6 +34,7 @@ struct topic_subscription {
     struct topic_node *node;
     uint32_t node_slot, subscriber_slot;
     uint64_t ref_count;
+    uint64_t since, renewed; /* serials for topic_restrict; 0 unless topic_renew has set them */
     enum topic_kind kind;
     uint32_t pattern_bytes;
     char pattern[];
@@ -58,6 +59,8 @@ struct topic_index {
     size_t bytes;
     struct topic_node *roots[2]; /* by kind */
     size_t subscriber_count;     /* with at least one subscription */
+
+    uint64_t after, until; /* see topic_restrict */
 
     /* The result of the last match, and the topic for which it can be reused. */
     struct topic_subscriber **matches;
@@ -84,6 +87,33 @@ int topic_subscribe(struct topic_index *index, struct topic_subscriber *subscrib
  * -SKEIN_ENOTFOUND if the subscriber has no such subscription. */
 int topic_unsubscribe(struct topic_index *index, struct topic_subscriber *subscriber,
                       enum topic_kind kind, const void *pattern, size_t count);
+
+/* topic_find - the subscriber's subscription to exactly this pattern, or NULL. */
+struct topic_subscription *topic_find(const struct topic_index *index,
+                                      const struct topic_subscriber *subscriber,
+                                      enum topic_kind kind, const void *pattern, size_t count);
+
+/* topic_renew - set the serials of a subscription. */
+static inline void
+topic_renew(struct topic_index *index, struct topic_subscription *item, uint64_t since,
+            uint64_t renewed)
+{
+    item->since = since;
+    item->renewed = renewed;
+    index->cached = false;
+}
+
+/* topic_restrict - from now on, match only the subscriptions whose `since` is at most @until, or,
+ * unless @after is 0, those whose `renewed` is above @after and at most @until. */
+static inline void
+topic_restrict(struct topic_index *index, uint64_t after, uint64_t until)
+{
+    if (index->after == after && index->until == until)
+        return;
+    index->after = after;
+    index->until = until;
+    index->cached = false;
+}
 
 /* topic_remove_subscriber - drop all its subscriptions and free their memory. Idempotent. */
 void topic_remove_subscriber(struct topic_index *index, struct topic_subscriber *subscriber);

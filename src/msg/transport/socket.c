@@ -54,7 +54,8 @@ net_options_of(const struct skein_msg_place *place)
     return options;
 }
 
-/* Peers that have no heartbeats are watched by the kernel, unless the user has set that up. */
+/* Peers that have no heartbeats are probed by the kernel, unless the user has set that up. The
+ * probes start early so that peer/watch.c sees them go unanswered. */
 static void
 keep_alive(const struct skein_msg_socket *socket, int handle)
 {
@@ -65,9 +66,9 @@ keep_alive(const struct skein_msg_socket *socket, int handle)
     uint64_t period_s = socket->options.heartbeat_ns / SECOND_NS;
     period_s = period_s < KEEPALIVE_S_MIN ? KEEPALIVE_S_MIN : msg_min(period_s, KEEPALIVE_S_MAX);
     const struct skein_socket_option options[] = {
-        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 3 * (int64_t)period_s},
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, (int64_t)period_s},
         {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, (int64_t)period_s},
-        {SKEIN_SOCKET_KEEPALIVE_COUNT, 3},
+        {SKEIN_SOCKET_KEEPALIVE_COUNT, 5},
         {SKEIN_SOCKET_KEEPALIVE, 1}};
     for (size_t i = 0; i < BASE_COUNT_OF(options); i++)
         if (skein_net_set(handle, options[i].name, options[i].value) < 0)

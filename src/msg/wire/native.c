@@ -18,6 +18,8 @@
 #define OFFER_PREFIX_FILTER "MSG.SKEIN.1.prefix"
 /* In the offer's sequence number, because a subscriber's HELLO comes only after its filters. */
 #define OFFER_TAKES_SHAPES 1u
+/* A proxy cancels this too, before it knows whether its publisher answers fetches. */
+#define PROXY_FILTER "MSG.SKEIN.1.proxy"
 #define SUBSCRIBE "MSG.SUB."
 #define UNSUBSCRIBE "MSG.UNSUB."
 
@@ -163,10 +165,26 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
     return rc;
 }
 
+/* Unlike other control frames, it does not fail the peer when there is no memory. */
+static __attribute__((noinline)) int
+put_audience(struct msg_peer *peer, uint32_t audience)
+{
+    uint8_t *frame =
+        msg_peer_append(peer, FRAME_DATA_HEADER_BYTES, &(struct skein_bytes){0}, false);
+    if (!frame)
+        return -SKEIN_ENOMEM;
+    frame_put_data(frame, FRAME_CONTROL, CONTROL_FEED, FEED_AUDIENCE | audience, 0);
+    peer->feed.audience = (uint8_t)audience;
+    return 0;
+}
+
 int
 msg_native_put(struct msg_peer *peer, struct msg_outgoing *out)
 {
     const struct skein_msg *message = out->message;
+    if (MSG_UNLIKELY(peer->feed.is_proxy && out->id != peer->feed.audience) &&
+        put_audience(peer, out->id) < 0)
+        return -SKEIN_ENOMEM;
     if (MSG_UNLIKELY(message->part_count > 0 || out->is_error ||
                      (message->flags & (MSG_TRACE_TO_SEND | SHAPE_FLAGS)) ||
                      peer->socket->options.compression ||
@@ -208,6 +226,12 @@ void
 msg_native_put_filter(struct msg_peer *peer, bool add, const void *filter, size_t count)
 {
     put_filter(peer, add, filter, count, 0);
+}
+
+void
+msg_native_put_proxy_notice(struct msg_peer *peer)
+{
+    put_filter(peer, false, PROXY_FILTER, strlen(PROXY_FILTER), 0);
 }
 
 int
@@ -272,9 +296,12 @@ on_filter(struct msg_peer *peer, const struct frame *frame)
         return; /* as msg-rs does */
     size_t skip = strlen(add ? SUBSCRIBE : UNSUBSCRIBE), count = frame->topic_bytes - skip;
     enum topic_kind kind = peer->control.prefixes || count == 0 ? TOPIC_PREFIX : TOPIC_DOTTED;
-    msg_publisher_on_filter(peer, add, kind, frame->topic + skip, count);
+    if (peer->extended && equals(frame->topic, frame->topic_bytes, UNSUBSCRIBE PROXY_FILTER))
+        msg_publisher_on_proxy(peer);
+    else
+        msg_publisher_on_filter(peer, add, kind, frame->topic + skip, count);
     peer->control.filter_count++;
-    msg_control_send_status(peer);
+    msg_publisher_acknowledge(peer);
 }
 
 /* **Returns** whether the frame was a health check or its answer. */
@@ -424,6 +451,10 @@ on_message(struct msg_peer *peer, const struct frame *frame, struct skein_bytes 
         peer->sequence++;
     }
     struct skein_msg *message = msg_inbox_begin(peer->lane, body);
+    if (MSG_UNLIKELY(peer->sender.deadline_ns != 0)) {
+        message->deadline_ns = peer->sender.deadline_ns;
+        peer->sender.deadline_ns = 0;
+    }
     if (MSG_UNLIKELY(frame->flags != 0)) {
         struct frame copy = *frame; /* keeps the caller's in registers */
         if (!decode_or_drop(peer, &copy, message))

@@ -19,7 +19,7 @@
 #define HELLO_REST \
     "0000 00001388 0102030405060708 1112131415161719 0000000000000000 0000000000000000"
 #define ANY_8 "................"
-#define ANY_HELLO_REST "000c ........" ANY_8 ANY_8 "0000000000000000 0000000000000000"
+#define ANY_HELLO_REST "00ec ........" ANY_8 ANY_8 "0000000000000000 0000000000000000"
 
 /* Parses hexadecimal digits. A pair of dots is any byte, and clears its place in @out_mask. */
 static size_t

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: through any number of proxies a subscriber gets each last value once and at its own pace,
+ * never an outdated one, and a flag for what it has missed. */
+#include "tests/support/net_fixture.h"
+
+#include "tests/support/msg_fixture.h"
+
+#define TCP "tcp://127.0.0.1:0"
+#define PROXY_COUNT_MAX 2
+#define CACHE_BYTES ((size_t)16 << 20)
+
+struct proxy {
+    struct skein_msg_socket *xsub, *xpub;
+    struct skein_scope scope;
+};
+
+struct chain {
+    struct skein_msg_socket *pub;
+    struct proxy proxies[PROXY_COUNT_MAX];
+    unsigned count;
+    char pub_url[SKEIN_MSG_URL_BYTES];
+    const char *url; /* for subscribers */
+};
+
+static void
+proxy_main(void *arg)
+{
+    struct proxy *proxy = arg;
+    MUST_BE(skein_msg_proxy(proxy->xsub, proxy->xpub, NULL, SKEIN_NEVER), -SKEIN_ECLOSED);
+}
+
+static void
+chain_open(struct chain *chain, unsigned count, const struct skein_msg_options *publisher,
+           const struct skein_msg_options *proxies)
+{
+    *chain = (struct chain){.pub = msg_test_open(SKEIN_MSG_PUB, publisher), .count = count};
+    snprintf(chain->pub_url, sizeof(chain->pub_url), "%s",
+             msg_test_listen(chain->pub, "ipc://*", NULL));
+    chain->url = chain->pub_url;
+    for (struct proxy *proxy = chain->proxies; proxy < chain->proxies + count; proxy++) {
+        proxy->xsub = msg_test_dial(SKEIN_MSG_XSUB, NULL, chain->url, SKEIN_MSG_DIALECT_MSG);
+        proxy->xpub = msg_test_open(SKEIN_MSG_XPUB, proxies);
+        chain->url = msg_test_listen(proxy->xpub, TCP, NULL);
+        skein_scope_init(&proxy->scope);
+        MUST_BE(skein_spawn(&proxy->scope, "proxy", proxy_main, proxy, SKEIN_STACK_LARGE), 0);
+        MUST_BE(skein_msg_wait_subscribed(proxy->xsub, msg_test_soon()), 0);
+    }
+}
+
+static void
+chain_close(struct chain *chain)
+{
+    for (struct proxy *proxy = chain->proxies + chain->count; proxy-- > chain->proxies;) {
+        msg_test_abort(proxy->xpub);
+        msg_test_abort(proxy->xsub);
+        skein_scope_join(&proxy->scope);
+    }
+    msg_test_abort(chain->pub);
+}
+
+static struct skein_msg_socket *
+subscriber(const struct chain *chain, const char *filter)
+{
+    struct skein_msg_options options = {.peer_recv_bytes_max = 4096};
+    struct skein_msg_socket *sub =
+        msg_test_dial(SKEIN_MSG_SUB, &options, chain->url, SKEIN_MSG_DIALECT_MSG);
+    MUST_BE(skein_msg_subscribe(sub, filter, strlen(filter)), 0);
+    return sub;
+}
+
+static struct skein_msg_socket *
+settled_subscriber(const struct chain *chain, const char *filter)
+{
+    struct skein_msg_socket *sub = subscriber(chain, filter);
+    MUST_BE(skein_msg_wait_subscribed(sub, msg_test_soon()), 0);
+    return sub;
+}
+
+static void
+publish(const struct chain *chain, const char *topic, const char *text)
+{
+    MUST_BE(skein_msg_publish(chain->pub, topic, text, strlen(text), msg_test_soon()), 0);
+}
+
+static void
+expect(struct skein_msg_socket *sub, const char *text, uint32_t flags)
+{
+    struct skein_msg message = msg_test_recv(sub);
+    MUST(msg_test_is(message.body, text));
+    MUST_BE(message.gap_count, 0);
+    MUST_BE(message.flags, flags);
+    skein_msg_release(&message, 1);
+}
+
+static void
+last_values_come_once(unsigned count, size_t publisher_bytes, size_t proxy_bytes)
+{
+    struct chain chain;
+    chain_open(&chain, count, &(struct skein_msg_options){.last_value_bytes_max = publisher_bytes},
+               &(struct skein_msg_options){.last_value_bytes_max = proxy_bytes});
+    struct skein_msg_socket *early = settled_subscriber(&chain, "p.>");
+    publish(&chain, "p.tea", "1");
+    publish(&chain, "p.rum", "2");
+    expect(early, "1", 0);
+    expect(early, "2", 0);
+    struct skein_msg_socket *same = settled_subscriber(&chain, "p.>");
+    struct skein_msg_socket *narrow = settled_subscriber(&chain, "p.tea");
+    publish(&chain, "p.tea", "3");
+    expect(early, "3", 0);
+    expect(same, "1", 0);
+    expect(same, "2", 0);
+    expect(same, "3", 0);
+    expect(narrow, "1", 0);
+    expect(narrow, "3", 0);
+    msg_test_abort(early);
+    msg_test_abort(same);
+    msg_test_abort(narrow);
+    chain_close(&chain);
+}
+
+static void
+publish_numbers(const struct chain *chain, uint32_t first, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t body[250] = {first + i};
+        char topic[16];
+        snprintf(topic, sizeof(topic), "p.%u", i);
+        MUST_BE(skein_msg_publish(chain->pub, topic, body, sizeof(body), msg_test_soon()), 0);
+    }
+}
+
+/* **Returns** the gap before the next message, whose number follows @previous by that gap. */
+static uint32_t
+expect_number(struct skein_msg_socket *sub, uint32_t previous)
+{
+    struct skein_msg message = msg_test_recv(sub);
+    uint32_t number, gap_count = message.gap_count;
+    memcpy(&number, message.body.data, sizeof(number));
+    MUST_BE(number, previous + 1 + gap_count);
+    skein_msg_release(&message, 1);
+    return gap_count;
+}
+
+static void
+many_values_come_at_the_readers_pace(unsigned count, enum skein_msg_overflow overflow)
+{
+    enum { COUNT = 3000, NEW_COUNT = 10 };
+    struct chain chain;
+    struct skein_msg_options options = {
+        .overflow = overflow, .peer_send_bytes_max = 65536, .last_value_bytes_max = CACHE_BYTES};
+    chain_open(&chain, count, &options,
+               &(struct skein_msg_options){.overflow = overflow, .peer_send_bytes_max = 65536});
+    publish_numbers(&chain, 1, COUNT);
+    struct skein_msg_socket *sub = subscriber(&chain, "p.*");
+    MUST_BE(expect_number(sub, 0), 0);
+    publish_numbers(&chain, COUNT + 1, NEW_COUNT);
+    for (uint32_t i = 1; i < COUNT + NEW_COUNT; i++)
+        MUST_BE(expect_number(sub, i), 0);
+    msg_test_abort(sub);
+    chain_close(&chain);
+}
+
+/* The proxy cannot keep them all for a subscriber that does not read, and says so. */
+static void
+values_beyond_the_budget_are_a_gap(void)
+{
+    enum { COUNT = 12000 };
+    struct chain chain;
+    chain_open(&chain, 1, &(struct skein_msg_options){.last_value_bytes_max = CACHE_BYTES},
+               &(struct skein_msg_options){.send_bytes_max = 1 << 20});
+    publish_numbers(&chain, 1, COUNT);
+    struct skein_msg_socket *sub = subscriber(&chain, "p.*"), *xpub = chain.proxies[0].xpub;
+    EVENTUALLY(msg_test_stats(xpub).traffic.sent_count == COUNT);
+    MUST(strstr(skein_msg_last_error(xpub), "last values were dropped"));
+    publish_numbers(&chain, COUNT + 1, 1);
+    uint64_t gap_count = 0;
+    for (uint32_t number = 0; number <= COUNT; number++) {
+        uint32_t gap = expect_number(sub, number);
+        number += gap;
+        gap_count += gap;
+    }
+    MUST_BE(gap_count, msg_test_drops(xpub, SKEIN_MSG_DROP_OLDEST));
+    msg_test_abort(sub);
+    chain_close(&chain);
+}
+
+static void
+a_proxy_serves_no_outdated_value(unsigned count)
+{
+    struct chain chain;
+    chain_open(&chain, count, NULL,
+               &(struct skein_msg_options){.last_value_bytes_max = CACHE_BYTES});
+    struct skein_msg_socket *first = settled_subscriber(&chain, "p.tea");
+    publish(&chain, "p.tea", "1");
+    expect(first, "1", 0);
+    msg_test_close(first);
+    EVENTUALLY(skein_msg_wait_subscribers(chain.pub, "p.tea", 5, 1, SKEIN_MSG_NOW) < 0);
+    publish(&chain, "p.tea", "2");
+    first = settled_subscriber(&chain, "p.tea");
+    publish(&chain, "p.tea", "3");
+    expect(first, "3", 0);
+
+    MUST_BE(skein_msg_endpoint_close(chain.pub, 0), 0);
+    publish(&chain, "p.tea", "4");
+    EVENTUALLY(msg_test_stats(chain.proxies[0].xsub).peer_count == 0);
+    struct skein_msg_socket *second = settled_subscriber(&chain, "p.tea");
+    msg_test_listen(chain.pub, chain.pub_url, NULL);
+    MUST_BE(skein_msg_wait_subscribers(chain.pub, "p.tea", 5, 1, msg_test_soon()), 0);
+    publish(&chain, "p.tea", "5");
+    expect(first, "5", SKEIN_MSG_RECONNECTED);
+    msg_test_expect_text(second, "5");
+    msg_test_abort(first);
+    msg_test_abort(second);
+    chain_close(&chain);
+}
+
+/* Such a publisher has no cache that could answer, so the proxy's own has to. */
+static void
+a_proxy_keeps_the_values_of_a_publisher_that_has_finished(enum skein_msg_dialect dialect)
+{
+    struct chain chain;
+    chain_open(&chain, 1, NULL, &(struct skein_msg_options){.last_value_bytes_max = CACHE_BYTES});
+    struct skein_msg_socket *xsub = chain.proxies[0].xsub;
+    MUST_BE(skein_msg_subscribe(xsub, "", 0), 0);
+    struct skein_msg_socket *pub =
+        msg_test_dial(SKEIN_MSG_PUB, NULL, msg_test_listen(xsub, TCP, NULL), dialect);
+    MUST_BE(skein_msg_wait_subscribers(pub, "p.tea", 5, 1, msg_test_soon()), 0);
+    MUST_BE(skein_msg_publish(pub, "p.tea", "1", 1, msg_test_soon()), 0);
+    msg_test_close(pub);
+    EVENTUALLY(msg_test_stats(xsub).peer_count == 1);
+    struct skein_msg_socket *sub = subscriber(&chain, "p.*");
+    expect(sub, "1", 0);
+
+    /* The next publisher may be the same program, and may have published before it connected. */
+    pub = msg_test_dial(SKEIN_MSG_PUB, NULL, skein_msg_endpoint_url(xsub, 1), dialect);
+    MUST_BE(skein_msg_wait_subscribers(pub, "p.tea", 5, 1, msg_test_soon()), 0);
+    MUST_BE(skein_msg_publish(pub, "p.tea", "3", 1, msg_test_soon()), 0);
+    expect(sub, "3", SKEIN_MSG_RECONNECTED);
+    msg_test_abort(pub);
+    msg_test_abort(sub);
+    chain_close(&chain);
+}
+
+static int
+all_cases(void *arg)
+{
+    for (unsigned count = 0; count <= PROXY_COUNT_MAX; count++) {
+        last_values_come_once(count, CACHE_BYTES, 0);
+        for (unsigned policy = 0; policy <= SKEIN_MSG_OVERFLOW_DISCONNECT; policy++)
+            many_values_come_at_the_readers_pace(count, policy);
+        if (count == 0)
+            continue;
+        last_values_come_once(count, CACHE_BYTES, CACHE_BYTES);
+        last_values_come_once(count, 0, CACHE_BYTES);
+        a_proxy_serves_no_outdated_value(count);
+    }
+    values_beyond_the_budget_are_a_gap();
+    a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_MSG);
+    a_proxy_keeps_the_values_of_a_publisher_that_has_finished(SKEIN_MSG_DIALECT_ZMTP);
+    return 0;
+}
+
+static void
+run_cases(void **state)
+{
+    net_test_run(all_cases);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(run_cases)};
+    return cmocka_run_group_tests_name("msg feed", tests, NULL, NULL);
+}

@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A proxy and its publishers: fetching (see fetch.c), and passing on what was missed.
+ *
+ * The proxy's own cache keeps a value only while the next publication of its topic is sure to
+ * arrive. It forgets a publisher's values when the connection breaks or has a gap, and the values
+ * of a prefix when its last subscriber leaves.
+ */
+#include "base/sometimes.h"
+#include "msg/pattern.h"
+#include "msg/peer/control.h"
+
+static bool
+answers(const struct msg_peer *peer)
+{
+    return peer->source.is_announced && peer->control.takes_feeds;
+}
+
+bool
+msg_sources_answer(const struct skein_msg_socket *socket)
+{
+    for (size_t i = 0; i < socket->peers.count; i++)
+        if (answers(socket->peers.ready[i]))
+            return true;
+    return false;
+}
+
+/* ---- outdated values ---- */
+
+/* @key 0 stands for all publishers. **Returns** the serial of the cache's latest value. */
+static uint64_t
+forget(struct skein_msg_socket *socket, uint64_t key, uint64_t after_serial)
+{
+    struct skein_msg_socket *pub = socket->relay.downstream;
+    if (!pub) {
+        socket->relay.has_forgotten = true;
+        return after_serial;
+    }
+    for (size_t i = 0; i < pub->peers.count; i++)
+        pub->peers.ready[i]->feed.is_stale = true;
+    return msg_last_values_forget_source(pub, key, after_serial);
+}
+
+void
+msg_source_forget(struct msg_peer *peer)
+{
+    struct msg_source *source = &peer->source;
+    source->forgotten_serial = forget(peer->socket, source->key, source->forgotten_serial);
+}
+
+/* Nobody knows which topics were missed, so every subscriber is told. */
+static void
+pass_on_missed(struct msg_peer *peer, const struct skein_msg *message)
+{
+    const struct skein_msg_socket *pub = peer->socket->relay.downstream;
+    sometimes_if(message->gap_count > 0, "msg.proxy_passes_gap_on");
+    msg_source_forget(peer);
+    /* Backwards, because a peer that fails is replaced by the last one. */
+    for (size_t i = pub->peers.count; i-- > 0;) {
+        struct msg_peer *subscriber = pub->peers.ready[i];
+        bool was_there = subscriber->feed.first_serial <= peer->source.reconnected_serial;
+        struct msg_missed missed = {message->gap_count,
+                                    (message->flags & SKEIN_MSG_RECONNECTED) && was_there};
+        if (subscriber->subscriber.subscriptions.count > 0 &&
+            (missed.count || missed.reconnected)) {
+            msg_backlog_note_missed(subscriber, missed);
+            msg_peer_wake_writer(subscriber);
+        }
+    }
+}
+
+/* ---- fetching ---- */
+
+static void
+announce(struct msg_peer *peer)
+{
+    if (peer->source.is_announced || !(peer->control.offered || peer->extended))
+        return;
+    peer->source.is_announced = true;
+    msg_native_put_proxy_notice(peer);
+    peer->control.filter_count++;
+    msg_peer_wake_writer(peer);
+}
+
+/* The writer asks, so that the subscriptions of one turn share a fetch. */
+void
+msg_source_before_write(struct msg_peer *peer)
+{
+    struct msg_source *source = &peer->source;
+    uint64_t serial = peer->socket->relay.serial;
+    if (!answers(peer) || source->asked_serial != source->answered_serial ||
+        source->asked_serial == serial)
+        return;
+    source->asked_serial = serial;
+    msg_control_put(peer, CONTROL_FEED, FEED_FETCH, 0);
+}
+
+/* Everything that precedes the answer to the fetch @serial has been forwarded. */
+static bool
+advance(struct msg_peer *peer, uint64_t serial)
+{
+    struct msg_source *source = &peer->source;
+    if (serial <= source->forwarded_serial)
+        return false;
+    if (source->stale_serial > source->forwarded_serial)
+        msg_source_forget(peer);
+    source->forwarded_serial = serial;
+    return true;
+}
+
+static void
+settle(struct skein_msg_socket *socket)
+{
+    struct skein_msg_socket *xpub = socket->relay.downstream;
+    uint64_t serial = socket->relay.serial;
+    if (!xpub || xpub->relay.upstream != socket)
+        return;
+    for (size_t i = 0; i < socket->peers.count; i++)
+        if (answers(socket->peers.ready[i]))
+            serial = msg_min(serial, socket->peers.ready[i]->source.forwarded_serial);
+    msg_publisher_settle(xpub, serial);
+}
+
+void
+msg_sources_catch_up(struct skein_msg_socket *socket)
+{
+    struct msg_relay *relay = &socket->relay;
+    if (!relay->has_news || relay->is_forwarding || !relay->downstream)
+        return;
+    relay->has_news = false;
+    for (size_t i = 0; i < socket->peers.count; i++) {
+        struct msg_peer *peer = socket->peers.ready[i];
+        if (peer->traffic.recv_queue_bytes == 0)
+            advance(peer, peer->source.answered_serial);
+        relay->has_news |= peer->source.forwarded_serial < peer->source.answered_serial;
+    }
+    settle(socket);
+}
+
+void
+msg_source_on_frame(struct msg_peer *peer, uint32_t flags)
+{
+    struct msg_source *source = &peer->source;
+    if (flags & FEED_AUDIENCE)
+        source->audience = flags & FEED_AUDIENCE_MASK;
+    if (flags & FEED_RECONNECTED) {
+        peer->next_flags |= SKEIN_MSG_RECONNECTED;
+        source->reconnected_serial = peer->socket->shared->serial;
+    }
+    if (!(flags & FEED_DONE))
+        return;
+    source->answered_serial = source->asked_serial;
+    if (flags & FEED_STALE)
+        source->stale_serial = source->asked_serial;
+    peer->socket->relay.has_news = true;
+    msg_sources_catch_up(peer->socket);
+    if (source->asked_serial < peer->socket->relay.serial)
+        msg_peer_wake_writer(peer);
+}
+
+/* The serials move on while the message waits in the inbox, so it takes them along. */
+void
+msg_source_stamp(const struct msg_peer *peer, struct skein_msg *message)
+{
+    const struct msg_source *source = &peer->source;
+    if (!answers(peer))
+        return;
+    message->flags |= MSG_STAMPED | (uint32_t)source->audience << MSG_AUDIENCE_SHIFT;
+    message->tag = source->audience & FEED_FOR_NEW ? source->asked_serial : source->answered_serial;
+    if (source->answered_serial > 0)
+        message->internal.route_bytes_or_id =
+            (uint32_t)msg_min(message->tag - source->answered_serial, UINT32_MAX);
+}
+
+/* ---- connections ---- */
+
+/* A publisher that dials cannot be recognized after a restart. So once one has left, any newcomer
+ * may be that publisher, and subscribers may have missed what it has published meanwhile. */
+static bool
+may_have_returned(const struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    if (!peer->endpoint->place.listens || !(socket->relay.downstream || socket->relay.fetches))
+        return false;
+    for (size_t i = 0; peer->extended && i < socket->peers.count; i++)
+        if (socket->peers.ready[i] != peer &&
+            socket->peers.ready[i]->source.key == peer->source.key)
+            return true;
+    return socket->relay.has_lost_dialer;
+}
+
+void
+msg_source_on_ready(struct msg_peer *peer)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    uint64_t origin = msg_peer_origin(peer);
+    peer->source.key = origin != 0 ? origin : peer->id;
+    peer->source.reconnected_serial = socket->shared->serial;
+    if (may_have_returned(peer))
+        peer->next_flags |= SKEIN_MSG_RECONNECTED;
+    if (peer->next_flags & SKEIN_MSG_RECONNECTED)
+        msg_source_forget(peer);
+    if (socket->relay.fetches)
+        announce(peer);
+}
+
+/* A publisher that connected, published and closed has said its last word, and that stays. */
+void
+msg_source_on_stop(struct msg_peer *peer)
+{
+    bool has_dialed = peer->endpoint->place.listens;
+    bool has_closed =
+        peer->extended ? peer->control.answered_count > 0 : peer->error == -SKEIN_EEOF;
+    peer->socket->relay.has_lost_dialer |= has_dialed;
+    peer->source.is_lost = !has_dialed || !has_closed;
+    if (peer->source.is_lost)
+        msg_source_forget(peer);
+    peer->socket->relay.has_news = true;
+}
+
+/* ---- the proxy ---- */
+
+static struct msg_audience
+audience_of(struct msg_peer *peer, const struct skein_msg *message)
+{
+    struct msg_audience audience = {.until = UINT64_MAX, .source = peer->source.key};
+    unsigned flags = message->flags >> MSG_AUDIENCE_SHIFT;
+    if (!(message->flags & MSG_STAMPED))
+        return audience;
+    uint32_t span = message->internal.route_bytes_or_id;
+    uint64_t answered_serial = message->tag;
+    if (flags & FEED_FOR_NEW)
+        answered_serial = span > 0 ? message->tag - span : 0;
+    if (advance(peer, answered_serial))
+        settle(peer->socket);
+    audience.until = message->tag;
+    audience.after = flags & FEED_NOT_FOR_OLD ? answered_serial : 0;
+    audience.is_value = flags & FEED_VALUE;
+    return audience;
+}
+
+int
+msg_source_forward(struct skein_msg_socket *socket, struct skein_msg *message)
+{
+    struct skein_msg_socket *pub = socket->relay.downstream;
+    struct msg_peer *peer = msg_peer_of(message);
+    if (MSG_UNLIKELY(message->gap_count > 0 || (message->flags & SKEIN_MSG_RECONNECTED)))
+        pass_on_missed(peer, message);
+    struct msg_audience audience = audience_of(peer, message);
+    message->flags &= ~MSG_RELAY_FLAGS;
+    if (pub->options.last_value_bytes_max > 0)
+        audience.is_unreliable = msg_match(&socket->topics, message, 0, audience.until) == 0;
+    struct msg_outgoing out;
+    int rc = pub->closing ? -SKEIN_ECLOSED : msg_outgoing_init(&out, pub, message);
+    if (rc == 0) {
+        rc = msg_publish_for(pub, &out, &audience, SKEIN_NEVER);
+        msg_outgoing_deinit(&out);
+    }
+    if (MSG_UNLIKELY(rc < 0)) {
+        pass_on_missed(peer, &(struct skein_msg){.gap_count = 1});
+        return rc;
+    }
+    /* The message has waited in the inbox, and something after it is known to be missing. */
+    if (MSG_UNLIKELY(peer->source.is_lost || peer->gap_count > 0))
+        msg_source_forget(peer);
+    if (MSG_UNLIKELY(pub->yield_due))
+        msg_socket_yield(pub, SKEIN_NEVER);
+    return 0;
+}
+
+void
+msg_sources_link(struct skein_msg_socket *socket, struct skein_msg_socket *pub)
+{
+    struct msg_relay *relay = &socket->relay;
+    relay->downstream = pub;
+    if (relay->has_forgotten)
+        forget(socket, 0, 0);
+    relay->has_forgotten = false;
+    for (size_t i = 0; i < socket->peers.count; i++) /* @pub may have another cache than before */
+        socket->peers.ready[i]->source.forgotten_serial = 0;
+    if (!socket->relays_filters || !pub->relays_filters)
+        return;
+    /* Conflation would let a value for one subscriber replace a publication for all. */
+    if (!relay->fetches && !socket->inbox.common.conflates) {
+        relay->fetches = true;
+        relay->serial = ++socket->shared->serial;
+        for (size_t i = socket->peers.count; i-- > 0;)
+            announce(socket->peers.ready[i]);
+    }
+    msg_xpub_link(pub, socket);
+    relay->has_news = true;
+    msg_sources_catch_up(socket);
+}
+
+/* Unless the XSUB closes, the next proxy goes on where this one has stopped. */
+void
+msg_sources_unlink(struct skein_msg_socket *socket)
+{
+    struct skein_msg_socket *pub = socket->relay.downstream;
+    if (socket->closing)
+        forget(socket, 0, 0);
+    socket->relay.downstream = NULL;
+    if (pub->relay.upstream != socket)
+        return;
+    pub->relay.upstream = NULL;
+    if (socket->closing)
+        msg_publisher_settle(pub, socket->shared->serial);
+}

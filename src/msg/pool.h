@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef MSG_POOL_H
+#define MSG_POOL_H
+
+#include "base/list.h"
+#include "skein/timer.h"
+
+/* The state of a pool of workers: pattern/balance.c is the sender's side, and pattern/worker.c the
+ * worker's. */
+
+/* The flags of a WORK frame. */
+#define WORK_REPORT 1u /* from a worker: the body has its finished and skipped messages */
+#define WORK_LEAVE 2u  /* from a worker: send no more */
+#define WORK_LAST 4u   /* the answer to that, after the last message */
+#define WORK_REPORT_BYTES 16
+#define DEADLINE_BYTES 16
+
+/* What a sender knows of one worker. */
+struct msg_worker {
+    bool is_leaving;
+    bool needs_clock; /* it was sent a deadline, so each heartbeat tells it this side's time */
+    uint64_t finished_count, skipped_count; /* as reported */
+    uint64_t reply_count;                   /* also late and malformed ones */
+    uint64_t written_off_count;             /* requests that will get no reply */
+    uint64_t due_ns;                        /* the latest deadline of its requests */
+};
+
+/* An estimate of this side's clock minus the sender's, as the minimum of recent samples. */
+struct msg_clock_offset {
+    int64_t ns, window_ns;
+    uint64_t window_start_ns; /* 0 before the first sample */
+    bool has_paused;          /* the reader, so that the window's samples may all be late */
+};
+
+/* What a worker knows of one sender. */
+struct msg_sender {
+    bool wants_reports, takes_leave;
+    bool is_awaited; /* it may send more, also after this worker has left */
+    bool is_muted;   /* it cannot be told that, so it is not read from */
+    bool report_due;
+    uint64_t held_count; /* taken since the application last asked for more */
+    uint64_t skipped_count;
+    struct skein_list link; /* in the socket's `holders` */
+    uint64_t deadline_ns;   /* of the next message, or 0 */
+    struct msg_clock_offset offset;
+};
+
+struct msg_pool {
+    /* Of a sender. */
+    bool chooses;             /* its peers do not simply take turns */
+    struct skein_timer timer; /* for writing off requests that were never answered */
+
+    /* Of a worker. */
+    bool is_worker; /* it has to look at each message that is taken */
+    bool is_leaving;
+    bool is_pumped; /* it serves threads, and their pump knows when they ask for more */
+    size_t awaited_count;
+    struct skein_list holders;
+};
+
+#endif
