@@ -61,6 +61,7 @@ sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
 hunt: build  ## fresh seeds of both programs on all cores, for 300 s (HUNT="--seconds 1800"; see tools/hunt)
+	@-ninja -C $(BUILD) $(NINJA_QUIET) sim/messaging/sim_messaging
 	@tools/hunt --build $(BUILD) $(HUNT)
 
 coverage: deps-build deps-test  ## the lines and branches that RUNS=200 simulations reach, by folder

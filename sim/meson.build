@@ -18,6 +18,9 @@ sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world,
 libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
 
 subdir('small')
+if have_msg
+  subdir('messaging')
+endif
 
 # Counters on skein/partition.h.
 sim_counters = declare_dependency(dependencies: [sim_user, partition],

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_MESSAGING_TOPOLOGY_H
+#define SIM_MESSAGING_TOPOLOGY_H
+
+#include "base/prng.h"
+#include "base/units.h"
+#include "skein/fiber.h"
+#include "skein/msg.h"
+#include "skein/sim.h"
+
+/*
+ * Random topologies of messaging sockets. A seed draws a feed, a pool of workers or a mesh, and
+ * places its actors on machines. What they send and receive goes into ledgers outside the
+ * simulation, which survive crashes. Only the public interface is used.
+ *
+ * A judge excuses a loss only for a cause that has occurred. Half of the seeds therefore have no
+ * faults, but still have slow peers and peers that come and go.
+ */
+
+#define MACHINE_COUNT 5
+#define ACTOR_COUNT_MAX 24
+#define BODY_BYTES_MAX 5000
+
+#define JUDGE(condition, ...) ((condition) ? (void)0 : skein_sim_fail(run.sim, __VA_ARGS__))
+
+enum phase {
+    PHASE_BUSY,  /* faults and churn */
+    PHASE_CALM,  /* connections recover, and queues drain */
+    PHASE_FINAL, /* the last messages, which must all arrive */
+    PHASE_CHECK, /* nothing is sent any more */
+};
+
+struct actor {
+    void (*main)(struct actor *actor);
+    uint32_t machine, number; /* the latter counts the actors of its kind */
+    uint16_t port;            /* it may listen here and at the next one */
+    struct skein_msg_options options;
+    enum skein_msg_dialect dialect;
+    struct actor *partner; /* toward the sender */
+    bool listens;          /* for its partner, which otherwise listens for it */
+};
+
+struct scenario {
+    void (*build)(void);
+    void (*judge)(void); /* at the end */
+};
+
+extern const struct scenario feed_scenario, pool_scenario, mesh_scenario;
+
+extern struct run {
+    struct skein_sim *sim;
+    const struct scenario *scenario;
+    struct prng prng; /* for the topology */
+    FILE *trace;
+    bool has_faults;
+    uint64_t heartbeat_ns; /* 0 for the default */
+    enum phase phase;
+    struct actor actors[ACTOR_COUNT_MAX];
+    uint32_t actor_count;
+    /* For each machine: when its process started, and when it last ran, in true time. */
+    uint64_t boot_ns[MACHINE_COUNT + 1], alive_ns[MACHINE_COUNT + 1];
+} run;
+
+/* A socket, and a fiber that judges when it gives its peers up. */
+struct watched {
+    struct skein_msg_socket *socket;
+    struct skein_scope scope;
+    uint32_t machine;
+    uint16_t port; /* names its actor in the trace */
+    void (*on_event)(void *arg, const struct skein_msg_event *event);
+    uint64_t running_since_ns; /* without a pause of its own machine */
+    uint64_t behind_ns;        /* when it last had unread messages */
+    struct {
+        uint64_t peer, seen_ns;
+    } peers[64];
+};
+
+/* ---- main.c ---- */
+
+/* draw - a number below @limit, for the topology. */
+uint64_t draw(uint64_t limit);
+/* note - add a line that starts with "note" to the trace, if there is one. */
+void note(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* actor_add - a new actor on some machine, with small limits in most seeds. */
+struct actor *actor_add(void (*main)(struct actor *actor), uint32_t number);
+
+/* ---- socket.c ---- */
+
+void watched_open(struct watched *watched, enum skein_msg_pattern pattern,
+                  const struct actor *actor, const struct skein_msg_options *options);
+/* watched_close - **Returns** as skein_msg_close. */
+int watched_close(struct watched *watched);
+/* attach - listen at, or connect to, the port of @owner plus @offset. **Returns** the endpoint. */
+int attach(struct watched *watched, const struct actor *owner, unsigned offset, bool listens,
+           enum skein_msg_dialect dialect);
+
+/* body_make - a message whose size and bytes follow from @id, so that any mix-up shows. */
+struct skein_msg body_make(uint32_t id, uint8_t buffer[BODY_BYTES_MAX]);
+/* body_id - check such a body. **Returns** its id, which is below @limit. */
+uint32_t body_id(struct skein_bytes body, uint32_t limit);
+
+static inline uint64_t
+below(uint64_t limit)
+{
+    return skein_random() % limit;
+}
+
+/* The machines' monotonic clocks differ, but no seed lets their wall clocks jump. */
+static inline uint64_t
+true_ns(void)
+{
+    return skein_wall_ns();
+}
+
+/* **Returns** false if the fiber was cancelled. */
+static inline bool
+nap(uint64_t ns_max)
+{
+    return skein_sleep(skein_deadline_in(1 + below(ns_max))) == 0;
+}
+
+static inline bool
+await_phase(enum phase phase)
+{
+    while (run.phase < phase)
+        if (!nap(400 * MS_NS))
+            return false;
+    return true;
+}
+
+#endif
