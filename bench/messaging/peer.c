@@ -92,6 +92,35 @@ peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *)
 }
 
 void
+peer_feed_pace(size_t index)
+{
+    uint64_t due_ns = start_ns + index * (1000000000 / PEER_FEED_PER_SECOND);
+    struct timespec due = {(time_t)(due_ns / 1000000000), (long)(due_ns % 1000000000)};
+    if (clock_ns(CLOCK_MONOTONIC) < due_ns)
+        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &due, NULL);
+}
+
+const char *
+peer_feed_own_topic(void)
+{
+    static char topic[16];
+    snprintf(topic, sizeof(topic), "u%d", (int)getpid());
+    return topic;
+}
+
+void
+peer_feed_sides(const struct peer *peer, struct peer *out_front, struct peer *out_back)
+{
+    static char front_url[256];
+    const char *comma = strchr(peer->url, ',');
+    peer_require(comma != NULL);
+    snprintf(front_url, sizeof(front_url), "%.*s", (int)(comma - peer->url), peer->url);
+    *out_front = *out_back = *peer;
+    out_front->url = front_url;
+    out_back->url = comma + 1;
+}
+
+void
 peer_pin(int index)
 {
     for (int cpu = 0; cpu < CPU_SETSIZE; cpu++) {

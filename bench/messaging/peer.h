@@ -13,11 +13,16 @@
  *
  * rep, push, pub and fanout-pub listen and print "ready" to standard error. req, pull, sub, inproc
  * and fanout-pub print their result as JSON. Whatever listens runs until it is killed.
+ *
+ * feed-pub and feed-proxy listen too, and the URL of feed-proxy is the publisher's, a comma, and
+ * its own. Each feed-sub also subscribes to a topic of its own, by which feed-pub counts them.
  */
 
 #define PEER_WARMUP_COUNT 1000
 #define PEER_FANOUT_SUBSCRIBERS 1000
 #define PEER_FANOUT_TOPICS 100
+#define PEER_FEED_SUBSCRIBERS 10
+#define PEER_FEED_PER_SECOND 20000
 
 struct peer {
     const char *url;
@@ -49,6 +54,13 @@ void peer_report(size_t count);
  * message. */
 void peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *),
                    void (*receive)(const struct peer *, void *), void *socket);
+
+/* peer_feed_pace - sleep until publication @index is due, counted from peer_start. */
+void peer_feed_pace(size_t index);
+/* peer_feed_own_topic - the subscription by which this process is counted. It starts with "u". */
+const char *peer_feed_own_topic(void);
+/* peer_feed_sides - the two sides of feed-proxy. */
+void peer_feed_sides(const struct peer *peer, struct peer *out_front, struct peer *out_back);
 
 /* peer_pin - move the calling thread to the @index-th processor that the program started with. */
 void peer_pin(int index);

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What `skein msg bench` does not measure: inproc, 1,000 subscribers, and the API for threads. */
+#include <string.h>
+
 #include "bench/messaging/peer.h"
 #include "skein/fiber.h"
 #include "skein/msg_thread.h"
@@ -203,6 +205,84 @@ pull(const struct peer *peer)
     skein_msgt_close(socket);
 }
 
+/* ---- a feed behind a proxy, whose subscribers are threads or fibers ---- */
+
+static void
+feed_pub(const struct peer *peer)
+{
+    struct skein_msgt *socket = open_threaded(peer, SKEIN_MSG_XPUB, true);
+    struct skein_msg *subscription;
+    for (int count = 0; count < PEER_FEED_SUBSCRIBERS; skein_msgt_free(subscription)) {
+        peer_require(skein_msgt_recv(socket, &subscription, -1) == 0);
+        count += subscription->body.data[1] == 'u';
+    }
+    peer_start();
+    for (size_t i = 0; i < peer->count; i++) {
+        peer_feed_pace(i);
+        peer_require(
+            skein_msgt_publish(socket, peer_fanout_topic(i), peer->body, peer->size - 4, -1) == 0);
+    }
+    peer_wait_for_kill();
+}
+
+static void
+run_proxy(const struct peer *peer, enum skein_msg_profile profile)
+{
+    struct peer front, back;
+    struct skein_msg_options options = {.profile = profile};
+    struct skein_msgt *xpub;
+    peer_feed_sides(peer, &front, &back);
+    peer_require(skein_msgt_open(&xpub, SKEIN_MSG_XPUB, &options, NULL) == 0 &&
+                 skein_msgt_listen(xpub, back.url, NULL, NULL) >= 0);
+    peer_ready();
+    peer_require(skein_msgt_proxy(open_threaded(&front, SKEIN_MSG_XSUB, false), xpub, NULL, -1) ==
+                 0);
+}
+
+static void
+feed_proxy(const struct peer *peer)
+{
+    run_proxy(peer, SKEIN_MSG_BALANCED);
+}
+
+static void
+gathering_feed_proxy(const struct peer *peer)
+{
+    run_proxy(peer, SKEIN_MSG_THROUGHPUT);
+}
+
+static void
+feed_sub(const struct peer *peer)
+{
+    struct skein_msgt *socket = open_threaded(peer, SKEIN_MSG_SUB, false);
+    const char *own = peer_feed_own_topic();
+    peer_require(skein_msgt_subscribe(socket, "t.*", 3) == 0 &&
+                 skein_msgt_subscribe(socket, own, strlen(own)) == 0);
+    for (size_t i = 0; i < peer->count; i++) {
+        struct skein_msg *message;
+        peer_require(skein_msgt_recv(socket, &message, -1) == 0 && message->gap_count == 0);
+        skein_msgt_free(message);
+    }
+}
+
+static int
+fiber_feed_sub_main(void *arg)
+{
+    const struct peer *peer = arg;
+    struct skein_msg_socket *socket = open_socket(peer, SKEIN_MSG_SUB, false);
+    const char *own = peer_feed_own_topic();
+    peer_require(skein_msg_subscribe(socket, "t.*", 3) == 0 &&
+                 skein_msg_subscribe(socket, own, strlen(own)) == 0);
+    receive(socket, peer->count);
+    return skein_msg_close(socket, SKEIN_NEVER, NULL);
+}
+
+static void
+fiber_feed_sub(const struct peer *peer)
+{
+    run_shards(peer, 1, fiber_feed_sub_main);
+}
+
 const struct peer_mode peer_modes[] = {
     {"inproc", inproc},
     {"fanout-pub", fanout_pub},
@@ -211,5 +291,10 @@ const struct peer_mode peer_modes[] = {
     {"req", req},
     {"push", push},
     {"pull", pull},
+    {"feed-pub", feed_pub},
+    {"feed-proxy", feed_proxy},
+    {"gathering-feed-proxy", gathering_feed_proxy},
+    {"feed-sub", feed_sub},
+    {"fiber-feed-sub", fiber_feed_sub},
     {NULL, NULL},
 };

@@ -177,6 +177,40 @@ fanout_sub(const struct peer *peer)
     }
 }
 
+static void
+feed_pub(const struct peer *peer)
+{
+    void *socket = open_socket(peer, ZMQ_XPUB, true);
+    char subscription[16];
+    for (int count = 0; count < PEER_FEED_SUBSCRIBERS; count += subscription[1] == 'u')
+        peer_require(zmq_recv(socket, subscription, sizeof(subscription), 0) > 1);
+    peer_start();
+    for (size_t i = 0; i < peer->count; i++) {
+        peer_feed_pace(i);
+        memcpy(peer->body, peer_fanout_topic(i), 4);
+        send_one(peer, socket);
+    }
+    peer_wait_for_kill();
+}
+
+static void
+feed_proxy(const struct peer *peer)
+{
+    struct peer front, back;
+    peer_feed_sides(peer, &front, &back);
+    void *xsub = open_socket(&front, ZMQ_XSUB, false);
+    zmq_proxy(xsub, open_socket(&back, ZMQ_XPUB, true), NULL);
+}
+
+static void
+feed_sub(const struct peer *peer)
+{
+    void *socket = open_subscriber(peer, "t.");
+    const char *own = peer_feed_own_topic();
+    peer_require(zmq_setsockopt(socket, ZMQ_SUBSCRIBE, own, strlen(own)) == 0);
+    receive_all(peer, socket);
+}
+
 const struct peer_mode peer_modes[] = {
     {"rep", rep},
     {"req", req},
@@ -187,5 +221,8 @@ const struct peer_mode peer_modes[] = {
     {"inproc", inproc},
     {"fanout-pub", fanout_pub},
     {"fanout-sub", fanout_sub},
+    {"feed-pub", feed_pub},
+    {"feed-proxy", feed_proxy},
+    {"feed-sub", feed_sub},
     {NULL, NULL},
 };

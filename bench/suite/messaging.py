@@ -25,6 +25,8 @@ MSGPEER = Path(os.environ.get("SKEIN_MSGPEER") or CACHE / "msgpeer/release/msgpe
 WARMUP_COUNT = 1000
 RUN_SECONDS_MAX = 300
 IDLE_PEERS = 1000
+FEED_SUBSCRIBERS = 10
+FEED_COUNT = 100_000
 RR, PP, PS = ("rep", "req"), ("push", "pull"), ("pub", "sub")
 
 
@@ -210,6 +212,48 @@ def threads(session: Session) -> None:
             session.target(f"threads to libzmq, {case.title.split(',')[0]}", factors, None, 3)
         if case in HEADLINES:
             session.headline(case.title.split(",")[0] + ", threads", "libzmq", factors)
+
+
+def measure_feed(session: Session, system: str) -> Run:
+    program = session.program(f"bench/bench_msg_{PROGRAMS.get(system, 'skein')}")
+    count = max(int(FEED_COUNT * session.form.scale), 100)
+    front, back = (f"tcp://127.0.0.1:{free_port()}" for _ in range(2))
+    processes: list[Process] = []
+
+    def start(mode: str, url: str, cpus: list[int]) -> Process:
+        processes.append(Process([program, mode, url, 64, count, 1, 0], cpus))
+        return processes[-1]
+
+    try:
+        start("feed-pub", front, CPUS[:1]).wait_ready()
+        mode = "gathering-feed-proxy" if system == "gathering" else "feed-proxy"
+        start(mode, f"{front},{back}", CPUS[:1]).wait_ready()
+        mode = "fiber-feed-sub" if system == "skein" else "feed-sub"
+        for subscriber in [start(mode, back, CPUS[1:2]) for _ in range(FEED_SUBSCRIBERS)]:
+            subscriber.finish()
+    finally:
+        for process in processes:
+            process.finish(kill=True)
+    costs = [process.cpu_seconds * 1e6 / count for process in processes]
+    return {"cpu_us": sum(costs), "publisher": costs[0], "proxy": costs[1], "subscribers": sum(costs[2:])}
+
+
+def feed(session: Session) -> None:
+    """A publisher sends 20,000 messages of 64 bytes a second, evenly spaced, through a proxy to ten
+    subscribers. All twelve are processes, and the subscribers have a core of their own. The figures
+    are the CPU time for one publication, in microseconds. The profile `THROUGHPUT` lets the proxy
+    delay a publication by up to 0.5 ms, for which libzmq has no option."""
+    titles = {"threads": "Skein's threads", "skein": "the same with subscribers in fibers",
+              "gathering": "threads, and a proxy with `THROUGHPUT`", "libzmq": "libzmq"}
+    runs = session.turns(list(titles), lambda system: measure_feed(session, system))
+    parts = "publisher", "proxy", "subscribers"
+    rows = session.table("", *parts, "all, to libzmq")
+    for system, title in titles.items():
+        factors = ratios(runs[system], runs["libzmq"], "cpu_us")
+        rows.append([title, *(median(runs[system], part) for part in parts),
+                     "" if system == "libzmq" else spread(factors)])
+        if system in ("threads", "gathering"):
+            session.target(f"CPU of a feed to libzmq, {title}", factors, 0.8, 0.5)
 
 
 def python(session: Session) -> None:
